@@ -58,7 +58,9 @@ pub(super) enum Leaving {
 pub(super) enum Place {
     Free,
     /// It will get a turn, and is synced without one from then on.
-    Waits { until: Instant },
+    Waits {
+        until: Instant,
+    },
 }
 
 enum State {

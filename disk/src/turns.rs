@@ -118,7 +118,9 @@ mod tests {
         drop(free);
 
         let small = turns.small(now);
-        let [(None, first), (None, second)] = [ask(&turns, now), ask(&turns, now)] else { panic!("a small one is synced") };
+        let [(None, first), (None, second)] = [ask(&turns, now), ask(&turns, now)] else {
+            panic!("a small one is synced")
+        };
         drop(small);
         let turn = first.try_recv().expect("the small one has ended");
         assert!(second.try_recv().is_err(), "one at a time");

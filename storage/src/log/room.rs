@@ -55,7 +55,7 @@ impl Room {
     /// Where the room should end that the next rounds will use; `None` if they need no more than there is. `position` is the end of the last frame.
     fn wanted(&mut self, position: u32, segment_bytes: u32) -> Option<u32> {
         let written = position.saturating_sub(std::mem::replace(&mut self.synced, position));
-        self.rounds = if written <= ROUND_MAX { self.rounds + 1 } else { 0 };
+        self.rounds = if written <= ROUND_MAX { self.rounds.saturating_add(1) } else { 0 };
         if self.is_off || self.rounds < ROUNDS || position.saturating_add(written) <= self.end {
             return None;
         }
