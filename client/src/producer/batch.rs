@@ -148,7 +148,7 @@ fn numbered(bytes: Bytes, Sequence { producer, base }: Sequence) -> Result<Bytes
     bytes[PRODUCER_AT..PRODUCER_AT + 8].copy_from_slice(&producer.id.to_be_bytes());
     bytes[PRODUCER_AT + 8..PRODUCER_AT + 10].copy_from_slice(&producer.epoch.to_be_bytes());
     bytes[PRODUCER_AT + 10..PRODUCER_AT + 14].copy_from_slice(&base.to_be_bytes());
-    let crc = crc32c::crc32c(&bytes[CRC_FROM..]);
+    let crc = crc_fast::crc32_iscsi(&bytes[CRC_FROM..]);
     bytes[CRC_AT..CRC_FROM].copy_from_slice(&crc.to_be_bytes());
     Ok(bytes.freeze())
 }

@@ -1,11 +1,13 @@
 //! The checksum of a batch: CRC-32C over everything from the attributes on.
 
+use crc_fast::{CrcAlgorithm, Digest, crc32_iscsi};
+
 use super::header::{CRC_AT, CRC_FROM, HEADER_LEN};
 
 /// Checksum of a whole batch (header included).
 #[inline]
 pub(super) fn of_batch(batch: &[u8]) -> u32 {
-    crc32c::crc32c(&batch[CRC_FROM..])
+    crc32_iscsi(&batch[CRC_FROM..])
 }
 
 /// Computes the checksum of a whole batch and writes it where it belongs.
@@ -40,7 +42,9 @@ impl Running {
     }
 
     fn take(&mut self, records: &[u8]) {
-        self.crc = crc32c::crc32c_append(self.crc, &records[self.len..]);
+        let mut digest = Digest::new_with_init_state(CrcAlgorithm::Crc32Iscsi, (!self.crc).into());
+        digest.update(&records[self.len..]);
+        self.crc = digest.finalize() as u32;
         self.len = records.len();
     }
 
@@ -51,7 +55,7 @@ impl Running {
         }
         let (head, records) = batch.split_at(HEADER_LEN);
         self.take(records);
-        let crc = behind(crc32c::crc32c(&head[CRC_FROM..]), records.len()) ^ self.crc;
+        let crc = behind(crc32_iscsi(&head[CRC_FROM..]), records.len()) ^ self.crc;
         put(batch, crc);
     }
 }
@@ -82,7 +86,7 @@ mod polynomial {
     };
 }
 
-/// What a checksum adds to that of the `len` bytes behind it. (`crc32c_combine` takes longer for that than the checksum of a whole batch.)
+/// What a checksum adds to that of the `len` bytes behind it. (Libraries take longer for that than the checksum of a whole batch.)
 fn behind(crc: u32, len: usize) -> u32 {
     let powers = polynomial::BYTES.iter().enumerate().filter(|(at, _)| len >> at & 1 == 1);
     powers.fold(crc, |crc, (_, power)| polynomial::product(*power, crc))
@@ -91,6 +95,15 @@ fn behind(crc: u32, len: usize) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn another_library_finds_the_same_at_any_length_and_alignment() {
+        let bytes: Vec<u8> = (0..70_000_u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8).collect();
+        for len in (HEADER_LEN..1200).chain([4096, 16_385, 65_599]) {
+            let batch = &bytes[len % 64..][..len];
+            assert_eq!(of_batch(batch), crc32c::crc32c(&batch[CRC_FROM..]), "{len} bytes");
+        }
+    }
 
     #[test]
     fn what_is_summed_on_the_way_is_what_is_summed_at_the_end() {
