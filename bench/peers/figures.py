@@ -124,9 +124,9 @@ def latencies() -> list[Row]:
               "latency_sync_crate": ("end to end with fsync, {} (crate)", "the same, synced before every answer, {}")}
     for name, (title, headline) in titles.items():
         for at in ("p50", "p99", "p99.9"):
-            floor = cell("floor", "sync", f"{at}_us") if "sync" in name else nothing
-            out.append(row(title.format(at), "us", name, f"latency_{at}_us", floor=floor,
+            out.append(row(title.format(at), "us", name, f"latency_{at}_us", floor=cell("floor", name, f"{at}_us"),
                            headline=(headline.format(at), "us") if at in shown[name] else None))
+    out.append(Row("one small append and its fdatasync, p50", "us", nothing, nothing, floor=cell("floor", "sync", "p50_us")))
     return out
 
 

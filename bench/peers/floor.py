@@ -1,4 +1,4 @@
-"""The floor: the same bytes without a broker (`bench/src/bin/floor.rs`)."""
+"""The floor: the same bytes without a broker (`bench/src/bin/floor`)."""
 
 import json
 import shutil
@@ -44,6 +44,16 @@ class Floor:
         file = self.dir / "0.log"
         times = max(1, size // max(1, file.stat().st_size))
         return self._pair(["send", "--file", file, "--times", times], ["drain"])
+
+    def relay(self, count: int, synced: bool) -> dict:
+        """Latencies from a producer to a consumer, at 1,000 records a second."""
+        command = [self.binary, "relay", "--dir", self.dir / "relay", *(["--sync"] if synced else [])]
+        with subprocess.Popen(pinned(command, BROKER_CPU), stdout=subprocess.PIPE, text=True) as process:
+            try:
+                address = json.loads(process.stdout.readline())["listening"]
+                return run_client([self.binary, "ping", address, "--count", count]).json()
+            finally:
+                process.kill()
 
     def sync(self, count):
         return run_client([self.binary, "sync", "--dir", self.dir, "--count", count]).json()

@@ -45,9 +45,14 @@ def headline(results: dict) -> str:
         if row.headline:
             title, unit = row.headline
             cells = [f"{number(value)} {unit}".strip() if value is not None else "" for value in (row.ours(results), row.theirs(results))]
-            spread = f" ({' to '.join(map(number, found))})" if (found := row.spread(results)) else ""
-            lines.append(f"| {named(title, results)} | {' | '.join(cells)} | {number(row.ratio(results))}{spread} |")
+            lines.append(f"| {named(title, results)} | {' | '.join(cells)} | {times_better(row, results)} |")
     return "\n".join([*lines, ""])
+
+
+def times_better(row: Row, results: dict) -> str:
+    """The ratio of the medians, and the least and the most of the rounds."""
+    spread = f" ({' to '.join(map(number, found))})" if (found := row.spread(results)) else ""
+    return number(row.ratio(results)) + spread
 
 
 def details(results: dict) -> str:
@@ -58,16 +63,15 @@ def details(results: dict) -> str:
         f"Apache Kafka {results['versions'].get('kafka', '-')} and Leat {results['versions'].get('leat', '-')}, "
         f"{kind} of {rounds} interleaved round{'s' if rounds != 1 else ''} on {time.strftime('%Y-%m-%d', time.gmtime(results['time']))}: "
         f"{machine['cpu']}, {machine['cores']} cores, {machine['memory_gb']} GB, Linux {machine['kernel']}. "
-        f"{placement(machine)}, 8 partitions, page-cache durability unless said; medians. "
-        "The ratio says how many times better Leat is.",
+        f"{placement(machine)}, 8 partitions, page-cache durability unless said; medians.",
         "",
-        "| figure | unit | peer | floor | Leat | ratio |",
+        "| figure | unit | peer | floor | Leat | times better |",
         "|---|---|--:|--:|--:|--:|",
     ]
     for row in rows():
-        theirs, floor, ours, ratio = row.theirs(results), row.floor(results), row.ours(results), row.ratio(results)
+        theirs, floor, ours = row.theirs(results), row.floor(results), row.ours(results)
         lines.append(f"| {named(row.title, results)} | {row.unit} | {number(theirs)} | {number(floor)} | {number(ours)} | "
-                     f"{number(ratio) + 'x' if ratio else ''} |")
+                     f"{times_better(row, results)} |")
     return "\n".join([*lines, "", "![Leat against Apache Kafka](peers.svg)", ""])
 
 

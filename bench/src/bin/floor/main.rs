@@ -7,10 +7,13 @@
 //! floor receive --listen 127.0.0.1:7001 --dir scratch --files 8 [--sync]     floor push 127.0.0.1:7001 --bytes N
 //! floor receive ... --segment N --sync-every N --to 127.0.0.1:7002 --to ...   a leader's bytes, to others that receive
 //! floor send --listen 127.0.0.1:7001 --file scratch/0.log                    floor drain 127.0.0.1:7001
+//! floor relay --listen 127.0.0.1:7001 --dir scratch [--sync]                 floor ping 127.0.0.1:7001 --count 8000
 //! floor sync --dir scratch --count 2000 --rate 1000
 //! ```
 
 #![forbid(unsafe_code)]
+
+mod relay;
 
 use clap::{Args, Parser};
 use hdrhistogram::Histogram;
@@ -69,6 +72,25 @@ enum Command {
     },
     /// Read what `send` sends
     Drain { address: SocketAddr },
+    /// Write each small record to a file, answer it, and send it on
+    Relay {
+        #[arg(long, default_value = "127.0.0.1:0")]
+        listen: SocketAddr,
+        #[arg(long)]
+        dir: PathBuf,
+        /// An fdatasync after every write
+        #[arg(long)]
+        sync: bool,
+    },
+    /// Send records to `relay` at a rate, and wait for each to come back
+    Ping {
+        address: SocketAddr,
+        #[arg(long, default_value_t = 2000)]
+        count: u32,
+        /// Per second
+        #[arg(long, default_value_t = 1000.0)]
+        rate: f64,
+    },
     /// Write a little and fdatasync it, at a rate
     Sync {
         #[arg(long)]
@@ -106,6 +128,8 @@ fn main() -> Result<()> {
         Command::Push { address, bytes, connections } => push(address, bytes, connections),
         Command::Send { listen, file, times } => send(listen, &file, times),
         Command::Drain { address } => drain(address),
+        Command::Relay { listen, dir, sync } => relay::relay(&bind(listen)?, &dir, sync),
+        Command::Ping { address, count, rate } => relay::ping(address, count, rate),
         Command::Sync { dir, count, bytes, rate } => sync(&dir, count, bytes, rate),
     }
 }
@@ -281,12 +305,16 @@ fn sync(dir: &Path, count: u32, bytes: usize, rate: f64) -> Result<()> {
         fdatasync(&file)?;
         latencies.record(u64::try_from(start.elapsed().as_nanos())?)?;
     }
+    report_latencies("sync", &latencies);
+    Ok(())
+}
+
+fn report_latencies(what: &str, latencies: &Histogram<u64>) {
     let micros = |quantile| latencies.value_at_quantile(quantile) as f64 / 1e3;
     println!(
         "{}",
-        json!({ "what": "sync", "count": count, "p50_us": micros(0.5), "p99_us": micros(0.99), "p99.9_us": micros(0.999) })
+        json!({ "what": what, "count": latencies.len(), "p50_us": micros(0.5), "p99_us": micros(0.99), "p99.9_us": micros(0.999) })
     );
-    Ok(())
 }
 
 fn report(what: &str, bytes: u64, begun: Instant, before: Usage) -> Result<()> {

@@ -1,0 +1,71 @@
+//! A record's way from a producer to a consumer, by one thread that does no more than any broker has to.
+
+use std::fs::File;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use hdrhistogram::Histogram;
+use rustix::fs::fdatasync;
+use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, timerfd_create, timerfd_settime};
+
+use crate::{Result, fill, open, report_latencies};
+
+/// The sizes of a request with one record of 100 bytes, and of its answer.
+const RECORD_BYTES: usize = 230;
+const ANSWER_BYTES: usize = 60;
+
+/// Records that do not count, as in `leat bench latency`.
+const WARM_UP: u32 = 500;
+
+/// Writes each record of the first connection to a file, answers it, and sends it to the second connection.
+pub(crate) fn relay(listener: &TcpListener, dir: &Path, sync: bool) -> Result<()> {
+    let file = open(dir, 0)?;
+    file.set_len(0)?;
+    let accept = || -> Result<TcpStream> {
+        let (socket, _) = listener.accept()?;
+        socket.set_nodelay(true)?;
+        Ok(socket)
+    };
+    let (mut producer, mut consumer) = (accept()?, accept()?);
+    let (mut record, mut end) = ([0; RECORD_BYTES], 0);
+    while fill(&mut producer, &mut record)? == RECORD_BYTES {
+        file.write_all_at(&record, end)?;
+        end += RECORD_BYTES as u64;
+        if sync {
+            fdatasync(&file)?;
+        }
+        producer.write_all(&[0; ANSWER_BYTES])?;
+        consumer.write_all(&record)?;
+    }
+    Ok(())
+}
+
+/// Sends records to [`relay`] at a rate, and measures from when each is due until it is back.
+pub(crate) fn ping(address: SocketAddr, count: u32, rate: f64) -> Result<()> {
+    let (mut producer, mut consumer) = (TcpStream::connect(address)?, TcpStream::connect(address)?);
+    producer.set_nodelay(true)?;
+    // `thread::sleep` may be 50 microseconds late on purpose.
+    let mut timer = File::from(timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::CLOEXEC)?);
+    let mut latencies = Histogram::<u64>::new(3)?;
+    let (mut record, begun) = ([b'x'; RECORD_BYTES], Instant::now());
+    for turn in 0..count.saturating_add(WARM_UP) {
+        let due = begun + Duration::try_from_secs_f64(f64::from(turn) / rate)?;
+        let left = due.saturating_duration_since(Instant::now());
+        if !left.is_zero() {
+            let once = Itimerspec { it_interval: Duration::ZERO.try_into()?, it_value: left.try_into()? };
+            timerfd_settime(&timer, TimerfdTimerFlags::empty(), &once)?;
+            timer.read_exact(&mut [0; 8])?;
+        }
+        producer.write_all(&record)?;
+        consumer.read_exact(&mut record)?;
+        if turn >= WARM_UP {
+            latencies.record(u64::try_from(due.elapsed().as_nanos())?)?;
+        }
+        producer.read_exact(&mut [0; ANSWER_BYTES])?;
+    }
+    report_latencies("relay", &latencies);
+    Ok(())
+}
