@@ -32,6 +32,10 @@ upgrade RELEASE="b63ded3":
 fuzz TARGET SECONDS="60":
     cd protocol && cargo +nightly fuzz run {{TARGET}} -- -max_total_time={{SECONDS}}
 
+# The storage crate, which has all `unsafe` code, under AddressSanitizer (needs a nightly toolchain)
+sanitize:
+    RUSTFLAGS=-Zsanitizer=address cargo +nightly test -p leat-storage --lib --target "$(rustc --print host-tuple)"
+
 # Criterion benches of the hot paths
 bench *ARGS:
     cargo bench -p leat-bench {{ARGS}}
