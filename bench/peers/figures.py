@@ -126,6 +126,7 @@ def latencies() -> list[Row]:
         for at in ("p50", "p99", "p99.9"):
             out.append(row(title.format(at), "us", name, f"latency_{at}_us", floor=cell("floor", name, f"{at}_us"),
                            headline=(headline.format(at), "us") if at in shown[name] else None))
+    out.append(row("end to end with fsync and `preallocate=true`, p50 (crate)", "us", "latency_preallocated_crate", "latency_p50_us", is_drawn=False))
     out.append(Row("one small append and its fdatasync, p50", "us", nothing, nothing, floor=cell("floor", "sync", "p50_us")))
     return out
 

@@ -165,7 +165,8 @@ class Session:
         micros = self.rdkafka.latency(self.broker, topic, 1, 1000, sizes.latency_s)
         at = lambda share: float(micros[min(len(micros) - 1, int(len(micros) * share))])  # noqa: E731
         self._keep("latency_librdkafka", {"latency_p50_us": at(0.5), "latency_p99_us": at(0.99), "latency_p99.9_us": at(0.999)})
-        for name, config in (("latency_crate", None), ("latency_sync_crate", SYNCED)):
+        for name, config in (("latency_crate", None), ("latency_sync_crate", SYNCED),
+                             ("latency_preallocated_crate", {**SYNCED, "preallocate": "true"})):
             topic = self._topic(f"{name.replace('_', '-')}-{turn}", config, partitions=1)
             self._keep(name, self._leat_bench("latency", topic, "--rate", 1000, "--seconds", sizes.latency_s))
 

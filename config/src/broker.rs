@@ -153,6 +153,9 @@ broker_keys! {
     log_index_size_max_bytes: u32 = "log.index.size.max.bytes", int(4), Bytes, Some("10485760"), Dynamic,
         "Size at which a full index closes its segment.",
         "As Kafka: enough for 5 GiB at one entry per page, so that the segment's size decides.";
+    log_preallocate: bool = "log.preallocate", Kind::Bool, None, Some("false"), Dynamic,
+        "Whether a log with small syncs writes zeros ahead and overwrites them. On ext4 and XFS, its syncs then take less time.",
+        "As Kafka: `kafka-dump-log` ends with an error at the zeros of an active segment.";
     log_retention_ms: Option<i64> = "log.retention.ms", long(-1), Ms, None, Dynamic,
         "Age at which a closed segment is deleted; -1 keeps it. Wins over log.retention.minutes and log.retention.hours.",
         "Not set: log.retention.minutes counts.";

@@ -137,7 +137,6 @@ pub(super) const INERT: &[Key] = &[
     row("log.initial.task.delay.ms", long(0), Some("30000")),
     dynamic("log.local.retention.bytes", long(-2), Some("-2")),
     dynamic("log.local.retention.ms", long(-2), Some("-2")),
-    dynamic("log.preallocate", Kind::Bool, Some("false")),
     dynamic("log.segment.delete.delay.ms", long(0), Some("60000")),
     row("metadata.log.dir", Kind::Text, None),
     row("metadata.log.max.record.bytes.between.snapshots", long(1), Some("20971520")),

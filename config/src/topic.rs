@@ -105,6 +105,8 @@ topic_keys! {
         "The age that a record must have before it is compacted.";
     min_insync_replicas: i32 = plain "min.insync.replicas", int(1), None, "1", &["min.insync.replicas"],
         "Replicas that must have a record before acks=all is answered, if that is more than a majority.";
+    preallocate: bool = plain "preallocate", Kind::Bool, None, "false", &["log.preallocate"],
+        "Whether a log with small syncs writes zeros ahead and overwrites them. On ext4 and XFS, its syncs then take less time.";
     retention_bytes: Option<u64> = limit "retention.bytes", long(-1), Bytes, "-1", &["log.retention.bytes"],
         "Size above which a partition's oldest segments are deleted; -1 is no limit.";
     retention_ms: Option<u64> = limit "retention.ms", long(-1), Ms, "604800000", &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
@@ -127,8 +129,6 @@ topic_keys! {
         "Without tiered storage, retention.ms alone counts.";
     Refused "max.decompressed.message.bytes", Kind::Int(1, 2_147_483_639), Bytes, "2147483639", &["max.decompressed.message.bytes"],
         "Leat does not limit the decompressed size of a record yet.";
-    Kept "preallocate", Kind::Bool, None, "false", &["log.preallocate"],
-        "Leat's files grow as they are written.";
     Refused "remote.copy.lag.bytes", long(-1), Bytes, "-1", &["log.remote.copy.lag.bytes"],
         "Leat has no tiered storage yet.";
     Refused "remote.copy.lag.ms", long(-1), Ms, "0", &["log.remote.copy.lag.ms"],

@@ -275,7 +275,7 @@ fn settings_of_kafkas_brokers_are_altered_for_all() {
         ("num.io.threads", "9", "many"),
         ("log.cleaner.threads", "2", "-1"),
         ("background.threads", "11", "0"),
-        ("log.preallocate", "true", "perhaps"),
+        ("log.preallocate", "false", "perhaps"),
         ("unclean.leader.election.enable", "false", "no"),
     ] {
         let mut alter = |operation, value| alter_any(&mut connection, BROKER, "", operation, key, value);
@@ -393,11 +393,11 @@ fn the_log_says_once_that_a_setting_has_no_effect() {
     let broker = Process::start(&data, "127.0.0.1:0", &["num.io.threads=16", "num.network.threads=3"]);
     let mut connection = broker.target.connect();
     for _ in 0..3 {
-        let configs = [("preallocate", "true"), ("file.delete.delay.ms", "60000")];
+        let configs = [("local.retention.ms", "1000"), ("file.delete.delay.ms", "60000")];
         assert_eq!(create_topic(&mut connection, &unique("told"), 1, &configs).error_code, ErrorCode::NONE);
     }
     let log = log_of(&data);
     let count = |key| log.lines().filter(|line| line.contains("no effect") && line.contains(key)).count();
-    let counts = ["num.io.threads", "preallocate", "file.delete.delay.ms", "num.network.threads"].map(count);
+    let counts = ["num.io.threads", "local.retention.ms", "file.delete.delay.ms", "num.network.threads"].map(count);
     assert_eq!(counts, [1, 1, 0, 0], "defaults are not worth a line: {log}");
 }

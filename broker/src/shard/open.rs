@@ -178,6 +178,7 @@ pub(crate) fn log_config(config: &TopicConfig, partition: i32) -> LogConfig {
         segment_ms: config.roll_ms(u64::from(partition.unsigned_abs()).wrapping_mul(0x9E37_79B9_7F4A_7C15)),
         segment_index_bytes: config.segment_index_bytes,
         index_interval_bytes: config.index_interval_bytes,
+        preallocate: config.preallocate,
     }
 }
 

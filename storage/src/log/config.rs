@@ -11,6 +11,8 @@ pub struct LogConfig {
     pub segment_index_bytes: u32,
     /// `index.interval.bytes`: log bytes between two index entries.
     pub index_interval_bytes: u32,
+    /// `preallocate`: the active segment may get room behind its last frame.
+    pub preallocate: bool,
 }
 
 impl Default for LogConfig {
@@ -21,6 +23,7 @@ impl Default for LogConfig {
             segment_ms: 7 * 24 * 3600 * 1000,
             segment_index_bytes: 10 << 20,
             index_interval_bytes: 4096,
+            preallocate: false,
         }
     }
 }

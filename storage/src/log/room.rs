@@ -1,7 +1,7 @@
 //! Room behind the last frame of the active segment: zeros, which the next frames overwrite.
 //!
 //! The sync of a file that has grown also waits for the file system's journal. If the bytes were there already, the disk only writes and
-//! flushes them, which takes half the time on ext4 and XFS.
+//! flushes them, which takes less time on ext4 and XFS. Only logs with `preallocate` get room: Kafka's tools take the zeros for damage.
 
 use std::io::IoSlice;
 
@@ -69,7 +69,9 @@ impl Room {
 impl Log {
     /// Makes room if the next rounds will probably use it. The round that begins syncs it.
     pub(super) fn make_room(&mut self) {
-        let Some(active) = self.active.as_ref().filter(|_| self.sync.log.is_some()) else { return };
+        let Some(active) = self.active.as_ref().filter(|_| self.config.preallocate && self.sync.log.is_some()) else {
+            return;
+        };
         let position = active.indexer.marks.position;
         let Some(end) = self.room.wanted(position, self.config.segment_bytes) else { return };
         let Ok(files) = active.segment.open() else { return };
@@ -166,7 +168,7 @@ mod tests {
         let (env, _) = fault_env(temp.path(), 1);
         let folder = temp.path().join("t-0");
         let mut log = create(&env, &folder);
-        log.set_config(crate::LogConfig::default());
+        log.set_config(crate::LogConfig { preallocate: true, ..crate::LogConfig::default() });
         for _ in 0..10 {
             log.append(&[sized(log.end_offset(), 1, NOW, 20_000)], NOW).unwrap();
             log.sync().unwrap();

@@ -23,7 +23,7 @@ pub(crate) fn identity() -> Identity {
 
 /// Small enough that a test rolls and indexes.
 pub(crate) fn small() -> LogConfig {
-    LogConfig { segment_bytes: 4096, index_interval_bytes: 256, ..LogConfig::default() }
+    LogConfig { segment_bytes: 4096, index_interval_bytes: 256, preallocate: true, ..LogConfig::default() }
 }
 
 /// A batch as a leader numbers it. A record for each timestamp; its value says which record it is.

@@ -1,5 +1,6 @@
 //! Bytes that a disk did not keep: a replica gets them back from another one while the others serve, and clients notice nothing.
 
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -21,12 +22,12 @@ fn segments(folder: &Path) -> Vec<PathBuf> {
     logs
 }
 
-/// Changes one bit, so many bytes before the end. The zeros behind a log's last entry do not count.
-fn flip(path: &Path, before_end: usize) {
-    let mut bytes = std::fs::read(path).expect("a file");
-    let end = bytes.iter().rposition(|byte| *byte != 0).expect("something in it") + 1;
-    bytes[end - before_end] ^= 1;
-    std::fs::write(path, bytes).expect("the file again");
+/// Changes one bit, so many bytes before the end.
+fn flip(path: &Path, before_end: u64) {
+    let file = std::fs::File::options().read(true).write(true).open(path).expect("a segment");
+    let (at, mut byte) = (file.metadata().expect("its length").len() - before_end, [0]);
+    file.read_exact_at(&mut byte, at).expect("a byte");
+    file.write_all_at(&[byte[0] ^ 1], at).expect("another byte");
 }
 
 /// How many logs a node has got from others since it was started.

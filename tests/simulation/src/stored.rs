@@ -26,8 +26,13 @@ use super::random::Random;
 const GROUP: GroupId = GroupId { topic_id: Uuid::from_u128(1), partition: 0 };
 
 /// Small, so that segments roll and their indexes fill within a run.
-const CONFIG: LogConfig =
-    LogConfig { segment_bytes: 3000, segment_ms: u64::MAX, segment_index_bytes: 1024, index_interval_bytes: 300 };
+const CONFIG: LogConfig = LogConfig {
+    segment_bytes: 3000,
+    segment_ms: u64::MAX,
+    segment_index_bytes: 1024,
+    index_interval_bytes: 300,
+    preallocate: true,
+};
 
 /// Cleans whatever can be cleaned, in several passes where there are many keys. Tombstones stay.
 const CLEANING: Config = Config {
