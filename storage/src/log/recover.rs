@@ -230,8 +230,9 @@ impl<'a> Recovery<'a> {
         let ends_here = last || matches!(scanned.outcome, Outcome::Bad(_));
         let rewritten = scanned.rewrite;
         let indexer = rescan.write_indexes(scanned, !ends_here)?;
-        // After a reboot, the frames came from the disk. Within one boot, they may be in the page cache only.
-        if self.hint.same_boot && self.out.next_index > self.applied() + 1 {
+        // After a reboot, the frames came from the disk. Within one boot, they may be in the page cache only, and so may the end of a
+        // sealed segment whose room was cut off.
+        if self.hint.same_boot && (!ends_here || self.out.next_index > self.applied() + 1) {
             self.out.unsynced.push(path);
         }
         if !ends_here {

@@ -203,6 +203,33 @@ mod tests {
     }
 
     #[test]
+    fn room_that_was_cut_off_before_a_kill_does_not_return_with_a_power_cut() {
+        for seed in 1..20 {
+            let temp = tempfile::tempdir().unwrap();
+            let (env, fs) = fault_env(temp.path(), seed);
+            let folder = temp.path().join("t-0");
+            let mut log = create(&env, &folder);
+            append(&mut log, 8);
+            log.sync_indexes().unwrap();
+            let epochs = log.reader().epochs();
+            let applied = Checkpoint {
+                applied: 8,
+                end_offset_at_applied: 8,
+                term_at_applied: 1,
+                epochs,
+                ..Checkpoint::default()
+            };
+            let hint = |same_boot| OpenHint { checkpoint: Some(applied.clone()), same_boot };
+            log.begin_segment(NOW).unwrap();
+            fs.kill();
+            let (mut log, _) = open(&env, &folder, hint(true)).unwrap();
+            append(&mut log, 2);
+            fs.crash().unwrap();
+            assert_eq!(open(&env, &folder, hint(false)).unwrap().0.end_offset(), 10, "seed {seed}");
+        }
+    }
+
+    #[test]
     fn what_was_written_into_room_in_part_is_cut() {
         let temp = tempfile::tempdir().unwrap();
         let (env, fs) = fault_env(temp.path(), 1);
