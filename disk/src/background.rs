@@ -138,6 +138,11 @@ impl Idle {
     }
 }
 
+/// Whether the calling thread is a background thread, so that nobody waits while it works.
+pub fn is_this_thread() -> bool {
+    QUOTA.with_borrow(Option::is_some)
+}
+
 /// Yields the processor, if that is due. Long background work calls this regularly.
 ///
 /// A thread that wakes up preempts one of the idle policy. But a thread that Linux moves over from another

@@ -13,6 +13,19 @@ const READ_BYTES: u64 = 1 << 20;
 
 /// The next committed entries from `first` on. They end before the first open transaction, because nobody knows yet whether that counts.
 pub(crate) fn read(partition: &Partition, first: u64) -> Result<Vec<Entry>, String> {
+    decided(partition, first, |reader, until| reader.read_entries(first, until, READ_BYTES))
+}
+
+/// The same for a stage that is far behind. A piece fits into the processor's cache, and keeps the disk from other work only for a moment.
+pub(crate) fn read_piece(partition: &Partition, first: u64) -> Result<Vec<Entry>, String> {
+    decided(partition, first, |reader, until| reader.read_piece(first, until))
+}
+
+fn decided(
+    partition: &Partition,
+    first: u64,
+    read: impl FnOnce(&LogReader, u64) -> leat_storage::Result<Vec<Bytes>>,
+) -> Result<Vec<Entry>, String> {
     let Some(reader) = partition.reader() else { return Ok(Vec::new()) };
     let until = partition.applied() + 1;
     if first >= until {
@@ -20,7 +33,7 @@ pub(crate) fn read(partition: &Partition, first: u64) -> Result<Vec<Entry>, Stri
     }
     // This is read after the end: then it has all open transactions before that end.
     let first_open = partition.first_open();
-    let frames = reader.read_entries(first, until, READ_BYTES).map_err(|error| error.to_string())?;
+    let frames = read(&reader, until).map_err(|error| error.to_string())?;
     let is_decided = |frame: &Bytes| {
         let header = BatchHeader::parse(frame);
         header.is_ok_and(|header| header.is_entry() || header.base_offset < first_open)

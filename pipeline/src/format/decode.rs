@@ -2,7 +2,7 @@
 
 use super::json::Fields;
 use super::scalar::Reading;
-use super::{Layout, PLAIN_MAX, Plain, Rejected, delimited, direct, json, kafka};
+use super::{Layout, PLAIN_MAX, Plain, Rejected, Unread, delimited, direct, json, kafka};
 use crate::plan::{Format, From as Place, Source};
 use leat_protocol::records::RecordRef;
 use leat_values::value::{Type, Value};
@@ -88,6 +88,26 @@ impl Decoder {
         layout: &mut Layout,
         row: &mut [Plain<'a>; PLAIN_MAX],
     ) -> Option<()> {
+        self.plain_beside_value(record, row)?;
+        direct::read_plain(record.value?, record.from_value, &self.value.fields, self.reading, layout, row)
+    }
+
+    /// Prepares a record for [`Decoder::decode_all`]. `None` if it is out of the ordinary.
+    #[inline(always)]
+    pub(crate) fn prepare<'a>(&self, record: &RecordRef<'a>, row: &mut Unread<'a>) -> Option<()> {
+        (row.offset, row.timestamp) = (record.offset, record.timestamp);
+        row.begin(record.value?, record.from_value)?;
+        self.plain_beside_value(record, &mut row.columns)
+    }
+
+    /// [`Decoder::decode_plain`] for many records at once. Returns how many of the first ones it has read: none only if the first one is out of the ordinary.
+    pub(crate) fn decode_all(&self, rows: &mut [Unread<'_>], layout: &mut Layout) -> usize {
+        direct::read_all(rows, &self.value.fields, self.reading, layout)
+    }
+
+    /// Reads the columns of the key and of the record itself.
+    #[inline(always)]
+    fn plain_beside_value<'a>(&self, record: &RecordRef<'a>, row: &mut [Plain<'a>; PLAIN_MAX]) -> Option<()> {
         for field in self.key.fields.iter() {
             if let Some(key) = record.key {
                 *row.get_mut(field.row)? = kafka::plain(key, &field.of)?;
@@ -96,7 +116,7 @@ impl Decoder {
         for (at, ..) in &self.record {
             *row.get_mut(*at)? = Plain::Int(record.timestamp);
         }
-        direct::read_plain(record.value?, record.from_value, &self.value.fields, self.reading, layout, row)
+        Some(())
     }
 
     /// Whether a column is a header.

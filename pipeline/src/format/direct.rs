@@ -5,7 +5,7 @@
 
 use super::json::Fields;
 use super::layout::{Layout, Next};
-use super::plain::{PLAIN_MAX, Plain, Taken};
+use super::plain::{PLAIN_MAX, Plain, Taken, Unread};
 use super::scalar::{self, Reading};
 use super::word;
 use crate::plan::Timestamps;
@@ -30,7 +30,14 @@ pub(super) fn read_plain<'a>(
     layout.read(bytes.len(), on, row).or_else(|| read_anew(bytes, fields, reading, layout, row))
 }
 
-/// The same for an object that is not written as the last one.
+/// The same for many objects. Returns how many of the first ones it has read: none only if the first one is not plain.
+pub(super) fn read_all(rows: &mut [Unread<'_>], fields: &Fields, reading: Reading, layout: &mut Layout) -> usize {
+    let fit = layout.read_all(rows);
+    let next = rows.get_mut(fit).and_then(|row| read_anew(row.value, fields, reading, layout, &mut row.columns));
+    fit + usize::from(next.is_some())
+}
+
+/// Reads an object that is not written as the last one.
 #[inline(never)]
 fn read_anew<'a>(
     bytes: &'a [u8],
@@ -310,6 +317,37 @@ mod tests {
             let reading = Reading { timestamps, casts, null_if_wrong };
             if let (general, Some(direct)) = both(&text, &fields(without_case), reading) {
                 prop_assert_eq!(general.as_deref().map(bits), Ok(bits(&direct)), "{}", String::from_utf8_lossy(&text));
+            }
+        }
+
+        #[test]
+        fn objects_that_are_read_together_are_what_each_is_alone(
+            usual in prop::collection::vec(prop_oneof![8 => "[1-9][0-9]{0,9}", 1 => value()], 1..40),
+            name in "f[0-6]|other",
+        ) {
+            let reading = Reading { timestamps: Timestamps::Number, casts: Casts::Ksql, null_if_wrong: false };
+            let (fields, mut layout) = (fields(false), Layout::default());
+            let object = |(at, value)| format!(r#"{{"f0":"user-{at}","{name}":{value},"more":"x","f3":{at}.5}}"#);
+            let objects: Vec<String> = usual.iter().enumerate().map(object).collect();
+            let all = objects.concat();
+            let mut at = 0;
+            while at < objects.len() {
+                let mut on = &all.as_bytes()[objects[..at].concat().len()..];
+                let mut rows = vec![Unread::default(); objects.len() - at];
+                for (row, object) in rows.iter_mut().zip(&objects[at..]) {
+                    row.begin(&on[..object.len()], on).unwrap();
+                    on = &on[object.len()..];
+                }
+                let read = read_all(&mut rows, &fields, reading, &mut layout);
+                for row in &rows[..read] {
+                    let general = both(row.value, &fields, reading).0.unwrap();
+                    prop_assert_eq!(bits(&row.columns.map(Plain::to_value)), bits(&general[..PLAIN_MAX]));
+                }
+                if read == 0 {
+                    let (text, mut row) = (rows[0].value, [Plain::Null; PLAIN_MAX]);
+                    prop_assert_eq!(read_anew(text, &fields, reading, &mut layout, &mut row), None);
+                }
+                at += read.max(1);
             }
         }
     }

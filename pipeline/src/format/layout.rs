@@ -7,7 +7,7 @@
 //! So a comparison or two take the reader from one value to the next. Anything else is left to the reader in `direct`.
 
 use super::direct;
-use super::plain::{PLAIN_MAX, Plain, Taken as _};
+use super::plain::{PLAIN_MAX, Plain, Taken as _, Unread};
 use super::word::{self, sixteen};
 use wide::u8x16;
 
@@ -65,41 +65,40 @@ impl Layout {
         }
         let (mut rest, behind) = (on, on.len().checked_sub(len)?);
         for gap in &self.gaps {
-            let same = sixteen(rest).cmp_eq(gap.first).move_mask();
-            if same & gap.mask != gap.mask || (gap.len > 16 && !rest.get(16..)?.starts_with(&gap.rest)) {
-                return None;
+            rest = gap.pass(rest)?;
+            if let Next::End = gap.next {
+                return (rest.len() == behind).then_some(());
             }
-            rest = rest.get(gap.len..)?;
-            let column = |column: usize| column % PLAIN_MAX;
-            let after = match gap.next {
-                Next::Text(to) => quoted(rest).and_then(|(text, is_ascii, after)| {
-                    row[column(to)] = Plain::text(text, is_ascii)?;
-                    Some(after)
-                }),
-                Next::Int(to) => word::int(rest).map(|(int, after)| {
-                    row[column(to)] = Plain::Int(int);
-                    after
-                }),
-                Next::Integer(to) => word::int(rest).and_then(|(int, after)| {
-                    row[column(to)] = Plain::Int(i32::try_from(int).ok()?.into());
-                    Some(after)
-                }),
-                Next::Double(to) => word::double(rest).map(|(double, after)| {
-                    row[column(to)] = Plain::Double(double);
-                    after
-                }),
-                Next::Skipped if rest.first() == Some(&b'"') => quoted(rest).map(|(_, _, after)| after),
-                Next::Skipped => word::skip_number(rest),
-                Next::Boolean(_) => None,
-                Next::End => return (rest.len() == behind).then_some(()),
-                Next::Other => return None,
-            };
-            rest = match after {
-                Some(after) => after,
-                None => other(rest, gap.next, row)?,
-            };
+            rest = value(rest, gap.next, row)?;
         }
         None
+    }
+
+    /// Reads the objects of many rows. Returns how many of the first ones are written as the last one.
+    ///
+    /// In one object, each value begins where the one before it ends, so a processor waits for each end. This reads the first value of all objects,
+    /// then the second one, and a processor works on several of them at once.
+    #[inline(never)]
+    pub(super) fn read_all(&self, mut rows: &mut [Unread<'_>]) -> usize {
+        if self.is_unfit {
+            return 0;
+        }
+        for gap in &self.gaps {
+            // Each arm becomes a loop that knows its kind of value.
+            let fit = match gap.next {
+                Next::Skipped => gap.read_each(rows, Next::Skipped),
+                Next::Text(to) => gap.read_each(rows, Next::Text(to)),
+                Next::Int(to) => gap.read_each(rows, Next::Int(to)),
+                Next::Double(to) => gap.read_each(rows, Next::Double(to)),
+                Next::End => {
+                    let ends = |row: &&Unread<'_>| gap.pass(row.rest).is_some_and(|rest| rest.len() == row.behind);
+                    return rows.iter().take_while(ends).count();
+                }
+                next => gap.read_each(rows, next),
+            };
+            rows = &mut rows[..fit];
+        }
+        0
     }
 
     /// Forgets the last object, since another one is read.
@@ -121,6 +120,58 @@ impl Layout {
             self.is_unfit = self.gaps.iter().any(|gap| matches!(gap.next, Next::Other));
         }
     }
+}
+
+impl Gap {
+    /// What follows the gap, if a text begins with it.
+    #[inline(always)]
+    fn pass<'a>(&self, text: &'a [u8]) -> Option<&'a [u8]> {
+        let same = sixteen(text).cmp_eq(self.first).move_mask();
+        if same & self.mask != self.mask || (self.len > 16 && !text.get(16..)?.starts_with(&self.rest)) {
+            return None;
+        }
+        text.get(self.len..)
+    }
+
+    /// Reads the gap and the value behind it in each row. Returns how many of the first rows have them.
+    #[inline(always)]
+    fn read_each(&self, rows: &mut [Unread<'_>], next: Next) -> usize {
+        for (at, row) in rows.iter_mut().enumerate() {
+            let Some(text) = self.pass(row.rest) else { return at };
+            let Some(rest) = value(text, next, &mut row.columns) else { return at };
+            row.rest = rest;
+        }
+        rows.len()
+    }
+}
+
+/// Reads the value that a text begins with, and returns what follows it.
+#[inline(always)]
+fn value<'a>(text: &'a [u8], next: Next, row: &mut [Plain<'a>; PLAIN_MAX]) -> Option<&'a [u8]> {
+    let column = |column: usize| column % PLAIN_MAX;
+    let after = match next {
+        Next::Text(to) => quoted(text).and_then(|(text, is_ascii, after)| {
+            row[column(to)] = Plain::text(text, is_ascii)?;
+            Some(after)
+        }),
+        Next::Int(to) => word::int(text).map(|(int, after)| {
+            row[column(to)] = Plain::Int(int);
+            after
+        }),
+        Next::Integer(to) => word::int(text).and_then(|(int, after)| {
+            row[column(to)] = Plain::Int(i32::try_from(int).ok()?.into());
+            Some(after)
+        }),
+        Next::Double(to) => word::double(text).map(|(double, after)| {
+            row[column(to)] = Plain::Double(double);
+            after
+        }),
+        Next::Skipped if text.first() == Some(&b'"') => quoted(text).map(|(_, _, after)| after),
+        Next::Skipped => word::skip_number(text),
+        Next::Boolean(_) => None,
+        Next::End | Next::Other => return None,
+    };
+    after.or_else(|| other(text, next, row))
 }
 
 /// Reads a value that is not as most are: null, a boolean, a number with many digits, or anything that nobody wants. Returns what follows it.

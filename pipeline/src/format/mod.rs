@@ -17,7 +17,7 @@ mod word;
 pub use decode::{Decoder, Header, Input};
 pub use encode::{encode, encode_alone};
 pub(crate) use layout::Layout;
-pub(crate) use plain::{PLAIN_MAX, Plain};
+pub(crate) use plain::{PLAIN_MAX, Plain, Unread};
 pub use shown::to_json;
 pub(crate) use word::few_bytes;
 

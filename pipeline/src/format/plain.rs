@@ -39,6 +39,29 @@ impl Plain<'_> {
     }
 }
 
+/// A record that is read together with others, and its columns so far.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Unread<'a> {
+    pub(crate) offset: i64,
+    pub(crate) timestamp: i64,
+    pub(crate) columns: [Plain<'a>; PLAIN_MAX],
+    pub(super) value: &'a [u8],
+    /// What is not read yet of the value, and all that follows it in memory.
+    pub(super) rest: &'a [u8],
+    /// How many bytes follow the value.
+    pub(super) behind: usize,
+}
+
+impl<'a> Unread<'a> {
+    /// Begins to read a value. `on` is all that is in memory from the value on.
+    #[inline(always)]
+    pub(super) fn begin(&mut self, value: &'a [u8], on: &'a [u8]) -> Option<()> {
+        (self.value, self.rest, self.behind) = (value, on, on.len().checked_sub(value.len())?);
+        self.columns.fill(Plain::Null);
+        Some(())
+    }
+}
+
 /// What the field of a record becomes.
 pub(super) trait Taken<'a>: Sized {
     /// A text; `None` if it is no UTF-8.

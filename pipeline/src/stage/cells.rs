@@ -33,7 +33,7 @@ impl Cells {
 
     /// The cell of the group with these values. If there is none, `new` makes one for a key of so many bytes, unless the key is long. The
     /// scratch is for long keys.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn of_values<'a>(
         &mut self,
         values: impl Iterator<Item = &'a Plain<'a>> + Clone,
@@ -89,7 +89,7 @@ impl Short {
     }
 
     /// The bytes that [`put_plain`] writes for values.
-    #[inline]
+    #[inline(always)]
     fn of_values<'a>(values: impl Iterator<Item = &'a Plain<'a>>) -> Option<Short> {
         let mut key = Short::default();
         for value in values {

@@ -60,14 +60,17 @@ pub(crate) struct Open<'a> {
 }
 
 impl Pane {
-    /// The cell of the group with these values. `None` if the group is new and its key is long.
-    #[inline]
+    /// The cell of the group with these values. `None` if one of them is null, or if the group is new and its key is long.
+    #[inline(always)]
     pub(crate) fn cell<'a>(
         &mut self,
         calls: &[Call],
         values: impl Iterator<Item = &'a Plain<'a>> + Clone,
         scratch: &mut Vec<u8>,
     ) -> Option<&mut Cell> {
+        if values.clone().any(|value| matches!(value, Plain::Null)) {
+            return None;
+        }
         let Pane { cells, bytes } = self;
         cells.of_values(values, scratch, |len| {
             let cell = Cell::new(calls);

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use leat_protocol::records::BatchHeader;
 
+use super::range::PIECE;
 use super::{FileRange, LogReader, Opened, place_of_index};
 use crate::error::{Error, Result};
 use crate::log::View;
@@ -10,13 +11,21 @@ use crate::segment::index;
 use crate::segment::name::Part;
 use crate::segment::scan;
 
+/// How a range gets into memory.
+type Read = fn(&FileRange) -> Result<Bytes>;
+
 impl LogReader {
     /// The frames of entries `first..until`, as many as fit `max_bytes` but at least one. One read for each segment.
     pub fn read_entries(&self, first: u64, until: u64, max_bytes: u64) -> Result<Vec<Bytes>> {
-        self.look(|view| self.read_entries_in(view, first, until, max_bytes))
+        self.look(|view| self.read_entries_in(view, first, until, max_bytes, FileRange::read_once))
     }
 
-    fn read_entries_in(&self, view: &View, first: u64, until: u64, max_bytes: u64) -> Result<Vec<Bytes>> {
+    /// The same for a reader that goes through a long log beside other work: a small piece at a time, while the disk reads the next one.
+    pub fn read_piece(&self, first: u64, until: u64) -> Result<Vec<Bytes>> {
+        self.look(|view| self.read_entries_in(view, first, until, PIECE, FileRange::read_piece))
+    }
+
+    fn read_entries_in(&self, view: &View, first: u64, until: u64, max_bytes: u64, read: Read) -> Result<Vec<Bytes>> {
         let next = self.next_index();
         if first < view.first_index || first > next {
             return Err(Error::IndexOutOfRange { index: first, first: view.first_index, next });
@@ -33,7 +42,7 @@ impl LogReader {
             // Some entries may be quarantined: then this segment begins after `at`, or ends before it.
             let there = segment.header()?.first_index <= at;
             let taken = match there {
-                true => self.open(segment)?.take_entries(at, until, left, frames.is_empty(), &mut frames)?,
+                true => self.open(segment)?.take_entries(at, until, left, read, &mut frames)?,
                 false => Taken { count: 0, bytes: 0, at_end: true },
             };
             if taken.count == 0 && taken.at_end && frames.is_empty() {
@@ -112,14 +121,7 @@ struct Taken {
 }
 
 impl Opened {
-    fn take_entries(
-        &self,
-        first: u64,
-        until: u64,
-        max_bytes: u64,
-        at_least_one: bool,
-        out: &mut Vec<Bytes>,
-    ) -> Result<Taken> {
+    fn take_entries(&self, first: u64, until: u64, max_bytes: u64, read: Read, out: &mut Vec<Bytes>) -> Result<Taken> {
         let entries = self.segment.entries(&self.files, &self.extent)?;
         let segment_first = self.segment.header()?.first_index;
         let count = self.extent.entries as u64;
@@ -136,7 +138,7 @@ impl Opened {
         let within = (to - from) as usize;
         let fits = |n: usize| u64::from(end_of(from + n as u64).saturating_sub(begin)) <= max_bytes;
         let mut take = index::partition_point(within, fits) as u64;
-        if take == 0 && at_least_one {
+        if take == 0 && out.is_empty() {
             take = 1;
         }
         if take == 0 {
@@ -153,7 +155,7 @@ impl Opened {
             ));
         }
         let len = end - begin;
-        let bytes = FileRange::new(self, &entries, begin, len).read_once()?;
+        let bytes = read(&FileRange::new(self, &entries, begin, len))?;
         for n in from..from + take {
             let at = index::entry_at(&entries, n as usize).0;
             out.push(bytes.slice((at - begin) as usize..(end_of(n) - begin) as usize));

@@ -1,6 +1,7 @@
 //! A range of a log file, to be sent by `sendfile` or read. First its checksums are verified, and the offsets and terms that they do not cover.
 
 use std::io;
+use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 
@@ -19,6 +20,9 @@ use crate::segment::{Segment, index, scan};
 
 /// Distance between the bytes that are probed to guess whether a range is in the page cache: the kernel's usual readahead.
 const PROBE_EVERY: u64 = 128 << 10;
+
+/// The most that the disk reads at once for a reader beside other work. A sync that comes meanwhile waits for it.
+pub(super) const PIECE: u64 = 256 << 10;
 
 /// Whole batches in a file that is held open.
 #[derive(Debug, Clone)]
@@ -77,6 +81,29 @@ impl FileRange {
             self.advise(Advice::DontNeed);
         }
         bytes
+    }
+
+    /// Reads the range for a reader that goes on behind it, and lets the disk read the next piece meanwhile.
+    ///
+    /// The kernel reads ahead by itself, in far larger pieces, only if a read misses the page cache. So each piece is asked for before it is read.
+    pub(super) fn read_piece(&self) -> Result<Bytes> {
+        let end = self.position + u64::from(self.len);
+        for from in (self.position..end).step_by(PIECE as usize) {
+            let to = end.min(from + PIECE);
+            self.advise_on(from..to, Advice::WillNeed);
+            if to < end {
+                // This waits for the piece. The read of the whole range reports an error.
+                let _ = self.file.read_at(&mut [0], to - 1);
+            }
+        }
+        let bytes = self.read_to_bytes()?;
+        self.advise_on(end..end + PIECE, Advice::WillNeed);
+        // If the disk reads the next piece, it has read those before it too. Sometimes it is faster than this question, so several are dropped at once.
+        // This one stays: the check of the next piece reads its last header.
+        if self.byte_is_resident(end + PIECE - 1) == Some(false) {
+            self.advise_on(self.position.saturating_sub(8 * PIECE)..self.position, Advice::DontNeed);
+        }
+        Ok(bytes)
     }
 
     /// Reads the range into the page cache and checks it, even if this process wrote it: the disk may not have kept it.
@@ -155,15 +182,16 @@ impl FileRange {
         };
         let mut position = self.position;
         while position < last {
-            if !self.byte_is_resident(position) {
+            if self.byte_is_resident(position) != Some(true) {
                 return false;
             }
             position += PROBE_EVERY;
         }
-        self.byte_is_resident(last)
+        self.byte_is_resident(last) == Some(true)
     }
 
-    fn byte_is_resident(&self, position: u64) -> bool {
+    /// `None` if the file ends before it.
+    fn byte_is_resident(&self, position: u64) -> Option<bool> {
         let mut byte = [0];
         let read = rustix::io::preadv2(
             self.file.as_fd(),
@@ -172,10 +200,10 @@ impl FileRange {
             ReadWriteFlags::NOWAIT,
         );
         match read {
-            Ok(read) => read == 1,
+            Ok(read) => (read == 1).then_some(true),
             // If the file system can't tell, assume that it is: the read then blocks if it has to.
-            Err(rustix::io::Errno::OPNOTSUPP) => true,
-            Err(_) => false,
+            Err(rustix::io::Errno::OPNOTSUPP) => Some(true),
+            Err(_) => Some(false),
         }
     }
 
@@ -185,8 +213,12 @@ impl FileRange {
     }
 
     fn advise(&self, advice: Advice) {
-        let Some(len) = std::num::NonZeroU64::new(self.len.into()) else { return };
-        if let Err(error) = fadvise(self.file.as_fd(), self.position, Some(len), advice) {
+        self.advise_on(self.position..self.position + u64::from(self.len), advice);
+    }
+
+    fn advise_on(&self, bytes: Range<u64>, advice: Advice) {
+        let Some(len) = std::num::NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) else { return };
+        if let Err(error) = fadvise(self.file.as_fd(), bytes.start, Some(len), advice) {
             tracing::debug!(%error, ?advice, "the kernel refused advice about the page cache");
         }
     }
@@ -216,5 +248,35 @@ mod tests {
         assert!(!range.is_resident(), "it was not");
         range.read_to_bytes().unwrap();
         assert!(range.is_resident());
+    }
+
+    #[test]
+    fn pieces_are_the_entries_and_do_not_stay_in_memory_unless_they_were_there() {
+        let temp = tempfile::tempdir().unwrap();
+        let mut log = create(&Env::default(), &temp.path().join("t-0"));
+        let batches: Vec<_> =
+            (0..90).map(|at| sized(at, 1, NOW, if at % 30 == 7 { 700_000 } else { 100_000 })).collect();
+        log.append(&batches, NOW).unwrap();
+        log.sync().unwrap();
+        let reader = log.reader();
+        let read_all = || {
+            let mut read = Vec::new();
+            while read.len() < batches.len() {
+                let piece = reader.read_piece(reader.first_index() + read.len() as u64, u64::MAX).unwrap();
+                assert!(piece.len() == 1 || piece.concat().len() as u64 <= PIECE);
+                read.extend(piece);
+            }
+            assert!(read == batches);
+        };
+        let range = reader.read(0, i64::MAX, u32::MAX, true).unwrap().ranges.remove(0);
+        read_all();
+        assert!(range.is_resident(), "it was there");
+        range.file.forget().unwrap();
+        if range.is_resident() {
+            eprintln!("skipped: this file system lives in memory");
+            return;
+        }
+        read_all();
+        assert!(!range.is_resident(), "it was not");
     }
 }

@@ -45,7 +45,8 @@ impl Live<'_> {
             }
             let applied = partition.applied();
             let log = partition.clone();
-            let read = move |operator: &mut Operator| log::read(&log, operator.next());
+            let read = if self.pace == Pace::Behind { log::read_piece } else { log::read };
+            let read = move |operator: &mut Operator| read(&log, operator.next());
             let pace = self.work_pace();
             let read = self.task.work(&mut self.operator, pace, read).await;
             let mut entries = read?.map_err(Ended::Stopped)?.into_iter();
@@ -64,10 +65,12 @@ impl Live<'_> {
             if pace != before {
                 self.show();
             }
+            // Only once: the entries have to end, so that the checks around this loop have their turn.
+            let mut reads_on = pace == Pace::Behind;
             while entries.len() > 0 {
                 self.room(epoch).await?;
                 let then;
-                (then, entries) = self.apply(entries).await?;
+                (then, entries) = self.apply(entries, std::mem::take(&mut reads_on)).await?;
                 match then {
                     Then::Nothing => {}
                     Then::Save(savepoint) => self.save_part(savepoint, epoch).await?,

@@ -10,10 +10,15 @@ use leat_pipeline::stage::{Emission, Target};
 use tokio::task::spawn_blocking;
 
 use super::{Ended, Live, Pace, Task};
+use crate::pipelines::log;
 use leat_disk::background::{self, Lent};
 
 /// How long entries are applied at a time.
 const LENGTH: Duration = Duration::from_millis(2);
+
+/// How much of a backlog a background thread reads and applies before it returns to the task. A change of threads costs as much as hundreds of rows.
+const BACKLOG_BYTES: usize = 4 << 20;
+const BACKLOG_EMISSIONS: usize = 1024;
 
 /// How long a stage works on in idle time after it has caught up: the last results of a backfill come at once, and may be many.
 const CALMS: Duration = Duration::from_secs(1);
@@ -92,18 +97,34 @@ impl Live<'_> {
     }
 
     /// Applies entries until something has to be done before the next one. Returns that, and the remaining entries.
-    pub(super) async fn apply(&mut self, mut entries: IntoIter<Entry>) -> Result<(Then, IntoIter<Entry>), Ended> {
+    /// If it `reads_on`, it may apply more of the log behind them.
+    pub(super) async fn apply(
+        &mut self,
+        mut entries: IntoIter<Entry>,
+        reads_on: bool,
+    ) -> Result<(Then, IntoIter<Entry>), Ended> {
         let base_bytes = self.task.server.config().leat_pipeline_base_bytes;
         if let Some(results) = self.lanes.get(&Target::Output(self.task.role.partition)) {
             self.operator.heard_taken(results.taken());
         }
+        let backlog = reads_on.then(|| self.task.partition.clone());
         let work = move |operator: &mut Operator| {
-            let mut out: Vec<Emission> = Vec::new();
-            let done = turn(&mut entries, |entry| match operator.apply(entry, &mut out) {
-                Ok(Then::Nothing) if !operator.is_base_due(base_bytes) => ControlFlow::Continue(()),
-                then => ControlFlow::Break(then),
-            });
-            (done, out, entries)
+            let (mut out, mut bytes) = (Vec::<Emission>::new(), 0);
+            loop {
+                let (applied, then) = turn(&mut entries, |entry| match operator.apply(entry, &mut out) {
+                    Ok(Then::Nothing) if !operator.is_base_due(base_bytes) => ControlFlow::Continue(()),
+                    then => ControlFlow::Break(then),
+                });
+                bytes += applied;
+                let goes_on = then.is_none() && entries.len() == 0 && applied > 0 && background::is_this_thread();
+                match &backlog {
+                    Some(log) if goes_on && bytes < BACKLOG_BYTES && out.len() < BACKLOG_EMISSIONS => {
+                        // The task's next read reports an error.
+                        entries = log::read_piece(log, operator.next()).unwrap_or_default().into_iter();
+                    }
+                    _ => return ((bytes, then), out, entries),
+                }
+            }
         };
         let may_wait = self.may_wait();
         if may_wait {

@@ -24,6 +24,8 @@ use leat_values::value::Value;
 pub(super) struct PlainRows {
     pub(super) plan: Arc<Plan>,
     pub(super) columns: Columns,
+    /// How many rows are read together next, if they are only added up.
+    pub(super) together: usize,
 }
 
 #[derive(Debug)]
@@ -83,7 +85,7 @@ impl PlainRows {
         let only_sums = is_simple && aggregate.calls.iter().all(Accumulator::is_sum);
         let layout = Layout::default();
         let columns = Columns { layout, time, keys, arguments, used, row, has_expressions, only_sums };
-        Some(Box::new(PlainRows { plan: plan.clone(), columns }))
+        Some(Box::new(PlainRows { plan: plan.clone(), columns, together: 1 }))
     }
 }
 
@@ -164,7 +166,7 @@ impl SourceStage {
         record: &RecordRef<'_>,
         out: &mut Vec<Emission>,
     ) -> Result<bool, Stopped> {
-        let PlainRows { plan, columns } = rows;
+        let PlainRows { plan, columns, .. } = rows;
         let Body::Aggregate(aggregate) = &plan.body else { return Ok(false) };
         let mut row = [Plain::Null; PLAIN_MAX];
         if self.decoder.decode_plain(record, &mut columns.layout, &mut row).is_none() {
@@ -232,8 +234,8 @@ mod tests {
         panic!("no pipeline: {select}")
     }
 
-    /// Rows of all kinds, again and again, later each time.
-    fn batch() -> bytes::Bytes {
+    /// Rows of all kinds, again and again, later each time. Each is followed by so many `alike` rows that are written in one way.
+    fn batch(alike: usize) -> bytes::Bytes {
         let rows: [&[u8]; 16] = [
             br#"{"id":1,"user":"ann","v":1.25,"at":T}"#,
             br#"{"id":2,"user":"bob","v":0.1,"at":T}"#,
@@ -253,19 +255,28 @@ mod tests {
             b"no JSON",
         ];
         let mut builder = Builder::new(Compression::None, None);
-        for at in 0..600_usize {
-            let time = (1_000_000 + at * 97 - at % 7 * 900).to_string();
-            let row = String::from_utf8_lossy(rows[at * 7 % 16]).replace('T', &time).into_bytes();
-            let row = if at % 16 == 2 { rows[14].to_vec() } else { row };
-            let key: Option<&[u8]> = [Some(&b"x"[..]), Some(b"y"), None, Some(b"\xff")][at % 4];
-            builder.push(time.parse().unwrap(), key, (at % 50 > 0).then_some(&row), &[]);
+        for number in 0..600 * (alike + 1) {
+            let (at, is_alike) = (number / (alike + 1), number % (alike + 1) > 0);
+            let time = (1_000_000 + at * 97 - number % 7 * 900).to_string();
+            let row = rows[if is_alike { number % 3 } else { at * 7 % 16 }];
+            let row = if row == rows[14] {
+                row.to_vec()
+            } else {
+                String::from_utf8_lossy(row).replace('T', &time).into_bytes()
+            };
+            let key: Option<&[u8]> =
+                [Some(&b"x"[..]), Some(b"y"), None, Some(b"\xff")][if is_alike { number % 2 } else { at % 4 }];
+            builder.push(time.parse().unwrap(), key, (is_alike || at % 50 > 0).then_some(&row), &[]);
         }
         builder.finish().unwrap()
     }
 
     #[test]
     fn plain_rows_count_as_rows_of_values_do() {
-        let batch = batch();
+        [0, 4, 36].into_iter().for_each(|alike| count_alike(&batch(alike)));
+    }
+
+    fn count_alike(batch: &bytes::Bytes) {
         for select in [
             "SELECT user, COUNT(*) AS n, SUM(v) AS s FROM s WINDOW TUMBLING (SIZE 2 SECONDS, GRACE PERIOD 1 SECOND) GROUP BY user EMIT FINAL",
             "SELECT user, id, AVG(v) AS a, MAX(user) AS m FROM s WINDOW HOPPING (SIZE 3 SECONDS, ADVANCE BY 1 SECOND) GROUP BY user, id EMIT ON TIME",
@@ -283,21 +294,21 @@ mod tests {
             assert!(plain.plain.is_some(), "{select}");
             general.plain = None;
             let [mut sent, mut expected, mut of_sums] = [Vec::new(), Vec::new(), Vec::new()];
-            let mut each = RecordIter::new(check(&batch).unwrap(), &batch, 1 << 20).unwrap();
+            let mut each = RecordIter::new(check(batch).unwrap(), batch, 1 << 20).unwrap();
             while let Some(record) = each.next_ref() {
                 let record = record.unwrap();
                 plain.record(&record, &mut sent).unwrap();
                 general.record(&record, &mut expected).unwrap();
                 assert_eq!(plain.counts(), general.counts(), "{select}: {record:?}");
             }
-            let all = RecordIter::new(check(&batch).unwrap(), &batch, 1 << 20).unwrap();
+            let all = RecordIter::new(check(batch).unwrap(), batch, 1 << 20).unwrap();
             let (mut each, mut others) = (all.refs(), 0);
             while let Some(record) = summed.add_up(&mut each) {
                 summed.record(&record.unwrap(), &mut of_sums).unwrap();
                 others += 1;
             }
             let only_sums = plain.plain.as_ref().is_some_and(|rows| rows.columns.only_sums);
-            assert_eq!(others < 600, only_sums, "{select}: {others}");
+            assert_eq!(others < all.header().records_count, only_sums, "{select}: {others}");
             let states =
                 [(plain, &mut sent), (general, &mut expected), (summed, &mut of_sums)].map(|(mut stage, out)| {
                     let mut state = Vec::new();
@@ -308,6 +319,24 @@ mod tests {
             assert!(sent.len() > 100, "{select}: {}", sent.len());
             assert_eq!((&sent, &states[0]), (&expected, &states[1]), "{select}");
             assert_eq!((&of_sums, &states[2]), (&expected, &states[1]), "{select}");
+        }
+    }
+
+    #[test]
+    fn rows_before_a_broken_record_count_and_the_error_follows() {
+        let plan = plan("SELECT user, COUNT(*) AS n FROM s WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY user EMIT FINAL");
+        for whole in 30..70 {
+            let mut builder = Builder::new(Compression::None, None);
+            (0..whole).for_each(|_| builder.push(1_000_000, None, Some(br#"{"user":"ann","at":1000000}"#), &[]));
+            let batch = builder.finish().unwrap();
+            let mut header = check(&batch).unwrap();
+            header.records_count += 1;
+            let all = RecordIter::new(header, &batch, 1 << 20).unwrap();
+            let (mut stage, mut each) = (SourceStage::new(plan.clone(), 0, 3, 1_000_000, 7).unwrap(), all.refs());
+            while let Ok(record) = stage.add_up(&mut each).expect("an error comes first") {
+                stage.record(&record, &mut Vec::new()).unwrap();
+            }
+            assert_eq!(stage.counts().applied, whole);
         }
     }
 }

@@ -3,14 +3,19 @@
 //! Each takes a few steps from the record to the sums. What it changes for all of the stage is noted once for many rows. So whatever closes or
 //! shows a window, is late or is out of the ordinary is left to others before anything has changed.
 
+use std::iter::once;
+
 use leat_protocol::records::{BatchError, RecordRef, RecordRefs};
 
 use super::plain::PlainRows;
 use super::{Groups, SourceStage};
-use crate::format::{PLAIN_MAX, Plain};
+use crate::format::{Decoder, PLAIN_MAX, Plain, Unread};
 use crate::plan::{Body, Emit};
 use crate::stage::panes::Open;
 use crate::time::NEVER;
+
+/// The most rows that are read together.
+const TOGETHER: usize = 16;
 
 impl SourceStage {
     /// Adds up the next rows of a batch. Returns the first record that needs more than that.
@@ -23,7 +28,7 @@ impl SourceStage {
 
     fn add_rows<'a>(
         &mut self,
-        PlainRows { plan, columns }: &mut PlainRows,
+        PlainRows { plan, columns, together }: &mut PlainRows,
         each: &mut RecordRefs<'a>,
     ) -> Option<Result<RecordRef<'a>, BatchError>> {
         let Body::Aggregate(aggregate) = &plan.body else { return each.next() };
@@ -47,43 +52,53 @@ impl SourceStage {
 
         let (mut count, mut assigned, mut first, mut last) = (0, 0, i64::MAX, NEVER);
         let mut open: Option<Open<'_>> = None;
-        let next = loop {
-            let record = match each.next() {
-                Some(Ok(record)) => record,
-                other => break other,
-            };
-            if count == room {
-                break Some(Ok(record));
-            }
-            let mut row = [Plain::Null; PLAIN_MAX];
-            if self.decoder.decode_plain(&record, &mut columns.layout, &mut row).is_none() {
-                break Some(Ok(record));
-            }
-            let time = match columns.time.map(|at| row[at % PLAIN_MAX]) {
-                Some(Plain::Int(time)) => time,
-                Some(_) => break Some(Ok(record)),
-                None => record.timestamp,
-            };
-            if time < earliest || time > latest {
-                break Some(Ok(record));
-            }
-            let Open { windows, pane, .. } = match &mut open {
-                Some(open) if open.slice.start <= time && time < open.slice.end => open,
-                _ => {
-                    open = panes.open(time, watermark, wait);
-                    let Some(open) = &mut open else { break Some(Ok(record)) };
-                    open
+        let mut rows = [Unread::default(); TOGETHER];
+        loop {
+            let wanted = usize::try_from(room - count).map_or(*together, |room| room.min(*together));
+            let (prepared, behind) = prepare(&self.decoder, each, &mut rows[..wanted]);
+            let read = self.decoder.decode_all(&mut rows[..prepared], &mut columns.layout);
+            let mut added = 0;
+            for Unread { columns: row, timestamp, .. } in &rows[..read] {
+                let time = match columns.time.map(|at| &row[at % PLAIN_MAX]) {
+                    Some(Plain::Int(time)) => *time,
+                    Some(_) => break,
+                    None => *timestamp,
+                };
+                if time < earliest || time > latest {
+                    break;
                 }
-            };
-            let keys = columns.keys.iter().flatten().map(|at| &row[at % PLAIN_MAX]);
-            if keys.clone().any(|key| matches!(key, Plain::Null)) {
-                break Some(Ok(record));
+                let Open { windows, pane, .. } = match &mut open {
+                    Some(open) if open.slice.start <= time && time < open.slice.end => open,
+                    _ => {
+                        open = panes.open(time, watermark, wait);
+                        let Some(open) = &mut open else { break };
+                        open
+                    }
+                };
+                let (calls, scratch) = (&aggregate.calls, &mut self.scratch.key);
+                let cell = match *columns.keys {
+                    // Most groups have one key, and then no loop is left.
+                    [Some(at)] => pane.cell(calls, once(&row[at % PLAIN_MAX]), scratch),
+                    _ => pane.cell(calls, columns.keys.iter().flatten().map(|at| &row[at % PLAIN_MAX]), scratch),
+                };
+                let Some(cell) = cell else { break };
+                cell.add_up(time, columns.arguments.iter().map(|argument| argument.map(|at| row[at % PLAIN_MAX])));
+                (added, assigned, first, last) = (added + 1, assigned + *windows, first.min(time), last.max(time));
             }
-            let Some(cell) = pane.cell(&aggregate.calls, keys, &mut self.scratch.key) else { break Some(Ok(record)) };
-            cell.add_up(time, columns.arguments.iter().map(|argument| argument.map(|at| row[at % PLAIN_MAX])));
-            (count, assigned, first, last) = (count + 1, assigned + *windows, first.min(time), last.max(time));
-            self.next_offset = record.offset + 1;
-        };
+            // What was read behind a row that is out of the ordinary is read again. So there is less of it if such rows are many.
+            if prepared > 0 {
+                *together = if added == prepared { TOGETHER.min(2 * *together) } else { added + 1 };
+            }
+            let Some(newest) = rows[..added].last() else { break };
+            (count, self.next_offset) = (count + added as u64, newest.offset + 1);
+            match behind {
+                Some(behind) if added == prepared => *each = behind,
+                _ => drop(each.nth(added - 1)),
+            }
+            if added < read {
+                break;
+            }
+        }
         if count > 0 {
             self.counts.rows += count;
             self.counts.applied += count;
@@ -95,6 +110,20 @@ impl SourceStage {
                 self.unflushed += count;
             }
         }
-        next
+        each.next()
     }
+}
+
+/// Prepares the next records, as many as there are rows. Returns how many, and the records behind them unless the next one is out of the ordinary.
+#[inline(never)]
+fn prepare<'a>(decoder: &Decoder, each: &RecordRefs<'a>, rows: &mut [Unread<'a>]) -> (usize, Option<RecordRefs<'a>>) {
+    let mut each = each.clone();
+    for (at, row) in rows.iter_mut().enumerate() {
+        match each.next() {
+            Some(Ok(record)) if decoder.prepare(&record, row).is_some() => {}
+            Some(_) => return (at, None),
+            None => return (at, Some(each)),
+        }
+    }
+    (rows.len(), Some(each))
 }
