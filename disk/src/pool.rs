@@ -66,6 +66,13 @@ impl Pool {
         self.syncs.run(Box::new(task));
     }
 
+    /// On a background thread, waits for a moment in which a read from the disk delays no sync that a client waits for.
+    pub fn before_read(&self) {
+        if crate::background::is_this_thread() {
+            self.turns.let_small_pass();
+        }
+    }
+
     /// Runs any other task. After `stop` it is dropped.
     pub fn spawn(&self, task: impl FnOnce() + Send + 'static) {
         self.others.run(Box::new(task));

@@ -2,11 +2,12 @@
 //!
 //! A disk empties its cache for one sync after the other. So the sync of a small write, for which a client waits, takes as long as all that began before
 //! it. If small writes come, only one log with large ones is synced at a time, and it does not begin while a small one is synced. What is written
-//! to the others meanwhile shares their next sync.
+//! to the others meanwhile shares their next sync. Reads in the background take no turn, but do not begin during a small one either.
 
 use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -14,11 +15,19 @@ use parking_lot::Mutex;
 /// How long after a small write others may come.
 const BUSY: Duration = Duration::from_secs(1);
 
+/// How long a read in the background waits for the syncs of small writes, which may never end, and how often it looks.
+const READ_WAITS: Duration = Duration::from_millis(2);
+const READ_LOOKS: Duration = Duration::from_micros(50);
+
 type Next = Box<dyn FnOnce(Turn) + Send>;
 
 /// The turns of all write threads. Cheap to clone.
 #[derive(Clone, Default)]
-pub(super) struct Turns(Arc<Mutex<State>>);
+pub(super) struct Turns {
+    state: Arc<Mutex<State>>,
+    /// [`State::small`] for background threads. They take no lock: they might lose their processor while they hold it.
+    small: Arc<AtomicUsize>,
+}
 
 #[derive(Default)]
 struct State {
@@ -46,15 +55,24 @@ impl State {
 impl Turns {
     /// Begins the sync of a small write, which never waits.
     pub(super) fn small(&self, now: Instant) -> Turn {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         state.small += 1;
+        self.small.store(state.small, Ordering::Relaxed);
         state.small_at = Some(now);
         Turn { turns: self.clone(), is_small: true }
     }
 
+    /// Waits until no small write is synced, or for a moment.
+    pub(super) fn let_small_pass(&self) {
+        let until = Instant::now() + READ_WAITS;
+        while self.small.load(Ordering::Relaxed) > 0 && Instant::now() < until {
+            std::thread::sleep(READ_LOOKS);
+        }
+    }
+
     /// A turn if there is one now; if not, `next` gets one later.
     pub(super) fn take(&self, now: Instant, next: impl FnOnce(Turn) + Send + 'static) -> Option<Turn> {
-        let mut state = self.0.lock();
+        let mut state = self.state.lock();
         if state.small > 0 || !state.has_room(now) {
             state.waiting.push_back(Box::new(next));
             return None;
@@ -68,9 +86,10 @@ impl Drop for Turn {
     /// The next one begins when the sync of a small write has just ended, or if there is none.
     fn drop(&mut self) {
         let next = {
-            let mut state = self.turns.0.lock();
+            let mut state = self.turns.state.lock();
             if self.is_small {
                 state.small -= 1;
+                self.turns.small.store(state.small, Ordering::Relaxed);
             } else {
                 state.taken -= 1;
             }
@@ -87,7 +106,7 @@ impl Drop for Turn {
 
 impl fmt::Debug for Turns {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let state = self.0.lock();
+        let state = self.state.lock();
         write!(f, "{} taken, {} wait", state.taken, state.waiting.len())
     }
 }
@@ -108,6 +127,16 @@ mod tests {
     fn ask(turns: &Turns, now: Instant) -> (Option<Turn>, Receiver<Turn>) {
         let (sender, receiver) = channel();
         (turns.take(now, move |turn| drop(sender.send(turn))), receiver)
+    }
+
+    #[test]
+    fn a_read_waits_for_a_small_sync_but_not_for_ever() {
+        let (turns, begun) = (Turns::default(), Instant::now());
+        let small = turns.small(begun);
+        turns.let_small_pass();
+        assert!(begun.elapsed() >= READ_WAITS);
+        drop(small);
+        assert_eq!(turns.small.load(Ordering::Relaxed), 0, "the next read does not wait");
     }
 
     #[test]

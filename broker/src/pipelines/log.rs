@@ -1,6 +1,7 @@
 //! A partition's log as a pipeline reads it: every committed entry in order, including control frames.
 
 use bytes::Bytes;
+use leat_disk::Pool;
 use leat_pipeline::operator::{Control, Entry, Past, Pipeline, Stage, parse};
 use leat_pipeline::plan::Start;
 use leat_protocol::records::BatchHeader;
@@ -17,8 +18,8 @@ pub(crate) fn read(partition: &Partition, first: u64) -> Result<Vec<Entry>, Stri
 }
 
 /// The same for a stage that is far behind. A piece fits into the processor's cache, and keeps the disk from other work only for a moment.
-pub(crate) fn read_piece(partition: &Partition, first: u64) -> Result<Vec<Entry>, String> {
-    decided(partition, first, |reader, until| reader.read_piece(first, until))
+pub(crate) fn read_piece(partition: &Partition, first: u64, pool: &Pool) -> Result<Vec<Entry>, String> {
+    decided(partition, first, |reader, until| reader.read_piece(first, until, &|| pool.before_read()))
 }
 
 fn decided(

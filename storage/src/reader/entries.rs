@@ -12,20 +12,28 @@ use crate::segment::name::Part;
 use crate::segment::scan;
 
 /// How a range gets into memory.
-type Read = fn(&FileRange) -> Result<Bytes>;
+type Read<'a> = &'a dyn Fn(&FileRange) -> Result<Bytes>;
 
 impl LogReader {
     /// The frames of entries `first..until`, as many as fit `max_bytes` but at least one. One read for each segment.
     pub fn read_entries(&self, first: u64, until: u64, max_bytes: u64) -> Result<Vec<Bytes>> {
-        self.look(|view| self.read_entries_in(view, first, until, max_bytes, FileRange::read_once))
+        self.look(|view| self.read_entries_in(view, first, until, max_bytes, &FileRange::read_once))
     }
 
     /// The same for a reader that goes through a long log beside other work: a small piece at a time, while the disk reads the next one.
-    pub fn read_piece(&self, first: u64, until: u64) -> Result<Vec<Bytes>> {
-        self.look(|view| self.read_entries_in(view, first, until, PIECE, FileRange::read_piece))
+    /// `before_disk` may wait for a good moment to give the disk more work.
+    pub fn read_piece(&self, first: u64, until: u64, before_disk: &dyn Fn()) -> Result<Vec<Bytes>> {
+        self.look(|view| self.read_entries_in(view, first, until, PIECE, &|range| range.read_piece(before_disk)))
     }
 
-    fn read_entries_in(&self, view: &View, first: u64, until: u64, max_bytes: u64, read: Read) -> Result<Vec<Bytes>> {
+    fn read_entries_in(
+        &self,
+        view: &View,
+        first: u64,
+        until: u64,
+        max_bytes: u64,
+        read: Read<'_>,
+    ) -> Result<Vec<Bytes>> {
         let next = self.next_index();
         if first < view.first_index || first > next {
             return Err(Error::IndexOutOfRange { index: first, first: view.first_index, next });
@@ -121,7 +129,14 @@ struct Taken {
 }
 
 impl Opened {
-    fn take_entries(&self, first: u64, until: u64, max_bytes: u64, read: Read, out: &mut Vec<Bytes>) -> Result<Taken> {
+    fn take_entries(
+        &self,
+        first: u64,
+        until: u64,
+        max_bytes: u64,
+        read: Read<'_>,
+        out: &mut Vec<Bytes>,
+    ) -> Result<Taken> {
         let entries = self.segment.entries(&self.files, &self.extent)?;
         let segment_first = self.segment.header()?.first_index;
         let count = self.extent.entries as u64;

@@ -4,6 +4,7 @@ use std::io;
 use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use leat_protocol::records;
@@ -23,6 +24,9 @@ const PROBE_EVERY: u64 = 128 << 10;
 
 /// The most that the disk reads at once for a reader beside other work. A sync that comes meanwhile waits for it.
 pub(super) const PIECE: u64 = 256 << 10;
+
+/// If the disk reads a piece, it probably reads this much before and behind it too.
+const NEAR: u64 = 8 * PIECE;
 
 /// Whole batches in a file that is held open.
 #[derive(Debug, Clone)]
@@ -86,10 +90,15 @@ impl FileRange {
     /// Reads the range for a reader that goes on behind it, and lets the disk read the next piece meanwhile.
     ///
     /// The kernel reads ahead by itself, in far larger pieces, only if a read misses the page cache. So each piece is asked for before it is read.
-    pub(super) fn read_piece(&self) -> Result<Bytes> {
+    pub(super) fn read_piece(&self, before_disk: &dyn Fn()) -> Result<Bytes> {
         let end = self.position + u64::from(self.len);
+        let cold_until = self.segment.cold_until.load(Ordering::Relaxed);
+        let is_cold = (cold_until.saturating_sub(2 * NEAR)..cold_until).contains(&self.position);
         for from in (self.position..end).step_by(PIECE as usize) {
             let to = end.min(from + PIECE);
+            if is_cold && from > self.position {
+                before_disk();
+            }
             self.advise_on(from..to, Advice::WillNeed);
             if to < end {
                 // This waits for the piece. The read of the whole range reports an error.
@@ -97,11 +106,15 @@ impl FileRange {
             }
         }
         let bytes = self.read_to_bytes()?;
+        if is_cold {
+            before_disk();
+        }
         self.advise_on(end..end + PIECE, Advice::WillNeed);
-        // If the disk reads the next piece, it has read those before it too. Sometimes it is faster than this question, so several are dropped at once.
-        // This one stays: the check of the next piece reads its last header.
+        // Sometimes the disk is faster than this question. So the answer counts for the pieces near this one too.
         if self.byte_is_resident(end + PIECE - 1) == Some(false) {
-            self.advise_on(self.position.saturating_sub(8 * PIECE)..self.position, Advice::DontNeed);
+            self.segment.cold_until.store(end + NEAR, Ordering::Relaxed);
+            // This piece stays: the check of the next one reads its last header.
+            self.advise_on(self.position.saturating_sub(NEAR)..self.position, Advice::DontNeed);
         }
         Ok(bytes)
     }
@@ -260,23 +273,26 @@ mod tests {
         log.sync().unwrap();
         let reader = log.reader();
         let read_all = || {
-            let mut read = Vec::new();
+            let (mut read, announced) = (Vec::new(), std::cell::Cell::new(false));
             while read.len() < batches.len() {
-                let piece = reader.read_piece(reader.first_index() + read.len() as u64, u64::MAX).unwrap();
+                let piece = reader
+                    .read_piece(reader.first_index() + read.len() as u64, u64::MAX, &|| announced.set(true))
+                    .unwrap();
                 assert!(piece.len() == 1 || piece.concat().len() as u64 <= PIECE);
                 read.extend(piece);
             }
             assert!(read == batches);
+            announced.get()
         };
         let range = reader.read(0, i64::MAX, u32::MAX, true).unwrap().ranges.remove(0);
-        read_all();
+        assert!(!read_all(), "the disk has nothing to do");
         assert!(range.is_resident(), "it was there");
         range.file.forget().unwrap();
         if range.is_resident() {
             eprintln!("skipped: this file system lives in memory");
             return;
         }
-        read_all();
+        assert!(read_all(), "the caller hears that the disk will read");
         assert!(!range.is_resident(), "it was not");
     }
 }

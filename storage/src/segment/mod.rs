@@ -65,6 +65,8 @@ pub(crate) struct Segment {
     opening: Mutex<Opening>,
     used: AtomicBool,
     pub(crate) checked: Checked,
+    /// A reader of pieces that is before this position probably gets them from the disk.
+    pub(crate) cold_until: AtomicU64,
     /// The files do not have their final names yet, so they stay open.
     pinned: AtomicBool,
 }
@@ -131,6 +133,7 @@ impl Segment {
             opening: Mutex::new(Opening::Its),
             used: AtomicBool::new(false),
             checked: Checked::nothing(),
+            cold_until: AtomicU64::new(0),
             pinned: AtomicBool::new(false),
         }
     }

@@ -44,9 +44,11 @@ impl Live<'_> {
                 return Err(Ended::Lost);
             }
             let applied = partition.applied();
-            let log = partition.clone();
-            let read = if self.pace == Pace::Behind { log::read_piece } else { log::read };
-            let read = move |operator: &mut Operator| read(&log, operator.next());
+            let (log, pool) = (partition.clone(), (self.pace == Pace::Behind).then(|| self.task.server.pool.clone()));
+            let read = move |operator: &mut Operator| match &pool {
+                Some(pool) => log::read_piece(&log, operator.next(), pool),
+                None => log::read(&log, operator.next()),
+            };
             let pace = self.work_pace();
             let read = self.task.work(&mut self.operator, pace, read).await;
             let mut entries = read?.map_err(Ended::Stopped)?.into_iter();

@@ -107,7 +107,7 @@ impl Live<'_> {
         if let Some(results) = self.lanes.get(&Target::Output(self.task.role.partition)) {
             self.operator.heard_taken(results.taken());
         }
-        let backlog = reads_on.then(|| self.task.partition.clone());
+        let backlog = reads_on.then(|| (self.task.partition.clone(), self.task.server.pool.clone()));
         let work = move |operator: &mut Operator| {
             let (mut out, mut bytes) = (Vec::<Emission>::new(), 0);
             loop {
@@ -118,9 +118,9 @@ impl Live<'_> {
                 bytes += applied;
                 let goes_on = then.is_none() && entries.len() == 0 && applied > 0 && background::is_this_thread();
                 match &backlog {
-                    Some(log) if goes_on && bytes < BACKLOG_BYTES && out.len() < BACKLOG_EMISSIONS => {
+                    Some((log, pool)) if goes_on && bytes < BACKLOG_BYTES && out.len() < BACKLOG_EMISSIONS => {
                         // The task's next read reports an error.
-                        entries = log::read_piece(log, operator.next()).unwrap_or_default().into_iter();
+                        entries = log::read_piece(log, operator.next(), pool).unwrap_or_default().into_iter();
                     }
                     _ => return ((bytes, then), out, entries),
                 }
