@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use leat_protocol::records;
+use nix::sys::resource::{UsageWho, getrusage};
 use rustix::fs::{Advice, fadvise};
 use rustix::io::ReadWriteFlags;
 
@@ -24,9 +25,6 @@ const PROBE_EVERY: u64 = 128 << 10;
 
 /// The most that the disk reads at once for a reader beside other work. A sync that comes meanwhile waits for it.
 pub(super) const PIECE: u64 = 256 << 10;
-
-/// If the disk reads a piece, it probably reads this much before and behind it too.
-const NEAR: u64 = 8 * PIECE;
 
 /// Whole batches in a file that is held open.
 #[derive(Debug, Clone)]
@@ -87,16 +85,15 @@ impl FileRange {
         bytes
     }
 
-    /// Reads the range for a reader that goes on behind it, and lets the disk read the next piece meanwhile.
+    /// Reads the range for a reader that goes on behind it, and lets the disk read the next piece meanwhile. What came from the disk does not stay in the page cache.
     ///
     /// The kernel reads ahead by itself, in far larger pieces, only if a read misses the page cache. So each piece is asked for before it is read.
     pub(super) fn read_piece(&self, before_disk: &dyn Fn()) -> Result<Bytes> {
-        let end = self.position + u64::from(self.len);
-        let cold_until = self.segment.cold_until.load(Ordering::Relaxed);
-        let is_cold = (cold_until.saturating_sub(2 * NEAR)..cold_until).contains(&self.position);
+        let (end, was_cold) = (self.position + u64::from(self.len), self.segment.is_cold.load(Ordering::Relaxed));
+        let blocks = blocks_read();
         for from in (self.position..end).step_by(PIECE as usize) {
             let to = end.min(from + PIECE);
-            if is_cold && from > self.position {
+            if was_cold && from > self.position {
                 before_disk();
             }
             self.advise_on(from..to, Advice::WillNeed);
@@ -106,15 +103,16 @@ impl FileRange {
             }
         }
         let bytes = self.read_to_bytes()?;
-        if is_cold {
+        if was_cold {
             before_disk();
         }
         self.advise_on(end..end + PIECE, Advice::WillNeed);
-        // Sometimes the disk is faster than this question. So the answer counts for the pieces near this one too.
-        if self.byte_is_resident(end + PIECE - 1) == Some(false) {
-            self.segment.cold_until.store(end + NEAR, Ordering::Relaxed);
-            // This piece stays: the check of the next one reads its last header.
-            self.advise_on(self.position.saturating_sub(NEAR)..self.position, Advice::DontNeed);
+        let is_cold = blocks_read() > blocks;
+        self.segment.is_cold.store(is_cold, Ordering::Relaxed);
+        if was_cold && is_cold {
+            // This range stays until the next read, whose check needs its last header. Each piece is named twice, since a part of a page is not dropped.
+            let before = self.before.1.map_or(self.position, u64::from);
+            self.advise_on(before.saturating_sub(2 * PIECE)..self.position, Advice::DontNeed);
         }
         Ok(bytes)
     }
@@ -195,16 +193,15 @@ impl FileRange {
         };
         let mut position = self.position;
         while position < last {
-            if self.byte_is_resident(position) != Some(true) {
+            if !self.byte_is_resident(position) {
                 return false;
             }
             position += PROBE_EVERY;
         }
-        self.byte_is_resident(last) == Some(true)
+        self.byte_is_resident(last)
     }
 
-    /// `None` if the file ends before it.
-    fn byte_is_resident(&self, position: u64) -> Option<bool> {
+    fn byte_is_resident(&self, position: u64) -> bool {
         let mut byte = [0];
         let read = rustix::io::preadv2(
             self.file.as_fd(),
@@ -213,10 +210,10 @@ impl FileRange {
             ReadWriteFlags::NOWAIT,
         );
         match read {
-            Ok(read) => (read == 1).then_some(true),
+            Ok(read) => read == 1,
             // If the file system can't tell, assume that it is: the read then blocks if it has to.
-            Err(rustix::io::Errno::OPNOTSUPP) => Some(true),
-            Err(_) => Some(false),
+            Err(rustix::io::Errno::OPNOTSUPP) => true,
+            Err(_) => false,
         }
     }
 
@@ -237,11 +234,17 @@ impl FileRange {
     }
 }
 
+/// How many blocks this thread has asked disks for; always 0 if the kernel does not count them. A look into the page cache would not tell: the disk may be faster than it.
+fn blocks_read() -> impl Ord {
+    getrusage(UsageWho::RUSAGE_THREAD).map_or(0, |usage| usage.block_reads())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::env::Env;
-    use crate::log::testing::{NOW, create, sized};
+    use crate::log::testing::{NOW, create, identity, sized};
+    use crate::log::{Log, LogConfig};
 
     #[test]
     fn what_is_read_once_does_not_stay_in_memory_unless_it_was_there() {
@@ -266,7 +269,8 @@ mod tests {
     #[test]
     fn pieces_are_the_entries_and_do_not_stay_in_memory_unless_they_were_there() {
         let temp = tempfile::tempdir().unwrap();
-        let mut log = create(&Env::default(), &temp.path().join("t-0"));
+        let mut log =
+            Log::create(&Env::default(), &temp.path().join("t-0"), identity(), LogConfig::default(), 1, 0).unwrap();
         let batches: Vec<_> =
             (0..90).map(|at| sized(at, 1, NOW, if at % 30 == 7 { 700_000 } else { 100_000 })).collect();
         log.append(&batches, NOW).unwrap();
@@ -288,11 +292,15 @@ mod tests {
         assert!(!read_all(), "the disk has nothing to do");
         assert!(range.is_resident(), "it was there");
         range.file.forget().unwrap();
-        if range.is_resident() {
-            eprintln!("skipped: this file system lives in memory");
+        let blocks = blocks_read();
+        range.file.read_at(&mut [0], range.position + u64::from(range.len) - 1).unwrap();
+        if blocks_read() == blocks {
+            eprintln!("skipped: this file system lives in memory, or the kernel counts no blocks");
             return;
         }
         assert!(read_all(), "the caller hears that the disk will read");
-        assert!(!range.is_resident(), "it was not");
+        let blocks = blocks_read();
+        range.file.read_at(&mut [0], u64::from(range.len) / 2).unwrap();
+        assert!(blocks_read() > blocks, "it was not");
     }
 }

@@ -65,8 +65,8 @@ pub(crate) struct Segment {
     opening: Mutex<Opening>,
     used: AtomicBool,
     pub(crate) checked: Checked,
-    /// A reader of pieces that is before this position probably gets them from the disk.
-    pub(crate) cold_until: AtomicU64,
+    /// The last piece that was read came from the disk, so the next one probably does too.
+    pub(crate) is_cold: AtomicBool,
     /// The files do not have their final names yet, so they stay open.
     pinned: AtomicBool,
 }
@@ -133,7 +133,7 @@ impl Segment {
             opening: Mutex::new(Opening::Its),
             used: AtomicBool::new(false),
             checked: Checked::nothing(),
-            cold_until: AtomicU64::new(0),
+            is_cold: AtomicBool::new(false),
             pinned: AtomicBool::new(false),
         }
     }
