@@ -2,7 +2,7 @@
 
 use super::json::Fields;
 use super::scalar::Reading;
-use super::{Layout, PLAIN_MAX, Plain, Rejected, Unread, delimited, direct, json, kafka};
+use super::{Layout, PLAIN_MAX, Plain, Rejected, Unread, delimited, direct, json, kafka, uses_vectors};
 use crate::plan::{Format, From as Place, Source};
 use leat_protocol::records::RecordRef;
 use leat_values::value::{Type, Value};
@@ -77,7 +77,7 @@ impl Decoder {
         let is_key = self.key.fields.is_empty() || self.key.format == Format::Kafka;
         let is_time = |(_, place, _): &(usize, Place, Type)| *place == Place::RowTime;
         let is_object = self.value.format == Format::Json && !self.value.is_bare;
-        is_key && is_object && self.columns <= PLAIN_MAX && self.record.iter().all(is_time)
+        uses_vectors() && is_key && is_object && self.columns <= PLAIN_MAX && self.record.iter().all(is_time)
     }
 
     /// The columns of a record without copies of their texts. `None` if it is out of the ordinary, or no row: [`Decoder::decode`] says which.

@@ -1,7 +1,7 @@
 //! Reads JSON to columns in one pass, and skips unused fields.
 
-use super::direct;
 use super::scalar::{self, Reading};
+use super::{direct, uses_vectors};
 use leat_values::expr::Casts;
 use leat_values::value::{Type, Value};
 use serde::Deserialize;
@@ -83,7 +83,10 @@ fn find<'a>(names: impl Iterator<Item = &'a str> + Clone, name: &str, without_ca
 
 /// Reads an object's fields into the row.
 pub(super) fn read(bytes: &[u8], fields: &Fields, reading: Reading, row: &mut [Value]) -> Result<(), String> {
-    direct::read(bytes, fields, reading, row).map_or_else(|| read_any(bytes, fields, reading, row), Ok)
+    if uses_vectors() && direct::read(bytes, fields, reading, row).is_some() {
+        return Ok(());
+    }
+    read_any(bytes, fields, reading, row)
 }
 
 /// The same for objects of every shape.

@@ -45,6 +45,13 @@ fn decode(source: &Source, key: &[u8], value: &[u8]) -> Result<Vec<Value>, Strin
 }
 
 #[test]
+#[cfg(debug_assertions)]
+fn tests_run_on_the_path_that_they_are_asked_to() {
+    let source = source(Format::Json, Timestamps::Number, &[("n", Type::BigInt, Place::Value(0))]);
+    assert_eq!(Decoder::new(&source).unwrap().is_plain(), std::env::var_os("SCALAR_JSON").is_none());
+}
+
+#[test]
 fn json_gives_the_wanted_columns() {
     let columns = [
         ("pageid", Type::String, Place::Value(2)),
