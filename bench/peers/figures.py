@@ -123,9 +123,12 @@ def latencies() -> list[Row]:
               "latency_crate": ("end to end at 1,000/s, linger 0, {} (crate)", "from producer to consumer, {}"),
               "latency_sync_crate": ("end to end with fsync, {} (crate)", "the same, synced before every answer, {}")}
     for name, (title, headline) in titles.items():
-        for at in ("p50", "p99", "p99.9"):
+        for at in ("p50", "p99"):
             out.append(row(title.format(at), "us", name, f"latency_{at}_us", floor=cell("floor", name, f"{at}_us"),
                            headline=(headline.format(at), "us") if at in shown[name] else None))
+    out.append(row("end to end: broker's CPU in user space (crate)", "us/record", "latency_crate", "user_us_per_record", is_drawn=False))
+    out.append(row("end to end: what the host took in these slices (crate)", "% of the cores", "latency_crate", "stolen", 100,
+                   floor=cell("floor", "latency_crate", "stolen", 100), is_compared=False))
     out.append(row("end to end with fsync and `preallocate=true`, p50 (crate)", "us", "latency_preallocated_crate", "latency_p50_us", is_drawn=False))
     out.append(Row("one small append and its fdatasync, p50", "us", nothing, nothing, floor=cell("floor", "sync", "p50_us")))
     return out

@@ -1,6 +1,7 @@
 """The tables and the picture of bench/README.md, from the results."""
 
 import math
+import statistics
 import time
 from pathlib import Path
 
@@ -18,6 +19,12 @@ def number(value: float | None) -> str:
         return f"{value:,.0f}"
     digits = max(0, 2 - math.floor(math.log10(abs(value))))
     return f"{value:.{min(digits, 3)}f}"
+
+
+def ranged(values: list[float]) -> str:
+    """The median of the rounds, and in brackets the least and the most."""
+    spread = f" ({number(min(values))} to {number(max(values))})" if len(values) > 1 else ""
+    return number(statistics.median(values)) + spread
 
 
 def named(title: str, results: dict) -> str:

@@ -7,7 +7,9 @@ import shutil
 import statistics
 import time
 from dataclasses import dataclass
+from functools import partial
 
+from calm import SLICE_S, calmest
 from machine import reset_peak, run_client, say
 from wire import Connection, first_acknowledged
 
@@ -27,7 +29,9 @@ class Sizes:
     packed: int = 10**9
     synced: int = 10**9
     requests: int = 150_000
-    latency_s: int = 8
+    # For latencies: seconds to warm up, and calm slices.
+    warm_s: int = 20
+    slices: int = 3
     idle_s: int = 5
     killed: int = 5 * 10**9
     partitions: int = 10_000
@@ -39,7 +43,7 @@ class Sizes:
     @classmethod
     def quick(cls):
         return cls(warm=10**9, load=10**9, small=2 * 10**8, packed=3 * 10**8, synced=3 * 10**8, requests=60_000,
-                   latency_s=5, idle_s=5, killed=10**9, partitions=0, replicated=500_000, few=250_000, many=3_000_000)
+                   warm_s=10, slices=1, idle_s=5, killed=10**9, partitions=0, replicated=500_000, few=250_000, many=3_000_000)
 
 
 class Session:
@@ -160,15 +164,25 @@ class Session:
     def _latency(self, turn, sizes):
         # What was produced before is still on its way to the disk, and in the way of whoever syncs.
         os.sync()
-        topic = self._topic(f"rd-latency-{turn}", partitions=1)
-        self.rdkafka.latency(self.broker, topic, 1, 1000, 2)
-        micros = self.rdkafka.latency(self.broker, topic, 1, 1000, sizes.latency_s)
-        at = lambda share: float(micros[min(len(micros) - 1, int(len(micros) * share))])  # noqa: E731
-        self._keep("latency_librdkafka", {"latency_p50_us": at(0.5), "latency_p99_us": at(0.99), "latency_p99.9_us": at(0.999)})
+        # A JVM compiles the way of small records anew, on the core that serves them.
+        self._leat_bench("latency", self._topic(f"latency-warm-{turn}", partitions=1), "--rate", 4000, "--seconds", sizes.warm_s)
         for name, config in (("latency_crate", None), ("latency_sync_crate", SYNCED),
                              ("latency_preallocated_crate", {**SYNCED, "preallocate": "true"})):
             topic = self._topic(f"{name.replace('_', '-')}-{turn}", config, partitions=1)
-            self._keep(name, self._leat_bench("latency", topic, "--rate", 1000, "--seconds", sizes.latency_s))
+            self._keep(name, calmest(partial(self._crate_slice, topic), sizes.slices))
+        topic = self._topic(f"rd-latency-{turn}", partitions=1)
+        self._librdkafka_slice(topic)
+        self._keep("latency_librdkafka", calmest(partial(self._librdkafka_slice, topic), sizes.slices))
+
+    def _crate_slice(self, topic: str) -> dict[str, float]:
+        before = self.broker.server.usage()
+        found = self._leat_bench("latency", topic, "--rate", 1000, "--seconds", SLICE_S)
+        user_us = (self.broker.server.usage().user - before.user) * 1e6 / found["records"]
+        return {"latency_p50_us": found["latency_p50_us"], "latency_p99_us": found["latency_p99_us"], "user_us_per_record": user_us}
+
+    def _librdkafka_slice(self, topic: str) -> dict[str, float]:
+        micros = self.rdkafka.latency(self.broker, topic, 1, 1000, SLICE_S)
+        return {f"latency_p{at}_us": float(micros[len(micros) * at // 100]) for at in (50, 99)}
 
     def killed(self):
         """kill -9 with a log of some size, then to the first acknowledged record."""

@@ -4,6 +4,7 @@ Each figure is the difference between a run over many rows and one over few, so 
 them: seconds by the clock, and CPU seconds of the process that computes, on one core. For Leat that is the whole broker, which reads,
 merges and writes; for the others it is their own process alone, without the broker that they read from."""
 
+import os
 import shutil
 import subprocess
 import tempfile
@@ -11,7 +12,7 @@ import time
 from pathlib import Path
 
 import clusters
-from kafka import Kafka
+from kafka import VERSION, Kafka
 from machine import CLIENT_CPU, cache_dir, run_client, say
 from pipelines import KEPT, PARTITIONS, STREAM, SYNCED, WithLeat, answers, drop, fill, settled, sql, stages, topic, wait_for
 
@@ -113,7 +114,8 @@ def java(classpath, *words):
 
 
 def classpath(*words):
-    return subprocess.run([CLASSPATH, *words], check=True, capture_output=True, text=True).stdout.strip()
+    environment = os.environ | {"LEAT_COMPAT_KAFKA": VERSION}
+    return subprocess.run([CLASSPATH, *words], check=True, capture_output=True, text=True, env=environment).stdout.strip()
 
 
 def streams(sizes, kafka, folder, *words):
@@ -156,8 +158,8 @@ PIECES = {
     "flink": lambda sizes, folder: peer(sizes, folder, flink),
     **{name: lambda sizes, folder, name=name: shape(sizes, folder, name) for name in SHAPES},
 }
-TITLES = {"replicated": "the first with three replicas, all three brokers", "streams": "the first by Kafka Streams 4.3.1, RocksDB",
-          "streams-memory": "the first by Kafka Streams 4.3.1, stores in memory", "flink": "the first by Flink SQL 2.2.1, no checkpoints"}
+TITLES = {"replicated": "the first with three replicas, all three brokers", "streams": f"the first by Kafka Streams {VERSION}, RocksDB",
+          "streams-memory": f"the first by Kafka Streams {VERSION}, stores in memory", "flink": "the first by Flink SQL 2.2.1, no checkpoints"}
 
 
 def measured(piece, sizes):
