@@ -60,11 +60,12 @@ def row(title: str, unit: str, name: str, figure: str, factor: float = 1, **more
     return Row(title, unit, cell("leat", name, figure, factor), cell("kafka", name, figure, factor), **more)
 
 
-def clients(what: str, name: str) -> Row:
+def clients(what: str, size: int) -> Row:
     """One that compares two clients of Leat: librdkafka is the peer."""
-    figure = "client_cpu_s_per_gb"
-    return Row(f"client, {what} 1 KB (librdkafka, crate)", "client CPU s/GB", cell("leat", f"{name}_crate", figure),
-               cell("leat", f"{name}_librdkafka", figure), headline=(f"client's CPU to {what}, beside librdkafka", "s/GB"))
+    ours, theirs = (cell("leat", "clients", f"{what} {size} {client}") for client in ("crate", "librdkafka"))
+    is_large = size == 1024
+    return Row(f"client, {what} {'1 KB' if is_large else f'{size} B'} (librdkafka, crate)", "client CPU s/GB", ours, theirs,
+               headline=(f"client's CPU to {what}, beside librdkafka", "s/GB") if is_large else None)
 
 
 def windows(engine: str, name: str) -> Row:
@@ -143,8 +144,7 @@ def rows() -> list[Row]:
             headline=("three replicas, synced, CPU of all nodes", "s/GB")),
         windows("streams", "Kafka Streams"),
         windows("flink", "Flink SQL"),
-        clients("produce", "produce_1k"),
-        clients("consume", "fetch"),
+        *(clients(what, size) for size in (1024, 100) for what in ("produce", "consume")),
         row("start to first acknowledged record", "ms", "start", "seconds", 1000,
             headline=("start until the first acknowledged record", "ms")),
         row("after kill -9 with {killed} GB of log, to the first acknowledged record", "s", "killed", "seconds",

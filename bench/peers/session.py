@@ -14,6 +14,7 @@ from machine import reset_peak, run_client, say
 from wire import Connection, first_acknowledged
 
 PARTITIONS = 8
+FLAT = ("-X", "linger.ms=5", "-X", "batch.size=262144", "-X", "max.request.size=4194304")
 SYNCED = {"flush.messages": "1"}
 # A topic whose records a broker must look at, and that is not compacted while it is measured.
 LOOKED_AT = {"cleanup.policy": "compact", "min.compaction.lag.ms": str(24 * 3600 * 1000)}
@@ -32,6 +33,8 @@ class Sizes:
     # For latencies: seconds to warm up, and calm slices.
     warm_s: int = 20
     slices: int = 3
+    # Of the two clients, beside each other.
+    turns: int = 5
     idle_s: int = 5
     killed: int = 5 * 10**9
     partitions: int = 10_000
@@ -43,7 +46,7 @@ class Sizes:
     @classmethod
     def quick(cls):
         return cls(warm=10**9, load=10**9, small=2 * 10**8, packed=3 * 10**8, synced=3 * 10**8, requests=60_000,
-                   warm_s=10, slices=1, idle_s=5, killed=10**9, partitions=0, replicated=500_000, few=250_000, many=3_000_000)
+                   warm_s=10, slices=1, turns=1, idle_s=5, killed=10**9, partitions=0, replicated=500_000, few=250_000, many=3_000_000)
 
 
 class Session:
@@ -87,7 +90,7 @@ class Session:
             cpu_us_per_record=(after.cpu - before.cpu) * 1e6 / found["records"],
             records_per_core_s=found["records"] / max(after.cpu - before.cpu, 1e-9),
             broker_busy=(after.cpu - before.cpu) / seconds, client_busy=found["client_cpu_s"] / seconds,
-            client_cpu_s_per_gb=found["client_cpu_s"] / gigabytes, rss_mib=after.rss_mib, peak_rss_mib=after.peak_mib)
+            rss_mib=after.rss_mib, peak_rss_mib=after.peak_mib)
         self._keep(name, found)
 
     def start(self, turn):
@@ -142,18 +145,17 @@ class Session:
         synced = self._topic(f"rd-sync-{turn}", SYNCED)
         self._measured("produce_sync_librdkafka", lambda: rd.produce(self.broker, synced, sizes.synced // 1024, 1024))
 
-        flat = ("-X", "linger.ms=5", "-X", "batch.size=262144", "-X", "max.request.size=4194304")
         mine = self._topic(f"crate-1k-{turn}")
         self._measured("produce_1k_crate",
-                       lambda: self._leat_bench("produce", mine, "--records", count, "--size", 1024, *flat))
+                       lambda: self._leat_bench("produce", mine, "--records", count, "--size", 1024, *FLAT))
         for codec in ("lz4", "zstd"):
             packed = self._topic(f"crate-{codec}-{turn}")
             self._measured(f"produce_{codec}_crate", lambda: self._leat_bench(
-                "produce", packed, "--records", sizes.packed // 1024, "--size", 1024, *flat,
+                "produce", packed, "--records", sizes.packed // 1024, "--size", 1024, *FLAT,
                 "-X", f"compression.type={codec}"))
         synced = self._topic(f"crate-sync-{turn}", SYNCED)
         self._measured("produce_sync_crate", lambda: self._leat_bench(
-            "produce", synced, "--records", sizes.synced // 1024, "--size", 1024, *flat))
+            "produce", synced, "--records", sizes.synced // 1024, "--size", 1024, *FLAT))
 
     def _requests(self, turn, sizes):
         topic = self._topic(f"requests-{turn}")
