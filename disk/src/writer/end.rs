@@ -13,6 +13,8 @@ use crate::saver::Saver;
 impl Loop {
     /// Syncs and closes every log. Writes that are stuck on a full disk were never answered, and are dropped.
     pub(super) fn stop(mut self) {
+        // The end of a sync can be deferred behind a large write to its log.
+        self.gathered.append(&mut self.large);
         while self.dirty.iter().any(|&slot| self.slots[slot].as_ref().is_some_and(Kept::is_syncing)) {
             match self.gathered.pop_front() {
                 Some(Order::SyncEnded { slot, ready, round, result }) => self.sync_ended(slot, ready, round, result),

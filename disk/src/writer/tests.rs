@@ -284,3 +284,30 @@ fn orders_for_a_log_never_overtake_each_other() {
     }
     assert_eq!(written, sending.join().unwrap());
 }
+
+#[test]
+fn it_stops_if_a_sync_ends_behind_a_large_write_and_the_stop() {
+    // The end of the sync is deferred behind the large write, on either side of `Stop`.
+    for large_writes_before_stop in [1, 0] {
+        let mut gathered = Gathered::new();
+        gathered.orders.send(write(0, 1, 0));
+        assert!(!gathered.writer.take_gathered());
+        gathered.writer.attend();
+        let mut sync_ended = VecDeque::new();
+        gathered.orders.wait(None);
+        gathered.orders.take(&mut sync_ended);
+        assert!(matches!(sync_ended.make_contiguous(), [Order::SyncEnded { slot: 0, .. }]));
+
+        let mut orders = vec![write(0, 2, LARGE_BYTES)];
+        orders.insert(large_writes_before_stop, Order::Job(Job::Stop { checkpoints: Vec::new() }));
+        orders.into_iter().chain(sync_ended).for_each(|order| gathered.orders.send(order));
+        assert!(gathered.writer.take_gathered());
+        let (writer, (stopped, ended)) = (gathered.writer, channel());
+        std::thread::spawn(move || {
+            writer.stop();
+            stopped.send(()).unwrap();
+        });
+        ended.recv_timeout(Duration::from_secs(60)).expect("the write thread stops");
+        assert!(matches!(gathered.told.lock().last(), Some(Done::Stopped)));
+    }
+}
