@@ -115,10 +115,40 @@ pub struct Acl {
     pub name: Str,
     /// `User:NAME`.
     pub principal: Str,
-    /// An address, or `*`.
+    /// An address, a CIDR range, or `*`.
     pub host: Str,
     pub operation: Operation,
     pub permission: Permission,
+}
+
+/// The addresses that the host of an ACL covers: a single one, or a CIDR range (KIP-1276).
+#[derive(Debug, Clone, Copy)]
+pub struct Network {
+    address: IpAddr,
+    /// The number of trailing bits in which the addresses can differ.
+    host_bits: u32,
+}
+
+impl Network {
+    /// Parses `ADDRESS` or `ADDRESS/PREFIX_LENGTH`. As in Kafka, a range ignores the host bits of its address, and is never IPv4-mapped.
+    pub fn parse(host: &str) -> Option<Network> {
+        let Some((address, prefix)) = host.split_once('/') else {
+            return Some(Network { address: host.parse::<IpAddr>().ok()?.to_canonical(), host_bits: 0 });
+        };
+        let address = address.parse().ok().filter(|address: &IpAddr| address.to_canonical() == *address)?;
+        let prefix: u32 = prefix.parse().ok().filter(|_| !prefix.starts_with('+'))?;
+        let bits: u32 = if address.is_ipv4() { 32 } else { 128 };
+        Some(Network { address, host_bits: bits.checked_sub(prefix)? })
+    }
+
+    fn contains(self, client: IpAddr) -> bool {
+        let difference = match (self.address, client.to_canonical()) {
+            (IpAddr::V4(own), IpAddr::V4(client)) => u128::from(own.to_bits() ^ client.to_bits()),
+            (IpAddr::V6(own), IpAddr::V6(client)) => own.to_bits() ^ client.to_bits(),
+            _ => return false,
+        };
+        difference.checked_shr(self.host_bits).unwrap_or(0) == 0
+    }
 }
 
 /// Who asks.
@@ -158,7 +188,7 @@ pub struct Acls(OrdSet<Arc<Acl>>);
 impl Acl {
     /// Whether it is about this client and operation. The resource is another matter.
     fn is_for(&self, client: Client<'_>, operation: Operation) -> bool {
-        let is_here = &*self.host == ANY || self.host.parse::<IpAddr>().is_ok_and(|host| host == client.host);
+        let is_here = &*self.host == ANY || Network::parse(&self.host).is_some_and(|hosts| hosts.contains(client.host));
         is_here && (self.operation == Operation::All || self.implies(operation))
     }
 

@@ -1,6 +1,6 @@
 //! Access rules as requests name them.
 
-use leat_metadata::acl::{Acl, CLUSTER, Operation, Pattern, Permission, Resource};
+use leat_metadata::acl::{Acl, CLUSTER, Network, Operation, Pattern, Permission, Resource};
 use leat_protocol::messages::{AclCreation, AclDescription, DeleteAclsFilter, DeleteAclsMatchingAcl};
 use leat_protocol::{ErrorCode, Str};
 
@@ -41,6 +41,12 @@ pub fn rule(asked: &AclCreation) -> Result<Acl, Problem> {
     }
     if !acl.principal.contains(':') {
         return Err(invalid("The principal has the form TYPE:NAME, such as User:ann"));
+    }
+    // Kafka also accepts host names, which match no client.
+    if acl.host.is_empty() || acl.host.contains('/') && Network::parse(&acl.host).is_none() {
+        let message =
+            format!("Invalid host '{:.64}': use *, an IP address, or a CIDR range such as 10.0.0.0/8", &*acl.host);
+        return Err((ErrorCode::INVALID_REQUEST, message.into()));
     }
     Ok(acl)
 }

@@ -161,3 +161,27 @@ fn rules_survive_a_snapshot_and_are_gone_once_they_are_removed() {
     let unknown = AclRule { operation: 99, ..(&acl).into() };
     assert!(matches!(image.apply(&super::super::Kind::AclAdded(unknown).into()), Err(Refusal::Invalid(_))));
 }
+
+#[test]
+fn a_host_covers_the_addresses_of_its_range() {
+    let cases: [(&str, &[&str], &[&str]); 9] = [
+        ("10.0.0.1", &["10.0.0.1", "::ffff:10.0.0.1"], &["10.0.0.0", "::10.0.0.1"]),
+        ("::ffff:10.0.0.1", &["10.0.0.1"], &["10.0.0.2"]),
+        ("0:0:0:0:0:0:0:1", &["::1"], &["::", "0.0.0.1"]),
+        ("10.0.0.1/32", &["10.0.0.1"], &["10.0.0.0"]),
+        ("10.1.2.3/15", &["10.0.0.0", "10.1.255.255", "::ffff:10.0.0.1"], &["9.255.255.255", "10.2.0.0"]),
+        ("0.0.0.0/0", &["0.0.0.0", "255.255.255.255"], &["::1"]),
+        ("2001:db8::/33", &["2001:db8::", "2001:db8:7fff::1"], &["2001:db8:8000::", "10.0.0.1"]),
+        ("::1/128", &["::1"], &["::"]),
+        ("::/0", &["::", "ffff::1"], &["10.0.0.1"]),
+    ];
+    for (host, inside, outside) in cases {
+        let acl =
+            Acl { host: host.into(), ..rule(Permission::Allow, "User:ann", Operation::All, Pattern::Literal, "a") };
+        let applies = |address: &&str| acl.is_for(Client { host: address.parse().unwrap(), ..ANN }, Operation::Read);
+        assert!(inside.iter().all(applies) && !outside.iter().any(applies), "{host}");
+    }
+    for host in ["10.0.0.0/33", "::/129", "10.0.0.0/+8", "10.0.0.0/-1", "10.0.0.0/8/8", "::ffff:10.0.0.0/104", "a/8"] {
+        assert!(Network::parse(host).is_none(), "{host}");
+    }
+}

@@ -14,7 +14,7 @@ use crate::harness::{Target, batch, create_topic, describe_topic, start};
 const ANN: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
 
 /// A broker with an authorizer, its administrator and a client at ANN's address.
-fn ruled() -> (Broker, TempDir, Connection, Connection) {
+pub(super) fn ruled() -> (Broker, TempDir, Connection, Connection) {
     let folder = tempfile::tempdir().expect("a folder");
     let broker = start(folder.path(), &RULED).expect("a broker");
     let target = Target::of(&broker);
@@ -219,4 +219,33 @@ fn a_right_that_is_taken_away_ends_with_the_next_request() {
     assert_eq!(write(), ErrorCode::NONE);
     create(&mut admin, vec![AclCreation { permission_type: DENY, ..allow(TOPIC, "a", WRITE) }]);
     assert_eq!(write(), ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+}
+
+#[test]
+fn an_acl_for_a_cidr_range_applies_to_the_clients_in_it() {
+    let (broker, _folder, mut admin, mut ann) = ruled();
+    create_topic(&mut admin, "a", 1, &[]);
+    let write = |client: &mut Connection| {
+        client.call(9, &produce(None, &[("a", batch(&["x"]))])).responses[0].partition_responses[0].error_code
+    };
+    let from =
+        |host: &str, permission_type| AclCreation { host: host.into(), permission_type, ..allow(TOPIC, "a", WRITE) };
+    create(&mut admin, vec![from("127.0.0.0/24", ALLOW)]);
+    assert_eq!(write(&mut ann), ErrorCode::NONE);
+    let mut outside = Target::of(&broker).connect_from(Ipv4Addr::new(127, 0, 1, 3));
+    assert_eq!(write(&mut outside), ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    create(&mut admin, vec![from("127.0.0.0/30", DENY)]);
+    assert_eq!(write(&mut ann), ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    assert_eq!(write(&mut admin), ErrorCode::NONE, "outside the denied range");
+}
+
+#[test]
+fn an_acl_with_a_malformed_range_is_refused() {
+    let (_broker, _folder, mut admin, _) = ruled();
+    for host in ["127.0.0.0/33", "::/129", "127.0.0/8", "127.0.0.0/", "/127.0.0.1", "example.com/24", ""] {
+        let creations = vec![AclCreation { host: host.into(), ..allow(TOPIC, "a", READ) }];
+        let result = admin.call(3, &CreateAclsRequest { creations }).results.remove(0);
+        assert_eq!(result.error_code, ErrorCode::INVALID_REQUEST, "{host}");
+        assert!(result.error_message.is_some_and(|message| message.contains("10.0.0.0/8")), "{host}");
+    }
 }

@@ -35,7 +35,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "OPERATION,...", group = "effect", value_delimiter = ',', value_parser = rule::operation)]
     deny: Vec<AclOperation>,
 
-    /// Only for clients at this address
+    /// Only for clients at this IP address, or in this CIDR range
     #[arg(long, value_name = "ADDRESS", default_value = "*")]
     host: String,
 
@@ -66,6 +66,9 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     }
     let mut out = Out::stdout();
     if !added.is_empty() {
+        if args.host != "*" && !args.host.contains('/') && args.host.parse::<std::net::IpAddr>().is_err() {
+            eprintln!("--host {} matches no client: use an IP address, or a CIDR range such as 10.0.0.0/8", args.host);
+        }
         rule::write(&mut out, &added, args.json, args.look)?;
     }
     out.flush()?;
