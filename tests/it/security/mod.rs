@@ -6,6 +6,7 @@
 //! encryption  certificates of both sides, their renewal, records over TLS
 //! logins      users and passwords
 //! acls        access rules; asks: a request of each API, and the rights that it needs; rules: random ones
+//! entries     duplicate and malformed request entries of unauthorized clients
 //! quotas      who is over one waits
 //! tokens      delegation tokens
 //! issuers     tokens that somebody else issues
@@ -19,6 +20,7 @@ mod audit;
 mod brokers;
 mod client;
 mod encryption;
+mod entries;
 mod issuers;
 mod logins;
 mod quotas;

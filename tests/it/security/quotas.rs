@@ -19,7 +19,12 @@ fn entity(parts: &[(&str, Option<&str>)]) -> Vec<QuotaEntity> {
     parts.iter().map(part).collect()
 }
 
-fn alter(connection: &mut Connection, parts: &[(&str, Option<&str>)], key: &str, value: Option<f64>) -> ErrorCode {
+pub(super) fn alter(
+    connection: &mut Connection,
+    parts: &[(&str, Option<&str>)],
+    key: &str,
+    value: Option<f64>,
+) -> ErrorCode {
     let operation = QuotaOperation { key: key.into(), value: value.unwrap_or_default(), remove: value.is_none() };
     let entries = vec![QuotaAlteration { entity: entity(parts), ops: vec![operation] }];
     connection.call(1, &AlterClientQuotasRequest { entries, validate_only: false }).entries[0].error_code

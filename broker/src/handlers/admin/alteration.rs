@@ -62,9 +62,7 @@ pub(super) fn target<'a>(image: &'a Image, resource_type: i8, resource_name: &'a
         resource::GROUP if resource_name.is_empty() => Err(invalid("The resource must have a name.")),
         resource::GROUP => Ok(Target::Group(resource_name)),
         resource::CLIENT_METRICS => Err(invalid("Leat has no client metrics yet.")),
-        other => {
-            Err(invalid(format!("Resource type {other} has no configuration here; topics (2) and brokers (4) have.")))
-        }
+        other => Err(invalid(resource::unknown(other))),
     }
 }
 

@@ -11,8 +11,8 @@ use leat_protocol::messages::delete_topics::{
 };
 use leat_protocol::{ErrorCode, Str, Uuid};
 
-use super::super::context::Context;
-use super::repeat::Repeats;
+use super::super::context::{Context, Named};
+use super::repeat::distinct;
 use crate::cluster::{Finish, Plan};
 
 /// First version whose clients know that they have to wait first.
@@ -63,22 +63,12 @@ pub(crate) fn plan(
     request: &DeleteTopicsRequest,
 ) -> Plan<DeleteTopicsResponse> {
     let mut plan = Plan::new(DeleteTopicsResponse::default());
-    let named =
-        request.topic_names.iter().map(|name| DeleteTopicState { name: Some(name.clone()), topic_id: Uuid::nil() });
-    let asked: Vec<DeleteTopicState> = named.chain(request.topics.iter().cloned()).collect();
-    let mut repeats = Repeats::of(asked.iter().map(|topic| (topic.name.clone(), topic.topic_id)));
     let mut taken = BTreeSet::new();
-    for topic in asked {
-        let Some(repeated) = repeats.take(&(topic.name.clone(), topic.topic_id)) else { continue };
+    for (topic, repeated) in distinct(entries(request), |topic| (topic.name.clone(), topic.topic_id)) {
         let at = plan.response_mut().responses.len();
         let result = if repeated { Err(repeated_text(&topic)) } else { find(image, config, version, &topic) };
         match result {
-            Err((code, text)) => plan.response_mut().responses.push(DeletableTopicResult {
-                name: topic.name,
-                topic_id: topic.topic_id,
-                error_code: code,
-                error_message: Some(text.into()),
-            }),
+            Err(problem) => plan.response_mut().responses.push(rejected(topic.name.clone(), &topic, problem)),
             Ok((name, topic_id, record)) => {
                 let result = DeletableTopicResult { name: Some(name), topic_id, ..DeletableTopicResult::default() };
                 plan.response_mut().responses.push(result);
@@ -94,7 +84,30 @@ pub(crate) fn plan(
     plan
 }
 
-fn repeated_text(topic: &DeleteTopicState) -> Problem {
+/// The entries of a request of any version.
+pub(crate) fn entries(request: &DeleteTopicsRequest) -> Vec<DeleteTopicState> {
+    let named =
+        request.topic_names.iter().map(|name| DeleteTopicState { name: Some(name.clone()), topic_id: Uuid::nil() });
+    named.chain(request.topics.iter().cloned()).collect()
+}
+
+/// The topic that an entry refers to. Authorization and deletion both resolve it here, so they cannot disagree.
+pub(crate) fn target(topic: &DeleteTopicState) -> Result<Named, Problem> {
+    match (&topic.name, topic.topic_id.is_nil()) {
+        (None, true) => Err((ErrorCode::INVALID_REQUEST, "Neither topic name nor id were specified.".to_owned())),
+        (Some(_), false) => {
+            Err((ErrorCode::INVALID_REQUEST, "You may not specify both topic name and topic id.".to_owned()))
+        }
+        (Some(name), true) => Ok(Named::Name(name.clone())),
+        (None, false) => Ok(Named::Id(topic.topic_id)),
+    }
+}
+
+pub(crate) fn rejected(name: Option<Str>, topic: &DeleteTopicState, (code, text): Problem) -> DeletableTopicResult {
+    DeletableTopicResult { name, topic_id: topic.topic_id, error_code: code, error_message: Some(text.into()) }
+}
+
+pub(crate) fn repeated_text(topic: &DeleteTopicState) -> Problem {
     let text = if topic.name.is_some() { "Duplicate topic name." } else { "Duplicate topic id." };
     (ErrorCode::INVALID_REQUEST, text.to_owned())
 }
@@ -108,15 +121,9 @@ fn find(image: &Image, config: &Config, version: i16, topic: &DeleteTopicState) 
     // Clients before version 3 do not know the error.
     topics::may_delete(config)
         .map_err(|(code, text)| (if version < 3 { ErrorCode::INVALID_REQUEST } else { code }, text))?;
-    let found = match (&topic.name, topic.topic_id.is_nil()) {
-        (None, true) => {
-            return Err((ErrorCode::INVALID_REQUEST, "Neither topic name nor id were specified.".to_owned()));
-        }
-        (Some(_), false) => {
-            return Err((ErrorCode::INVALID_REQUEST, "You may not specify both topic name and topic id.".to_owned()));
-        }
-        (Some(name), true) => image.topic(name).ok_or_else(|| unknown(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?,
-        (None, false) => image.topic_by_id(topic.topic_id).ok_or_else(|| unknown(ErrorCode::UNKNOWN_TOPIC_ID))?,
+    let found = match target(topic)? {
+        Named::Name(name) => image.topic(&name).ok_or_else(|| unknown(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?,
+        Named::Id(id) => image.topic_by_id(id).ok_or_else(|| unknown(ErrorCode::UNKNOWN_TOPIC_ID))?,
     };
     Ok((found.name.clone(), found.id, topics::delete(image, found)?))
 }

@@ -29,13 +29,8 @@ pub(crate) fn respond(view: &View<'_>, request: &DescribeTopicPartitionsRequest)
         throttle_time_ms: view.throttle_time_ms,
         ..DescribeTopicPartitionsResponse::default()
     };
-    if !is_valid(request) {
-        let refused = request.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
-            error_code: ErrorCode::INVALID_REQUEST,
-            name: Some(topic.name.clone()),
-            ..DescribeTopicPartitionsResponseTopic::default()
-        });
-        response.topics = refused.collect();
+    if let Some(invalid) = invalid(request) {
+        response.topics = invalid.topics;
         return response;
     }
     let limit = request.response_partition_limit.clamp(1, view.config.max_request_partition_size_limit);
@@ -56,6 +51,16 @@ pub(crate) fn respond(view: &View<'_>, request: &DescribeTopicPartitionsRequest)
         }
     }
     response
+}
+
+/// The response to a request with an invalid cursor.
+pub(crate) fn invalid(request: &DescribeTopicPartitionsRequest) -> Option<DescribeTopicPartitionsResponse> {
+    let refused = request.topics.iter().map(|topic| DescribeTopicPartitionsResponseTopic {
+        error_code: ErrorCode::INVALID_REQUEST,
+        name: Some(topic.name.clone()),
+        ..DescribeTopicPartitionsResponseTopic::default()
+    });
+    (!is_valid(request)).then(|| DescribeTopicPartitionsResponse { topics: refused.collect(), ..Default::default() })
 }
 
 /// Whether the cursor has an index of at least 0, and names a topic that is asked for.

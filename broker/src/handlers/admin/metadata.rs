@@ -29,9 +29,14 @@ const LISTENER_VERSION: i16 = 6;
 pub(crate) async fn handle(context: &Context, request: MetadataRequest, version: i16) -> MetadataResponse {
     let server = &context.server;
     let (config, alive) = (server.config(), server.peers.writable());
-    let create = |image: &_| plan(image, &alive, &config, &request, &mut Uuid::new_v4);
-    if !create(&server.image()).is_empty() {
-        server.change_quietly(create).await;
+    let create = |image: &_, request: &_| plan(image, &alive, &config, request, &mut Uuid::new_v4);
+    if !create(&server.image(), &request).is_empty() {
+        // A topic that existed when the request was authorized can be gone by now.
+        let mut authorized = request.clone();
+        if let Some(topics) = &mut authorized.topics {
+            topics.retain(|topic| topic.name.as_ref().is_some_and(|name| context.can_create_topic(name)));
+        }
+        server.change_quietly(|image| create(image, &authorized)).await;
     }
     let names = request.topics.iter().flatten().filter_map(|topic| topic.name.as_ref());
     seen_led(context, names, |view| respond(view, version, &request)).await

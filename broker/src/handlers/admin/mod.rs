@@ -55,4 +55,9 @@ pub(super) mod resource {
     pub(crate) const BROKER_LOGGER: i8 = 8;
     pub(crate) const CLIENT_METRICS: i8 = 16;
     pub(crate) const GROUP: i8 = 32;
+
+    /// The error message for any other type.
+    pub(crate) fn unknown(resource_type: i8) -> String {
+        format!("Resource type {resource_type} has no configuration here; topics (2) and brokers (4) have.")
+    }
 }

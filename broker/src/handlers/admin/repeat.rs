@@ -29,3 +29,9 @@ impl<K: Ord> Repeats<K> {
         self.0.get(key).is_some_and(|times| *times > 1)
     }
 }
+
+/// The first entry of each key, and whether the key occurs more than once.
+pub(crate) fn distinct<T, K: Ord>(entries: Vec<T>, key: impl Fn(&T) -> K) -> Vec<(T, bool)> {
+    let mut repeats = Repeats::of(entries.iter().map(&key));
+    entries.into_iter().filter_map(|entry| repeats.take(&key(&entry)).map(|repeated| (entry, repeated))).collect()
+}

@@ -1,11 +1,11 @@
 //! Configurations: each resource by itself. Those of brokers belong to the cluster.
 
 use leat_metadata::acl::{CLUSTER, Operation, Resource};
-use leat_protocol::ErrorCode;
 use leat_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, DescribeConfigsRequest, DescribeConfigsResponse, DescribeConfigsResult,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse, alter_configs, incremental_alter_configs,
 };
+use leat_protocol::{ErrorCode, Str};
 
 use super::super::admin::{repeat::Repeats, resource};
 use super::super::context::Context;
@@ -23,12 +23,13 @@ fn ruled(resource_type: i8, name: &str) -> Option<(Resource, &str, ErrorCode)> {
     }
 }
 
-fn refusal(resource_type: i8, name: &str) -> ErrorCode {
-    ruled(resource_type, name).map_or(ErrorCode::INVALID_REQUEST, |(_, _, code)| code)
+fn refusal(resource_type: i8, name: &str) -> (ErrorCode, Option<Str>) {
+    let unknown = || (ErrorCode::INVALID_REQUEST, Some(resource::unknown(resource_type).into()));
+    ruled(resource_type, name).map_or_else(unknown, |(_, _, code)| (code, text(code)))
 }
 
 fn may(context: &Context, operation: Operation, resource_type: i8, name: &str) -> bool {
-    ruled(resource_type, name).is_none_or(|(resource, name, _)| context.may(operation, resource, name))
+    ruled(resource_type, name).is_some_and(|(resource, name, _)| context.may(operation, resource, name))
 }
 
 fn may_alter(context: &Context, resource_type: i8, name: &str) -> bool {
@@ -43,10 +44,10 @@ impl Guarded for DescribeConfigsRequest {
             may(context, Operation::DescribeConfigs, asked.resource_type, &asked.resource_name)
         });
         let answer = |asked: leat_protocol::messages::DescribeConfigsResource| {
-            let error_code = refusal(asked.resource_type, &asked.resource_name);
+            let (error_code, error_message) = refusal(asked.resource_type, &asked.resource_name);
             DescribeConfigsResult {
                 error_code,
-                error_message: text(error_code),
+                error_message,
                 resource_type: asked.resource_type,
                 resource_name: asked.resource_name,
                 configs: Vec::new(),
@@ -62,15 +63,18 @@ macro_rules! alteration {
         impl Guarded for $request {
             fn admit(&mut self, context: &Context, _version: i16) -> Admission<$response> {
                 let key = |asked: &$module::AlterConfigsResource| (asked.resource_type, asked.resource_name.clone());
-                let repeats = Repeats::of(self.resources.iter().map(key));
                 let refused = take_out(&mut self.resources, |asked| {
-                    repeats.contains(&key(asked)) || may_alter(context, asked.resource_type, &asked.resource_name)
+                    may_alter(context, asked.resource_type, &asked.resource_name)
                 });
-                let answer = |asked: $module::AlterConfigsResource| {
-                    let error_code = refusal(asked.resource_type, &asked.resource_name);
+                let repeats = Repeats::of(refused.iter().map(key));
+                let answer = move |asked: $module::AlterConfigsResource| {
+                    let (error_code, error_message) = match repeats.contains(&key(&asked)) {
+                        true => (ErrorCode::INVALID_REQUEST, Some("Each resource must appear at most once.".into())),
+                        false => refusal(asked.resource_type, &asked.resource_name),
+                    };
                     $module::AlterConfigsResourceResponse {
                         error_code,
-                        error_message: text(error_code),
+                        error_message,
                         resource_type: asked.resource_type,
                         resource_name: asked.resource_name,
                     }

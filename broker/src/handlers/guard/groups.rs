@@ -135,12 +135,11 @@ impl Guarded for ListGroupsRequest {
 impl Guarded for FindCoordinatorRequest {
     fn admit(&mut self, context: &Context, version: i16) -> Admission<FindCoordinatorResponse> {
         let (resource, error_code) = match self.key_type {
-            0 => (Resource::Group, CODE),
-            1 => (Resource::TransactionalId, ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
-            // The handler refuses other types.
-            _ => return Admission::Whole,
+            0 => (Some(Resource::Group), CODE),
+            1 => (Some(Resource::TransactionalId), ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
+            _ => (None, ErrorCode::INVALID_REQUEST),
         };
-        let may = |key: &Str| context.may(Describe, resource, key);
+        let may = |key: &Str| resource.is_some_and(|resource| context.may(Describe, resource, key));
         if version < 4 {
             return match may(&self.key) {
                 true => Admission::Whole,
@@ -177,7 +176,7 @@ pub(super) fn refusal(context: &Context, operation: Operation, name: &Str, id: O
 }
 
 /// Takes out the elements that have an error, each with it.
-pub(super) fn take_refused<T>(list: &mut Vec<T>, refusal: impl Fn(&T) -> Option<ErrorCode>) -> Vec<(T, ErrorCode)> {
+pub(super) fn take_refused<T, E>(list: &mut Vec<T>, refusal: impl Fn(&T) -> Option<E>) -> Vec<(T, E)> {
     let mut refused = Vec::new();
     for element in std::mem::take(list) {
         match refusal(&element) {

@@ -3,6 +3,8 @@
 //!
 //! A handler answers what is left of the request. Nothing here runs if the broker has no authorizer.
 //!
+//! An entry never stays in a request on the assumption that the handler rejects it: duplicates and malformed entries are authorized or removed too.
+//!
 //! Produce and Fetch are not here: they ask [`Context::may`] for each topic themselves, because they take requests apart in ways of their own.
 
 mod cluster;
@@ -107,6 +109,11 @@ impl Context {
         };
         let may = self.may(operation, Resource::Topic, &name);
         if may { Ok(()) } else { Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED) }
+    }
+
+    /// Whether the client is authorized to create the topic. A denial is not audited.
+    pub(super) fn can_create_topic(&self, name: &str) -> bool {
+        self.sees_cluster(Operation::Create) || self.sees(Operation::Create, Resource::Topic, name)
     }
 
     /// Whether the client may fetch as Kafka's brokers do from each other.

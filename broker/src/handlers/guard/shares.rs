@@ -76,6 +76,9 @@ impl Guarded for ShareGroupDescribeRequest {
 impl Guarded for DescribeShareGroupOffsetsRequest {
     fn admit(&mut self, context: &Context, _version: i16) -> Admission<DescribeShareGroupOffsetsResponse> {
         let refused = take_out(&mut self.groups, |group| context.may(Describe, Resource::Group, &group.group_id));
+        for topics in self.groups.iter_mut().filter_map(|group| group.topics.as_mut()) {
+            topics.retain(|topic| context.may(Describe, Resource::Topic, &topic.topic_name));
+        }
         Admission::finish(|context, response: &mut DescribeShareGroupOffsetsResponse| {
             for group in &mut response.groups {
                 group.topics.retain(|topic| context.sees(Describe, Resource::Topic, &topic.topic_name));

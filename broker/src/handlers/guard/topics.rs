@@ -4,16 +4,28 @@ use leat_metadata::acl::Operation::{Alter, ClusterAction, Create, Delete, Descri
 use leat_metadata::acl::Resource::Topic;
 use leat_metadata::topics::name;
 use leat_protocol::messages::*;
-use leat_protocol::{ErrorCode, Str, Uuid};
+use leat_protocol::{ErrorCode, Str};
 
-use super::super::admin::repeat::Repeats;
-use super::super::context::Context;
-use super::{Admission, Guarded, take_out, text};
+use super::super::admin::delete_topics::{entries, rejected, repeated_text, target};
+use super::super::admin::describe_topic_partitions::invalid;
+use super::super::admin::repeat::distinct;
+use super::super::context::{Context, Named};
+use super::groups::take_refused;
+use super::{Admission, Guarded, take_out};
 
 const CODE: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 
 /// First version of Metadata whose topics may be without a name.
 const NAMELESS: i16 = 12;
+
+/// The error for an unauthorized entry. As in Kafka, a duplicate is reported as such.
+fn denial(is_repeated: bool, message: Option<Str>) -> (ErrorCode, Option<Str>) {
+    if is_repeated {
+        (ErrorCode::INVALID_REQUEST, Some(Str::from_static("Duplicate topic name.")))
+    } else {
+        (CODE, message)
+    }
+}
 
 impl Guarded for MetadataRequest {
     fn admit(&mut self, context: &Context, version: i16) -> Admission<MetadataResponse> {
@@ -29,15 +41,11 @@ impl Guarded for MetadataRequest {
         };
         let image = context.server.image();
         let creates = context.server.config().auto_create_topics_enable && self.allow_auto_topic_creation;
-        let may_create = |name: &Str| context.sees_cluster(Create) || context.may(Create, Topic, name);
-        // Topics that are there now must not be created either, if they are gone by the time the handler looks.
-        self.allow_auto_topic_creation = false;
         let refused = take_out(asked, |asked| match &asked.name {
             Some(name) if asked.topic_id.is_nil() => {
-                let is_missing = image.topic(name).is_none();
-                let may_stay = context.may(Describe, Topic, name) && (!creates || !is_missing || may_create(name));
-                self.allow_auto_topic_creation |= creates && may_stay && is_missing;
-                may_stay
+                let is_created = creates && image.topic(name).is_none();
+                context.may(Describe, Topic, name)
+                    && (!is_created || context.sees_cluster(Create) || context.may(Create, Topic, name))
             }
             // By id, the answer shows which topic it is.
             _ => true,
@@ -78,6 +86,9 @@ fn limit_operations(context: &Context, response: &mut MetadataResponse) {
 
 impl Guarded for DescribeTopicPartitionsRequest {
     fn admit(&mut self, context: &Context, _version: i16) -> Admission<DescribeTopicPartitionsResponse> {
+        if let Some(response) = invalid(self) {
+            return Admission::Refused(response);
+        }
         let topic = |name: &Str| describe_topic_partitions::TopicRequest { name: name.clone() };
         let from = self.cursor.as_ref().map(|cursor| cursor.topic_name.clone()).unwrap_or_default();
         let mut refused = Vec::new();
@@ -87,11 +98,7 @@ impl Guarded for DescribeTopicPartitionsRequest {
             let image = context.server.image();
             let seen = image.topics_from(&from).filter(|topic| context.sees(Describe, Topic, &topic.name));
             self.topics = seen.take(most).map(|seen| topic(&seen.name)).collect();
-        } else if self
-            .cursor
-            .as_ref()
-            .is_none_or(|cursor| self.topics.iter().any(|asked| asked.name == cursor.topic_name))
-        {
+        } else {
             refused = take_out(&mut self.topics, |asked| context.may(Describe, Topic, &asked.name));
             refused.retain(|asked| asked.name >= from);
             self.topics.retain(|asked| asked.name >= from);
@@ -108,7 +115,7 @@ impl Guarded for DescribeTopicPartitionsRequest {
         }
         // The topic of the cursor may be one of those that are left out.
         let begins = self.topics.iter().any(|asked| asked.name == from);
-        self.cursor = self.cursor.take().filter(|cursor| begins || cursor.partition_index < 0);
+        self.cursor = self.cursor.take().filter(|_| begins);
         Admission::finish(move |context, response: &mut DescribeTopicPartitionsResponse| {
             for topic in response.topics.iter_mut().filter(|topic| topic.topic_authorized_operations != i32::MIN) {
                 let name = topic.name.as_deref().unwrap_or_default();
@@ -122,22 +129,23 @@ impl Guarded for DescribeTopicPartitionsRequest {
 impl Guarded for CreateTopicsRequest {
     fn admit(&mut self, context: &Context, _version: i16) -> Admission<CreateTopicsResponse> {
         let may_all = context.sees_cluster(Create);
-        let repeats = Repeats::of(self.topics.iter().map(|topic| topic.name.clone()));
-        let refused = take_out(&mut self.topics, |topic| {
-            may_all || repeats.contains(&topic.name) || context.may(Create, Topic, &topic.name)
-        });
+        let refused = take_out(&mut self.topics, |topic| may_all || context.may(Create, Topic, &topic.name));
+        let refused = distinct(refused, |topic| topic.name.clone());
         Admission::finish(|context, response: &mut CreateTopicsResponse| {
             let created = response.topics.iter_mut().filter(|topic| !topic.error_code.is_err());
             for topic in created.filter(|topic| !context.sees(DescribeConfigs, Topic, &topic.name)) {
                 (topic.num_partitions, topic.replication_factor) = (-1, -1);
                 (topic.configs, topic.topic_config_error_code) = (Some(Vec::new()), CODE);
             }
-            response.topics.extend(refused.into_iter().map(|topic| CreatableTopicResult {
-                name: topic.name,
-                error_code: CODE,
-                error_message: Some(Str::from_static("Authorization failed.")),
-                configs: Some(Vec::new()),
-                ..CreatableTopicResult::default()
+            response.topics.extend(refused.into_iter().map(|(CreatableTopic { name, .. }, is_repeated)| {
+                let (error_code, error_message) = denial(is_repeated, Some(Str::from_static("Authorization failed.")));
+                CreatableTopicResult {
+                    name,
+                    error_code,
+                    error_message,
+                    configs: Some(Vec::new()),
+                    ..Default::default()
+                }
             }));
         })
     }
@@ -148,54 +156,50 @@ impl Guarded for DeleteTopicsRequest {
         if context.sees_cluster(Delete) {
             return Admission::Whole;
         }
-        let image = context.server.image();
-        let mut refused: Vec<DeletableTopicResult> = Vec::new();
-        let mut refuse = |name: Option<Str>, topic_id, error_code| {
-            refused.push(DeletableTopicResult { name, topic_id, error_code, error_message: text(error_code) });
-            false
+        // Both lists are replaced, so that the handler gets only the entries that were authorized here.
+        let mut asked = entries(self);
+        let refused = take_refused(&mut asked, |asked| deletion_refusal(context, asked));
+        (self.topic_names, self.topics) = (Vec::new(), asked);
+        let refused = distinct(refused, |(asked, _)| (asked.name.clone(), asked.topic_id));
+        let answer = |((asked, result), is_repeated): ((DeleteTopicState, _), _)| match is_repeated {
+            true => rejected(asked.name.clone(), &asked, repeated_text(&asked)),
+            false => result,
         };
-        let repeats = Repeats::of(
-            self.topic_names.iter().cloned().chain(self.topics.iter().filter_map(|asked| asked.name.clone())),
-        );
-        // What this node does not know is answered here: by the time the handler looks, it may be there.
-        let mut by_name = |name: &Str| {
-            // A rule may deny this to who may delete.
-            let is_seen = context.sees(Describe, Topic, name);
-            if repeats.contains(name) || is_seen && context.sees(Delete, Topic, name) {
-                return true;
+        Admission::without(refused, answer, |response: &mut DeleteTopicsResponse| &mut response.responses)
+    }
+}
+
+/// The result for an entry that must not reach the handler. That includes a topic that this node does not know: it could exist by then.
+fn deletion_refusal(context: &Context, asked: &DeleteTopicState) -> Option<DeletableTopicResult> {
+    let image = context.server.image();
+    let refuse = |name, code: ErrorCode| Some(rejected(name, asked, (code, code.message().to_owned())));
+    match target(asked) {
+        Err(problem) => Some(rejected(asked.name.clone(), asked, problem)),
+        Ok(Named::Name(name)) => {
+            // An ACL can deny Describe to a client that is authorized to delete.
+            let is_seen = context.sees(Describe, Topic, &name);
+            if is_seen && image.topic(&name).is_none() {
+                return refuse(Some(name), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
             }
-            if is_seen && image.topic(name).is_none() {
-                return refuse(Some(name.clone()), Uuid::nil(), ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-            }
-            context.may(if is_seen { Delete } else { Describe }, Topic, name);
-            refuse(Some(name.clone()), Uuid::nil(), CODE)
-        };
-        self.topic_names.retain(&mut by_name);
-        self.topics.retain(|asked| asked.name.as_ref().is_none_or(&mut by_name));
-        self.topics.retain(|asked| {
-            if asked.name.is_some() || asked.topic_id.is_nil() {
-                return true;
-            }
-            let Some(topic) = image.topic_by_id(asked.topic_id) else {
-                return refuse(None, asked.topic_id, ErrorCode::UNKNOWN_TOPIC_ID);
-            };
-            let name = || Some(topic.name.clone()).filter(|name| context.sees(Describe, Topic, name));
-            context.may(Delete, Topic, &topic.name) || refuse(name(), asked.topic_id, CODE)
-        });
-        Admission::without(refused, |refused| refused, |response: &mut DeleteTopicsResponse| &mut response.responses)
+            let is_authorized = context.may(Describe, Topic, &name) && context.may(Delete, Topic, &name);
+            if is_authorized { None } else { refuse(Some(name), CODE) }
+        }
+        Ok(Named::Id(id)) => match image.topic_by_id(id) {
+            None => refuse(None, ErrorCode::UNKNOWN_TOPIC_ID),
+            Some(topic) if context.may(Delete, Topic, &topic.name) => None,
+            Some(topic) => refuse(Some(topic.name.clone()).filter(|name| context.sees(Describe, Topic, name)), CODE),
+        },
     }
 }
 
 impl Guarded for CreatePartitionsRequest {
     fn admit(&mut self, context: &Context, _version: i16) -> Admission<CreatePartitionsResponse> {
-        let repeats = Repeats::of(self.topics.iter().map(|topic| topic.name.clone()));
-        let refused =
-            take_out(&mut self.topics, |topic| repeats.contains(&topic.name) || context.may(Alter, Topic, &topic.name));
-        let answer = |topic: CreatePartitionsTopic| CreatePartitionsTopicResult {
-            name: topic.name,
-            error_code: CODE,
-            error_message: None,
+        let refused = take_out(&mut self.topics, |topic| context.may(Alter, Topic, &topic.name));
+        let answer = |(topic, is_repeated): (CreatePartitionsTopic, _)| {
+            let (error_code, error_message) = denial(is_repeated, None);
+            CreatePartitionsTopicResult { name: topic.name, error_code, error_message }
         };
+        let refused = distinct(refused, |topic| topic.name.clone());
         Admission::without(refused, answer, |response: &mut CreatePartitionsResponse| &mut response.results)
     }
 }
@@ -262,17 +266,18 @@ impl Guarded for OffsetForLeaderEpochRequest {
 
 impl Guarded for DescribeProducersRequest {
     fn admit(&mut self, context: &Context, _version: i16) -> Admission<DescribeProducersResponse> {
-        let refused = take_out(&mut self.topics, |topic| {
-            name::check(&topic.name).is_err() || context.may(Read, Topic, &topic.name)
+        let refused = take_refused(&mut self.topics, |topic| match name::check(&topic.name) {
+            Err(message) => Some((ErrorCode::INVALID_TOPIC_EXCEPTION, Str::from(message))),
+            Ok(()) => (!context.may(Read, Topic, &topic.name)).then(|| (CODE, CODE.message().into())),
         });
-        let answer = |topic: describe_producers::TopicRequest| TopicResponse {
+        let answer = |(topic, (error_code, message)): (describe_producers::TopicRequest, (_, Str))| TopicResponse {
             partitions: topic
                 .partition_indexes
                 .iter()
                 .map(|index| PartitionResponse {
                     partition_index: *index,
-                    error_code: CODE,
-                    error_message: text(CODE),
+                    error_code,
+                    error_message: Some(message.clone()),
                     ..PartitionResponse::default()
                 })
                 .collect(),
