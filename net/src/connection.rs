@@ -18,6 +18,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use leat_protocol::ApiKey;
 use leat_security::rustls::ServerConfig;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
@@ -37,6 +38,10 @@ const STRANGER_FRAMES_MAX: usize = 8;
 
 /// A connection is closed if its client stops for this long in the middle of a request, or before it has logged in.
 const STALL_MAX: Duration = Duration::from_secs(30);
+
+/// After a TLS alert, input is discarded until the client closes the connection, or up to these limits.
+const LINGER_MAX: Duration = Duration::from_secs(1);
+const LINGER_BYTES_MAX: u64 = 256 << 10;
 
 struct Waiting {
     api: ApiKey,
@@ -102,7 +107,7 @@ pub async fn serve<S: Service>(
             false => stopping.as_mut().poll(context).map(drop),
         }
     });
-    tokio::select! {
+    let ended = tokio::select! {
         biased;
         ended = connection.run() => ended,
         () = stopped => {
@@ -110,7 +115,19 @@ pub async fn serve<S: Service>(
             connection.ended = true;
             connection.run().await
         }
+    };
+    if connection.tls.as_ref().is_some_and(|tls| tls.has_failed()) {
+        // The connection is closed whatever the outcome.
+        let _ = tokio::time::timeout(LINGER_MAX, linger(&mut connection.stream)).await;
     }
+    ended
+}
+
+/// Lets the client read a TLS alert. A TLS 1.3 client goes on writing after its certificate, and a closed socket would reset the connection: the
+/// client would see a failed write instead of the alert, and retry.
+async fn linger(stream: &mut TcpStream) -> io::Result<u64> {
+    stream.shutdown().await?;
+    tokio::io::copy(&mut stream.take(LINGER_BYTES_MAX), &mut tokio::io::sink()).await
 }
 
 impl<S: Service> Connection<S> {

@@ -41,17 +41,24 @@ pub(super) struct Session {
     outgoing: BytesMut,
     /// The handshake is complete.
     is_met: bool,
+    /// A fatal TLS error has occurred.
+    has_failed: bool,
 }
 
 impl Session {
     pub(super) fn new(config: Arc<ServerConfig>) -> Result<Session, Error> {
         let tls = UnbufferedServerConnection::new(config)?;
-        Ok(Session { tls, incoming: Vec::new(), outgoing: BytesMut::new(), is_met: false })
+        Ok(Session { tls, incoming: Vec::new(), outgoing: BytesMut::new(), is_met: false, has_failed: false })
     }
 
     /// Whether the handshake is complete.
     pub(super) fn is_met(&self) -> bool {
         self.is_met
+    }
+
+    /// Whether a fatal TLS error has ended the session.
+    pub(super) fn has_failed(&self) -> bool {
+        self.has_failed
     }
 
     /// The client's certificate, if it has shown one.
@@ -86,6 +93,7 @@ impl Session {
             let processed = self.process(arrived, &mut take);
             if matches!(processed, Err(FrameError::Tls(_))) {
                 // The client is told why.
+                self.has_failed = true;
                 self.process_alerts();
                 let _ = self.flush(stream);
             }
@@ -139,9 +147,12 @@ impl Session {
     }
 
     /// After an error, encrypts the alert that names it.
+    ///
+    /// rustls returns queued records before it looks at the input. With an empty queue it would go on parsing, at offsets into the buffer of
+    /// the call that failed, so it must not be called then.
     fn process_alerts(&mut self) {
-        while let UnbufferedStatus { state: Ok(ConnectionState::EncodeTlsData(data)), .. } =
-            self.tls.process_tls_records(&mut [])
+        while self.tls.wants_write()
+            && let Ok(ConnectionState::EncodeTlsData(data)) = self.tls.process_tls_records(&mut []).state
         {
             encode(data, &mut self.outgoing);
         }

@@ -65,6 +65,13 @@ impl Client {
         self.read(&mut frame).then(|| frame.into())
     }
 
+    /// Sends a request that must fail, and returns the error of the next read.
+    pub(super) fn read_error<R: Request>(&mut self, version: i16, request: &R) -> String {
+        // The read reports why a write has failed.
+        let _ = self.stream.write_all(&frame(version, 0, request)).and_then(|()| self.stream.flush());
+        self.stream.read_exact(&mut [0]).expect_err("no response").to_string()
+    }
+
     fn read(&mut self, buffer: &mut [u8]) -> bool {
         match self.stream.read_exact(buffer) {
             Ok(()) => true,

@@ -1,11 +1,14 @@
+use std::time::Duration;
+
 use leat_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use leat_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use leat_protocol::messages::{CreatableTopic, CreateTopicsRequest, MetadataRequest};
 use leat_protocol::{Bytes, ErrorCode, Records, Str, Uuid};
-use leat_security::authority::Authority;
+use leat_security::authority::{Authority, Validity};
 
 use super::{Client, Secured, today, write};
 use crate::harness::{batch, bytes_of, skip_unless_leat, values, wait_until};
+use crate::http::{get, sample};
 
 const TOPIC: &str = "secret";
 
@@ -81,6 +84,28 @@ fn a_certificate_says_who_a_client_is() {
     };
     assert!(refused(Some(&mallory)).contains("received fatal alert"));
     assert!(refused(None).contains("received fatal alert"));
+}
+
+/// In TLS 1.3 the certificate shares its record with later handshake messages, which are still unprocessed when it is refused.
+#[test]
+fn a_refused_certificate_gets_an_alert_and_leaves_no_connection() {
+    if skip_unless_leat("a_refused_certificate_gets_an_alert_and_leaves_no_connection") {
+        return;
+    }
+    let secured = Secured::start("SSL", &[("ssl.client.auth", "required"), ("leat.http.listen", "127.0.0.1:0")]);
+    let other = Authority::new("another authority", today()).expect("an authority");
+    let untrusted = other.issue("alice", &[], today()).expect("a certificate");
+    let yesterday = Validity { from: today().from - Duration::from_secs(24 * 3600), ..today() };
+    let expired = secured.authority.issue("alice", &[], yesterday).expect("a certificate");
+    for (certificate, alert) in
+        [(None, "CertificateRequired"), (Some(&untrusted), "UnknownCA"), (Some(&expired), "CertificateExpired")]
+    {
+        let mut client = secured.connect_as(certificate, &[("ssl.enabled.protocols", "TLSv1.3")]).expect("a handshake");
+        let error = client.read_error(12, &MetadataRequest::default());
+        assert!(error.contains(alert), "{alert}: {error}");
+    }
+    let http = secured.broker.http_addresses()[0];
+    wait_until("no connection is open", || sample(&get(http, "/metrics").1, "leat_connections_open") == Some(0.0));
 }
 
 #[test]
