@@ -400,7 +400,7 @@ broker_keys! {
         "A secret that all brokers of the cluster share. A broker refuses connections from brokers without it.",
         "Not set: the broker accepts any process that reaches the port, so only brokers may be able to reach it.";
     security_inter_broker_protocol: String = "security.inter.broker.protocol", Kind::Choice(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]), None, Some("PLAINTEXT"), Start,
-        "SSL or SASL_SSL: brokers encrypt what they say to each other and know each other by certificate, with the keys ssl.* below. If inter.broker.listener.name is set, the protocol and the keys of that listener count.",
+        "SSL or SASL_SSL: brokers encrypt what they say to each other and know each other by certificate, with the keys ssl.* below. If inter.broker.listener.name is set, the ssl.* keys of that listener apply, and brokers also use TLS if that listener does.",
         "As Kafka.";
     leat_peer_plaintext: bool = "leat.peer.plaintext", Kind::Bool, None, Some("false"), Start,
         "With encryption between brokers: also speak with brokers that do not encrypt yet. For the time in which the brokers of an open cluster get their certificates one after another; then set it back.",

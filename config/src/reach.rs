@@ -36,12 +36,30 @@ impl Config {
         Some(Address { host: host.clone(), port: listen.port })
     }
 
-    /// Do brokers encrypt what they say to each other?
+    /// Do brokers encrypt what they say to each other? Either key can require it, and neither overrides the other.
     pub fn peers_have_tls(&self) -> bool {
-        match self.inter_broker_bound() {
-            Some(listener) => self.protocol(listener).has_tls(),
-            None => matches!(self.security_inter_broker_protocol.as_str(), "SSL" | "SASL_SSL"),
-        }
+        matches!(self.security_inter_broker_protocol.as_str(), "SSL" | "SASL_SSL")
+            || self.inter_broker_bound().is_some_and(|listener| self.protocol(listener).has_tls())
+    }
+
+    /// The warning for a peer port that is less protected than a client listener.
+    pub fn peer_port_warning(&self) -> Option<String> {
+        self.leat_peer_listen.as_ref()?;
+        let remedy = match (self.peers_have_tls(), self.leat_peer_plaintext) {
+            (true, false) => return None,
+            (true, true) => "remove leat.peer.plaintext once all brokers have certificates",
+            (false, _) => "set security.inter.broker.protocol=SSL",
+        };
+        let mut protocols = self.listeners.iter().map(|listener| self.protocol(listener));
+        let problem = if self.leat_peer_secret.as_deref().unwrap_or_default().is_empty() {
+            protocols.any(|protocol| protocol != Protocol::Plaintext).then_some(
+                "the peer port is open although client listeners are secured: without leat.peer.secret, anyone who reaches it can join the \
+                 cluster and read all data",
+            )
+        } else {
+            protocols.any(Protocol::has_tls).then_some("the peer port is not encrypted although client listeners are")
+        };
+        problem.map(|problem| format!("{problem}; {remedy}"))
     }
 
     /// The value of one of [`super::security::SECURITY`] for connections between brokers.
@@ -53,14 +71,13 @@ impl Config {
     }
 
     fn inter_broker_bound(&self) -> Option<&Listener> {
-        let name = self.inter_broker_listener_name.as_ref()?;
-        self.listeners.iter().find(|listener| listener.name.eq_ignore_ascii_case(name))
+        let name = self.inter_broker_listener_name.as_ref()?.to_uppercase();
+        self.listeners.iter().find(|listener| listener.name == name)
     }
 
     /// The advertised listener that `inter.broker.listener.name` names.
     fn inter_broker_listener(&self) -> Option<&Listener> {
-        let name = self.inter_broker_listener_name.as_ref()?.to_uppercase();
-        self.listeners.iter().find(|listener| listener.name == name).and_then(|listener| self.advertised(listener))
+        self.inter_broker_bound().and_then(|listener| self.advertised(listener))
     }
 
     pub(super) fn check_reach(&self) -> Result<(), Error> {

@@ -50,6 +50,12 @@ impl Summary {
     }
 }
 
+/// Whether a [`Summary::subject`] identifies nobody: it has no attribute with a value.
+pub fn is_empty_subject(subject: &str) -> bool {
+    // An escaped separator splits a value, but leaves its backslash in the first part.
+    subject.split([',', '+']).all(|attribute| attribute.split_once('=').is_none_or(|(_, value)| value.is_empty()))
+}
+
 /// `NAME=value`, with a backslash before each letter that has a meaning; `NUMBER=#hex` for what has no name.
 fn written(attribute: &AttributeTypeAndValue) -> String {
     let number = attribute.oid.to_string();
@@ -89,6 +95,21 @@ mod tests {
     use rcgen::{CertificateParams, DistinguishedName, DnType, DnValue, KeyPair};
 
     use super::*;
+
+    #[test]
+    fn a_subject_without_a_value_is_empty() {
+        let is_empty = |common_name: Option<&str>| {
+            let mut params = CertificateParams::new(["one.example".to_owned()]).unwrap();
+            params.distinguished_name = DistinguishedName::new();
+            if let Some(name) = common_name {
+                params.distinguished_name.push(DnType::CommonName, name);
+            }
+            let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+            is_empty_subject(&Summary::of(certificate.der()).unwrap().subject)
+        };
+        assert!(is_empty(None) && is_empty(Some("")));
+        assert!(!["leat", ",", "=", "+a="].into_iter().any(|name| is_empty(Some(name))));
+    }
 
     /// What `X500Principal.getName` of Java 17 makes of the same subjects.
     #[test]

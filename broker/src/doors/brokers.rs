@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use leat_config::{Config, broker};
 use leat_security::Principal;
+use leat_security::certificate::is_empty_subject;
 use leat_security::mapping::Rules;
 use leat_security::tls::{ClientAuth, Settings};
 
@@ -46,6 +47,9 @@ impl Brokers {
 
     /// Fails unless the subject is that of a broker: this broker's own, or one of `super.users`.
     pub(crate) fn check(&self, subject: &str) -> Result<(), String> {
+        if is_empty_subject(subject) {
+            return Err("a certificate with an empty subject cannot identify a broker".to_owned());
+        }
         let user = self.rules.name(subject).map(|name| Principal::user(&name));
         let is_broker = self.certificate.subject() == subject || user.is_some_and(|user| self.named.contains(&user));
         match is_broker {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use leat_security::certificate::is_empty_subject;
 use leat_security::rustls::{ClientConfig, ServerConfig};
 use leat_security::tls::{Settings, Wrong};
 use parking_lot::Mutex;
@@ -57,7 +58,12 @@ fn read(settings: &Settings, connects: bool) -> Result<Used, Wrong> {
     // Without a certificate there is no server.
     let (subject, ends) = material.own_certificate()?.map_or_else(Default::default, |own| (own.subject, own.ends));
     let client = connects.then(|| material.client()).transpose()?;
-    Ok(Used { server: material.server()?, client, subject, ends })
+    let server = material.server()?;
+    if connects && is_empty_subject(&subject) {
+        let problem = "the certificate has an empty subject, but brokers identify each other by subject; issue it with one, such as CN=leat";
+        return Err(Wrong { key: "ssl.keystore.location", problem: problem.to_owned() });
+    }
+    Ok(Used { server, client, subject, ends })
 }
 
 impl Certificate {

@@ -28,6 +28,9 @@ impl PeerListener {
     pub(crate) fn bind(config: &Config) -> Result<PeerListener, Error> {
         let incarnation = Uuid::new_v4().as_u64_pair().0;
         let encryption = Encryption::new(Brokers::of(config)?);
+        if let Some(warning) = config.peer_port_warning() {
+            tracing::warn!("{warning}");
+        }
         let Some(listen) = &config.leat_peer_listen else {
             return Ok(PeerListener { socket: None, address: None, incarnation, encryption });
         };

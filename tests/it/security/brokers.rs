@@ -1,11 +1,13 @@
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
+use std::path::PathBuf;
 
 use leat_security::authority::Authority;
+use tempfile::TempDir;
 
-use super::{today, write};
+use super::{Client, today, write};
 use crate::cluster::{create, in_sync, write as produce};
-use crate::harness::{Cluster, PATIENCE, skip_unless_leat};
+use crate::harness::{Cluster, PATIENCE, Process, free_port, log_of, skip_unless_leat, start, wait_until};
 
 /// Each broker is restarted twice: first it gets a certificate and also speaks with those that have none, then with these alone.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -48,4 +50,110 @@ async fn an_open_cluster_becomes_a_secured_one_by_rolling_restarts() {
     stranger.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     stranger.write_all(&[0, 0, 0, 4, 0, 0, 0, 0]).expect("it is sent");
     assert_eq!(stranger.read(&mut [0; 16]).unwrap_or(0), 0);
+}
+
+/// The files and the peer port of a broker with a certificate.
+struct Node {
+    directory: TempDir,
+    authority: Authority,
+    peer: SocketAddr,
+}
+
+impl Node {
+    fn new(common_name: &str) -> Node {
+        let authority = Authority::new("an authority", today()).expect("an authority");
+        let directory = tempfile::tempdir().expect("a directory");
+        let node = Node { directory, authority, peer: SocketAddr::from(([127, 0, 0, 1], free_port())) };
+        std::fs::write(node.path("ca.pem"), node.authority.certificate()).expect("a file");
+        node.renew(common_name);
+        node
+    }
+
+    fn renew(&self, common_name: &str) {
+        let issued = self.authority.issue(common_name, &["localhost", "127.0.0.1"], today()).expect("a certificate");
+        write(&self.path("node.pem"), &issued);
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.directory.path().join(name).to_str().expect("a UTF-8 path").to_owned()
+    }
+
+    fn data(&self) -> PathBuf {
+        self.directory.path().join("data")
+    }
+
+    fn settings(&self, more: &[&str]) -> Vec<String> {
+        let own = [
+            format!("leat.peer.listen={}", self.peer),
+            format!("ssl.keystore.location={}", self.path("node.pem")),
+            format!("ssl.truststore.location={}", self.path("ca.pem")),
+        ];
+        own.into_iter().chain(more.iter().map(|set| (*set).to_owned())).collect()
+    }
+
+    fn start(&self, listener: &str, more: &[&str]) -> Process {
+        let settings = self.settings(more);
+        let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
+        Process::start(&self.data(), &format!("{listener}://127.0.0.1:0"), &settings)
+    }
+}
+
+const PEER_TLS: &str = "security.inter.broker.protocol=SSL";
+
+#[test]
+fn the_inter_broker_protocol_applies_beside_a_plaintext_inter_broker_listener() {
+    if skip_unless_leat("the_inter_broker_protocol_applies_beside_a_plaintext_inter_broker_listener") {
+        return;
+    }
+    let node = Node::new("broker");
+    let inside = ["listener.security.protocol.map=INSIDE:PLAINTEXT", "inter.broker.listener.name=INSIDE", PEER_TLS];
+    let _broker = node.start("INSIDE", &inside);
+    let keys = [("ssl.truststore.certificates", node.authority.certificate()), ("ssl.enabled.protocols", "TLSv1.2")];
+    let error = Client::encrypted(node.peer, &keys).err().expect("a peer without a certificate is refused");
+    assert!(error.contains("CertificateRequired"), "{error}");
+}
+
+#[test]
+fn a_peer_port_that_is_weaker_than_a_client_listener_is_warned_of() {
+    if skip_unless_leat("a_peer_port_that_is_weaker_than_a_client_listener_is_warned_of") {
+        return;
+    }
+    let (open, unencrypted) = (Some("the peer port is open"), Some("the peer port is not encrypted"));
+    let cases: [(&str, &[&str], _); 7] = [
+        ("SSL", &[], open),
+        ("SASL_PLAINTEXT", &["leat.peer.secret="], open),
+        ("SASL_SSL", &[PEER_TLS, "leat.peer.plaintext=true"], open),
+        ("SASL_SSL", &["leat.peer.secret=s"], unencrypted),
+        ("SASL_PLAINTEXT", &["leat.peer.secret=s"], None),
+        ("SASL_SSL", &[PEER_TLS], None),
+        ("PLAINTEXT", &[], None),
+    ];
+    for (listener, settings, warning) in cases {
+        let node = Node::new("broker");
+        // A clean stop flushes the log.
+        node.start(listener, settings).terminate();
+        let log = log_of(&node.data());
+        assert_eq!(
+            log.contains(warning.unwrap_or("the peer port")),
+            warning.is_some(),
+            "{listener} {settings:?}: {log}"
+        );
+    }
+}
+
+#[test]
+fn a_broker_certificate_with_an_empty_subject_is_refused_at_start_and_at_renewal() {
+    if skip_unless_leat("a_broker_certificate_with_an_empty_subject_is_refused_at_start_and_at_renewal") {
+        return;
+    }
+    let node = Node::new("");
+    let settings = node.settings(&[PEER_TLS]);
+    let settings: Vec<_> = settings.iter().filter_map(|set| set.split_once('=')).collect();
+    let error = start(&node.data(), &settings).expect_err("the start fails").to_string();
+    assert!(error.contains("ssl.keystore.location") && error.contains("empty subject"), "{error}");
+
+    node.renew("broker");
+    let _broker = node.start("PLAINTEXT", &[PEER_TLS]);
+    node.renew("");
+    wait_until("the renewal is refused", || log_of(&node.data()).contains("empty subject"));
 }
