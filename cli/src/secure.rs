@@ -18,6 +18,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use leat_broker::Config;
 use leat_protocol::properties;
 use leat_security::authority::{Authority, Validity};
 use leat_security::jaas;
@@ -35,6 +36,9 @@ const AUTHORITY: &str = "Leat authority";
 
 /// The subject of all brokers' certificates: by it, they know each other.
 const BROKER: &str = "leat";
+
+/// The protocol of secured listeners.
+pub(crate) const SASL_SSL: &str = "SASL_SSL";
 
 const CLIENT: &str = "client.properties";
 const LIBRDKAFKA: &str = "librdkafka.conf";
@@ -166,6 +170,16 @@ impl Secure {
     fn write(&self, name: &str, text: &str) -> Result<()> {
         write_private(&self.folder.join(name), text)
     }
+}
+
+/// The name and protocol of each listener that lacks TLS or accepts unauthenticated clients.
+pub(crate) fn insecure_listeners(config: &Config) -> Vec<(&str, &'static str)> {
+    let insecure = config.listeners.iter().filter_map(|listener| {
+        let protocol = config.protocol(listener);
+        let authenticates = protocol.has_login() || config.secured(listener, "ssl.client.auth") == Some("required");
+        (!protocol.has_tls() || !authenticates).then_some((listener.name.as_str(), protocol.name()))
+    });
+    insecure.collect()
 }
 
 /// The password in a file of properties.

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
+use leat_broker::Config;
 use leat_client::Admin;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
@@ -11,7 +12,7 @@ use tempfile::NamedTempFile;
 use super::node::Node;
 use super::ports::{self, Ports};
 use crate::error::{Error, Result};
-use crate::secure::{self, Secure};
+use crate::secure::{self, SASL_SSL, Secure};
 
 /// The folder where none is named.
 pub(crate) const DEFAULT: &str = "leat-cluster";
@@ -180,6 +181,26 @@ impl State {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Refuses settings that give a node of a secured cluster a listener without TLS or authentication.
+    pub(crate) fn check_listeners(&self) -> Result<()> {
+        for node in self.nodes.iter().filter(|_| self.secure) {
+            let default = format!("{SASL_SSL}://{}", node.bootstrap());
+            let own =
+                self.sets_of(node.id).filter(|(key, _)| key.contains("listener") || key.contains("ssl.client.auth"));
+            let sets = [("listeners", default.as_str())].into_iter().chain(own);
+            let sets: Vec<_> = sets.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+            let config = Config::load(None, [], &sets).map_err(|error| Error::Usage(error.to_string()))?;
+            if let Some((name, protocol)) = secure::insecure_listeners(&config).first() {
+                return Err(Error::Usage(format!(
+                    "--set: listener {name} of node {} has the protocol {protocol} in a secured cluster; use {SASL_SSL}, or SSL with \
+                     ssl.client.auth=required",
+                    node.id
+                )));
+            }
+        }
+        Ok(())
     }
 
     fn new(ports: Vec<Ports>) -> Result<State> {

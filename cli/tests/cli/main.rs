@@ -13,6 +13,7 @@ mod packages;
 mod pages;
 mod pipes;
 mod records;
+mod secure;
 mod topics;
 mod usage;
 mod users;

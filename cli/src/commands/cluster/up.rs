@@ -77,6 +77,7 @@ pub(super) fn run(args: &Args) -> Result<()> {
         cluster.state.sets.retain(|(known, _)| known != key);
         cluster.state.sets.push((key.clone(), value.clone()));
     }
+    cluster.state.check_listeners()?;
     cluster.save()?;
     let lost = lost(&cluster);
     let down = cluster.state.nodes.iter().filter(|node| node.process(&cluster.folder).is_none());
