@@ -68,6 +68,11 @@ impl Shares {
         self.connections.fetch_add(1, Ordering::Relaxed)
     }
 
+    /// The cached state of a partition.
+    pub(crate) fn get(&self, group: &Str, (topic_id, partition): (Uuid, i32)) -> Option<Arc<Held>> {
+        self.held.lock().get(&(group.clone(), GroupId { topic_id, partition })).cloned()
+    }
+
     fn forget(&self, held: &Arc<Held>) {
         let mut all = self.held.lock();
         if all.get(&held.key).is_some_and(|known| Arc::ptr_eq(known, held)) {
@@ -184,9 +189,8 @@ impl Coordinators {
     /// A member no longer fetches these partitions: others get what it has.
     pub(crate) async fn leave(&self, (group, member): &(Str, Str), partitions: impl IntoIterator<Item = (Uuid, i32)>) {
         let config = self.share_config(group);
-        for (topic_id, partition) in partitions {
-            let key = (group.clone(), GroupId { topic_id, partition });
-            let Some(held) = self.shares.held.lock().get(&key).cloned() else { continue };
+        for at in partitions {
+            let Some(held) = self.shares.get(group, at) else { continue };
             held.share.lock().release(member, self.shares.up_ms(), &config);
             held.partition.wake();
             // If this fails, the state is read again anyway.

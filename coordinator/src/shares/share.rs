@@ -136,7 +136,14 @@ impl Share {
         self.expires_ms
     }
 
+    /// Whether the first available record from `from` on has one delivery left. It must be the only
+    /// record of its response: a failure would take the others with it.
+    pub fn is_last_delivery(&self, from: i64, config: &ShareConfig) -> bool {
+        self.available(from).next().is_some_and(|(_, run)| run.is_last_delivery(config))
+    }
+
     /// Gives a member the free records of batches that were read from `from` on, at most `most` of them. With `whole` the last batch may exceed that.
+    /// Records that have failed repeatedly are acquired in smaller sets.
     pub fn acquire(
         &mut self,
         member: &Str,
@@ -149,9 +156,10 @@ impl Share {
         let (mut acquired, mut left, mut position) = (Vec::new(), most, from);
         let until_ms = now_ms.saturating_add(config.lock_ms);
         let limit = self.start.saturating_add(config.window);
+        let throttled_end = self.throttled_end(from, config);
         for batch in batches {
             // There are enough, or the window is full.
-            if left <= 0 || position > self.end {
+            if left <= 0 || position > self.end || position >= throttled_end {
                 break;
             }
             // Compaction has left a hole.
@@ -164,7 +172,8 @@ impl Share {
             } else {
                 self.extend(batch.last.saturating_add(1).min(limit));
                 let many = if whole { i64::MAX } else { left };
-                left -= self.take(member, (first, batch.last), many, until_ms, &mut acquired);
+                let last = batch.last.min(throttled_end - 1);
+                left -= self.take(member, (first, last), many, until_ms, &mut acquired);
             }
             position = batch.last.saturating_add(1);
         }
@@ -280,6 +289,26 @@ impl Share {
     /// The first `upto` changes are written.
     pub fn written(&mut self, upto: u64) {
         self.written = self.written.max(upto);
+    }
+
+    /// The runs that can be acquired from `from` on, each with its first such offset.
+    fn available(&self, from: i64) -> impl Iterator<Item = (i64, &Run)> {
+        let runs = self.runs.iter().filter(move |(_, run)| run.state == State::Free && run.last >= from);
+        runs.map(move |(first, run)| (from.max(*first), run))
+    }
+
+    /// The offset before which one acquisition must stop, so that a record on which consumers fail
+    /// does not use up the deliveries of its neighbours (KAFKA-17541). From half of the delivery
+    /// limit on, a run is delivered apart from other runs and in halves; its last delivery is one
+    /// record at a time.
+    fn throttled_end(&self, from: i64, config: &ShareConfig) -> i64 {
+        let threshold = config.deliveries_max.div_ceil(2);
+        match self.available(from).enumerate().find(|(_, (_, run))| run.deliveries >= threshold) {
+            None => i64::MAX,
+            Some((0, (first, run))) if run.is_last_delivery(config) => first + 1,
+            Some((0, (first, run))) => first + ((run.last - first + 1) / 2).max(1),
+            Some((_, (first, _))) => first,
+        }
     }
 
     fn become_of(&mut self, first: i64, last: i64, kind: i8, now_ms: u64, config: &ShareConfig) {
@@ -438,6 +467,10 @@ impl Share {
 }
 
 impl Run {
+    fn is_last_delivery(&self, config: &ShareConfig) -> bool {
+        self.deliveries > 0 && self.deliveries.saturating_add(1) >= config.deliveries_max
+    }
+
     fn free(&mut self, config: &ShareConfig) {
         if self.deliveries >= config.deliveries_max { self.die(false, config) } else { self.state = State::Free }
     }

@@ -228,3 +228,37 @@ fn what_the_group_gives_up_waits_for_its_dead_letter_queue() {
     let changes = share.changes();
     assert_eq!((share.dead(), share.unwritten(changes).unwrap().1.start_offset), (vec![], 4));
 }
+
+proptest! {
+    /// A consumer releases everything that it gets together with a bad record.
+    #[test]
+    fn only_bad_records_reach_the_delivery_limit(
+        deliveries_max in 2..=10_u16,
+        batch_len in 1..60_i64,
+        most in 1..80_i64,
+        whole in any::<bool>(),
+        bad in prop::collection::btree_set(0..100_i64, 1..4),
+    ) {
+        let config = ShareConfig { deliveries_max, ..CONFIG };
+        let (mut share, member) = (Share::of(Snapshot::default()), Str::from("m"));
+        let mut accepted = Vec::new();
+        while let Some(from) = share.next(0, 0, &config).filter(|from| *from < 100) {
+            let batch = |first| Batch { first, last: (first + batch_len - 1).min(99), is_hidden: false, bytes: Bytes::new() };
+            let firsts = (from / batch_len..).map(|number| number * batch_len);
+            let log: Vec<Batch> = firsts.take_while(|first| *first < 100).map(batch).collect();
+            let is_last_delivery = share.is_last_delivery(from, &config);
+            let acquired = offsets(&share.acquire(&member, from, &log, (most, whole), 0, &config));
+            prop_assert!(!acquired.is_empty());
+            prop_assert_eq!(is_last_delivery, acquired.iter().any(|(_, count)| *count == deliveries_max));
+            prop_assert!(!is_last_delivery || acquired.len() == 1, "{acquired:?}");
+            let fails = acquired.iter().any(|(offset, _)| bad.contains(offset));
+            for (offset, _) in acquired {
+                let range = Acknowledged { first: offset, last: offset, types: vec![if fails { 2 } else { 1 }] };
+                share.acknowledge(&member, &[range], 0, &config).unwrap();
+                accepted.extend((!fails).then_some(offset));
+            }
+        }
+        accepted.sort_unstable();
+        prop_assert_eq!(accepted, (0..100).filter(|offset| !bad.contains(offset)).collect::<Vec<_>>());
+    }
+}

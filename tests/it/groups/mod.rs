@@ -7,6 +7,7 @@ mod members;
 mod newer;
 mod offsets;
 mod restoring;
+mod share_delivery;
 mod shares;
 mod statics;
 mod streams;

@@ -39,7 +39,7 @@ pub(super) struct Sharer {
     session: i32,
 }
 
-fn configure(connection: &mut Connection, group: &str, configs: &[(&str, &str)]) {
+pub(super) fn configure(connection: &mut Connection, group: &str, configs: &[(&str, &str)]) {
     let configs = configs.iter().map(|(name, value)| AlterableConfig {
         name: (*name).into(),
         value: Some((*value).into()),

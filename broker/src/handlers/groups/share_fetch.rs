@@ -89,6 +89,8 @@ struct Fetch<'a> {
 struct Pass {
     /// There is something to report.
     is_done: bool,
+    /// The response has a record's last delivery, which must stay its only record.
+    is_full: bool,
     records: i64,
     bytes: u64,
     /// When something may have changed that wakes nobody.
@@ -130,7 +132,14 @@ impl Fetch<'_> {
         let partitions = &self.member.session.partitions;
         // Each request begins with another partition.
         let first = usize::try_from(self.request.share_session_epoch).unwrap_or(0) % partitions.len().max(1);
-        for (at, _) in partitions[first..].iter().chain(&partitions[..first]) {
+        let mut order: Vec<_> = partitions[first..].iter().chain(&partitions[..first]).map(|(at, _)| at).collect();
+        // A last delivery needs an empty response, so it goes first: else it could starve.
+        let (shares, Member { key: (group, _), config, .. }) = (&self.context.coordinators.shares, self.member);
+        let is_last = |at| shares.get(group, at).is_some_and(|held| held.share.lock().is_last_delivery(0, config));
+        if let Some(position) = order.iter().position(|at| is_last(**at)) {
+            order.swap(0, position);
+        }
+        for at in order {
             if let Err(error_code) = self.read(*at, &mut pass, answers).await {
                 let (leader_id, leader_epoch) = match error_code {
                     ErrorCode::NOT_LEADER_OR_FOLLOWER => self.context.current_leader(&Named::Id(at.0), at.1),
@@ -170,7 +179,7 @@ impl Fetch<'_> {
         let bytes_max =
             u64::try_from(request.max_bytes).unwrap_or(0).min(context.server.config().fetch_max_bytes.into());
         let bytes_left = bytes_max.min(context.answer_max()).saturating_sub(pass.bytes);
-        while most > 0 && (bytes_left > 0 || pass.bytes == 0) {
+        while most > 0 && !pass.is_full && (bytes_left > 0 || pass.bytes == 0) {
             let until = if config.committed_only { partition.last_stable_offset() } else { partition.high_watermark() };
             let now_ms = shares.up_ms();
             let (from, expires_ms) = {
@@ -198,7 +207,13 @@ impl Fetch<'_> {
             let found = found.map_err(|_| ErrorCode::KAFKA_STORAGE_ERROR)?.concat();
             let acquired = {
                 let mut share = held.share.lock();
-                share.acquire(id, from, &found, (most, request.share_acquire_mode == 0), now_ms, config)
+                let is_last_delivery = share.is_last_delivery(from, config);
+                if is_last_delivery && pass.records > 0 {
+                    break;
+                }
+                let acquired = share.acquire(id, from, &found, (most, request.share_acquire_mode == 0), now_ms, config);
+                pass.is_full = is_last_delivery && !acquired.is_empty();
+                acquired
             };
             if found.is_empty() {
                 break;

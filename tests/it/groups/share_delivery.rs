@@ -1,0 +1,177 @@
+//! A share group delivers every record that it should, over several partitions.
+
+use std::collections::BTreeSet;
+
+use leat_protocol::messages::{
+    ShareAcknowledgePartition, ShareAcknowledgeRequest, ShareAcknowledgeTopic, ShareAcknowledgement,
+    ShareFetchPartition, ShareFetchRequest, ShareFetchTopic, ShareGroupHeartbeatRequest,
+};
+use leat_protocol::{ErrorCode, Str, Uuid};
+use tempfile::TempDir;
+
+use super::shares::{ACCEPT, RELEASE, configure};
+use crate::harness::{
+    Connection, Member, Partition, Process, batch, create_topic, skip_unless_leat, topic_id, wait_until,
+};
+
+const GROUP: &str = "workers";
+const TOPIC: &str = "jobs";
+
+/// A partition and an offset.
+type Position = (i32, i64);
+
+/// A broker with one topic and one share group.
+struct Fixture {
+    process: Process,
+    admin: Connection,
+    directory: TempDir,
+}
+
+impl Fixture {
+    fn start(partitions: i32, configs: &[(&str, &str)]) -> Fixture {
+        let directory = tempfile::tempdir().unwrap();
+        let process = Fixture::run(&directory);
+        let mut admin = Member::of(&process.target, GROUP).connection;
+        assert_eq!(create_topic(&mut admin, TOPIC, partitions, &[]).error_code, ErrorCode::NONE);
+        configure(&mut admin, GROUP, configs);
+        Fixture { process, admin, directory }
+    }
+
+    fn run(directory: &TempDir) -> Process {
+        Process::start(&directory.path().join("data"), "127.0.0.1:0", &["offsets.topic.num.partitions=1"])
+    }
+
+    /// Appends one batch of `count` records.
+    fn produce(&self, index: i32, count: usize) {
+        let mut topic = Partition { topic: TOPIC.to_owned(), connection: self.process.target.connect() };
+        let mut request = topic.produce_request(-1, batch(&vec!["job"; count]));
+        request.topic_data[0].partition_data[0].index = index;
+        wait_until("a leader", || {
+            topic.connection.call(9, &request).responses[0].partition_responses[0].error_code == ErrorCode::NONE
+        });
+    }
+
+    /// A new member, which will fetch from these partitions.
+    fn join(&mut self, partitions: &[i32]) -> Worker {
+        let mut worker = Worker {
+            connection: Member::of(&self.process.target, GROUP).connection,
+            id: Uuid::new_v4().to_string().into(),
+            topic_id: topic_id(&mut self.admin, TOPIC),
+            partitions: partitions.to_vec(),
+            session_epoch: 0,
+        };
+        worker.heartbeat(0);
+        worker
+    }
+}
+
+struct Worker {
+    connection: Connection,
+    id: Str,
+    topic_id: Uuid,
+    partitions: Vec<i32>,
+    session_epoch: i32,
+}
+
+impl Worker {
+    /// Epoch 0 joins the group, -1 leaves it.
+    fn heartbeat(&mut self, member_epoch: i32) {
+        let request = ShareGroupHeartbeatRequest {
+            group_id: GROUP.into(),
+            member_id: self.id.clone(),
+            member_epoch,
+            subscribed_topic_names: Some(vec![TOPIC.into()]),
+            ..ShareGroupHeartbeatRequest::default()
+        };
+        wait_until("the coordinator", || self.connection.call(1, &request).error_code == ErrorCode::NONE);
+    }
+
+    /// The records that one ShareFetch acquires.
+    fn fetch(&mut self) -> Vec<Position> {
+        let partition = |&partition_index| ShareFetchPartition { partition_index, acknowledgement_batches: vec![] };
+        let partitions = self.partitions.iter().map(partition).collect();
+        let request = ShareFetchRequest {
+            group_id: Some(GROUP.into()),
+            member_id: Some(self.id.clone()),
+            share_session_epoch: self.session_epoch,
+            max_wait_ms: 100,
+            max_bytes: 1 << 20,
+            max_records: 500,
+            topics: vec![ShareFetchTopic { topic_id: self.topic_id, partitions }],
+            ..ShareFetchRequest::default()
+        };
+        let response = self.connection.call(2, &request);
+        assert_eq!(response.error_code, ErrorCode::NONE);
+        self.session_epoch += 1;
+        let mut acquired = Vec::new();
+        for data in response.responses.iter().flat_map(|topic| &topic.partitions) {
+            assert_eq!(data.error_code, ErrorCode::NONE);
+            let offsets = data.acquired_records.iter().flat_map(|range| range.first_offset..=range.last_offset);
+            acquired.extend(offsets.map(|offset| (data.partition_index, offset)));
+        }
+        acquired
+    }
+
+    fn acknowledge(&mut self, records: &[Position], kind: i8) {
+        let partition = |partition_index: i32| {
+            let offsets = records.iter().filter(|(partition, _)| *partition == partition_index);
+            let ranges = offsets.map(|&(_, offset)| ShareAcknowledgement {
+                first_offset: offset,
+                last_offset: offset,
+                acknowledge_types: vec![kind],
+            });
+            ShareAcknowledgePartition { partition_index, acknowledgement_batches: ranges.collect() }
+        };
+        let indexes: BTreeSet<i32> = records.iter().map(|(partition, _)| *partition).collect();
+        let partitions = indexes.into_iter().map(partition).collect();
+        let request = ShareAcknowledgeRequest {
+            group_id: Some(GROUP.into()),
+            member_id: Some(self.id.clone()),
+            share_session_epoch: self.session_epoch,
+            topics: vec![ShareAcknowledgeTopic { topic_id: self.topic_id, partitions }],
+            ..ShareAcknowledgeRequest::default()
+        };
+        let response = self.connection.call(2, &request);
+        self.session_epoch = self.session_epoch.saturating_add(1);
+        assert_eq!(response.error_code, ErrorCode::NONE);
+        let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+        assert!(partitions.all(|partition| partition.error_code == ErrorCode::NONE), "{response:?}");
+    }
+
+    /// Fetches until nothing is left, and releases every response that has a bad record. Returns
+    /// the accepted records.
+    fn drain(&mut self, bad: &[Position]) -> Vec<Position> {
+        let mut accepted = Vec::new();
+        loop {
+            let records = self.fetch();
+            if records.is_empty() {
+                accepted.sort_unstable();
+                return accepted;
+            }
+            if records.iter().any(|record| bad.contains(record)) {
+                self.acknowledge(&records, RELEASE);
+            } else {
+                self.acknowledge(&records, ACCEPT);
+                accepted.extend(records);
+            }
+        }
+    }
+}
+
+const EARLIEST: (&str, &str) = ("share.auto.offset.reset", "earliest");
+
+#[test]
+fn a_bad_record_costs_no_other_record_of_any_partition() {
+    if skip_unless_leat("a_bad_record_costs_no_other_record_of_any_partition") {
+        return;
+    }
+    for limit in ["2", "3", "5", "10"] {
+        let mut fixture = Fixture::start(2, &[EARLIEST, ("share.delivery.count.limit", limit)]);
+        fixture.produce(0, 20);
+        (0..10).for_each(|_| fixture.produce(1, 2));
+        let bad = [(0, 0), (0, 11), (1, 19)];
+        let all = (0..2).flat_map(|partition| (0..20).map(move |offset| (partition, offset)));
+        let good: Vec<Position> = all.filter(|record| !bad.contains(record)).collect();
+        assert_eq!(fixture.join(&[0, 1]).drain(&bad), good, "share.delivery.count.limit={limit}");
+    }
+}
