@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use leat_protocol::messages::{
-    ShareAcknowledgePartition, ShareAcknowledgeRequest, ShareAcknowledgeTopic, ShareAcknowledgement,
-    ShareFetchPartition, ShareFetchRequest, ShareFetchTopic, ShareGroupHeartbeatRequest,
+    CreatePartitionsRequest, CreatePartitionsTopic, DeleteShareGroupOffsetsRequest,
+    DeleteShareGroupOffsetsRequestTopic, ShareAcknowledgePartition, ShareAcknowledgeRequest, ShareAcknowledgeTopic,
+    ShareAcknowledgement, ShareFetchPartition, ShareFetchRequest, ShareFetchTopic, ShareGroupHeartbeatRequest,
 };
 use leat_protocol::{ErrorCode, Str, Uuid};
 use tempfile::TempDir;
@@ -39,6 +40,25 @@ impl Fixture {
 
     fn run(directory: &TempDir) -> Process {
         Process::start(&directory.path().join("data"), "127.0.0.1:0", &["offsets.topic.num.partitions=1"])
+    }
+
+    fn restart(self) -> Fixture {
+        self.process.kill();
+        let process = Fixture::run(&self.directory);
+        let admin = Member::of(&process.target, GROUP).connection;
+        Fixture { process, admin, directory: self.directory }
+    }
+
+    fn add_partitions(&mut self, count: i32) {
+        let topic = CreatePartitionsTopic { name: TOPIC.into(), count, assignments: None };
+        let request = CreatePartitionsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
+        assert_eq!(self.admin.call(3, &request).results[0].error_code, ErrorCode::NONE);
+    }
+
+    fn delete_offsets(&mut self) {
+        let topics = vec![DeleteShareGroupOffsetsRequestTopic { topic_name: TOPIC.into() }];
+        let response = self.admin.call(0, &DeleteShareGroupOffsetsRequest { group_id: GROUP.into(), topics });
+        assert_eq!((response.error_code, response.responses[0].error_code), (ErrorCode::NONE, ErrorCode::NONE));
     }
 
     /// Appends one batch of `count` records.
@@ -138,6 +158,13 @@ impl Worker {
         assert!(partitions.all(|partition| partition.error_code == ErrorCode::NONE), "{response:?}");
     }
 
+    /// Closes the share session and leaves the group.
+    fn close(mut self) {
+        self.session_epoch = -1;
+        self.acknowledge(&[], ACCEPT);
+        self.heartbeat(-1);
+    }
+
     /// Fetches until nothing is left, and releases every response that has a bad record. Returns
     /// the accepted records.
     fn drain(&mut self, bad: &[Position]) -> Vec<Position> {
@@ -174,4 +201,31 @@ fn a_bad_record_costs_no_other_record_of_any_partition() {
         let good: Vec<Position> = all.filter(|record| !bad.contains(record)).collect();
         assert_eq!(fixture.join(&[0, 1]).drain(&bad), good, "share.delivery.count.limit={limit}");
     }
+}
+
+#[test]
+fn an_added_partition_is_delivered_from_its_first_record() {
+    if skip_unless_leat("an_added_partition_is_delivered_from_its_first_record") {
+        return;
+    }
+    let mut fixture = Fixture::start(2, &[]);
+    (0..2).for_each(|partition| fixture.produce(partition, 1));
+    let mut worker = fixture.join(&[0]);
+    assert_eq!(worker.drain(&[]), []);
+    fixture.add_partitions(3);
+    fixture.produce(2, 2);
+    worker.partitions.push(2);
+    assert_eq!(worker.drain(&[]), [(2, 0), (2, 1)]);
+    worker.close();
+
+    // The group has no member now, and has never fetched from partition 1.
+    fixture.add_partitions(4);
+    fixture.produce(3, 1);
+    let mut fixture = fixture.restart();
+    let mut worker = fixture.join(&[0, 1, 2, 3]);
+    assert_eq!(worker.drain(&[]), [(3, 0)]);
+    worker.close();
+
+    fixture.delete_offsets();
+    assert_eq!(fixture.join(&[0, 1, 2, 3]).drain(&[]), [], "without offsets, every partition begins at its end");
 }

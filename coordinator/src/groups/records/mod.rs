@@ -18,6 +18,7 @@ use leat_protocol::{Str, Uuid};
 pub(crate) use self::consumer::{Current, MemberMetadata};
 pub(crate) use self::group::{GroupValue, MemberValue};
 pub use self::offset::OffsetValue;
+pub(crate) use self::share::ShareGroupValue;
 pub(crate) use self::streams::{StreamsChange, StreamsCurrent, StreamsEpochs};
 
 use super::consumer::Partitions;
@@ -82,7 +83,7 @@ pub(crate) enum Change {
     /// The epoch of a share group, and the hash of the topics that it reads.
     ShareGroup {
         group: Str,
-        value: Option<(i32, i64)>,
+        value: Option<ShareGroupValue>,
     },
     ShareMember {
         group: Str,
@@ -142,7 +143,7 @@ impl Change {
             }
             Change::ShareGroup { group, value } => {
                 put_names(&mut key, SHARE_GROUP_KEY, [group])?;
-                value.map(share::encode_group).transpose()?
+                value.as_ref().map(ShareGroupValue::encode).transpose()?
             }
             Change::ShareMember { group, member, value } => {
                 put_names(&mut key, SHARE_MEMBER_KEY, [group, member])?;
@@ -196,7 +197,7 @@ impl Change {
             }
             SHARE_GROUP_KEY => {
                 let group = string(&mut reader, false)?;
-                Ok(Some(Change::ShareGroup { group, value: value.map(share::decode_group).transpose()? }))
+                Ok(Some(Change::ShareGroup { group, value: value.map(ShareGroupValue::decode).transpose()? }))
             }
             SHARE_MEMBER_KEY => {
                 let (group, member) = (string(&mut reader, false)?, string(&mut reader, false)?);

@@ -1,8 +1,10 @@
 //! The records of share groups (KIP-932): a group's epoch, and what each member says of itself.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use leat_protocol::Str;
 use leat_protocol::wire::{Error, ErrorKind};
+use leat_protocol::{Str, Uuid};
 
 use super::consumer::{decoded, encoded, put_option};
 use crate::groups::share::ShareMetadata;
@@ -11,19 +13,53 @@ use crate::schema::{nullable_string, put_string, string};
 /// The smallest encoded size of a name.
 const NAME_BYTES_MIN: usize = 1;
 
-pub(super) fn encode_group((epoch, hash): (i32, i64)) -> Result<Bytes, Error> {
-    encoded(
-        |writer| {
-            writer.i32(epoch);
-            writer.i64(hash);
-            Ok(())
-        },
-        0,
-    )
+/// Tag of [`ShareGroupValue::initial_partitions`]. It is Leat's own, far above those of Kafka.
+const INITIAL_PARTITIONS: u32 = 1000;
+
+/// The record of a share group.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct ShareGroupValue {
+    pub(crate) epoch: i32,
+    /// The hash of the topics that the group reads.
+    pub(crate) hash: i64,
+    /// The partition count of each topic when the group first subscribed to it.
+    pub(crate) initial_partitions: BTreeMap<Uuid, i32>,
 }
 
-pub(super) fn decode_group(value: &Bytes) -> Result<(i32, i64), Error> {
-    decoded(value, |reader| Ok((reader.i32()?, reader.i64()?)))
+impl ShareGroupValue {
+    pub(super) fn encode(&self) -> Result<Bytes, Error> {
+        encoded(
+            |writer| {
+                writer.i32(self.epoch);
+                writer.i64(self.hash);
+                writer.uvarint(1);
+                writer.tagged(INITIAL_PARTITIONS, |writer| {
+                    writer.put_len(Some(self.initial_partitions.len()), true)?;
+                    for (topic_id, count) in &self.initial_partitions {
+                        writer.slice(topic_id.as_bytes());
+                        writer.i32(*count);
+                    }
+                    Ok(())
+                })
+            },
+            1,
+        )
+    }
+
+    pub(super) fn decode(value: &Bytes) -> Result<ShareGroupValue, Error> {
+        decoded(value, |reader| {
+            let (epoch, hash, mut initial_partitions) = (reader.i32()?, reader.i64()?, BTreeMap::new());
+            reader.tagged_fields(|reader, tag| {
+                if tag == INITIAL_PARTITIONS {
+                    for _ in 0..reader.len(true)?.ok_or(ErrorKind::Null)? {
+                        initial_partitions.insert(reader.uuid()?, reader.i32()?);
+                    }
+                }
+                Ok(tag == INITIAL_PARTITIONS)
+            })?;
+            Ok(ShareGroupValue { epoch, hash, initial_partitions })
+        })
+    }
 }
 
 impl ShareMetadata {

@@ -155,7 +155,12 @@ impl Groups {
         }
         match known {
             Some(known) if begins => state = Snapshot { leader_epoch: state.leader_epoch, ..known.clone() },
-            None => state.created_ms = now.wall_ms.max(created.map_or(0, |created| created + 1)),
+            None => {
+                state.created_ms = now.wall_ms.max(created.map_or(0, |created| created + 1));
+                if group.initial_partitions.get(&topic_id).is_some_and(|count| partition >= *count) {
+                    state.start_offset = 0;
+                }
+            }
             Some(_) => {}
         }
         state.written_ms = now.wall_ms;
@@ -189,8 +194,10 @@ impl Groups {
             }
         };
         let of = |(topic_id, partition), value| Change::ShareState { group: name.clone(), topic_id, partition, value };
-        let mut changes =
-            vec![Change::ShareGroup { group: name.clone(), value: Some((group.epoch, group.seen.hash())) }];
+        if let Moved::Forgets(topics) = &moved {
+            group.initial_partitions.retain(|topic_id, _| !topics.contains(topic_id));
+        }
+        let mut changes = vec![group.record(&name)];
         match moved {
             Moved::To(offsets) => {
                 for (key, start_offset) in offsets {
@@ -227,7 +234,10 @@ impl Groups {
                 partition,
                 value: None,
             });
-            let gone: Vec<Change> = gone.collect();
+            let mut gone: Vec<Change> = gone.collect();
+            if group.initial_partitions.remove(&topic).is_some() {
+                gone.push(group.record(name));
+            }
             if !gone.is_empty() {
                 push(writes, gone, None, Written::Deleted(None));
             }

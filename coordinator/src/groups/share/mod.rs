@@ -19,7 +19,7 @@ use leat_protocol::{ErrorCode, Str, Uuid};
 
 use super::consumer::subscription::Seen;
 use super::consumer::{Beaten, Partitions, Refused};
-use super::records::Change;
+use super::records::{Change, ShareGroupValue};
 use crate::Now;
 use crate::shares::Snapshot;
 
@@ -76,6 +76,9 @@ pub struct ShareGroup {
     seen: Seen,
     /// By topic and partition. The leaders of the partitions write them.
     states: BTreeMap<(Uuid, i32), Snapshot>,
+    /// The partition count of each topic when the group first subscribed to it. Partitions that
+    /// were added later begin at offset 0, whatever `share.auto.offset.reset` is (KAFKA-20742).
+    initial_partitions: BTreeMap<Uuid, i32>,
     wake_up_ms: u64,
     /// Estimated memory.
     bytes: usize,
@@ -119,7 +122,8 @@ impl ShareGroup {
     }
 
     pub fn bytes(&self) -> usize {
-        self.bytes + self.states.values().map(Snapshot::bytes).sum::<usize>()
+        let states: usize = self.states.values().map(Snapshot::bytes).sum();
+        self.bytes + states + self.initial_partitions.len() * PARTITION_BYTES
     }
 
     /// Handles a heartbeat.
@@ -175,7 +179,8 @@ impl ShareGroup {
             self.seen.forget();
         }
         let topics = self.members.values().map(|member| (&member.metadata.topics, None));
-        if self.seen.look(&beat.image, topics) || differs {
+        let has_changed = self.seen.look(&beat.image, topics);
+        if self.register_topics() || has_changed || differs {
             self.next_epoch(group, changes);
             self.assign();
         } else if self.members.values().all(|member| member.assigned.is_empty()) {
@@ -224,7 +229,27 @@ impl ShareGroup {
 
     fn next_epoch(&mut self, group: &Str, changes: &mut Vec<Change>) {
         self.epoch += 1;
-        changes.push(Change::ShareGroup { group: group.clone(), value: Some((self.epoch, self.seen.hash())) });
+        changes.push(self.record(group));
+    }
+
+    fn record(&self, group: &Str) -> Change {
+        let initial_partitions = self.initial_partitions.clone();
+        let value = ShareGroupValue { epoch: self.epoch, hash: self.seen.hash(), initial_partitions };
+        Change::ShareGroup { group: group.clone(), value: Some(value) }
+    }
+
+    /// Records the partition counts of newly subscribed topics. Returns whether there were any.
+    fn register_topics(&mut self) -> bool {
+        let before = self.initial_partitions.len();
+        for topic in self.seen.topics().values() {
+            self.initial_partitions.entry(topic.id).or_insert_with(|| {
+                // An administrator or an earlier release has given the group offsets in the topic.
+                // Any other partition may have been added since, so none of them may skip records.
+                let has_offsets = self.states.range((topic.id, 0)..=(topic.id, i32::MAX)).next().is_some();
+                if has_offsets { 0 } else { topic.partitions }
+            });
+        }
+        self.initial_partitions.len() > before
     }
 
     /// Every partition gets the same number of members, and every member at least one partition of each of its topics.
@@ -266,8 +291,8 @@ impl ShareGroup {
     /// Applies a record.
     pub(super) fn restore(&mut self, change: Change) {
         match change {
-            Change::ShareGroup { value: Some((epoch, hash)), .. } => {
-                (self.epoch, self.seen) = (epoch, Seen::restored(hash));
+            Change::ShareGroup { value: Some(ShareGroupValue { epoch, hash, initial_partitions }), .. } => {
+                (self.epoch, self.seen, self.initial_partitions) = (epoch, Seen::restored(hash), initial_partitions);
                 // Epochs of members are not written: they may name any up to the group's.
                 self.members.values_mut().for_each(|member| member.epoch = epoch);
             }
