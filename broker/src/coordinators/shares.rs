@@ -48,6 +48,11 @@ pub(crate) struct Held {
     pub(crate) burial: tokio::sync::Mutex<()>,
     /// A change was not written.
     is_lost: AtomicBool,
+    /// Counts the requests to validate the state with the coordinator, and those that are done.
+    validations_due: AtomicU64,
+    validations_done: AtomicU64,
+    /// When a fetch last read it.
+    pub(crate) fetched_ms: AtomicU64,
 }
 
 impl Default for Shares {
@@ -80,15 +85,21 @@ impl Shares {
         }
     }
 
-    /// Forgets the state if the group has no session here any more, and no request uses it: the next state that is read would lack what that notes.
-    pub(crate) fn let_go(&self, held: &Arc<Held>) {
-        if self.sessions.lock().has(&held.key.0) {
-            return;
+    /// Has the next use validate the state if the group may have been empty, and reset, since the
+    /// last one: the partition is new in a session, or nobody has fetched for a heartbeat interval.
+    pub(crate) fn revalidate(&self, group: &Str, at: (Uuid, i32), is_new: bool, config: &ShareConfig) {
+        let Some(held) = self.get(group, at) else { return };
+        if is_new || self.up_ms().saturating_sub(held.fetched_ms.load(Ordering::Relaxed)) > config.heartbeat_ms {
+            held.validations_due.fetch_add(1, Ordering::Relaxed);
         }
-        let mut all = self.held.lock();
-        // One is the map's, and one the caller's. Requests get theirs from the map.
-        if Arc::strong_count(held) == 2 && all.get(&held.key).is_some_and(|known| Arc::ptr_eq(known, held)) {
-            all.remove(&held.key);
+    }
+
+    /// Once this group has no session here, drops the states of all groups without one. A state
+    /// that a request still uses stays: the next one that is read would lack that request's changes.
+    pub(crate) fn let_go(&self, group: &Str) {
+        let sessions = self.sessions.lock();
+        if !sessions.has(group) {
+            self.held.lock().retain(|(group, _), held| Arc::strong_count(held) > 1 || sessions.has(group));
         }
     }
 }
@@ -108,7 +119,9 @@ impl Coordinators {
     ) -> Result<Arc<Held>, ErrorCode> {
         let (key, epoch) = ((group.clone(), partition.group), partition.leader_epoch());
         let is_it = |held: &&Arc<Held>| held.epoch == epoch && Arc::ptr_eq(&held.partition, partition);
-        if let Some(held) = self.shares.held.lock().get(&key).filter(is_it) {
+        let cached = self.shares.held.lock().get(&key).filter(is_it).cloned();
+        let due = cached.as_ref().map_or(0, |held| held.validations_due.load(Ordering::Relaxed));
+        if let Some(held) = cached.as_ref().filter(|held| held.validations_done.load(Ordering::Relaxed) >= due) {
             return Ok(held.clone());
         }
         let start_offset = self.first_offset(partition, config).await?;
@@ -117,7 +130,15 @@ impl Coordinators {
         // Another request may have been faster.
         let mut all = self.shares.held.lock();
         if let Some(held) = all.get(&key).filter(is_it) {
-            return Ok(held.clone());
+            let is_valid = held.share.lock().continues(&state);
+            if !cached.is_some_and(|cached| Arc::ptr_eq(&cached, held)) {
+                // If they differ, either response may be the older one.
+                held.validations_due.fetch_add(u64::from(!is_valid), Ordering::Relaxed);
+                return Ok(held.clone());
+            } else if is_valid {
+                held.validations_done.fetch_max(due, Ordering::Relaxed);
+                return Ok(held.clone());
+            }
         }
         let held = Arc::new(Held {
             key: key.clone(),
@@ -127,6 +148,9 @@ impl Coordinators {
             turn: tokio::sync::Mutex::default(),
             burial: tokio::sync::Mutex::default(),
             is_lost: AtomicBool::new(false),
+            validations_due: AtomicU64::new(0),
+            validations_done: AtomicU64::new(0),
+            fetched_ms: AtomicU64::new(self.shares.up_ms()),
         });
         all.insert(key, held.clone());
         Ok(held)
@@ -195,8 +219,8 @@ impl Coordinators {
             held.partition.wake();
             // If this fails, the state is read again anyway.
             let _ = self.save(&held).await;
-            self.shares.let_go(&held);
         }
+        self.shares.let_go(group);
     }
 
     /// A connection has ended, and with it the sessions of its members.

@@ -118,6 +118,12 @@ impl Share {
         Share { start, end, runs, expires_ms: u64::MAX, last: snapshot, changes: 0, written: 0 }
     }
 
+    /// Whether the coordinator's snapshot belongs to this state. It does not once the group's
+    /// offsets have been reset or deleted.
+    pub fn continues(&self, snapshot: &Snapshot) -> bool {
+        (self.last.created_ms, self.last.state_epoch) == (snapshot.created_ms, snapshot.state_epoch)
+    }
+
     /// The offset from which a fetch has to read; `None` if nothing can be acquired.
     pub fn next(&mut self, log_start: i64, now_ms: u64, config: &ShareConfig) -> Option<i64> {
         self.expire(now_ms, config);

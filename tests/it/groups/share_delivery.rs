@@ -1,9 +1,11 @@
 //! A share group delivers every record that it should, over several partitions.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use leat_protocol::messages::{
-    CreatePartitionsRequest, CreatePartitionsTopic, DeleteShareGroupOffsetsRequest,
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+    CreatePartitionsRequest, CreatePartitionsTopic, DeleteGroupsRequest, DeleteShareGroupOffsetsRequest,
     DeleteShareGroupOffsetsRequestTopic, ShareAcknowledgePartition, ShareAcknowledgeRequest, ShareAcknowledgeTopic,
     ShareAcknowledgement, ShareFetchPartition, ShareFetchRequest, ShareFetchTopic, ShareGroupHeartbeatRequest,
 };
@@ -17,6 +19,7 @@ use crate::harness::{
 
 const GROUP: &str = "workers";
 const TOPIC: &str = "jobs";
+const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// A partition and an offset.
 type Position = (i32, i64);
@@ -39,7 +42,8 @@ impl Fixture {
     }
 
     fn run(directory: &TempDir) -> Process {
-        Process::start(&directory.path().join("data"), "127.0.0.1:0", &["offsets.topic.num.partitions=1"])
+        let heartbeat = format!("group.share.heartbeat.interval.ms={}", HEARTBEAT.as_millis());
+        Process::start(&directory.path().join("data"), "127.0.0.1:0", &["offsets.topic.num.partitions=1", &heartbeat])
     }
 
     fn restart(self) -> Fixture {
@@ -53,6 +57,22 @@ impl Fixture {
         let topic = CreatePartitionsTopic { name: TOPIC.into(), count, assignments: None };
         let request = CreatePartitionsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
         assert_eq!(self.admin.call(3, &request).results[0].error_code, ErrorCode::NONE);
+    }
+
+    /// Resets partitions 0 and 1 to offset 0.
+    fn rewind(&mut self) {
+        let partition = |partition_index| AlterShareGroupOffsetsRequestPartition { partition_index, start_offset: 0 };
+        let partitions = (0..2).map(partition).collect();
+        let topics = vec![AlterShareGroupOffsetsRequestTopic { topic_name: TOPIC.into(), partitions }];
+        let request = AlterShareGroupOffsetsRequest { group_id: GROUP.into(), topics };
+        assert_eq!(self.admin.call(0, &request).error_code, ErrorCode::NONE);
+    }
+
+    /// Deletes the group. Its successor begins at the earliest offset.
+    fn delete_group(&mut self) {
+        let request = DeleteGroupsRequest { groups_names: vec![GROUP.into()] };
+        assert_eq!(self.admin.call(2, &request).results[0].error_code, ErrorCode::NONE);
+        configure(&mut self.admin, GROUP, &[EARLIEST]);
     }
 
     fn delete_offsets(&mut self) {
@@ -228,4 +248,33 @@ fn an_added_partition_is_delivered_from_its_first_record() {
 
     fixture.delete_offsets();
     assert_eq!(fixture.join(&[0, 1, 2, 3]).drain(&[]), [], "without offsets, every partition begins at its end");
+}
+
+#[test]
+fn a_reset_reaches_every_partition_however_the_members_left() {
+    if skip_unless_leat("a_reset_reaches_every_partition_however_the_members_left") {
+        return;
+    }
+    for reset in [Fixture::rewind, Fixture::delete_offsets, Fixture::delete_group] {
+        let mut fixture = Fixture::start(2, &[EARLIEST]);
+        (0..2).for_each(|partition| fixture.produce(partition, 1));
+        let (mut first, mut second) = (fixture.join(&[0]), fixture.join(&[1]));
+        assert_eq!((first.drain(&[]), second.drain(&[])), (vec![(0, 0)], vec![(1, 0)]));
+        first.close();
+        second.close();
+        reset(&mut fixture);
+        let mut lingering = fixture.join(&[0, 1]);
+        assert_eq!(lingering.drain(&[]), [(0, 0), (1, 0)], "after members that left one by one");
+
+        lingering.heartbeat(-1);
+        reset(&mut fixture);
+        let mut stalled = fixture.join(&[0, 1]);
+        assert_eq!(stalled.drain(&[]), [(0, 0), (1, 0)], "beside the session of a former member");
+
+        stalled.heartbeat(-1);
+        reset(&mut fixture);
+        std::thread::sleep(HEARTBEAT + Duration::from_millis(100));
+        stalled.heartbeat(0);
+        assert_eq!(stalled.drain(&[]), [(0, 0), (1, 0)], "in a session from before the reset");
+    }
 }

@@ -2,6 +2,7 @@
 //! ones. Who has which record is decided by `leat_coordinator::shares`.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -57,9 +58,11 @@ pub(crate) async fn handle(context: &Context, request: ShareFetchRequest, _versi
     let mut answers: Answers = join_all(said).await.into_iter().collect();
     if !member.session.closes && !request.is_renew_ack {
         // Who joins the session is told so, even if there is nothing to read.
-        let new = member.session.partitions.iter().filter(|(_, is_new)| *is_new);
-        for (at, _) in new {
-            answers.entry(*at).or_insert_with(|| answer(at.1));
+        for &(at, is_new) in &member.session.partitions {
+            if is_new {
+                answers.entry(at).or_insert_with(|| answer(at.1));
+            }
+            context.coordinators.shares.revalidate(&member.key.0, at, is_new, &member.config);
         }
         Fetch { context, member: &member, request: &request }.wait_and_read(&mut answers).await;
     }
@@ -174,6 +177,7 @@ impl Fetch<'_> {
             again(pass, shares.up_ms() + RETRY_MS);
             return Ok(());
         };
+        held.fetched_ms.store(shares.up_ms(), Ordering::Relaxed);
         pass.partitions.push(partition.clone());
         let most = i64::from(request.max_records) - pass.records;
         let bytes_max =
@@ -233,18 +237,20 @@ impl Fetch<'_> {
         }
         if held.share.lock().is_dirty() {
             // Locks have ended, or records are gone.
-            let (coordinators, held) = (context.coordinators.clone(), held.clone());
+            let (coordinators, held, group) = (context.coordinators.clone(), held.clone(), group.clone());
             tokio::task::spawn_local(async move {
                 // If this fails, the state is read again anyway.
                 let _ = coordinators.save(&held).await;
-                coordinators.shares.let_go(&held);
+                drop(held);
+                coordinators.shares.let_go(&group);
             });
         }
         if config.buries && !held.share.lock().dead().is_empty() && held.burial.try_lock().is_ok() {
-            let (server, coordinators) = (context.server.clone(), context.coordinators.clone());
+            let (server, coordinators, group) = (context.server.clone(), context.coordinators.clone(), group.clone());
             tokio::task::spawn_local(async move {
                 let _ = bury(&server, &coordinators, &held).await;
-                coordinators.shares.let_go(&held);
+                drop(held);
+                coordinators.shares.let_go(&group);
             });
         }
         Ok(())
