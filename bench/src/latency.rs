@@ -1,11 +1,11 @@
 //! From the moment a record is due to the moment it is received, producer and consumer in one process and so by one clock.
 
-use crate::command::builder;
+use crate::command::{Property, builder};
 use crate::pace::Pace;
 use crate::report::{Counted, Latencies, Report, Started};
 use crate::{Common, Error, consume};
 use bytes::Bytes;
-use leat_client::{Consumer, Producer, ProducerRecord, Start};
+use leat_client::{Consumer, ConsumerConfig, Producer, ProducerConfig, ProducerRecord, Start};
 use leat_protocol::Str;
 use std::time::{Duration, Instant};
 
@@ -37,8 +37,11 @@ pub struct Options {
 /// Sends and receives, and reports the latencies.
 pub async fn run(options: &Options) -> Result<Report, Error> {
     let common = &options.common;
-    let (producing, consuming): (Vec<_>, Vec<_>) =
-        common.properties.iter().cloned().partition(|property| !property.key.starts_with("fetch."));
+    // Each client gets the properties that it has; the producer reports those that neither has.
+    let of_consumer = |property: &Property| ConsumerConfig::keys().any(|key| key == property.key);
+    let of_producer = |property: &Property| ProducerConfig::keys().any(|key| key == property.key);
+    let consuming = common.properties.iter().filter(|it| of_consumer(it)).cloned().collect();
+    let producing = common.properties.iter().filter(|it| of_producer(it) || !of_consumer(it));
     let consumer = consume::consumer(&Common { properties: consuming, ..common.clone() }).await?;
     consume::assign(&consumer, &common.topic, Start::Latest).await?;
     // A first poll resolves "latest", so that no record is sent before it is waited for.
@@ -46,7 +49,7 @@ pub async fn run(options: &Options) -> Result<Report, Error> {
 
     let mut builder = builder!(Producer, common);
     builder = builder.set("linger.ms", "0")?;
-    for property in &producing {
+    for property in producing {
         builder = builder.set(&property.key, &property.value)?;
     }
     let producer = builder.build().await?;

@@ -4,11 +4,11 @@ use leat_client::{Consumer, TopicPartition};
 
 use crate::error::{Error, Result};
 use crate::position::Position;
-use crate::session::Connection;
+use crate::session::{Connection, WithConsumer};
 
 /// The partitions of `topic`: all of them, or those in `wanted`.
 pub(crate) async fn find(
-    connection: &Connection,
+    connection: &Connection<WithConsumer>,
     consumer: &Consumer,
     topic: &str,
     wanted: &[i32],

@@ -1,6 +1,7 @@
 //! What every command that talks to a broker shares: the connection's options, the clients they make, and the runtime.
 
 use std::future::Future;
+use std::marker::PhantomData;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -21,10 +22,44 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 const UNKNOWN_TIME_MAX: Duration = Duration::from_secs(1);
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
+/// The clients that a command builds. `--property` accepts the properties of all of them.
+pub(crate) trait Clients {
+    /// Fails if none of the clients has the property, or if its value is invalid.
+    fn check(key: &str, value: &str) -> Result<()>;
+}
+
+/// Declares a set of clients by the one that has all of their properties.
+macro_rules! clients {
+    ($(#[$doc:meta])* $name:ident, $client:ident) => {
+        $(#[$doc])*
+        #[derive(Clone, Debug)]
+        pub(crate) struct $name;
+
+        impl Clients for $name {
+            fn check(key: &str, value: &str) -> Result<()> {
+                Ok($client::builder().set(key, value).map(drop)?)
+            }
+        }
+    };
+}
+
+clients! {
+    /// Admin clients only.
+    AdminOnly, Admin
+}
+clients! {
+    /// A producer and admin clients.
+    WithProducer, Producer
+}
+clients! {
+    /// A consumer and admin clients.
+    WithConsumer, Consumer
+}
+
 /// Options of each command that talks to a broker.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Connection")]
-pub(crate) struct Connection {
+pub(crate) struct Connection<C: Clients = AdminOnly> {
     /// Brokers of the cluster. One that answers is enough, because it names the others [default: those of --command-config, else 127.0.0.1:9092]
     #[arg(short, long, value_name = "HOST:PORT,...", env = "LEAT_BOOTSTRAP_SERVER")]
     pub(crate) bootstrap_server: Option<String>,
@@ -40,12 +75,15 @@ pub(crate) struct Connection {
     /// Set a property of the client, by Kafka's name. Can be repeated
     #[arg(short = 'X', long = "property", value_name = "KEY=VALUE", value_parser = key_value)]
     pub(crate) properties: Vec<(String, String)>,
+
+    #[arg(skip)]
+    pub(crate) clients: PhantomData<C>,
 }
 
 /// The builder of a client with what the options say. Properties of the command line win over those of the command, and these over the file's.
 macro_rules! builder {
     ($client:ident, $connection:expr, $settings:expr, $timeouts:expr) => {{
-        let connection: &Connection = $connection;
+        let connection = $connection;
         let mut builder = $client::builder().bootstrap(BOOTSTRAP).client_id("leat");
         if let Some(path) = &connection.command_config {
             builder = builder.properties_file(path)?;
@@ -57,8 +95,12 @@ macro_rules! builder {
         for (key, value) in settings {
             builder = builder.set(key, value)?;
         }
+        connection.check_properties()?;
         for (key, value) in connection.with_timeouts($timeouts) {
-            builder = builder.set(&key, &value)?;
+            // The other properties are for another client of the command.
+            if builder.get(&key).is_some() {
+                builder = builder.set(&key, &value)?;
+            }
         }
         builder
     }};
@@ -75,7 +117,7 @@ macro_rules! build {
     }};
 }
 
-impl Connection {
+impl<C: Clients> Connection<C> {
     /// Whether the user has named no broker.
     pub(crate) fn is_default(&self) -> bool {
         self.bootstrap_server.is_none() && self.command_config.is_none()
@@ -96,30 +138,6 @@ impl Connection {
         Ok(Sql::new(address).secured(&self.properties()?)?)
     }
 
-    /// A producer; `settings` give way to the person's own `--property`.
-    pub(crate) async fn producer(&self, settings: &[(&str, &str)]) -> Result<Producer> {
-        build!(
-            self,
-            builder!(Producer, self, settings, &["default.api.timeout.ms", "max.block.ms", "request.timeout.ms"])
-        )
-    }
-
-    /// A consumer that never falls back to another place than the one it was given, nor creates a topic by asking for it.
-    pub(crate) async fn consumer(&self) -> Result<Consumer> {
-        // The file may be that of a program whose group must not notice this.
-        self.consumer_with(&[("auto.offset.reset", "none"), ("group.id", "")]).await
-    }
-
-    /// A member of a group that commits by itself what it has done; `reset` is where it starts what has no commit.
-    pub(crate) async fn member(&self, group: &str, reset: &str) -> Result<Consumer> {
-        self.consumer_with(&[("group.id", group), ("auto.offset.reset", reset), ("enable.auto.commit", "false")]).await
-    }
-
-    async fn consumer_with(&self, settings: &[(&str, &str)]) -> Result<Consumer> {
-        let settings = [&[("allow.auto.create.topics", "false")], settings].concat();
-        build!(self, builder!(Consumer, self, &settings, &["default.api.timeout.ms", "request.timeout.ms"]))
-    }
-
     /// Fails if the cluster has no such topic.
     pub(crate) async fn check_topic(&self, name: &str) -> Result<()> {
         let admin = self.admin().await?;
@@ -135,11 +153,43 @@ impl Connection {
         }
     }
 
+    fn check_properties(&self) -> Result<()> {
+        self.properties.iter().try_for_each(|(key, value)| C::check(key, value))
+    }
+
     /// The properties to set: `--timeout` under these names, then what the person gave.
     fn with_timeouts(&self, names: &[&str]) -> impl Iterator<Item = (String, String)> {
         let timeout = self.timeout.unwrap_or(ANSWER_TIME_MAX).as_millis();
         let timeouts: Vec<_> = names.iter().map(|&name| (name.to_owned(), timeout.to_string())).collect();
         timeouts.into_iter().chain(self.properties.iter().cloned())
+    }
+}
+
+impl Connection<WithProducer> {
+    /// A producer; `settings` give way to the person's own `--property`.
+    pub(crate) async fn producer(&self, settings: &[(&str, &str)]) -> Result<Producer> {
+        build!(
+            self,
+            builder!(Producer, self, settings, &["default.api.timeout.ms", "max.block.ms", "request.timeout.ms"])
+        )
+    }
+}
+
+impl Connection<WithConsumer> {
+    /// A consumer that never falls back to another place than the one it was given, nor creates a topic by asking for it.
+    pub(crate) async fn consumer(&self) -> Result<Consumer> {
+        // The file may be that of a program whose group must not notice this.
+        self.consumer_with(&[("auto.offset.reset", "none"), ("group.id", "")]).await
+    }
+
+    /// A member of a group that commits by itself what it has done; `reset` is where it starts what has no commit.
+    pub(crate) async fn member(&self, group: &str, reset: &str) -> Result<Consumer> {
+        self.consumer_with(&[("group.id", group), ("auto.offset.reset", reset), ("enable.auto.commit", "false")]).await
+    }
+
+    async fn consumer_with(&self, settings: &[(&str, &str)]) -> Result<Consumer> {
+        let settings = [&[("allow.auto.create.topics", "false")], settings].concat();
+        build!(self, builder!(Consumer, self, &settings, &["default.api.timeout.ms", "request.timeout.ms"]))
     }
 }
 

@@ -9,7 +9,7 @@ use crate::logging;
 use crate::output::Out;
 use crate::partitions;
 use crate::position::{self, Position};
-use crate::session::{self, Connection};
+use crate::session::{self, Connection, WithConsumer};
 use crate::table::{Cell, Look, Table, number};
 
 const EXAMPLES: &str = "\
@@ -41,7 +41,7 @@ pub(crate) struct Args {
     look: Look,
 
     #[command(flatten)]
-    connection: Connection,
+    connection: Connection<WithConsumer>,
 }
 
 pub(crate) fn run(args: Args) -> Result<()> {

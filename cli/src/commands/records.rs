@@ -7,7 +7,7 @@ use crate::logging;
 use crate::output::Out;
 use crate::partitions;
 use crate::position::{self, Position};
-use crate::session::{self, Connection};
+use crate::session::{self, Connection, WithConsumer};
 use crate::table::{Look, Table, number};
 
 const EXAMPLES: &str = "\
@@ -46,7 +46,7 @@ pub(crate) struct Delete {
     look: Look,
 
     #[command(flatten)]
-    connection: Connection,
+    connection: Connection<WithConsumer>,
 }
 
 pub(crate) fn run(command: Command) -> Result<()> {

@@ -12,6 +12,7 @@ mod log;
 mod packages;
 mod pages;
 mod pipes;
+mod properties;
 mod records;
 mod secure;
 mod topics;

@@ -1,11 +1,13 @@
 //! Names of topics and groups, which a broker knows.
 
 use std::ffi::OsStr;
+use std::marker::PhantomData;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Command, CommandFactory};
 use clap_complete::{ArgValueCompleter, CompletionCandidate};
+use leat_client::AdminConfig;
 
 use crate::args::Cli;
 use crate::error::{Error, Result};
@@ -65,11 +67,16 @@ fn typed() -> Option<Connection> {
     }
     // `leat bench` has options of its own: what it lacks or reads otherwise is left at its default.
     let properties = matches.try_get_many("properties").ok().flatten();
+    // The command's other properties are for its producer or consumer.
+    let is_admin_property = |(key, _): &&(String, String)| AdminConfig::keys().any(|known| known == key);
     Some(Connection {
         bootstrap_server: matches.try_get_one::<String>("bootstrap_server").ok()?.cloned(),
         command_config: matches.try_get_one::<PathBuf>("command_config").ok().flatten().cloned(),
         timeout: Some(PATIENCE),
-        properties: properties.map(|properties| properties.cloned().collect()).unwrap_or_default(),
+        properties: properties
+            .map(|properties| properties.filter(is_admin_property).cloned().collect())
+            .unwrap_or_default(),
+        clients: PhantomData,
     })
 }
 

@@ -8,7 +8,7 @@ use super::{POLL, Reading, start};
 use crate::error::{Error, Result};
 use crate::partitions;
 use crate::position::Position;
-use crate::session::Connection;
+use crate::session::{Connection, WithConsumer};
 use crate::signals::Signals;
 
 /// A poll that brings so many records has not come to an end.
@@ -23,7 +23,11 @@ pub(super) struct Membership<'a> {
 }
 
 /// Writes what comes until the end, the count or a signal, then leaves the group.
-pub(super) async fn consume(connection: &Connection, member: Membership<'_>, mut reading: Reading) -> Result<()> {
+pub(super) async fn consume(
+    connection: &Connection<WithConsumer>,
+    member: Membership<'_>,
+    mut reading: Reading,
+) -> Result<()> {
     let mut signals = Signals::catch()?;
     let consumer = connection.member(member.group, reset(member.from)?).await?;
     let partitions = partitions::find(connection, &consumer, member.topic, &[]).await?;

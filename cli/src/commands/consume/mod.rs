@@ -16,7 +16,7 @@ use crate::output::Out;
 use crate::partitions;
 use crate::position::{self, Position};
 use crate::record::{self, Shown};
-use crate::session::{self, Connection};
+use crate::session::{self, Connection, WithConsumer};
 use crate::template::{self, Template};
 use group::Membership;
 
@@ -69,7 +69,7 @@ pub(crate) struct Args {
     format: Option<Template>,
 
     #[command(flatten)]
-    connection: Connection,
+    connection: Connection<WithConsumer>,
 }
 
 /// How records are written.

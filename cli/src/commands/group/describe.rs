@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::progress::{Place, Progress, is_share};
 use crate::error::Result;
 use crate::output::{Out, counted};
-use crate::session::Connection;
+use crate::session::{Connection, WithConsumer};
 use crate::table::{Cell, Look, Table, harmless, number};
 
 /// Show the members of groups, the partitions that they read, and their lag
@@ -31,7 +31,7 @@ pub(crate) struct Args {
     look: Look,
 
     #[command(flatten)]
-    connection: Connection,
+    connection: Connection<WithConsumer>,
 }
 
 pub(crate) async fn run(args: Args) -> Result<()> {

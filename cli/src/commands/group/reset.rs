@@ -10,7 +10,7 @@ use crate::error::{Error, Result};
 use crate::output::{Out, counted};
 use crate::partitions;
 use crate::position::{self, Position};
-use crate::session::Connection;
+use crate::session::{Connection, WithConsumer};
 use crate::table::{Cell, Look, Table, number};
 
 const EXAMPLES: &str = "\
@@ -58,7 +58,7 @@ pub(crate) struct Args {
     look: Look,
 
     #[command(flatten)]
-    connection: Connection,
+    connection: Connection<WithConsumer>,
 }
 
 /// What becomes of a partition's committed offset.

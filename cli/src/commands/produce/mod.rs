@@ -24,7 +24,7 @@ use crate::input::time::{self, Times};
 use crate::input::{Format, Options, text};
 use crate::logging;
 use crate::record::Draft;
-use crate::session::{self, Connection, key_value};
+use crate::session::{self, Connection, WithProducer, key_value};
 use crate::signals::Signals;
 use input::Input;
 use send::Run;
@@ -152,7 +152,7 @@ pub(crate) struct Args {
     quiet: bool,
 
     #[command(flatten)]
-    connection: Connection,
+    connection: Connection<WithProducer>,
 }
 
 fn delimiter(text: &str) -> Result<u8, String> {

@@ -5,11 +5,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use leat_client::ConfigResource;
 
 use crate::instant;
-use crate::session::Connection;
+use crate::session::{Connection, WithProducer};
 
 /// Tells if the topic keeps records for less long than the age of `oldest`, in milliseconds since 1970. Without an answer there is
 /// nothing to tell.
-pub(super) async fn tell(connection: &Connection, topic: &str, oldest: i64) {
+pub(super) async fn tell(connection: &Connection<WithProducer>, topic: &str, oldest: i64) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let age = now.saturating_sub(Duration::from_millis(oldest.unsigned_abs()));
     let Some(kept) = kept(connection, topic).await else { return };
@@ -25,7 +25,7 @@ pub(super) async fn tell(connection: &Connection, topic: &str, oldest: i64) {
 }
 
 /// How long the topic keeps a record with its own time; none if for ever.
-async fn kept(connection: &Connection, topic: &str) -> Option<Duration> {
+async fn kept(connection: &Connection<WithProducer>, topic: &str) -> Option<Duration> {
     let admin = connection.admin().await.ok()?;
     let mut configs = admin.describe_configs(&[ConfigResource::topic(topic)]).await.ok()?;
     let config = configs.pop()?.ok()?;

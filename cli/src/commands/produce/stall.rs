@@ -6,14 +6,14 @@ use tokio::sync::Notify;
 
 use crate::error::{Error, Result};
 use crate::majority;
-use crate::session::Connection;
+use crate::session::{Connection, WithProducer};
 
 /// When to look for the first time, and how often after that.
 const FIRST: Duration = Duration::from_millis(1_200);
 const AGAIN: Duration = Duration::from_secs(10);
 
 /// Begins to look once there is a record to send. Ends only if waiting is in vain. If brokers may come back, it says once what is missing.
-pub(super) async fn watch(connection: &Connection, topic: &str, begun: &Notify) -> Error {
+pub(super) async fn watch(connection: &Connection<WithProducer>, topic: &str, begun: &Notify) -> Error {
     begun.notified().await;
     tokio::time::sleep(FIRST).await;
     loop {
@@ -29,7 +29,7 @@ pub(super) async fn watch(connection: &Connection, topic: &str, begun: &Notify) 
     }
 }
 
-async fn missing(connection: &Connection, topic: &str) -> Result<Option<String>> {
+async fn missing(connection: &Connection<WithProducer>, topic: &str) -> Result<Option<String>> {
     let admin = connection.admin().await?;
     let described = admin.describe_topics(&[topic]).await?.pop().transpose()?;
     admin.close().await;

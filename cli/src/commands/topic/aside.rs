@@ -5,10 +5,13 @@ use std::collections::HashSet;
 use leat_client::{TopicDescription, TopicPartition};
 
 use crate::error::Result;
-use crate::session::Connection;
+use crate::session::{Connection, WithConsumer};
 
 /// The names among `topics` that need not be shown: partial results, and topics for late and rejected rows that have none.
-pub(super) async fn find(connection: &Connection, topics: &[TopicDescription]) -> Result<HashSet<String>> {
+pub(super) async fn find(
+    connection: &Connection<WithConsumer>,
+    topics: &[TopicDescription],
+) -> Result<HashSet<String>> {
     let names: HashSet<&str> = topics.iter().map(|topic| &*topic.name).collect();
     // A pipeline always has a topic for rejected rows.
     let is_result = |name: &str| names.contains(name) && names.contains(&*format!("{name}-rejected"));

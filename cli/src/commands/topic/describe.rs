@@ -10,7 +10,7 @@ use crate::commands::config::entries;
 use crate::error::{Error, Result};
 use crate::majority;
 use crate::output::{Out, counted};
-use crate::session::Connection;
+use crate::session::{Connection, WithConsumer};
 use crate::table::{Cell, Look, Table, number};
 
 /// Show topics' partitions, offsets and configuration
@@ -40,7 +40,7 @@ pub(crate) struct Args {
     look: Look,
 
     #[command(flatten)]
-    connection: Connection,
+    connection: Connection<WithConsumer>,
 }
 
 /// A topic as it is shown.

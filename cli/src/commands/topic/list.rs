@@ -7,7 +7,7 @@ use serde_json::json;
 use super::aside;
 use crate::error::Result;
 use crate::output::{Out, counted};
-use crate::session::Connection;
+use crate::session::{Connection, WithConsumer};
 use crate::table::{Cell, Look, Table, number};
 
 /// List topics
@@ -26,7 +26,7 @@ pub(crate) struct Args {
     look: Look,
 
     #[command(flatten)]
-    connection: Connection,
+    connection: Connection<WithConsumer>,
 }
 
 pub(crate) async fn run(args: Args) -> Result<()> {

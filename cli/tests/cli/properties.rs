@@ -1,0 +1,178 @@
+//! `--property`: a command accepts every property of each client that it builds, and no other.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+use leat_client::{AdminConfig, ConsumerConfig, ProducerConfig};
+
+use crate::leat::{Ended, Running, client, client_reading, command, free_port, leat, topic};
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Client {
+    Admin,
+    Producer,
+    Consumer,
+}
+
+use Client::{Admin, Consumer, Producer};
+
+/// Exit codes.
+const OK: i32 = 0;
+const FAILED: i32 = 1;
+const USAGE: i32 = 2;
+
+/// Every command with `--property`, in an order in which they can run: its words, its arguments,
+/// its clients and its exit code. The broker refuses tokens, since nobody authenticates.
+const COMMANDS: &[(&str, &str, &[Client], i32)] = &[
+    ("topic create", "t gone", &[Admin], OK),
+    ("topic alter", "t --config retention.ms=-1", &[Admin], OK),
+    ("topic delete", "gone", &[Admin], OK),
+    ("produce", "t lines.txt", &[Producer, Admin], OK),
+    ("sql", "--file pipeline.sql", &[Admin], OK),
+    ("topic list", "", &[Consumer, Admin], OK),
+    ("topic describe", "t", &[Consumer, Admin], OK),
+    ("offsets", "t", &[Consumer, Admin], OK),
+    ("consume", "t --from earliest --count 1", &[Consumer, Admin], OK),
+    ("consume", "t --from earliest --count 1 --group g", &[Consumer, Admin], OK),
+    ("group list", "", &[Admin], OK),
+    ("group describe", "g", &[Consumer, Admin], OK),
+    ("group reset", "g --to earliest --execute", &[Consumer, Admin], OK),
+    ("group delete", "g", &[Admin], OK),
+    ("records delete", "t --before 1", &[Consumer, Admin], OK),
+    ("config broker", "0", &[Admin], OK),
+    ("user add", "ann --write ann.properties", &[Admin], OK),
+    ("user list", "", &[Admin], OK),
+    ("user remove", "ann", &[Admin], OK),
+    ("acl add", "ann --allow read --topic t", &[Admin], OK),
+    ("acl list", "", &[Admin], OK),
+    ("acl remove", "ann", &[Admin], OK),
+    ("quota add", "--user ann producer_byte_rate=1e6", &[Admin], OK),
+    ("quota list", "", &[Admin], OK),
+    ("quota remove", "--user ann", &[Admin], OK),
+    ("token add", "", &[Admin], FAILED),
+    ("token list", "", &[Admin], FAILED),
+    ("token renew", "id", &[Admin], FAILED),
+    ("token remove", "id", &[Admin], FAILED),
+    ("bench produce", "t --records 10", &[Producer], OK),
+    ("bench consume", "t --records 5", &[Consumer], OK),
+    ("bench latency", "t --rate 1000 --seconds 0.01", &[Producer, Consumer], OK),
+    // It writes requests to a socket itself.
+    ("bench requests", "t --records 10", &[], OK),
+];
+
+/// Every property of these clients, with its default.
+fn properties(clients: &[Client]) -> BTreeMap<&'static str, String> {
+    let of = |client: &Client| -> Vec<_> {
+        match client {
+            Admin => AdminConfig::keys().map(|key| (key, AdminConfig::default().get(key))).collect(),
+            Producer => ProducerConfig::keys().map(|key| (key, ProducerConfig::default().get(key))).collect(),
+            Consumer => ConsumerConfig::keys().map(|key| (key, ConsumerConfig::default().get(key))).collect(),
+        }
+    };
+    clients.iter().flat_map(of).map(|(key, value)| (key, value.unwrap())).collect()
+}
+
+/// The commands at and below `words` whose help shows `--property`.
+fn commands_with_properties(words: &[&str]) -> BTreeSet<String> {
+    let help = leat(&[words, &["--help"]].concat()).ok();
+    let mut found = BTreeSet::new();
+    if help.contains("-X, --property") {
+        found.insert(words.join(" "));
+    }
+    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
+    let names = listed.filter(|line| !line.starts_with("   ")).filter_map(|line| line.split_whitespace().next());
+    for name in names.filter(|name| *name != "help") {
+        found.extend(commands_with_properties(&[words, &[name]].concat()));
+    }
+    found
+}
+
+fn run(broker: &Running, directory: &Path, line: &str, properties: &BTreeMap<&str, String>) -> Ended {
+    let mut command = command(&line.split_whitespace().collect::<Vec<_>>());
+    command.args(properties.iter().map(|(key, value)| format!("--property={key}={value}")));
+    command.current_dir(directory).env("LEAT_BOOTSTRAP_SERVER", &broker.bootstrap).output().unwrap().into()
+}
+
+#[test]
+fn the_table_has_every_command_with_properties() {
+    let listed: BTreeSet<String> = COMMANDS.iter().map(|(words, ..)| (*words).to_owned()).collect();
+    assert_eq!(listed, commands_with_properties(&[]));
+}
+
+#[test]
+fn a_command_accepts_the_properties_of_its_clients_and_no_others() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    fs::write(directory.join("lines.txt"), "a\nb\n").unwrap();
+    // `topic list` builds its consumer only for the topics of a pipeline.
+    let pipeline = "CREATE STREAM s (n INT) WITH (kafka_topic='s', partitions=1); CREATE STREAM r AS SELECT * FROM s;";
+    fs::write(directory.join("pipeline.sql"), pipeline).unwrap();
+    let (data, http) = (directory.join("data"), format!("leat.http.listen=127.0.0.1:{}", free_port()));
+    let settings = [
+        &http,
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users=User:ANONYMOUS",
+        "group.initial.rebalance.delay.ms=0",
+        "offsets.topic.num.partitions=1",
+    ];
+    let mut args = vec!["--data-dir", data.to_str().unwrap(), "--listen", "127.0.0.1:0"];
+    args.extend(settings.iter().flat_map(|setting| ["--set", setting]));
+    let broker = Running::start(&args);
+
+    for (words, args, clients, code) in COMMANDS {
+        let line = format!("{words} {args}");
+        let mut own = properties(clients);
+        // The defaults of these cannot be set, or would contradict the arguments.
+        let group = if args.contains("--group") { "g" } else { "" };
+        let values = [
+            ("bootstrap.servers", &*broker.bootstrap),
+            ("enable.idempotence", "true"),
+            ("auto.offset.reset", "earliest"),
+            ("group.id", group),
+        ];
+        for (key, value) in values {
+            own.entry(key).and_modify(|default| value.clone_into(default));
+        }
+        let ended = run(&broker, directory, &line, &own);
+        assert!(ended.code == *code && !ended.err.contains("property"), "leat {line}: {ended:?}");
+
+        let foreign = ["linger.ms", "isolation.level", "no.such.property"].into_iter();
+        for key in foreign.filter(|key| !clients.is_empty() && !own.contains_key(key)) {
+            let ended = run(&broker, directory, &line, &[(key, "1".to_owned())].into());
+            let is_refused = ended.code == USAGE && ended.err.contains(&format!("unknown property \"{key}\""));
+            assert!(is_refused, "leat {line} -X {key}=1: {ended:?}");
+        }
+    }
+}
+
+#[test]
+fn a_producer_property_does_not_silence_the_note_on_retention() {
+    let topic = topic("noted", 1);
+    let args = ["produce", &topic, "--input", "csv", "--timestamp", "at", "-X", "linger.ms=1"];
+    let ended = client_reading(&args, b"at\n2013-01-01T05:17-05:00\n");
+    assert!(ended.code == OK && ended.err.contains("retention.ms=-1"), "{ended:?}");
+}
+
+#[test]
+fn a_property_reaches_the_consumer() {
+    let topic = topic("reached", 1);
+    client_reading(&["produce", &topic], b"a\n").ok();
+    let consume = |reset: &str| {
+        let reset = format!("auto.offset.reset={reset}");
+        client(&[
+            "consume",
+            &topic,
+            "--from",
+            "7",
+            "--count",
+            "1",
+            "-X",
+            "isolation.level=read_committed",
+            "-X",
+            &reset,
+        ])
+    };
+    assert!(consume("none").err.contains("has no offset 7"));
+    assert_eq!(consume("earliest").ok(), "a\n");
+}
