@@ -20,7 +20,20 @@ impl LogReader {
         retention_bytes: Option<u64>,
         until: i64,
     ) -> Result<Option<i64>> {
-        self.look(|view| self.retention_start_in(view, now_ms, retention_ms, retention_bytes, until))
+        self.retention_start_with_results(now_ms, retention_ms, retention_bytes, until, 0)
+    }
+
+    /// The same for a log with results of pipelines below the offset `results_end`. Results have
+    /// event times, so a segment that may hold some is no older than the last write to its file.
+    pub fn retention_start_with_results(
+        &self,
+        now_ms: i64,
+        retention_ms: Option<u64>,
+        retention_bytes: Option<u64>,
+        until: i64,
+        results_end: i64,
+    ) -> Result<Option<i64>> {
+        self.look(|view| self.retention_start_in(view, now_ms, retention_ms, retention_bytes, until, results_end))
     }
 
     /// The time of the record that keeps the log's oldest segment: it lies after `now_ms`, though the segment was last written more than
@@ -41,6 +54,7 @@ impl LogReader {
         retention_ms: Option<u64>,
         retention_bytes: Option<u64>,
         until: i64,
+        results_end: i64,
     ) -> Result<Option<i64>> {
         let end = self.end_offset();
         let until = until.min(end);
@@ -61,6 +75,7 @@ impl LogReader {
                 Some(ms) if !too_much => {
                     let latest = match segment.max_timestamp()? {
                         ..0 => segment.modified_ms()?,
+                        timestamp if start < results_end => timestamp.max(segment.modified_ms()?),
                         timestamp => timestamp,
                     };
                     u64::try_from(now_ms.saturating_sub(latest)).is_ok_and(|age| age > ms)
