@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use leat_protocol::records::PIPELINE_IDS;
 use leat_storage::{Checkpoint, Env, LogReader};
 use tokio::sync::{oneshot, watch};
 
@@ -55,11 +56,17 @@ async fn check(pipelines: &Pipelines, partition: &Arc<Partition>) {
     }
     let Some(reader) = partition.reader().filter(|_| partition.is_settled()) else { return };
     let until = partition.high_watermark();
+    // A partition never forgets the producer of a pipeline, even after the pipeline is dropped.
+    let written = server.shard(partition).inspect(partition, |replica| replica.producers().last_offsets()).await;
+    let Some(written) = written else { return };
+    let results = written.into_iter().filter(|(id, _)| *id >= PIPELINE_IDS);
+    let results_end = results.map(|(_, last)| last + 1).max().unwrap_or(0);
     let (reply, decided) = oneshot::channel();
     let checked = partition.clone();
     server.pool.spawn(move || {
         // This may have to open every segment.
-        let start = reader.retention_start(now_ms(), config.retention_ms, config.retention_bytes, until);
+        let (ms, bytes) = (config.retention_ms, config.retention_bytes);
+        let start = reader.retention_start_with_results(now_ms(), ms, bytes, until, results_end);
         if let (Ok(None), Some(retention_ms)) = (&start, config.retention_ms) {
             warn_of_future(&checked, &reader, retention_ms);
         }

@@ -184,6 +184,11 @@ impl TopicConfig {
     pub fn is_durable(&self) -> bool {
         self.flush_messages == 1
     }
+
+    /// The age at which retention deletes records; `None` if it deletes none by age.
+    pub fn age_max_ms(&self) -> Option<u64> {
+        self.retention_ms.filter(|_| self.cleanup_policy.delete)
+    }
 }
 
 /// The row of a topic key.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leat_config::Overrides;
+use leat_config::topic::TopicConfig;
 use leat_metadata::acl::Asker;
 use leat_metadata::record::{ConfigEntry, PipelinePaused, PipelineTopics, StatementDropped, StatementStored};
 use leat_metadata::topics::NewTopic;
@@ -118,16 +119,19 @@ pub(super) async fn pipeline(
     out: &Out,
 ) -> Result<(), Ended> {
     let (kind, name, mut records) = (kind_of(definition), &definition.name, Vec::new());
+    let source = &joins.map_or(plan, |(_, first, _)| first).source.topic;
+    let retention_ms = definition.retention_ms.or_else(|| inherited_retention_ms(server, source));
     if let Some((stored, first, between)) = joins {
-        let topics = topics(server, first, definition.replicas, definition.retention_ms, &plan.output.topic).await?;
+        let topics = topics(server, first, definition.replicas, retention_ms, &plan.output.topic).await?;
         records.push(stored.record(&between.name, Some(topics), true, false));
     }
-    let topics = topics(server, plan, definition.replicas, definition.retention_ms, &plan.output.topic).await?;
+    let topics = topics(server, plan, definition.replicas, retention_ms, &plan.output.topic).await?;
     records.push(stored.record(name, Some(topics), replaces, false));
     decide_all(server, records).await?;
     for name in joins.iter().map(|(.., between)| &between.name).chain([name]) {
         savepoint::begun(server, name).await;
     }
+    note_shorter_retention(server, source, &plan.output.topic, out).await?;
     out.say(Event::Done(format!(
         "{kind} {name} is created. Its pipeline runs and writes to topic {}.",
         plan.output.topic
@@ -143,13 +147,15 @@ pub(super) async fn insert(
     into: &str,
     out: &Out,
 ) -> Result<(), Ended> {
-    let topics = topics(server, &plan, None, None, &plan.output.topic).await?;
+    let retention_ms = inherited_retention_ms(server, &plan.source.topic);
+    let topics = topics(server, &plan, None, retention_ms, &plan.output.topic).await?;
     let image = server.image();
     let taken = |name: &str| image.statement(name).is_some();
     let name = (1..).map(|number| format!("INSERT_{into}_{number}")).find(|name| !taken(name));
     let name = name.unwrap_or_else(|| format!("INSERT_{into}"));
     decide(server, stored.record(&name, Some(topics), false, false)).await?;
     savepoint::begun(server, &name).await;
+    note_shorter_retention(server, &plan.source.topic, &plan.output.topic, out).await?;
     out.say(Event::Done(format!("Pipeline {name} runs, and adds to {into}."))).await
 }
 
@@ -158,6 +164,25 @@ pub(super) fn kind_of(definition: &Definition) -> &'static str {
         SourceKind::Stream => "Stream",
         SourceKind::Table => "Table",
     }
+}
+
+/// A topic's own `retention.ms`, for the results of its rows, unless the default is longer.
+fn inherited_retention_ms(server: &Server, source: &str) -> Option<i64> {
+    let own: i64 = server.image().topic(source)?.configs.get("retention.ms")?.parse().ok()?;
+    let default = server.config().topic_defaults().retention_ms;
+    (own < 0 || default.is_some_and(|default| own.unsigned_abs() > default)).then_some(own)
+}
+
+/// Warns if results are deleted sooner than the rows that they come from.
+async fn note_shorter_retention(server: &Server, source: &str, output: &str, out: &Out) -> Result<(), Ended> {
+    let config = |name| server.image().topic(name).map(|it| TopicConfig::resolve(&it.configs, &server.config()));
+    let source_ms = config(source).and_then(|config| config.retention_ms).unwrap_or(u64::MAX);
+    let Some(ms) = config(output).and_then(|it| it.age_max_ms()).filter(|ms| *ms < source_ms) else { return Ok(()) };
+    out.say(Event::Notice(format!(
+        "Topic {output} has retention.ms={ms}, so results are deleted sooner than the rows of {source}. \
+         `leat topic alter {output} --config retention.ms=-1` keeps them."
+    )))
+    .await
 }
 
 /// The topics of a pipeline; missing ones are created. `aside` begins the names of the topics for late and rejected rows.
@@ -170,9 +195,7 @@ async fn topics(
 ) -> Result<Topics, Ended> {
     let image = server.image();
     let source = topic_named(&image, &plan.source.topic)?;
-    // Results have the times of their rows. If old rows are kept for ever, retention must not delete their results at once.
-    let of_source = || source.settings().get("retention.ms").filter(|ms| *ms == "-1").cloned();
-    let retention_ms = retention_ms.map(|ms| ms.to_string()).or_else(of_source);
+    let retention_ms = retention_ms.map(|ms| ms.to_string());
     let retention: Vec<_> = retention_ms.iter().map(|ms| ("retention.ms", ms.as_str())).collect();
     let factor = factor.unwrap_or_else(|| {
         let replicas = source.partition(0).map_or(1, |partition| partition.replicas.len());

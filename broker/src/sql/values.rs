@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use leat_config::topic::TopicConfig;
 use leat_pipeline::compile::NewRecord;
 use leat_protocol::partitioner;
 use leat_protocol::records::{BatchHeader, Builder, Compression};
@@ -26,6 +27,15 @@ pub(super) async fn insert(
     let image = server.image();
     let topic = topic_named(&image, topic)?;
     let count = usize::try_from(topic.partition_count()).unwrap_or(1).max(1);
+    let age_ms = records.iter().filter_map(|record| u64::try_from(now_ms().checked_sub(record.timestamp?)?).ok()).max();
+    let age_max_ms = TopicConfig::resolve(&topic.configs, &server.config()).age_max_ms();
+    if let Some((name, ms)) = age_max_ms.filter(|ms| age_ms > Some(*ms)).map(|ms| (&topic.name, ms)) {
+        out.say(Event::Notice(format!(
+            "A ROWTIME is older than retention.ms={ms} of topic {name}, so the row may be deleted soon. \
+             `leat topic alter {name} --config retention.ms=-1` keeps it."
+        )))
+        .await?;
+    }
     let mut by_partition: BTreeMap<usize, Vec<NewRecord>> = BTreeMap::new();
     for (at, record) in records.into_iter().enumerate() {
         let place = record.key.as_deref().map_or(at % count, |key| partitioner::for_key(key, count));

@@ -12,6 +12,7 @@ pub(crate) mod mortal;
 mod pull;
 mod reach;
 mod replace;
+mod retention;
 mod savepoints;
 mod scripts;
 mod spill;
