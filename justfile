@@ -25,7 +25,7 @@ keep NAME *RELEASE:
     tests/release keep {{NAME}} {{RELEASE}}
 
 # Three brokers of an earlier release (a commit, or the path of a binary) upgraded under load, taken back, and upgraded again
-upgrade RELEASE="b63ded3":
+upgrade RELEASE="b81221a":
     tests/release upgrade {{RELEASE}}
 
 # One fuzz target for a while (needs a nightly toolchain and cargo-fuzz)

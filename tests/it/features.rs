@@ -18,7 +18,7 @@ pub(crate) fn raise(connection: &mut Connection, level: i16, validate_only: bool
 }
 
 /// What a broker speaks, from and to, and the cluster's level.
-fn levels(connection: &mut Connection) -> (i16, i16, i16) {
+pub(crate) fn levels(connection: &mut Connection) -> (i16, i16, i16) {
     let request = ApiVersionsRequest {
         client_software_name: "leat-tests".into(),
         client_software_version: "1".into(),

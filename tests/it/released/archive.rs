@@ -3,6 +3,7 @@
 //! ```text
 //! alone.tar.gz      the data folder of one broker that was stopped
 //! three.tar.gz      those of three brokers that were killed under load: node-1, node-2, node-3
+//! level3.tar.gz     the data directory of a broker with what feature levels 2 and 3 add, if the release has them
 //! alone.txt ...     what that release read from them, and after which statements it read what else
 //! formats.txt       the formats that it reads
 //! ```
@@ -38,6 +39,12 @@ pub(super) fn releases() -> Vec<String> {
     let mut names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
     names.sort();
     names
+}
+
+/// The releases that have left the archive `name`.
+pub(super) fn releases_with(name: &str) -> Vec<String> {
+    let has = |release: &String| folder().join(release).join(name).with_extension("tar.gz").exists();
+    releases().into_iter().filter(has).collect()
 }
 
 /// A copy of what a release has left.

@@ -86,7 +86,7 @@ async fn configs(admin: &Admin) -> Vec<String> {
 }
 
 /// The configurations of a resource that somebody has set.
-async fn set_by(admin: &Admin, resource: &ConfigResource, sources: &[ConfigSource]) -> String {
+pub(super) async fn set_by(admin: &Admin, resource: &ConfigResource, sources: &[ConfigSource]) -> String {
     let described = admin.describe_configs(std::slice::from_ref(resource)).await.expect("configurations").remove(0);
     let is_set = |entry: &ConfigEntry| sources.contains(&entry.source);
     let set = described.expect("configurations").into_iter().filter(is_set);
@@ -206,6 +206,12 @@ async fn groups(admin: &Admin, lines: &mut Vec<String>) {
             let assignment: Vec<_> = member.assignment.iter().map(ToString::to_string).collect();
             let (instance, host) = (member.instance.unwrap_or_default(), member.host);
             lines.push(format!("group {} member {instance} at {host} has {}", group.group, assignment.join(" ")));
+        }
+        if &*group.protocol_type == "share" {
+            for (partition, offset) in admin.list_share_group_offsets(&group.group).await.expect("offsets") {
+                lines.push(format!("group {} {partition} at {} lag {:?}", group.group, offset.start, offset.lag));
+            }
+            continue;
         }
         for (partition, committed) in admin.list_group_offsets(&group.group).await.expect("offsets") {
             let (offset, epoch) = (committed.offset, committed.leader_epoch.unwrap_or(-1));

@@ -8,8 +8,9 @@ use leat_client::sql::Sql;
 
 use super::archive::{self, Transcript};
 use super::contents::{self, Served};
-use super::{alone, formats, three};
-use crate::harness::{Cluster, Target};
+use super::{alone, formats, level3, three};
+use crate::features::levels;
+use crate::harness::{Cluster, Process, Target};
 use crate::pipelines::mortal::Mortal;
 
 /// Names the release whose folders are made; `LEAT_BIN` is its binary.
@@ -21,6 +22,9 @@ async fn make() {
     let release = env::var(RELEASE).expect("the release's name");
     let mut used = make_alone(&release).await;
     used.extend(make_three(&release).await);
+    if newest_level() >= 3 {
+        used.extend(make_level3(&release).await);
+    }
     archive::add_formats(&release, &used);
 }
 
@@ -40,6 +44,35 @@ async fn make_alone(release: &str) -> BTreeSet<String> {
     broker.sql.execute(&statements).await.expect("statements");
     let results = at_rest(async || contents::results(&served).await).await;
     Transcript { contents, statements, results }.save(release, "alone");
+    broker.restart(|data| used.extend(formats::used(data)));
+    broker.stop().await;
+    used
+}
+
+/// The highest feature level of the release.
+fn newest_level() -> i16 {
+    let directory = tempfile::tempdir().expect("a directory");
+    let broker = Process::start(&directory.path().join("data"), "127.0.0.1:0", &[]);
+    levels(&mut broker.target.connect()).1
+}
+
+async fn make_level3(release: &str) -> BTreeSet<String> {
+    let directory = tempfile::tempdir().expect("a directory");
+    level3::fill_credentials(&directory.path().join("data")).await;
+    let mut broker = Mortal::over(directory, &level3::SETTINGS).await;
+    let served = Served { bootstrap: broker.bootstrap.clone(), http: broker.http.clone() };
+    level3::fill(&served).await;
+    at_rest(async || level3::read(&served).await).await;
+    let mut used = BTreeSet::new();
+    broker.restart(|data| {
+        archive::pack(&[data.to_owned()], release, "level3");
+        used.extend(formats::used(data));
+    });
+    let contents = at_rest(async || level3::read(&served).await).await;
+    let statements = level3::then();
+    broker.sql.execute(&statements).await.expect("statements");
+    let results = at_rest(async || contents::results(&served).await).await;
+    Transcript { contents, statements, results }.save(release, "level3");
     broker.restart(|data| used.extend(formats::used(data)));
     broker.stop().await;
     used

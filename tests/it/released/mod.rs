@@ -6,6 +6,7 @@
 //! clients     producers, transactions, groups and compaction that go on
 //! formats     which formats a data folder uses
 //! alone, three   what the brokers were given whose folders are kept
+//! level3      the same for what feature levels 2 and 3 add, and how it is read
 //! rules       pipelines that keep their answers at today's feature level
 //! make        makes the folders of another release: `just keep`
 //! upgrade     brokers that change to another release under load: `just upgrade`
@@ -16,6 +17,7 @@ mod archive;
 mod clients;
 mod contents;
 mod formats;
+mod level3;
 mod make;
 mod rules;
 mod three;
@@ -110,5 +112,30 @@ async fn three_folders_of_each_release_that_was_killed_are_read_whole_and_gone_o
             cluster.terminate(node);
             expect_formats(&release, &cluster.folder(node));
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn users_acls_quotas_and_newer_groups_of_each_release_are_kept() {
+    if skip_unless_leat("users_acls_quotas_and_newer_groups_of_each_release_are_kept") {
+        return;
+    }
+    let releases = archive::releases_with("level3");
+    assert!(!releases.is_empty());
+    for release in releases {
+        let known = Transcript::of(&release, "level3");
+        let directory = archive::unpack(&release, "level3");
+        level3::check_credentials(&directory.path().join("data")).await;
+        let mut broker = Mortal::over(directory, &level3::SETTINGS).await;
+        let served = Served { bootstrap: broker.bootstrap.clone(), http: broker.http.clone() };
+        let read = async || level3::read(&served).await;
+        expect(&format!("{release}, at first"), &known.contents, read).await;
+        broker.kill();
+        expect(&format!("{release}, after a kill"), &known.contents, read).await;
+        broker.sql.execute(&known.statements).await.expect("statements");
+        expect(&format!("{release}, results"), &known.results, async || contents::results(&served).await).await;
+        level3::go_on(&served).await;
+        broker.restart(|data| expect_formats(&release, data));
+        broker.stop().await;
     }
 }

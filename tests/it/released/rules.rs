@@ -6,7 +6,7 @@ use serde_json::json;
 use super::archive::{self, Transcript};
 use super::contents::{self, Served};
 use super::expect;
-use crate::features::raise;
+use crate::features::{levels, raise};
 use crate::harness::skip_unless_leat;
 use crate::pipelines::mortal::Mortal;
 
@@ -30,11 +30,16 @@ async fn a_pipeline_of_an_earlier_release_keeps_its_answers_until_it_is_upgraded
         let known = Transcript::of(&release, "alone");
         let mut broker = Mortal::over(archive::unpack(&release, "alone"), &["log.cleaner.backoff.ms=50"]).await;
         let served = Served { bootstrap: broker.bootstrap.clone(), http: broker.http.clone() };
-        for text in ["SET 'rules' = '2';", "UPGRADE totals;"] {
-            let refused = refusal(&mut broker.sql, text).await;
-            assert!(refused.contains("upgrade --feature leat.version=3"), "{refused}");
+        let (_, newest, level) = levels(&mut broker.connect());
+        // The rules of version 2 came with level 3.
+        let stored_rules = if level < 3 { "1" } else { "2" };
+        if level < 3 {
+            for text in ["SET 'rules' = '2';", "UPGRADE totals;"] {
+                let refused = refusal(&mut broker.sql, text).await;
+                assert!(refused.contains("upgrade --feature leat.version=3"), "{refused}");
+            }
         }
-        assert_eq!(raise(&mut broker.connect(), 3, false).error_message, None);
+        assert_eq!(raise(&mut broker.connect(), newest, false).error_message, None);
 
         broker.sql.execute(&known.statements).await.expect("statements");
         let results = async || contents::results(&served).await;
@@ -45,7 +50,7 @@ async fn a_pipeline_of_an_earlier_release_keeps_its_answers_until_it_is_upgraded
         // What replaces it goes on with its state, hence by its rules. What begins anew follows today's.
         const TOTALS: &str = "TABLE totals AS SELECT item, SUM(price) AS total FROM sales GROUP BY item EMIT CHANGES";
         broker.sql.execute(&format!("CREATE OR REPLACE {TOTALS};")).await.expect("the same again");
-        assert_eq!(rules(&served, "totals").await, "1");
+        assert_eq!(rules(&served, "totals").await, stored_rules);
         broker.sql.execute("UPGRADE totals;").await.expect("today's rules");
         assert_eq!(rules(&served, "totals").await, "2");
         let other = TOTALS.replace("totals", "others");
