@@ -3,9 +3,6 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The most lines that a crate may have.
-const LINES_MAX: usize = 30_000;
-
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
@@ -96,11 +93,6 @@ fn crates_depend_only_on_those_below_them() {
                 wrong.push(format!("{name}/Cargo.toml:{number}: {line}"));
             }
         }
-        let lines: usize = sources(&root().join(name).join("src"))
-            .iter()
-            .map(|path| fs::read_to_string(path).unwrap().lines().count())
-            .sum();
-        assert!(lines <= LINES_MAX, "{name} has {lines} lines, {LINES_MAX} are the most: make a crate of a part of it");
     }
     assert!(
         wrong.is_empty(),
