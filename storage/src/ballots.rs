@@ -106,8 +106,9 @@ struct Losses {
 
 impl Ballots {
     /// Creates the file in a new data folder, before `meta`. So if a folder has `meta` but no ballots, they were lost.
-    pub(crate) fn create(env: &Env, folder: &Path) -> Result<()> {
-        own::replace(&*env.fs, &folder.join("ballots"), &encode(&HashMap::new()))
+    pub(crate) fn create(env: &Env, folder: &Path, are_lost: bool) -> Result<()> {
+        let ballots = are_lost.then(|| (OTHERS, Ballot::lost(0, 1))).into_iter().collect();
+        own::replace(&*env.fs, &folder.join("ballots"), &encode(&ballots))
     }
 
     /// Reads the ballots of the data folder at `folder`. Within one boot (see [`DataDir::same_boot`](crate::DataDir::same_boot)) all
@@ -124,9 +125,9 @@ impl Ballots {
         };
         let mut losses = Losses::load(env, folder)?;
         if let Some(damage) = &found.damage {
-            tracing::error!(file = %path.display(), %damage, "votes are lost: this broker's replicas skip the terms in which they may have voted");
+            tracing::error!(file = %path.display(), %damage, "votes are lost: this broker's replicas take no part until they have caught up");
             losses.times += 1;
-            losses.store(env, folder)?;
+            env.with_reserve(|| losses.store(env, folder))?;
             // Without a bound, the replicas may also have voted in the terms to which they skipped after earlier losses.
             let times = if losses.free_from == 0 { losses.times } else { 1 };
             let lost = |term: u64| Ballot::lost(term.max(losses.free_from), times);
@@ -137,7 +138,7 @@ impl Ballots {
         let is_whole = found.damage.is_none() && skipped == 0 && records.is_some();
         if !is_whole {
             // Drop the bad records: once good ones follow them, they would count as damage.
-            own::replace(&*env.fs, &path, &encode(&current))?;
+            env.with_reserve(|| own::replace(&*env.fs, &path, &encode(&current)))?;
         }
         let records = records.filter(|_| is_whole).unwrap_or(current.len() as u64);
         let file = env.fs.open(&path, Mode::Write).map_err(|e| Error::io("open", &path, e))?;
@@ -165,7 +166,37 @@ impl Ballots {
         for group in held {
             self.current.entry(group).or_insert(lost);
         }
-        self.rewrite()
+        self.env.clone().with_reserve(|| self.rewrite())
+    }
+
+    /// Whether all votes were lost, and [`Ballots::settle`] has not named the groups yet.
+    pub fn is_unsettled(&self) -> bool {
+        self.current.contains_key(&OTHERS)
+    }
+
+    /// Marks a group's vote as lost, so that its replica recovers before it takes part; on stable storage when this returns.
+    pub fn distrust(&mut self, group: GroupId) -> Result<()> {
+        let ballot = self.get(group).unwrap_or_default();
+        self.record(group, Ballot::lost(ballot.term, ballot.times_lost().unwrap_or(1)));
+        self.env.clone().with_reserve(|| self.sync())
+    }
+
+    /// The same for every group, also for those that the directory does not know of.
+    pub fn distrust_all(&mut self) -> Result<()> {
+        self.current.entry(OTHERS).or_default();
+        for ballot in self.current.values_mut() {
+            *ballot = Ballot::lost(ballot.term, ballot.times_lost().unwrap_or(1));
+        }
+        self.env.clone().with_reserve(|| self.rewrite())
+    }
+
+    /// Forgets all other groups, which were deleted or moved away while the broker was down.
+    pub fn retain(&mut self, keeps: impl Fn(&GroupId) -> bool) {
+        self.current.retain(|group, _| *group == OTHERS || keeps(group));
+        let is_due = self.records >= REWRITE_MIN && (self.current.len() as u64) * 2 < self.records;
+        if let Some(Err(error)) = is_due.then(|| self.rewrite()) {
+            tracing::debug!(%error, "could not shorten the file of votes; the next vote tries again");
+        }
     }
 
     /// Number of incomplete records that were skipped: the machine restarted before their sync.

@@ -11,6 +11,7 @@ use crate::env::Env;
 use crate::error::{Error, Result};
 use crate::frame::{self, Fields, Kind};
 use crate::fs::{self, File, Mode};
+use crate::incarnations::Incarnations;
 use crate::log::Identity;
 use crate::own::data::{self, Name};
 use crate::own::{self, partition};
@@ -61,6 +62,16 @@ impl DataDir {
     /// `cluster_id` is the node's cluster. `None` takes the cluster that the folder belongs to, and is an error for a new folder: check
     /// that first with [`DataDir::cluster_id_of`].
     pub fn open(env: &Env, path: &Path, cluster_id: Option<&str>, node_id: i32) -> Result<Self> {
+        Self::open_as(env, path, cluster_id, node_id, false)
+    }
+
+    /// The same for a node whose id may have had another directory. If this one is new, it counts as having lost the
+    /// votes of every group.
+    pub fn open_as_replacement(env: &Env, path: &Path, cluster_id: &str, node_id: i32) -> Result<Self> {
+        Self::open_as(env, path, Some(cluster_id), node_id, true)
+    }
+
+    fn open_as(env: &Env, path: &Path, cluster_id: Option<&str>, node_id: i32, replaces: bool) -> Result<Self> {
         data::check(env, path)?;
         let fs = &*env.fs;
         fs.create_dir_all(path).map_err(|e| Error::io("create", path, e))?;
@@ -75,7 +86,7 @@ impl DataDir {
                 (found, node)
             }
             (None, Some(wanted)) => {
-                Ballots::create(env, path)?;
+                Ballots::create(env, path, replaces)?;
                 save_meta(env, path, wanted, node_id)?;
                 (wanted.to_owned(), node_id)
             }
@@ -108,11 +119,7 @@ impl DataDir {
         }
         let intact = last.is_some_and(|(id, clean)| id == boot_id || clean);
         let dir = Self { env: env.clone(), path: path.to_owned(), cluster_id, node_id, boot_id, intact, _lock: lock };
-        let marked = match dir.mark(false) {
-            Err(error) if error.is_full() && env.spend_reserve() => dir.mark(false),
-            marked => marked,
-        };
-        match marked {
+        match env.with_reserve(|| dir.mark(false)) {
             // Without the file `boot`, the next start trusts synced data only.
             Err(error) if error.is_full() => own::remove(fs, &boot_path)?,
             marked => marked?,
@@ -136,7 +143,7 @@ impl DataDir {
     pub fn move_to(&mut self, cluster_id: &str) -> Result<()> {
         save_meta(&self.env, &self.path, cluster_id, self.node_id)?;
         cluster_id.clone_into(&mut self.cluster_id);
-        Ok(())
+        Incarnations::remove(&self.env, &self.path)
     }
 
     /// The folder itself.

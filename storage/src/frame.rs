@@ -23,8 +23,10 @@ impl Kind {
     pub(crate) const STRAYS: Self = Self(*b"STRY");
     pub(crate) const CHECKPOINT: Self = Self(*b"CKPT");
     pub(crate) const MANIFEST: Self = Self(*b"MNFT");
+    pub(crate) const INVENTORY: Self = Self(*b"INVT");
+    pub(crate) const INCARNATIONS: Self = Self(*b"INCA");
 
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 10] = [
         Self::META,
         Self::CLUSTER,
         Self::BOOT,
@@ -33,6 +35,8 @@ impl Kind {
         Self::STRAYS,
         Self::CHECKPOINT,
         Self::MANIFEST,
+        Self::INVENTORY,
+        Self::INCARNATIONS,
     ];
 }
 

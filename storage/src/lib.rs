@@ -15,7 +15,7 @@
 //! | [`reader`] | [`LogReader`], any number of them: byte ranges for fetch, entries for Raft, look-ups by time |
 //! | [`compact`] | keyed compaction: of each key the latest record stays |
 //! | `segment` | one segment's files and formats |
-//! | [`data_dir`], [`ballots`], [`checkpoint`] | the small files |
+//! | [`data_dir`], [`ballots`], [`checkpoint`], [`inventory`], [`incarnations`] | the small files |
 //! | [`fs`] | the file system as a trait; one implementation injects faults for tests |
 //! | [`dump`] | prints a log as text, and checks all of it |
 //! | [`stopped`] | reads the end of a log that no process has open |
@@ -38,6 +38,8 @@ mod error;
 pub mod founding;
 mod frame;
 pub mod fs;
+pub mod incarnations;
+pub mod inventory;
 pub mod log;
 mod own;
 pub mod reader;
@@ -55,6 +57,8 @@ pub use data_dir::{DataDir, Unnamed};
 pub use env::Env;
 pub use error::{Error, Result, some_of};
 pub use founding::{Founder, Founding};
+pub use incarnations::{Incarnation, Incarnations, Provenance};
+pub use inventory::{Inventory, Listing};
 pub use log::{Identity, Log, LogConfig, OpenHint, Quarantined, Report, Swap, SyncRound, SyncTarget};
 pub use own::partition::delete_folder;
 pub use reader::{FileRange, LogReader, Slice, TimestampOffset};

@@ -49,6 +49,14 @@ impl Env {
         own::remove(&*self.fs, path).is_ok()
     }
 
+    /// Runs a small write that the broker cannot do without, and once more with the reserve if the disk is full.
+    pub fn with_reserve<T>(&self, mut write: impl FnMut() -> Result<T>) -> Result<T> {
+        match write() {
+            Err(error) if error.is_full() && self.spend_reserve() => write(),
+            done => done,
+        }
+    }
+
     /// Whether the disk is full. Then write only what frees space.
     pub fn is_reserve_spent(&self) -> bool {
         self.reserve.spent.load(Ordering::Acquire)

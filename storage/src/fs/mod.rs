@@ -43,6 +43,9 @@ pub struct Stat {
     pub len: u64,
     /// Last change, ms since 1970.
     pub modified_ms: i64,
+    /// Survives a rename, and differs in a copy: the creation time in ns, or the inode's number if the file system
+    /// keeps no such time. The time is preferred because some file systems number inodes anew at each mount.
+    pub birth: u64,
 }
 
 /// Bytes of a disk.

@@ -18,7 +18,8 @@ pub(crate) const WHOLE: &str = ".seeded";
 pub(crate) const STRAY: &str = ".stray";
 
 const LOCK: &str = "lock";
-const FILES: [&str; 8] = [LOCK, "meta", "cluster", "boot", "ballots", "lost-votes", "strays", "reserve"];
+const FILES: [&str; 10] =
+    [LOCK, "meta", "cluster", "boot", "ballots", "lost-votes", "strays", "reserve", "inventory", "incarnations"];
 
 /// If a file begins with this many zeros, nothing was written to it. More than a frame's head.
 const UNWRITTEN_BYTES: usize = 64;

@@ -15,7 +15,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use crate::error::{Error, Result};
-use crate::fs::{self, Fs, Mode};
+use crate::fs::{self, File, Fs, Mode};
 
 /// Removes a file; a missing file is no error.
 pub(crate) fn remove(fs: &dyn Fs, path: &Path) -> Result<()> {
@@ -32,11 +32,20 @@ pub(crate) fn rename(fs: &dyn Fs, from: &Path, to: &Path) -> Result<()> {
 
 /// Replaces `path` by `bytes`: after a crash there is the old content or the new, never a mixture.
 pub(crate) fn replace(fs: &dyn Fs, path: &Path, bytes: &[u8]) -> Result<()> {
+    replace_with(fs, path, |file| fs::write_all_at(file, bytes, 0))
+}
+
+/// The same for content that names the [`birth`](fs::Stat::birth) of its own file.
+pub(crate) fn replace_by_birth(fs: &dyn Fs, path: &Path, encode: impl FnOnce(u64) -> Vec<u8>) -> Result<()> {
+    replace_with(fs, path, |file| fs::write_all_at(file, &encode(file.stat()?.birth), 0))
+}
+
+fn replace_with(fs: &dyn Fs, path: &Path, write: impl FnOnce(&dyn File) -> std::io::Result<()>) -> Result<()> {
     let mut new = path.as_os_str().to_owned();
     new.push(NEW);
     let new = PathBuf::from(new);
     let file = fs.open(&new, Mode::Replace).map_err(|e| Error::io("create", &new, e))?;
-    fs::write_all_at(&*file, bytes, 0).map_err(|e| Error::io("write", &new, e))?;
+    write(&*file).map_err(|e| Error::io("write", &new, e))?;
     file.sync_data().map_err(|e| Error::io("sync", &new, e))?;
     rename(fs, &new, path)?;
     sync_parent(fs, path)

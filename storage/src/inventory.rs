@@ -1,0 +1,201 @@
+//! The logs that a data directory has held (docs/disk.md, "`inventory`"). Without this list, a partition whose
+//! directory was deleted looks like one that was never written, and a restored one like the original.
+//!
+//! A record is appended after the fact is on stable storage, and is not synced itself: losing it hides a later loss,
+//! but never reports one that did not happen.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use crate::ballots::GroupId;
+use crate::env::Env;
+use crate::error::{Error, Result};
+use crate::frame::{self, Fields, HEAD_LEN, Kind};
+use crate::fs::{self, File, Mode};
+use crate::own;
+
+const NAME: &str = "inventory";
+const RECORD_LEN: usize = 48;
+
+/// The file is rewritten when it has at least this many records and more than half are superseded.
+const REWRITE_MIN: usize = 1024;
+
+/// What is known of one log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Listing {
+    pub replica_id: u64,
+    /// [`Stat::birth`](crate::fs::Stat::birth) of its directory.
+    pub birth: u64,
+    /// The log had every entry up to this one; 0 if it is unknown whether it had any.
+    pub index: u64,
+}
+
+impl Listing {
+    /// A log that may have had entries, and whose directory is gone.
+    pub fn lost(replica_id: u64) -> Listing {
+        Listing { replica_id, birth: 0, index: 1 }
+    }
+}
+
+/// The inventory of a data directory. Until [`Inventory::create`] it lists and stores nothing.
+#[derive(Debug)]
+pub struct Inventory {
+    env: Env,
+    path: PathBuf,
+    file: Option<Arc<dyn File>>,
+    logs: HashMap<GroupId, Listing>,
+    /// Records in the file, unreadable ones too.
+    records: usize,
+}
+
+impl Inventory {
+    /// Reads the inventory if there is one. Skips what is damaged.
+    pub fn open(env: &Env, directory: &Path) -> Result<Inventory> {
+        let path = directory.join(NAME);
+        let mut inventory = Inventory { env: env.clone(), path, file: None, logs: HashMap::new(), records: 0 };
+        let bytes = match frame::read(&*env.fs, &inventory.path) {
+            Ok(Some(bytes)) => bytes,
+            Err(error) if !error.is_unreadable() => return Err(error),
+            Ok(None) | Err(_) => return Ok(inventory),
+        };
+        match frame::decode(&inventory.path, Kind::INVENTORY, &bytes) {
+            Err(error @ Error::NewerFormat { .. }) => return Err(error),
+            Err(error) => tracing::warn!(%error, "the inventory of logs is damaged; creating it again"),
+            Ok((_, records)) => {
+                inventory.logs = records.chunks_exact(RECORD_LEN).filter_map(|it| parse(&inventory.path, it)).collect();
+                inventory.records = records.len() / RECORD_LEN;
+                inventory.reopen()?;
+            }
+        }
+        Ok(inventory)
+    }
+
+    pub fn exists(&self) -> bool {
+        self.file.is_some()
+    }
+
+    /// Replaces the inventory by these logs; on stable storage when this returns.
+    pub fn create(&mut self, logs: HashMap<GroupId, Listing>) -> Result<()> {
+        let mut bytes = frame::encode(Kind::INVENTORY, &[]);
+        logs.iter().for_each(|(group, listing)| bytes.extend(record(*group, *listing)));
+        own::replace(&*self.env.fs, &self.path, &bytes)?;
+        (self.records, self.logs) = (logs.len(), logs);
+        self.reopen()
+    }
+
+    /// What is known of a replica's log.
+    pub fn get(&self, group: GroupId, replica_id: u64) -> Option<Listing> {
+        self.logs.get(&group).copied().filter(|listing| listing.replica_id == replica_id)
+    }
+
+    /// Lists a log in place of the group's earlier one.
+    pub fn record(&mut self, group: GroupId, listing: Listing) -> Result<()> {
+        let Some(file) = &self.file else { return Ok(()) };
+        if self.logs.insert(group, listing) == Some(listing) {
+            return Ok(());
+        }
+        if self.records >= REWRITE_MIN && self.records > 2 * self.logs.len() {
+            return self.create(self.logs.clone());
+        }
+        let position = (HEAD_LEN + self.records * RECORD_LEN) as u64;
+        fs::write_all_at(&**file, &record(group, listing), position).map_err(|e| Error::io("write", &self.path, e))?;
+        self.records += 1;
+        Ok(())
+    }
+
+    /// Forgets a group. Its records stay until the file is next rewritten.
+    pub fn forget(&mut self, group: GroupId) {
+        self.logs.remove(&group);
+    }
+
+    /// Forgets all other groups likewise.
+    pub fn retain(&mut self, keeps: impl Fn(&GroupId) -> bool) {
+        self.logs.retain(|group, _| keeps(group));
+    }
+
+    /// Brings all records to stable storage.
+    pub fn sync(&self) -> Result<()> {
+        self.file.as_ref().map_or(Ok(()), |file| file.sync_data().map_err(|e| Error::io("sync", &self.path, e)))
+    }
+
+    fn reopen(&mut self) -> Result<()> {
+        self.file = Some(self.env.fs.open(&self.path, Mode::Write).map_err(|e| Error::io("open", &self.path, e))?);
+        Ok(())
+    }
+}
+
+fn record(group: GroupId, listing: Listing) -> Vec<u8> {
+    let mut bytes = group.topic_id.as_bytes().to_vec();
+    bytes.extend(group.partition.to_be_bytes());
+    bytes.extend([listing.replica_id, listing.birth, listing.index].into_iter().flat_map(u64::to_be_bytes));
+    bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
+    bytes
+}
+
+fn parse(path: &Path, record: &[u8]) -> Option<(GroupId, Listing)> {
+    let (fields, crc) = record.split_last_chunk::<4>()?;
+    if *crc != crc32fast::hash(fields).to_be_bytes() {
+        return None;
+    }
+    let mut fields = Fields::new(path, fields);
+    let group = GroupId { topic_id: Uuid::from_bytes(fields.array().ok()?), partition: fields.i32().ok()? };
+    Some((group, Listing { replica_id: fields.u64().ok()?, birth: fields.u64().ok()?, index: fields.u64().ok()? }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn group(partition: i32) -> GroupId {
+        GroupId { topic_id: Uuid::from_u128(7), partition }
+    }
+
+    fn listing(index: u64) -> Listing {
+        Listing { replica_id: 2, birth: 3, index }
+    }
+
+    #[test]
+    fn nothing_is_written_before_it_is_created() {
+        let temp = tempfile::tempdir().unwrap();
+        let mut inventory = Inventory::open(&Env::default(), temp.path()).unwrap();
+        inventory.record(group(0), listing(1)).unwrap();
+        assert!(!inventory.exists() && inventory.get(group(0), 2).is_none());
+        assert_eq!(std::fs::read_dir(temp.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn the_last_record_of_a_group_counts_and_a_torn_one_is_overwritten() {
+        let temp = tempfile::tempdir().unwrap();
+        let (open, path) = (|| Inventory::open(&Env::default(), temp.path()).unwrap(), temp.path().join(NAME));
+        let mut inventory = open();
+        inventory.create(HashMap::from([(group(0), listing(1))])).unwrap();
+        let bytes = std::fs::read(&path).unwrap();
+        assert_eq!(bytes[..8], *b"LEATINVT");
+        let fields = [&7u128.to_be_bytes()[..], &[0; 4], &2u64.to_be_bytes(), &3u64.to_be_bytes(), &1u64.to_be_bytes()];
+        assert_eq!(bytes[HEAD_LEN..HEAD_LEN + 44], fields.concat());
+        inventory.record(group(0), listing(9)).unwrap();
+        inventory.record(group(1), listing(1)).unwrap();
+        let bytes = std::fs::read(&path).unwrap();
+        std::fs::write(&path, &bytes[..bytes.len() - 1]).unwrap();
+        open().record(group(2), listing(1)).unwrap();
+        let found = [0, 1, 2].map(|partition| open().get(group(partition), 2));
+        assert_eq!(found, [Some(listing(9)), None, Some(listing(1))]);
+        assert_eq!(open().get(group(0), 5), None, "another replica of the group");
+    }
+
+    #[test]
+    fn forgotten_groups_leave_the_file() {
+        let temp = tempfile::tempdir().unwrap();
+        let mut inventory = Inventory::open(&Env::default(), temp.path()).unwrap();
+        inventory.create(HashMap::new()).unwrap();
+        for partition in 0..5000 {
+            inventory.record(group(partition), listing(1)).unwrap();
+            inventory.forget(group(partition));
+        }
+        let len = std::fs::metadata(temp.path().join(NAME)).unwrap().len();
+        assert!(len as usize <= HEAD_LEN + REWRITE_MIN * RECORD_LEN, "{len}");
+    }
+}
