@@ -50,7 +50,7 @@ impl Image {
 
 /// The partition with this replica alone, which keeps its log.
 fn alone(partition: &Partition, replica: Replica) -> Partition {
-    Partition { replicas: vec![replica], observers: Vec::new(), change: None, ..partition.clone() }
+    Partition { replicas: vec![replica], observers: Vec::new(), change: None, recovery: None, ..partition.clone() }
 }
 
 #[cfg(test)]

@@ -133,6 +133,7 @@ impl Image {
             Some(Kind::TopicConfigChanged(record)) => self.change_topic_config(record)?,
             Some(Kind::PartitionReassigned(record)) => self.reassign_partition(record)?,
             Some(Kind::ReassignmentCompleted(record)) => self.complete_reassignment(record)?,
+            Some(Kind::PartitionRecovered(record)) => self.recover_partition(record)?,
             Some(Kind::BrokerConfigChanged(record)) => self.change_broker_config(record),
             Some(Kind::FeatureSet(record)) => self.set_feature(record)?,
             Some(Kind::BrokerRegistered(record)) => self.register_broker(record)?,
@@ -224,26 +225,26 @@ impl Image {
         }
         let mut topic = self.topic_of(&record.topic_id)?;
         let partition = partition_of(&mut topic, record.partition)?;
-        let replicas = match (&record.target, &partition.change) {
+        if partition.recovery.is_some() {
+            return Err(Refusal::Invalid("the partition is being recovered; try again when it has a leader"));
+        }
+        match (&record.target, &partition.change) {
             (None, None) => return Err(Refusal::NoReassignment),
-            (None, Some(change)) => change.before.clone(),
+            (None, Some(change)) => partition.reassign(change.before.clone()),
             (Some(target), _) if target.nodes.is_empty() => return Err(Refusal::Invalid("a partition has no replica")),
-            (Some(target), _) => {
-                // A replica that may still be a member keeps its log, and with it its id.
-                let known = |node_id| partition.replica_on(node_id);
-                target
-                    .nodes
-                    .iter()
-                    .map(|&node_id| known(node_id).unwrap_or_else(|| self.next_replica(node_id)))
-                    .collect()
-            }
-        };
-        let unchanged = partition.change.is_none() && partition.replicas == replicas;
-        if !unchanged {
-            partition.reassign(replicas);
+            (Some(target), _) => self.move_to(partition, &target.nodes),
         }
         self.replace(topic);
         Ok(Outcome::Done)
+    }
+
+    fn move_to(&mut self, partition: &mut Partition, nodes: &[i32]) {
+        // A replica that may still be a member keeps its log, and with it its id.
+        let replica = |&node_id: &i32| partition.replica_on(node_id).unwrap_or_else(|| self.next_replica(node_id));
+        let replicas: Vec<Replica> = nodes.iter().map(replica).collect();
+        if partition.change.is_some() || partition.replicas != replicas {
+            partition.reassign(replicas);
+        }
     }
 
     fn complete_reassignment(&mut self, record: &ReassignmentCompleted) -> Result<Outcome, Refusal> {
@@ -251,7 +252,14 @@ impl Image {
             return complete(&mut self.metadata, record);
         }
         let mut topic = self.topic_of(&record.topic_id)?;
-        complete(partition_of(&mut topic, record.partition)?, record)?;
+        let partition = partition_of(&mut topic, record.partition)?;
+        complete(partition, record)?;
+        if let Some(mut recovery) = partition.recovery.take() {
+            recovery.nodes.retain(|node_id| self.brokers.contains_key(node_id));
+            if !recovery.nodes.is_empty() {
+                self.move_to(partition, &recovery.nodes);
+            }
+        }
         self.replace(topic);
         Ok(Outcome::Done)
     }
@@ -395,7 +403,7 @@ impl Image {
         Ok(Outcome::Done)
     }
 
-    fn topic_of(&self, id: &[u8]) -> Result<Topic, Refusal> {
+    pub(super) fn topic_of(&self, id: &[u8]) -> Result<Topic, Refusal> {
         let id = topic_id(id)?;
         self.topic_by_id(id).map(|topic| Topic::clone(topic)).ok_or(Refusal::UnknownTopic(id))
     }
@@ -427,7 +435,8 @@ impl Image {
 fn complete(partition: &mut Partition, record: &ReassignmentCompleted) -> Result<Outcome, Refusal> {
     let wanted = partition.wanted_ids();
     let is_wanted = wanted.iter().all(|id| record.replica_ids.contains(id));
-    if partition.change.is_none() || !is_wanted || wanted.len() != record.replica_ids.len() {
+    let is_outdated = partition.recovery.as_ref().is_some_and(|recovery| record.term < recovery.term);
+    if partition.change.is_none() || is_outdated || !is_wanted || wanted.len() != record.replica_ids.len() {
         return Err(Refusal::NoReassignment);
     }
     partition.change = None;
@@ -435,7 +444,7 @@ fn complete(partition: &mut Partition, record: &ReassignmentCompleted) -> Result
     Ok(Outcome::Done)
 }
 
-fn partition_of(topic: &mut Topic, index: i32) -> Result<&mut Partition, Refusal> {
+pub(super) fn partition_of(topic: &mut Topic, index: i32) -> Result<&mut Partition, Refusal> {
     let partition = usize::try_from(index).ok().and_then(|index| topic.partitions.get_mut(index));
     partition.ok_or(Refusal::Invalid("the topic has no such partition"))
 }

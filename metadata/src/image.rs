@@ -195,6 +195,11 @@ impl Image {
         self.next_producer_id
     }
 
+    /// The id of the next replica of any topic.
+    pub fn next_replica_id(&self) -> u64 {
+        self.next_replica_id
+    }
+
     /// Every statement, by the name of what it defines.
     pub fn statements(&self) -> impl Iterator<Item = &Arc<Statement>> {
         self.statements.values()

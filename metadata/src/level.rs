@@ -16,7 +16,7 @@ pub const LEVEL: &str = "leat.version";
 /// The levels that this release supports. Add a level if brokers begin to send messages or write log entries that the previous release
 /// would misunderstand. They must not do so before the cluster is at that level. The oldest level is dropped together with the releases
 /// that need it.
-pub const SPOKEN: Levels = Levels { oldest: 1, newest: 3 };
+pub const SPOKEN: Levels = Levels { oldest: 1, newest: 4 };
 
 /// The level from which the configuration of brokers may have Kafka's keys that do nothing in Leat. Releases that support only level 1 refuse every
 /// change of a configuration that has one.
@@ -31,6 +31,10 @@ pub const GROUP_PROTOCOLS: u32 = 3;
 
 /// The level from which the metadata can have access rules and quotas. Releases that support only lower levels do not know their records.
 pub const ACCESS_RULES: u32 = 3;
+
+/// The level from which data directories have the files that show a restore or a deleted log, and a partition can be
+/// recovered by force. Releases that support only lower levels would leave the files outdated, and lack the record.
+pub const RECOVERY: u32 = 4;
 
 /// A range of levels; zeros if a broker has not reported it yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -13,6 +13,7 @@
 //! quota       how much clients may use
 //! level       which messages and formats every broker understands
 //! alone       one broker continues without all others
+//! recovery    one partition continues without its majority
 //! users       what is kept of passwords
 //! token       delegation tokens
 //! topics      rules for creating, growing and deleting topics, and the records that do it
@@ -33,6 +34,7 @@ mod placer;
 mod producer_ids;
 pub mod quota;
 pub mod record;
+mod recovery;
 mod savepoint;
 mod snapshot;
 mod statement;
@@ -46,8 +48,8 @@ mod users;
 pub use apply::{Outcome, Outcomes, Refusal};
 pub use image::{Broker, Image};
 pub use level::Levels;
-pub use level::{ACCESS_RULES, GROUP_PROTOCOLS, KEPT_KEYS, LEVEL, SPOKEN, SQL_RULES};
-pub use partition::{Change, Partition, Replica};
+pub use level::{ACCESS_RULES, GROUP_PROTOCOLS, KEPT_KEYS, LEVEL, RECOVERY, SPOKEN, SQL_RULES};
+pub use partition::{Change, Partition, Recovery, Replica};
 pub use placer::Placer;
 pub use producer_ids::ProducerIds;
 pub use record::{Batch, Kind, Record};

@@ -28,6 +28,19 @@ pub struct Partition {
     pub change: Option<Change>,
     /// A committed entry of its log, by index and term, at or after the last change of members. Zeros if they never changed.
     pub decided: (u64, u64),
+    /// Set from a forced recovery until its one replica leads.
+    pub recovery: Option<Box<Recovery>>,
+}
+
+/// A forced recovery that is under way; [`PartitionRecovered`](crate::record::PartitionRecovered) explains the fields.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Recovery {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    #[prost(uint64, tag = "2")]
+    pub last_index: u64,
+    #[prost(int32, repeated, tag = "3")]
+    pub nodes: Vec<i32>,
 }
 
 /// A change of replicas that is under way.
@@ -78,6 +91,12 @@ impl Partition {
     /// Replicas that the change removes.
     pub fn removing(&self) -> &[Replica] {
         self.change.as_ref().map_or(&[], |change| &change.leaving)
+    }
+
+    /// Whether a majority of its replicas is on brokers that are up; during a change, of the old or of the new ones.
+    pub fn has_majority(&self, is_up: impl Fn(i32) -> bool) -> bool {
+        let has = |replicas: &[Replica]| replicas.iter().filter(|it| is_up(it.node_id)).count() * 2 > replicas.len();
+        has(&self.replicas) || self.change.as_ref().is_some_and(|change| has(&change.before))
     }
 
     /// The ids of all wanted replicas, voters first.

@@ -120,6 +120,19 @@ impl<'a> Placer<'a> {
         held.into_iter().map(|at| self.brokers[at].node_id).collect()
     }
 
+    /// The brokers of a partition of the topic, and more that are up and allowed, until there are `replicas` of them.
+    pub fn grow(&mut self, partition: &Partition, replicas: usize, is_allowed: impl Fn(i32) -> bool) -> Vec<i32> {
+        let mut held: Vec<usize> = holders(&self.brokers, partition).collect();
+        self.count(&held, -1);
+        while held.len() < replicas
+            && let Some(next) = self.choose(&held, held.first().copied(), |it| it.lives && is_allowed(it.node_id))
+        {
+            held.push(next);
+        }
+        self.count(&held, 1);
+        held.into_iter().map(|at| self.brokers[at].node_id).collect()
+    }
+
     /// The broker for one more replica besides these: for a follower of `leader`, or for a leader if there is none.
     fn choose(&self, beside: &[usize], leader: Option<usize>, may: impl Fn(&Broker<'_>) -> bool) -> Option<usize> {
         let weight = |&at: &usize| {

@@ -23,8 +23,8 @@ pub use self::group::GroupConfigChanged;
 pub use self::savepoint::{SavepointBegun, SavepointDropped, SavepointSaved, SavepointTaken};
 pub use self::statement::{PipelinePaused, PipelineTopics, StatementDropped, StatementStored};
 pub use self::topic::{
-    PartitionReassigned, PartitionsAdded, Placement, ReassignmentCompleted, TopicConfigChanged, TopicCreated,
-    TopicDeleted,
+    PartitionReassigned, PartitionRecovered, PartitionsAdded, Placement, ReassignmentCompleted, TopicConfigChanged,
+    TopicCreated, TopicDeleted,
 };
 pub use self::user::{CredentialRemoved, CredentialSet, TokenRemoved, TokenSet};
 
@@ -44,7 +44,7 @@ pub struct Record {
     /// What changes; `None` is a kind that this release does not know.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 16, 17, 24, 25, 26, 27, 28, 32, 33, 34, 35, 36, 37, 38, 40, 41, 42, 43, 44, 45, 48, 49"
+        tags = "1, 2, 3, 4, 5, 6, 7, 16, 17, 24, 25, 26, 27, 28, 32, 33, 34, 35, 36, 37, 38, 40, 41, 42, 43, 44, 45, 48, 49"
     )]
     pub kind: Option<Kind>,
 }
@@ -70,6 +70,9 @@ pub enum Kind {
     /// A partition has exactly the wanted members.
     #[prost(message, tag = "6")]
     ReassignmentCompleted(ReassignmentCompleted),
+    /// A partition that has lost its majority continues with one replica.
+    #[prost(message, tag = "7")]
+    PartitionRecovered(PartitionRecovered),
     /// The dynamic configuration of one broker or of all is altered.
     #[prost(message, tag = "16")]
     BrokerConfigChanged(BrokerConfigChanged),

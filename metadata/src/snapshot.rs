@@ -11,7 +11,7 @@ use prost::Message;
 use super::acl::{Acl, Acls};
 use super::image::{Broker, Image};
 use super::level::Levels;
-use super::partition::{Change, Partition, Replica};
+use super::partition::{Change, Partition, Recovery, Replica};
 use super::record::{
     AclRule, BrokerRegistered, ConfigEntry, CredentialSet, FeatureSet, GroupConfigChanged, QuotaChanged,
     SavepointSaved, SavepointTaken, StatementStored, TokenSet,
@@ -164,6 +164,8 @@ struct PartitionBody {
     /// Only the metadata has some.
     #[prost(message, repeated, tag = "7")]
     observers: Vec<ReplicaBody>,
+    #[prost(message, optional, boxed, tag = "8")]
+    recovery: Option<Box<Recovery>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -357,6 +359,7 @@ fn partition_body(partition: &Partition) -> PartitionBody {
         decided_index,
         decided_term,
         observers: bodies(&partition.observers),
+        recovery: partition.recovery.clone(),
     }
 }
 
@@ -374,6 +377,7 @@ fn partition_from(body: PartitionBody) -> Partition {
             .map(|ChangeBody { before, leaving }| Change { before: list(before), leaving: list(leaving) }),
         decided: (body.decided_index, body.decided_term),
         observers: list(body.observers),
+        recovery: body.recovery,
     }
 }
 

@@ -14,6 +14,10 @@ macro_rules! changes {
 
 /// The names of what a request would change; `None` if it changes nothing that lasts.
 pub fn named(request: &dyn Any) -> Option<Vec<String>> {
+    let is_harmless = |kind: i8| kind == elect_leaders::PREFERRED || kind & elect_leaders::DRY_RUN != 0;
+    if request.downcast_ref::<ElectLeadersRequest>().is_some_and(|request| is_harmless(request.election_type)) {
+        return None;
+    }
     changes! { request;
         CreateTopicsRequest: |asked| asked.topics.iter().map(|topic| topic.name.to_string());
         CreatePartitionsRequest: |asked| asked.topics.iter().map(|topic| topic.name.to_string());
@@ -52,6 +56,7 @@ pub fn named(request: &dyn Any) -> Option<Vec<String>> {
         RenewDelegationTokenRequest: |_asked| std::iter::empty();
         ExpireDelegationTokenRequest: |_asked| std::iter::empty();
         AlterPartitionReassignmentsRequest: |asked| asked.topics.iter().map(|topic| topic.name.to_string());
+        ElectLeadersRequest: |asked| asked.topic_partitions.iter().flatten().map(|topic| topic.topic.to_string());
         UpdateFeaturesRequest: |asked| asked.feature_updates.iter().map(|update| update.feature.to_string());
         UnregisterBrokerRequest: |asked| std::iter::once(asked.broker_id.to_string());
     }

@@ -95,3 +95,29 @@ pub struct ReassignmentCompleted {
     #[prost(uint64, tag = "5")]
     pub term: u64,
 }
+
+/// A partition that has lost its majority continues with one replica. All others are retired.
+#[derive(Clone, PartialEq, Message)]
+pub struct PartitionRecovered {
+    /// The topic's id.
+    #[prost(bytes = "vec", tag = "1")]
+    pub topic_id: Vec<u8>,
+    /// The partition.
+    #[prost(int32, tag = "2")]
+    pub partition: i32,
+    /// Its replicas as the proposer saw them. If they have changed, the record is refused.
+    #[prost(uint64, repeated, tag = "3")]
+    pub replica_ids: Vec<u64>,
+    /// The broker that continues.
+    #[prost(int32, tag = "4")]
+    pub node_id: i32,
+    /// The last entry of its log; 0 if it begins with a new, empty replica.
+    #[prost(uint64, tag = "5")]
+    pub last_index: u64,
+    /// A term beyond all that the retired replicas can have reached.
+    #[prost(uint64, tag = "6")]
+    pub term: u64,
+    /// The brokers that the partition is reassigned to once it has a leader.
+    #[prost(int32, repeated, tag = "7")]
+    pub nodes: Vec<i32>,
+}

@@ -2,6 +2,18 @@
 //!
 //! Source: `ElectLeadersRequest.json` and `ElectLeadersResponse.json` of Apache Kafka 4.3.1; KIP-460.
 
+/// The election type of the preferred leader.
+pub const PREFERRED: i8 = 0;
+
+/// The election type of any replica, at the price of records.
+pub const UNCLEAN: i8 = 1;
+
+/// Leat's own flag beside [`UNCLEAN`]: only say in each partition's message what would be lost.
+pub const DRY_RUN: i8 = 0x40;
+
+/// Leat's own flag beside [`UNCLEAN`]: a partition of which no live replica has a log begins again at offset 0.
+pub const ALLOW_EMPTY: i8 = 0x20;
+
 messages! {
     ElectLeaders: ElectLeadersRequest => ElectLeadersResponse;
 

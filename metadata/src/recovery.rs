@@ -1,0 +1,119 @@
+//! The forced recovery of one partition that has lost its majority.
+//!
+//! ```text
+//!   recovered: one replica is left, all others are retired -> it reports that it leads alone -> an ordinary reassignment
+//! ```
+//!
+//! Retired replicas never come back: their brokers get new ones, so they cannot form a second majority.
+
+use super::apply::{Outcome, Refusal, partition_of};
+use super::image::Image;
+use super::partition::{Change, Partition, Recovery};
+use super::record::PartitionRecovered;
+
+impl Image {
+    pub(super) fn recover_partition(&mut self, record: &PartitionRecovered) -> Result<Outcome, Refusal> {
+        let mut topic = self.topic_of(&record.topic_id)?;
+        let partition = partition_of(&mut topic, record.partition)?;
+        if partition.recovery.as_ref().is_some_and(|recovery| recovery.term == record.term) {
+            // The proposer did not learn that the record was committed, and proposed it again.
+            return Ok(Outcome::Done);
+        }
+        if !partition.members().map(|replica| replica.id).eq(record.replica_ids.iter().copied()) {
+            return Err(Refusal::Invalid("the partition's replicas have changed meanwhile"));
+        }
+        if self.broker(record.node_id).is_none() {
+            return Err(Refusal::UnknownBroker(record.node_id));
+        }
+        let (survivor, founders) = match partition.replica_on(record.node_id).filter(|_| record.last_index > 0) {
+            Some(survivor) => (survivor, partition.founders.clone()),
+            None => {
+                let empty = self.next_replica(record.node_id);
+                (empty, vec![empty])
+            }
+        };
+        let recovery = Recovery { term: record.term, last_index: record.last_index, nodes: record.nodes.clone() };
+        *partition = Partition {
+            replicas: vec![survivor],
+            founders,
+            change: Some(Change { before: vec![survivor], leaving: Vec::new() }),
+            recovery: Some(Box::new(recovery)),
+            ..Partition::default()
+        };
+        self.replace(topic);
+        Ok(Outcome::Done)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use leat_protocol::Uuid;
+
+    use super::super::record::{
+        BrokerRegistered, Kind, PartitionReassigned, Placement, ReassignmentCompleted, TopicCreated,
+    };
+    use super::*;
+
+    fn topic_id() -> Vec<u8> {
+        Uuid::from_u128(1).as_bytes().to_vec()
+    }
+
+    fn image() -> Image {
+        let mut image = Image::default();
+        for node_id in 1..=3 {
+            image.apply(&Kind::BrokerRegistered(BrokerRegistered { node_id, ..Default::default() }).into()).unwrap();
+        }
+        let partitions = vec![Placement { nodes: vec![1, 2, 3] }];
+        let created = TopicCreated { name: "t".into(), id: topic_id(), partitions, configs: Vec::new() };
+        image.apply(&Kind::TopicCreated(created).into()).unwrap();
+        image
+    }
+
+    fn recovered(last_index: u64) -> Kind {
+        let (replica_ids, nodes) = (vec![1, 2, 3], vec![1, 2, 3]);
+        let topic_id = topic_id();
+        Kind::PartitionRecovered(PartitionRecovered {
+            topic_id,
+            partition: 0,
+            replica_ids,
+            node_id: 2,
+            last_index,
+            term: 70,
+            nodes,
+        })
+    }
+
+    fn completed(term: u64) -> Kind {
+        let (topic_id, replica_ids) = (topic_id(), vec![2]);
+        Kind::ReassignmentCompleted(ReassignmentCompleted { topic_id, partition: 0, replica_ids, index: 9, term })
+    }
+
+    fn replicas(image: &Image) -> Vec<(i32, u64)> {
+        image.topic("t").unwrap().partitions[0].members().map(|replica| (replica.node_id, replica.id)).collect()
+    }
+
+    #[test]
+    fn the_survivor_is_alone_until_it_leads_and_then_the_others_get_new_replicas() {
+        let mut image = image();
+        for _ in 0..2 {
+            image.apply(&recovered(5).into()).unwrap();
+            assert_eq!(replicas(&image), [(2, 2)]);
+        }
+        assert_eq!(Image::from_snapshot(&image.to_snapshot()).as_ref(), Ok(&image));
+        let target = Some(Placement { nodes: vec![1, 2] });
+        let moved = Kind::PartitionReassigned(PartitionReassigned { topic_id: topic_id(), partition: 0, target });
+        assert!(image.apply(&moved.into()).is_err());
+        assert_eq!(image.apply(&completed(69).into()), Err(Refusal::NoReassignment), "a report from before");
+        image.apply(&completed(70).into()).unwrap();
+        assert_eq!(replicas(&image), [(1, 4), (2, 2), (3, 5)]);
+        assert!(image.apply(&recovered(5).into()).is_err(), "a late repeat would retire the new replicas");
+    }
+
+    #[test]
+    fn without_a_log_the_partition_begins_with_a_new_replica() {
+        let mut image = image();
+        image.apply(&recovered(0).into()).unwrap();
+        let partition = &image.topic("t").unwrap().partitions[0];
+        assert_eq!((replicas(&image), &partition.founders), (vec![(2, 4)], &partition.replicas));
+    }
+}
