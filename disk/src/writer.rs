@@ -318,6 +318,12 @@ impl Loop {
         let created = self.create(slot);
         let Loop { env, ballots, slots, report, .. } = self;
         let Some(kept) = slots.get_mut(slot).and_then(Option::as_mut) else { return false };
+        // A follower's records would fill the space that the metadata needs to delete a topic.
+        if write.is_replicated && env.is_reserve_spent() {
+            kept.stick_again(write, now_ms, false);
+            report(Done::Full { slot, reason: "the disk is full".into() });
+            return false;
+        }
         match created.and_then(|()| kept.append(&write, now_ms, ballots)) {
             Ok(()) => {
                 kept.hurries |= order::is_small(&write);
@@ -327,7 +333,7 @@ impl Loop {
                 true
             }
             Err(error) if error.is_retryable() => {
-                let has_room = error.is_full() && env.spend_reserve();
+                let has_room = error.is_full() && !write.is_replicated && env.spend_reserve();
                 kept.stick_again(write, now_ms, has_room);
                 report(Done::Full { slot, reason: error.to_string().into() });
                 false
@@ -357,12 +363,7 @@ impl Loop {
             if let Err(error) = indexes.run() {
                 return orders.send(Order::Failed { slot, group, error });
             }
-            let save = || saver.save(&checkpoint, &env, &folder);
-            let done = match save() {
-                Err(error) if error.is_full() && env.spend_reserve() => save(),
-                done => done,
-            };
-            match done {
+            match env.with_reserve(|| saver.save(&checkpoint, &env, &folder)) {
                 Ok(()) => {
                     metrics.checkpoints.inc();
                     saved();

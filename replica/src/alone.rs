@@ -26,20 +26,28 @@ impl KnownMembers {
 
     /// Adds the members that an entry adds.
     pub fn add_entry(&mut self, frame: &[u8]) {
-        if let Ok(Some((EntryKind::Membership, body))) = entry::parse(frame)
-            && let Ok(change) = ConfChangeV2::decode(body)
-        {
+        if let Ok(Some((EntryKind::Membership, body))) = entry::parse(frame) {
+            self.add_change(body);
+        }
+    }
+
+    pub(super) fn add_change(&mut self, change: &[u8]) {
+        if let Ok(change) = ConfChangeV2::decode(change) {
             self.0.extend(change.changes.iter().map(|single| single.node_id));
         }
     }
 
-    /// The frames that remove all members but `replica`, in a term of their own. raft ignores a change that does not fit. So the first
-    /// frame can end a change that was under way, and the last ones can remove replicas that are no members.
-    pub fn leave(&self, replica: u64, end_offset: i64, term: i32) -> Vec<Bytes> {
-        let others = self.0.iter().filter(|id| **id != replica);
+    /// The changes that remove all members but `replica`. raft ignores a change that does not fit. So the first one can end a change that
+    /// was under way, and the last ones can remove replicas that are no members.
+    pub(super) fn changes(&self, replica: u64) -> impl Iterator<Item = ConfChangeV2> {
+        let others = self.0.iter().filter(move |id| **id != replica);
         let removed = others.map(|id| steer::change([(*id, ConfChangeType::RemoveNode)]));
-        let changes = [ConfChangeV2::default(), steer::change([(replica, ConfChangeType::AddNode)])];
-        let bodies = changes.into_iter().chain(removed).map(|change| change.encode_to_vec());
+        [ConfChangeV2::default(), steer::change([(replica, ConfChangeType::AddNode)])].into_iter().chain(removed)
+    }
+
+    /// These changes as frames, in a term of their own.
+    pub fn leave(&self, replica: u64, end_offset: i64, term: i32) -> Vec<Bytes> {
+        let bodies = self.changes(replica).map(|change| change.encode_to_vec());
         bodies.map(|body| entry::frame(EntryKind::Membership, end_offset, term, &body)).collect()
     }
 }

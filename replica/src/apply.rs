@@ -6,6 +6,7 @@ use leat_protocol::records::entry::EntryKind;
 use leat_storage::Ballot;
 use raft::eraftpb::{Entry, HardState};
 
+use super::followers::Followers;
 use super::store::Kind;
 use super::{Applied, Effects, Replica, frame};
 
@@ -49,10 +50,12 @@ impl<T> Replica<T> {
         (truncate_from, frames)
     }
 
-    pub(super) fn changed_ballot(&self, hard_state: &HardState) -> Option<Ballot> {
+    /// The hard state to store, if there is a new one.
+    pub(super) fn changed_ballot(&mut self, hard_state: Option<&HardState>) -> Option<Ballot> {
         let before = self.node.store().hard_state();
-        let changed = before.term != hard_state.term || before.vote != hard_state.vote;
-        changed.then_some(Ballot { term: hard_state.term, vote: hard_state.vote })
+        let &HardState { term, vote, .. } = hard_state.unwrap_or(before);
+        let is_due = std::mem::take(&mut self.disk.is_hard_state_due) || before.term != term || before.vote != vote;
+        is_due.then(|| self.recovery.as_ref().map_or(Ballot { term, vote }, |recovery| recovery.hard_state(term)))
     }
 
     pub(super) fn apply(&mut self, committed: &[Entry], effects: &mut Effects<T>) {
@@ -99,6 +102,8 @@ impl<T> Replica<T> {
             (false, Some(_)) if self.numbers_on => {}
             (false, Some(_)) => {
                 self.leading = None;
+                (self.followers, self.probe) = (Followers::default(), None);
+                self.barriers.clear();
                 self.backlog.fail(&mut effects.answers);
                 self.waiting.on_written.fail(&mut effects.answers);
                 self.waiting.on_commit.fail(&mut effects.answers);

@@ -36,7 +36,7 @@ impl<T> Replica<T> {
     /// Whether this replica may campaign. An only voter leads at once, so all its writes must be on stable storage.
     pub(super) fn may_campaign(&self) -> bool {
         let synced = || self.disk.unpersisted.iter().all(|unpersisted| !unpersisted.writes);
-        self.is_leader() || !self.decides_alone() || synced()
+        self.is_leader() || self.has_reached_floor() && (!self.decides_alone() || synced())
     }
 
     /// Whether the election clock stands still because votes are being stored. A vote counts only once it is synced: first the candidate's

@@ -34,14 +34,19 @@ pub(crate) enum Refusal {
     Address(u64),
 }
 
-/// Checks everything that raft does not check itself.
-pub(super) fn message(node: &RawNode<Store>, message: &Message) -> Result<(), Refusal> {
+/// Checks that a message is from another replica to this one.
+pub(super) fn addresses(node: &RawNode<Store>, message: &Message) -> Result<(), Refusal> {
     if message.to != node.raft.id {
         return Err(Refusal::Address(message.to));
     }
     if message.from == 0 || message.from == node.raft.id {
         return Err(Refusal::Sender(message.from));
     }
+    Ok(())
+}
+
+/// Checks everything else that raft does not check itself.
+pub(super) fn message(node: &RawNode<Store>, message: &Message) -> Result<(), Refusal> {
     if message.term == 0 || message.term > TERM_MAX {
         return Err(Refusal::Term(message.term));
     }
@@ -74,6 +79,10 @@ fn append(node: &RawNode<Store>, message: &Message) -> Result<(), Refusal> {
     // raft gives every entry that it does not have term 0, so a previous term of 0 would match a missing entry.
     if (index == 0) != (term == 0) || term > message.term {
         return Err(Refusal::Previous { index, term });
+    }
+    // raft would acknowledge its commit index without comparing the entry before the new ones.
+    if index <= node.raft.raft_log.committed && node.store().term(index).is_ok_and(|held| held != term && held > 0) {
+        return Err(Refusal::Committed(index));
     }
     for entry in &message.entries {
         if index.checked_add(1) != Some(entry.index) || entry.term < term || entry.term > message.term {

@@ -48,6 +48,11 @@ pub enum Event<T> {
     Resign,
     /// The members that the group should have. A leader takes one step towards them.
     Members { wanted: Wanted },
+    /// The replica may have lost entries or votes that it had acknowledged: it has to recover.
+    Distrust,
+    /// The metadata has retired all other replicas. If the log reaches `last_index`, this replica continues alone, in
+    /// `term` or a later one.
+    Force { term: u64, last_index: u64 },
     /// The write of this number is in the file.
     Written { ready: u64 },
     /// The write of this number, and all before it, are on stable storage.
@@ -68,6 +73,10 @@ pub struct Effects<T> {
     pub reads: Vec<ReadRequest>,
     /// Replicas that lack entries which the log no longer has: they must be seeded.
     pub lacking: BTreeSet<u64>,
+    /// The log has committed entries that the leader's lacks. It must be set aside, and the replica opened without it.
+    pub has_diverged: bool,
+    /// The group continues although a majority of its replicas is outdated.
+    pub is_unclean: bool,
 }
 
 impl<T> Default for Effects<T> {
@@ -79,6 +88,8 @@ impl<T> Default for Effects<T> {
             applied: Vec::new(),
             reads: Vec::new(),
             lacking: BTreeSet::new(),
+            has_diverged: false,
+            is_unclean: false,
         }
     }
 }
@@ -94,6 +105,8 @@ pub struct Write {
     pub frames: Vec<Bytes>,
     /// Nobody waits for the sync: it may be delayed as long as the topic's settings allow.
     pub relaxed: bool,
+    /// A follower's records of a topic. They can wait if the disk is full, and must not use up its reserve.
+    pub is_replicated: bool,
 }
 
 /// How a proposal ended.

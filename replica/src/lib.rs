@@ -21,12 +21,12 @@ mod deposed_tests;
 #[cfg(test)]
 mod election_tests;
 mod event;
+mod followers;
 mod frame;
 #[cfg(test)]
 mod hostile_tests;
 #[cfg(test)]
 mod learner_tests;
-mod listening;
 mod membership;
 pub mod peers;
 mod pending;
@@ -35,13 +35,14 @@ pub mod producers;
 mod progress;
 mod propose;
 mod quiet;
-mod recover;
+mod recovery;
 mod replay;
 mod seed;
 mod settings;
 mod sign;
 #[cfg(test)]
 mod slow_tests;
+mod start;
 mod steer;
 mod store;
 pub mod wire;
@@ -52,25 +53,29 @@ use std::collections::HashSet;
 use bytes::Bytes;
 use leat_storage::Checkpoint;
 use raft::eraftpb::{Entry, HardState, Message, MessageType};
-use raft::{ProgressState, RawNode, StateRole, Storage as _};
+use raft::{RawNode, StateRole, Storage as _};
 
 pub use self::alone::KnownMembers;
 pub use self::event::{Acks, Answer, Applied, Effects, Event, Write};
 pub use self::frame::{describe_recovered, trim_payload};
 pub use self::membership::{decode as decode_membership, encode as encode_membership, of as members};
 pub use self::progress::Progress;
-pub use self::recover::Start;
+pub use self::recovery::{Condition, Position, Report, Roster, TERMS_SKIPPED, Wait};
 pub use self::replay::{Damage, Origin, Replay};
 pub use self::settings::Settings;
+pub use self::start::Start;
 pub use self::steer::Wanted;
 pub use self::store::{Held, ReadRequest};
 
 use self::backlog::{Backlog, Proposal};
+use self::check::Refusal;
+use self::followers::Followers;
 use self::frame::from_log;
-use self::listening::Listening;
 use self::pending::Waiting;
 use self::persist::{Disk, Unpersisted};
 use self::quiet::{Heartbeat, Idle};
+use self::recovery::{Barriers, Recovery};
+use self::steer::Probe;
 use self::store::{Kind, Store, StoreStart};
 use self::written::Written;
 use crate::producers::ProducerState;
@@ -97,11 +102,23 @@ pub struct Replica<T> {
     /// It leads, and an entry of its own term is committed: only then does it know where the committed log ends.
     settled: bool,
     idle: Idle,
-    /// Set while it listens, because its vote is lost.
-    listening: Option<Listening>,
+    followers: Followers,
+    /// Tests whether the next voters respond, before they take over.
+    probe: Option<Probe>,
+    /// Set while it may lack entries or votes that it had acknowledged.
+    recovery: Option<Recovery>,
+    roster: Roster,
+    /// Tells responses to its current poll from those to any earlier one.
+    nonce: u64,
+    barriers: Barriers,
+    /// The term of the last forced recovery that it has carried out since it was opened.
+    forced_term: u64,
     /// A bug that simulations plant: the replica continues to number batches after it has stepped down.
     #[cfg(any(test, feature = "planted"))]
     pub numbers_on: bool,
+    /// Another planted bug: voters change whether or not the new ones respond.
+    #[cfg(any(test, feature = "planted"))]
+    pub steers_blindly: bool,
 }
 
 impl<T> std::fmt::Debug for Replica<T> {
@@ -113,6 +130,9 @@ impl<T> std::fmt::Debug for Replica<T> {
         write!(f, ", voters {:?}", members.voters)?;
         if !members.voters_outgoing.is_empty() {
             write!(f, " and {:?}", members.voters_outgoing)?;
+        }
+        if let Some(wait) = self.waits_for() {
+            write!(f, ", waits for {wait:?}")?;
         }
         if members.learners.is_empty() { write!(f, ")") } else { write!(f, ", learners {:?})", members.learners) }
     }
@@ -153,6 +173,7 @@ impl<T> Replica<T> {
         };
         let logger = slog::Logger::root(slog::Discard, slog::o!());
         let node = RawNode::new(&config, store, &logger).map_err(|error| error.to_string())?;
+        let had_entries = start.had_entries || matches!(start.roster, Roster::Metadata { .. });
         let mut replica = Replica {
             node,
             settings,
@@ -167,12 +188,26 @@ impl<T> Replica<T> {
             high_watermark: start.applied_end_offset,
             settled: false,
             idle: Idle::default(),
-            listening: None,
+            followers: Followers::default(),
+            probe: None,
+            recovery: times_lost.map(|losses| Recovery::new(losses, had_entries)),
+            roster: start.roster,
+            nonce: start.nonce,
+            barriers: Barriers::new(),
+            forced_term: 0,
             #[cfg(any(test, feature = "planted"))]
             numbers_on: false,
+            #[cfg(any(test, feature = "planted"))]
+            steers_blindly: false,
         };
-        // An only voter has voted for nobody but itself.
-        replica.listening = times_lost.filter(|_| !replica.decides_alone()).map(Listening::new);
+        if let Some(term) = replica.term_to_resume_alone() {
+            // raft begins in that term instead of moving there, so that the first write need not wait for a sync. The
+            // stored vote stays a lost one until the replica campaigns.
+            let mut store = std::mem::replace(replica.node.mut_store(), Store::new(StoreStart::default()));
+            store.set_hard_state(HardState { term, vote: config.id, ..store.hard_state().clone() });
+            replica.node = RawNode::new(&config, store, &logger).map_err(|error| error.to_string())?;
+            replica.recovery = None;
+        }
         Ok(replica)
     }
 
@@ -225,6 +260,11 @@ impl<T> Replica<T> {
         self.node.raft.raft_log.applied
     }
 
+    /// Whether any entry is on stable storage.
+    pub fn has_synced_entries(&self) -> bool {
+        self.disk.synced > 0
+    }
+
     /// The last applied entry that the file has. After it, the file may still have entries that raft has truncated.
     pub fn readable(&self) -> u64 {
         self.applied().min(self.written_by(self.node.raft.id))
@@ -243,18 +283,6 @@ impl<T> Replica<T> {
         let is_own = |index| self.is_leader() && log.term(index).is_ok_and(|term| term == self.node.raft.term);
         let inherited = || log.committed == log.last_index() || is_own(log.committed + 1);
         self.settled || self.decides_alone() && inherited()
-    }
-
-    /// While this replica leads: itself, and the voters that follow closely.
-    pub fn in_sync(&self) -> impl Iterator<Item = u64> {
-        let raft = &self.node.raft;
-        let last = raft.raft_log.last_index();
-        let follows = move |&(id, progress): &(&u64, &raft::Progress)| {
-            let close = progress.state == ProgressState::Replicate || progress.matched == last;
-            let votes = raft.prs().conf().voters().contains(*id);
-            votes && (*id == raft.id || (close && !self.idle.down.contains(id)))
-        };
-        raft.prs().iter().filter(follows).map(|(id, _)| *id)
     }
 
     /// The state at the applied index, for the checkpoint. `machine` is the encoded state of the machine above; without one, the producers are saved.
@@ -276,9 +304,7 @@ impl<T> Replica<T> {
 
     /// Processes one event. `effects` can gather those of several events; `flush` completes them.
     pub fn step(&mut self, event: Event<T>, effects: &mut Effects<T>) {
-        if self.is_heard_only(&event, effects) {
-            return;
-        }
+        let Some(event) = self.intercept(event, effects) else { return };
         match event {
             Event::Propose { batch, header, acks, token } => {
                 self.wake();
@@ -292,6 +318,7 @@ impl<T> Replica<T> {
             Event::Tick => {
                 self.wait_for_disk();
                 self.doubt_less();
+                self.tick_followers();
                 // Rest instead of sending the next heartbeat: an answer to that would wake the leader again.
                 if self.rest(effects) {
                     return;
@@ -316,9 +343,14 @@ impl<T> Replica<T> {
                 self.flush(effects);
             }
             Event::Members { wanted } => self.steer(&wanted, effects),
+            Event::Distrust => self.distrust(effects),
+            Event::Force { term, last_index } => self.force(term, last_index, effects),
             Event::Transfer { to } => {
                 self.wake();
-                self.node.transfer_leader(to);
+                // A follower would forward this to its leader, which refuses it.
+                if self.is_leader() {
+                    self.node.transfer_leader(to);
+                }
                 self.flush(effects);
             }
             Event::Resign => {
@@ -337,25 +369,29 @@ impl<T> Replica<T> {
     /// Carries out what raft has ready, in the order that correctness needs.
     pub fn flush(&mut self, effects: &mut Effects<T>) {
         self.flush_ready(effects);
+        if self.finish_recovery() {
+            self.flush_ready(effects);
+        }
         if self.is_left_alone() {
             self.campaign();
             self.flush_ready(effects);
         }
         self.advance_high_watermark(effects);
+        self.report_barriers(effects);
         let store = self.node.mut_store();
         effects.reads.append(&mut store.take_reads());
         effects.lacking.append(&mut store.take_lacking());
     }
 
     fn flush_ready(&mut self, effects: &mut Effects<T>) {
-        while self.node.has_ready() {
+        while self.node.has_ready() || self.disk.is_hard_state_due {
             let mut ready = self.node.ready();
             // 1. New entries join the store at once, so that raft can read them, and are written in this order.
             let entries = ready.take_entries();
             let last_index = entries.last().map_or(0, |entry| entry.index);
             let (truncate_from, frames) = self.take_in(&entries);
             // 2. A changed ballot goes with them and is synced first.
-            let ballot = ready.hs().and_then(|hard_state| self.changed_ballot(hard_state));
+            let ballot = self.changed_ballot(ready.hs());
             if let Some(hard_state) = ready.hs() {
                 self.node.mut_store().set_hard_state(hard_state.clone());
             }
@@ -382,7 +418,8 @@ impl<T> Replica<T> {
             if writes {
                 let only_records = ballot.is_none() && self.are_records(&entries);
                 let relaxed = self.may_put_off(only_records, bytes);
-                effects.writes.push(Write { ready: number, ballot, truncate_from, frames, relaxed });
+                let is_replicated = !self.is_leader() && !self.settings.applies_records && self.has_records(&entries);
+                effects.writes.push(Write { ready: number, ballot, truncate_from, frames, relaxed, is_replicated });
             } else if self.written_by(self.node.raft.id) == self.node.store().last() {
                 self.tell_written(number, effects);
             }
@@ -398,29 +435,46 @@ impl<T> Replica<T> {
     }
 
     fn are_records(&self, entries: &[Entry]) -> bool {
-        entries.iter().all(|entry| self.node.store().held(entry.index).is_some_and(|held| held.kind == Kind::Data))
+        entries.iter().all(|entry| self.is_record(entry))
+    }
+
+    fn has_records(&self, entries: &[Entry]) -> bool {
+        entries.iter().any(|entry| self.is_record(entry))
+    }
+
+    fn is_record(&self, entry: &Entry) -> bool {
+        self.node.store().held(entry.index).is_some_and(|held| held.kind == Kind::Data)
     }
 
     /// Whether the group has no other member, not even a learner.
     fn is_alone(&self) -> bool {
-        self.decides_alone() && self.node.store().membership().learners.is_empty()
+        self.decides_alone() && self.node.store().membership().learners.is_empty() && self.recovery.is_none()
     }
 
-    /// Whether the group has no other voter.
+    /// Whether the group has no other voter. An outdated log that says so may be wrong.
     fn decides_alone(&self) -> bool {
-        membership::decides_alone(self.node.store().membership(), self.node.raft.id)
+        membership::decides_alone(self.node.store().membership(), self.node.raft.id) && self.has_reached_floor()
     }
 
-    fn message(&mut self, message: Message, effects: &mut Effects<T>) {
+    fn message(&mut self, mut message: Message, effects: &mut Effects<T>) {
+        if let Err(refusal) = check::addresses(&self.node, &message) {
+            return self.refuse(&message, &refusal, effects);
+        }
+        match message.get_msg_type() {
+            MessageType::MsgReadIndex => return self.on_poll(&message, effects),
+            MessageType::MsgReadIndexResp => return self.on_report(&message, effects),
+            _ if !self.admits(&mut message) => return,
+            _ => {}
+        }
         if let Err(refusal) = check::message(&self.node, &message) {
-            tracing::warn!(from = message.from, %refusal, "message from a replica refused");
-            return;
+            return self.refuse(&message, &refusal, effects);
         }
         if message.get_msg_type() == MessageType::MsgTimeoutNow && !self.may_campaign() {
             return;
         }
         if written::says_written(&message) {
-            return self.heard_written(&message, effects);
+            self.heard_written(&message, effects);
+            return self.track_follower((message.from, message.term));
         }
         if sign::is_sign(&message) {
             return self.heard_sign(&message);
@@ -432,14 +486,33 @@ impl<T> Replica<T> {
         }
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
         let last = Heartbeat::last(&message);
+        let responder = followers::responder(&message);
+        self.check_rejection(&message);
         // A message from a member that has left is not an error.
         let _ = self.node.step(message);
         self.flush(effects);
+        if let Some(responder) = responder {
+            self.track_follower(responder);
+        }
         if is_heartbeat {
             self.give_sign(effects);
         }
         if let Some(last) = last {
             self.rest_after(&last, effects);
+        }
+    }
+
+    /// Handles a message that raft must not see. From a current leader, some prove that this log is not what it was.
+    fn refuse(&mut self, message: &Message, refusal: &Refusal, effects: &mut Effects<T>) {
+        tracing::warn!(from = message.from, %refusal, "message from a replica refused");
+        match refusal {
+            _ if message.term < self.node.raft.term || self.is_leader() && message.term == self.node.raft.term => {}
+            Refusal::Commit { .. } => self.distrust(effects),
+            Refusal::Committed(_) => {
+                self.distrust(effects);
+                effects.has_diverged = true;
+            }
+            _ => {}
         }
     }
 

@@ -31,6 +31,8 @@ pub(super) struct Disk {
     pub(super) synced: u64,
     /// The last `Ready` that changed the term or the vote.
     pub(super) last_ballot: u64,
+    /// The hard state has to be stored even if raft's has not changed: a recovery begins or ends.
+    pub(super) is_hard_state_due: bool,
 }
 
 impl Disk {

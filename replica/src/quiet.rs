@@ -69,6 +69,7 @@ impl<T> Replica<T> {
                 self.node.report_unreachable(replica);
             }
         }
+        down.iter().for_each(|&replica| self.followers.forget(replica));
         self.idle.down = down;
         if back {
             self.wake();
@@ -116,7 +117,7 @@ impl<T> Replica<T> {
         let raft = &self.node.raft;
         let last = raft.raft_log.last_index();
         let has_all = |(id, progress): (&u64, &raft::Progress)| {
-            *id == raft.id || self.idle.down.contains(id) || progress.matched == last
+            *id == raft.id || self.idle.down.contains(id) || progress.matched == last && self.followers.is_in_sync(*id)
         };
         self.settled
             && self.disk.unpersisted.is_empty()
@@ -137,7 +138,7 @@ impl<T> Replica<T> {
         let same = raft.state == StateRole::Follower && raft.term == heartbeat.term && raft.leader_id == heartbeat.from;
         let last = raft.raft_log.last_index();
         let whole = raft.raft_log.applied == last && last == heartbeat.commit && self.disk.unpersisted.is_empty();
-        if same && whole {
+        if same && whole && self.recovery.is_none() {
             // An answer would wake the leader.
             effects.messages.retain(|message| message.get_msg_type() != MessageType::MsgHeartbeatResponse);
             self.idle.asleep = true;

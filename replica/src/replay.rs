@@ -107,6 +107,7 @@ impl Replay {
             epochs: reader.epochs(),
             held: self.held,
             producers: self.producers,
+            ..Start::default()
         })
     }
 }

@@ -1,22 +1,28 @@
 //! Takes a group from its members to the wanted ones, step by step. Each step is a committed entry, and only the leader takes one.
 //!
 //! ```text
-//!   add what is missing as learners -> all follow closely -> both old and new decide (joint) -> the new decide
+//!   add what is missing as learners -> all follow closely -> a majority of the new voters responds
+//!     -> both old and new decide (joint) -> the new decide
 //! ```
 //!
 //! A leader that has to leave hands over while both decide, because raft's leader must be a member. The wanted members may change at any
 //! time: a joint configuration then ends first, whatever its purpose was.
 
+use bytes::Bytes;
 use prost::Message as _;
-use raft::ProgressState;
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, Entry, EntryType, Message, MessageType,
 };
 
 use super::{Applied, Effects, Replica, membership};
 
-/// Entries that a learner may lack when it becomes a voter.
-const BEHIND_MAX: u64 = 64;
+/// An entry that a majority of these voters has to acknowledge before they take over. In a group without traffic, a
+/// replica that has hung for a moment still looks as if it followed.
+#[derive(Debug)]
+pub(super) struct Probe {
+    voters: Vec<u64>,
+    index: u64,
+}
 
 /// The members that a group should have.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -63,8 +69,8 @@ impl<T> Replica<T> {
         self.flush(effects);
     }
 
-    /// The next change outside of a joint configuration; `None` if learners are behind, or if no change is needed.
-    fn next_change(&self, wanted: &Wanted) -> Option<ConfChangeV2> {
+    /// The next change outside of a joint configuration; `None` if the new voters are not ready, or if no change is needed.
+    fn next_change(&mut self, wanted: &Wanted) -> Option<ConfChangeV2> {
         let members = self.node.store().membership();
         let is_member = |id: &u64| members.voters.contains(id) || members.learners.contains(id);
         let is_wanted = |id: &u64| wanted.voters.contains(id) || wanted.learners.contains(id);
@@ -75,9 +81,7 @@ impl<T> Replica<T> {
             return Some(change([(*missing, ConfChangeType::AddLearnerNode)]));
         }
         let added = || members.learners.iter().filter(|id| wanted.voters.contains(id));
-        if !added().all(|id| self.follows(*id)) {
-            return None;
-        }
+        let have_caught_up = added().all(|id| self.follows(*id));
         let added = added().map(|id| (*id, ConfChangeType::AddNode));
         let removed = members.voters.iter().filter(|id| !wanted.voters.contains(id)).map(|id| {
             match wanted.learners.contains(id) {
@@ -87,20 +91,37 @@ impl<T> Replica<T> {
         });
         let mut joint = change(added.chain(removed));
         joint.set_transition(ConfChangeTransition::Explicit);
-        (!joint.changes.is_empty()).then_some(joint)
+        if !have_caught_up || joint.changes.is_empty() {
+            self.probe = None;
+            return None;
+        }
+        self.have_majority(&wanted.voters).then_some(joint)
+    }
+
+    /// Whether a majority of these voters follows closely and has acknowledged an entry since. Without it, the change
+    /// would stop the group, which could then not take it back.
+    fn have_majority(&mut self, voters: &[u64]) -> bool {
+        #[cfg(any(test, feature = "planted"))]
+        if self.steers_blindly {
+            return true;
+        }
+        let (own, probe) = (self.node.raft.id, self.probe.take().filter(|probe| probe.voters == voters));
+        let probed = probe.as_ref().map_or(0, |probe| probe.index);
+        let has = |id: u64, index: u64| self.node.raft.prs().get(id).is_some_and(|it| it.matched >= index);
+        let is_ready = |id: u64, index: u64| id == own || self.follows(id) && has(id, index);
+        let majority = |index: u64| voters.iter().filter(|id| is_ready(**id, index)).count() * 2 > voters.len();
+        match probe {
+            _ if !majority(0) => {}
+            Some(_) if majority(probed) => return true,
+            Some(probe) => self.probe = Some(probe),
+            None => self.probe = self.append(Bytes::new()).map(|index| Probe { voters: voters.to_vec(), index }),
+        }
+        false
     }
 
     /// Whether a replica follows closely and its node is up.
-    fn follows(&self, id: u64) -> bool {
-        let raft = &self.node.raft;
-        let committed = raft.raft_log.committed;
-        // raft may only be probing a replica that has everything, if nothing was sent since its node came back.
-        let behind_max = |state| if state == ProgressState::Replicate { BEHIND_MAX } else { 0 };
-        let close = raft
-            .prs()
-            .get(id)
-            .is_some_and(|progress| committed.saturating_sub(progress.matched) <= behind_max(progress.state));
-        close && !self.idle.down.contains(&id)
+    pub fn follows(&self, id: u64) -> bool {
+        self.followers.is_close(id)
     }
 
     /// The best next leader: of the other voters that stay and may lead, the one with most of the log.

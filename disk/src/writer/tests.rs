@@ -43,7 +43,7 @@ fn group(slot: Slot) -> GroupId {
 /// A write of one frame with so many bytes.
 fn write(slot: Slot, ready: u64, size: usize) -> Order {
     let frames = vec![entry::frame(EntryKind::NoOp, 0, 1, &vec![0; size])];
-    let write = Write { ready, ballot: None, truncate_from: None, frames, relaxed: false };
+    let write = Write { ready, ballot: None, truncate_from: None, frames, relaxed: false, is_replicated: false };
     Order::Job(Job::Write { slot, group: group(slot), write, now_ms: 0 })
 }
 
@@ -81,7 +81,14 @@ impl Gathered {
     fn vote(&self, term: u64) {
         for slot in 0..GROUPS {
             let ballot = Some(Ballot { term, vote: 2 });
-            let write = Write { ready: term, ballot, truncate_from: None, frames: Vec::new(), relaxed: false };
+            let write = Write {
+                ready: term,
+                ballot,
+                truncate_from: None,
+                frames: Vec::new(),
+                relaxed: false,
+                is_replicated: false,
+            };
             self.orders.send(Order::Job(Job::Write { slot, group: group(slot), write, now_ms: 0 }));
         }
     }
@@ -128,7 +135,7 @@ fn a_sync_that_was_put_off_comes_when_its_time_is_over() {
     };
     let write = |slot| {
         let frames = vec![entry::frame(EntryKind::NoOp, 0, 1, &[])];
-        let write = Write { ready: 1, ballot: None, truncate_from: None, frames, relaxed: true };
+        let write = Write { ready: 1, ballot: None, truncate_from: None, frames, relaxed: true, is_replicated: false };
         Order::Job(Job::Write { slot, group: group(slot), write, now_ms: 0 })
     };
     let synced = |gathered: &Gathered| -> Vec<Slot> {

@@ -11,6 +11,8 @@ struct Heard {
     incarnation: u64,
     at: Instant,
     lives: bool,
+    /// Signs of life since its control link was last closed.
+    signs: u64,
 }
 
 /// The last sign of life of each other node.
@@ -20,8 +22,27 @@ pub struct Liveness(HashMap<i32, Heard>);
 impl Liveness {
     /// Takes a sign of life. Returns true if the node was down, or is a new process: that one leads nothing of what the earlier one led.
     pub fn heard(&mut self, node: i32, incarnation: u64, now: Instant) -> bool {
-        let before = self.0.insert(node, Heard { incarnation, at: now, lives: true });
+        let signs = self.0.get(&node).filter(|it| it.incarnation == incarnation).map_or(0, |it| it.signs) + 1;
+        let before = self.0.insert(node, Heard { incarnation, at: now, lives: true, signs });
         before.is_none_or(|before| !before.lives || before.incarnation != incarnation)
+    }
+
+    /// The control link of a process was closed.
+    pub fn unlinked(&mut self, node: i32, incarnation: u64) {
+        if let Some(heard) = self.0.get_mut(&node).filter(|heard| heard.incarnation == incarnation) {
+            heard.signs = 0;
+        }
+    }
+
+    /// The last process of a node that was heard of, even if it is down.
+    pub fn incarnation(&self, node: i32) -> Option<u64> {
+        self.0.get(&node).map(|heard| heard.incarnation)
+    }
+
+    /// If another process of this node is linked and counts as alive: a number that grows with its signs of life.
+    pub fn rival(&self, node: i32, incarnation: u64) -> Option<u64> {
+        let heard = self.0.get(&node)?;
+        (heard.incarnation != incarnation && heard.lives && heard.signs > 0).then_some(heard.signs)
     }
 
     /// The process has ended, as a refused connection shows. Returns false if it was down already, or if a later process has sent a sign of life.

@@ -10,7 +10,7 @@ use super::Group;
 pub struct Call {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    #[prost(oneof = "Asked", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
+    #[prost(oneof = "Asked", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16")]
     pub asked: Option<Asked>,
 }
 
@@ -25,7 +25,8 @@ pub enum Asked {
     /// Hands a partition over to its preferred leader.
     #[prost(message, tag = "4")]
     Prefer(Group),
-    /// Adds a new node. The answer's index is the id of its replica of the metadata.
+    /// Adds a new node. The answer's index is the id of its replica of the metadata. Its body is not empty if the node
+    /// had another data directory before.
     #[prost(message, tag = "5")]
     Join(Join),
     /// Appends a pipeline's emissions to a partition that the receiver leads.
@@ -58,6 +59,9 @@ pub enum Asked {
     /// Reads or writes a share group's state of a partition, through the group's coordinator. The answer's body is the state.
     #[prost(message, tag = "15")]
     ShareState(ShareState),
+    /// Returns the state of the receiver's replica. The response's body is a [`Report`](crate::Report).
+    #[prost(message, tag = "16")]
+    Report(Group),
 }
 
 /// A share group's state of a partition.

@@ -51,6 +51,20 @@ pub struct Hello {
     /// The cluster's feature level, as far as the node knows; 0 if it does not.
     #[prost(uint32, tag = "10")]
     pub level: u32,
+    /// The incarnations of other brokers that the node has seen last.
+    #[prost(message, repeated, tag = "11")]
+    pub seen: Vec<Seen>,
+}
+
+/// An incarnation of a broker, as its data directory has it.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct Seen {
+    #[prost(int32, tag = "1")]
+    pub node_id: i32,
+    #[prost(uint64, tag = "2")]
+    pub start_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub sequence: u64,
 }
 
 /// The purpose of a connection.
@@ -102,6 +116,12 @@ pub struct Welcome {
     /// The cluster's feature level, as far as the node knows; 0 if it does not.
     #[prost(uint32, tag = "11")]
     pub level: u32,
+    /// As in [`Hello`].
+    #[prost(message, repeated, tag = "12")]
+    pub seen: Vec<Seen>,
+    /// The refusal is because another live process has the connecting node's id. `proof` is valid then.
+    #[prost(bool, tag = "13")]
+    pub is_duplicate: bool,
 }
 
 /// The third frame: shows that the connecting side knows the secret.
@@ -280,12 +300,15 @@ pub struct Ping {
     /// The sender's disk takes no writes, so the sender should lead nothing.
     #[prost(bool, tag = "1")]
     pub stuck: bool,
-    /// The sender's logs of these groups are damaged, so it should not lead them.
+    /// The sender's logs of these groups are damaged or recover, so it should not lead them.
     #[prost(message, repeated, tag = "2")]
     pub damaged: Vec<Group>,
     /// The clock of the sender's machine, in ms since 1970; 0 if the release does not report it.
     #[prost(int64, tag = "3")]
     pub own_ms: i64,
+    /// The sender's own incarnation, as far as it is on stable storage.
+    #[prost(message, optional, tag = "4")]
+    pub incarnation: Option<Seen>,
 }
 
 /// A message of a partition's Raft group.

@@ -9,12 +9,9 @@ use leat_storage::{Ballot, Epoch, term_at};
 use raft::eraftpb::ConfState;
 
 use super::membership;
+use super::recovery::Roster;
 use super::store::{Held, Kind};
 use crate::producers::ProducerState;
-
-/// How many terms a replica skips that has lost its vote, for each time that this has happened. Each leader begins with an entry, so a
-/// replica has voted only in terms that are close to those in its log. A partition has 2^31 terms.
-pub(super) const TERMS_PASSED_OVER: u64 = 1 << 16;
 
 /// What a replica is opened with: its identity, and what its log, ballot and checkpoint say.
 #[derive(Debug, Default)]
@@ -37,6 +34,11 @@ pub struct Start {
     pub held: Vec<Held>,
     /// State at `applied`, plus the entries after it as pending.
     pub producers: ProducerState,
+    /// The log is known to have had entries, whether or not it has any now.
+    pub had_entries: bool,
+    pub roster: Roster,
+    /// Must differ, by far, each time that a replica is opened.
+    pub nonce: u64,
 }
 
 impl Start {
@@ -63,7 +65,7 @@ impl Start {
     pub(super) fn known_vote(&self, last_term: u64) -> (u64, u64) {
         let Ballot { term, vote } = self.ballot;
         match self.ballot.times_lost() {
-            Some(times) => (term.max(last_term) + times * TERMS_PASSED_OVER, self.replica_id),
+            Some(_) => (term.max(last_term), self.replica_id),
             None if term >= last_term => (term, vote),
             // The stored vote is of an earlier term. In the log's last term the replica may have voted, so it counts as having voted.
             None => (last_term, self.replica_id),

@@ -1,0 +1,295 @@
+//! Recovery of a replica that may have lost entries or votes that it had acknowledged (docs/internals/recovery.md).
+//!
+//! ```text
+//!   polling ---- a barrier from the leader, or a report from every voter ----> catching up ---- applied ----> recovered
+//!   takes no part                                                              follows; elects only a log that reaches the floor
+//! ```
+//!
+//! Until it has recovered, the replica stores a lost vote as its hard state, so after a crash it begins again with polling.
+
+mod barrier;
+mod force;
+mod report;
+#[cfg(test)]
+mod tests;
+mod verdict;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use leat_storage::Ballot;
+use raft::eraftpb::{Message, MessageType};
+
+pub(super) use self::barrier::Barriers;
+pub use self::report::{Condition, Position, Report};
+use self::verdict::Verdict;
+pub use self::verdict::{Roster, Wait};
+use super::frame::TERM_MAX;
+use super::{ELECTION_TICKS, Effects, Event, Replica};
+
+/// Terms that are skipped for each loss if a group continues without a leader's barrier. Each leader begins with an
+/// entry, so forgotten terms are close to those in the logs. A partition has 2^31 terms.
+pub const TERMS_SKIPPED: u64 = 1 << 16;
+
+/// Ticks between two polls. The first polls follow each other at every tick, because links may not be up yet.
+const POLL_TICKS: usize = 5;
+
+/// Ticks without a leader after which a replica polls again: the log that its floor came from may be gone.
+const LEADERLESS_TICKS_MAX: usize = 10 * ELECTION_TICKS;
+
+/// The most replicas that are polled only because they have sent a message.
+const SENDERS_MAX: usize = 16;
+
+#[derive(Debug)]
+pub(super) struct Recovery {
+    /// How often the data directory has lost votes.
+    losses: u64,
+    /// The replica is known to have had entries.
+    had_entries: bool,
+    ticks: usize,
+    phase: Phase,
+}
+
+#[derive(Debug)]
+enum Phase {
+    Polling {
+        reports: BTreeMap<u64, Report>,
+        /// Replicas that have sent Raft messages. An outdated log may not name them as members.
+        senders: BTreeSet<u64>,
+    },
+    CatchingUp {
+        /// A log that reaches this position has everything that the replica may have acknowledged.
+        floor: Position,
+        /// The replica has recovered once it has applied an entry at or after this position.
+        target: Position,
+    },
+}
+
+impl Recovery {
+    pub(super) fn new(losses: u64, had_entries: bool) -> Recovery {
+        let phase = Phase::Polling { reports: BTreeMap::new(), senders: BTreeSet::new() };
+        Recovery { losses, had_entries, ticks: 0, phase }
+    }
+
+    /// The hard state to store in place of the real one.
+    pub(super) fn hard_state(&self, term: u64) -> Ballot {
+        Ballot::lost(term, self.losses)
+    }
+}
+
+impl<T> Replica<T> {
+    pub fn is_recovering(&self) -> bool {
+        self.recovery.is_some()
+    }
+
+    /// What a recovering replica waits for.
+    pub fn waits_for(&self) -> Option<Wait> {
+        Some(match &self.recovery.as_ref()?.phase {
+            Phase::CatchingUp { .. } => Wait::Entries,
+            Phase::Polling { .. } => match self.verdict()? {
+                Verdict::Wait(wait) => wait,
+                Verdict::Resume { .. } => Wait::Entries,
+            },
+        })
+    }
+
+    /// Takes the replicas that the metadata names now.
+    pub fn set_roster(&mut self, roster: Roster) {
+        self.roster = roster;
+    }
+
+    /// Whether the log has everything that this replica may have acknowledged.
+    pub(super) fn has_reached_floor(&self) -> bool {
+        match self.recovery.as_ref().map(|recovery| &recovery.phase) {
+            None => true,
+            Some(Phase::Polling { .. }) => false,
+            Some(Phase::CatchingUp { floor, .. }) => self.last_position() >= *floor,
+        }
+    }
+
+    pub(super) fn last_position(&self) -> Position {
+        let log = &self.node.raft.raft_log;
+        Position { term: log.last_term(), index: log.last_index() }
+    }
+
+    /// Begins to recover, or polls again.
+    pub(super) fn distrust(&mut self, effects: &mut Effects<T>) {
+        self.flush(effects);
+        let (losses, had_entries) = self.recovery.as_ref().map_or((1, false), |old| (old.losses, old.had_entries));
+        self.disk.is_hard_state_due |= self.recovery.is_none();
+        self.recovery = Some(Recovery::new(losses, had_entries));
+        // Responses to earlier polls say nothing about what was lost since.
+        self.nonce = self.nonce.wrapping_add(1);
+        let raft = &mut self.node.raft;
+        raft.become_follower(raft.term, 0);
+        self.wake();
+        self.flush(effects);
+        self.poll(effects);
+    }
+
+    /// The term in which a group's only replica continues: it has nobody to poll. `None` if it has to wait.
+    pub(super) fn term_to_resume_alone(&self) -> Option<u64> {
+        let is_alone = super::membership::decides_alone(self.node.store().membership(), self.node.raft.id);
+        match self.verdict()? {
+            Verdict::Resume { term, .. } if is_alone => Some(term.min(TERM_MAX)),
+            _ => None,
+        }
+    }
+
+    /// Handles an event in place of raft if the recovery demands that. Returns the event otherwise.
+    pub(super) fn intercept(&mut self, event: Event<T>, effects: &mut Effects<T>) -> Option<Event<T>> {
+        let Some(recovery) = &mut self.recovery else { return Some(event) };
+        let is_polling = matches!(recovery.phase, Phase::Polling { .. });
+        match event {
+            Event::Tick if is_polling => {
+                recovery.ticks += 1;
+                if recovery.ticks < POLL_TICKS || recovery.ticks.is_multiple_of(POLL_TICKS) {
+                    self.poll(effects);
+                }
+                None
+            }
+            Event::Tick => {
+                recovery.ticks = if self.node.raft.leader_id == self.node.raft.id { 0 } else { recovery.ticks + 1 };
+                if recovery.ticks < LEADERLESS_TICKS_MAX {
+                    return Some(event);
+                }
+                self.distrust(effects);
+                None
+            }
+            Event::Down { .. } if is_polling => {
+                self.poll(effects);
+                Some(event)
+            }
+            event => Some(event),
+        }
+    }
+
+    /// Whether raft may see a message. Makes a heartbeat harmless that builds on entries which were lost.
+    pub(super) fn admits(&mut self, message: &mut Message) -> bool {
+        let has_reached_floor = self.has_reached_floor();
+        let Some(recovery) = &mut self.recovery else { return true };
+        let floor = match &mut recovery.phase {
+            Phase::Polling { senders, .. } => {
+                if senders.len() < SENDERS_MAX {
+                    senders.insert(message.from);
+                }
+                return false;
+            }
+            Phase::CatchingUp { floor, .. } => *floor,
+        };
+        match message.get_msg_type() {
+            MessageType::MsgRequestPreVote | MessageType::MsgRequestVote => {
+                Position { term: message.log_term, index: message.index } >= floor
+            }
+            kind @ (MessageType::MsgAppend | MessageType::MsgHeartbeat) => {
+                if message.term >= self.node.raft.term {
+                    recovery.ticks = 0;
+                }
+                if kind == MessageType::MsgHeartbeat && !has_reached_floor {
+                    message.commit = 0;
+                }
+                true
+            }
+            _ => true,
+        }
+    }
+
+    /// Requests a report from every replica that may be a member.
+    fn poll(&mut self, effects: &mut Effects<T>) {
+        self.judge(effects);
+        let Some(Phase::Polling { reports, senders }) = self.recovery.as_ref().map(|it| &it.phase) else { return };
+        let mut polled: BTreeSet<u64> = self.roster.members().iter().chain(senders).copied().collect();
+        polled.extend(self.voters());
+        polled.extend(reports.values().flat_map(Report::voters));
+        let own = self.node.raft.id;
+        effects.messages.extend(polled.into_iter().filter(|&to| to != own).map(|to| report::poll(own, to, self.nonce)));
+    }
+
+    /// Takes the response to a poll.
+    pub(super) fn on_report(&mut self, message: &Message, effects: &mut Effects<T>) {
+        let Some(report) = Report::of(message).filter(|report| report.nonce == self.nonce) else { return };
+        let Some(Phase::Polling { reports, .. }) = self.recovery.as_mut().map(|it| &mut it.phase) else { return };
+        if let Some(barrier) = report.barrier {
+            self.catch_up(barrier.term, barrier, barrier);
+            return self.flush(effects);
+        }
+        if reports.len() < verdict::REPORTS_MAX || reports.contains_key(&message.from) {
+            reports.insert(message.from, report);
+        }
+        self.judge(effects);
+    }
+
+    /// `None` unless the replica polls.
+    fn verdict(&self) -> Option<Verdict> {
+        let recovery = self.recovery.as_ref()?;
+        let Phase::Polling { reports, senders } = &recovery.phase else { return None };
+        let mut reports = reports.clone();
+        reports.insert(self.node.raft.id, self.report());
+        let Recovery { losses, ticks, .. } = *recovery;
+        let poll = verdict::Poll { own: self.node.raft.id, reports: &reports, senders, ticks, losses };
+        Some(poll.verdict(&self.roster))
+    }
+
+    /// Continues without a barrier if the reports allow that, and has the replica with the best log campaign.
+    fn judge(&mut self, effects: &mut Effects<T>) {
+        let Some(Verdict::Resume { candidate, floor, term, is_unclean }) = self.verdict() else { return };
+        effects.is_unclean |= is_unclean;
+        self.catch_up(term, floor, Position { term, index: 0 });
+        self.flush(effects);
+        if candidate == self.node.raft.id {
+            self.campaign();
+        } else {
+            self.node.raft.send_timeout_now(candidate);
+        }
+        self.flush(effects);
+    }
+
+    fn catch_up(&mut self, term: u64, floor: Position, target: Position) {
+        if let Some(recovery) = &mut self.recovery {
+            (recovery.phase, recovery.ticks) = (Phase::CatchingUp { floor, target }, 0);
+        }
+        self.skip_to(term);
+    }
+
+    /// Moves on to a term, unless the replica is beyond it. It may have voted in that term, so it gives no other vote.
+    fn skip_to(&mut self, term: u64) {
+        let raft = &mut self.node.raft;
+        raft.become_follower(term.min(TERM_MAX).max(raft.term), 0);
+        raft.vote = raft.id;
+    }
+
+    /// Ends the recovery once the target is applied, and hence on stable storage. Returns whether it has.
+    pub(super) fn finish_recovery(&mut self) -> bool {
+        let Some(Phase::CatchingUp { target, .. }) = self.recovery.as_ref().map(|it| &it.phase) else { return false };
+        let (index, raft) = (self.applied(), &mut self.node.raft);
+        if (Position { term: raft.raft_log.term(index).unwrap_or(0), index }) < *target {
+            return false;
+        }
+        // A hard state without a vote would not replace the lost one of the same term.
+        if raft.vote == 0 {
+            raft.vote = raft.id;
+        }
+        self.recovery = None;
+        self.disk.is_hard_state_due = true;
+        true
+    }
+
+    /// What this replica tells one that recovers.
+    pub fn report(&self) -> Report {
+        let last = self.last_position();
+        let condition = match &self.recovery {
+            None => Condition::Intact,
+            Some(recovery) if last.index == 0 && recovery.had_entries => Condition::LogLost,
+            Some(_) => Condition::Outdated,
+        };
+        Report {
+            nonce: 0,
+            condition: condition.into(),
+            is_polling: matches!(self.recovery, Some(Recovery { phase: Phase::Polling { .. }, .. })),
+            term: self.node.raft.term,
+            last,
+            end_offset: self.node.store().end_offset(),
+            membership: super::membership::encode(self.node.store().membership()),
+            barrier: None,
+        }
+    }
+}

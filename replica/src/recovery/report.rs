@@ -1,0 +1,103 @@
+//! The poll of a recovering replica and its response. Both travel as Raft messages of the kinds for read indexes,
+//! which Leat does not use otherwise and earlier releases drop. raft never sees them.
+
+use bytes::Bytes;
+use prost::Message as _;
+use raft::eraftpb::{ConfState, Message, MessageType};
+
+use crate::frame::TERM_MAX;
+use crate::membership;
+
+/// An entry of a log. Positions are ordered as Raft compares logs: by term, then by index.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Message)]
+pub struct Position {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    #[prost(uint64, tag = "2")]
+    pub index: u64,
+}
+
+/// How far a replica's storage can be trusted, from worst to best.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub enum Condition {
+    /// It had entries, and has none.
+    LogLost = 0,
+    /// It may lack entries or votes that it had acknowledged.
+    Outdated = 1,
+    /// It has everything that it ever acknowledged.
+    Intact = 2,
+}
+
+/// The state of a replica.
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct Report {
+    /// Of the poll that this responds to.
+    #[prost(fixed64, tag = "1")]
+    pub nonce: u64,
+    #[prost(enumeration = "Condition", tag = "2")]
+    pub condition: i32,
+    /// It takes no part in its group yet.
+    #[prost(bool, tag = "3")]
+    pub is_polling: bool,
+    #[prost(uint64, tag = "4")]
+    pub term: u64,
+    #[prost(message, required, tag = "5")]
+    pub last: Position,
+    /// The offset after its last record.
+    #[prost(int64, tag = "6")]
+    pub end_offset: i64,
+    /// The members as of its last applied entry.
+    #[prost(bytes = "bytes", tag = "7")]
+    pub membership: Bytes,
+    /// From a leader: an entry that it appended after the poll had arrived, and that is committed.
+    #[prost(message, optional, tag = "8")]
+    pub barrier: Option<Position>,
+}
+
+impl Report {
+    /// `None` if the message has no valid report.
+    pub(super) fn of(message: &Message) -> Option<Report> {
+        let report = Report::decode(message.context.clone()).ok()?;
+        let terms = [report.term, report.last.term, report.barrier.map_or(0, |barrier| barrier.term)];
+        terms.iter().all(|term| *term <= TERM_MAX).then_some(report)
+    }
+
+    pub(super) fn to_message(&self, from: u64, to: u64) -> Message {
+        message(MessageType::MsgReadIndexResp, from, to, self.encode_to_vec().into())
+    }
+
+    pub(super) fn members(&self) -> ConfState {
+        membership::decode(&self.membership).unwrap_or_default()
+    }
+
+    /// During a change of members, the old and the new ones.
+    pub(super) fn voters(&self) -> Vec<u64> {
+        let members = self.members();
+        [members.voters, members.voters_outgoing].concat()
+    }
+
+    /// Whether these replicas are a majority of the voters that this one knows.
+    pub fn is_quorum(&self, counts: impl Fn(u64) -> bool) -> bool {
+        super::verdict::is_quorum(&self.members(), counts)
+    }
+
+    /// Orders replicas by how much they have.
+    pub fn rank(&self) -> (Position, Condition) {
+        (self.last, self.condition())
+    }
+}
+
+pub(super) fn poll(from: u64, to: u64, nonce: u64) -> Message {
+    message(MessageType::MsgReadIndex, from, to, Bytes::copy_from_slice(&nonce.to_be_bytes()))
+}
+
+pub(super) fn nonce_of(poll: &Message) -> Option<u64> {
+    Some(u64::from_be_bytes(poll.context[..].try_into().ok()?))
+}
+
+fn message(kind: MessageType, from: u64, to: u64, context: Bytes) -> Message {
+    let mut message = Message { from, to, context, ..Message::default() };
+    message.set_msg_type(kind);
+    message
+}
