@@ -18,7 +18,7 @@ use leat_metadata::{self, LEVEL, SPOKEN};
 use leat_net::Accepted;
 use leat_net::fetch_session::SessionCache;
 use leat_protocol::Uuid;
-use leat_storage::{DataDir, Env, GroupId, OpenFiles};
+use leat_storage::{DataDir, Env, GroupId, Inventory, OpenFiles};
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, watch};
 use tokio::task::LocalSet;
@@ -34,13 +34,14 @@ use crate::journal;
 use crate::partition::{NOBODY, State};
 use crate::peer_requests;
 use crate::peers::listener::PeerListener;
-use crate::peers::{Membership, Peers};
+use crate::peers::{Membership, Peers, Witness, duplicate};
 use crate::pipelines;
 use crate::recovery;
+use crate::recovery::incarnations::{self, History};
 use crate::retention;
 use crate::server::{Parts, Server};
 use crate::services::Services;
-use crate::shard::{Command, Shard, Surroundings};
+use crate::shard::{Command, METADATA_DIVERGED, Shard, Surroundings};
 use crate::strays::Strays;
 use crate::watchdog;
 use leat_disk::Pool;
@@ -50,6 +51,9 @@ const EVACUATION_MAX: Duration = Duration::from_millis(1500);
 
 /// How often to check whether a damaged metadata log has been replaced.
 const MENDED_LOOK_EVERY: Duration = Duration::from_millis(50);
+
+/// Ticks for which an outdated metadata log that names no other broker waits to hear of one.
+const METADATA_GRACE_TICKS: usize = 20;
 
 /// Bytes of requests in progress over all connections; see [`leat_net::Budget`].
 const REQUEST_BYTES_MAX: usize = 48 << 20;
@@ -76,6 +80,13 @@ impl Broker {
     /// # Errors
     /// The data folder is in use, belongs to another cluster, has a newer format, is read-only or damaged, or the address is taken.
     pub fn start(config: Config) -> Result<Broker, Error> {
+        match Broker::try_start(config.clone()) {
+            Err(Error::Failed(reason)) if reason == METADATA_DIVERGED => Broker::try_start(config),
+            started => started,
+        }
+    }
+
+    fn try_start(config: Config) -> Result<Broker, Error> {
         let begun = std::time::Instant::now();
         let files_max = leat_storage::raise_file_limit().unwrap_or(1024);
         let env = Env::new(config.leat_open_segments.min(OpenFiles::for_file_limit(files_max).max()));
@@ -88,10 +99,26 @@ impl Broker {
         }
         let peer_listener = PeerListener::bind(&config)?;
         DataDir::check(&env, &folder)?;
-        let Membership { cluster_id, founding } = peer_listener.find(&env, &folder, &config)?;
-        let data = DataDir::open(&env, &folder, Some(&cluster_id), config.node_id)?;
+        let Membership { cluster_id, founding, is_replacement } = peer_listener.find(&env, &folder, &config)?;
+        let data = match is_replacement {
+            true => DataDir::open_as_replacement(&env, &folder, &cluster_id, config.node_id)?,
+            false => DataDir::open(&env, &folder, Some(&cluster_id), config.node_id)?,
+        };
         let strays = Arc::new(Strays::open(&env, &data)?);
         let ballots = Arc::new(parking_lot::Mutex::new(leat_storage::Ballots::open(&env, &folder, data.same_boot())?));
+        let inventory = Arc::new(parking_lot::Mutex::new(Inventory::open(&env, &folder)?));
+        let History { incarnations, is_stored } = History::load(&env, &folder, &mut ballots.lock())?;
+        let (last_address, has_seen_others) = (incarnations.address.clone(), !incarnations.others.is_empty());
+        let me = peer_listener.me(&config, &cluster_id, &founding, Witness::new(incarnations));
+        if !last_address.is_empty() && last_address != me.address {
+            duplicate::probe(&me, &last_address)?;
+        }
+        let has_metadata = folder.join(format!("{}-0", cluster::METADATA_TOPIC)).exists();
+        let metadata_grace_ticks = match me.clustered {
+            _ if has_seen_others || !has_metadata && me.seeds.iter().any(|seed| *seed != me.address) => usize::MAX,
+            true => METADATA_GRACE_TICKS,
+            false => 0,
+        };
         let pool = Pool::start()?;
         let shard_count = shard_count(&config);
         let metadata_epoch = ballots.lock().get(GroupId::METADATA).map_or(0, |ballot| ballot.term);
@@ -103,22 +130,28 @@ impl Broker {
                 i32::try_from(metadata_epoch + 1).unwrap_or(i32::MAX),
             ),
             config: config.clone(),
-            peers: Peers::new(peer_listener.me(&config, &cluster_id, &founding)),
+            peers: Peers::new(me),
             folder_id: founding.folder_id,
             cluster_id,
             env: env.clone(),
             folder: folder.clone(),
             ballots: ballots.clone(),
+            inventory: inventory.clone(),
             pool: pool.clone(),
             strays: strays.clone(),
             shard_count,
         });
+        if is_stored {
+            incarnations::save(&server);
+        }
         server.tell_ineffective(config.ineffective().map(|key| (key, config.value(key).0.unwrap_or_default())));
         let services = Services::new(server.clone(), REQUEST_BYTES_MAX);
         let followers: Arc<dyn Followers> = services.coordinators.clone();
         let around = Surroundings {
             env: env.clone(),
             ballots,
+            inventory,
+            metadata_grace_ticks,
             pool,
             folder,
             same_boot: data.same_boot(),
@@ -146,18 +179,28 @@ impl Broker {
         };
         let dealt = broker.start_shards(&around, shard_count)?;
         let peer_address = peer_listener.address.clone();
+        let server = broker.server.clone();
+        broker.server.shards()[0].send(Command::Run(Box::new(move || {
+            tokio::task::spawn_local(incarnations::run(server.clone(), server.stopping.subscribe()));
+            tokio::task::spawn_local(recovery::waiting::run(server.clone(), server.stopping.subscribe()));
+        })));
         broker.meet(peer_listener)?;
         broker.open_metadata()?;
-        wait_for(broker.server.catch_up())?;
-        broker.settle_ballots()?;
+        broker.catch_up()?;
+        recovery::inventory::settle(&broker.server)?;
         broker.server.set_caught_up();
         if let Some(data) = &broker.data {
             wait_for(recovery::strays::sort_out(&broker.server, &env, data))??;
         }
+        recovery::inventory::prune(&broker.server);
+        wait_for(broker.server.open_all(recovery::inventory::doubtful(&broker.server)))?;
         for (topic_id, partitions) in broker.server.partitions.topics() {
             cluster::begin_topic(&broker.server, &followers, topic_id, &partitions);
         }
         broker.register(&config, peer_address)?;
+        if !is_stored {
+            incarnations::enable(&broker.server);
+        }
         wait_for(first_user::make(&broker.server, &config))?;
         let ending = broker.server.stopping.subscribe();
         let connections_max = config.max_connections as usize;
@@ -263,6 +306,9 @@ impl Broker {
             let _ = thread.join();
         }
         self.server.pool.stop();
+        if self.server.peers.is_clustered() && self.server.peers.me.witness.is_saved() {
+            incarnations::save(&self.server);
+        }
         match data.close() {
             Ok(()) => tracing::info!(took_ms = begun.elapsed().as_millis(), "stopped"),
             Err(error) => tracing::warn!(%error, "could not mark the data folder as closed cleanly"),
@@ -318,7 +364,7 @@ impl Broker {
             wait_for(self.server.shard(&metadata).open(&metadata))?;
             let is_damaged = self.server.peers.is_damaged(self.server.node_id, metadata.group);
             // If a copy has come since it was opened, it is opened once more.
-            if metadata.state() != State::Offline || !(is_damaged || was_damaged) {
+            if metadata.state() != State::Offline || !(is_damaged || was_damaged) || self.failure().is_some() {
                 break;
             }
             was_damaged = is_damaged;
@@ -334,11 +380,18 @@ impl Broker {
         }
     }
 
-    /// Call this before any partition is opened: the metadata has just named the groups that this node may have voted in.
-    fn settle_ballots(&self) -> Result<(), Error> {
-        let mut held: Vec<_> = self.server.partitions.all().iter().map(|partition| partition.group).collect();
-        held.push(GroupId::METADATA);
-        Ok(self.server.ballots.lock().settle(held)?)
+    /// Waits until the image is as new as the cluster's.
+    fn catch_up(&self) -> Result<(), Error> {
+        let server = &self.server;
+        if !server.peers.is_clustered() && server.metadata.leader().0 != server.node_id {
+            return Err(Error::Failed(format!(
+                "node {} is a member of cluster {}, which has other brokers: set leat.peer.listen (--peer-listen) and \
+                 leat.cluster (--cluster)",
+                server.node_id, server.cluster_id
+            )));
+        }
+        wait_for(server.catch_up())?;
+        self.failure().map_or(Ok(()), |reason| Err(Error::Failed(reason)))
     }
 
     /// Registers this broker in the metadata if it is missing there or has changed.

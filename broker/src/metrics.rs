@@ -35,6 +35,8 @@ pub(crate) struct Metrics {
     pub(crate) checkpoints: IntCounter,
     pub(crate) logs_fetched: IntCounter,
     pub(crate) strays: IntGauge,
+    pub(crate) recovering: IntGauge,
+    pub(crate) unclean_elections: IntCounter,
     pub(crate) compactions: IntCounter,
     pub(crate) compactions_failed: IntCounter,
     pub(crate) compaction_bytes_in: IntCounter,
@@ -77,6 +79,17 @@ impl Default for Metrics {
             strays: register(
                 &registry,
                 IntGauge::new("leat_stray_partitions", "Partitions that the metadata does not name, set aside."),
+            ),
+            recovering: register(
+                &registry,
+                IntGauge::new(
+                    "leat_recovering_replicas",
+                    "Replicas here that may have lost data and have not caught up.",
+                ),
+            ),
+            unclean_elections: counter(
+                "kafka_controller_controllerstats_uncleanleaderelections_total",
+                "Partitions that continued without an intact majority, so that acknowledged records may be lost.",
             ),
             compactions: counter("leat_compactions_total", "Passes of compaction that were done."),
             compactions_failed: counter("leat_compactions_failed_total", "Passes of compaction that an error ended."),

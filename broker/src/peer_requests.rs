@@ -24,7 +24,8 @@ async fn answer(services: &Services, called: Called) {
         Asked::ReadIndex(group) => server.own_read_index((*group).into()).await.map(|end| end.cast_unsigned().into()),
         Asked::Term(group) => server.term_of((*group).into()).await.map(Answered::from),
         Asked::Stages(of) => Ok(pipelines::stages_asked(pipelines, *of)),
-        Asked::Join(join) => server.take_in(join).await.map(Answered::from),
+        Asked::Join(join) => server.take_in(join).await,
+        Asked::Report(group) => server.encoded_report((*group).into()).await,
         Asked::DescribeQuorum(_) => server.encoded_quorum().await,
         asked => server.lead(asked).await.map(Answered::from),
     };

@@ -10,9 +10,9 @@ use leat_config::key::Effect;
 use leat_config::{Config, Key, Overrides};
 use leat_metadata::{Image, Outcomes, ProducerIds};
 use leat_protocol::Uuid;
-use leat_storage::{Env, GroupId};
+use leat_storage::{Env, GroupId, Inventory};
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 
 use crate::audit::Audit;
 use crate::doors::Door;
@@ -58,6 +58,9 @@ pub(crate) struct Server {
     pub(crate) deleting: Arc<Deleting>,
     pub(crate) strays: Arc<Strays>,
     pub(crate) ballots: Ballots,
+    pub(crate) inventory: Arc<Mutex<Inventory>>,
+    /// Held while the file of incarnations is written.
+    pub(crate) saving_incarnations: Mutex<()>,
     pub(crate) pool: Pool,
     /// The rate of the copies that are sent to replicas.
     pub(crate) catching_up: Arc<throttle::Shared>,
@@ -90,6 +93,7 @@ pub(crate) struct Parts {
     pub(crate) folder_id: Uuid,
     pub(crate) metadata: Arc<Partition>,
     pub(crate) ballots: Ballots,
+    pub(crate) inventory: Arc<Mutex<Inventory>>,
     pub(crate) pool: Pool,
     pub(crate) strays: Arc<Strays>,
     pub(crate) shard_count: usize,
@@ -98,10 +102,11 @@ pub(crate) struct Parts {
 impl Server {
     pub(crate) fn new(parts: Parts) -> Arc<Server> {
         let Parts { config, cluster_id, peers, env, folder, folder_id, .. } = parts;
-        let Parts { doors, metadata, ballots, pool, strays, shard_count, .. } = parts;
+        let Parts { doors, metadata, ballots, inventory, pool, strays, shard_count, .. } = parts;
         Arc::new(Server {
             node_id: config.node_id,
             cluster_id,
+            failed: peers.failed.clone(),
             peers,
             env,
             folder,
@@ -124,6 +129,8 @@ impl Server {
             deleting: Arc::default(),
             strays,
             ballots,
+            inventory,
+            saving_incarnations: Mutex::default(),
             pool,
             shard_count,
             metrics: Arc::default(),
@@ -131,7 +138,6 @@ impl Server {
             ineffective: Mutex::default(),
             serves: AtomicBool::new(false),
             stopping: watch::Sender::new(false),
-            failed: watch::Sender::new(None),
         })
     }
 
@@ -279,7 +285,17 @@ impl Server {
 
     /// Ends the broker with a reason, because it can't continue correctly.
     pub(crate) fn fail(&self, reason: &str) {
-        tracing::error!(%reason, "the broker can not continue");
-        self.failed.send_replace(Some(reason.to_owned()));
+        self.peers.fail(reason);
+    }
+
+    /// Runs work that blocks on the disk pool; `None` if the pool has stopped.
+    pub(crate) async fn blocking<R: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Server) -> R + Send + 'static,
+    ) -> Option<R> {
+        let (server, (reply, done)) = (self.clone(), oneshot::channel());
+        // The caller may be gone.
+        self.pool.spawn(move || drop(reply.send(work(&server))));
+        done.await.ok()
     }
 }

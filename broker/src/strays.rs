@@ -65,7 +65,7 @@ impl Strays {
         if unknown.is_empty() { Ok(()) } else { self.set_aside(&unknown) }
     }
 
-    fn set_aside(&self, folders: &[String]) -> Result<(), leat_storage::Error> {
+    pub(crate) fn set_aside(&self, folders: &[String]) -> Result<(), leat_storage::Error> {
         let is_whole = self.is_whole.load(Ordering::Acquire);
         self.stored.lock().set_aside(folders, !is_whole, now_ms())?;
         tracing::warn!(

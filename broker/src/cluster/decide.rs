@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use leat_metadata::record::{BrokerJoined, MetadataReplica};
 use leat_metadata::topics::Problem;
 use leat_metadata::{Batch, Image, Kind, Outcome, Outcomes, ProducerIds, Record};
@@ -16,7 +16,7 @@ use super::machine::not_taken;
 use super::{Finish, Plan};
 use crate::clock::now_ms;
 use crate::partition::NOBODY;
-use crate::peers::{self, Asked, Decided, Founder, Join};
+use crate::peers::{self, Answered, Asked, Decided, Founder, Join};
 use crate::server::Server;
 use crate::shard::{ReplicaCommand, Ticket};
 
@@ -25,6 +25,9 @@ const LEADER_PATIENCE: Duration = Duration::from_secs(10);
 
 /// The pause between two attempts to reach a leader.
 pub(super) const LEADER_RETRY: Duration = Duration::from_millis(20);
+
+/// The pause after all such attempts have failed at the start.
+const CATCH_UP_RETRY: Duration = Duration::from_millis(200);
 
 impl Server {
     /// Plans a change with the newest image, commits its records, and completes the
@@ -91,12 +94,28 @@ impl Server {
         ids.take().ok_or(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
     }
 
-    /// Waits until the image has everything that the cluster has committed so far, or the broker stops.
+    /// Waits until the image has everything that the cluster has committed so far, or the broker stops or fails.
     pub(crate) async fn catch_up(&self) {
+        let mut failed = self.failed.subscribe();
+        tokio::select! {
+            () = self.reach_leader() => {}
+            _ = failed.wait_for(Option::is_some) => {}
+        }
+    }
+
+    async fn reach_leader(&self) {
         while !*self.stopping.borrow() {
+            // An outdated log may have more entries than the leader's, and other ones.
+            if self.metadata.is_recovering() {
+                tokio::time::sleep(LEADER_RETRY).await;
+                continue;
+            }
             match self.at_leader(&Asked::Decided(Decided {})).await {
                 Ok(index) => return self.applied_upto(index).await,
-                Err((_, reason)) => tracing::info!(%reason, "waiting for the metadata's leader"),
+                Err((_, reason)) => {
+                    tracing::info!(%reason, "waiting for the metadata's leader");
+                    tokio::time::sleep(CATCH_UP_RETRY).await;
+                }
             }
         }
     }
@@ -137,6 +156,7 @@ impl Server {
             | Asked::Stages(_)
             | Asked::ReadIndex(_)
             | Asked::Term(_)
+            | Asked::Report(_)
             | Asked::EndTransaction(_)
             | Asked::InTransaction(_)
             | Asked::ShareState(_)
@@ -158,18 +178,21 @@ impl Server {
         }
     }
 
-    /// Adds a new node to the cluster. Returns the id of its replica of the metadata.
-    pub(crate) async fn take_in(&self, join: &Join) -> Result<u64, (ErrorCode, String)> {
+    /// Adds a new node to the cluster, or lets a known one return with another data directory; see [`Asked::Join`].
+    pub(crate) async fn take_in(&self, join: &Join) -> Result<Answered, (ErrorCode, String)> {
         let Join { node_id, folder, address } = join.clone();
         let joined = BrokerJoined { node_id, folder, peer: address, founders: self.founders() };
         let refused = |reason: String| (ErrorCode::INVALID_REQUEST, reason);
-        match self.decide_alone(vec![Kind::BrokerJoined(joined).into()]).await?.pop() {
-            Some(Ok(_)) => {}
-            Some(Err(refusal)) => return Err(refused(refusal.to_string())),
-            None => return Err(not_taken()),
-        }
-        let placed = self.image().metadata().replica_on(node_id);
-        placed.map(|replica| replica.id).ok_or_else(|| refused("it has no replica of the metadata".to_owned()))
+        let outcome = self.decide_alone(vec![Kind::BrokerJoined(joined).into()]).await?.pop().ok_or_else(not_taken)?;
+        let image = self.image();
+        let body = match outcome {
+            Ok(_) => Bytes::new(),
+            Err(_) if image.broker(node_id).is_some() => Bytes::from_static(b"replacement"),
+            Err(refusal) => return Err(refused(refusal.to_string())),
+        };
+        let placed = image.metadata().replica_on(node_id);
+        let placed = placed.ok_or_else(|| refused("it has no replica of the metadata".to_owned()))?;
+        Ok(Answered { index: placed.id, body })
     }
 
     /// The metadata group's first voters.

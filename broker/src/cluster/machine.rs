@@ -93,6 +93,7 @@ impl MetadataMachine {
             Kind::TopicConfigChanged(record) => &record.topic_id,
             Kind::PartitionReassigned(record) => &record.topic_id,
             Kind::ReassignmentCompleted(record) => &record.topic_id,
+            Kind::PartitionRecovered(record) => &record.topic_id,
             _ => return None,
         };
         self.image.topic_by_id(Uuid::from_slice(id).ok()?).cloned()
@@ -112,6 +113,17 @@ impl MetadataMachine {
         }
     }
 
+    /// Says on the metadata's leader that a new topic with two replicas is less available than it is in Kafka.
+    fn warn_of_two_replicas(&self, topic: &Topic) {
+        let has_two = topic.partitions.iter().any(|partition| partition.replicas.len() == 2);
+        if has_two && self.server.serves() && self.server.metadata.is_led_here() {
+            tracing::warn!(
+                topic = %topic.name,
+                "a topic has two replicas: both must be up for it to accept writes; three survive the loss of one"
+            );
+        }
+    }
+
     /// Makes this node's partitions follow a record that the image has applied.
     fn follow(&self, kind: &Kind, before: Option<&Arc<Topic>>) {
         self.tell_ineffective(kind);
@@ -119,10 +131,17 @@ impl MetadataMachine {
         match (kind, before) {
             (Kind::TopicCreated(record), _) => {
                 if let Some(topic) = now(&record.name) {
+                    self.warn_of_two_replicas(&topic);
                     self.place(&topic);
                 }
             }
-            (Kind::PartitionsAdded(_) | Kind::PartitionReassigned(_) | Kind::ReassignmentCompleted(_), Some(topic)) => {
+            (
+                Kind::PartitionsAdded(_)
+                | Kind::PartitionReassigned(_)
+                | Kind::ReassignmentCompleted(_)
+                | Kind::PartitionRecovered(_),
+                Some(topic),
+            ) => {
                 if let Some(topic) = now(&topic.name) {
                     self.place(&topic);
                 }
@@ -166,7 +185,8 @@ impl MetadataMachine {
                 (Some(known), Some(own)) if known.replica_id == own.id => (Some(known), None),
                 (known, _) => (None, known),
             };
-            moved.extend(ended);
+            let state = if decided.recovery.is_some() { partition::State::Retired } else { partition::State::Moved };
+            moved.extend(ended.map(|ended| (ended, state)));
             if let Some(kept) = kept.as_ref().filter(|kept| *kept.placement() != *decided) {
                 kept.set_placement(decided.clone());
                 server.shard(kept).send(Command::Placed { partition: kept.clone() });
@@ -185,7 +205,7 @@ impl MetadataMachine {
                 Some(Arc::new(Partition::new(place, config.clone())))
             }));
         }
-        moved.iter().for_each(|partition| self.end(partition, partition::State::Moved));
+        moved.iter().for_each(|(partition, state)| self.end(partition, *state));
         let partitions: partition::Topic = placed.into();
         server.partitions.insert(topic.id, partitions.clone());
         if server.is_caught_up() {
@@ -206,10 +226,13 @@ impl MetadataMachine {
     /// name may belong to a later replica: then `strays` decides about it.
     fn end(&self, partition: &Arc<Partition>, state: partition::State) {
         if !self.server.is_caught_up() {
-            return self.server.strays.ended(partition);
+            if state != partition::State::Retired {
+                self.server.strays.ended(partition);
+            }
+            return;
         }
         self.server.peers.observed.follow(partition.group);
-        self.server.deleting.begin(partition.folder());
+        self.server.deleting.begin(partition);
         partition.set_state(state);
         self.server.shard(partition).send(Command::Delete { partition: partition.clone() });
     }

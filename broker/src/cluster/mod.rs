@@ -5,11 +5,14 @@
 //!   machine     the log's records -> the image, and the replicas that this node holds
 //!   topics      creates and deletes topics for SQL
 //!   repair      replaces brokers that do not come back
+//!   internal    adds replicas to the coordinators' topics as the cluster grows
+//!   unclean     continues a partition that has lost its majority
 //!   read_index  up to where a partition must be read to miss nothing
 //!   seed, quorum, waiting, shards
 //! ```
 
 mod decide;
+mod internal;
 mod machine;
 mod plan;
 mod quorum;
@@ -18,6 +21,7 @@ mod repair;
 mod seed;
 mod shards;
 mod topics;
+mod unclean;
 mod waiting;
 
 use std::sync::Arc;

@@ -76,7 +76,9 @@ impl Server {
     /// The newest term that this node's replica of a partition knows of.
     pub(crate) async fn term_of(&self, group: GroupId) -> Result<u64, Refused> {
         let partition = self.partition_of(group).ok_or_else(not_led)?;
-        self.shard(&partition).inspect(&partition, Replica::newest_term).await.ok_or_else(not_led)
+        // A replica that recovers may have forgotten a later term.
+        let term = |replica: &Replica<Ticket>| (!replica.is_recovering()).then(|| replica.newest_term());
+        self.shard(&partition).inspect(&partition, term).await.flatten().ok_or_else(not_led)
     }
 }
 

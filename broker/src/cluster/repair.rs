@@ -13,6 +13,7 @@ use leat_protocol::Uuid;
 use leat_storage::GroupId;
 use tokio::sync::watch;
 
+use super::internal::{self, Drained};
 use crate::peers::{Alive, Observation};
 use crate::server::Server;
 
@@ -22,12 +23,13 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A broker that is missing for longer does not become a voter on the metadata.
 const DOWN_AFTER: Duration = Duration::from_secs(3);
 
-/// Partitions that may move at the same time, including those that an administrator moves.
+/// Partitions that may move at the same time, including those that an administrator moves. Moves that cannot
+/// proceed do not count.
 const MOVES_MAX: usize = 10;
 
 /// Checks regularly, until told to stop.
 pub(crate) async fn run(server: Arc<Server>, mut stop: watch::Receiver<bool>) {
-    let mut absent = Absent::default();
+    let (mut absent, mut drained) = (Absent::default(), Drained::default());
     loop {
         tokio::select! {
             () = tokio::time::sleep(LOOK_EVERY) => {}
@@ -35,6 +37,7 @@ pub(crate) async fn run(server: Arc<Server>, mut stop: watch::Receiver<bool>) {
         }
         let (image, alive) = (server.image(), server.peers.alive());
         absent.look(&image, &alive);
+        drained.follow(&image);
         let after = Duration::from_millis(server.config().leat_replica_repair_after_ms);
         let gone = if after.is_zero() { Vec::new() } else { absent.gone(after) };
         if !server.metadata.is_settled() {
@@ -45,10 +48,24 @@ pub(crate) async fn run(server: Arc<Server>, mut stop: watch::Receiver<bool>) {
             tracing::info!(?down, ?gone, "changing the voters on the metadata");
             server.change_quietly(|image| elect(image, &down, &gone).into_iter().collect()).await;
         }
+        let writable = server.peers.writable();
+        let has_leader = |group: GroupId| server.leader_of(group).is_some();
+        let grow = |image: &Image, count: usize| {
+            internal::grow(image, &server.config(), &writable, &drained, count, has_leader)
+        };
+        if !grow(&image, 1).is_empty() {
+            let plan = |image: &Image| {
+                let records = grow(image, MOVES_MAX.saturating_sub(moves(image, &writable, has_leader)));
+                if !records.is_empty() {
+                    tracing::info!(partitions = records.len(), "adding replicas to internal topics");
+                }
+                records
+            };
+            server.change_quietly(plan).await;
+        }
         if gone.is_empty() {
             continue;
         }
-        let writable = server.peers.writable();
         let plan = |image: &Image| {
             let records = plan(image, &writable, &gone, |group| server.leader_of(group));
             if !records.is_empty() {
@@ -83,6 +100,9 @@ impl Absent {
 /// Changes the voters on the metadata, if others than the present ones should vote.
 fn elect(image: &Image, down: &[i32], gone: &[i32]) -> Option<Record> {
     let metadata = image.metadata();
+    // A change of voters waits for a majority of the new ones. If that is down, others must take its place at once.
+    let votes_up = metadata.replicas.iter().filter(|replica| !down.contains(&replica.node_id)).count();
+    let gone = if metadata.change.is_some() && votes_up * 2 <= metadata.replicas.len() { down } else { gone };
     let nodes = metadata.electorate(|node| !down.contains(&node), |node| gone.contains(&node));
     let votes = |replica: &Replica| nodes.contains(&replica.node_id);
     if nodes.len() == metadata.replicas.len() && metadata.replicas.iter().all(votes) {
@@ -90,6 +110,17 @@ fn elect(image: &Image, down: &[i32], gone: &[i32]) -> Option<Record> {
     }
     let (topic_id, target) = (Uuid::nil().as_bytes().to_vec(), Some(Placement { nodes }));
     Some(Kind::PartitionReassigned(PartitionReassigned { topic_id, partition: 0, target }).into())
+}
+
+/// The number of partitions that move and can proceed: they have a leader, and all their new brokers are up.
+fn moves(image: &Image, alive: &Alive, has_leader: impl Fn(GroupId) -> bool) -> usize {
+    let proceeds = |topic: &Topic, index: i32, partition: &Partition| {
+        partition.change.is_some()
+            && partition.replicas.iter().all(|replica| alive.contains_key(&replica.node_id))
+            && has_leader(GroupId { topic_id: topic.id, partition: index })
+    };
+    let of = |topic: &Topic| (0..).zip(&topic.partitions).filter(|(index, it)| proceeds(topic, *index, it)).count();
+    image.topics().map(|topic| of(topic)).sum()
 }
 
 /// Replaces lost brokers in the next few partitions.
@@ -106,12 +137,13 @@ fn plan(image: &Image, alive: &Alive, gone: &[i32], leader_of: impl Fn(GroupId) 
             .flat_map(|topic| (0..).zip(&topic.partitions).map(move |(index, partition)| (&**topic, index, partition)))
     };
     let lacks = |partition: &Partition| partition.replicas.iter().any(|replica| is_gone(replica.node_id));
-    let under_way = partitions().filter(|(_, _, partition)| partition.change.is_some() && !lacks(partition)).count();
+    let under_way = moves(image, alive, |group| leader_of(group).is_some());
     let can_be_mended = |(topic, index, partition): &(&Topic, i32, &Partition)| {
         let held = partition.replicas.iter().filter(|replica| lives(replica.node_id)).count();
         // If the partition's leader has the lost broker in sync, only this node has lost it.
         let is_missed = |told: Observation| !told.in_sync.iter().any(|node| is_gone(*node));
         lacks(partition)
+            && partition.has_majority(lives)
             && held < living
             && leader_of(GroupId { topic_id: topic.id, partition: *index }).is_some_and(is_missed)
     };

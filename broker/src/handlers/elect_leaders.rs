@@ -1,12 +1,11 @@
-//! ElectLeaders: a partition's leader hands over to the preferred leader.
-//!
-//! There is never an election among replicas that lack committed records, because it would lose these. A client that asks for one gets the answer
-//! that it is not needed, or that no replica may lead.
+//! ElectLeaders: a partition's leader hands over to the preferred leader, or a partition that has lost its majority is
+//! recovered by force, which is Kafka's unclean election.
 
 use std::time::Duration;
 
-use leat_metadata::Topic;
+use leat_metadata::{Kind, Topic};
 use leat_protocol::ErrorCode;
+use leat_protocol::messages::elect_leaders::{ALLOW_EMPTY, DRY_RUN, PREFERRED, UNCLEAN};
 use leat_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult};
 use leat_storage::GroupId;
 use tokio::time::{Instant, sleep};
@@ -15,10 +14,6 @@ use super::admin::PARTITIONS_NAMED_MAX;
 use super::context::Context;
 use crate::peers::Asked;
 use crate::server::Server;
-
-/// Kafka's number of an election of the preferred leader, and of any replica.
-const PREFERRED: i8 = 0;
-const UNCLEAN: i8 = 1;
 
 /// The longest wait for a handover, whatever the client asks for.
 const HANDOVER_MAX: Duration = Duration::from_secs(5);
@@ -31,7 +26,7 @@ pub(super) async fn handle(context: &Context, request: ElectLeadersRequest, _ver
     let deadline = Instant::now() + patience;
     let kind = request.election_type;
     let named = request.topic_partitions.iter().flatten().map(|topic| topic.partitions.len()).sum::<usize>();
-    if (kind != PREFERRED && kind != UNCLEAN) || named > PARTITIONS_NAMED_MAX {
+    if (kind != PREFERRED && kind & !(DRY_RUN | ALLOW_EMPTY) != UNCLEAN) || named > PARTITIONS_NAMED_MAX {
         return ElectLeadersResponse { error_code: ErrorCode::INVALID_REQUEST, ..ElectLeadersResponse::default() };
     }
     let server = &context.server;
@@ -74,27 +69,56 @@ async fn elect_all(
 ) -> Vec<PartitionResult> {
     let mut results = Vec::new();
     for partition in partitions {
-        let asked = ask(server, topic, partition, kind).await;
+        let asked = match kind {
+            PREFERRED => ask(server, topic, partition).await.map(|leader| (Some(leader), None)),
+            _ => recover(server, topic, partition, kind).await,
+        };
         results.push((partition, asked));
     }
     let mut finished = Vec::new();
     for (partition_id, asked) in results {
         let ended = match asked {
-            Ok(preferred) => {
-                wait(server, GroupId { topic_id: topic.id, partition: partition_id }, preferred, deadline).await
+            Ok((None, summary)) => Ok(summary),
+            Ok((Some(leader), summary)) => {
+                let group = GroupId { topic_id: topic.id, partition: partition_id };
+                let waited = wait(server, group, leader, deadline).await;
+                // A forced recovery is decided, however long it takes.
+                if summary.is_some() { Ok(summary) } else { waited.map(|()| None) }
             }
             Err(refused) => Err(refused),
         };
         finished.push(match ended {
-            Ok(()) => PartitionResult { partition_id, ..PartitionResult::default() },
+            Ok(summary) => {
+                PartitionResult { partition_id, error_code: ErrorCode::NONE, error_message: summary.map(Into::into) }
+            }
             Err((error_code, text)) => PartitionResult { partition_id, error_code, error_message: Some(text.into()) },
         });
     }
     finished
 }
 
+/// Recovers a partition by force. Returns the node that will lead, unless this is a dry run, and what is lost.
+async fn recover(
+    server: &Server,
+    topic: &Topic,
+    partition: i32,
+    kind: i8,
+) -> Result<(Option<i32>, Option<String>), (ErrorCode, String)> {
+    let plan = server.plan_recovery(topic, partition, kind & ALLOW_EMPTY != 0).await?;
+    if kind & DRY_RUN != 0 {
+        return Ok((None, Some(plan.summary)));
+    }
+    let leader = plan.record.node_id;
+    if let Some(Err(refusal)) = server.decide_alone(vec![Kind::PartitionRecovered(plan.record).into()]).await?.pop() {
+        return Err((refusal.error_code(), refusal.to_string()));
+    }
+    server.metrics.unclean_elections.inc();
+    tracing::warn!(topic = %topic.name, partition, summary = %plan.summary, "recovered a partition by force");
+    Ok((Some(leader), Some(plan.summary)))
+}
+
 /// Asks the leader to hand over. Returns the node that should lead.
-async fn ask(server: &Server, topic: &Topic, partition: i32, kind: i8) -> Result<i32, (ErrorCode, String)> {
+async fn ask(server: &Server, topic: &Topic, partition: i32) -> Result<i32, (ErrorCode, String)> {
     let told = |code: ErrorCode| (code, code.message().to_owned());
     let placed = topic.partition(partition).ok_or_else(|| told(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?;
     let group = GroupId { topic_id: topic.id, partition };
@@ -102,7 +126,7 @@ async fn ask(server: &Server, topic: &Topic, partition: i32, kind: i8) -> Result
     let leader = server.leader_of(group);
     let preferred = placed.replicas.first().map(|first| first.node_id);
     match (leader, preferred) {
-        (Some(leader), Some(preferred)) if kind == PREFERRED && leader.leader != preferred => {
+        (Some(leader), Some(preferred)) if leader.leader != preferred => {
             if !alive.contains_key(&preferred) || !leader.in_sync.contains(&preferred) {
                 return Err(told(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE));
             }
@@ -110,11 +134,6 @@ async fn ask(server: &Server, topic: &Topic, partition: i32, kind: i8) -> Result
             Ok(preferred)
         }
         (Some(_), _) => Err(told(ErrorCode::ELECTION_NOT_NEEDED)),
-        (None, _) if kind == UNCLEAN => {
-            let text =
-                "No majority of its replicas is there, and an election without one would lose records.".to_owned();
-            Err((ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE, text))
-        }
         (None, _) => Err(told(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE)),
     }
 }

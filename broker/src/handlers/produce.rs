@@ -243,7 +243,7 @@ fn writable(context: &Context, named: &Named, index: i32, acks: i16) -> Result<A
     }
     match partition.state() {
         State::Open | State::Closed => {}
-        State::Moved => return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into()),
+        State::Moved | State::Retired => return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER.into()),
         State::Deleted => return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.into()),
         State::Offline => {
             let reason = partition.offline_reason().map_or_else(String::new, |reason| reason.to_string());
@@ -404,6 +404,6 @@ fn not_served(partition: &Partition) -> Refusal {
             Refusal::new(ErrorCode::KAFKA_STORAGE_ERROR, reason)
         }
         State::Deleted => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.into(),
-        State::Open | State::Closed | State::Moved => ErrorCode::NOT_LEADER_OR_FOLLOWER.into(),
+        State::Open | State::Closed | State::Moved | State::Retired => ErrorCode::NOT_LEADER_OR_FOLLOWER.into(),
     }
 }

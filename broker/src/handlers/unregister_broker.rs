@@ -5,12 +5,14 @@
 
 use std::time::Duration;
 
+use leat_metadata::Image;
 use leat_metadata::record::{BrokerUnregistered, Kind};
 use leat_protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 use leat_protocol::{ErrorCode, Str};
 
 use super::context::Context;
 use crate::cluster::{Finish, Plan};
+use crate::peers::Alive;
 
 /// How long the answer waits until the metadata has only the remaining voters.
 const SETTLED_PATIENCE: Duration = Duration::from_secs(5);
@@ -28,10 +30,31 @@ pub(super) async fn handle(
 ) -> UnregisterBrokerResponse {
     let server = &context.server;
     let record = BrokerUnregistered { node_id: request.broker_id, founders: server.founders() };
-    let mut response: UnregisterBrokerResponse = server.change(|_| Plan::of(Kind::BrokerUnregistered(record))).await;
+    let mut response = server.change(|image| plan(image, record, &server.peers.alive())).await;
     if !response.error_code.is_err() {
         server.metadata_settled(SETTLED_PATIENCE).await;
     }
     response.throttle_time_ms = context.throttle_ms();
     response
+}
+
+/// Refuses if the brokers that would vote on the metadata afterwards have no live majority: an unregistration cannot be
+/// taken back.
+fn plan(image: &Image, record: BrokerUnregistered, alive: &Alive) -> Plan<UnregisterBrokerResponse> {
+    let (node_id, record) = (record.node_id, Kind::BrokerUnregistered(record));
+    let mut after = image.clone();
+    if after.apply(&record.clone().into()).is_err() {
+        return Plan::of(record);
+    }
+    let voters = after.metadata().replicas.iter().map(|replica| replica.node_id);
+    let (up, down): (Vec<i32>, Vec<i32>) = voters.partition(|node| alive.contains_key(node));
+    if up.len() > down.len() {
+        return Plan::of(record);
+    }
+    let reason = format!(
+        "Without broker {node_id} the metadata would have no live majority: brokers {down:?} are down. Start them, or \
+         unregister them first."
+    );
+    let (error_code, error_message) = (ErrorCode::INVALID_REQUEST, Some(reason.into()));
+    Plan::new(UnregisterBrokerResponse { error_code, error_message, ..UnregisterBrokerResponse::default() })
 }

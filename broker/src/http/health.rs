@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::recovery::waiting;
 use crate::server::Server;
 use crate::watchdog;
 
@@ -24,7 +25,7 @@ pub(super) async fn alive(server: &Server) -> Result<(), String> {
 }
 
 /// Checks that the broker accepts and serves clients.
-pub(super) fn ready(server: &Server) -> Result<(), String> {
+pub(super) async fn ready(server: &Server) -> Result<(), String> {
     if let Some(reason) = server.failed.borrow().clone() {
         return Err(reason);
     }
@@ -32,6 +33,11 @@ pub(super) fn ready(server: &Server) -> Result<(), String> {
         return Err("the broker is stopping".to_owned());
     }
     if !server.serves() {
+        if server.metadata.is_recovering()
+            && let Some(reason) = waiting::reason(server, &server.metadata).await
+        {
+            return Err(format!("the broker's metadata may be outdated: {reason}"));
+        }
         return Err("the broker is starting: its metadata is not loaded yet".to_owned());
     }
     Ok(())

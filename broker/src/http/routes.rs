@@ -45,7 +45,7 @@ pub(super) async fn answer(
     match path.as_str() {
         "/metrics" => text(StatusCode::OK, prometheus::TEXT_FORMAT, scrape::text(services).await),
         "/healthz" => told(health::alive(&services.server).await),
-        "/readyz" => told(health::ready(&services.server)),
+        "/readyz" => told(health::ready(&services.server).await),
         _ => {
             let server = &services.server;
             if !may_use_sql(&server.config(), &server.image(), asker.client()) {

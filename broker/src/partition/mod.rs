@@ -41,6 +41,8 @@ pub(crate) enum State {
     Deleted,
     /// It has moved to other nodes.
     Moved,
+    /// A forced recovery has continued without it. Its log may have records that no other has.
+    Retired,
 }
 
 /// Replicas that may be remembered without being in the placement.
@@ -96,6 +98,7 @@ pub(crate) struct Partition {
     leadership: AtomicU64,
     settled: AtomicBool,
     disk_full: AtomicBool,
+    recovering: AtomicBool,
     reader: ArcSwapOption<LogReader>,
     /// Whether the log may have lacked records when it was opened.
     was_cut: AtomicBool,
@@ -133,6 +136,7 @@ impl Partition {
             leadership: AtomicU64::new(pack(leader, leader_epoch)),
             settled: AtomicBool::new(leader == node_id),
             disk_full: AtomicBool::new(false),
+            recovering: AtomicBool::new(false),
             reader: ArcSwapOption::empty(),
             was_cut: AtomicBool::new(false),
             generation: AtomicU64::new(0),
@@ -165,13 +169,14 @@ impl Partition {
             1 => State::Open,
             2 => State::Offline,
             3 => State::Deleted,
-            _ => State::Moved,
+            4 => State::Moved,
+            _ => State::Retired,
         }
     }
 
     /// Whether this node no longer has the partition.
     pub(crate) fn is_gone(&self) -> bool {
-        matches!(self.state(), State::Deleted | State::Moved)
+        matches!(self.state(), State::Deleted | State::Moved | State::Retired)
     }
 
     pub(crate) fn set_state(&self, state: State) {
@@ -325,6 +330,23 @@ impl Partition {
     /// Returns whether this has changed.
     pub(crate) fn set_disk_full(&self, full: bool) -> bool {
         self.disk_full.swap(full, Ordering::AcqRel) != full
+    }
+
+    /// Whether the replica may have lost something that it had acknowledged, and has not caught up yet.
+    pub(crate) fn is_recovering(&self) -> bool {
+        self.recovering.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_recovering(&self, recovering: bool) {
+        self.recovering.store(recovering, Ordering::Release);
+    }
+
+    /// Takes back everything that was published of a log that is set aside. The partition must be closed.
+    pub(crate) fn forget_log(&self) {
+        self.reader.store(None);
+        self.high_watermark.store(0, Ordering::Release);
+        self.log_start.store(0, Ordering::Release);
+        self.applied.store(0, Ordering::Release);
     }
 
     /// The log; `None` if nothing was ever written.

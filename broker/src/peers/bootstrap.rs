@@ -4,6 +4,9 @@
 //! all have answered and none belongs to a cluster, the node with the lowest id founds one, with all of them as the first voters of the
 //! metadata group; the others learn of it when they ask again. So nobody founds a second cluster while members of the first are
 //! unreachable. A node that is not a founder asks a member to add it.
+//!
+//! An empty data directory can take a node id that the cluster knows. Nobody can tell a founder's first directory from a later one, so each
+//! of these directories begins as one that has lost all its votes.
 
 use std::io;
 use std::path::Path;
@@ -17,12 +20,11 @@ use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use uuid::Uuid;
 
-use super::CALL_MAX;
-use super::control;
 use super::encryption::Encryption;
 use super::frame::STRANGER_BYTES_MAX;
 use super::handshake::{self, Me, PeerConnection};
 use super::wire::{self, Asked, Body, Call, Frame, Join, Purpose, Reply, Welcome};
+use super::{CALL_MAX, control, duplicate};
 use crate::error::Error;
 
 /// The pause before all addresses are asked again.
@@ -34,11 +36,22 @@ const JOINING: u64 = 0;
 /// The shortest time between two log lines about brokers that do not answer.
 const SAY: Duration = Duration::from_secs(5);
 
+/// How long a node listens before it founds a cluster. Members of a cluster that it was in before connect more often than that.
+const LISTEN_BEFORE_FOUNDING: Duration = Duration::from_millis(1200);
+
 /// The cluster that a node belongs to, and how it was founded.
 #[derive(Debug, Clone)]
 pub(crate) struct Membership {
     pub(crate) cluster_id: String,
     pub(crate) founding: Founding,
+    /// The node may have had another data directory in this cluster.
+    pub(crate) is_replacement: bool,
+}
+
+impl Membership {
+    fn is_new_cluster(&self) -> bool {
+        !self.is_replacement && self.founding.replica_id != JOINING
+    }
 }
 
 /// What a node knows when it looks for its cluster.
@@ -66,29 +79,43 @@ pub(crate) fn find(
     let folder_id = known.as_ref().map_or_else(Uuid::new_v4, |known| known.folder_id);
     if let Some(cluster_id) = DataDir::cluster_id_of(env, folder)? {
         // A folder from a release without clusters has this node as its only founder.
-        let founding = known.unwrap_or_else(|| alone(seeking));
-        founding.save(env, folder)?;
-        return Ok(Membership { cluster_id, founding });
+        let founding = match known {
+            Some(known) => known,
+            None if seeking.seeds.iter().any(|seed| *seed != seeking.address) => {
+                return Err(Error::Failed(format!(
+                    "the file {} is missing, so this broker does not know its place in the cluster: restore the file, or \
+                     start with an empty data directory to copy everything from the other brokers",
+                    folder.join("cluster").display()
+                )));
+            }
+            None => {
+                let founding = alone(seeking);
+                founding.save(env, folder)?;
+                founding
+            }
+        };
+        return Ok(Membership { cluster_id, founding, is_replacement: false });
     }
-    let membership = match listener {
+    let mut membership = match listener {
         Some(listener) if !seeking.seeds.is_empty() => {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let listener = listener.try_clone()?;
-            let seek = || {
-                let seeking = async {
-                    let listener = TcpListener::from_std(listener)?;
-                    seek(seeking, folder_id, &listener, |founding| founding.save(env, folder)).await
-                };
-                runtime.block_on(seeking)
-            };
-            // On a thread of its own, since the caller may be inside a runtime.
-            let ended = std::thread::scope(|scope| scope.spawn(seek).join());
-            ended.unwrap_or_else(|_| Err(io::Error::other("a thread ended in a panic").into()))?
+            block_on(async || {
+                let listener = TcpListener::from_std(listener)?;
+                seek(seeking, folder_id, &listener, |founding| founding.save(env, folder)).await
+            })??
         }
-        _ => Membership { cluster_id: new_cluster_id(), founding: alone(seeking) },
+        _ => Membership { cluster_id: new_cluster_id(), founding: alone(seeking), is_replacement: false },
     };
+    // The file `meta` may be missing because it was deleted.
+    membership.is_replacement |= known.is_some_and(|known| known.replica_id != JOINING);
     membership.founding.save(env, folder)?;
     Ok(membership)
+}
+
+/// Runs network calls on a thread of their own, since the caller may be inside a runtime.
+pub(super) fn block_on<T: Send>(calls: impl AsyncFnOnce() -> T + Send) -> io::Result<T> {
+    let run = || Ok(tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(calls()));
+    std::thread::scope(|scope| scope.spawn(run).join()).map_err(|_| io::Error::other("a thread ended in a panic"))?
 }
 
 fn alone(seeking: &Seeking<'_>) -> Founding {
@@ -115,16 +142,22 @@ async fn seek(
         clustered: true,
         levels: SPOKEN,
         level: Arc::default(),
+        witness: Arc::default(),
+        liveness: Arc::default(),
     };
     let me = Arc::new(me);
     let refusal = Mutex::new(None);
+    let (begun, member) = (tokio::time::Instant::now(), Arc::new(Mutex::new(None)));
     let answering = async {
         loop {
             let Ok((stream, _)) = listener.accept().await else { continue };
-            let me = me.clone();
+            let (me, member) = (me.clone(), member.clone());
             tokio::spawn(async move {
                 // A broker that gets no answer asks again.
-                let _ = handshake::receive(stream, &me, |_| Ok(None)).await;
+                let visitor = handshake::receive(stream, &me, |_| Ok(None)).await;
+                if let Some(visitor) = visitor.ok().filter(|visitor| !visitor.cluster_id.is_empty()) {
+                    *member.lock() = Some((visitor.cluster_id, visitor.address));
+                }
             });
         }
     };
@@ -132,7 +165,14 @@ async fn seek(
         let mut said = tokio::time::Instant::now();
         loop {
             let round = ask_all(seeking, &me).await;
-            if let Some(membership) = decide(seeking, folder_id, round.as_slice())? {
+            let is_early = |it: &Membership| it.is_new_cluster() && begun.elapsed() < LISTEN_BEFORE_FOUNDING;
+            if let Some(membership) = decide(seeking, folder_id, round.as_slice())?.filter(|it| !is_early(it)) {
+                if let Some((cluster, address)) = member.lock().clone().filter(|_| membership.is_new_cluster()) {
+                    return Err(Error::Failed(format!(
+                        "the broker at {address} expects a member of cluster {cluster} here, so this broker founds no \
+                         second cluster: add {address} to leat.cluster (--cluster) to rejoin"
+                    )));
+                }
                 if membership.founding.replica_id != JOINING {
                     return Ok(membership);
                 }
@@ -164,6 +204,11 @@ async fn ask_all(seeking: &Seeking<'_>, me: &Me) -> Vec<io::Result<Welcome>> {
 
 /// Decides by the answers. `None` if all addresses have to be asked again.
 fn decide(seeking: &Seeking<'_>, folder_id: Uuid, round: &[io::Result<Welcome>]) -> Result<Option<Membership>, Error> {
+    if let Some(error) =
+        round.iter().filter_map(|response| response.as_ref().err()).find(|it| duplicate::is_duplicate(it))
+    {
+        return Err(Error::Failed(error.to_string()));
+    }
     let answered = || round.iter().filter_map(|answer| answer.as_ref().ok());
     if let Some(member) = answered().find(|welcome| !welcome.cluster_id.is_empty()) {
         return join(seeking, folder_id, member).map(Some);
@@ -188,7 +233,7 @@ fn decide(seeking: &Seeking<'_>, folder_id: Uuid, round: &[io::Result<Welcome>])
         .map(|((node_id, address), replica_id)| Founder { node_id, replica_id, address: address.clone() })
         .collect();
     let founding = Founding { folder_id, replica_id: 1, founders };
-    Ok(Some(Membership { cluster_id: new_cluster_id(), founding }))
+    Ok(Some(Membership { cluster_id: new_cluster_id(), founding, is_replacement: false }))
 }
 
 /// Asks one member after another to add this node, until one has.
@@ -199,6 +244,7 @@ async fn be_taken_in(seeking: &Seeking<'_>, me: &Me, mut membership: Membership)
         match ask_to_join(seed, me, &asked).await {
             Ok(reply) if reply.error_code == i32::from(ErrorCode::NONE.0) => {
                 membership.founding.replica_id = reply.index;
+                membership.is_replacement = !reply.body.is_empty();
                 return Ok(membership);
             }
             Ok(reply) if reply.error_code == i32::from(ErrorCode::INVALID_REQUEST.0) => {
@@ -248,17 +294,9 @@ fn join(seeking: &Seeking<'_>, folder_id: Uuid, member: &Welcome) -> Result<Memb
             member.cluster_id
         )));
     }
-    if !member.registered.is_empty() && (own.is_some() || member.registered != folder_id.as_bytes()) {
-        return Err(Error::Failed(format!(
-            "node {node} is in cluster {} with another data folder. An empty folder can not replace it under the same \
-             node.id, because it lacks the votes and records that the node has acknowledged. Start it under a new \
-             node.id: the cluster moves the old node's replicas to live brokers after leat.replica.repair.after.ms",
-            member.cluster_id
-        )));
-    }
     let replica_id = own.map_or(JOINING, |own| own.replica_id);
     let founding = Founding { folder_id, replica_id, founders };
-    Ok(Membership { cluster_id: member.cluster_id.clone(), founding })
+    Ok(Membership { cluster_id: member.cluster_id.clone(), founding, is_replacement: replica_id != JOINING })
 }
 
 fn tell(seeking: &Seeking<'_>, round: &[io::Result<Welcome>], before: &Mutex<Option<String>>) {
@@ -336,10 +374,8 @@ mod tests {
         assert_eq!((joined.cluster_id.as_str(), joined.founding.replica_id), ("c", 2));
         let later = decide(&seeking(3, &seeds), Uuid::nil(), &round()).unwrap().unwrap();
         assert_eq!(later.founding.replica_id, JOINING, "not a founder");
-        let registered = Welcome { registered: vec![1; 16], ..member };
-        assert!(
-            decide(&seeking(2, &seeds), Uuid::nil(), &[Ok(registered)]).is_err(),
-            "an empty folder does not take a used place"
-        );
+        assert!(joined.is_replacement, "nobody knows whether a founder had another directory");
+        let removed = Welcome { registered: wire::TAKEN_OUT.as_bytes().to_vec(), ..member };
+        assert!(decide(&seeking(2, &seeds), Uuid::nil(), &[Ok(removed)]).is_err());
     }
 }

@@ -11,6 +11,7 @@ use prost::Message;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
+use super::duplicate;
 use super::frame::{BYTES_MAX, FrameReader, Outgoing};
 use super::handshake::{self, PeerConnection};
 use super::observed::Observation;
@@ -49,7 +50,8 @@ pub(super) async fn run(peers: Arc<Peers>, node: i32) {
             Ok((known, _)) => {
                 tracing::warn!(node, %address, found = known.node_id, "found another node at this node's address");
             }
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            Err(error) if error.kind() == duplicate::REPORTED => return peers.fail(&format!("node {node}: {error}")),
+            Err(error) if matches!(error.kind(), io::ErrorKind::PermissionDenied | duplicate::MET) => {
                 tracing::warn!(node, %address, %error, "a broker refused the connection");
             }
             Err(error) => tracing::debug!(node, %address, %error, "a broker can not be reached"),
@@ -59,18 +61,19 @@ pub(super) async fn run(peers: Arc<Peers>, node: i32) {
         if !is_there {
             peers.addresses.lock().lose(node, &address);
             // If a host is down, it must not delay the next attempt.
-            let _ = timeout(RECONNECT_MAX, look_around(&peers)).await;
+            let _ = timeout(RECONNECT_MAX, look_around(&peers, &address)).await;
         }
         sleep(wait).await;
         wait = (wait * 2).min(RECONNECT_MAX);
     }
 }
 
-/// Asks which brokers are at the configured addresses, except at those of live brokers: all others may have moved since they registered.
-async fn look_around(peers: &Peers) {
+/// Asks which brokers are at the configured addresses, except at those of live brokers: all others may have moved since they registered. Also
+/// asks at the address that has failed: a broker there that has lost its data learns by this that it must not found a cluster.
+async fn look_around(peers: &Peers, failed: &String) {
     let alive: Vec<String> = peers.alive().keys().filter_map(|&node| peers.address(node)).collect();
     let seeds = peers.me.seeds.iter().filter(|seed| **seed != peers.me.address && !alive.contains(seed));
-    let asking = seeds.map(async |seed| {
+    let asking = seeds.filter(|seed| *seed != failed).chain([failed]).map(async |seed| {
         if let Ok((_, welcome)) = handshake::connect(seed, &peers.me, Purpose::Ask, 0).await
             && welcome.cluster_id == peers.me.cluster_id
         {
@@ -81,7 +84,8 @@ async fn look_around(peers: &Peers) {
 }
 
 async fn serve(peers: &Peers, known: PeerConnection, calls: &mut mpsc::UnboundedReceiver<Asking>) -> io::Result<()> {
-    let PeerConnection { reader, mut writer, .. } = known;
+    let PeerConnection { reader, mut writer, node_id, incarnation } = known;
+    let is_replaced = peers.watch_process(node_id);
     let mut pings = interval(PING_EVERY);
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (mut told, mut next_call) = (0, 0);
@@ -105,6 +109,9 @@ async fn serve(peers: &Peers, known: PeerConnection, calls: &mut mpsc::Unbounded
         }
         tokio::select! {
             _ = pings.tick() => {
+                if is_replaced(incarnation) {
+                    return Err(io::Error::other("another process has taken the node's place"));
+                }
                 if peers.is_silent() {
                     continue;
                 }

@@ -11,15 +11,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use hmac::{Hmac, Mac as _};
 use leat_metadata::Levels;
+use leat_replica::peers::Liveness;
+use parking_lot::Mutex;
 use rustix::net::sockopt;
 use sha2::Sha256;
 use tokio::net::TcpStream;
 use uuid::Uuid;
 
+use super::duplicate;
 use super::encryption::Encryption;
 use super::frame::{FrameReader, Outgoing, STRANGER_BYTES_MAX};
 use super::socket::{Reader, Socket, Writer};
 use super::wire::{self, Founder, Hello, Proof, Purpose, Welcome};
+use super::witness::Witness;
 
 /// A connection is closed if its handshake takes longer.
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
@@ -45,6 +49,8 @@ pub(crate) struct Me {
     pub(crate) levels: Levels,
     /// The cluster's feature level in this node's metadata; 0 while it is unknown.
     pub(crate) level: Arc<AtomicU32>,
+    pub(crate) witness: Arc<Witness>,
+    pub(crate) liveness: Arc<Mutex<Liveness>>,
 }
 
 impl Me {
@@ -120,9 +126,14 @@ async fn introduce(
         shard: u32::try_from(shard).unwrap_or(0),
         nonce: nonce(),
         address: me.address.clone(),
+        seen: me.witness.others(),
     };
     Outgoing::message(&hello).write(&mut writer).await?;
     let welcome: Welcome = reader.message(STRANGER_BYTES_MAX).await?;
+    if welcome.is_duplicate && proves(&me.secret, Side::Server, &hello, &welcome, &welcome.proof) {
+        let kind = if welcome.node_id == me.node_id { duplicate::MET } else { duplicate::REPORTED };
+        return Err(io::Error::new(kind, welcome.refusal));
+    }
     if !welcome.refusal.is_empty() {
         return Err(refused(welcome.refusal));
     }
@@ -131,6 +142,7 @@ async fn introduce(
     if !proves(&me.secret, Side::Server, &hello, &welcome, &welcome.proof) {
         return Err(refused(format!("node {} does not know the cluster's secret (leat.peer.secret)", welcome.node_id)));
     }
+    me.witness.check(me.node_id, welcome.node_id, &welcome.seen)?;
     let proof = Proof { proof: prove(&me.secret, Side::Client, &hello, &welcome) };
     Outgoing::message(&proof).write(&mut writer).await?;
     let (node_id, incarnation) = (welcome.node_id, welcome.incarnation);
@@ -144,6 +156,8 @@ pub(super) struct Visitor {
     pub(super) shard: usize,
     /// The address at which other brokers reach the node, as it reports.
     pub(super) address: String,
+    /// Empty if it is in no cluster.
+    pub(super) cluster_id: String,
 }
 
 /// Answers a node that has connected. `registered` returns the data folder that a node id is registered with, or why the node is refused.
@@ -179,30 +193,36 @@ async fn receive_halves(
         nonce: nonce(),
         proof: Bytes::new(),
         refusal: String::new(),
+        seen: me.witness.others(),
+        is_duplicate: false,
     };
     let admitted = admissible(me, &hello).and_then(|purpose| match (registered(hello.node_id), purpose) {
         // A removed node that asks learns of its removal from the answer.
         (Err(_), Purpose::Ask) => Ok((purpose, Some(wire::TAKEN_OUT))),
         (registered, _) => Ok((purpose, registered?)),
     });
+    let is_own_id = hello.node_id == me.node_id && hello.incarnation != me.incarnation;
+    welcome.is_duplicate =
+        admitted.is_ok() && (is_own_id || duplicate::has_rival(me, hello.node_id, hello.incarnation).await);
+    welcome.proof = prove(&me.secret, Side::Server, &hello, &welcome);
+    let admitted = if welcome.is_duplicate { Err(duplicate::refusal(hello.node_id)) } else { admitted };
     let purpose = match admitted {
         Ok((purpose, folder)) => {
             welcome.registered = folder.map(|folder| folder.as_bytes().to_vec()).unwrap_or_default();
             purpose
         }
         Err(refusal) => {
-            let founders = Vec::new();
-            let welcome = Welcome { refusal: refusal.clone(), founders, ..welcome };
+            let welcome = Welcome { refusal: refusal.clone(), founders: Vec::new(), seen: Vec::new(), ..welcome };
             Outgoing::message(&welcome).write(&mut writer).await?;
             return Err(refused(refusal));
         }
     };
-    welcome.proof = prove(&me.secret, Side::Server, &hello, &welcome);
     Outgoing::message(&welcome).write(&mut writer).await?;
     let proof: Proof = reader.message(STRANGER_BYTES_MAX).await?;
     if !proves(&me.secret, Side::Client, &hello, &welcome, &proof.proof) {
         return Err(refused(format!("node {} does not know the cluster's secret", hello.node_id)));
     }
+    me.witness.check(me.node_id, hello.node_id, &hello.seen)?;
     if purpose == Purpose::Seed {
         // The node that receives a log stops reading while its disk writes.
         let (half, begun) = reader.into_parts();
@@ -212,7 +232,7 @@ async fn receive_halves(
         (reader, writer) = (FrameReader::begun(half, begun), again);
     }
     let known = PeerConnection { reader, writer, node_id: hello.node_id, incarnation: hello.incarnation };
-    Ok(Visitor { known, purpose, shard: hello.shard as usize, address: hello.address })
+    Ok(Visitor { known, purpose, shard: hello.shard as usize, address: hello.address, cluster_id: hello.cluster_id })
 }
 
 fn admissible(me: &Me, hello: &Hello) -> Result<Purpose, String> {
@@ -227,9 +247,6 @@ fn admissible(me: &Me, hello: &Hello) -> Result<Purpose, String> {
     }
     if purpose != Purpose::Ask && (theirs.is_empty() || ours.is_empty()) {
         return Err(format!("node {} is in no cluster yet", if ours.is_empty() { me.node_id } else { hello.node_id }));
-    }
-    if hello.node_id == me.node_id && hello.incarnation != me.incarnation {
-        return Err(format!("node id {} is used twice: each broker needs one of its own (node.id)", me.node_id));
     }
     Ok(purpose)
 }
@@ -293,6 +310,8 @@ mod tests {
             clustered: true,
             levels: Levels { oldest: 1, newest: 2 },
             level: Arc::default(),
+            witness: Arc::default(),
+            liveness: Arc::default(),
         }
     }
 

@@ -128,7 +128,7 @@ async fn run(peers: Arc<Peers>, node: i32, shard: usize, mut queue: Queue) {
             && known.node_id == node
         {
             wait = Duration::from_millis(10);
-            match write_all(&mut known, &mut queue).await {
+            match write_all(&mut known, &mut queue, peers.watch_process(node)).await {
                 Ok(()) => return,
                 Err(error) => tracing::debug!(node, %error, "a replication link ended"),
             }
@@ -141,8 +141,8 @@ async fn run(peers: Arc<Peers>, node: i32, shard: usize, mut queue: Queue) {
 
 /// Writes messages until the shard ends. The other side sends nothing here, so the read only notices its end. Without the read, the first message
 /// after that end would be lost without an error, and on a quiet link it may be the only request for a vote.
-async fn write_all(known: &mut PeerConnection, queue: &mut Queue) -> io::Result<()> {
-    let PeerConnection { reader, writer, .. } = known;
+async fn write_all(known: &mut PeerConnection, queue: &mut Queue, is_replaced: impl Fn(u64) -> bool) -> io::Result<()> {
+    let PeerConnection { reader, writer, incarnation, .. } = known;
     let mut ended = pin!(reader.next(BYTES_MAX));
     let mut gathered = Vec::new();
     loop {
@@ -153,6 +153,9 @@ async fn write_all(known: &mut PeerConnection, queue: &mut Queue) -> io::Result<
         }
         if gathered.is_empty() {
             return Ok(());
+        }
+        if is_replaced(*incarnation) {
+            return Err(io::Error::other("another process has taken the node's place"));
         }
         let mut outgoing = Outgoing::default();
         for queued in gathered.drain(..) {
@@ -191,6 +194,8 @@ mod tests {
             clustered: true,
             levels: SPOKEN,
             level: Arc::default(),
+            witness: Arc::default(),
+            liveness: Arc::default(),
         }
     }
 

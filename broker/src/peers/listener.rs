@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use crate::doors::Brokers;
 use crate::error::Error;
-use crate::peers::{self, Encryption, Hands, Me, Membership, Peers, Seeking};
+use crate::peers::{self, Encryption, Hands, Me, Membership, Peers, Seeking, Witness};
 
 /// The socket that listens to other brokers, if the configuration has one.
 pub(crate) struct PeerListener {
@@ -56,7 +56,7 @@ impl PeerListener {
         peers::find(env, folder, &seeking, self.socket.as_ref())
     }
 
-    pub(crate) fn me(&self, config: &Config, cluster_id: &str, founding: &Founding) -> Me {
+    pub(crate) fn me(&self, config: &Config, cluster_id: &str, founding: &Founding, witness: Witness) -> Me {
         let founders = founding.founders.iter().map(|founder| peers::Founder {
             node_id: founder.node_id,
             replica_id: founder.replica_id,
@@ -74,6 +74,8 @@ impl PeerListener {
             clustered: self.socket.is_some(),
             levels: SPOKEN,
             level: Arc::default(),
+            witness: Arc::new(witness),
+            liveness: Arc::default(),
         }
     }
 

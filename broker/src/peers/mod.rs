@@ -13,6 +13,7 @@
 
 mod bootstrap;
 mod control;
+pub(crate) mod duplicate;
 mod encryption;
 mod frame;
 mod handshake;
@@ -23,6 +24,7 @@ mod seeding;
 mod server;
 mod socket;
 mod watermarks;
+mod witness;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -32,11 +34,11 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use leat_protocol::ErrorCode;
-use leat_replica::peers::{Addresses, Liveness};
+use leat_replica::peers::Addresses;
 use leat_replica::wire::{self, convert};
 use leat_storage::GroupId;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 
 pub(crate) use self::bootstrap::{Membership, Seeking, find, new_cluster_id};
 pub(crate) use self::encryption::Encryption;
@@ -50,6 +52,7 @@ pub(crate) use self::wire::{
     Asked, Decided, DescribeQuorum, Emit, EndTransaction, Founder, InTransaction, Join, Punctuation, RecordsFrom,
     ReportedStage, ShareState, Stages, StagesOf,
 };
+pub(crate) use self::witness::Witness;
 
 use leat_pipeline::operator::Delivered;
 
@@ -65,7 +68,6 @@ pub(crate) struct Peers {
     pub(crate) me: Me,
     addresses: Mutex<Addresses>,
     addresses_changed: Notify,
-    liveness: Mutex<Liveness>,
     /// Nodes and the incarnation of each, this node among them.
     alive: ArcSwap<Alive>,
     alive_changed: Notify,
@@ -82,6 +84,8 @@ pub(crate) struct Peers {
     silent: AtomicBool,
     /// When this process began.
     pub(crate) began: Instant,
+    /// Why the broker can't continue, once it can't.
+    pub(crate) failed: watch::Sender<Option<String>>,
 }
 
 /// How long to wait for the clocks of the other nodes.
@@ -115,7 +119,6 @@ impl Peers {
             me,
             addresses: Mutex::new(addresses),
             addresses_changed: Notify::new(),
-            liveness: Mutex::default(),
             alive,
             alive_changed: Notify::new(),
             stuck: Mutex::default(),
@@ -126,6 +129,7 @@ impl Peers {
             calls: Mutex::default(),
             silent: AtomicBool::new(false),
             began: Instant::now(),
+            failed: watch::Sender::new(None),
         })
     }
 
@@ -175,7 +179,7 @@ impl Peers {
 
     /// The time since a node's last sign of life; `None` if there never was one.
     pub(crate) fn silence(&self, node: i32) -> Option<Duration> {
-        self.liveness.lock().heard_at(node).map(|at| at.elapsed())
+        self.me.liveness.lock().heard_at(node).map(|at| at.elapsed())
     }
 
     /// Whether a node's disk takes no writes, because it is full or hangs. Such a node should lead nothing.
@@ -229,12 +233,16 @@ impl Peers {
         let damaged = self.damaged.lock();
         let own = damaged.get(&self.me.node_id).into_iter().flatten();
         let damaged = own.take(DAMAGED_MAX).map(|&group| group.into()).collect();
-        Ping { stuck: self.is_stuck(self.me.node_id), damaged, own_ms: clock::own_ms() }
+        let incarnation = self.me.witness.own(self.me.node_id);
+        Ping { stuck: self.is_stuck(self.me.node_id), damaged, own_ms: clock::own_ms(), incarnation }
     }
 
     /// Takes the heartbeat of another node.
     fn pinged(&self, node: i32, incarnation: u64, ping: Ping) {
         self.heard(node, incarnation);
+        if let Some(seen) = ping.incarnation {
+            self.me.witness.observe(node, seen);
+        }
         if ping.stuck {
             self.set_stuck(node);
         }
@@ -251,26 +259,53 @@ impl Peers {
         self.began.elapsed() > CLOCKS_MAX || self.clocks.lock().len() >= self.others().len().min(2)
     }
 
+    /// Ends the broker with a reason, because it can't continue correctly.
+    pub(crate) fn fail(&self, reason: &str) {
+        tracing::error!(%reason, "the broker can not continue");
+        self.failed.send_replace(Some(reason.to_owned()));
+    }
+
+    /// Takes a process that has connected, and has no live rival, in place of the node's earlier one.
+    fn admit(&self, node: i32, incarnation: u64) {
+        let earlier = self.me.liveness.lock().incarnation(node);
+        if earlier.is_some_and(|earlier| earlier != incarnation) {
+            self.observed.restarted(node);
+            self.heard(node, incarnation);
+        }
+    }
+
+    /// Whether another process has taken the place of one that has connected. That one may only have hung meanwhile.
+    fn is_superseded(&self, node: i32, incarnation: u64) -> bool {
+        self.alive.load().get(&node).is_some_and(|live| *live != incarnation)
+    }
+
+    /// For a connection that this broker has just made: tells whether a process other than the given one has been
+    /// admitted since.
+    fn watch_process(&self, node: i32) -> impl Fn(u64) -> bool {
+        let before = self.alive.load().get(&node).copied();
+        move |linked| self.alive.load().get(&node).is_some_and(|live| *live != linked && Some(*live) != before)
+    }
+
     fn heard(&self, node: i32, incarnation: u64) {
-        if self.liveness.lock().heard(node, incarnation, Instant::now()) {
+        if self.me.liveness.lock().heard(node, incarnation, Instant::now()) {
             self.publish_alive();
         }
     }
 
     fn ended(&self, node: i32, incarnation: u64) {
-        if self.liveness.lock().ended(node, incarnation) {
+        if self.me.liveness.lock().ended(node, incarnation) {
             self.publish_alive();
         }
     }
 
     fn expire(&self) {
-        if self.liveness.lock().expire(Instant::now()) {
+        if self.me.liveness.lock().expire(Instant::now()) {
             self.publish_alive();
         }
     }
 
     fn publish_alive(&self) {
-        let mut alive = self.liveness.lock().alive();
+        let mut alive = self.me.liveness.lock().alive();
         alive.insert(self.me.node_id, self.me.incarnation);
         tracing::info!(nodes = ?alive.keys().collect::<Vec<_>>(), "live brokers");
         self.alive.store(Arc::new(alive));

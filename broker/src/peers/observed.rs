@@ -31,10 +31,20 @@ impl Observation {
 /// The reports of other nodes, and this node's own.
 #[derive(Debug, Default)]
 pub(crate) struct Observed {
-    known: RwLock<HashMap<GroupId, Observation>>,
+    known: RwLock<HashMap<GroupId, Known>>,
     own: Mutex<Own>,
     /// Notified when this node has something new to report.
     pub(super) news: Notify,
+}
+
+/// The newest report about a partition.
+#[derive(Debug)]
+struct Known {
+    observation: Observation,
+    /// The process that sent it has ended. The next one reports again what it leads, in any epoch.
+    is_obsolete: bool,
+    /// The nodes that were in sync when the partition last had a leader.
+    last_in_sync: Vec<i32>,
 }
 
 /// This node's own reports, in the order in which they changed. Ends of leadership stay, for nodes that connect later.
@@ -59,7 +69,7 @@ impl Observed {
     /// Who leads a partition. `seen` is the leader and the epoch that this node's own replica knows, if there is one. If that replica has no leader,
     /// reports of its epoch and of earlier ones do not count.
     pub(crate) fn leader(&self, group: GroupId, seen: Option<(i32, i32)>) -> Option<Observation> {
-        let told = self.known.read().get(&group).cloned();
+        let told = self.known.read().get(&group).filter(|it| !it.is_obsolete).map(|it| it.observation.clone());
         let is_past = |leader: i32, epoch: i32| {
             told.as_ref().is_none_or(|told| told.epoch < epoch || (told.epoch == epoch && leader == NOBODY))
         };
@@ -73,19 +83,34 @@ impl Observed {
 
     /// The epoch of the last leader that has reported; -1 if none has. A replica's own term is no epoch before it has a leader.
     pub(crate) fn last_epoch(&self, group: GroupId) -> i32 {
-        self.known.read().get(&group).map_or(-1, |told| told.epoch)
+        self.known.read().get(&group).map_or(-1, |known| known.observation.epoch)
+    }
+
+    /// The nodes that the last leader had in sync; none if no leader has reported.
+    pub(crate) fn last_in_sync(&self, group: GroupId) -> Vec<i32> {
+        self.known.read().get(&group).map(|known| known.last_in_sync.clone()).unwrap_or_default()
     }
 
     /// Takes a leader's report. A report of an older epoch, or of the same epoch from another node, is out of date.
     pub(super) fn learn(&self, group: GroupId, observation: Observation) {
         let mut known = self.known.write();
-        let newer = known.get(&group).is_none_or(|before| {
-            let goes_on = before.leader == observation.leader && !before.has_ended();
-            before.epoch < observation.epoch || (before.epoch == observation.epoch && goes_on)
+        let newer = known.get(&group).is_none_or(|Known { observation: before, is_obsolete, .. }| {
+            let is_same = before.leader == observation.leader;
+            let goes_on = before.epoch == observation.epoch && !before.has_ended();
+            before.epoch < observation.epoch || (is_same && (goes_on || *is_obsolete))
         });
         if newer {
-            known.insert(group, observation);
+            let last_in_sync = match observation.has_ended() {
+                true => known.remove(&group).map(|before| before.last_in_sync).unwrap_or_default(),
+                false => observation.in_sync.clone(),
+            };
+            known.insert(group, Known { observation, is_obsolete: false, last_in_sync });
         }
+    }
+
+    /// A new process of a node leads nothing until it reports that.
+    pub(super) fn restarted(&self, node: i32) {
+        self.known.write().values_mut().for_each(|known| known.is_obsolete |= known.observation.leader == node);
     }
 
     /// Reports that this node leads a partition.

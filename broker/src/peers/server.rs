@@ -122,11 +122,12 @@ async fn accept(peers: &Arc<Peers>, listener: std::net::TcpListener, hands: Arc<
             if visitor.purpose != Purpose::Ask {
                 // This node's metadata may lack the address, and may have to come from that very node.
                 peers.found(visitor.known.node_id, &visitor.address);
+                peers.admit(visitor.known.node_id, visitor.known.incarnation);
             }
             match visitor.purpose {
                 Purpose::Ask => {}
                 Purpose::Control => controlled(&peers, visitor.known, &hands).await,
-                Purpose::Replication => replicate(visitor.shard, visitor.known, hands),
+                Purpose::Replication => replicate(visitor.shard, visitor.known, peers, hands),
                 Purpose::Seed => seed(visitor.known, &hands).await,
             }
         });
@@ -147,6 +148,9 @@ async fn controlled(peers: &Arc<Peers>, known: PeerConnection, hands: &Hands) {
     peers.heard(node_id, incarnation);
     while let Ok(Some(frame)) = reader.next(BYTES_MAX).await {
         let Ok(frame) = Frame::decode(frame.head) else { break };
+        if peers.is_superseded(node_id, incarnation) {
+            break;
+        }
         match frame.body {
             Some(Body::Ping(ping)) => peers.pinged(node_id, incarnation, ping),
             Some(Body::Leaders(told)) => learn(peers, node_id, told),
@@ -157,6 +161,7 @@ async fn controlled(peers: &Arc<Peers>, known: PeerConnection, hands: &Hands) {
         }
     }
     writing.abort();
+    peers.me.liveness.lock().unlinked(node_id, incarnation);
     if is_closed(peers, node_id).await {
         peers.ended(node_id, incarnation);
     }
@@ -214,8 +219,8 @@ async fn seed(known: PeerConnection, hands: &Hands) {
 }
 
 /// Hands a replication connection to the shard that most of its messages are for.
-fn replicate(shard: usize, known: PeerConnection, hands: Arc<Hands>) {
-    let PeerConnection { reader, writer, node_id, .. } = known;
+fn replicate(shard: usize, known: PeerConnection, peers: Arc<Peers>, hands: Arc<Hands>) {
+    let PeerConnection { reader, writer, node_id, incarnation } = known;
     let (half, begun) = reader.into_parts();
     let Ok(moving) = Socket::join(half, writer).and_then(Socket::leave) else { return };
     let on_shard = hands.clone();
@@ -223,7 +228,8 @@ fn replicate(shard: usize, known: PeerConnection, hands: Arc<Hands>) {
         shard,
         Box::new(move || {
             tokio::task::spawn_local(async move {
-                if let Err(error) = read_raft(moving, begun, node_id, &hands).await {
+                let is_superseded = || peers.is_superseded(node_id, incarnation);
+                if let Err(error) = read_raft(moving, begun, node_id, is_superseded, &hands).await {
                     tracing::warn!(node_id, %error, "a broker's connection is closed");
                 }
             });
@@ -231,10 +237,19 @@ fn replicate(shard: usize, known: PeerConnection, hands: Arc<Hands>) {
     );
 }
 
-async fn read_raft(moving: Moving, begun: BytesMut, node_id: i32, hands: &Hands) -> io::Result<()> {
+async fn read_raft(
+    moving: Moving,
+    begun: BytesMut,
+    node_id: i32,
+    is_superseded: impl Fn() -> bool,
+    hands: &Hands,
+) -> io::Result<()> {
     let (half, _writer) = moving.arrive()?.split();
     let mut reader = FrameReader::begun(half, begun);
     while let Some(frame) = reader.next(BYTES_MAX).await? {
+        if is_superseded() {
+            break;
+        }
         let head = Frame::decode(frame.head).map_err(|error| invalid(error.to_string()))?;
         match head.body {
             Some(Body::Raft(head)) => {

@@ -1,5 +1,5 @@
 //! The last resort after a majority is lost for good: makes the data folder of one remaining broker a cluster of its own. `strays` and `restore`
-//! handle partitions that the metadata does not name.
+//! handle partitions that the metadata does not name; `incarnations`, `inventory` and `waiting` replicas that went back in time.
 //!
 //! ```text
 //!   a new cluster id -> each log: entries that make this replica the only member -> the metadata's log: the same, and the lost brokers
@@ -8,8 +8,11 @@
 //! The id changes first: from then on no other broker can connect to this one, whose logs may lack what the others have acknowledged. If this stops
 //! half way, the broker finds no majority at its next start, and everything can be done again.
 
+pub(crate) mod incarnations;
+pub(crate) mod inventory;
 mod restore;
 pub(crate) mod strays;
+pub(crate) mod waiting;
 
 use std::path::Path;
 
@@ -72,6 +75,17 @@ impl Survivor {
             }
         }
         Ok(Survivor { cluster_id, node_id, founding, image, metadata, partitions })
+    }
+
+    /// Marks a data directory as restored from a backup: each of its replicas recovers at the next start.
+    ///
+    /// # Errors
+    /// A broker uses the directory, or it can't be written.
+    pub fn mark_restored(directory: &Path) -> Result<(), Error> {
+        let env = Env::default();
+        let (cluster_id, node_id) = owner(&env, directory)?;
+        let data = DataDir::open(&env, directory, Some(&cluster_id), node_id)?;
+        Ok(Ballots::open(&env, directory, data.same_boot())?.distrust_all()?)
     }
 
     /// Makes the folder a cluster of its own.

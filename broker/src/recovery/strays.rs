@@ -22,7 +22,7 @@ const COUNT_EVERY: Duration = Duration::from_secs(600);
 pub(crate) async fn sort_out(server: &Arc<Server>, env: &Env, data: &DataDir) -> Result<(), Error> {
     let (strays, metadata) = (&server.strays, &server.metadata);
     // Metadata from a majority is complete. A broker that is alone has nobody to ask: it may have lost a part of its log, or all.
-    let is_whole = metadata.is_replicated() || (server.image().level() > 0 && !metadata.was_cut());
+    let is_whole = server.image().level() > 0 && (metadata.is_replicated() || !metadata.was_cut());
     strays.is_whole.store(is_whole, Ordering::Release);
     let mut held: Vec<Arc<Partition>> = server.partitions.all();
     held.push(metadata.clone());

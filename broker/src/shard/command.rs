@@ -83,6 +83,8 @@ pub(crate) enum ReplicaCommand {
     },
     /// Hands leadership to the preferred leader, if that one follows closely.
     Prefer,
+    /// The replica may have lost what it had acknowledged.
+    Distrust,
 }
 
 pub(crate) enum Command {
@@ -109,6 +111,10 @@ pub(crate) enum Command {
     Nodes(Arc<Alive>),
     /// Hands the leadership of every partition to other nodes.
     Evacuate,
+    /// Makes every replica that is open, or being opened, recover.
+    Distrust {
+        reply: oneshot::Sender<()>,
+    },
     /// Entries that raft wanted to send; `None` if they could not be read.
     Read {
         slot: Slot,
@@ -148,7 +154,8 @@ impl ReplicaCommand {
             | ReplicaCommand::Swap { .. }
             | ReplicaCommand::Peer { .. }
             | ReplicaCommand::Lacking { .. }
-            | ReplicaCommand::Prefer => {}
+            | ReplicaCommand::Prefer
+            | ReplicaCommand::Distrust => {}
         }
     }
 }
@@ -243,6 +250,13 @@ impl ShardHandle {
         let (reply, lags) = oneshot::channel();
         self.send(Command::Lags { reply });
         lags.await.unwrap_or_default()
+    }
+
+    /// Returns once no replica of the shard takes part any more before it has recovered.
+    pub(crate) async fn distrust(&self) {
+        let (reply, done) = oneshot::channel();
+        self.send(Command::Distrust { reply });
+        let _ = done.await;
     }
 
     /// Syncs, checkpoints and closes everything.

@@ -1,29 +1,33 @@
-//! Folders that are being deleted. If a topic is created again, its partitions have the same folder
-//! names, so a partition is opened only after the old folder is gone.
+//! Directories that are being deleted. If a topic is created again, its partitions have the same directory names, so a
+//! partition is opened only after the directories of earlier ones are gone.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use parking_lot::Mutex;
 
-/// Names of folders being deleted.
+use crate::partition::Partition;
+
+/// By the name of a directory, the replicas that have ended and still own it, the oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Deleting(Mutex<HashSet<String>>);
+pub(crate) struct Deleting(Mutex<HashMap<String, Vec<u64>>>);
 
 impl Deleting {
-    pub(crate) fn begin(&self, folder: String) {
-        self.0.lock().insert(folder);
+    pub(crate) fn begin(&self, partition: &Partition) {
+        self.0.lock().entry(partition.folder()).or_default().push(partition.replica_id);
     }
 
-    pub(super) fn end(&self, folder: &str) {
-        self.0.lock().remove(folder);
+    pub(super) fn end(&self, partition: &Partition) {
+        let (mut all, directory) = (self.0.lock(), partition.folder());
+        let Some(replicas) = all.get_mut(&directory) else { return };
+        replicas.retain(|replica| *replica != partition.replica_id);
+        if replicas.is_empty() {
+            all.remove(&directory);
+        }
     }
 
-    pub(super) fn end_after(&self, folder: &str, delete: impl FnOnce()) {
-        delete();
-        self.end(folder);
-    }
-
-    pub(super) fn contains(&self, folder: &str) -> bool {
-        self.0.lock().contains(folder)
+    /// Whether an earlier replica still owns the directory. A replica never waits for its own deletion, nor for a later
+    /// one: these wait for it.
+    pub(super) fn blocks(&self, partition: &Partition) -> bool {
+        self.0.lock().get(&partition.folder()).is_some_and(|replicas| replicas[0] != partition.replica_id)
     }
 }

@@ -14,6 +14,7 @@ mod leaders;
 mod machine;
 mod open;
 mod owned;
+mod trust;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use leat_storage::{Env, GroupId, Staged};
+use leat_storage::{Env, GroupId, Inventory, Staged};
 use tokio::sync::{mpsc, oneshot};
 
 pub(crate) use self::command::{Command, ReplicaCommand, ShardHandle, Ticket};
@@ -29,6 +30,7 @@ pub(crate) use self::deleting::Deleting;
 pub(crate) use self::lag::Lag;
 pub(crate) use self::machine::{MachineFactory, StateMachine, TellMembers};
 pub(crate) use self::open::log_config;
+pub(crate) use self::owned::METADATA_DIVERGED;
 
 use leat_replica::{Event, ReadRequest};
 
@@ -53,6 +55,9 @@ const OPEN_AGAIN_AFTER: Duration = Duration::from_millis(500);
 pub(crate) struct Surroundings {
     pub(crate) env: Env,
     pub(crate) ballots: Ballots,
+    pub(crate) inventory: Arc<parking_lot::Mutex<Inventory>>,
+    /// See [`leat_replica::Roster::Metadata`].
+    pub(crate) metadata_grace_ticks: usize,
     pub(crate) pool: Pool,
     pub(crate) folder: std::path::PathBuf,
     /// Whether the machine has not restarted since the last run. Then the page cache still has everything that was written.
@@ -86,6 +91,8 @@ pub(crate) struct Shard {
     balanced: (Instant, Arc<Alive>),
     /// How many damaged segments there were when their partitions were last looked for.
     examined: u64,
+    /// Once the shard stops: its logs, and the last entry that each has applied.
+    closing: Vec<(Arc<Partition>, u64)>,
 }
 
 impl Shard {
@@ -110,6 +117,7 @@ impl Shard {
             alive: around.peers.alive(),
             balanced: (Instant::now(), around.peers.alive()),
             examined: 0,
+            closing: Vec::new(),
             around,
             writer,
             done: sender,
@@ -148,6 +156,9 @@ impl Shard {
                     }
                     Command::Disk(Done::Stopped) => {
                         self.writer.join();
+                        self.closing
+                            .iter()
+                            .for_each(|(partition, applied)| trust::list(&self.around, partition, *applied));
                         if let Some(reply) = stopping.take() {
                             let _ = reply.send(());
                         }
@@ -170,6 +181,12 @@ impl Shard {
             Command::Read { slot, group, request, frames } => self.read(slot, group, request, frames),
             Command::Nodes(alive) => self.nodes(alive),
             Command::Evacuate => self.evacuate(),
+            Command::Distrust { reply } => {
+                let partitions: Vec<_> = self.slots.iter().flatten().map(|owned| owned.partition.clone()).collect();
+                partitions.iter().for_each(|partition| self.with_open(partition, ReplicaCommand::Distrust));
+                // The caller may be gone.
+                let _ = reply.send(());
+            }
             Command::Lags { reply } => {
                 // The caller may be gone.
                 let _ = reply.send(self.lags());
@@ -236,6 +253,7 @@ impl Shard {
                 Ok(opened) => owned.begin(slot, opened, &mut hands),
                 Err(_) => owned.phase = Phase::Offline,
             }
+            waiting.into_iter().for_each(ReplicaCommand::refuse);
             return owned.delete(slot, &self.writer);
         }
         match result {
@@ -279,6 +297,7 @@ impl Shard {
                 let group = owned.partition.group;
                 owned.prefer(|node| self.alive.contains_key(&node) && self.around.peers.may_lead(node, group));
             }
+            ReplicaCommand::Distrust => owned.step(Event::Distrust),
             ReplicaCommand::Peer { message } => owned.step(Event::Message(message)),
             ReplicaCommand::Inspect { look } => {
                 if let Phase::Open(running) = &owned.phase {
@@ -332,11 +351,21 @@ impl Shard {
         }
     }
 
-    /// Replaces the old log, which is closed, by the fetched one.
+    /// Replaces the old log, which is closed, by the fetched one, or sets it aside.
     fn released(&mut self, slot: Slot) {
         let Some(owned) = self.slots.get_mut(slot).and_then(Option::as_mut) else { return };
-        let Some(staged) = owned.staged.take() else { return };
         let (around, partition, report) = (self.around.clone(), owned.partition.clone(), report(&self.done, slot));
+        if std::mem::take(&mut owned.has_diverged) {
+            return self.around.pool.spawn(move || open::without_log(around, partition, report));
+        }
+        let Some(staged) = owned.staged.take() else {
+            // A retired replica is released instead of deleted.
+            let done = self.done.clone();
+            return self.around.pool.spawn(move || {
+                open::remove(&around, &partition);
+                drop(done.send(Command::Disk(Done::Deleted { slot })));
+            });
+        };
         self.around.pool.spawn(move || {
             let followed = partition.reader().map_or(Ok(()), |own| staged.follow(&own, now_ms()));
             if let Err(error) = followed {
@@ -349,6 +378,7 @@ impl Shard {
             match staged.take_place() {
                 Ok(()) => {
                     around.metrics.logs_fetched.inc();
+                    trust::list(&around, &partition, 1);
                     open::spawn(around, partition, report);
                 }
                 Err(error) => report(Err(error.into())),
@@ -388,7 +418,7 @@ impl Shard {
         if let Some(&slot) = self.by_group.get(&partition.group)
             && let Some(owned) = self.slots[slot].as_mut()
         {
-            owned.placed(&self.alive);
+            owned.placed(&self.alive, &self.around);
             self.touch(slot);
         }
     }
@@ -407,7 +437,8 @@ impl Shard {
         };
         if matches!(done, Done::Deleted { .. }) {
             if let Some(owned) = self.slots[slot].take() {
-                self.around.deleting.end(&owned.partition.folder());
+                let (around, partition) = (self.around.clone(), owned.partition);
+                self.around.pool.spawn(move || trust::forget(&around, &partition));
             }
             self.free.push(slot);
             return;
@@ -416,7 +447,7 @@ impl Shard {
             return self.released(slot);
         }
         let Some(owned) = self.slots.get_mut(slot).and_then(Option::as_mut) else { return };
-        owned.disk(done, &self.around.peers);
+        owned.disk(done, &self.around);
         self.touch(slot);
     }
 
@@ -442,7 +473,10 @@ impl Shard {
             // The partition was never opened, but there may be files of an earlier run.
             None => {
                 let (around, partition) = (self.around.clone(), partition.clone());
-                self.around.pool.spawn(move || open::remove_folder(&around, &partition));
+                self.around.pool.spawn(move || {
+                    open::remove(&around, &partition);
+                    trust::forget(&around, &partition);
+                });
             }
         }
     }
@@ -450,7 +484,13 @@ impl Shard {
     fn final_checkpoints(&mut self) -> Vec<(Slot, leat_storage::Checkpoint)> {
         self.flush();
         let slots = self.slots.iter().enumerate();
-        slots.filter_map(|(slot, owned)| Some((slot, owned.as_ref()?.checkpoint()?))).collect()
+        let checkpoints: Vec<_> =
+            slots.filter_map(|(slot, owned)| Some((slot, owned.as_ref()?.checkpoint()?))).collect();
+        let applied = checkpoints.iter().filter(|(_, checkpoint)| checkpoint.applied > 0);
+        let closing =
+            applied.filter_map(|(slot, it)| Some((self.slots[*slot].as_ref()?.partition.clone(), it.applied)));
+        self.closing = closing.collect();
+        checkpoints
     }
 }
 

@@ -5,14 +5,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use leat_config::TopicConfig;
+use leat_protocol::Uuid;
 use leat_protocol::records::BatchHeader;
 use leat_replica::{Damage, Origin, Replay};
 use leat_replica::{Replica, Settings, Start, members};
-use leat_storage::{Checkpoint, Error, GroupId, Identity, Log, LogConfig, OpenHint};
+use leat_storage::{Ballot, Checkpoint, Error, GroupId, Identity, Log, LogConfig, OpenHint};
 use raft::eraftpb::ConfState;
 
-use super::{StateMachine, Surroundings};
-use crate::partition::Partition;
+use super::trust::{self, Trust};
+use super::{METADATA_DIVERGED, StateMachine, Surroundings};
+use crate::partition::{Partition, State};
 use crate::shard::Ticket;
 use leat_disk::{Absent, Adopted, Flush};
 
@@ -58,13 +60,31 @@ pub(super) fn spawn(
 ) {
     let pool = around.pool.clone();
     pool.spawn(move || {
-        if around.deleting.contains(&partition.folder()) {
+        if around.deleting.blocks(&partition) {
             // Tries again behind the deletion, which may wait for this very thread.
             std::thread::sleep(Duration::from_millis(2));
             return spawn(around, partition, done);
         }
         done(open(&around, &partition));
     });
+}
+
+/// Sets aside a log that has diverged from the leader's, and opens the partition without it. Call this on the pool.
+pub(super) fn without_log(
+    around: Surroundings,
+    partition: Arc<Partition>,
+    done: impl FnOnce(Result<Opened, Unusable>) + Send + 'static,
+) {
+    let distrusted = around.ballots.lock().distrust(partition.group);
+    if let Err(error) = distrusted.and_then(|()| around.strays.set_aside(&[partition.folder()])) {
+        return done(Err(format!("its log has diverged, and cannot be set aside: {error}").into()));
+    }
+    if partition.group == GroupId::METADATA {
+        around.peers.fail(METADATA_DIVERGED);
+        return done(Err(METADATA_DIVERGED.to_owned().into()));
+    }
+    partition.forget_log();
+    spawn(around, partition, done);
 }
 
 /// Reads the checkpoint, and the part of the log after it.
@@ -75,12 +95,16 @@ fn open(around: &Surroundings, partition: &Partition) -> Result<Opened, Unusable
     let mut machine = (around.machines)(group);
     let settings = settings(around, partition, machine.is_some());
     let config = log_config(&partition.config(), partition.index());
-    let ballot = around.ballots.lock().get(group).unwrap_or_default();
+    let open_replica = |start: Start| -> Result<Replica<Ticket>, Unusable> {
+        let Trust { ballot, had_entries } = trust::check(around, partition, start.applied + start.held.len() as u64)?;
+        let (roster, nonce) = (trust::roster(around, partition), Uuid::new_v4().as_u64_pair().1);
+        Ok(Replica::open(Start { ballot, had_entries, roster, nonce, ..start }, settings)?)
+    };
     if !folder.exists() {
         let membership = founders(partition);
-        let start = Start { replica_id: partition.replica_id, ballot, membership, first_index: 1, ..Start::default() };
+        let start = Start { replica_id: partition.replica_id, membership, first_index: 1, ..Start::default() };
         let log = Adopted::Absent(Box::new(Absent { folder, identity, config }));
-        let replica = Replica::open(start, settings)?;
+        let replica = open_replica(start)?;
         return Ok(Opened { replica, machine, log, saved_applied: 0, unsaved_bytes: 0 });
     }
     // Without the checkpoint, nobody knows what was synced. Then a part that can't be read is set aside, and never cut.
@@ -118,7 +142,7 @@ fn open(around: &Surroundings, partition: &Partition) -> Result<Opened, Unusable
     log.sync()?;
     let origin = Origin {
         replica_id: partition.replica_id,
-        ballot,
+        ballot: Ballot::default(),
         founders: founders(partition),
         decided: partition.placement().decided,
         is_replicated: partition.is_replicated(),
@@ -129,18 +153,18 @@ fn open(around: &Surroundings, partition: &Partition) -> Result<Opened, Unusable
         Unusable { reason, damage: Some(damage), passes: false }
     })?;
     let unsaved_bytes = log.report().scanned_bytes;
-    let replica = Replica::open(start, settings)?;
+    let replica = open_replica(start)?;
     Ok(Opened { replica, machine, log: Adopted::Open(Box::new(log)), saved_applied, unsaved_bytes })
 }
 
-/// Deletes the files of a partition that was never opened.
-pub(super) fn remove_folder(around: &Surroundings, partition: &Partition) {
-    around.deleting.end_after(&partition.folder(), || remove(around, partition));
-}
-
-fn remove(around: &Surroundings, partition: &Partition) {
+/// Deletes the files of a partition that is not open. Those of a retired one are set aside.
+pub(super) fn remove(around: &Surroundings, partition: &Partition) {
     let folder = around.folder.join(partition.folder());
-    if let Err(error) = leat_storage::delete_folder(&around.env, &folder, &identity(partition)) {
+    let removed = match partition.state() {
+        State::Retired if folder.exists() => around.strays.set_aside(&[partition.folder()]),
+        _ => leat_storage::delete_folder(&around.env, &folder, &identity(partition)).map(drop),
+    };
+    if let Err(error) = removed {
         tracing::warn!(folder = %folder.display(), %error, "files of a deleted partition were left behind");
     }
 }

@@ -2,6 +2,7 @@
 
 mod fetching;
 mod reading;
+mod recovery;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -12,8 +13,10 @@ use leat_replica::{Answer, Applied, Effects, Event, Replica, Wanted as Members};
 use leat_storage::{Checkpoint, Staged};
 use tokio::sync::{mpsc, oneshot};
 
+pub(crate) use self::recovery::METADATA_DIVERGED;
+use self::recovery::Recovering;
 use super::open::{self, Opened};
-use super::{Command, ReplicaCommand, StateMachine, Surroundings, Ticket};
+use super::{Command, ReplicaCommand, StateMachine, Surroundings, Ticket, trust};
 use crate::partition::{NOBODY, Partition, State};
 use crate::peers::{Alive, Links, Observation, Peers};
 use leat_disk::{Done, Job, Slot, Writer};
@@ -35,6 +38,8 @@ pub(super) struct Owned {
     pub(super) awake: bool,
     /// The log that replaces the one that is being closed.
     pub(super) staged: Option<Box<Staged>>,
+    /// The log that is being closed is set aside.
+    pub(super) has_diverged: bool,
     /// A log is being fetched.
     fetching: bool,
     damage: Option<Damage>,
@@ -75,6 +80,9 @@ pub(super) struct Running {
     /// Bytes of log after that entry, including those before the last start. Otherwise a process
     /// that is killed again and again would never save a checkpoint.
     unsaved_bytes: u64,
+    recovering: Option<Recovering>,
+    /// The inventory has the log.
+    is_listed: bool,
 }
 
 impl Owned {
@@ -87,6 +95,7 @@ impl Owned {
             dirty: false,
             awake: false,
             staged,
+            has_diverged: false,
             fetching: false,
             damage,
             tried,
@@ -109,11 +118,14 @@ impl Owned {
             self.partition.set_log_start(reader.log_start_offset());
             self.partition.set_reader(reader);
         }
+        self.partition.set_recovering(replica.is_recovering());
         self.set_damage(None, &hands.around.peers);
         self.examine(&hands.around.peers);
         let flush = open::flush(&self.partition.config());
         hands.writer.send(Job::Adopt { slot, log, group: self.partition.group, flush });
         self.phase = Phase::Open(Box::new(Running {
+            is_listed: replica.has_synced_entries(),
+            recovering: None,
             replica,
             told: None,
             told_lacking: HashMap::new(),
@@ -167,8 +179,9 @@ impl Owned {
     }
 
     /// Takes a change of the replicas that the partition has or should have.
-    pub(super) fn placed(&mut self, alive: &Alive) {
+    pub(super) fn placed(&mut self, alive: &Alive, around: &Surroundings) {
         if let Phase::Open(running) = &mut self.phase {
+            running.replica.set_roster(trust::roster(around, &self.partition));
             running.told_members = None;
         }
         self.step(Event::Down { replicas: self.down(alive) });
@@ -191,6 +204,12 @@ impl Owned {
     pub(super) fn nodes(&mut self, alive: &Alive, lost: &[i32]) {
         let down = self.down(alive);
         let led_by_lost = lost.contains(&self.partition.leader().0);
+        if lost.iter().any(|node| alive.contains_key(node)) {
+            // A node has restarted before it was missed. Its replica is in sync only once it has responded again.
+            let mut before = alive.clone();
+            before.retain(|node, _| !lost.contains(node));
+            self.step(Event::Down { replicas: self.down(&before) });
+        }
         self.step(Event::Down { replicas: down });
         if led_by_lost {
             self.leader_lost(alive);
@@ -224,8 +243,8 @@ impl Owned {
         let Phase::Open(running) = &self.phase else { return };
         let Some(preferred) = self.partition.placement().replicas.first().copied() else { return };
         let is_other = preferred.id != self.partition.replica_id && is_steady(preferred.node_id);
-        let follows =
-            is_other && running.replica.is_settled() && running.replica.in_sync().any(|id| id == preferred.id);
+        let votes = running.replica.in_sync().any(|id| id == preferred.id);
+        let follows = is_other && running.replica.is_settled() && votes && running.replica.follows(preferred.id);
         if follows {
             self.step(Event::Transfer { to: preferred.id });
         }
@@ -279,6 +298,9 @@ impl Owned {
             if let Some(node) = self.partition.node_of(message.to) {
                 hands.links.send(node, self.partition.group, message);
             }
+        }
+        if !self.follow_recovery(slot, hands) {
+            return;
         }
         let Phase::Open(running) = &mut self.phase else { return };
         for replica in std::mem::take(&mut self.effects.lacking) {
@@ -360,7 +382,8 @@ impl Owned {
         }
     }
 
-    pub(super) fn disk(&mut self, done: Done, peers: &Peers) {
+    pub(super) fn disk(&mut self, done: Done, around: &Surroundings) {
+        let peers = &around.peers;
         match done {
             Done::Created { reader, .. } => self.partition.set_reader(reader),
             Done::Written { ready, frame, .. } => {
@@ -374,6 +397,7 @@ impl Owned {
                     running.unsynced = waits_on.map(|(last, _)| (last, Instant::now()));
                 }
                 self.step(Event::Synced { ready });
+                self.list_if_new(around);
             }
             Done::Trimmed { log_start_offset, first_index, .. } => {
                 // A later trim may be applied already, while its files still exist.
@@ -424,7 +448,11 @@ impl Owned {
         }
         self.phase = Phase::Offline;
         self.effects.answers.drain(..).for_each(|(ticket, _)| ticket.answer(Answer::NotLeader));
-        writer.send(Job::Delete { slot });
+        writer.send(if self.partition.state() == State::Retired {
+            Job::Release { slot }
+        } else {
+            Job::Delete { slot }
+        });
     }
 }
 
@@ -441,6 +469,9 @@ impl Running {
     /// Takes the next step towards the members that the group should have, or reports that the group has them.
     fn steer(&mut self, partition: &Partition, effects: &mut Effects<Ticket>, around: &Surroundings) {
         let placement = partition.placement();
+        if let Some(recovery) = &placement.recovery {
+            self.replica.step(Event::Force { term: recovery.term, last_index: recovery.last_index }, effects);
+        }
         let ids = |replicas: &[leat_metadata::Replica]| replicas.iter().map(|replica| replica.id).collect();
         let wanted = Members { voters: ids(&placement.replicas), learners: ids(&placement.observers) };
         let Some(decided) = self.replica.has_members(&wanted) else {

@@ -89,6 +89,9 @@ impl PartitionInfo for Observed<'_> {
             .unwrap_or_default()
             .into_iter()
             .partition(offline);
+        let peers = &self.server.peers;
+        let was_in_sync =
+            |node: &i32| peers.observed.last_in_sync(group).contains(node) && !peers.is_damaged(*node, group);
         // The leader may have gone down since.
         match self.server.leader_of(group).filter(|told| !offline(&told.leader)) {
             Some(told) => Leadership {
@@ -102,7 +105,7 @@ impl PartitionInfo for Observed<'_> {
                 error: ErrorCode::LEADER_NOT_AVAILABLE,
                 leader_id: NOBODY,
                 leader_epoch: self.server.peers.observed.last_epoch(group),
-                isr: live,
+                isr: live.into_iter().filter(was_in_sync).collect(),
                 offline: down,
             },
         }

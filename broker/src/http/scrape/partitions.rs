@@ -64,6 +64,18 @@ pub(super) fn count(server: &Server, sheet: &mut Sheet) {
     sheet.one((name, Kind::Gauge, "Partitions led here that lack a replica in sync."), lacking);
     let name = "kafka_controller_kafkacontroller_activecontrollercount";
     sheet.one((name, Kind::Gauge, "1 if this node leads the metadata."), u8::from(server.metadata.is_led_here()));
+    let image = server.image();
+    let unavailable = image.topics().map(|topic| {
+        let placements = (0..).zip(&topic.partitions);
+        placements.filter(|(partition, it)| !server.is_available((topic.id, *partition).into(), it)).count()
+    });
+    // A broker that starts knows no leader yet.
+    let unavailable: usize = if server.serves() { unavailable.sum() } else { 0 };
+    let name = "kafka_controller_kafkacontroller_offlinepartitionscount";
+    sheet.one(
+        (name, Kind::Gauge, "Partitions of the cluster without a leader or without a live majority."),
+        unavailable,
+    );
     let alive = ("leat_brokers_alive", Kind::Gauge, "Live brokers, including this one.");
     sheet.one(alive, server.peers.alive().len());
 }

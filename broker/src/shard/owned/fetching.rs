@@ -59,9 +59,7 @@ impl Owned {
     }
 
     pub(in crate::shard) fn set_damage(&mut self, damage: Option<Damage>, peers: &Peers) {
-        if damage.is_some() != self.damage.is_some() {
-            peers.set_damaged(self.partition.group, damage.is_some());
-        }
+        peers.set_damaged(self.partition.group, damage.is_some() || self.partition.is_recovering());
         self.damage = damage;
     }
 

@@ -1,0 +1,148 @@
+//! Plans the forced recovery of a partition that has lost its majority: which replica continues, and what is lost.
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use leat_metadata::record::PartitionRecovered;
+use leat_metadata::topics::Problem;
+use leat_metadata::{Partition, Placer, RECOVERY, Replica, Topic};
+use leat_protocol::ErrorCode;
+use leat_replica::{Condition, Report, TERMS_SKIPPED};
+use leat_storage::GroupId;
+use prost::Message as _;
+
+use crate::peers::{Answered, Asked};
+use crate::server::Server;
+
+/// A forced recovery, and its consequences for an operator to read.
+#[derive(Debug)]
+pub(crate) struct RecoveryPlan {
+    pub(crate) record: PartitionRecovered,
+    pub(crate) summary: String,
+}
+
+/// A partition's replicas, each with its report if it has given one.
+struct Survey(Vec<(Replica, Option<Report>)>);
+
+impl Server {
+    /// Whether a partition has a leader, and enough live replicas to commit.
+    pub(crate) fn is_available(&self, group: GroupId, placement: &Partition) -> bool {
+        let alive = self.peers.alive();
+        self.leader_of(group).is_some() && placement.has_majority(|node| alive.contains_key(&node))
+    }
+
+    /// The report of this broker's replica, for another broker.
+    pub(crate) async fn encoded_report(&self, group: GroupId) -> Result<Answered, Problem> {
+        let unusable = || (ErrorCode::REPLICA_NOT_AVAILABLE, "the replica is not open".to_owned());
+        let partition = self.partition_of(group).ok_or_else(unusable)?;
+        let report = self.shard(&partition).inspect(&partition, leat_replica::Replica::report).await;
+        Ok(Answered { index: 0, body: Bytes::from(report.ok_or_else(unusable)?.encode_to_vec()) })
+    }
+
+    /// Chooses the replica with the best log among those that respond. Without `allows_empty`, it must have entries.
+    pub(crate) async fn plan_recovery(
+        &self,
+        topic: &Topic,
+        index: i32,
+        allows_empty: bool,
+    ) -> Result<RecoveryPlan, Problem> {
+        let problem = |code: ErrorCode| (code, code.message().to_owned());
+        let placement = topic.partition(index).ok_or_else(|| problem(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))?;
+        let group = GroupId { topic_id: topic.id, partition: index };
+        if placement.change.is_none() && self.is_available(group, placement) {
+            return Err(problem(ErrorCode::ELECTION_NOT_NEEDED));
+        }
+        let survey = self.survey(group, placement).await;
+        let best = survey.best();
+        if best.is_some_and(|(_, best)| best.is_quorum(|id| survey.takes_part(id))) {
+            return Err(problem(ErrorCode::ELECTION_NOT_NEEDED));
+        }
+        let refused =
+            |reason: String| (ErrorCode::ELIGIBLE_LEADERS_NOT_AVAILABLE, format!("{}. {reason}", survey.describe()));
+        let image = self.image();
+        if image.level() < RECOVERY {
+            let level = image.level();
+            return Err(refused(format!(
+                "A forced recovery needs feature level {RECOVERY}; the cluster is at {level}."
+            )));
+        }
+        let best = best.filter(|(_, best)| best.last.index > 0);
+        if best.is_none() && !allows_empty {
+            let remedy = "`leat topic recover --allow-empty` begins it again at offset 0";
+            return Err(refused(format!("No live replica has a log: {remedy}.")));
+        }
+        let alive = self.peers.alive();
+        let mut nodes: Vec<i32> = placement.replicas.iter().map(|replica| replica.node_id).collect();
+        if best.is_none() && !nodes.iter().any(|node| alive.contains_key(node)) {
+            let is_up = |node: i32| alive.contains_key(&node);
+            nodes = Placer::new(&image, is_up).replace(placement, |node| !is_up(node));
+        }
+        let first_alive = nodes.iter().copied().find(|node| alive.contains_key(node));
+        let node_id = best.map(|(replica, _)| replica.node_id).or(first_alive).unwrap_or(self.node_id);
+        let last_epoch = u64::try_from(self.peers.observed.last_epoch(group)).unwrap_or(0);
+        let record = PartitionRecovered {
+            topic_id: topic.id.as_bytes().to_vec(),
+            partition: index,
+            replica_ids: placement.members().map(|replica| replica.id).collect(),
+            node_id,
+            last_index: best.map_or(0, |(_, best)| best.last.index),
+            term: survey.reports().map(|(_, report)| report.term).fold(last_epoch, u64::max) + TERMS_SKIPPED,
+            nodes,
+        };
+        let outcome = match best {
+            None => format!("Broker {node_id} begins again at offset 0: all records are lost"),
+            Some((_, best)) if best.is_quorum(|id| !survey.is_intact(id)) => {
+                let end = best.end_offset;
+                format!("Broker {node_id} continues at offset {end}: any acknowledged record from there on is lost")
+            }
+            Some((_, best)) => {
+                let end = best.end_offset;
+                format!("Broker {node_id} continues at offset {end}: no record acknowledged with acks=all is lost")
+            }
+        };
+        Ok(RecoveryPlan { record, summary: format!("{}. {outcome}.", survey.describe()) })
+    }
+
+    async fn survey(&self, group: GroupId, placement: &Partition) -> Survey {
+        let alive = self.peers.alive();
+        let request = async |replica: Replica| {
+            let response = match replica.node_id {
+                node if node == self.node_id => self.encoded_report(group).await.ok(),
+                node if alive.contains_key(&node) => self.peers.ask(node, Asked::Report(group.into())).await.ok(),
+                _ => None,
+            };
+            (replica, response.and_then(|response| Report::decode(response.body).ok()))
+        };
+        Survey(join_all(placement.members().map(request)).await)
+    }
+}
+
+impl Survey {
+    fn reports(&self) -> impl Iterator<Item = (Replica, &Report)> {
+        self.0.iter().filter_map(|(replica, report)| Some((*replica, report.as_ref()?)))
+    }
+
+    fn best(&self) -> Option<(Replica, &Report)> {
+        self.reports().max_by_key(|(_, report)| report.rank())
+    }
+
+    fn takes_part(&self, id: u64) -> bool {
+        self.reports().any(|(replica, report)| replica.id == id && !report.is_polling)
+    }
+
+    fn is_intact(&self, id: u64) -> bool {
+        self.reports().any(|(replica, report)| replica.id == id && report.condition() == Condition::Intact)
+    }
+
+    fn describe(&self) -> String {
+        let describe = |(replica, report): &(Replica, Option<Report>)| {
+            let state = match report.as_ref().map(|report| (report.condition(), report.end_offset, report.last.term)) {
+                None => "is down or cannot open its log".to_owned(),
+                Some((Condition::LogLost, ..)) => "has lost its log".to_owned(),
+                Some((Condition::Outdated, end, term)) => format!("has a copy up to offset {end} of epoch {term}"),
+                Some((Condition::Intact, end, term)) => format!("has its log up to offset {end} of epoch {term}"),
+            };
+            format!("{} {state}", replica.node_id)
+        };
+        format!("Broker {}", self.0.iter().map(describe).collect::<Vec<_>>().join(", broker "))
+    }
+}

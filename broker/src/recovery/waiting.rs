@@ -1,0 +1,89 @@
+//! Says in the log what recovering replicas wait for, and what an operator can do about it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use leat_replica::{Replica, Wait};
+use leat_storage::{GroupId, some_of};
+use tokio::sync::watch;
+
+use crate::partition::Partition;
+use crate::server::Server;
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Checks after which a wait is first logged, and between its repeats.
+const FIRST_AFTER: u32 = 3;
+const AGAIN_AFTER: u32 = 30;
+
+/// Partitions that one line of the log names.
+const NAMED_MAX: usize = 20;
+
+/// What a replica waits for; `None` unless it recovers.
+pub(crate) async fn reason(server: &Server, partition: &Arc<Partition>) -> Option<String> {
+    let wait = server.shard(partition).inspect(partition, Replica::waits_for).await??;
+    let remedy = match partition.group {
+        GroupId::METADATA => "see `leat broker recover`",
+        _ => "`leat topic recover` continues without them",
+    };
+    Some(match wait {
+        Wait::Reports(replicas) if replicas.is_empty() => format!(
+            "waiting for the other brokers of the cluster, which may have newer data; if there are none any more, take \
+             them out of leat.cluster or {remedy}"
+        ),
+        Wait::Reports(replicas) => {
+            let name = |id: u64| partition.node_of(id).map_or_else(|| format!("of replica {id}"), |it| it.to_string());
+            let brokers: Vec<String> = replicas.into_iter().map(name).collect();
+            format!(
+                "waiting for brokers {}, which may have acknowledged records that are missing here; start them, or if \
+                 they are lost for good, {remedy}",
+                brokers.join(", ")
+            )
+        }
+        Wait::Leader => "waiting for the other replicas to elect a leader".to_owned(),
+        Wait::Operator if partition.is_replicated() => format!(
+            "a majority of the replicas has lost its logs, so acknowledged records may be gone; bring their data \
+             directories back, or else {remedy}"
+        ),
+        Wait::Operator => {
+            "the only replica has lost its log; stop the broker and restore the partition's directory, or \
+                           begin again at offset 0 with `leat topic recover --allow-empty`"
+                .to_owned()
+        }
+        Wait::Entries => "catching up with the leader".to_owned(),
+    })
+}
+
+/// Logs the reasons while any replica recovers, until told to stop.
+pub(crate) async fn run(server: Arc<Server>, mut stop: watch::Receiver<bool>) {
+    let mut checks = 0;
+    loop {
+        tokio::select! {
+            () = tokio::time::sleep(CHECK_INTERVAL) => {}
+            _ = stop.wait_for(|stop| *stop) => return,
+        }
+        let is_recovering = server.metrics.recovering.get() > 0;
+        if !is_recovering && checks >= FIRST_AFTER {
+            tracing::info!("all replicas have recovered");
+        }
+        checks = if is_recovering { checks + 1 } else { 0 };
+        if checks % AGAIN_AFTER == FIRST_AFTER {
+            log(&server).await;
+        }
+    }
+}
+
+async fn log(server: &Server) {
+    let mut by_reason: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let partitions = server.partitions.all().into_iter().chain([server.metadata.clone()]);
+    for partition in partitions.filter(|partition| partition.is_recovering()) {
+        if let Some(reason) = reason(server, &partition).await {
+            by_reason.entry(reason).or_default().push(partition.folder());
+        }
+    }
+    for (reason, names) in by_reason {
+        let partitions = some_of(names.iter().map(String::as_str), NAMED_MAX);
+        tracing::warn!(%partitions, %reason, "replicas that may have lost data take no part yet");
+    }
+}
