@@ -200,10 +200,10 @@ pub use admin::{
     ClusterDescription, ConfigEntry, ConfigOperation, ConfigResource, ConfigSource, ConfigSynonym, ConfigType,
     CreatedTopic, DelegationToken, DeletedAcl, Election, Feature, FeatureDirection, FeatureUpdate, FencedProducer,
     GroupDescription, GroupListing, GroupMember, ListedOffset, LogDir, LogDirPartition, MemberName, NewDelegationToken,
-    NewPartitions, NewTopic, Node, OffsetSpec, PartitionDescription, PartitionReassignment, ProducerState,
-    QuorumDescription, QuorumListener, QuorumNode, QuorumReplica, QuotaChange, QuotaEntity, QuotaFilter, QuotaKind,
-    QuotaMatch, ResourceKind, ScramChange, ScramCredential, ScramMechanism, ShareGroupOffset, TopicDescription,
-    TopicListing, TransactionDescription, TransactionFilter, TransactionListing,
+    NewPartitions, NewTopic, Node, OffsetSpec, PartitionDescription, PartitionReassignment, PartitionRecovery,
+    ProducerState, QuorumDescription, QuorumListener, QuorumNode, QuorumReplica, QuotaChange, QuotaEntity, QuotaFilter,
+    QuotaKind, QuotaMatch, ResourceKind, ScramChange, ScramCredential, ScramMechanism, ShareGroupOffset,
+    TopicDescription, TopicListing, TransactionDescription, TransactionFilter, TransactionListing,
 };
 pub use committed::CommittedOffset;
 pub use config::{

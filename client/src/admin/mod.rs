@@ -33,7 +33,7 @@ pub use cluster::{ClusterDescription, LogDir, LogDirPartition, Node};
 pub use configs::{
     ConfigEntry, ConfigOperation, ConfigResource, ConfigSource, ConfigSynonym, ConfigType, ResourceKind,
 };
-pub use elections::Election;
+pub use elections::{Election, PartitionRecovery};
 pub use features::{Feature, FeatureDirection, FeatureUpdate};
 pub use groups::GroupListing;
 pub use members::{GroupDescription, GroupMember, MemberName};

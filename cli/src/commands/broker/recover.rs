@@ -19,6 +19,9 @@ partitions of a stopped broker. Run it on every broker that is left, then
 execute it on the one with the highest EPOCH, and of these the highest END.
 docs/cluster.md explains what is lost and what to do next.
 
+--restored makes no new cluster. Use it after you have restored a snapshot of a
+disk, which the broker cannot always tell from the original.
+
 Examples:
   leat broker recover --data-dir data
   leat broker recover --data-dir data --execute")]
@@ -31,6 +34,10 @@ pub(crate) struct Args {
     #[arg(long)]
     execute: bool,
 
+    /// Only mark the data as restored from a backup: the broker takes no part until it has caught up with the others
+    #[arg(long, conflicts_with_all = ["execute", "json"])]
+    restored: bool,
+
     /// Write one JSON object for each partition
     #[arg(long)]
     json: bool,
@@ -41,6 +48,11 @@ pub(crate) struct Args {
 
 pub(super) fn run(args: &Args) -> Result<()> {
     logging::start("warn", logging::Format::Text)?;
+    if args.restored {
+        Survivor::mark_restored(&args.data_dir).map_err(|error| Error::Failed(error.to_string()))?;
+        eprintln!("{} is marked as restored. Start the broker as before.", args.data_dir.display());
+        return Ok(());
+    }
     let survivor = if args.execute { Survivor::go_on_alone(&args.data_dir) } else { Survivor::look(&args.data_dir) };
     let survivor = survivor.map_err(|error| Error::Failed(error.to_string()))?;
     let mut out = Out::stdout();

@@ -69,6 +69,9 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         }
     }
     out.flush()?;
+    if args.replication_factor == Some(2) && failures.is_empty() {
+        eprintln!("note: with two replicas, both must be up to accept writes; three survive the loss of one");
+    }
     Error::all(failures)
 }
 

@@ -1,4 +1,4 @@
-//! `leat topic`: create, list, describe, alter and delete topics.
+//! `leat topic`: create, list, describe, alter, delete and recover topics.
 
 mod alter;
 mod aside;
@@ -8,6 +8,7 @@ mod describe;
 mod lag;
 mod list;
 mod readers;
+mod recover;
 
 use crate::error::Result;
 use crate::logging;
@@ -22,6 +23,7 @@ pub(crate) enum Command {
     Describe(describe::Args),
     Alter(alter::Args),
     Delete(delete::Args),
+    Recover(recover::Args),
 }
 
 pub(crate) fn run(command: Command) -> Result<()> {
@@ -33,6 +35,7 @@ pub(crate) fn run(command: Command) -> Result<()> {
             Command::Describe(args) => describe::run(args).await,
             Command::Alter(args) => alter::run(args).await,
             Command::Delete(args) => delete::run(args).await,
+            Command::Recover(args) => recover::run(args).await,
         }
     })
 }
