@@ -36,6 +36,9 @@ pub const ACCESS_RULES: u32 = 3;
 /// recovered by force. Releases that support only lower levels would leave the files outdated, and lack the record.
 pub const RECOVERY: u32 = 4;
 
+/// The level from which the record of a share group has the partition counts of its topics.
+pub const SHARE_PARTITIONS: u32 = 4;
+
 /// A range of levels; zeros if a broker has not reported it yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Levels {

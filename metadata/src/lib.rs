@@ -48,7 +48,7 @@ mod users;
 pub use apply::{Outcome, Outcomes, Refusal};
 pub use image::{Broker, Image};
 pub use level::Levels;
-pub use level::{ACCESS_RULES, GROUP_PROTOCOLS, KEPT_KEYS, LEVEL, RECOVERY, SPOKEN, SQL_RULES};
+pub use level::{ACCESS_RULES, GROUP_PROTOCOLS, KEPT_KEYS, LEVEL, RECOVERY, SHARE_PARTITIONS, SPOKEN, SQL_RULES};
 pub use partition::{Change, Partition, Recovery, Replica};
 pub use placer::Placer;
 pub use producer_ids::ProducerIds;

@@ -32,7 +32,10 @@ impl ShareGroupValue {
             |writer| {
                 writer.i32(self.epoch);
                 writer.i64(self.hash);
-                writer.uvarint(1);
+                writer.uvarint(u32::from(!self.initial_partitions.is_empty()));
+                if self.initial_partitions.is_empty() {
+                    return Ok(());
+                }
                 writer.tagged(INITIAL_PARTITIONS, |writer| {
                     writer.put_len(Some(self.initial_partitions.len()), true)?;
                     for (topic_id, count) in &self.initial_partitions {

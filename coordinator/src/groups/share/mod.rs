@@ -79,6 +79,8 @@ pub struct ShareGroup {
     /// The partition count of each topic when the group first subscribed to it. Partitions that
     /// were added later begin at offset 0, whatever `share.auto.offset.reset` is (KAFKA-20742).
     initial_partitions: BTreeMap<Uuid, i32>,
+    /// The feature level allows these counts in the group's record.
+    stores_partitions: bool,
     wake_up_ms: u64,
     /// Estimated memory.
     bytes: usize,
@@ -180,7 +182,9 @@ impl ShareGroup {
         }
         let topics = self.members.values().map(|member| (&member.metadata.topics, None));
         let has_changed = self.seen.look(&beat.image, topics);
-        if self.register_topics() || has_changed || differs {
+        let is_raised = !self.stores_partitions && beat.image.level() >= leat_metadata::SHARE_PARTITIONS;
+        self.stores_partitions |= is_raised;
+        if self.register_topics() || is_raised || has_changed || differs {
             self.next_epoch(group, changes);
             self.assign();
         } else if self.members.values().all(|member| member.assigned.is_empty()) {
@@ -233,7 +237,7 @@ impl ShareGroup {
     }
 
     fn record(&self, group: &Str) -> Change {
-        let initial_partitions = self.initial_partitions.clone();
+        let initial_partitions = if self.stores_partitions { self.initial_partitions.clone() } else { BTreeMap::new() };
         let value = ShareGroupValue { epoch: self.epoch, hash: self.seen.hash(), initial_partitions };
         Change::ShareGroup { group: group.clone(), value: Some(value) }
     }
@@ -292,6 +296,7 @@ impl ShareGroup {
     pub(super) fn restore(&mut self, change: Change) {
         match change {
             Change::ShareGroup { value: Some(ShareGroupValue { epoch, hash, initial_partitions }), .. } => {
+                self.stores_partitions = !initial_partitions.is_empty();
                 (self.epoch, self.seen, self.initial_partitions) = (epoch, Seen::restored(hash), initial_partitions);
                 // Epochs of members are not written: they may name any up to the group's.
                 self.members.values_mut().for_each(|member| member.epoch = epoch);
