@@ -13,6 +13,7 @@ mod check;
 pub mod history;
 #[cfg(test)]
 mod model;
+pub mod operator;
 #[cfg(test)]
 mod tests;
 

@@ -499,6 +499,7 @@ impl Disk for ModelDisk {
             epochs: self.epochs(),
             held,
             producers,
+            ..Start::default()
         })))
     }
 }

@@ -39,6 +39,7 @@ cases! {
     Admin::delete_groups => delete_groups,
     Admin::remove_group_members => remove_group_members,
     Admin::elect_leaders => elect_leaders,
+    Admin::recover_partitions => recover_partitions,
     Admin::reassign_partitions => reassign_partitions,
     Admin::list_partition_reassignments => list_partition_reassignments,
     Admin::unregister_broker => unregister_broker,
@@ -306,6 +307,12 @@ async fn elect_leaders(bootstrap: String) {
     let elect =
         async |admin: &Admin| admin.elect_leaders(Election::Preferred, Some(&partition)).await.unwrap().remove(0).1;
     assert_eq!(asks(&bootstrap, elect).await.unwrap_err().code(), Some(ErrorCode::ELECTION_NOT_NEEDED));
+}
+
+async fn recover_partitions(bootstrap: String) {
+    let (partition, recovery) = ([first(&filled(&bootstrap).await)], leat_client::PartitionRecovery::default());
+    let recover = async |admin: &Admin| admin.recover_partitions(recovery, Some(&partition)).await.unwrap().remove(0).1;
+    assert_eq!(asks(&bootstrap, recover).await.unwrap_err().code(), Some(ErrorCode::ELECTION_NOT_NEEDED));
 }
 
 async fn list_partition_reassignments(bootstrap: String) {
