@@ -140,7 +140,7 @@ topic_keys! {
     Refused "remote.storage.enable", Kind::Bool, None, "false", &[],
         "Leat has no tiered storage yet, so all records would stay on the brokers' disks.";
     Kept "unclean.leader.election.enable", Kind::Bool, None, "false", &["unclean.leader.election.enable"],
-        "Raft never elects a leader that lacks a committed record.";
+        "Only an operator starts an unclean election: `leat topic recover`.";
     }
 }
 
