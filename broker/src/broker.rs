@@ -52,9 +52,6 @@ const EVACUATION_MAX: Duration = Duration::from_millis(1500);
 /// How often to check whether a damaged metadata log has been replaced.
 const MENDED_LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// Ticks for which an outdated metadata log that names no other broker waits to hear of one.
-const METADATA_GRACE_TICKS: usize = 20;
-
 /// Bytes of requests in progress over all connections; see [`leat_net::Budget`].
 const REQUEST_BYTES_MAX: usize = 48 << 20;
 
@@ -108,17 +105,13 @@ impl Broker {
         let ballots = Arc::new(parking_lot::Mutex::new(leat_storage::Ballots::open(&env, &folder, data.same_boot())?));
         let inventory = Arc::new(parking_lot::Mutex::new(Inventory::open(&env, &folder)?));
         let History { incarnations, is_stored } = History::load(&env, &folder, &mut ballots.lock())?;
-        let (last_address, has_seen_others) = (incarnations.address.clone(), !incarnations.others.is_empty());
+        let (last_address, others_seen) = (incarnations.address.clone(), incarnations.others.len());
         let me = peer_listener.me(&config, &cluster_id, &founding, Witness::new(incarnations));
         if !last_address.is_empty() && last_address != me.address {
             duplicate::probe(&me, &last_address)?;
         }
-        let has_metadata = folder.join(format!("{}-0", cluster::METADATA_TOPIC)).exists();
-        let metadata_grace_ticks = match me.clustered {
-            _ if has_seen_others || !has_metadata && me.seeds.iter().any(|seed| *seed != me.address) => usize::MAX,
-            true => METADATA_GRACE_TICKS,
-            false => 0,
-        };
+        let names_another = me.seeds.iter().any(|seed| *seed != me.address);
+        let brokers_min = me.seeds.len().max(usize::from(names_another) + 1).max(others_seen + 1);
         let pool = Pool::start()?;
         let shard_count = shard_count(&config);
         let metadata_epoch = ballots.lock().get(GroupId::METADATA).map_or(0, |ballot| ballot.term);
@@ -151,7 +144,7 @@ impl Broker {
             env: env.clone(),
             ballots,
             inventory,
-            metadata_grace_ticks,
+            brokers_min,
             pool,
             folder,
             same_boot: data.same_boot(),
@@ -198,6 +191,10 @@ impl Broker {
             cluster::begin_topic(&broker.server, &followers, topic_id, &partitions);
         }
         broker.register(&config, peer_address)?;
+        if broker.server.metadata.was_cut() && !broker.server.metadata.is_replicated() {
+            broker.server.metadata.set_rolled_back();
+        }
+        wait_for(broker.server.skip_reused_producer_ids())?.map_err(|(_, reason)| Error::Failed(reason))?;
         if !is_stored {
             incarnations::enable(&broker.server);
         }
@@ -215,6 +212,7 @@ impl Broker {
             if server.peers.is_clustered() {
                 tokio::task::spawn_local(cluster::repair(server.clone(), repairing));
             }
+            tokio::task::spawn_local(recovery::vanished::run(server.clone(), stop.clone()));
             tokio::task::spawn_local(recovery::strays::run(server.clone(), stop.clone()));
             tokio::task::spawn_local(retention::run(pipelines, stop));
         })));

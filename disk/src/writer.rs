@@ -319,7 +319,7 @@ impl Loop {
         let Loop { env, ballots, slots, report, .. } = self;
         let Some(kept) = slots.get_mut(slot).and_then(Option::as_mut) else { return false };
         // A follower's records would fill the space that the metadata needs to delete a topic.
-        if write.is_replicated && env.is_reserve_spent() {
+        if write.is_replicated && !env.has_room_for_records() {
             kept.stick_again(write, now_ms, false);
             report(Done::Full { slot, reason: "the disk is full".into() });
             return false;
@@ -333,7 +333,7 @@ impl Loop {
                 true
             }
             Err(error) if error.is_retryable() => {
-                let has_room = error.is_full() && !write.is_replicated && env.spend_reserve();
+                let has_room = error.is_full() && env.spend_reserve();
                 kept.stick_again(write, now_ms, has_room);
                 report(Done::Full { slot, reason: error.to_string().into() });
                 false

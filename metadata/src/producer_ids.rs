@@ -18,6 +18,12 @@ impl ProducerIds {
         Kind::ProducerIdsAllocated(ProducerIdsAllocated { node_id, count: BLOCK }).into()
     }
 
+    /// The record that skips the ids which a lost end of the metadata log may have given out. Logs would take the records
+    /// of a second producer with such an id for repeats. `random` makes two restores of one backup skip differently.
+    pub fn skip(node_id: i32, random: u32) -> Record {
+        Kind::ProducerIdsAllocated(ProducerIdsAllocated { node_id, count: random | 1 << 31 }).into()
+    }
+
     /// The next id; `None` if a new block is needed.
     pub fn take(&mut self) -> Option<i64> {
         self.0.next()

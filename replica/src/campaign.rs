@@ -5,7 +5,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::frame::TERM_MAX;
 use super::sign::HANGS_TICKS;
-use super::{ELECTION_TICKS, Replica};
+use super::{ELECTION_TICKS, Replica, membership};
 
 /// Whether a message may leave before anything is on stable storage: requests for pre-votes and granted ones, which promise nothing.
 pub(super) fn is_free(message: &Message) -> bool {
@@ -36,7 +36,8 @@ impl<T> Replica<T> {
     /// Whether this replica may campaign. An only voter leads at once, so all its writes must be on stable storage.
     pub(super) fn may_campaign(&self) -> bool {
         let synced = || self.disk.unpersisted.iter().all(|unpersisted| !unpersisted.writes);
-        self.is_leader() || self.has_reached_floor() && (!self.decides_alone() || synced())
+        let is_only_voter = membership::decides_alone(self.node.store().membership(), self.node.raft.id);
+        self.is_leader() || self.has_reached_floor() && (!is_only_voter || synced())
     }
 
     /// Whether the election clock stands still because votes are being stored. A vote counts only once it is synced: first the candidate's

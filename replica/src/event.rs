@@ -105,7 +105,7 @@ pub struct Write {
     pub frames: Vec<Bytes>,
     /// Nobody waits for the sync: it may be delayed as long as the topic's settings allow.
     pub relaxed: bool,
-    /// A follower's records of a topic. They can wait if the disk is full, and must not use up its reserve.
+    /// A follower's records of a topic. They can wait if the disk is full, and must not use up all of its reserve.
     pub is_replicated: bool,
 }
 

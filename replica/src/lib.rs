@@ -119,6 +119,9 @@ pub struct Replica<T> {
     /// Another planted bug: voters change whether or not the new ones respond.
     #[cfg(any(test, feature = "planted"))]
     pub steers_blindly: bool,
+    /// A third one: every follower that responds is in sync.
+    #[cfg(any(test, feature = "planted"))]
+    pub ignores_lag: bool,
 }
 
 impl<T> std::fmt::Debug for Replica<T> {
@@ -199,6 +202,8 @@ impl<T> Replica<T> {
             numbers_on: false,
             #[cfg(any(test, feature = "planted"))]
             steers_blindly: false,
+            #[cfg(any(test, feature = "planted"))]
+            ignores_lag: false,
         };
         if let Some(term) = replica.term_to_resume_alone() {
             // raft begins in that term instead of moving there, so that the first write need not wait for a sync. The
@@ -260,9 +265,9 @@ impl<T> Replica<T> {
         self.node.raft.raft_log.applied
     }
 
-    /// Whether any entry is on stable storage.
-    pub fn has_synced_entries(&self) -> bool {
-        self.disk.synced > 0
+    /// The offset after the last applied record.
+    pub fn applied_end_offset(&self) -> i64 {
+        self.node.store().end_offset_at(self.applied())
     }
 
     /// The last applied entry that the file has. After it, the file may still have entries that raft has truncated.
@@ -448,18 +453,19 @@ impl<T> Replica<T> {
 
     /// Whether the group has no other member, not even a learner.
     fn is_alone(&self) -> bool {
-        self.decides_alone() && self.node.store().membership().learners.is_empty() && self.recovery.is_none()
+        self.decides_alone() && self.node.store().membership().learners.is_empty()
     }
 
     /// Whether the group has no other voter. An outdated log that says so may be wrong.
     fn decides_alone(&self) -> bool {
-        membership::decides_alone(self.node.store().membership(), self.node.raft.id) && self.has_reached_floor()
+        membership::decides_alone(self.node.store().membership(), self.node.raft.id) && self.recovery.is_none()
     }
 
     fn message(&mut self, mut message: Message, effects: &mut Effects<T>) {
         if let Err(refusal) = check::addresses(&self.node, &message) {
             return self.refuse(&message, &refusal, effects);
         }
+        self.note_sender(message.from);
         match message.get_msg_type() {
             MessageType::MsgReadIndex => return self.on_poll(&message, effects),
             MessageType::MsgReadIndexResp => return self.on_report(&message, effects),

@@ -190,6 +190,13 @@ impl Ballots {
         self.env.clone().with_reserve(|| self.rewrite())
     }
 
+    /// Takes every mark back: the directory begins a cluster of its own, in which nobody has voted yet.
+    pub fn trust_all(&mut self) -> Result<()> {
+        self.current.remove(&OTHERS);
+        self.current.values_mut().filter(|ballot| ballot.times_lost().is_some()).for_each(|ballot| ballot.vote = 0);
+        self.rewrite()
+    }
+
     /// Forgets all other groups, which were deleted or moved away while the broker was down.
     pub fn retain(&mut self, keeps: impl Fn(&GroupId) -> bool) {
         self.current.retain(|group, _| *group == OTHERS || keeps(group));

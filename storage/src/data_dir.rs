@@ -12,6 +12,7 @@ use crate::error::{Error, Result};
 use crate::frame::{self, Fields, Kind};
 use crate::fs::{self, File, Mode};
 use crate::incarnations::Incarnations;
+use crate::inventory::Inventory;
 use crate::log::Identity;
 use crate::own::data::{self, Name};
 use crate::own::{self, partition};
@@ -143,7 +144,8 @@ impl DataDir {
     pub fn move_to(&mut self, cluster_id: &str) -> Result<()> {
         save_meta(&self.env, &self.path, cluster_id, self.node_id)?;
         cluster_id.clone_into(&mut self.cluster_id);
-        Incarnations::remove(&self.env, &self.path)
+        Incarnations::remove(&self.env, &self.path)?;
+        Inventory::remove(&self.env, &self.path)
     }
 
     /// The folder itself.

@@ -73,6 +73,11 @@ impl Inventory {
         Ok(inventory)
     }
 
+    /// Removes the file: the directory begins a history of its own.
+    pub(crate) fn remove(env: &Env, directory: &Path) -> Result<()> {
+        own::remove(&*env.fs, &directory.join(NAME))
+    }
+
     pub fn exists(&self) -> bool {
         self.file.is_some()
     }

@@ -62,6 +62,13 @@ impl Env {
         self.reserve.spent.load(Ordering::Acquire)
     }
 
+    /// Whether a follower may write records. On a full disk they get half of the reserve: a trim may be behind them in
+    /// the log. The other half is for the metadata and for checkpoints.
+    pub fn has_room_for_records(&self) -> bool {
+        let Some(directory) = self.reserve.path.get().and_then(|path| path.parent()) else { return true };
+        !self.is_reserve_spent() || self.fs.room(directory).is_ok_and(|room| room.free >= room.reserved() / 2)
+    }
+
     /// Allocates the reserve again if enough space is free.
     pub fn refill_reserve(&self) {
         let Some(path) = self.reserve.path.get().filter(|_| self.is_reserve_spent()) else { return };

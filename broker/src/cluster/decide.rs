@@ -8,8 +8,8 @@ use bytes::{Bytes, BytesMut};
 use leat_metadata::record::{BrokerJoined, MetadataReplica};
 use leat_metadata::topics::Problem;
 use leat_metadata::{Batch, Image, Kind, Outcome, Outcomes, ProducerIds, Record};
-use leat_protocol::ErrorCode;
 use leat_protocol::records::{BatchHeader, Builder, Compression};
+use leat_protocol::{ErrorCode, Uuid};
 use leat_replica::{Acks, Answer};
 
 use super::machine::not_taken;
@@ -82,6 +82,7 @@ impl Server {
     /// An id that no other producer has. This broker takes them from its block, and asks the metadata group for the next block. Without a leader of
     /// that group, the error is Kafka's: Java's producer repeats InitProducerId after it, and fails after COORDINATOR_NOT_AVAILABLE.
     pub(crate) async fn next_producer_id(&self) -> Result<i64, ErrorCode> {
+        self.skip_reused_producer_ids().await.map_err(|_| ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)?;
         let mut ids = self.producer_ids.lock().await;
         if let Some(id) = ids.take() {
             return Ok(id);
@@ -94,12 +95,31 @@ impl Server {
         ids.take().ok_or(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
     }
 
+    /// Skips producer ids if the metadata has gone back.
+    pub(crate) async fn skip_reused_producer_ids(&self) -> Result<(), (ErrorCode, String)> {
+        if !self.metadata.take_rolled_back() {
+            return Ok(());
+        }
+        let mut ids = self.producer_ids.lock().await;
+        *ids = ProducerIds::default();
+        let skip = ProducerIds::skip(self.node_id, Uuid::new_v4().as_fields().0);
+        self.decide_alone(vec![skip]).await.map(drop).inspect_err(|_| self.metadata.set_rolled_back())
+    }
+
+    /// Waits until the image has everything that the cluster has committed so far. Fails if the metadata has no leader.
+    pub(crate) async fn refresh_image(&self) -> Result<(), (ErrorCode, String)> {
+        let index = self.at_leader(&Asked::Decided(Decided {})).await?;
+        self.applied_upto(index).await;
+        Ok(())
+    }
+
     /// Waits until the image has everything that the cluster has committed so far, or the broker stops or fails.
     pub(crate) async fn catch_up(&self) {
         let mut failed = self.failed.subscribe();
         tokio::select! {
             () = self.reach_leader() => {}
             _ = failed.wait_for(Option::is_some) => {}
+            () = self.peers.unregistered.notified() => self.fail(&peers::unregistered(self.node_id, &self.cluster_id)),
         }
     }
 
@@ -110,8 +130,8 @@ impl Server {
                 tokio::time::sleep(LEADER_RETRY).await;
                 continue;
             }
-            match self.at_leader(&Asked::Decided(Decided {})).await {
-                Ok(index) => return self.applied_upto(index).await,
+            match self.refresh_image().await {
+                Ok(()) => return,
                 Err((_, reason)) => {
                     tracing::info!(%reason, "waiting for the metadata's leader");
                     tokio::time::sleep(CATCH_UP_RETRY).await;

@@ -173,6 +173,11 @@ impl MetadataMachine {
 
     /// Makes this node's replicas of a topic match the image. New replicas begin, and replicas that have moved to other nodes end.
     fn place(&self, topic: &Topic) {
+        self.place_or_retire(topic, false);
+    }
+
+    /// The same. If the records that ended replicas `are_missed`, any of them may have been a forced recovery.
+    fn place_or_retire(&self, topic: &Topic, are_missed: bool) {
         let server = &self.server;
         let config = self.config_of(topic);
         let known = server.partitions.topic(topic.id);
@@ -185,7 +190,11 @@ impl MetadataMachine {
                 (Some(known), Some(own)) if known.replica_id == own.id => (Some(known), None),
                 (known, _) => (None, known),
             };
-            let state = if decided.recovery.is_some() { partition::State::Retired } else { partition::State::Moved };
+            let state = if are_missed || decided.recovery.is_some() {
+                partition::State::Retired
+            } else {
+                partition::State::Moved
+            };
             moved.extend(ended.map(|ended| (ended, state)));
             if let Some(kept) = kept.as_ref().filter(|kept| *kept.placement() != *decided) {
                 kept.set_placement(decided.clone());
@@ -273,7 +282,7 @@ impl StateMachine for MetadataMachine {
         let before = self.server.image();
         before.topics().filter(|topic| self.image.topic_by_id(topic.id).is_none()).for_each(|topic| self.remove(topic));
         for topic in self.image.topics() {
-            self.place(topic);
+            self.place_or_retire(topic, true);
             if before.topic_by_id(topic.id).is_some() {
                 self.configure(topic);
             }

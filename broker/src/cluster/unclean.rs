@@ -67,7 +67,7 @@ impl Server {
         }
         let best = best.filter(|(_, best)| best.last.index > 0);
         if best.is_none() && !allows_empty {
-            let remedy = "`leat topic recover --allow-empty` begins it again at offset 0";
+            let remedy = "`leat topic recover --allow-empty` begins it again at offset 0; first check `leat strays list` on each broker";
             return Err(refused(format!("No live replica has a log: {remedy}.")));
         }
         let alive = self.peers.alive();
@@ -79,13 +79,15 @@ impl Server {
         let first_alive = nodes.iter().copied().find(|node| alive.contains_key(node));
         let node_id = best.map(|(replica, _)| replica.node_id).or(first_alive).unwrap_or(self.node_id);
         let last_epoch = u64::try_from(self.peers.observed.last_epoch(group)).unwrap_or(0);
+        // An earlier forced recovery may never have reached its replica.
+        let last_term = placement.recovery.as_ref().map_or(0, |recovery| recovery.term).max(last_epoch);
         let record = PartitionRecovered {
             topic_id: topic.id.as_bytes().to_vec(),
             partition: index,
             replica_ids: placement.members().map(|replica| replica.id).collect(),
             node_id,
             last_index: best.map_or(0, |(_, best)| best.last.index),
-            term: survey.reports().map(|(_, report)| report.term).fold(last_epoch, u64::max) + TERMS_SKIPPED,
+            term: survey.reports().map(|(_, report)| report.term).fold(last_term, u64::max) + TERMS_SKIPPED,
             nodes,
         };
         let outcome = match best {
@@ -136,7 +138,7 @@ impl Survey {
     fn describe(&self) -> String {
         let describe = |(replica, report): &(Replica, Option<Report>)| {
             let state = match report.as_ref().map(|report| (report.condition(), report.end_offset, report.last.term)) {
-                None => "is down or cannot open its log".to_owned(),
+                None => "does not report (it is down, starts, or cannot open its log)".to_owned(),
                 Some((Condition::LogLost, ..)) => "has lost its log".to_owned(),
                 Some((Condition::Outdated, end, term)) => format!("has a copy up to offset {end} of epoch {term}"),
                 Some((Condition::Intact, end, term)) => format!("has its log up to offset {end} of epoch {term}"),

@@ -30,6 +30,11 @@ pub(super) async fn handle(context: &Context, request: ElectLeadersRequest, _ver
         return ElectLeadersResponse { error_code: ErrorCode::INVALID_REQUEST, ..ElectLeadersResponse::default() };
     }
     let server = &context.server;
+    if kind != PREFERRED
+        && let Err((error_code, _)) = server.refresh_image().await
+    {
+        return ElectLeadersResponse { error_code, ..ElectLeadersResponse::default() };
+    }
     let image = server.image();
     let mut results = Vec::new();
     match &request.topic_partitions {

@@ -38,6 +38,12 @@ pub(super) async fn ready(server: &Server) -> Result<(), String> {
         {
             return Err(format!("the broker's metadata may be outdated: {reason}"));
         }
+        if server.peers.is_clustered() && !server.is_caught_up() {
+            let alive: Vec<i32> = server.peers.alive().keys().copied().collect();
+            return Err(format!(
+                "the broker is starting: it waits for the metadata's leader; brokers {alive:?} are up"
+            ));
+        }
         return Err("the broker is starting: its metadata is not loaded yet".to_owned());
     }
     Ok(())

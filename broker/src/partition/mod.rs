@@ -99,6 +99,7 @@ pub(crate) struct Partition {
     settled: AtomicBool,
     disk_full: AtomicBool,
     recovering: AtomicBool,
+    rolled_back: AtomicBool,
     reader: ArcSwapOption<LogReader>,
     /// Whether the log may have lacked records when it was opened.
     was_cut: AtomicBool,
@@ -137,6 +138,7 @@ impl Partition {
             settled: AtomicBool::new(leader == node_id),
             disk_full: AtomicBool::new(false),
             recovering: AtomicBool::new(false),
+            rolled_back: AtomicBool::new(false),
             reader: ArcSwapOption::empty(),
             was_cut: AtomicBool::new(false),
             generation: AtomicU64::new(0),
@@ -341,6 +343,16 @@ impl Partition {
         self.recovering.store(recovering, Ordering::Release);
     }
 
+    /// Notes that the whole group may have lost committed entries.
+    pub(crate) fn set_rolled_back(&self) {
+        self.rolled_back.store(true, Ordering::Release);
+    }
+
+    /// Whether that has happened since the last call.
+    pub(crate) fn take_rolled_back(&self) -> bool {
+        self.rolled_back.swap(false, Ordering::AcqRel)
+    }
+
     /// Takes back everything that was published of a log that is set aside. The partition must be closed.
     pub(crate) fn forget_log(&self) {
         self.reader.store(None);
@@ -352,6 +364,10 @@ impl Partition {
     /// The log; `None` if nothing was ever written.
     pub(crate) fn reader(&self) -> Option<Arc<LogReader>> {
         self.reader.load_full()
+    }
+
+    pub(crate) fn active_base_offset(&self) -> Option<i64> {
+        self.reader.load().as_ref()?.active_base_offset()
     }
 
     pub(crate) fn set_reader(&self, reader: LogReader) {

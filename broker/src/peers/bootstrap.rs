@@ -288,15 +288,19 @@ fn join(seeking: &Seeking<'_>, folder_id: Uuid, member: &Welcome) -> Result<Memb
     let node = seeking.node_id;
     let own = founders.iter().find(|founder| founder.node_id == node);
     if member.registered == wire::TAKEN_OUT.as_bytes() {
-        return Err(Error::Failed(format!(
-            "node {node} was taken out of cluster {}, and its id is never used again: start an empty data folder \
-             under a new node.id",
-            member.cluster_id
-        )));
+        return Err(Error::Failed(unregistered(node, &member.cluster_id)));
     }
     let replica_id = own.map_or(JOINING, |own| own.replica_id);
     let founding = Founding { folder_id, replica_id, founders };
     Ok(Membership { cluster_id: member.cluster_id.clone(), founding, is_replacement: replica_id != JOINING })
+}
+
+/// Why a broker that was unregistered does not start.
+pub(crate) fn unregistered(node: i32, cluster_id: &str) -> String {
+    format!(
+        "node {node} was taken out of cluster {cluster_id}, and its id is never used again: start an empty data folder \
+         under a new node.id"
+    )
 }
 
 fn tell(seeking: &Seeking<'_>, round: &[io::Result<Welcome>], before: &Mutex<Option<String>>) {

@@ -16,7 +16,7 @@ use super::frame::{BYTES_MAX, FrameReader, Outgoing};
 use super::handshake::{self, PeerConnection};
 use super::observed::Observation;
 use super::socket::Reader;
-use super::wire::{Body, Call, Frame, Leader, Leaders, Purpose, Reply};
+use super::wire::{Body, Call, Frame, Leader, Leaders, Purpose, Reply, TAKEN_OUT};
 use super::{Asking, Peers};
 
 /// The interval of heartbeats.
@@ -31,7 +31,7 @@ const LEADERS_MAX: usize = 5_000;
 /// Calls that may wait for an answer. Further calls fail at once.
 const CALLS_MAX: usize = 10_000;
 
-/// Keeps the link to a node up until the node is removed or the task is ended.
+/// Keeps the link to a node up for as long as its address is known.
 pub(super) async fn run(peers: Arc<Peers>, node: i32) {
     let (sender, mut calls) = mpsc::unbounded_channel();
     peers.calls.lock().insert(node, sender);
@@ -78,6 +78,9 @@ async fn look_around(peers: &Peers, failed: &String) {
             && welcome.cluster_id == peers.me.cluster_id
         {
             peers.found(welcome.node_id, seed);
+            if welcome.registered == TAKEN_OUT.as_bytes() {
+                peers.unregistered.notify_waiters();
+            }
         }
     });
     join_all(asking).await;

@@ -40,7 +40,7 @@ use leat_storage::GroupId;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 
-pub(crate) use self::bootstrap::{Membership, Seeking, find, new_cluster_id};
+pub(crate) use self::bootstrap::{Membership, Seeking, find, new_cluster_id, unregistered};
 pub(crate) use self::encryption::Encryption;
 pub(crate) use self::handshake::Me;
 pub(crate) use self::links::Links;
@@ -84,6 +84,8 @@ pub(crate) struct Peers {
     silent: AtomicBool,
     /// When this process began.
     pub(crate) began: Instant,
+    /// Notified when another broker says that this one was unregistered.
+    pub(crate) unregistered: Notify,
     /// Why the broker can't continue, once it can't.
     pub(crate) failed: watch::Sender<Option<String>>,
 }
@@ -129,6 +131,7 @@ impl Peers {
             calls: Mutex::default(),
             silent: AtomicBool::new(false),
             began: Instant::now(),
+            unregistered: Notify::new(),
             failed: watch::Sender::new(None),
         })
     }

@@ -1,6 +1,6 @@
 //! The node's thread: listens to other brokers, answers them, and keeps the control links.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -81,12 +81,12 @@ pub(crate) fn start(
 
 /// Keeps a control link to every known node.
 async fn link_all(peers: Arc<Peers>) {
-    let mut linked = HashSet::new();
+    let mut links: HashMap<i32, tokio::task::JoinHandle<()>> = HashMap::new();
     loop {
+        // A link ends if a node that is still joining refuses it before the metadata has the node's address.
+        links.retain(|_, link| !link.is_finished());
         for node in peers.others() {
-            if linked.insert(node) {
-                tokio::task::spawn_local(control::run(peers.clone(), node));
-            }
+            links.entry(node).or_insert_with(|| tokio::task::spawn_local(control::run(peers.clone(), node)));
         }
         peers.addresses_changed.notified().await;
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leat_disk::background::Idle;
-use leat_pipeline::operator::Outbox;
+use leat_pipeline::operator::{Delivered, Outbox};
 use leat_pipeline::stage::Emission;
 use leat_storage::GroupId;
 use tokio::sync::Notify;
@@ -153,7 +153,7 @@ impl Lane {
     }
 
     async fn send(&self, server: &Arc<Server>, idle: &Idle, group: GroupId, producer_id: i64) -> io::Result<()> {
-        let mut wait = RETRY;
+        let (mut wait, mut has_warned) = (RETRY, false);
         while !self.0.ended.get() {
             if !self.is_empty() {
                 self.gathered().await;
@@ -172,6 +172,15 @@ impl Lane {
             if taken {
                 wait = RETRY;
                 continue;
+            }
+            if matches!(delivered, Delivered::Upto(_)) && wait == RETRY_MAX && !std::mem::replace(&mut has_warned, true)
+            {
+                tracing::error!(
+                    topic = %server.image().topic_by_id(group.topic_id).map_or("", |topic| &*topic.name),
+                    partition = group.partition,
+                    "a partition has lost results that a pipeline had delivered, and refuses later ones; PAUSE and RESUME \
+                     the pipeline, or if that does not help, drop it and create it again"
+                );
             }
             tracing::debug!(?group, first, ?delivered, "sending emissions again");
             tokio::time::sleep(wait).await;

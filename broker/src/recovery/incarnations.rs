@@ -58,6 +58,9 @@ fn now_ms() -> u64 {
 pub(crate) fn save(server: &Server) {
     let _turn = server.saving_incarnations.lock();
     let (witness, image) = (&server.peers.me.witness, server.image());
+    if !server.folder.join("meta").exists() {
+        return;
+    }
     let is_current = server.is_caught_up() && !server.ballots.lock().is_unsettled();
     let incarnations = witness.with(|all| {
         all.advance();

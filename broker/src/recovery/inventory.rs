@@ -17,6 +17,12 @@ fn held(server: &Server) -> Vec<Arc<Partition>> {
     held
 }
 
+/// Whether the partition's directory has this replica's log, and not that of an earlier topic with the same name.
+fn has_log(server: &Server, partition: &Partition) -> bool {
+    let identity = server.strays.stored.lock().identity(&partition.folder()).ok().flatten();
+    identity.is_some_and(|it| (it.topic_id, it.replica_id) == (partition.group.topic_id, partition.replica_id))
+}
+
 /// Creates the inventory from the directories that exist, unless there is one.
 pub(super) fn create(server: &Server) -> Result<(), Error> {
     let mut inventory = server.inventory.lock();
@@ -24,7 +30,13 @@ pub(super) fn create(server: &Server) -> Result<(), Error> {
         return Ok(());
     }
     let listing = |partition: &Arc<Partition>| {
-        let birth = server.env.fs.stat(&server.folder.join(partition.folder())).ok()?.birth;
+        let birth = server
+            .env
+            .fs
+            .stat(&server.folder.join(partition.folder()))
+            .ok()
+            .filter(|_| has_log(server, partition))?
+            .birth;
         let index = u64::from(partition.applied() > 0);
         Some((partition.group, Listing { replica_id: partition.replica_id, birth, index }))
     };
@@ -42,7 +54,7 @@ pub(crate) fn settle(server: &Server) -> Result<(), Error> {
     // The metadata of a broker without others went back together with its logs.
     let may_be_lost = |partition: &&Arc<Partition>| {
         let is_unknown = partition.group != GroupId::METADATA && partition.replica_id >= first_unknown;
-        server.metadata.is_replicated() && is_unknown && !server.folder.join(partition.folder()).exists()
+        server.metadata.is_replicated() && is_unknown && !has_log(server, partition)
     };
     let lost: Vec<&Arc<Partition>> = held.iter().filter(may_be_lost).collect();
     if server.image().level() >= RECOVERY {

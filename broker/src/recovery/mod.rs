@@ -1,5 +1,5 @@
 //! The last resort after a majority is lost for good: makes the data folder of one remaining broker a cluster of its own. `strays` and `restore`
-//! handle partitions that the metadata does not name; `incarnations`, `inventory` and `waiting` replicas that went back in time.
+//! handle partitions that the metadata does not name; `incarnations`, `inventory`, `vanished` and `waiting` replicas that went back in time.
 //!
 //! ```text
 //!   a new cluster id -> each log: entries that make this replica the only member -> the metadata's log: the same, and the lost brokers
@@ -12,13 +12,15 @@ pub(crate) mod incarnations;
 pub(crate) mod inventory;
 mod restore;
 pub(crate) mod strays;
+pub(crate) mod vanished;
 pub(crate) mod waiting;
 
 use std::path::Path;
 
 use bytes::{Bytes, BytesMut};
 use leat_metadata::record::{HeldReplica, Kind, MetadataReplica, OthersLost};
-use leat_metadata::{Batch, Image};
+use leat_metadata::{Batch, Image, ProducerIds};
+use leat_protocol::Uuid;
 use leat_protocol::records::entry;
 use leat_protocol::records::{self, Builder, Compression};
 use leat_replica::KnownMembers;
@@ -103,7 +105,8 @@ impl Survivor {
         }
         survivor.cluster_id = new_cluster_id();
         data.move_to(&survivor.cluster_id)?;
-        let ballots = Ballots::open(&env, folder, data.same_boot())?;
+        let mut ballots = Ballots::open(&env, folder, data.same_boot())?;
+        ballots.trust_all()?;
         let term_of = |group: GroupId| ballots.get(group).map_or(0, |ballot| ballot.term);
         let mut held = Vec::new();
         for Survived { topic, partition, log, .. } in &survivor.partitions {
@@ -121,7 +124,8 @@ impl Survivor {
         let founders: Vec<_> = survivor.founding.founders.iter().map(founder).collect();
         let members = survivor.image.metadata().members().map(|replica| replica.id);
         let known = KnownMembers::of(founders.iter().map(|founder| founder.replica_id).chain(members));
-        let lost = Batch::from(vec![Kind::OthersLost(OthersLost { node_id, held, founders }).into()]);
+        let skip = ProducerIds::skip(node_id, Uuid::new_v4().as_fields().0);
+        let lost = Batch::from(vec![Kind::OthersLost(OthersLost { node_id, held, founders }).into(), skip]);
         let (metadata, term) = (folder.join(folder_of(METADATA_TOPIC, 0)), term_of(GroupId::METADATA));
         leave_alone(&env, &metadata, survivor.metadata.identity, known, term, data.same_boot(), Some(lost))?;
         data.close()?;

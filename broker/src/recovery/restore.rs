@@ -58,6 +58,8 @@ pub(super) async fn wanted(server: &Arc<Server>, env: &Env) {
 
 async fn restore(server: &Arc<Server>, env: &Env, id: Uuid, topic: &str, wishes: &[Wish]) -> Result<(), Error> {
     name::check(topic).map_err(Error::Failed)?;
+    // The logs know producer ids that this metadata has never given out.
+    server.metadata.set_rolled_back();
     if server.image().topic_by_id(id).is_none() {
         let count = wishes.iter().map(|wish| wish.partitions.max(wish.stray.partition + 1)).max();
         let record = record(server, &server.image(), id, topic, count.unwrap_or(1));

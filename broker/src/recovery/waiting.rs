@@ -29,16 +29,22 @@ pub(crate) async fn reason(server: &Server, partition: &Arc<Partition>) -> Optio
     };
     Some(match wait {
         Wait::Reports(replicas) if replicas.is_empty() => format!(
-            "waiting for the other brokers of the cluster, which may have newer data; if there are none any more, take \
-             them out of leat.cluster or {remedy}"
+            "waiting for the other brokers, which leat.cluster or the data directory knows of and which may have newer \
+             data; start them, or if they are gone for good, take them out of leat.cluster or {remedy}"
         ),
         Wait::Reports(replicas) => {
+            let alive = server.peers.alive();
             let name = |id: u64| partition.node_of(id).map_or_else(|| format!("of replica {id}"), |it| it.to_string());
-            let brokers: Vec<String> = replicas.into_iter().map(name).collect();
+            let is_down = |id: &u64| partition.node_of(*id).is_none_or(|node| !alive.contains_key(&node));
+            let brokers = replicas.iter().map(|id| name(*id)).collect::<Vec<_>>().join(", ");
+            let advice = match replicas.iter().any(is_down) {
+                true => format!("start them, or if they are lost for good, {remedy}"),
+                false => {
+                    "they are up, but still start, cannot open their logs, or have to be upgraded first".to_owned()
+                }
+            };
             format!(
-                "waiting for brokers {}, which may have acknowledged records that are missing here; start them, or if \
-                 they are lost for good, {remedy}",
-                brokers.join(", ")
+                "waiting for brokers {brokers}, which may have acknowledged records that are missing here; {advice}"
             )
         }
         Wait::Leader => "waiting for the other replicas to elect a leader".to_owned(),

@@ -85,6 +85,10 @@ pub(crate) enum ReplicaCommand {
     Prefer,
     /// The replica may have lost what it had acknowledged.
     Distrust,
+    /// The directory of this generation of the log is gone.
+    Vanished {
+        generation: u64,
+    },
 }
 
 pub(crate) enum Command {
@@ -155,7 +159,8 @@ impl ReplicaCommand {
             | ReplicaCommand::Peer { .. }
             | ReplicaCommand::Lacking { .. }
             | ReplicaCommand::Prefer
-            | ReplicaCommand::Distrust => {}
+            | ReplicaCommand::Distrust
+            | ReplicaCommand::Vanished { .. } => {}
         }
     }
 }

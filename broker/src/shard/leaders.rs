@@ -18,6 +18,9 @@ impl Shard {
             .map(|(node, _)| *node)
             .collect();
         for slot in 0..self.slots.len() {
+            if let Some(owned) = self.slots[slot].as_mut().filter(|owned| owned.partition.is_recovering()) {
+                owned.update_roster(&self.around);
+            }
             if let Some(owned) = self.slots[slot].as_mut().filter(|owned| owned.partition.is_replicated()) {
                 owned.nodes(&self.alive, &lost);
                 self.touch(slot);

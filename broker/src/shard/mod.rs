@@ -56,8 +56,8 @@ pub(crate) struct Surroundings {
     pub(crate) env: Env,
     pub(crate) ballots: Ballots,
     pub(crate) inventory: Arc<parking_lot::Mutex<Inventory>>,
-    /// See [`leat_replica::Roster::Metadata`].
-    pub(crate) metadata_grace_ticks: usize,
+    /// How many brokers the cluster has had at least, by `leat.cluster` and by the data directory.
+    pub(crate) brokers_min: usize,
     pub(crate) pool: Pool,
     pub(crate) folder: std::path::PathBuf,
     /// Whether the machine has not restarted since the last run. Then the page cache still has everything that was written.
@@ -259,6 +259,7 @@ impl Shard {
         match result {
             Ok(opened) => {
                 owned.begin(slot, opened, &mut hands);
+                owned.update_roster(&self.around);
                 owned.join(&self.alive);
             }
             Err(Unusable { reason, damage, .. }) => {
@@ -276,6 +277,10 @@ impl Shard {
 
     fn run_open(&mut self, slot: Slot, command: ReplicaCommand) {
         let Some(owned) = self.slots[slot].as_mut() else { return command.refuse() };
+        if let Phase::Opening { waiting } = &mut owned.phase {
+            // An earlier command has closed the log again.
+            return waiting.push(command);
+        }
         match command {
             ReplicaCommand::Propose { batch, header, acks, ticket } => {
                 owned.step(Event::Propose { batch, header, acks, token: ticket });
@@ -297,6 +302,10 @@ impl Shard {
                 let group = owned.partition.group;
                 owned.prefer(|node| self.alive.contains_key(&node) && self.around.peers.may_lead(node, group));
             }
+            ReplicaCommand::Vanished { generation } if generation == owned.partition.generation() => {
+                tracing::error!(partition = %owned.partition.folder(), "a partition's directory was deleted while in use");
+                owned.abandon_log(slot, &self.writer, &self.around.peers);
+            }
             ReplicaCommand::Distrust => owned.step(Event::Distrust),
             ReplicaCommand::Peer { message } => owned.step(Event::Message(message)),
             ReplicaCommand::Inspect { look } => {
@@ -304,8 +313,8 @@ impl Shard {
                     look(&running.replica);
                 }
             }
-            // Another log has replaced the compacted one.
-            ReplicaCommand::Swap { .. } => {}
+            // Another log has replaced that one.
+            ReplicaCommand::Swap { .. } | ReplicaCommand::Vanished { .. } => {}
         }
         self.touch(slot);
     }
@@ -355,7 +364,7 @@ impl Shard {
     fn released(&mut self, slot: Slot) {
         let Some(owned) = self.slots.get_mut(slot).and_then(Option::as_mut) else { return };
         let (around, partition, report) = (self.around.clone(), owned.partition.clone(), report(&self.done, slot));
-        if std::mem::take(&mut owned.has_diverged) {
+        if std::mem::take(&mut owned.is_abandoned) {
             return self.around.pool.spawn(move || open::without_log(around, partition, report));
         }
         let Some(staged) = owned.staged.take() else {
@@ -378,7 +387,7 @@ impl Shard {
             match staged.take_place() {
                 Ok(()) => {
                     around.metrics.logs_fetched.inc();
-                    trust::list(&around, &partition, 1);
+                    trust::list_replaced(&around, &partition);
                     open::spawn(around, partition, report);
                 }
                 Err(error) => report(Err(error.into())),
@@ -447,7 +456,7 @@ impl Shard {
             return self.released(slot);
         }
         let Some(owned) = self.slots.get_mut(slot).and_then(Option::as_mut) else { return };
-        owned.disk(done, &self.around);
+        owned.disk(done, &self.around.peers);
         self.touch(slot);
     }
 

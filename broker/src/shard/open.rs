@@ -27,6 +27,8 @@ pub(crate) struct Opened {
     pub(super) saved_applied: u64,
     /// Bytes of log after the checkpoint.
     pub(super) unsaved_bytes: u64,
+    /// The oldest segments are missing, and other replicas may have them.
+    pub(super) lacks_start: bool,
 }
 
 /// Why a partition can't be opened.
@@ -69,14 +71,17 @@ pub(super) fn spawn(
     });
 }
 
-/// Sets aside a log that has diverged from the leader's, and opens the partition without it. Call this on the pool.
+/// Sets aside a log that has diverged from the leader's, unless it is gone, and opens the partition without it. Call this on the pool.
 pub(super) fn without_log(
     around: Surroundings,
     partition: Arc<Partition>,
     done: impl FnOnce(Result<Opened, Unusable>) + Send + 'static,
 ) {
     let distrusted = around.ballots.lock().distrust(partition.group);
-    if let Err(error) = distrusted.and_then(|()| around.strays.set_aside(&[partition.folder()])) {
+    let exists = around.folder.join(partition.folder()).exists();
+    if let Err(error) =
+        distrusted.and_then(|()| if exists { around.strays.set_aside(&[partition.folder()]) } else { Ok(()) })
+    {
         return done(Err(format!("its log has diverged, and cannot be set aside: {error}").into()));
     }
     if partition.group == GroupId::METADATA {
@@ -98,14 +103,18 @@ fn open(around: &Surroundings, partition: &Partition) -> Result<Opened, Unusable
     let open_replica = |start: Start| -> Result<Replica<Ticket>, Unusable> {
         let Trust { ballot, had_entries } = trust::check(around, partition, start.applied + start.held.len() as u64)?;
         let (roster, nonce) = (trust::roster(around, partition), Uuid::new_v4().as_u64_pair().1);
-        Ok(Replica::open(Start { ballot, had_entries, roster, nonce, ..start }, settings)?)
+        let replica = Replica::open(Start { ballot, had_entries, roster, nonce, ..start }, settings)?;
+        if ballot.times_lost().is_some() && !replica.is_recovering() {
+            partition.set_rolled_back();
+        }
+        Ok(replica)
     };
     if !folder.exists() {
         let membership = founders(partition);
         let start = Start { replica_id: partition.replica_id, membership, first_index: 1, ..Start::default() };
         let log = Adopted::Absent(Box::new(Absent { folder, identity, config }));
         let replica = open_replica(start)?;
-        return Ok(Opened { replica, machine, log, saved_applied: 0, unsaved_bytes: 0 });
+        return Ok(Opened { replica, machine, log, saved_applied: 0, unsaved_bytes: 0, lacks_start: false });
     }
     // Without the checkpoint, nobody knows what was synced. Then a part that can't be read is set aside, and never cut.
     let mut same_boot = around.same_boot;
@@ -121,7 +130,7 @@ fn open(around: &Surroundings, partition: &Partition) -> Result<Opened, Unusable
     if let (Some(machine), Some(saved)) = (&mut machine, &saved) {
         machine.restore(&saved.producers, saved.applied)?;
     }
-    let saved_applied = checkpoint.applied;
+    let (saved_applied, saved_start) = (checkpoint.applied, checkpoint.log_start_offset);
     let mut replay = Replay::behind(checkpoint, machine.is_some(), settings.applies_records)?;
     let hint = OpenHint { checkpoint: saved, same_boot };
     let mut on_entry = |index: u64, header: &BatchHeader, batch: &[u8]| replay.entry(index, header, batch);
@@ -129,6 +138,10 @@ fn open(around: &Surroundings, partition: &Partition) -> Result<Opened, Unusable
         Ok(log) => log,
         Err(Error::Foreign { what: "topic id" | "replica", .. }) => {
             // By the metadata, the folder's name belongs to this replica, but the folder has the log of another one.
+            tracing::warn!(
+                partition = %partition.folder(),
+                "the directory has the log of an earlier topic or of another broker's replica, which cannot be used here"
+            );
             around.strays.displace(&partition.folder())?;
             return open(around, partition);
         }
@@ -137,6 +150,18 @@ fn open(around: &Surroundings, partition: &Partition) -> Result<Opened, Unusable
     };
     if log.report().cut_bytes > 0 || !log.report().quarantined.is_empty() {
         partition.set_cut();
+    }
+    if partition.is_replicated() && !log.report().quarantined.is_empty() {
+        // Entries after the damage may be gone without a trace.
+        around.ballots.lock().distrust(group)?;
+    }
+    let start_offset = log.reader().log_start_offset();
+    let lacks_start = saved_applied > 0 && start_offset > saved_start && log.report().quarantined.is_empty();
+    if lacks_start {
+        tracing::warn!(
+            partition = %partition.folder(), from = saved_start, until = start_offset,
+            "the oldest segments are missing; they come back from another replica if one has them"
+        );
     }
     // A killed process may have written entries without a sync. They can be read and built upon from here on, so they have to be on stable storage.
     log.sync()?;
@@ -154,7 +179,7 @@ fn open(around: &Surroundings, partition: &Partition) -> Result<Opened, Unusable
     })?;
     let unsaved_bytes = log.report().scanned_bytes;
     let replica = open_replica(start)?;
-    Ok(Opened { replica, machine, log: Adopted::Open(Box::new(log)), saved_applied, unsaved_bytes })
+    Ok(Opened { replica, machine, log: Adopted::Open(Box::new(log)), saved_applied, unsaved_bytes, lacks_start })
 }
 
 /// Deletes the files of a partition that is not open. Those of a retired one are set aside.

@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 pub(crate) use self::recovery::METADATA_DIVERGED;
 use self::recovery::Recovering;
 use super::open::{self, Opened};
-use super::{Command, ReplicaCommand, StateMachine, Surroundings, Ticket, trust};
+use super::{Command, ReplicaCommand, StateMachine, Surroundings, Ticket};
 use crate::partition::{NOBODY, Partition, State};
 use crate::peers::{Alive, Links, Observation, Peers};
 use leat_disk::{Done, Job, Slot, Writer};
@@ -39,7 +39,7 @@ pub(super) struct Owned {
     /// The log that replaces the one that is being closed.
     pub(super) staged: Option<Box<Staged>>,
     /// The log that is being closed is set aside.
-    pub(super) has_diverged: bool,
+    pub(super) is_abandoned: bool,
     /// A log is being fetched.
     fetching: bool,
     damage: Option<Damage>,
@@ -81,8 +81,10 @@ pub(super) struct Running {
     /// that is killed again and again would never save a checkpoint.
     unsaved_bytes: u64,
     recovering: Option<Recovering>,
-    /// The inventory has the log.
-    is_listed: bool,
+    /// The base offset of the newest segment that the inventory vouches for.
+    listed_segment: Option<i64>,
+    /// The applied entry at which that was last checked.
+    checked_applied: u64,
 }
 
 impl Owned {
@@ -95,7 +97,7 @@ impl Owned {
             dirty: false,
             awake: false,
             staged,
-            has_diverged: false,
+            is_abandoned: false,
             fetching: false,
             damage,
             tried,
@@ -112,19 +114,20 @@ impl Owned {
 
     /// Takes the opened log, hands it to the write thread and serves.
     pub(super) fn begin(&mut self, slot: Slot, opened: Opened, hands: &mut Hands<'_>) {
-        let Opened { replica, machine, log, saved_applied, unsaved_bytes } = opened;
+        let Opened { replica, machine, log, saved_applied, unsaved_bytes, lacks_start } = opened;
         if let leat_disk::Adopted::Open(log) = &log {
             let reader = log.reader();
             self.partition.set_log_start(reader.log_start_offset());
             self.partition.set_reader(reader);
         }
         self.partition.set_recovering(replica.is_recovering());
-        self.set_damage(None, &hands.around.peers);
+        self.set_damage((lacks_start && self.partition.is_replicated()).then_some(Damage::Part), &hands.around.peers);
         self.examine(&hands.around.peers);
         let flush = open::flush(&self.partition.config());
         hands.writer.send(Job::Adopt { slot, log, group: self.partition.group, flush });
         self.phase = Phase::Open(Box::new(Running {
-            is_listed: replica.has_synced_entries(),
+            listed_segment: None,
+            checked_applied: 0,
             recovering: None,
             replica,
             told: None,
@@ -180,8 +183,8 @@ impl Owned {
 
     /// Takes a change of the replicas that the partition has or should have.
     pub(super) fn placed(&mut self, alive: &Alive, around: &Surroundings) {
+        self.update_roster(around);
         if let Phase::Open(running) = &mut self.phase {
-            running.replica.set_roster(trust::roster(around, &self.partition));
             running.told_members = None;
         }
         self.step(Event::Down { replicas: self.down(alive) });
@@ -355,6 +358,7 @@ impl Owned {
             self.save_checkpoint(slot, hands.writer, None);
         }
         self.checkpoint_if_due(slot, hands.writer, hands.around);
+        self.list_if_due(hands.around);
     }
 
     fn checkpoint_if_due(&mut self, slot: Slot, writer: &Writer, around: &Surroundings) {
@@ -382,8 +386,7 @@ impl Owned {
         }
     }
 
-    pub(super) fn disk(&mut self, done: Done, around: &Surroundings) {
-        let peers = &around.peers;
+    pub(super) fn disk(&mut self, done: Done, peers: &Peers) {
         match done {
             Done::Created { reader, .. } => self.partition.set_reader(reader),
             Done::Written { ready, frame, .. } => {
@@ -397,7 +400,6 @@ impl Owned {
                     running.unsynced = waits_on.map(|(last, _)| (last, Instant::now()));
                 }
                 self.step(Event::Synced { ready });
-                self.list_if_new(around);
             }
             Done::Trimmed { log_start_offset, first_index, .. } => {
                 // A later trim may be applied already, while its files still exist.

@@ -7,6 +7,9 @@ use leat_storage::{Ballot, Error, GroupId, Listing};
 use super::Surroundings;
 use crate::partition::Partition;
 
+/// Ticks for which an outdated metadata log waits to hear of brokers that it does not name.
+const METADATA_GRACE_TICKS: usize = 20;
+
 /// What a replica is opened with besides its log.
 pub(super) struct Trust {
     /// A lost one if the replica has to recover.
@@ -50,6 +53,14 @@ pub(super) fn list(around: &Surroundings, partition: &Partition, index: u64) {
     }
 }
 
+/// Lists a log that the broker itself has put in place of another one, which must not look like a restore later.
+pub(super) fn list_replaced(around: &Surroundings, partition: &Partition) {
+    list(around, partition, 1);
+    if let Err(error) = around.inventory.lock().sync() {
+        tracing::warn!(%error, "could not sync the inventory of logs");
+    }
+}
+
 /// Forgets the hard state and the listing of a replica that has ended, and lets the next one have its directory.
 pub(super) fn forget(around: &Surroundings, partition: &Partition) {
     around.ballots.lock().forget(partition.group);
@@ -61,7 +72,10 @@ pub(super) fn forget(around: &Surroundings, partition: &Partition) {
 pub(super) fn roster(around: &Surroundings, partition: &Partition) -> Roster {
     let members = partition.placement().members().map(|replica| replica.id).collect();
     match partition.group {
-        GroupId::METADATA => Roster::Metadata { members, grace_ticks: around.metadata_grace_ticks },
+        GroupId::METADATA => {
+            let grace_ticks = if around.peers.is_clustered() { METADATA_GRACE_TICKS } else { 0 };
+            Roster::Metadata { members, brokers_min: around.brokers_min.max(around.peers.alive().len()), grace_ticks }
+        }
         _ => Roster::Partition { members },
     }
 }

@@ -188,7 +188,7 @@ fn writes_are_small_if_a_client_waits_for_them() {
         batch.push(0, None, Some(&vec![0; size]), &[]);
         batch.set_producer(producer_id, 0, 0);
         let frames = vec![batch.finish().unwrap()];
-        order::is_small(&Write { ready: 1, ballot: None, truncate_from: None, frames, relaxed })
+        order::is_small(&Write { ready: 1, ballot: None, truncate_from: None, frames, relaxed, is_replicated: false })
     };
     assert!(is_small(20_000, 7, false) && !is_small(LARGE_BYTES, 7, false));
     assert!(is_small(100, PIPELINE_IDS, false) && !is_small(20_000, PIPELINE_IDS, false));

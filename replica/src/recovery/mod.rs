@@ -53,7 +53,7 @@ pub(super) struct Recovery {
 enum Phase {
     Polling {
         reports: BTreeMap<u64, Report>,
-        /// Replicas that have sent Raft messages. An outdated log may not name them as members.
+        /// Replicas that have sent messages. An outdated log may not name them as members.
         senders: BTreeSet<u64>,
     },
     CatchingUp {
@@ -163,19 +163,20 @@ impl<T> Replica<T> {
         }
     }
 
+    /// Notes a replica that has sent any message, so that it is polled too.
+    pub(super) fn note_sender(&mut self, sender: u64) {
+        if let Some(Recovery { phase: Phase::Polling { senders, .. }, .. }) = &mut self.recovery
+            && senders.len() < SENDERS_MAX
+        {
+            senders.insert(sender);
+        }
+    }
+
     /// Whether raft may see a message. Makes a heartbeat harmless that builds on entries which were lost.
     pub(super) fn admits(&mut self, message: &mut Message) -> bool {
         let has_reached_floor = self.has_reached_floor();
         let Some(recovery) = &mut self.recovery else { return true };
-        let floor = match &mut recovery.phase {
-            Phase::Polling { senders, .. } => {
-                if senders.len() < SENDERS_MAX {
-                    senders.insert(message.from);
-                }
-                return false;
-            }
-            Phase::CatchingUp { floor, .. } => *floor,
-        };
+        let Phase::CatchingUp { floor, .. } = recovery.phase else { return false };
         match message.get_msg_type() {
             MessageType::MsgRequestPreVote | MessageType::MsgRequestVote => {
                 Position { term: message.log_term, index: message.index } >= floor

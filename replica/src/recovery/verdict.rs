@@ -16,11 +16,13 @@ pub(super) const REPORTS_MAX: usize = 1024;
 pub enum Roster {
     /// A partition. The metadata names every replica that can be a member.
     Partition { members: Vec<u64> },
-    /// The metadata itself, whose image is as outdated as its log. It alone may begin again without any entry: that is
+    /// The metadata itself, whose image is as outdated as its log. It alone may begin again without any record: that is
     /// how a cluster is founded.
     Metadata {
         members: Vec<u64>,
-        /// Ticks for which a replica waits to hear of others before it believes a log that names none.
+        /// The cluster is known to have had this many brokers. A log that names fewer predates some of them.
+        brokers_min: usize,
+        /// Ticks for which a replica waits to hear of brokers that an outdated log does not name.
         grace_ticks: usize,
     },
 }
@@ -84,19 +86,23 @@ impl Poll<'_> {
         }
         // Then every committed entry is on an intact voter, and so is every change of members.
         let is_safe = halves(&members).all(|half| !is_majority(half, |id| !is(id, Condition::Intact)));
-        if let Some(unheard) = self.unheard(roster, &voters, is_safe) {
+        if let Some(unheard) = self.unheard(roster, &members, is_safe) {
             return Verdict::Wait(Wait::Reports(unheard));
         }
         let Some((candidate, best)) = self.best(|id| voters.contains(&id)) else {
             return Verdict::Wait(Wait::Operator);
         };
+        // An intact learner has what the voters have lost, but cannot be elected.
+        if newest.condition() == Condition::Intact && newest.last > best.last {
+            return Verdict::Wait(Wait::Operator);
+        }
         let takes_part = |id: u64| self.reports.get(&id).is_some_and(|report| !report.is_polling);
         if is_quorum(&members, takes_part) && candidate != self.own {
             return Verdict::Wait(Wait::Leader);
         }
         let has_log = |id: u64| self.condition(id).is_some_and(|condition| condition != Condition::LogLost);
         let is_restored = best.last.index > 0 && !voters.iter().any(|id| is(*id, Condition::Intact));
-        let is_founded = newest.last.index == 0 && matches!(roster, Roster::Metadata { .. });
+        let is_founded = newest.end_offset == 0 && matches!(roster, Roster::Metadata { .. });
         if !(is_safe || is_quorum(&members, has_log) || is_restored || is_founded) {
             return Verdict::Wait(Wait::Operator);
         }
@@ -116,18 +122,24 @@ impl Poll<'_> {
     }
 
     /// The replicas whose reports are missing; `None` if all are there.
-    fn unheard(&self, roster: &Roster, voters: &[u64], is_safe: bool) -> Option<Vec<u64>> {
-        let mut needed: BTreeSet<u64> = voters.iter().copied().collect();
+    fn unheard(&self, roster: &Roster, newest: &ConfState, is_safe: bool) -> Option<Vec<u64>> {
+        let mut needed: BTreeSet<u64> = halves(newest).flatten().copied().collect();
         match roster {
             // A voter that the metadata no longer names has been deleted.
             Roster::Partition { members } if is_safe => needed.retain(|id| members.contains(id)),
             Roster::Partition { members } => needed = members.iter().copied().collect(),
-            Roster::Metadata { .. } if self.reports.len() > 1 => {}
-            Roster::Metadata { grace_ticks, .. } => {
-                needed.extend(self.senders);
-                if needed.len() <= 1 && self.ticks < *grace_ticks {
+            Roster::Metadata { .. } if is_safe => {}
+            Roster::Metadata { brokers_min, grace_ticks, .. } => {
+                let named = needed.len() + newest.learners.len();
+                let has_intact = self.reports.values().any(|report| report.condition() == Condition::Intact);
+                let is_founding = named > 1 && self.reports.values().all(|report| report.end_offset == 0);
+                if named < *brokers_min && !has_intact || !is_founding && self.ticks < *grace_ticks {
                     return Some(Vec::new());
                 }
+                if needed.len() == 1 {
+                    needed.extend(&newest.learners);
+                }
+                needed.extend(self.senders);
             }
         }
         needed.retain(|id| !self.reports.contains_key(id));

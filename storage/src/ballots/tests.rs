@@ -125,7 +125,7 @@ fn a_full_disk_takes_no_vote_before_it_has_the_bound() {
     let temp = tempfile::tempdir().unwrap();
     let fs = FaultFs::new(temp.path(), 1);
     let env = Env::with_fs(Arc::new(fs.clone()));
-    Ballots::create(&env, temp.path()).unwrap();
+    Ballots::create(&env, temp.path(), false).unwrap();
     let mut ballots = Ballots::open(&env, temp.path(), true).unwrap();
     ballots.record(group(1), Ballot { term: 5 * BLOCK, vote: 2 });
     fs.set_space(Some(0));
@@ -142,7 +142,7 @@ fn ballots_on_a_bad_sector_are_lost_and_not_forgotten() {
     let temp = tempfile::tempdir().unwrap();
     let fs = FaultFs::new(temp.path(), 1);
     let env = Env::with_fs(Arc::new(fs.clone()));
-    Ballots::create(&env, temp.path()).unwrap();
+    Ballots::create(&env, temp.path(), false).unwrap();
     fs.spoil(&temp.path().join("ballots"));
     for _ in 0..2 {
         let ballots = Ballots::open(&env, temp.path(), true).unwrap();

@@ -116,6 +116,8 @@ pub(crate) fn check(env: &Env, folder: &Path) -> Result<()> {
             Name::New => !is_leftover(fs, &folder.join(&entry.name))?,
             // The lock stays empty until `meta` exists.
             Name::File if entry.name == LOCK => !is_leats && !is_leftover(fs, &folder.join(LOCK))?,
+            // A broker whose directory is emptied while it runs may still write one of these.
+            Name::File => !is_leats && frame::kind_of(fs, &folder.join(&entry.name))?.is_none(),
             _ => !is_leats,
         };
         if is_foreign {

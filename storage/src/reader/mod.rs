@@ -117,6 +117,11 @@ impl LogReader {
         !view.gaps.is_empty() || view.segments.iter().any(|segment| segment.checked.is_damaged())
     }
 
+    /// The base offset of the segment that is appended to; `None` before the first entry.
+    pub fn active_base_offset(&self) -> Option<i64> {
+        self.shared.view.load().segments.last().map(|segment| segment.base_offset)
+    }
+
     #[cfg(test)]
     pub(crate) fn shared_segments(&self) -> usize {
         self.shared.view.load().segments.len()

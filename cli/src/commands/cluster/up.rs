@@ -79,20 +79,10 @@ pub(super) fn run(args: &Args) -> Result<()> {
     }
     cluster.state.check_listeners()?;
     cluster.save()?;
-    let lost = lost(&cluster);
     let down = cluster.state.nodes.iter().filter(|node| node.process(&cluster.folder).is_none());
-    let down: Vec<_> = down.map(|node| node.id).filter(|id| !lost.contains(id)).collect();
+    let down: Vec<_> = down.map(|node| node.id).collect();
     down.iter().try_for_each(|id| cluster.start(*id))?;
-    wait_ready(&cluster, cluster.state.nodes.iter().filter(|node| !lost.contains(&node.id)))?;
-    if let Some(id) = lost.first() {
-        let (folder, count) = (cluster.folder.join(format!("node-{id}")), cluster.state.nodes.len());
-        return Err(Error::Failed(format!(
-            "node {id} is not started: its folder {} is gone, and an empty one can't take its place. `leat cluster remove \
-             {id}` removes the node, then `leat cluster up --nodes {count}` adds a new one that gets its records from the \
-             others",
-            folder.display()
-        )));
-    }
+    wait_ready(&cluster, cluster.state.nodes.iter())?;
     if down.len() < cluster.state.nodes.len() && !args.set.is_empty() {
         eprintln!("Nodes that were running apply --set at their next start: `leat cluster restart`");
     }
@@ -107,14 +97,6 @@ pub(super) fn run(args: &Args) -> Result<()> {
     out.flush()?;
     eprintln!("{} of {} started in {:.2} s", down.len(), cluster.state.nodes.len(), begun.elapsed().as_secs_f64());
     Ok(())
-}
-
-/// Nodes that ran before and whose folder is gone, while other nodes have theirs.
-fn lost(cluster: &Cluster) -> Vec<u32> {
-    let has_data = |node: &&Node| node.data(&cluster.folder).exists();
-    let (kept, gone): (Vec<&Node>, Vec<&Node>) = cluster.state.nodes.iter().partition(has_data);
-    let ran = gone.into_iter().filter(|node| node.pid.is_some() && !kept.is_empty());
-    ran.map(|node| node.id).collect()
 }
 
 /// A cluster that is there already stays what it is.
