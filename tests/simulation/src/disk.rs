@@ -66,6 +66,9 @@ pub(super) trait Disk: Debug {
     /// A copy of what is there, with one bit of the log changed. None where there are no checksums to find it by.
     fn rotten(&self, random: &mut Random) -> Result<Option<Box<dyn Disk>>, String>;
 
+    /// A copy of what is written at this moment, as a restart would find it.
+    fn snapshot(&self, random: &mut Random) -> Result<Box<dyn Disk>, String>;
+
     /// What a replica finds when it opens the log; all of it is then on stable storage.
     fn open(&mut self, opening: &Opening) -> Result<Found, String>;
 

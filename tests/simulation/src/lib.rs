@@ -52,6 +52,22 @@ enum Plant {
     OpenedUnsynced,
     /// A wiped disk comes back under its old replica id.
     IdReused,
+    /// A node with an empty data directory takes part at once.
+    WipeTrusted,
+    /// A replica whose directory was deleted counts as never written.
+    DeletedLogTrusted,
+    /// A node that is restored from a backup takes part at once.
+    RestoreTrusted,
+    /// A founder whose disk was wiped founds a cluster again.
+    FoundedAgain,
+    /// Two processes run under one node id.
+    CloneAdmitted,
+    /// A group changes to voters of which a majority is down.
+    SteersBlindly,
+    /// A follower that responds counts as in sync, however far behind it is.
+    LagIgnored,
+    /// A replica continues alone although the metadata has not retired the others.
+    ForcedWithoutFence,
     /// The disk says written when it has only been asked to write.
     WriteLies,
     /// A leader that has stepped down goes on to number batches.

@@ -457,6 +457,18 @@ impl Disk for ModelDisk {
         Ok(None)
     }
 
+    fn snapshot(&self, _random: &mut Random) -> Result<Box<dyn Disk>, String> {
+        Ok(Box::new(Self {
+            ballot: self.ballot,
+            free_from: self.free_from,
+            base: self.base.clone(),
+            written: self.written.clone(),
+            durable: self.written.clone(),
+            checkpoint: self.checkpoint.clone(),
+            ..Self::new(self.plant)
+        }))
+    }
+
     fn open(&mut self, opening: &Opening) -> Result<Found, String> {
         match self.plant {
             Some(Plant::UnreadableEmpty) if self.spoilt => {

@@ -363,6 +363,12 @@ impl Disk for StoredDisk {
         Ok(Some(Box::new(copy)))
     }
 
+    fn snapshot(&self, random: &mut Random) -> Result<Box<dyn Disk>, String> {
+        let copy = Self::new(random.next(), self.plant);
+        copy_files(self.folder.path(), copy.folder.path()).map_err(|error| error.to_string())?;
+        Ok(Box::new(copy))
+    }
+
     fn open(&mut self, opening: &Opening) -> Result<Found, String> {
         self.replica_id = opening.replica_id;
         let folder = self.log_folder();

@@ -4,18 +4,22 @@ use std::collections::BTreeMap;
 use std::hash::Hash;
 
 use leat_metadata::{Image, Partition};
-use leat_replica::{Acks, Applied, Effects, Event, Replica, Settings, members};
-use leat_storage::GroupId;
+use leat_replica::{Acks, Applied, Effects, Event, Replica, Roster, Settings, Start, members};
+use leat_storage::{Ballot, GroupId};
 
 use super::super::disk::{Found, Opening, readable};
 use super::super::matching::Tail;
 use super::Plant;
 use super::network::{Body, Packet};
 use super::node::{Node, Token};
+use super::operator::Harm;
 use super::world::{World, is_keyed, tell};
 
 /// Steps between two signs to a replica that it has to be seeded.
 const TELL_LACKING_EVERY: u32 = 60;
+
+/// A follower that joins the replicas in sync has what was committed this many of its leader's ticks ago.
+const IN_SYNC_TICKS: usize = 12;
 
 impl World {
     /// A process begins: it opens the metadata, and the rest once its image is what the cluster has decided.
@@ -78,8 +82,16 @@ impl World {
             election_seed: now_and_then,
             insync_min: 1,
         };
+        let ballot = match start.ballot.times_lost() {
+            None if held.is_marked => Ballot::lost(start.ballot.term, 1),
+            _ => start.ballot,
+        };
+        let had_entries = held.harm == Some(Harm::DataLost);
+        let start = Start { ballot, had_entries, roster: roster(group, &placed), nonce: self.random.next(), ..start };
         let mut replica = Replica::open(start, settings).map_err(|error| format!("node {}: {error}", at + 1))?;
         replica.numbers_on = self.options.plant == Some(Plant::NumberedAfterwards);
+        replica.steers_blindly = self.options.plant == Some(Plant::SteersBlindly);
+        replica.ignores_lag = self.options.plant == Some(Plant::LagIgnored);
         let mut effects = Effects::default();
         replica.flush(&mut effects);
         held.replica = Some(replica);
@@ -228,6 +240,9 @@ impl World {
                 let replica = self.nodes[at].held.get(&group).and_then(|held| held.replica.as_ref());
                 if replica.is_some_and(Replica::wants_ticks) {
                     self.event(at, group, Event::Tick)?;
+                    let Some(held) = self.nodes[at].held.get_mut(&group) else { continue };
+                    held.commits.extend(held.replica.as_ref().and_then(Replica::decided));
+                    held.commits.drain(..held.commits.len().saturating_sub(IN_SYNC_TICKS));
                 }
             }
         }
@@ -251,6 +266,10 @@ impl World {
             let gone = |leader: i32| before.contains_key(&leader) && before.get(&leader) != node.seen.get(&leader);
             let lost = leader.is_some_and(gone);
             let replicas = self.down(at, group);
+            let placed = node.placement(group).into_iter().flat_map(|placed| placed.members());
+            let missed = placed.filter(|it| gone(it.node_id) || replicas.contains(&it.id)).map(|it| it.id).collect();
+            // Replicas of nodes that have restarted unnoticed count as down for a moment.
+            self.event(at, group, Event::Down { replicas: missed })?;
             self.event(at, group, Event::Down { replicas })?;
             // A group may have fallen asleep behind a leader that was gone by then.
             let doubted = leader.is_some_and(|leader| leader != own && !self.nodes[at].seen.contains_key(&leader));
@@ -313,6 +332,10 @@ impl World {
         let dies_at = if !self.healed && self.random.below(6000) == 0 { self.random.below(4) } else { usize::MAX };
         let (from, node) = (self.nodes[at].id, &mut self.nodes[at]);
         let Some(held) = node.held.get_mut(&group) else { return Ok(()) };
+        if effects.has_diverged {
+            return Err(format!("node {from} has committed entries of {group:?} that its leader lacks"));
+        }
+        self.summary.convergences += u64::from(effects.is_unclean);
         for write in effects.writes {
             held.tail.ask(&write);
             held.disk.queue(write);
@@ -451,6 +474,10 @@ impl World {
     fn check(&mut self, at: usize, group: GroupId) -> Result<(), String> {
         let Some(held) = self.nodes[at].held.get_mut(&group) else { return Ok(()) };
         let Some(replica) = &held.replica else { return Ok(()) };
+        let is_noticed = held.is_marked || held.harm == Some(Harm::Distrusted);
+        if is_noticed && !replica.is_recovering() && held.disk.is_idle() {
+            (held.harm, held.is_marked) = (None, false);
+        }
         let account = self.accounts.entry(group).or_default();
         // A function of what is applied: nothing else moves it.
         if group != GroupId::METADATA && std::mem::replace(&mut held.compared, replica.applied()) != replica.applied() {
@@ -471,7 +498,21 @@ impl World {
         }
         if !replica.is_leader() {
             held.led = false;
+            held.commits.clear();
+            held.in_sync.clear();
             return Ok(());
+        }
+        if !replica.in_sync().eq(held.in_sync.iter().copied()) {
+            let before = std::mem::replace(&mut held.in_sync, replica.in_sync().collect());
+            let committed = held.commits.front().filter(|_| held.commits.len() == IN_SYNC_TICKS).map_or(0, |it| *it);
+            let members = replica.progress().into_iter().flat_map(|progress| progress.members);
+            let mut joined =
+                members.filter(|it| held.in_sync.contains(&it.replica_id) && !before.contains(&it.replica_id));
+            if let Some(behind) = joined.find(|member| member.has.unwrap_or(0) < committed) {
+                return Err(format!(
+                    "{group:?}: {behind:?} joins the replicas in sync; {committed} was committed long ago"
+                ));
+            }
         }
         let term = replica.leader_epoch() as u64;
         let settled = replica.is_settled().then_some(high_watermark);
@@ -482,5 +523,14 @@ impl World {
             tell!(self, "node {} leads {group:?} in term {term}", at + 1);
         }
         Ok(())
+    }
+}
+
+/// The replicas that a recovering one has to hear from. No cluster here begins with a single node.
+pub(super) fn roster(group: GroupId, placed: &Partition) -> Roster {
+    let members = placed.members().map(|replica| replica.id).collect();
+    match group {
+        GroupId::METADATA => Roster::Metadata { members, brokers_min: 3, grace_ticks: 0 },
+        _ => Roster::Partition { members },
     }
 }

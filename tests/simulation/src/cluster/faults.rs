@@ -1,15 +1,17 @@
 //! What goes wrong with nodes, their links and their disks.
 
 use bytes::Bytes;
-use leat_metadata::{Image, Partition, Replica};
+use leat_metadata::{Image, Partition};
 use leat_protocol::records::BatchHeader;
 use leat_replica::Event;
+use leat_storage::GroupId;
 
 use super::super::disk::Found;
 use super::Plant;
+use super::operator::Harm;
 use super::world::{World, is_keyed, tell};
 
-/// Of so many crashes one takes a node's votes with it, always the same node's: with those of two that are cut off from each other, two could lead.
+/// Of so many crashes one takes a node's votes with it.
 const LOST_VOTE_EVERY: u32 = 5;
 
 /// Of so many processes that end one has failed to sync.
@@ -74,11 +76,7 @@ impl World {
         // Nothing is drawn for these, so that other faults stay what they are.
         let fails = !power && self.now.is_multiple_of(FAILED_SYNC_EVERY);
         let often = self.options.plant == Some(Plant::LossUnnoticed);
-        let forgets =
-            (often || self.now.is_multiple_of(LOST_VOTE_EVERY)) && self.votes_lost_by.is_none_or(|by| by == at);
-        if forgets {
-            self.votes_lost_by = Some(at);
-        }
+        let forgets = often || self.now.is_multiple_of(LOST_VOTE_EVERY) && self.can_distrust(at);
         self.network.ended(at as i32 + 1, &mut self.random);
         let node = &mut self.nodes[at];
         node.up = false;
@@ -94,6 +92,7 @@ impl World {
             }
             if forgets {
                 held.disk.lose_ballot()?;
+                held.harm = held.harm.or(Some(Harm::Distrusted));
             }
         }
         *(if power { &mut self.summary.power_cuts } else { &mut self.summary.kills }) += 1;
@@ -141,25 +140,25 @@ impl World {
         Ok(())
     }
 
-    /// A node's disks are gone for good, where nothing is lost with them: it holds one of three replicas at most, and of no
+    /// A node's disks are gone for good, where nothing is lost with them: it holds one of two or more replicas, and of no
     /// partition that changes. A new node comes for it. It is one that votes on the metadata, and few of those: nobody takes a
     /// broker out of the metadata, so that one which is lost may never become a voter.
     pub(super) fn lose(&mut self, at: usize) -> Result<(), String> {
-        let Some(newest) = self.newest_image() else { return Ok(()) };
         let own = at as i32 + 1;
-        let settled = |placed: &Partition| {
-            let dead = |held: &Replica| {
-                let node = &self.nodes[held.node_id as usize - 1];
-                node.lost || node.held.values().any(|held| held.spoilt)
-            };
-            placed.change.is_none() && placed.replicas.len() >= 3 && !placed.replicas.iter().any(dead)
+        let fewest = if self.options.operated { 2 } else { 3 };
+        let settled = |group: GroupId, placed: &Partition| {
+            placed.change.is_none() && placed.replicas.len() >= fewest && self.harmed(group) == (0, 0)
         };
-        let unharmed = |placed: &Partition| placed.replica_on(own).is_none() || settled(placed);
+        let unharmed = |topic: &leat_metadata::Topic| {
+            let mut held = (0..).zip(&topic.partitions).filter(|(_, placed)| placed.replica_on(own).is_some());
+            held.all(|(partition, placed)| settled(GroupId { topic_id: topic.id, partition }, placed))
+        };
         let votes = |image: &Image| image.metadata().replicas.iter().any(|held| held.node_id == own);
-        let image = &self.nodes[newest].image;
-        let safe = image.topic_count() == self.topics().len()
-            && image.topics().flat_map(|topic| &topic.partitions).all(unharmed)
-            && settled(image.metadata())
+        let image = &self.operator.image.1;
+        let safe = !self.lacks_topics()
+            && self.operator.draining.is_none()
+            && image.topics().all(|topic| unharmed(topic))
+            && settled(GroupId::METADATA, image.metadata())
             && votes(image)
             && self.nodes[at].up;
         if !safe {

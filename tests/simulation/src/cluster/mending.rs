@@ -25,12 +25,10 @@ impl World {
     /// One file of a node's log can't be read any more. All others that hold the log have it whole, so nothing may be lost.
     pub(super) fn spoil(&mut self, at: usize) -> Result<(), String> {
         let Some(group) = self.some_group(at) else { return Ok(()) };
-        let Some(placed) = self.nodes[at].placement(group) else { return Ok(()) };
-        let is_whole = |held: leat_metadata::Replica| {
-            let node = &self.nodes[held.node_id as usize - 1];
-            !node.lost && node.held.get(&group).is_some_and(|held| !held.spoilt && held.damage.is_none())
-        };
-        if placed.change.is_some() || placed.replicas.len() < 3 || !placed.members().all(is_whole) {
+        let Some(placed) = self.placement(group) else { return Ok(()) };
+        let is_held = |held: leat_metadata::Replica| self.nodes[held.node_id as usize - 1].held.contains_key(&group);
+        let is_whole = placed.members().all(is_held) && self.harmed(group) == (0, 0);
+        if placed.change.is_some() || placed.replicas.len() < 3 || !is_whole {
             return Ok(());
         }
         let Some(held) = self.nodes[at].held.get_mut(&group) else { return Ok(()) };

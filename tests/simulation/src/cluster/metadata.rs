@@ -4,9 +4,10 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::{Bytes, BytesMut};
 use leat_metadata::record::{
-    Batch, BrokerJoined, Kind, MetadataReplica, PartitionReassigned, Placement, ReassignmentCompleted, TopicCreated,
+    Batch, BrokerJoined, BrokerRegistered, Kind, MetadataReplica, PartitionReassigned, Placement,
+    ReassignmentCompleted, TopicCreated,
 };
-use leat_metadata::{Image, Partition, Replica};
+use leat_metadata::{Image, Partition, Record, Replica};
 use leat_protocol::Uuid;
 use leat_protocol::records::{BatchHeader, Builder, Compression, records};
 use leat_replica::{Acks, Event, Wanted};
@@ -14,6 +15,7 @@ use leat_storage::GroupId;
 
 use super::super::disk::BATCH_BYTES_MAX;
 use super::Plant;
+use super::effects::roster;
 use super::node::{Held, Token};
 use super::world::{World, tell};
 
@@ -33,6 +35,9 @@ impl World {
             if !skips {
                 self.nodes[at].image.apply_batch(&changes);
             }
+        }
+        if index > self.operator.image.0 && !skips {
+            self.operator.image = (index, self.nodes[at].image.clone());
         }
         let mut checksum = DefaultHasher::new();
         self.nodes[at].image.to_snapshot().hash(&mut checksum);
@@ -56,7 +61,7 @@ impl World {
             self.nodes[at].decided = decided;
         }
         let applied = self.nodes[at].held.get(&GroupId::METADATA).and_then(|held| held.replica.as_ref());
-        let applied = applied.map_or(0, |replica| replica.applied());
+        let applied = applied.filter(|replica| !replica.is_recovering()).map_or(0, |replica| replica.applied());
         if self.nodes[at].decided.is_some_and(|decided| applied >= decided) {
             self.nodes[at].caught_up = true;
             return self.follow(at);
@@ -96,7 +101,11 @@ impl World {
             }
         }
         for group in self.groups_of(at) {
-            let node = &self.nodes[at];
+            let node = &mut self.nodes[at];
+            let roster = node.placement(group).map(|placed| roster(group, placed)).unwrap_or_default();
+            if let Some(replica) = node.held.get_mut(&group).and_then(|held| held.replica.as_mut()) {
+                replica.set_roster(roster);
+            }
             let (upto, term) = node.placement(group).map_or((0, 0), |placed| placed.decided);
             let held = node.held.get(&group).and_then(|held| held.replica.as_ref());
             if held.is_some_and(|replica| replica.applied() < upto && replica.has_end_of(upto, term)) {
@@ -114,6 +123,7 @@ impl World {
         for group in self.groups_of(at) {
             self.arrived(at, group)?;
             self.mend(at, group)?;
+            self.force(at, group)?;
             let node = &self.nodes[at];
             let changing = node.placement(group).filter(|placed| placed.change.is_some());
             let Some((placed, held)) = changing.zip(node.held.get(&group)) else { continue };
@@ -135,7 +145,11 @@ impl World {
     }
 
     /// Has the metadata's leader propose a change, where there is one.
-    fn decide(&mut self, kind: Kind) -> Result<(), String> {
+    pub(super) fn decide(&mut self, kind: Kind) -> Result<(), String> {
+        self.decide_all(vec![kind])
+    }
+
+    fn decide_all(&mut self, kinds: Vec<Kind>) -> Result<(), String> {
         let leads = |at: &usize| {
             self.nodes[*at].runs(self.now) && self.nodes[*at].held.get(&GroupId::METADATA).is_some_and(Held::leads)
         };
@@ -144,9 +158,10 @@ impl World {
             return Ok(());
         };
         self.asked = self.now;
-        tell!(self, "asked of the metadata: {kind:?}");
+        tell!(self, "asked of the metadata: {kinds:?}");
+        let records: Vec<Record> = kinds.into_iter().map(Record::from).collect();
         let mut builder = Builder::new(Compression::None, None);
-        builder.push(self.nodes[at].wall_ms(self.now), None, Some(&Batch::from(vec![kind.into()]).encode()), &[]);
+        builder.push(self.nodes[at].wall_ms(self.now), None, Some(&Batch::from(records).encode()), &[]);
         let batch = builder.finish().map_err(|error| error.to_string())?;
         let header = BatchHeader::parse(&batch).map_err(|error| error.to_string())?;
         let batch = BytesMut::from(&batch[..]);
@@ -160,8 +175,12 @@ impl World {
 
     /// What operators and new nodes ask of the metadata: topics, members, other replicas, and lost ones replaced.
     pub(super) fn operate(&mut self) -> Result<(), String> {
-        let Some(newest) = self.newest_image() else { return Ok(()) };
-        let image = self.nodes[newest].image.clone();
+        let image = self.operator.image.1.clone();
+        if image.brokers().next().is_none() {
+            let register =
+                |it: MetadataReplica| BrokerRegistered { node_id: it.node_id, ..BrokerRegistered::default() };
+            return self.decide_all(self.founders().into_iter().map(register).map(Kind::BrokerRegistered).collect());
+        }
         for &(name, topic_id, partitions) in self.topics() {
             if image.topic_by_id(topic_id).is_none() {
                 return self.create(name, topic_id, partitions);
@@ -173,12 +192,22 @@ impl World {
             (0..).zip(&topic.partitions).map(move |(index, decided)| (group(index), decided.clone()))
         });
         let partitions: Vec<(GroupId, Partition)> = partitions.collect();
-        let lost = |replica: &Replica| self.nodes[replica.node_id as usize - 1].lost;
-        let broken = partitions.iter().find(|(_, decided)| decided.replicas.iter().any(lost));
-        if let Some((group, decided)) = broken {
-            let kept = decided.replicas.iter().filter(|replica| !lost(replica)).map(|replica| replica.node_id);
-            let kept: Vec<i32> = kept.collect();
-            return self.reassign(*group, kept);
+        self.unregister()?;
+        for (group, decided) in &partitions {
+            if self.recover(*group, decided)? {
+                return Ok(());
+            }
+            let leaves = |node: &i32| self.nodes[*node as usize - 1].lost || self.operator.draining == Some(*node);
+            let (left, kept): (Vec<i32>, Vec<i32>) = decided.replicas.iter().map(|it| it.node_id).partition(leaves);
+            match (left.first(), kept.first()) {
+                (None, _) => {}
+                // An operator's mistake: the new replicas have no live majority.
+                (Some(&left), Some(&kept)) if self.options.operated && !self.options.stored && !self.healed => {
+                    let kept = if self.random.per_mille(300) { vec![kept, left] } else { vec![kept] };
+                    return self.reassign(*group, kept, 2);
+                }
+                _ => return self.reassign(*group, kept, REPLICAS),
+            }
         }
         if self.healed || !self.random.per_mille(150) {
             return Ok(());
@@ -187,26 +216,27 @@ impl World {
         let stay = |replica: &&Replica| replica.id % 2 == u64::from(self.now) % 2;
         let kept = decided.replicas.iter().filter(stay).map(|replica| replica.node_id).collect();
         if decided.change.is_none() {
-            return self.reassign(*group, kept);
+            return self.reassign(*group, kept, REPLICAS);
         }
         match self.random.below(5) {
             0 => self.cancel(*group),
-            1 => self.reassign(*group, kept),
+            1 => self.reassign(*group, kept, REPLICAS),
             _ => Ok(()),
         }
     }
 
-    fn create(&mut self, name: &str, id: Uuid, count: usize) -> Result<(), String> {
-        let partitions = (0..count).map(|_| Placement { nodes: self.some_nodes(Vec::new()) }).collect();
+    pub(super) fn create(&mut self, name: &str, id: Uuid, count: usize) -> Result<(), String> {
+        let partitions = (0..count).map(|_| Placement { nodes: self.some_nodes(Vec::new(), REPLICAS) }).collect();
         let topic = TopicCreated { name: name.into(), id: id.as_bytes().to_vec(), partitions, configs: Vec::new() };
         self.decide(Kind::TopicCreated(topic))
     }
 
-    /// Nodes that hold or may hold replicas, these among them.
-    fn some_nodes(&mut self, mut nodes: Vec<i32>) -> Vec<i32> {
-        let known = |node: &&super::node::Node| !node.lost && !node.held.is_empty();
+    /// Up to `count` nodes that hold or may hold replicas, these among them.
+    fn some_nodes(&mut self, mut nodes: Vec<i32>, count: usize) -> Vec<i32> {
+        let known =
+            |node: &&super::node::Node| !node.lost && !node.held.is_empty() && self.operator.draining != Some(node.id);
         let known: Vec<i32> = self.nodes.iter().filter(known).map(|node| node.id).collect();
-        while nodes.len() < REPLICAS {
+        while nodes.len() < count.min(known.len()) {
             let id = known[self.random.below(known.len())];
             if !nodes.contains(&id) {
                 nodes.push(id);
@@ -215,17 +245,25 @@ impl World {
         nodes
     }
 
-    fn reassign(&mut self, group: GroupId, kept: Vec<i32>) -> Result<(), String> {
+    pub(super) fn reassign(&mut self, group: GroupId, kept: Vec<i32>, count: usize) -> Result<(), String> {
         self.summary.moves += 1;
-        let target = Some(Placement { nodes: self.some_nodes(kept) });
+        let nodes = self.some_nodes(kept, count);
+        let fewest = self.operator.fewest.entry(group).or_insert(REPLICAS);
+        *fewest = nodes.len().min(*fewest);
+        let target = Some(Placement { nodes });
         let topic_id = group.topic_id.as_bytes().to_vec();
         self.decide(Kind::PartitionReassigned(PartitionReassigned { topic_id, partition: group.partition, target }))
     }
 
-    fn cancel(&mut self, group: GroupId) -> Result<(), String> {
+    pub(super) fn cancel(&mut self, group: GroupId) -> Result<(), String> {
         let topic_id = group.topic_id.as_bytes().to_vec();
         let asked = PartitionReassigned { topic_id, partition: group.partition, target: None };
         self.decide(Kind::PartitionReassigned(asked))
+    }
+
+    pub(super) fn founders(&self) -> Vec<MetadataReplica> {
+        let founders = self.nodes[0].met.founders.iter();
+        founders.map(|held| MetadataReplica { node_id: held.node_id, replica_id: held.id }).collect()
     }
 
     /// A node that is no member yet joins; one that has become one begins.
@@ -234,9 +272,7 @@ impl World {
         let Some(at) = self.nodes.iter().position(waits) else { return Ok(()) };
         let id = self.nodes[at].id;
         let Some(own) = image.metadata().replica_on(id) else {
-            let founders = self.nodes[at].met.founders.iter();
-            let founders =
-                founders.map(|held| MetadataReplica { node_id: held.node_id, replica_id: held.id }).collect();
+            let founders = self.founders();
             let folder = u128::from(id.unsigned_abs()).to_be_bytes().to_vec();
             return self.decide(Kind::BrokerJoined(BrokerJoined {
                 node_id: id,

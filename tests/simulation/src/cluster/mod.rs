@@ -4,6 +4,7 @@
 //! ```text
 //!   world        chooses what happens next: turns of nodes and clients, faults
 //!   faults       what goes wrong
+//!   operator     wipes, restores and deletes data, and changes the cluster
 //!   effects      carries out what replicas ask for, and looks after every step
 //!   metadata     nodes follow the image: replicas come and go; operators and leaders change it
 //!   upkeep       checkpoints, trims, compaction, seeding
@@ -32,6 +33,7 @@ mod mending;
 mod metadata;
 mod network;
 mod node;
+mod operator;
 mod pipeline;
 mod sharing;
 mod summary;
@@ -39,6 +41,8 @@ mod tasks;
 mod upkeep;
 mod workers;
 mod world;
+
+use leat_tests::operator::Action;
 
 use self::summary::Summary;
 use self::world::{Clients, Options, World};
@@ -58,7 +62,16 @@ fn of_seed(seed: u64) -> Options {
     let batches = 4 + random.below(steps as usize / 100) as u32;
     let clients = [Clients::Readers, Clients::Readers, Clients::Readers, Clients::Workers, Clients::Tasks];
     let clients = clients[(seed / 5 % 5) as usize];
-    Options { steps, trouble, batches, clients, stored: seed % 20 == 19, piped: seed % 5 == 3, ..Options::default() }
+    Options {
+        operated: seed % 3 > 0,
+        steps,
+        trouble,
+        batches,
+        clients,
+        stored: seed % 20 == 19,
+        piped: seed % 5 == 3,
+        ..Options::default()
+    }
 }
 
 /// `just sim`: one seed with all that happens, so many seeds from some seed on, or seeds for so many seconds.
@@ -110,6 +123,43 @@ fn a_share_group_finishes_each_record_and_gets_none_again() {
 #[test]
 fn every_task_of_an_application_runs_once() {
     run_with(Clients::Tasks, 30, |total| total.beats > 1000 && total.loads > 30);
+}
+
+#[test]
+fn an_operator_loses_no_acknowledged_record() {
+    let mut total = Summary::default();
+    let one = number("LEAT_SIM_SEED");
+    for seed in one.map_or(0..number("LEAT_SIM_SEEDS").unwrap_or(40), |seed| seed..seed + 1) {
+        match run(seed, Options { operated: true, steps: 8000, tells: one.is_some(), ..Options::default() }) {
+            Ok(summary) => total.add(&summary),
+            Err(broken) => panic!("seed {seed}: {broken}"),
+        }
+    }
+    eprintln!("{total:?}");
+    let has_all = Action::all().all(|action| total.actions.get(&action).is_some_and(|count| *count > 5));
+    assert!(one.is_some() || has_all && total.recoveries > 0 && total.convergences > 0, "{total:?}");
+}
+
+/// Each of these worlds keeps every promise without its bug, so the operator's own actions are not what breaks one.
+#[test]
+fn planted_bugs_of_recovery_are_found() {
+    let plants = [
+        (0, Plant::WipeTrusted),
+        (0, Plant::DeletedLogTrusted),
+        (0, Plant::RestoreTrusted),
+        (0, Plant::FoundedAgain),
+        (0, Plant::CloneAdmitted),
+        (0, Plant::SteersBlindly),
+        (0, Plant::LagIgnored),
+        (0, Plant::ForcedWithoutFence),
+    ];
+    let world = Options { operated: true, steps: 6000, ..Options::default() };
+    for (known, plant) in plants {
+        let found = find(known, 0..300, |seed| run(seed, Options { plant: Some(plant), ..world }).map(drop));
+        let (seed, broken) = found.unwrap_or_else(|| panic!("{plant:?} is not found"));
+        eprintln!("{plant:?}: seed {seed}: {}", broken.lines().next().unwrap_or_default());
+        assert_eq!(run(seed, world).err(), None, "{plant:?}");
+    }
 }
 
 /// Files that can't be read any more, and syncs that fail: the logs come back from the other nodes.

@@ -15,6 +15,7 @@ use super::super::client::Token as Batch;
 use super::super::disk::{Copy, Disk};
 use super::super::matching::Tail;
 use super::mending::Settling;
+use super::operator::Harm;
 use super::pipeline::{Asked, Asker, Task};
 
 /// Names a proposal to whoever made it.
@@ -89,6 +90,12 @@ pub(super) struct Held {
     /// Why it takes no part.
     pub(super) damage: Option<Damage>,
     pub(super) settling: Option<Settling>,
+    pub(super) harm: Option<Harm>,
+    /// The node has noticed the harm, and opens the replica with a lost vote.
+    pub(super) is_marked: bool,
+    /// While it leads: its commit index at each of the last ticks, and the replicas that it has in sync.
+    pub(super) commits: VecDeque<u64>,
+    pub(super) in_sync: Vec<u64>,
     pub(super) coordinator: Option<Coordinator>,
     /// Of the pipeline that reads the partition.
     pub(super) task: Option<Task>,
@@ -132,6 +139,10 @@ impl Held {
             spoilt: false,
             damage: None,
             settling: None,
+            harm: None,
+            is_marked: false,
+            commits: VecDeque::new(),
+            in_sync: Vec::new(),
             coordinator: None,
             task: None,
             standby: None,

@@ -1,5 +1,9 @@
 //! What happened in a world, or in many.
 
+use std::collections::BTreeMap;
+
+use leat_tests::operator::Action;
+
 /// What happened, to see that enough did.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Summary {
@@ -23,6 +27,10 @@ pub(super) struct Summary {
     pub(super) compactions: u64,
     pub(super) seeds: u64,
     pub(super) moves: u64,
+    /// What the operator did, the forced recoveries that it requested, and how often a distrusted majority continued.
+    pub(super) actions: BTreeMap<Action, u64>,
+    pub(super) recoveries: u64,
+    pub(super) convergences: u64,
     pub(super) loads: u64,
     pub(super) commits: u64,
     /// Heartbeats of a group that reached its coordinator.
@@ -63,6 +71,11 @@ impl Summary {
         self.compactions += other.compactions;
         self.seeds += other.seeds;
         self.moves += other.moves;
+        for (action, count) in &other.actions {
+            *self.actions.entry(*action).or_default() += count;
+        }
+        self.recoveries += other.recoveries;
+        self.convergences += other.convergences;
         self.loads += other.loads;
         self.commits += other.commits;
         self.beats += other.beats;

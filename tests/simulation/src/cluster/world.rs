@@ -16,6 +16,7 @@ use super::coordinator::Committer;
 use super::members::Member;
 use super::network::Network;
 use super::node::{Held, Node};
+use super::operator::{Harm, Operator};
 use super::pipeline::{self, Piped};
 use super::summary::Summary;
 use super::tasks::Tasks;
@@ -74,6 +75,8 @@ pub(super) struct Options {
     /// The partitions are a pipeline's.
     pub(super) piped: bool,
     pub(super) clients: Clients,
+    /// An operator is at work too.
+    pub(super) operated: bool,
     /// Prints what happens.
     pub(super) tells: bool,
 }
@@ -81,7 +84,17 @@ pub(super) struct Options {
 impl Default for Options {
     fn default() -> Self {
         let (plant, clients, tells) = (None, Clients::Readers, false);
-        Self { steps: 12_000, trouble: 300, batches: 25, plant, stored: false, piped: false, clients, tells }
+        Self {
+            steps: 12_000,
+            trouble: 300,
+            batches: 25,
+            plant,
+            stored: false,
+            piped: false,
+            operated: false,
+            clients,
+            tells,
+        }
     }
 }
 
@@ -99,8 +112,7 @@ pub(super) struct World {
     pub(super) workers: Option<Workers>,
     pub(super) tasks: Option<Tasks>,
     pub(super) accounts: BTreeMap<GroupId, Account>,
-    /// The node that has lost its votes.
-    pub(super) votes_lost_by: Option<usize>,
+    pub(super) operator: Operator,
     /// When the metadata's leader was last asked for a change.
     pub(super) asked: u32,
     /// Checksums of the image after entries of the metadata.
@@ -152,7 +164,7 @@ impl World {
             tasks: has(Clients::Tasks).then(|| Tasks::new(seed)),
             committers: (0..committers).map(|number| Committer::new(number, options.batches / 4 + 1)).collect(),
             accounts: BTreeMap::new(),
-            votes_lost_by: None,
+            operator: Operator::default(),
             asked: 0,
             images: BTreeMap::new(),
             loaded: (0, 0),
@@ -168,7 +180,10 @@ impl World {
             world.add_node(met.clone());
             if at < founders {
                 let disk = world.new_disk();
-                world.nodes[at].held.insert(GroupId::METADATA, Held::new(at as u64 + 1, disk));
+                // Only the founder of a cluster knows that its empty disk is its first.
+                let (harm, is_marked) = ((at > 0).then_some(Harm::DataLost), at > 0);
+                let held = Held { harm, is_marked, ..Held::new(at as u64 + 1, disk) };
+                world.nodes[at].held.insert(GroupId::METADATA, held);
             }
         }
         world
@@ -224,8 +239,8 @@ impl World {
         if self.options.piped { &pipeline::TOPICS } else { &TOPICS }
     }
 
-    fn lacks_topics(&self) -> bool {
-        self.newest_image().is_none_or(|at| self.nodes[at].image.topic_count() < self.topics().len())
+    pub(super) fn lacks_topics(&self) -> bool {
+        self.topics().iter().any(|(_, id, _)| self.operator.image.1.topic_by_id(*id).is_none())
     }
 
     fn step(&mut self) -> Result<(), String> {
@@ -288,6 +303,7 @@ impl World {
         match choice {
             941..946 => self.unrest(at),
             946..952 => self.cut_off(at),
+            972..980 | 993.. if self.options.operated => self.act(at),
             // Some bugs show only where nodes are lost often.
             952..957 if matches!(self.options.plant, Some(Plant::IdReused | Plant::SilenceUnnoticed)) => self.lose(at),
             952..957 => self.crash(at, true),
@@ -357,7 +373,7 @@ impl World {
                 && placed.members().all(|replica| {
                     let node = &self.nodes[replica.node_id as usize - 1];
                     let whole = |held: &Held| {
-                        held.replica.is_some()
+                        held.replica.as_ref().is_some_and(|replica| !replica.is_recovering())
                             && held.replica_id == replica.id
                             && held.disk.is_idle()
                             && held.fetching.is_none()
@@ -370,7 +386,9 @@ impl World {
                     lost_voter || (node.caught_up && node.held.get(&group).is_some_and(whole))
                 })
         };
-        image.topic_count() == self.topics().len()
+        !self.lacks_topics()
+            && image.version() == self.operator.image.1.version()
+            && self.operator.draining.is_none()
             && self.is_piped()
             && self.nodes.iter().all(|node| node.lost || (node.caught_up && node.image.version() == image.version()))
             && self.nodes[newest].placement(GroupId::METADATA).is_some_and(|decided| placed(GroupId::METADATA, decided))
