@@ -104,6 +104,11 @@ impl Partition {
         self.replicas.iter().chain(&self.observers).map(|replica| replica.id).collect()
     }
 
+    /// The lowest term of a replica. One that a forced recovery creates must not repeat the terms of those it replaces.
+    pub fn term_min(&self) -> u64 {
+        self.recovery.as_ref().filter(|recovery| recovery.last_index == 0).map_or(0, |recovery| recovery.term)
+    }
+
     /// Adds the replica of a new broker to the metadata's group. The group has at most five voters, and an odd number: one more would not
     /// tolerate more losses.
     pub(super) fn join(&mut self, replica: Replica) {

@@ -246,7 +246,11 @@ impl Ballots {
         if self.records + added >= REWRITE_MIN && (self.current.len() as u64) * 2 < self.records + added {
             return self.rewrite();
         }
-        fs::write_all_at(&*self.file, &self.unwritten, self.len).map_err(|e| Error::io("write", &self.path, e))?;
+        if let Err(e) = fs::write_all_at(&*self.file, &self.unwritten, self.len) {
+            // Half a record on a full disk would count as damage after a restart.
+            let _ = self.file.truncate(self.len);
+            return Err(Error::io("write", &self.path, e));
+        }
         if let Err(e) = self.file.sync_data() {
             let error = Error::io("sync", &self.path, e);
             self.env.sync_failed();

@@ -102,6 +102,7 @@ fn open(around: &Surroundings, partition: &Partition) -> Result<Opened, Unusable
     let config = log_config(&partition.config(), partition.index());
     let open_replica = |start: Start| -> Result<Replica<Ticket>, Unusable> {
         let Trust { ballot, had_entries } = trust::check(around, partition, start.applied + start.held.len() as u64)?;
+        let ballot = Ballot { term: ballot.term.max(partition.placement().term_min()), ..ballot };
         let (roster, nonce) = (trust::roster(around, partition), Uuid::new_v4().as_u64_pair().1);
         let replica = Replica::open(Start { ballot, had_entries, roster, nonce, ..start }, settings)?;
         if ballot.times_lost().is_some() && !replica.is_recovering() {

@@ -138,6 +138,23 @@ fn a_full_disk_takes_no_vote_before_it_has_the_bound() {
 }
 
 #[test]
+fn a_vote_that_a_full_disk_cut_short_is_no_damage() {
+    let temp = tempfile::tempdir().unwrap();
+    let fs = FaultFs::new(temp.path(), 1);
+    let env = Env::with_fs(Arc::new(fs.clone()));
+    Ballots::create(&env, temp.path(), false).unwrap();
+    let mut ballots = Ballots::open(&env, temp.path(), true).unwrap();
+    ballots.record(group(1), Ballot { term: 1, vote: 2 });
+    ballots.sync().unwrap();
+    ballots.record(group(1), Ballot { term: 2, vote: 3 });
+    fs.set_space(Some(RECORD_LEN as u64 / 2));
+    ballots.sync().unwrap_err();
+    fs.kill();
+    fs.set_space(None);
+    assert_eq!(Ballots::open(&env, temp.path(), true).unwrap().get(group(1)), Some(Ballot { term: 1, vote: 2 }));
+}
+
+#[test]
 fn ballots_on_a_bad_sector_are_lost_and_not_forgotten() {
     let temp = tempfile::tempdir().unwrap();
     let fs = FaultFs::new(temp.path(), 1);

@@ -12,8 +12,8 @@ use leat_replica::Write;
 use leat_replica::producers::ProducerState;
 use leat_replica::{Damage, Origin, Replay};
 use leat_storage::compact::{Config, Limit, Order, Step};
-use leat_storage::fs::Fs;
 use leat_storage::fs::fault::{Call, FaultFs};
+use leat_storage::fs::{Fs, Mode};
 use leat_storage::{
     Ballots, Checkpoint, Compaction, DataDir, Env, GroupId, Identity, Log, LogConfig, OpenHint, Seeding, SyncRound,
 };
@@ -365,7 +365,15 @@ impl Disk for StoredDisk {
 
     fn snapshot(&self, random: &mut Random) -> Result<Box<dyn Disk>, String> {
         let copy = Self::new(random.next(), self.plant);
-        copy_files(self.folder.path(), copy.folder.path()).map_err(|error| error.to_string())?;
+        // The copy is on stable storage, and its file system knows every file.
+        let adopt = || {
+            for (path, _) in copy_files(self.folder.path(), copy.folder.path())? {
+                copy.files.open(&path, Mode::Read)?;
+                copy.files.sync_dir(path.parent().unwrap_or(&path))?;
+            }
+            io::Result::Ok(())
+        };
+        adopt().map_err(|error| error.to_string())?;
         Ok(Box::new(copy))
     }
 

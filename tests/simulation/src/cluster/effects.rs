@@ -86,6 +86,7 @@ impl World {
             None if held.is_marked => Ballot::lost(start.ballot.term, 1),
             _ => start.ballot,
         };
+        let ballot = Ballot { term: ballot.term.max(placed.term_min()), ..ballot };
         let had_entries = held.harm == Some(Harm::DataLost);
         let start = Start { ballot, had_entries, roster: roster(group, &placed), nonce: self.random.next(), ..start };
         let mut replica = Replica::open(start, settings).map_err(|error| format!("node {}: {error}", at + 1))?;
@@ -478,6 +479,9 @@ impl World {
         if is_noticed && !replica.is_recovering() && held.disk.is_idle() {
             (held.harm, held.is_marked) = (None, false);
         }
+        if replica.is_recovering() && held.harm.is_none() && self.options.plant.is_none() {
+            return Err(format!("node {}: {replica:?} of {group:?} recovers, and has lost nothing", at + 1));
+        }
         let account = self.accounts.entry(group).or_default();
         // A function of what is applied: nothing else moves it.
         if group != GroupId::METADATA && std::mem::replace(&mut held.compared, replica.applied()) != replica.applied() {
@@ -500,19 +504,26 @@ impl World {
             held.led = false;
             held.commits.clear();
             held.in_sync.clear();
+            held.voters.clear();
             return Ok(());
         }
         if !replica.in_sync().eq(held.in_sync.iter().copied()) {
             let before = std::mem::replace(&mut held.in_sync, replica.in_sync().collect());
             let committed = held.commits.front().filter(|_| held.commits.len() == IN_SYNC_TICKS).map_or(0, |it| *it);
             let members = replica.progress().into_iter().flat_map(|progress| progress.members);
-            let mut joined =
-                members.filter(|it| held.in_sync.contains(&it.replica_id) && !before.contains(&it.replica_id));
+            // A learner that becomes a voter may have been in sync for long.
+            let was_outside = |id: &u64| held.voters.contains(id) && !before.contains(id);
+            let mut joined = members.filter(|it| held.in_sync.contains(&it.replica_id) && was_outside(&it.replica_id));
             if let Some(behind) = joined.find(|member| member.has.unwrap_or(0) < committed) {
                 return Err(format!(
                     "{group:?}: {behind:?} joins the replicas in sync; {committed} was committed long ago"
                 ));
             }
+        }
+        if held.voters_at != replica.applied() || held.voters.is_empty() {
+            let members = replica.progress().into_iter().flat_map(|progress| progress.members);
+            held.voters = members.filter(|member| member.votes).map(|member| member.replica_id).collect();
+            held.voters_at = replica.applied();
         }
         let term = replica.leader_epoch() as u64;
         let settled = replica.is_settled().then_some(high_watermark);

@@ -226,7 +226,9 @@ impl World {
     }
 
     pub(super) fn create(&mut self, name: &str, id: Uuid, count: usize) -> Result<(), String> {
-        let partitions = (0..count).map(|_| Placement { nodes: self.some_nodes(Vec::new(), REPLICAS) }).collect();
+        let is_pair = self.options.operated && !self.options.stored && self.random.per_mille(300);
+        let replicas = if is_pair { 2 } else { REPLICAS };
+        let partitions = (0..count).map(|_| Placement { nodes: self.some_nodes(Vec::new(), replicas) }).collect();
         let topic = TopicCreated { name: name.into(), id: id.as_bytes().to_vec(), partitions, configs: Vec::new() };
         self.decide(Kind::TopicCreated(topic))
     }

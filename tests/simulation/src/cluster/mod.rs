@@ -129,7 +129,7 @@ fn every_task_of_an_application_runs_once() {
 fn an_operator_loses_no_acknowledged_record() {
     let mut total = Summary::default();
     let one = number("LEAT_SIM_SEED");
-    for seed in one.map_or(0..number("LEAT_SIM_SEEDS").unwrap_or(40), |seed| seed..seed + 1) {
+    for seed in one.map_or(0..number("LEAT_SIM_SEEDS").unwrap_or(60), |seed| seed..seed + 1) {
         match run(seed, Options { operated: true, steps: 8000, tells: one.is_some(), ..Options::default() }) {
             Ok(summary) => total.add(&summary),
             Err(broken) => panic!("seed {seed}: {broken}"),
@@ -144,8 +144,8 @@ fn an_operator_loses_no_acknowledged_record() {
 #[test]
 fn planted_bugs_of_recovery_are_found() {
     let plants = [
-        (0, Plant::WipeTrusted),
-        (0, Plant::DeletedLogTrusted),
+        (3, Plant::WipeTrusted),
+        (51, Plant::DeletedLogTrusted),
         (0, Plant::RestoreTrusted),
         (0, Plant::FoundedAgain),
         (0, Plant::CloneAdmitted),
@@ -154,12 +154,16 @@ fn planted_bugs_of_recovery_are_found() {
         (0, Plant::ForcedWithoutFence),
     ];
     let world = Options { operated: true, steps: 6000, ..Options::default() };
-    for (known, plant) in plants {
-        let found = find(known, 0..300, |seed| run(seed, Options { plant: Some(plant), ..world }).map(drop));
-        let (seed, broken) = found.unwrap_or_else(|| panic!("{plant:?} is not found"));
+    let seeds = number("LEAT_SIM_SEEDS").unwrap_or(300);
+    let is_missed = |&(known, plant): &(u64, Plant)| {
+        let found = find(known, 0..seeds, |seed| run(seed, Options { plant: Some(plant), ..world }).map(drop));
+        let Some((seed, broken)) = found else { return true };
         eprintln!("{plant:?}: seed {seed}: {}", broken.lines().next().unwrap_or_default());
         assert_eq!(run(seed, world).err(), None, "{plant:?}");
-    }
+        false
+    };
+    let missed: Vec<_> = plants.into_iter().filter(is_missed).collect();
+    assert!(missed.is_empty(), "not found: {missed:?}");
 }
 
 /// Files that can't be read any more, and syncs that fail: the logs come back from the other nodes.

@@ -96,6 +96,9 @@ pub(super) struct Held {
     /// While it leads: its commit index at each of the last ticks, and the replicas that it has in sync.
     pub(super) commits: VecDeque<u64>,
     pub(super) in_sync: Vec<u64>,
+    /// While it leads: the voters, and the entry at which they were read.
+    pub(super) voters: Vec<u64>,
+    pub(super) voters_at: u64,
     pub(super) coordinator: Option<Coordinator>,
     /// Of the pipeline that reads the partition.
     pub(super) task: Option<Task>,
@@ -143,6 +146,8 @@ impl Held {
             is_marked: false,
             commits: VecDeque::new(),
             in_sync: Vec::new(),
+            voters: Vec::new(),
+            voters_at: 0,
             coordinator: None,
             task: None,
             standby: None,

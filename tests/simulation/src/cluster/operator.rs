@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use leat_metadata::record::{BrokerUnregistered, Kind, PartitionRecovered, TopicDeleted};
 use leat_metadata::{Image, Partition};
 use leat_protocol::Uuid;
-use leat_replica::{Event, TERMS_SKIPPED};
+use leat_replica::{Event, TERMS_SKIPPED, Wait};
 use leat_storage::GroupId;
 use leat_tests::operator::Action;
 
@@ -257,24 +257,30 @@ impl World {
         Ok(true)
     }
 
-    /// Recovers a partition by force that had two voters, one of which is lost. The other one has every committed entry.
-    /// Returns false if it is no such partition.
+    /// Recovers a partition by force that waits for that, or that had two voters, one of which is lost. The best log has every
+    /// committed entry. Returns false if it is no such partition.
     pub(super) fn recover(&mut self, group: GroupId, placed: &Partition) -> Result<bool, String> {
         let voters = placed.change.as_ref().map_or(&placed.replicas, |change| &change.before);
-        let node = |replica: &leat_metadata::Replica| &self.nodes[replica.node_id as usize - 1];
-        let (lost, left): (Vec<_>, Vec<_>) = voters.iter().partition(|replica| node(replica).lost);
-        let ([_], [survivor]) = (&lost[..], &left[..]) else { return Ok(false) };
-        let Some(replica) = node(survivor).held.get(&group).and_then(|held| held.replica.as_ref()) else {
-            return Ok(true);
+        let node = |member: &leat_metadata::Replica| &self.nodes[member.node_id as usize - 1];
+        let running = |member: &leat_metadata::Replica| {
+            node(member).held.get(&group).filter(|held| held.replica_id == member.id)?.replica.as_ref()
         };
-        let report = replica.report();
+        let is_halved = voters.len() == 2 && voters.iter().any(|voter| node(voter).lost);
+        let waits = |member| running(&member).is_some_and(|replica| replica.waits_for() == Some(Wait::Operator));
+        if !is_halved && !placed.members().any(waits) {
+            return Ok(false);
+        }
+        let left = placed.members().filter(|member| !node(member).lost);
+        let reports: Option<Vec<_>> = left.map(|member| Some((running(&member)?.report(), member))).collect();
+        let reports = reports.unwrap_or_default();
+        let Some((best, survivor)) = reports.iter().max_by_key(|(report, _)| report.rank()) else { return Ok(true) };
         let recovered = PartitionRecovered {
             topic_id: group.topic_id.as_bytes().to_vec(),
             partition: group.partition,
             replica_ids: placed.members().map(|replica| replica.id).collect(),
             node_id: survivor.node_id,
-            last_index: replica.applied(),
-            term: report.term + TERMS_SKIPPED,
+            last_index: best.last.index,
+            term: reports.iter().map(|(report, _)| report.term).fold(0, u64::max) + TERMS_SKIPPED,
             nodes: placed.replicas.iter().map(|replica| replica.node_id).collect(),
         };
         self.summary.recoveries += 1;
