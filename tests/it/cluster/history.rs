@@ -32,6 +32,11 @@ pub(crate) struct Told {
 
 impl Load {
     pub(crate) async fn start(bootstrap: &str, topic: &str, partition: i32) -> Load {
+        Load::paced(bootstrap, topic, partition, Duration::from_millis(2)).await
+    }
+
+    /// The same with this pause after each record.
+    pub(crate) async fn paced(bootstrap: &str, topic: &str, partition: i32, pause: Duration) -> Load {
         let builder = Producer::builder().bootstrap(bootstrap).set("retry.backoff.ms", "20").unwrap();
         let producer = builder.set("reconnect.backoff.ms", "20").unwrap().build().await.unwrap();
         let stop = Arc::new(AtomicBool::new(false));
@@ -44,7 +49,7 @@ impl Load {
                 let record = ProducerRecord::to(name.as_str()).partition(partition).value(number);
                 let delivery = producer.send(record).await.expect("room for a record");
                 sent.send(delivery).expect("who takes the answers");
-                tokio::time::sleep(Duration::from_millis(2)).await;
+                tokio::time::sleep(pause).await;
             }
             producer.flush().await;
         });

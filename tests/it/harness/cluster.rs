@@ -1,17 +1,21 @@
 //! Brokers of one cluster, each a process of its own, to be killed, paused and started again.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread;
 
 use rustix::process::Signal;
 use tempfile::TempDir;
 
+use super::connection::Connection;
 use super::image::Image;
 use super::mount::Mount;
 use super::net::Net;
-use super::process::{Process, free_port, leat, log_of};
+use super::process::{Process, free_port, leat, log_of, wait_until};
 use super::slow::SlowDisk;
+
+/// Lines of each broker's log that a failing test prints.
+const LOG_TAIL: usize = 15;
 
 /// Some brokers; they end when this is dropped.
 #[derive(Debug)]
@@ -54,6 +58,9 @@ impl Cluster {
         let mut cluster = Cluster::new(count, sets);
         for node in 1..=count {
             cluster.disks.insert(node, Mount::new(test, size)?);
+            // The broker's log is elsewhere, so that it can report a full disk.
+            let log = cluster.folder.path().join(format!("node-{node}.log"));
+            std::os::unix::fs::symlink(log, cluster.folder(node).with_extension("log")).expect("a link");
         }
         cluster.restart_all();
         Some(cluster)
@@ -161,6 +168,59 @@ impl Cluster {
         Process::start_release(&self.leat, &self.folder(node), &self.address(node), &sets)
     }
 
+    /// Starts a broker without waiting until it serves.
+    pub(crate) fn launch(&mut self, node: usize) {
+        assert!(!self.runs(node), "node {node} runs");
+        let own = self.settings(node);
+        let sets: Vec<&str> = own.iter().map(String::as_str).collect();
+        self.brokers[node - 1] = Some(Process::launch(&self.leat, &self.folder(node), &self.address(node), &sets));
+    }
+
+    /// Starts a second process under a broker's id, on another data directory and at other addresses.
+    pub(crate) fn launch_clone(&self, node: usize, data: &Path) -> Process {
+        let [listen, peer] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
+        let mut own = self.settings(node);
+        own.retain(|set| !set.starts_with("leat.http.listen=") && !set.starts_with("leat.peer.advertised="));
+        own.push(format!("leat.peer.listen={peer}"));
+        Process::launch(&self.leat, data, &listen, &own.iter().map(String::as_str).collect::<Vec<_>>())
+    }
+
+    /// Whether a broker was started, and not stopped since.
+    pub(crate) fn runs(&self, node: usize) -> bool {
+        self.brokers[node - 1].is_some()
+    }
+
+    /// The brokers that run and have begun to serve clients.
+    pub(crate) fn serving(&self) -> Vec<usize> {
+        (1..=self.brokers.len()).filter(|node| self.brokers[node - 1].as_ref().is_some_and(Process::serves)).collect()
+    }
+
+    /// Waits until all brokers that run serve clients.
+    pub(crate) fn wait_until_serving(&mut self) {
+        wait_until("all running brokers serve", || {
+            self.assert_none_exited();
+            self.brokers.iter().flatten().all(Process::serves)
+        });
+    }
+
+    /// Panics if a broker has exited by itself.
+    pub(crate) fn assert_none_exited(&mut self) {
+        for node in 1..=self.brokers.len() {
+            if let Some(status) = self.brokers[node - 1].as_mut().and_then(Process::exit_status) {
+                panic!("node {node} exited with {status}: {}", self.log(node).lines().last().unwrap_or_default());
+            }
+        }
+    }
+
+    pub(crate) fn connect(&self, node: usize) -> Connection {
+        Connection::open(self.address(node).parse().expect("an address"))
+    }
+
+    /// What a broker has logged, over all its starts.
+    pub(crate) fn log(&self, node: usize) -> String {
+        log_of(&self.folder(node))
+    }
+
     /// What a broker is started with.
     pub(crate) fn settings(&self, node: usize) -> Vec<String> {
         let reached = |node| self.net.as_ref().map_or_else(|| self.peer_address(node), |net| net.address(node));
@@ -234,5 +294,17 @@ impl Cluster {
 
     pub(crate) fn resume(&self, node: usize) {
         self.brokers[node - 1].as_ref().expect("a broker that runs").signal(Signal::CONT);
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        for node in (1..=self.brokers.len()).filter(|_| thread::panicking()) {
+            let log = self.log(node);
+            let tail: Vec<&str> = log.lines().skip(log.lines().count().saturating_sub(LOG_TAIL)).collect();
+            eprintln!("the log of node {node} ends with:\n{}", tail.join("\n"));
+        }
+        // Before their directories are removed.
+        self.brokers.clear();
     }
 }

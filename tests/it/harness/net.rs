@@ -8,6 +8,7 @@ use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
+use std::time::Duration;
 
 use super::process::free_port;
 
@@ -31,6 +32,8 @@ struct Cuts {
 struct State {
     /// Two that do not hear each other, the smaller first.
     pairs: BTreeSet<(usize, usize)>,
+    /// A node whose connections are slow, and the bytes per second of each.
+    limit: Option<(usize, u32)>,
     ended: bool,
 }
 
@@ -59,9 +62,14 @@ impl Net {
         self.cuts.change(|state| state.pairs.extend(pairs));
     }
 
-    /// All hear all again.
+    /// Limits the bandwidth of each connection to and from a node.
+    pub(crate) fn limit(&self, node: usize, bytes_per_second: u32) {
+        self.cuts.change(|state| state.limit = Some((node, bytes_per_second)));
+    }
+
+    /// All hear all again, at full speed.
     pub(crate) fn mend(&self) {
-        self.cuts.change(|state| state.pairs.clear());
+        self.cuts.change(|state| (state.pairs, state.limit) = (BTreeSet::new(), None));
     }
 }
 
@@ -81,6 +89,12 @@ impl Cuts {
 
     fn have_ended(&self) -> bool {
         self.state.lock().expect("the cuts").ended
+    }
+
+    /// How long so many bytes take between two nodes.
+    fn transfer_time(&self, pair: (usize, usize), bytes: usize) -> Duration {
+        let limit = self.state.lock().expect("the cuts").limit.filter(|(node, _)| [pair.0, pair.1].contains(node));
+        limit.map_or(Duration::ZERO, |(_, rate)| Duration::from_secs(bytes as u64) / rate)
     }
 
     /// Waits while two are cut off; false where the test is over.
@@ -128,6 +142,7 @@ fn copy(mut from: TcpStream, mut to: TcpStream, pair: (usize, usize), cuts: &Cut
     let mut buffer = vec![0; 64 << 10];
     loop {
         let count = from.read(&mut buffer).unwrap_or(0);
+        thread::sleep(cuts.transfer_time(pair, count));
         if !cuts.pass(pair) || count == 0 || to.write_all(&buffer[..count]).is_err() {
             break;
         }

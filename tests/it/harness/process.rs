@@ -8,7 +8,7 @@ use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Mutex, OnceLock, mpsc};
+use std::sync::{Arc, Mutex, OnceLock, mpsc};
 use std::time::{Duration, Instant};
 use std::{env, thread};
 
@@ -23,6 +23,8 @@ const BINARY: &str = "LEAT_BIN";
 pub(crate) struct Process {
     child: Child,
     pub(crate) target: Target,
+    /// Set once the broker has printed its address.
+    serving: Arc<OnceLock<()>>,
 }
 
 impl Process {
@@ -63,7 +65,33 @@ impl Process {
             panic!("leat said {line:?}; its log: {}", log_of(data));
         };
         let address: SocketAddr = bootstrap.parse().expect("an address");
-        Self { child, target: Target::at(address) }
+        Self { child, target: Target::at(address), serving: Arc::new(OnceLock::from(())) }
+    }
+
+    /// Starts a broker that may have to wait for others, and returns at once. It logs at the level `info`.
+    pub(crate) fn launch(leat: &Path, data: &Path, listen: &str, sets: &[&str]) -> Self {
+        let mut command = command(leat, data, listen, sets);
+        command.env("LEAT_LOG", "info").stderr(log(data)).stdout(Stdio::piped());
+        let mut child = command.spawn().expect("the leat binary");
+        let (output, serving) = (child.stdout.take().expect("its output"), Arc::new(OnceLock::new()));
+        let flag = serving.clone();
+        thread::spawn(move || {
+            let mut line = String::new();
+            if BufReader::new(output).read_line(&mut line).is_ok() && line.starts_with("bootstrap=") {
+                flag.get_or_init(|| ());
+            }
+        });
+        Self { child, target: Target::at(listen.parse().expect("an address")), serving }
+    }
+
+    /// Whether the broker has begun to serve clients.
+    pub(crate) fn serves(&self) -> bool {
+        self.serving.get().is_some()
+    }
+
+    /// `None` while the process runs.
+    pub(crate) fn exit_status(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().expect("a child process")
     }
 
     /// Starts a broker that must refuse to run: what it says.

@@ -48,7 +48,7 @@ pub(super) fn releases_with(name: &str) -> Vec<String> {
 }
 
 /// A copy of what a release has left.
-pub(super) fn unpack(release: &str, name: &str) -> TempDir {
+pub(crate) fn unpack(release: &str, name: &str) -> TempDir {
     let copy = tempfile::tempdir().expect("a folder");
     let archive = folder().join(release).join(name).with_extension("tar.gz");
     tar(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(copy.path()));

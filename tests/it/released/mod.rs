@@ -13,7 +13,7 @@
 //! ```
 
 mod alone;
-mod archive;
+pub(crate) mod archive;
 mod clients;
 mod contents;
 mod formats;
