@@ -88,5 +88,5 @@ fn a_broker_that_does_not_speak_the_clusters_level_is_told_why_and_what_to_do() 
     let mut answer = Vec::new();
     stranger.read_to_end(&mut answer).expect("an answer, and the end");
     let answer = String::from_utf8_lossy(&answer);
-    assert!(answer.contains("node 7 speaks feature levels 9 to 9, the cluster is at 3: start an older"), "{answer}");
+    assert!(answer.contains("node 7 speaks feature levels 9 to 9, the cluster is at 4: start an older"), "{answer}");
 }

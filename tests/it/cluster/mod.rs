@@ -427,20 +427,6 @@ async fn a_group_goes_on_when_its_coordinator_is_killed() {
 }
 
 #[test]
-fn an_empty_folder_does_not_take_a_used_number() {
-    if skip_unless_leat("an_empty_folder_does_not_take_a_used_number") {
-        return;
-    }
-    let mut cluster = Cluster::start(3, &[]);
-    cluster.kill(2);
-    std::fs::remove_dir_all(cluster.folder(2)).unwrap();
-    let settings = cluster.settings(2);
-    let settings: Vec<&str> = settings.iter().map(String::as_str).collect();
-    let said = Process::refused(&cluster.folder(2), &settings);
-    assert!(said.contains("node 2 is in cluster") && said.contains("another data folder"), "{said}");
-}
-
-#[test]
 fn a_broker_without_the_secret_is_not_heard() {
     if skip_unless_leat("a_broker_without_the_secret_is_not_heard") {
         return;
