@@ -15,6 +15,7 @@
 //! pipelines    SQL, and its results in ordinary topics
 //! durability   kill -9 under load, power cuts, clean stops, of a `leat` process
 //! cluster      three processes, of which some are killed, paused and started again
+//! operator     wiped, restored and cloned directories, forced recovery, and a random operator
 //! kills        thousands of kills and power cuts, each under a thousand records in flight
 //! own_files    what a broker must leave alone; strays: partitions that the metadata does not name
 //! security     who may do what, and how much; what went wrong elsewhere
@@ -49,6 +50,7 @@ mod kills;
 mod leader_epochs;
 mod list_offsets;
 mod listeners;
+mod operator;
 mod own_files;
 mod pipelines;
 mod produce;

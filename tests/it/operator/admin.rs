@@ -1,0 +1,114 @@
+//! The requests, commands and metrics by which an operator manages a cluster.
+
+use std::net::TcpStream;
+
+use leat_protocol::ErrorCode;
+use leat_protocol::messages::{
+    CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest,
+    ListPartitionReassignmentsRequest, MetadataRequest, UnregisterBrokerRequest,
+};
+
+use crate::harness::{Cluster, leat_command, wait_until};
+use crate::http::{get, sample};
+use crate::quorum::quorum;
+use crate::reassignments;
+
+pub(super) const RECOVERING: &str = "leat_recovering_replicas";
+pub(super) const OFFLINE: &str = "kafka_controller_kafkacontroller_offlinepartitionscount";
+
+pub(super) fn ids(nodes: &[usize]) -> Vec<i32> {
+    nodes.iter().map(|&node| i32::try_from(node).expect("a node id")).collect()
+}
+
+pub(super) fn nodes(ids: &[i32]) -> Vec<usize> {
+    ids.iter().map(|&id| usize::try_from(id).expect("a node id")).collect()
+}
+
+/// The broker that receives requests which any broker can take.
+pub(super) fn contact(cluster: &Cluster) -> usize {
+    *cluster.serving().first().expect("a broker that serves")
+}
+
+/// Creates a topic whose partitions all have these replicas, and need only a majority of them.
+pub(super) fn create(cluster: &Cluster, topic: &str, partitions: i32, replicas: &[usize]) -> ErrorCode {
+    let assignment = |partition_index| CreatableReplicaAssignment { partition_index, broker_ids: ids(replicas) };
+    let topic = CreatableTopic {
+        name: topic.into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: (0..partitions).map(assignment).collect(),
+        configs: vec![CreatableTopicConfig { name: "min.insync.replicas".into(), value: Some("1".into()) }],
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], ..CreateTopicsRequest::default() };
+    cluster.connect(contact(cluster)).call(7, &request).topics[0].error_code
+}
+
+/// Moves partition 0; `None` cancels.
+pub(super) fn reassign(cluster: &Cluster, topic: &str, replicas: Option<&[usize]>) -> ErrorCode {
+    reassignments::reassign(&mut cluster.connect(contact(cluster)), topic, 0, replicas.map(ids))
+}
+
+/// Whether a broker knows of a reassignment of the topic.
+pub(super) fn is_moving(cluster: &Cluster, node: usize, topic: &str) -> bool {
+    let request = ListPartitionReassignmentsRequest { topics: None, timeout_ms: 10_000 };
+    cluster.connect(node).call(0, &request).topics.iter().any(|moving| *moving.name == *topic)
+}
+
+pub(super) fn unregister(cluster: &Cluster, node: usize) -> (ErrorCode, String) {
+    let request = UnregisterBrokerRequest { broker_id: ids(&[node])[0] };
+    let response = cluster.connect(contact(cluster)).call(0, &request);
+    (response.error_code, response.error_message.as_deref().unwrap_or_default().to_owned())
+}
+
+/// The voters of the metadata in ascending order, if it has a leader.
+pub(super) fn voters(cluster: &Cluster) -> Option<Vec<usize>> {
+    let (described, _) = quorum(&mut cluster.connect(contact(cluster)), 2);
+    let mut voters: Vec<i32> = described.current_voters.iter().map(|voter| voter.replica_id).collect();
+    voters.sort_unstable();
+    (described.error_code == ErrorCode::NONE).then(|| nodes(&voters))
+}
+
+/// The brokers that a broker considers alive.
+pub(super) fn live_brokers(cluster: &Cluster, node: usize) -> Vec<usize> {
+    let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
+    let brokers = cluster.connect(node).call(12, &request).brokers;
+    let mut live: Vec<i32> = brokers.iter().map(|broker| broker.node_id).collect();
+    live.sort_unstable();
+    nodes(&live)
+}
+
+/// Waits until all brokers that serve agree on which ones do.
+pub(super) fn wait_for_liveness(cluster: &Cluster) {
+    let serving = cluster.serving();
+    wait_until("brokers know which are alive", || serving.iter().all(|&node| live_brokers(cluster, node) == serving));
+}
+
+pub(super) fn metric(cluster: &Cluster, node: usize, name: &str) -> Option<f64> {
+    sample(&get(cluster.http_address(node).parse().expect("an address"), "/metrics").1, name)
+}
+
+/// The body of `/readyz`; empty while the broker does not listen yet.
+fn readiness(cluster: &Cluster, node: usize) -> String {
+    let address = cluster.http_address(node).parse().expect("an address");
+    TcpStream::connect(address).map_or_else(|_| String::new(), |_| get(address, "/readyz").1)
+}
+
+/// Waits until a starting broker reports that its metadata needs broker `missing`. No broker may serve meanwhile.
+pub(super) fn expect_start_to_wait(cluster: &mut Cluster, node: usize, missing: usize) {
+    wait_until("the broker reports what it waits for", || {
+        cluster.assert_none_exited();
+        assert_eq!(cluster.serving(), [0; 0], "brokers serve without broker {missing}, which alone has all records");
+        readiness(cluster, node).contains(&format!("waiting for brokers {missing},"))
+    });
+}
+
+/// Runs `leat`: whether it succeeded, and its standard output followed by its standard error.
+pub(super) fn run(args: &[&str]) -> (bool, String) {
+    let output = leat_command().args(args).output().expect("the leat binary");
+    (output.status.success(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+/// Runs `leat topic recover`.
+pub(super) fn recover(cluster: &Cluster, args: &[&str]) -> (bool, String) {
+    run(&[&["topic", "recover", "-b", &cluster.address(contact(cluster))], args].concat())
+}

@@ -1,0 +1,52 @@
+//! A completely full disk keeps a broker neither from starting nor from freeing space.
+
+use leat_protocol::ErrorCode;
+
+use super::files;
+use super::topic::Topic;
+use crate::harness::{Cluster, delete_topic, skip_unless_leat, wait_until};
+
+const SETTINGS: [&str; 1] = ["log.segment.bytes=1048576"];
+
+#[test]
+fn a_broker_starts_on_a_full_disk_and_serves_reads() {
+    const TEST: &str = "a_broker_starts_on_a_full_disk_and_serves_reads";
+    if skip_unless_leat(TEST) {
+        return;
+    }
+    let Some(mut cluster) = Cluster::start_with_disks(TEST, 1, "16m", &SETTINGS) else { return };
+    let mut topic = Topic::create(&cluster, "events", &[1]);
+    let log = topic.verify(&cluster);
+    cluster.terminate(1);
+    cluster.disk(1).fill(0);
+    cluster.restart(1);
+    wait_until("it serves the records", || topic.read(&cluster, 1).as_ref() == Some(&log));
+    cluster.disk(1).empty();
+    topic.write(&cluster);
+    topic.verify(&cluster);
+}
+
+#[test]
+fn a_follower_keeps_its_reserve_so_that_deleting_a_topic_frees_its_disk() {
+    const TEST: &str = "a_follower_keeps_its_reserve_so_that_deleting_a_topic_frees_its_disk";
+    if skip_unless_leat(TEST) {
+        return;
+    }
+    let Some(cluster) = Cluster::start_with_disks(TEST, 3, "32m", &SETTINGS) else { return };
+    let mut small = Topic::create(&cluster, "small", &[1, 2, 3]);
+    let mut large = Topic::create(&cluster, "large", &[1, 2, 3]);
+    large.write_bulk(&cluster, 60);
+    large.verify(&cluster);
+    let follower = if large.leader(&cluster) == Some(3) { 2 } else { 3 };
+    cluster.disk(follower).fill(0);
+    // Twice the reserve.
+    large.write_bulk(&cluster, 40);
+    wait_until("the follower's disk is full", || cluster.log(follower).contains("the disk takes no writes"));
+    assert!(files::log_bytes(&cluster, follower, "large") < 7_000_000, "the follower has spent its reserve on records");
+
+    assert_eq!(delete_topic(&mut cluster.connect(1), "large"), ErrorCode::NONE);
+    let directory = files::partition_directory(&cluster.folder(follower), "large");
+    wait_until("the follower deletes the log", || !directory.exists());
+    small.write_bulk(&cluster, 5);
+    small.verify(&cluster);
+}

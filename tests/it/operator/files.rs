@@ -1,0 +1,89 @@
+//! What an operator does to the directories of a stopped broker.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::harness::Cluster;
+
+/// The topic whose directory holds the metadata.
+pub(super) const METADATA: &str = "__cluster_metadata";
+
+/// The directory of a topic's partition 0.
+pub(super) fn partition_directory(data: &Path, topic: &str) -> PathBuf {
+    data.join(format!("{topic}-0"))
+}
+
+pub(super) fn backup_directory(cluster: &Cluster, node: usize) -> PathBuf {
+    cluster.folder(node).with_extension("backup")
+}
+
+pub(super) fn wipe(cluster: &Cluster, node: usize) {
+    remove(&cluster.folder(node));
+    fs::create_dir(cluster.folder(node)).expect("an empty directory");
+}
+
+pub(super) fn delete_partition(cluster: &Cluster, node: usize, topic: &str) {
+    remove(&partition_directory(&cluster.folder(node), topic));
+}
+
+pub(super) fn back_up(cluster: &Cluster, node: usize) {
+    replace(&cluster.folder(node), &backup_directory(cluster, node));
+}
+
+pub(super) fn restore(cluster: &Cluster, node: usize) {
+    replace(&backup_directory(cluster, node), &cluster.folder(node));
+}
+
+/// If the backup lacks the partition, the broker lacks it too afterwards.
+pub(super) fn restore_partition(cluster: &Cluster, node: usize, topic: &str) {
+    let from = partition_directory(&backup_directory(cluster, node), topic);
+    replace(&from, &partition_directory(&cluster.folder(node), topic));
+}
+
+/// Keeps the original files, with their creation times as in a snapshot of the disk. The broker continues on a copy.
+pub(super) fn take_snapshot(cluster: &Cluster, node: usize) {
+    let (data, snapshot) = (cluster.folder(node), cluster.folder(node).with_extension("snapshot"));
+    fs::rename(&data, &snapshot).expect("a data directory");
+    replace(&snapshot, &data);
+}
+
+pub(super) fn restore_snapshot(cluster: &Cluster, node: usize) {
+    let data = cluster.folder(node);
+    remove(&data);
+    fs::rename(data.with_extension("snapshot"), &data).expect("a snapshot");
+}
+
+/// Makes `to` a copy of `from`.
+pub(super) fn replace(from: &Path, to: &Path) {
+    remove(to);
+    if !from.exists() {
+        return;
+    }
+    fs::create_dir_all(to).expect("a directory");
+    for entry in fs::read_dir(from).expect("a directory") {
+        let entry = entry.expect("an entry");
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        if from.is_dir() {
+            replace(&from, &to);
+        } else if entry.file_name() == "reserve" {
+            // It has only zeros, up to 64 MiB.
+            let length = entry.metadata().expect("its length").len();
+            fs::File::create(to).and_then(|file| file.set_len(length)).expect("a sparse copy");
+        } else {
+            fs::copy(from, to).expect("a copy");
+        }
+    }
+}
+
+fn remove(directory: &Path) {
+    if directory.exists() {
+        fs::remove_dir_all(directory).expect("a directory to remove");
+    }
+}
+
+/// Bytes in the segments of a broker's replica.
+pub(super) fn log_bytes(cluster: &Cluster, node: usize, topic: &str) -> u64 {
+    let files = fs::read_dir(partition_directory(&cluster.folder(node), topic)).into_iter().flatten().flatten();
+    let segments = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "log"));
+    segments.filter_map(|segment| segment.metadata().ok()).map(|metadata| metadata.len()).sum()
+}

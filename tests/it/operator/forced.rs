@@ -1,0 +1,151 @@
+//! Partitions that have lost their majority wait and say so, until an operator recovers them by force.
+
+use leat_protocol::ErrorCode;
+
+use super::admin::{self, OFFLINE, RECOVERING};
+use super::files;
+use super::topic::Topic;
+use crate::harness::{Cluster, skip_unless_leat, wait_until};
+use crate::reassignments::{elect, reassign};
+
+const UNCLEAN: i8 = 1;
+
+#[test]
+fn an_only_replica_that_lost_its_log_stays_offline_until_it_may_begin_empty() {
+    if skip_unless_leat("an_only_replica_that_lost_its_log_stays_offline_until_it_may_begin_empty") {
+        return;
+    }
+    let mut cluster = Cluster::start(1, &[]);
+    let [mut lost, mut intact] = ["lost", "intact"].map(|name| Topic::create(&cluster, name, &[1]));
+    cluster.terminate(1);
+    files::delete_partition(&cluster, 1, "lost");
+    cluster.restart(1);
+    let is_reason = |line: &str| line.contains("the only replica has lost its log") && line.contains("lost-0");
+    lost.expect_offline_until(&cluster, "the log has the reason", || cluster.log(1).lines().any(is_reason));
+    // A restart does not end the wait.
+    cluster.kill(1);
+    cluster.restart(1);
+    let is_counted = || [RECOVERING, OFFLINE].iter().all(|name| admin::metric(&cluster, 1, name) == Some(1.0));
+    lost.expect_offline_until(&cluster, "the metrics count it", is_counted);
+    intact.write(&cluster);
+
+    let (is_ok, output) = admin::recover(&cluster, &["lost", "--execute"]);
+    assert!(!is_ok && output.contains("--allow-empty"), "{output}");
+    assert_eq!(lost.write_to_each(&cluster), [0; 0]);
+    let (is_ok, output) = admin::recover(&cluster, &["--allow-empty", "--execute"]);
+    assert!(is_ok && output.contains("all records are lost") && output.contains("Recovered 1 partition"), "{output}");
+    lost.acknowledged.clear();
+    assert_eq!(lost.verify(&cluster), []);
+    lost.write(&cluster);
+    assert_eq!(lost.verify(&cluster)[0].0, 0);
+    intact.verify(&cluster);
+    assert_eq!(admin::metric(&cluster, 1, OFFLINE), Some(0.0));
+}
+
+#[test]
+fn two_deleted_directories_of_three_wait_for_a_recovery_that_first_shows_the_loss() {
+    if skip_unless_leat("two_deleted_directories_of_three_wait_for_a_recovery_that_first_shows_the_loss") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    let mut topic = Topic::create(&cluster, "events", &[1, 2, 3]);
+    let (kept, end) = (topic.verify(&cluster), topic.end());
+    cluster.terminate(3);
+    topic.clone().write(&cluster);
+    cluster.kill_these(&[1, 2]);
+    [1, 2].into_iter().for_each(|node| files::delete_partition(&cluster, node, "events"));
+    cluster.restart_all();
+    let has_reason = || cluster.log(1).contains("a majority of the replicas has lost its logs");
+    topic.expect_offline_until(&cluster, "the log has the reason", has_reason);
+    assert_eq!(admin::metric(&cluster, 3, OFFLINE), Some(1.0));
+
+    let (is_ok, plan) = admin::recover(&cluster, &[]);
+    let loss = format!("Broker 3 continues at offset {end}: any acknowledged record from there on is lost");
+    assert!(is_ok && plan.contains("events-0: Broker 1 has lost its log, broker 2 has lost its log"), "{plan}");
+    assert!(plan.contains(&loss) && plan.contains("Nothing was changed"), "{plan}");
+    assert_eq!(topic.write_to_each(&cluster), [0; 0]);
+    assert_eq!(admin::recover(&cluster, &[]), (true, plan), "the dry run has changed something");
+
+    let (is_ok, output) = admin::recover(&cluster, &["events", "--partition", "0", "--execute"]);
+    assert!(is_ok && output.contains(&loss), "{output}");
+    topic.wait_for_replicas(&cluster, &[1, 2, 3]);
+    assert_eq!(topic.verify(&cluster), kept);
+    let (is_ok, output) = admin::recover(&cluster, &[]);
+    assert!(is_ok && output.contains("No partition has lost its majority"), "{output}");
+    // The new replicas are a majority without the survivor.
+    cluster.kill(3);
+    topic.write(&cluster);
+}
+
+#[test]
+fn an_unclean_election_continues_a_partition_that_lost_one_of_two_replicas() {
+    if skip_unless_leat("an_unclean_election_continues_a_partition_that_lost_one_of_two_replicas") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    let mut topic = Topic::create(&cluster, "pair", &[1, 3]);
+    cluster.kill(3);
+    admin::wait_for_liveness(&cluster);
+    // The move cannot finish, and must not be in the way.
+    assert_eq!(admin::reassign(&cluster, "pair", Some(&[1, 2])), ErrorCode::NONE);
+    wait_until("broker 2 knows of the move", || admin::is_moving(&cluster, 2, "pair"));
+    assert_eq!(elect(&mut cluster.connect(2), UNCLEAN, "pair", &[0]), [ErrorCode::NONE]);
+    topic.write(&cluster);
+    topic.move_to(&cluster, &[1, 2]);
+    topic.write(&cluster);
+    topic.verify(&cluster);
+    assert_eq!(admin::unregister(&cluster, 3), (ErrorCode::NONE, String::new()));
+}
+
+/// The two that return were a majority of the partition, and have more records than the survivor.
+#[test]
+fn retired_replicas_that_return_are_set_aside_and_elect_no_second_leader() {
+    if skip_unless_leat("retired_replicas_that_return_are_set_aside_and_elect_no_second_leader") {
+        return;
+    }
+    let mut cluster = Cluster::start(5, &[]);
+    let mut topic = Topic::create(&cluster, "events", &[4, 5, 1]);
+    let mut retired = topic.clone();
+    cluster.terminate(1);
+    retired.write(&cluster);
+    retired.write(&cluster);
+    cluster.kill_these(&[4, 5]);
+    cluster.restart(1);
+    admin::wait_for_liveness(&cluster);
+    let (is_ok, output) = admin::recover(&cluster, &["events", "--execute"]);
+    assert!(is_ok && output.contains(&format!("Broker 1 continues at offset {}", topic.end())), "{output}");
+    topic.write(&cluster);
+
+    // Without the survivor, only the retired replicas could lead.
+    cluster.kill(1);
+    cluster.restart_these(&[4, 5]);
+    let is_set_aside = |node: usize| admin::metric(&cluster, node, "leat_stray_partitions") == Some(1.0);
+    topic.expect_offline_until(&cluster, "both logs are set aside", || is_set_aside(4) && is_set_aside(5));
+    let (is_ok, strays) = admin::run(&["strays", "list", "--data-dir", cluster.folder(4).to_str().unwrap()]);
+    let row = strays.lines().find(|line| line.starts_with("events")).unwrap_or_default();
+    assert!(is_ok && row.split_whitespace().nth(2) == Some(&retired.end().to_string()), "{strays}");
+    cluster.restart(1);
+    topic.wait_for_replicas(&cluster, &[4, 5, 1]);
+    topic.write(&cluster);
+    assert_eq!(topic.verify(&cluster), topic.acknowledged);
+}
+
+/// The cluster repairs ten partitions at a time.
+#[test]
+fn moves_of_partitions_without_a_majority_do_not_block_the_repair_of_others() {
+    if skip_unless_leat("moves_of_partitions_without_a_majority_do_not_block_the_repair_of_others") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &["leat.replica.repair.after.ms=3000"]);
+    let lost = cluster.add();
+    assert_eq!(admin::create(&cluster, "single", 10, &[lost]), ErrorCode::NONE);
+    let topic = Topic::create(&cluster, "three", &[1, 2, lost]);
+    cluster.kill(lost);
+    for partition in 0..10 {
+        assert_eq!(reassign(&mut cluster.connect(1), "single", partition, Some(vec![1])), ErrorCode::NONE);
+    }
+    topic.wait_for_replicas(&cluster, &[1, 2, 3]);
+    topic.verify(&cluster);
+    assert!(admin::is_moving(&cluster, 1, "single"));
+    wait_until("the metric counts the others", || admin::metric(&cluster, 1, OFFLINE) == Some(10.0));
+}

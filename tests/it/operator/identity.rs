@@ -1,0 +1,88 @@
+//! A node id belongs to one process in one cluster. A process that would break this exits and says why.
+
+use std::path::Path;
+
+use super::topic::Topic;
+use super::{admin, files};
+use crate::harness::{Cluster, Process, log_of, skip_unless_leat, wait_until};
+
+/// Waits until a broker exits with an error, without having served; returns its log.
+pub(super) fn expect_refusal(mut process: Process, data: &Path) -> String {
+    wait_until("the broker exits", || {
+        let log = log_of(data);
+        assert!(!process.serves(), "the broker serves: {log}");
+        assert!(log.len() < 1 << 20, "the broker floods its log: {:?}", log.lines().nth(100));
+        process.exit_status().is_some()
+    });
+    assert_eq!(process.exit_status().and_then(|status| status.code()), Some(1), "{}", log_of(data));
+    log_of(data)
+}
+
+/// Starts a stopped broker with only some of its settings and an empty log, and expects it to exit.
+fn start_with(cluster: &Cluster, node: usize, keeps: impl Fn(&str) -> bool, more: &[&str]) -> String {
+    let (data, settings) = (cluster.folder(node), cluster.settings(node));
+    std::fs::write(data.with_extension("log"), "").expect("an empty log");
+    let sets: Vec<&str> = settings.iter().map(String::as_str).filter(|set| keeps(set)).chain(more.to_vec()).collect();
+    expect_refusal(Process::launch(&cluster.leat, &data, &cluster.address(node), &sets), &data)
+}
+
+#[test]
+fn a_clone_of_a_running_broker_is_refused() {
+    if skip_unless_leat("a_clone_of_a_running_broker_is_refused") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    let mut topic = Topic::create(&cluster, "single", &[3]);
+    cluster.terminate(3);
+    files::back_up(&cluster, 3);
+    cluster.restart(3);
+    admin::wait_for_liveness(&cluster);
+    let [copy, empty] = ["copy", "empty"].map(|name| cluster.folder(3).with_file_name(name));
+    files::replace(&files::backup_directory(&cluster, 3), &copy);
+    for clone in [copy, empty] {
+        let log = expect_refusal(cluster.launch_clone(3, &clone), &clone);
+        assert!(log.contains("node id 3 is used twice"), "{log}");
+    }
+    // Brokers that connect anew still find the original.
+    cluster.kill_these(&[1, 2]);
+    cluster.restart_these(&[1, 2]);
+    topic.write(&cluster);
+    topic.verify(&cluster);
+    cluster.assert_none_exited();
+}
+
+#[test]
+fn a_wiped_founder_that_names_only_itself_founds_no_second_cluster() {
+    if skip_unless_leat("a_wiped_founder_that_names_only_itself_founds_no_second_cluster") {
+        return;
+    }
+    let mut cluster = Cluster::start(1, &[]);
+    cluster.add();
+    cluster.add();
+    let mut topic = Topic::create(&cluster, "events", &[1, 2, 3]);
+    wait_until("all vote on the metadata", || admin::voters(&cluster) == Some(vec![1, 2, 3]));
+    cluster.kill(1);
+    files::wipe(&cluster, 1);
+    let itself = format!("leat.cluster={}", cluster.peer_address(1));
+    let log = start_with(&cluster, 1, |set| !set.starts_with("leat.cluster="), &[&itself]);
+    assert!(log.contains("founds no second cluster") && log.contains("to leat.cluster"), "{log}");
+    // The remedy that it names works.
+    cluster.restart(1);
+    topic.write(&cluster);
+    topic.verify(&cluster);
+}
+
+#[test]
+fn a_member_without_a_peer_listener_exits_and_names_the_key() {
+    if skip_unless_leat("a_member_without_a_peer_listener_exits_and_names_the_key") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    let mut topic = Topic::create(&cluster, "events", &[3, 1, 2]);
+    cluster.terminate(3);
+    let log = start_with(&cluster, 3, |set| !set.starts_with("leat.peer.") && !set.starts_with("leat.cluster="), &[]);
+    assert!(log.contains("set leat.peer.listen") && log.lines().count() < 30, "{log}");
+    cluster.restart(3);
+    topic.write(&cluster);
+    topic.verify(&cluster);
+}

@@ -1,0 +1,36 @@
+//! Below feature level 4 a broker writes no file that the earlier release does not know.
+
+use leat_protocol::ErrorCode;
+
+use super::topic::Topic;
+use crate::features::{levels, raise};
+use crate::harness::{Cluster, skip_unless_leat, wait_until};
+use crate::released::archive;
+
+const FILES: [&str; 2] = ["inventory", "incarnations"];
+
+#[test]
+fn the_files_that_detect_restores_appear_only_at_feature_level_4() {
+    if skip_unless_leat("the_files_that_detect_restores_appear_only_at_feature_level_4") {
+        return;
+    }
+    let mut cluster = Cluster::of(archive::unpack("b81221a", "three"), 3, &[]);
+    let paths: Vec<_> = (1..=3).flat_map(|node| FILES.map(|file| cluster.folder(node).join(file))).collect();
+    let existing = || paths.iter().filter(|path| path.exists()).collect::<Vec<_>>();
+    cluster.restart_all();
+    assert_eq!(levels(&mut cluster.connect(1)).2, 3);
+    // A new log, a stop and a start each write one of them at level 4.
+    let mut topic = Topic::create(&cluster, "events", &[1, 2, 3]);
+    for node in 1..=3 {
+        cluster.terminate(node);
+        cluster.restart(node);
+        topic.write(&cluster);
+    }
+    topic.verify(&cluster);
+    assert!(existing().is_empty(), "{:?}", existing());
+
+    assert_eq!(raise(&mut cluster.connect(1), 4, false).error_code, ErrorCode::NONE);
+    wait_until("each broker has both files", || existing().len() == paths.len());
+    topic.write(&cluster);
+    topic.verify(&cluster);
+}

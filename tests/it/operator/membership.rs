@@ -1,0 +1,126 @@
+//! No change of membership takes the working majority from a group, and a replica is in sync only once it has caught up.
+
+use std::thread;
+use std::time::Duration;
+
+use leat_protocol::ErrorCode;
+use leat_protocol::messages::FindCoordinatorRequest;
+
+use super::topic::Topic;
+use super::{admin, files};
+use crate::harness::{Cluster, describe_topic, skip_unless_leat, wait_until};
+
+/// Requests a move whose target has no live majority. The partition must serve on, and the move can be cancelled.
+fn move_and_cancel(cluster: &Cluster, topic: &mut Topic, target: &[usize]) {
+    assert_eq!(admin::reassign(cluster, &topic.name, Some(target)), ErrorCode::NONE);
+    // Nothing shows that the leader has decided to wait, so it gets some of its ticks to decide otherwise.
+    for _ in 0..20 {
+        topic.write(cluster);
+        thread::sleep(Duration::from_millis(50));
+    }
+    assert!(admin::is_moving(cluster, 1, &topic.name));
+    assert_eq!(admin::reassign(cluster, &topic.name, None), ErrorCode::NONE);
+    wait_until("the move is cancelled", || !admin::is_moving(cluster, 1, &topic.name));
+    topic.write(cluster);
+}
+
+#[test]
+fn a_partition_that_shrinks_onto_a_dead_broker_keeps_serving_and_can_be_cancelled() {
+    if skip_unless_leat("a_partition_that_shrinks_onto_a_dead_broker_keeps_serving_and_can_be_cancelled") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    let mut topic = Topic::create(&cluster, "events", &[1, 2, 3]);
+    cluster.kill(3);
+    move_and_cancel(&cluster, &mut topic, &[1, 3]);
+    cluster.restart(3);
+    topic.wait_for_replicas(&cluster, &[1, 2, 3]);
+    topic.verify(&cluster);
+}
+
+/// Its connections stay open, so it still counts as alive when the first move begins.
+#[test]
+fn a_partition_that_moves_onto_a_paused_broker_keeps_serving_and_can_be_cancelled() {
+    if skip_unless_leat("a_partition_that_moves_onto_a_paused_broker_keeps_serving_and_can_be_cancelled") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    let paused = cluster.add();
+    let mut shrinks = Topic::create(&cluster, "shrinks", &[1, 2, paused]);
+    let mut moves = Topic::create(&cluster, "moves", &[1, 2, 3]);
+    wait_until("the preferred leader leads", || shrinks.leader(&cluster) == Some(1));
+    cluster.pause(paused);
+    move_and_cancel(&cluster, &mut shrinks, &[1, paused]);
+    move_and_cancel(&cluster, &mut moves, &[paused]);
+    cluster.resume(paused);
+    for (topic, replicas) in [(shrinks, [1, 2, paused]), (moves, [1, 2, 3])] {
+        topic.wait_for_replicas(&cluster, &replicas);
+        topic.verify(&cluster);
+    }
+}
+
+#[test]
+fn an_unregistration_that_leaves_no_live_majority_is_refused() {
+    if skip_unless_leat("an_unregistration_that_leaves_no_live_majority_is_refused") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.kill(1);
+    admin::wait_for_liveness(&cluster);
+    let (code, message) = admin::unregister(&cluster, 3);
+    assert!(code == ErrorCode::INVALID_REQUEST && message.contains("brokers [1] are down"), "{code:?}: {message}");
+    Topic::create(&cluster, "meanwhile", &[2]);
+    assert_eq!(admin::voters(&cluster), Some(vec![1, 2, 3]));
+    cluster.restart(1);
+    admin::wait_for_liveness(&cluster);
+    assert_eq!(admin::unregister(&cluster, 3), (ErrorCode::NONE, String::new()));
+}
+
+#[test]
+fn a_replica_that_is_far_behind_is_not_in_sync() {
+    if skip_unless_leat("a_replica_that_is_far_behind_is_not_in_sync") {
+        return;
+    }
+    let mut cluster = Cluster::start_with_net(3, &[]);
+    let mut topic = Topic::create(&cluster, "events", &[3, 1, 2]);
+    cluster.terminate(3);
+    topic.write_bulk(&cluster, 100);
+    cluster.net().limit(3, 1_000_000);
+    cluster.launch(3);
+    wait_until("it has received a quarter", || {
+        let in_sync = [1, 2].map(|node| topic.describe(&cluster, node).expect("the topic").isr_nodes);
+        // Read second, so that it is not less than the replica had when the brokers responded.
+        let replicated = files::log_bytes(&cluster, 3, "events");
+        let is_early = in_sync.iter().any(|nodes| nodes.contains(&3)) && replicated < 10_000_000;
+        assert!(!is_early, "in sync with {replicated} of 10,000,000 bytes: {in_sync:?}");
+        replicated > 2_500_000
+    });
+    cluster.net().mend();
+    cluster.wait_until_serving();
+    topic.verify(&cluster);
+}
+
+#[test]
+fn the_offsets_topic_gains_replicas_as_the_cluster_grows() {
+    if skip_unless_leat("the_offsets_topic_gains_replicas_as_the_cluster_grows") {
+        return;
+    }
+    let mut cluster = Cluster::start(1, &["offsets.topic.num.partitions=3"]);
+    let coordinator = |cluster: &Cluster| {
+        let request = FindCoordinatorRequest { key: "readers".into(), ..FindCoordinatorRequest::default() };
+        let response = cluster.connect(admin::contact(cluster)).call(3, &request);
+        (response.error_code == ErrorCode::NONE).then_some(response.node_id)
+    };
+    wait_until("the group has a coordinator", || coordinator(&cluster) == Some(1));
+    cluster.add();
+    cluster.add();
+    wait_until("each partition has three replicas, and all vote on the metadata", || {
+        let partitions = describe_topic(&mut cluster.connect(2), "__consumer_offsets").partitions;
+        let has_grown = partitions.iter().filter(|partition| partition.isr_nodes.len() == 3).count() == 3;
+        has_grown
+            && !admin::is_moving(&cluster, 2, "__consumer_offsets")
+            && admin::voters(&cluster) == Some(vec![1, 2, 3])
+    });
+    cluster.kill(1);
+    wait_until("another broker coordinates the group", || coordinator(&cluster).is_some_and(|node| node != 1));
+}

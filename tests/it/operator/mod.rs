@@ -1,0 +1,26 @@
+//! What operators do to brokers, on real processes: no acknowledged record is lost, and no log forks.
+//!
+//! ```text
+//! wiped        empty data directories, and deleted directories of partitions or the metadata
+//! restored     backups and snapshots, of one broker or of all
+//! forced       partitions that have lost their majority, and `leat topic recover`
+//! membership   reassignments and unregistrations while brokers are down; what is in sync
+//! identity     clones, and members that are started with the wrong addresses
+//! disks        full disks
+//! deletion     what deleted topics leave behind
+//! levels       the files that feature level 4 adds
+//!
+//! topic, admin, files   what these tests share: a topic with its acknowledged records, requests and commands, directories
+//! ```
+
+mod admin;
+mod deletion;
+mod disks;
+mod files;
+mod forced;
+mod identity;
+mod levels;
+mod membership;
+mod restored;
+mod topic;
+mod wiped;

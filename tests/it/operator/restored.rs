@@ -1,0 +1,172 @@
+//! Brokers return with an earlier state of their data directories: a copy, or a snapshot that keeps creation times.
+
+use leat_storage::{Env, Incarnations, Provenance};
+
+use super::topic::Topic;
+use super::{admin, files};
+use crate::harness::{Cluster, skip_unless_leat, wait_until};
+
+fn back_up(cluster: &mut Cluster, node: usize) {
+    cluster.terminate(node);
+    files::back_up(cluster, node);
+    cluster.restart(node);
+}
+
+/// Starts brokers 2 and 3, which lack the last records. They must wait for broker 1, and then have everything.
+fn expect_wait_for_broker_1(cluster: &mut Cluster, topic: &mut Topic) {
+    cluster.launch(2);
+    cluster.launch(3);
+    admin::expect_start_to_wait(cluster, 2, 1);
+    cluster.launch(1);
+    cluster.wait_until_serving();
+    topic.write(cluster);
+    topic.verify(cluster);
+}
+
+#[test]
+fn a_restored_follower_catches_up_with_a_leader_that_kept_running() {
+    if skip_unless_leat("a_restored_follower_catches_up_with_a_leader_that_kept_running") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    let mut topic = Topic::create(&cluster, "events", &[1, 2, 3]);
+    let follower = if topic.leader(&cluster) == Some(3) { 2 } else { 3 };
+    back_up(&mut cluster, follower);
+    topic.write_bulk(&cluster, 40);
+    topic.verify(&cluster);
+    cluster.terminate(follower);
+    files::restore(&cluster, follower);
+    cluster.restart(follower);
+    topic.verify(&cluster);
+    assert!(cluster.log(follower).contains("a copy or a restored backup"));
+}
+
+#[test]
+fn a_restored_backup_does_not_vote_for_a_lagging_broker() {
+    if skip_unless_leat("a_restored_backup_does_not_vote_for_a_lagging_broker") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    let mut topic = Topic::create(&cluster, "events", &[1, 2, 3]);
+    back_up(&mut cluster, 2);
+    cluster.terminate(3);
+    topic.write(&cluster);
+    cluster.kill_these(&[1, 2]);
+    files::restore(&cluster, 2);
+    expect_wait_for_broker_1(&mut cluster, &mut topic);
+}
+
+/// When the process of broker `node` started, as broker `witness` has stored it.
+fn seen_start(cluster: &Cluster, witness: usize, node: i32) -> Option<u64> {
+    match Incarnations::load(&Env::new(16), &cluster.folder(witness)) {
+        Ok(Provenance::Original(stored)) => stored.others.get(&node).map(|seen| seen.start_ms),
+        _ => None,
+    }
+}
+
+#[test]
+fn a_restored_snapshot_is_detected_by_a_broker_that_has_seen_a_later_state() {
+    if skip_unless_leat("a_restored_snapshot_is_detected_by_a_broker_that_has_seen_a_later_state") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    let mut topic = Topic::create(&cluster, "events", &[1, 2, 3]);
+    wait_until("broker 3 has seen broker 2", || seen_start(&cluster, 3, 2).is_some());
+    let before = seen_start(&cluster, 3, 2);
+    cluster.terminate(2);
+    files::take_snapshot(&cluster, 2);
+    cluster.restart(2);
+    topic.verify(&cluster);
+    wait_until("broker 3 has seen the later process", || seen_start(&cluster, 3, 2) > before);
+    cluster.terminate(3);
+    topic.write(&cluster);
+    cluster.kill_these(&[1, 2]);
+    files::restore_snapshot(&cluster, 2);
+    expect_wait_for_broker_1(&mut cluster, &mut topic);
+    assert!(cluster.log(2).contains("older than another broker has seen it"));
+}
+
+/// The two snapshots are of one moment, so neither broker has seen a later state of the other.
+#[test]
+fn snapshots_that_are_marked_as_restored_wait_for_the_broker_with_all_records() {
+    if skip_unless_leat("snapshots_that_are_marked_as_restored_wait_for_the_broker_with_all_records") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    let mut topic = Topic::create(&cluster, "events", &[1, 2, 3]);
+    cluster.kill_these(&[2, 3]);
+    [2, 3].into_iter().for_each(|node| files::take_snapshot(&cluster, node));
+    cluster.restart_these(&[2, 3]);
+    topic.write(&cluster);
+    topic.verify(&cluster);
+    cluster.kill_these(&[1, 2, 3]);
+    for node in [2, 3] {
+        files::restore_snapshot(&cluster, node);
+        let data = cluster.folder(node);
+        let (is_ok, output) = admin::run(&["broker", "recover", "--data-dir", data.to_str().unwrap(), "--restored"]);
+        assert!(is_ok && output.contains("is marked as restored"), "{output}");
+    }
+    expect_wait_for_broker_1(&mut cluster, &mut topic);
+}
+
+/// Backs the brokers up in the order of their ids, with writes in between, and restores all of them. The last one has the
+/// newest backup, and starts last.
+fn restore_all(mut cluster: Cluster, replicas: &[usize]) {
+    let all = cluster.serving();
+    let (&newest, older) = all.split_last().expect("brokers");
+    let mut topic = Topic::create(&cluster, "events", replicas);
+    for &node in older {
+        back_up(&mut cluster, node);
+        topic.write(&cluster);
+    }
+    // Only the newest backup has this entry of the metadata.
+    let late = Topic::create(&cluster, "late", &[newest]);
+    let backed_up = topic.verify(&cluster);
+    back_up(&mut cluster, newest);
+    topic.clone().write(&cluster);
+    cluster.kill_these(&all);
+    all.iter().for_each(|&node| files::restore(&cluster, node));
+
+    older.iter().for_each(|&node| cluster.launch(node));
+    if all.len() == 3 {
+        admin::expect_start_to_wait(&mut cluster, 1, newest);
+    } else {
+        // The metadata does not wait for a broker without a vote; the partition does.
+        cluster.wait_until_serving();
+        let reason = format!("waiting for brokers {newest},");
+        topic.expect_offline_until(&cluster, "the log has the reason", || cluster.log(replicas[0]).contains(&reason));
+    }
+    cluster.launch(newest);
+    cluster.wait_until_serving();
+    assert_eq!(topic.verify(&cluster), backed_up);
+    topic.write(&cluster);
+    topic.verify(&cluster);
+    assert!(all.iter().any(|&node| cluster.log(node).contains("continuing with the longest log")), "no warning");
+
+    // There is one history of the metadata, too.
+    Topic::create(&cluster, "afterwards", &all);
+    let knowing = all.iter().filter(|&&node| late.describe(&cluster, node).is_some()).count();
+    if all.len() == 3 {
+        late.verify(&cluster);
+    }
+    assert!([0, all.len()].contains(&knowing), "{knowing} brokers know the topic of the newest backup");
+}
+
+#[test]
+fn backups_of_different_moments_converge_on_the_newest_log() {
+    if skip_unless_leat("backups_of_different_moments_converge_on_the_newest_log") {
+        return;
+    }
+    restore_all(Cluster::start(3, &[]), &[1, 2, 3]);
+}
+
+#[test]
+fn backups_converge_if_the_newest_is_of_a_broker_without_a_vote_on_the_metadata() {
+    if skip_unless_leat("backups_converge_if_the_newest_is_of_a_broker_without_a_vote_on_the_metadata") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.add();
+    wait_until("broker 4 does not vote", || admin::voters(&cluster) == Some(vec![1, 2, 3]));
+    restore_all(cluster, &[2, 3, 4]);
+}
