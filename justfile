@@ -70,6 +70,13 @@ kills COUNT="10000" *ARGS="kills::":
     LEAT_BIN="${CARGO_TARGET_DIR:-$PWD/target}/release/leat" LEAT_TEST_KILLS={{COUNT}} \
         cargo test --workspace --test it {{ARGS}} -- --nocapture --test-threads 1
 
+# Random operator actions on real brokers: so many sequences, from a random seed on. `just operator 1 SEED` repeats one
+operator COUNT="200" SEED="" JOBS="6":
+    cargo build --release -p leat
+    seed="{{SEED}}"; LEAT_BIN="${CARGO_TARGET_DIR:-$PWD/target}/release/leat" LEAT_TEST_OPERATOR_SEED="${seed:-$(date +%s)}" \
+        LEAT_TEST_OPERATOR_SEQUENCES={{COUNT}} LEAT_TEST_OPERATOR_JOBS={{JOBS}} \
+        cargo test --workspace --test it operator::random::no_sequence -- --nocapture
+
 # Clients written elsewhere, against a release build; `just compat java` runs one of them
 compat *CLIENTS:
     cargo build --release -p leat -p leat-client --bin leat --example group_member

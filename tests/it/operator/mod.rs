@@ -9,6 +9,7 @@
 //! disks        full disks
 //! deletion     what deleted topics leave behind
 //! levels       the files that feature level 4 adds
+//! random       random sequences of actions under load: `just operator`
 //!
 //! topic, admin, files   what these tests share: a topic with its acknowledged records, requests and commands, directories
 //! ```
@@ -21,6 +22,7 @@ mod forced;
 mod identity;
 mod levels;
 mod membership;
+mod random;
 mod restored;
 mod topic;
 mod wiped;

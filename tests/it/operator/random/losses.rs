@@ -1,0 +1,63 @@
+//! Tracks which replicas of a Raft group have lost data, to keep the operator from taking it from a majority.
+
+use std::collections::BTreeSet;
+
+/// One partition, or the metadata.
+#[derive(Debug)]
+pub(super) struct Losses {
+    /// Each set of voters that may be in force: more than one during a reassignment.
+    memberships: Vec<Vec<usize>>,
+    /// Brokers that have lost the group's data, and were not seen to have recovered.
+    pub(super) nodes: BTreeSet<usize>,
+}
+
+impl Losses {
+    pub(super) fn new(voters: &[usize]) -> Losses {
+        Losses { memberships: vec![voters.to_vec()], nodes: BTreeSet::new() }
+    }
+
+    /// The voters that were last requested or seen.
+    pub(super) fn voters(&self) -> &[usize] {
+        self.memberships.last().expect("a membership")
+    }
+
+    pub(super) fn begin_move(&mut self, target: &[usize]) {
+        self.memberships.push(target.to_vec());
+    }
+
+    pub(super) fn settle(&mut self, voters: Vec<usize>) {
+        self.memberships = vec![voters];
+    }
+
+    /// Whether the broker may have a replica.
+    pub(super) fn involves(&self, node: usize) -> bool {
+        self.memberships.iter().any(|voters| voters.contains(&node))
+    }
+
+    /// Whether the broker can lose its data too, without a majority having lost theirs.
+    pub(super) fn tolerates(&self, node: usize) -> bool {
+        self.memberships.iter().filter(|voters| voters.contains(&node)).all(|voters| {
+            let lost = voters.iter().filter(|voter| **voter == node || self.nodes.contains(voter));
+            lost.count() * 2 <= voters.len()
+        })
+    }
+
+    /// Whether the intact ones among these brokers are a majority.
+    pub(super) fn has_majority(&self, up: &[usize]) -> bool {
+        self.memberships.iter().all(|voters| {
+            let intact = voters.iter().filter(|voter| up.contains(voter) && !self.nodes.contains(voter));
+            intact.count() * 2 > voters.len()
+        })
+    }
+}
+
+#[test]
+fn only_a_loss_that_makes_a_majority_is_not_tolerated() {
+    let mut losses = Losses::new(&[1, 2, 3]);
+    assert!(losses.tolerates(1));
+    losses.nodes.insert(1);
+    assert_eq!([1, 2, 4].map(|node| losses.tolerates(node)), [true, false, true]);
+    losses.begin_move(&[4]);
+    assert!(!losses.tolerates(4), "it may be the only replica by now");
+    assert!(Losses::new(&[1, 2]).tolerates(1), "one of two is no majority");
+}

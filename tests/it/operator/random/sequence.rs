@@ -1,0 +1,246 @@
+//! One sequence: a cluster under load, the faults around each action, and the verdict.
+
+use std::fs::File;
+use std::io::Write;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use leat_protocol::ErrorCode;
+use leat_tests::operator::Action;
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+
+use super::losses::Losses;
+use crate::cluster::history::Load;
+use crate::harness::{Cluster, now_ms, wait_until};
+use crate::operator::admin::{self, RECOVERING};
+use crate::operator::files;
+use crate::operator::topic::Topic;
+
+const ACTIONS: usize = 6;
+const TOPICS: [&str; 2] = ["left", "right"];
+
+/// The pause between two records of a topic.
+const RECORD_INTERVAL: Duration = Duration::from_millis(25);
+
+/// SplitMix64.
+#[derive(Debug)]
+pub(super) struct Random(u64);
+
+impl Random {
+    pub(super) fn below(&mut self, bound: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        ((mixed ^ (mixed >> 31)) % bound as u64) as usize
+    }
+
+    pub(super) fn one_in(&mut self, count: usize) -> bool {
+        self.below(count) == 0
+    }
+
+    pub(super) fn shuffled(&mut self, nodes: &[usize]) -> Vec<usize> {
+        let mut nodes = nodes.to_vec();
+        (1..nodes.len()).for_each(|index| nodes.swap(index, self.below(index + 1)));
+        nodes
+    }
+}
+
+/// A topic under load.
+pub(super) struct Workload {
+    pub(super) topic: Topic,
+    pub(super) losses: Losses,
+    load: Load,
+}
+
+pub(super) struct Sequence {
+    seed: u64,
+    pub(super) random: Random,
+    pub(super) cluster: Cluster,
+    /// The brokers that are registered.
+    pub(super) members: Vec<usize>,
+    pub(super) metadata: Losses,
+    pub(super) workloads: Vec<Workload>,
+    steps: File,
+    runtime: Runtime,
+}
+
+impl Sequence {
+    pub(super) fn start(seed: u64, directory: TempDir) -> Sequence {
+        let mut random = Random(seed);
+        let members: Vec<usize> = (1..=3 + random.below(3)).collect();
+        let steps = File::create(directory.path().join("steps.log")).expect("a file");
+        let cluster = Cluster::of(directory, members.len(), &[]);
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+        let metadata = Losses::new(&members);
+        Sequence { seed, random, cluster, members, metadata, workloads: Vec::new(), steps, runtime }
+    }
+
+    pub(super) fn run(mut self) {
+        let begun = Instant::now();
+        let actions: Vec<Action> = (0..ACTIONS).map(|_| Action::draw(|bound| self.random.below(bound))).collect();
+        self.note(&format!("{} brokers, {actions:?}", self.members.len()));
+        self.prepare();
+        let mut skipped = 0;
+        for (step, &action) in (1..).zip(&actions) {
+            // What one step draws depends on the timing; that must not change the later steps.
+            self.random = Random(self.seed ^ (step << 48));
+            self.before_action();
+            self.observe();
+            if !self.perform(action) {
+                self.note(&format!("{action:?} is skipped"));
+                skipped += 1;
+            }
+            self.after_action();
+        }
+        self.start_all();
+        let records: usize = (0..TOPICS.len()).map(|_| self.judge(0)).sum();
+        self.cluster.assert_none_exited();
+        let (seed, took) = (self.seed, begun.elapsed());
+        eprintln!("seed {seed} passed in {took:.0?}: {actions:?}, {skipped} skipped, {records} records");
+    }
+
+    /// Starts the cluster and the load, and backs every broker up, so that any restore has something to restore.
+    fn prepare(&mut self) {
+        self.start_all();
+        for name in TOPICS {
+            self.create_workload(name);
+        }
+        for workload in &self.workloads {
+            wait_until("the first records are acknowledged", || workload.load.answered() > 0);
+        }
+        self.cluster.kill_these(&self.members);
+        self.members.iter().for_each(|&node| files::back_up(&self.cluster, node));
+        self.start_all();
+    }
+
+    /// Writes a line with the time of day in UTC, as the brokers' logs have it.
+    pub(super) fn note(&mut self, step: &str) {
+        let ms = now_ms() % 86_400_000;
+        let time = format!("{:02}:{:02}:{:02}.{:03}", ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000);
+        writeln!(self.steps, "{time} {step}").expect("a line");
+    }
+
+    pub(super) fn create_workload(&mut self, name: &str) {
+        let mut replicas = self.random.shuffled(&self.members);
+        replicas.truncate(if self.random.one_in(5) { 2 } else { 3 });
+        self.note(&format!("create {name} on {replicas:?}"));
+        let done = [ErrorCode::NONE, ErrorCode::TOPIC_ALREADY_EXISTS];
+        wait_until("the topic is created", || done.contains(&admin::create(&self.cluster, name, 1, &replicas)));
+        let topic = Topic::named(name);
+        topic.wait_for_replicas(&self.cluster, &replicas);
+        let load = self.runtime.block_on(Load::paced(&self.cluster.bootstrap(), name, 0, RECORD_INTERVAL));
+        self.workloads.push(Workload { topic, losses: Losses::new(&replicas), load });
+    }
+
+    /// Ends a workload, while all brokers run. The history checker judges what its clients saw, and all replicas must
+    /// serve that log. Returns the number of records.
+    pub(super) fn judge(&mut self, index: usize) -> usize {
+        let Workload { mut topic, load, .. } = self.workloads.remove(index);
+        self.note(&format!("judge {}", topic.name));
+        let before = load.answered();
+        wait_until(&format!("{} acknowledges records again", topic.name), || {
+            self.cluster.assert_none_exited();
+            load.answered() > before
+        });
+        let told = self.runtime.block_on(load.end(&self.cluster.bootstrap()));
+        let offsets = told.records.iter().map(|record| record.as_ref().expect("an acknowledgement").offset);
+        topic.acknowledged = offsets.enumerate().map(|(number, offset)| (offset, number.to_string())).collect();
+        topic.verify(&self.cluster).len()
+    }
+
+    /// Sometimes takes a broker down, so that it lags behind the others when the action comes.
+    fn before_action(&mut self) {
+        if self.random.one_in(2) {
+            self.stop_any();
+        }
+        self.pause(200, 500);
+    }
+
+    fn after_action(&mut self) {
+        // Those that were down return as another one goes, which may be the only one with the newest records.
+        let down: Vec<usize> = self.members.iter().copied().filter(|&node| !self.cluster.runs(node)).collect();
+        if self.random.one_in(2) {
+            self.stop_any();
+        }
+        for node in self.random.shuffled(&down) {
+            if !self.random.one_in(5) {
+                self.launch(node);
+            }
+        }
+        self.pause(0, 900);
+        if !self.random.one_in(3) {
+            self.launch_all();
+            self.pause(300, 900);
+        }
+    }
+
+    fn pause(&mut self, min_ms: usize, max_ms: usize) {
+        thread::sleep(Duration::from_millis((min_ms + self.random.below(max_ms - min_ms)) as u64));
+        self.cluster.assert_none_exited();
+    }
+
+    pub(super) fn stop_any(&mut self) {
+        let node = self.random.shuffled(&self.members)[0];
+        self.stop(node);
+    }
+
+    /// Stops a broker if it runs, by SIGKILL or SIGTERM.
+    pub(super) fn stop(&mut self, node: usize) {
+        self.cluster.assert_none_exited();
+        if self.random.one_in(3) && self.cluster.serving().contains(&node) {
+            self.note(&format!("terminate {node}"));
+            self.cluster.terminate(node);
+        } else if self.cluster.runs(node) {
+            self.note(&format!("kill {node}"));
+            self.cluster.kill(node);
+        }
+    }
+
+    fn launch(&mut self, node: usize) {
+        if !self.cluster.runs(node) {
+            self.note(&format!("start {node}"));
+            self.cluster.launch(node);
+        }
+    }
+
+    fn launch_all(&mut self) {
+        self.members.clone().into_iter().for_each(|node| self.launch(node));
+    }
+
+    pub(super) fn start_all(&mut self) {
+        self.launch_all();
+        self.cluster.wait_until_serving();
+        self.observe();
+    }
+
+    /// Starts the brokers that are down only if the metadata cannot be changed without them.
+    pub(super) fn ensure_metadata(&mut self) {
+        if !self.metadata.has_majority(&self.cluster.serving()) {
+            self.start_all();
+        }
+    }
+
+    /// Learns which reassignments have ended and which replicas have recovered.
+    pub(super) fn observe(&mut self) {
+        let (cluster, serving) = (&self.cluster, self.cluster.serving());
+        let has_recovered = |node: usize| admin::metric(cluster, node, RECOVERING).is_none_or(|count| count == 0.0);
+        self.metadata.nodes.retain(|&node| !serving.contains(&node) || !has_recovered(node));
+        // Without a majority, what brokers know may be outdated.
+        if !self.metadata.has_majority(&serving) {
+            return;
+        }
+        if let Some(voters) = admin::voters(cluster) {
+            self.metadata.settle(voters);
+        }
+        for Workload { topic, losses, .. } in &mut self.workloads {
+            if let Some(replicas) = topic.settled_replicas(cluster) {
+                losses.settle(replicas);
+            }
+            // The metric counts only open replicas, and one that serves reads is open.
+            let is_open = |node: usize| serving.contains(&node) && topic.high_watermark(cluster, node).is_some();
+            let is_lost = |node: &usize| losses.involves(*node) && !(is_open(*node) && has_recovered(*node));
+            losses.nodes = losses.nodes.iter().copied().filter(is_lost).collect();
+        }
+    }
+}
