@@ -84,16 +84,18 @@ fn a_replica_that_is_far_behind_is_not_in_sync() {
     let mut cluster = Cluster::start_with_net(3, &[]);
     let mut topic = Topic::create(&cluster, "events", &[3, 1, 2]);
     cluster.terminate(3);
-    topic.write_bulk(&cluster, 100);
+    topic.write_bulk(&cluster, 60);
     cluster.net().limit(3, 1_000_000);
     cluster.launch(3);
-    wait_until("it has received a quarter", || {
+    let mut checks = 0;
+    wait_until("it has been receiving records for a while", || {
         let in_sync = [1, 2].map(|node| topic.describe(&cluster, node).expect("the topic").isr_nodes);
         // Read second, so that it is not less than the replica had when the brokers responded.
         let replicated = files::log_bytes(&cluster, 3, "events");
-        let is_early = in_sync.iter().any(|nodes| nodes.contains(&3)) && replicated < 10_000_000;
-        assert!(!is_early, "in sync with {replicated} of 10,000,000 bytes: {in_sync:?}");
-        replicated > 2_500_000
+        let is_early = in_sync.iter().any(|nodes| nodes.contains(&3)) && replicated < 6_000_000;
+        assert!(!is_early, "in sync with {replicated} of 6,000,000 bytes: {in_sync:?}");
+        checks += usize::from(replicated > 500_000);
+        checks == 50
     });
     cluster.net().mend();
     cluster.wait_until_serving();

@@ -150,10 +150,12 @@ impl Sequence {
         admin::wait_for_liveness(&self.cluster);
         let code = decided(|| admin::unregister(&self.cluster, node).0);
         assert!([ErrorCode::NONE, ErrorCode::BROKER_ID_NOT_REGISTERED].contains(&code), "{code:?}");
+        let mut voters = Vec::new();
         wait_until("the broker has lost its vote", || {
-            let voters = admin::voters(&self.cluster).filter(|voters| !voters.contains(&node));
-            voters.map(|voters| self.metadata.settle(voters)).is_some()
+            voters = admin::voters(&self.cluster).unwrap_or_default();
+            !voters.is_empty() && !voters.contains(&node)
         });
+        self.metadata.settle(voters);
         self.stop(node);
         self.members.retain(|member| *member != node);
         true
