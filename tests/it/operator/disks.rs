@@ -32,17 +32,19 @@ fn a_follower_keeps_its_reserve_so_that_deleting_a_topic_frees_its_disk() {
     if skip_unless_leat(TEST) {
         return;
     }
-    let Some(cluster) = Cluster::start_with_disks(TEST, 3, "32m", &SETTINGS) else { return };
+    let Some(cluster) = Cluster::start_with_disks(TEST, 3, "64m", &SETTINGS) else { return };
     let mut small = Topic::create(&cluster, "small", &[1, 2, 3]);
     let mut large = Topic::create(&cluster, "large", &[1, 2, 3]);
     large.write_bulk(&cluster, 60);
     large.verify(&cluster);
     let follower = if large.leader(&cluster) == Some(3) { 2 } else { 3 };
     cluster.disk(follower).fill(0);
-    // Twice the reserve.
-    large.write_bulk(&cluster, 40);
+    let before = files::log_bytes(&cluster, follower, "large");
+    // More than the reserve of 4 MiB. Records get half of it, and the append that crosses that limit has up to 1 MiB.
+    large.write_bulk(&cluster, 60);
     wait_until("the follower's disk is full", || cluster.log(follower).contains("the disk takes no writes"));
-    assert!(files::log_bytes(&cluster, follower, "large") < 7_000_000, "the follower has spent its reserve on records");
+    let spent = files::log_bytes(&cluster, follower, "large") - before;
+    assert!(spent < 3_300_000, "the follower has spent {spent} bytes of its reserve on records");
 
     assert_eq!(delete_topic(&mut cluster.connect(1), "large"), ErrorCode::NONE);
     let directory = files::partition_directory(&cluster.folder(follower), "large");
