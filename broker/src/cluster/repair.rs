@@ -213,9 +213,9 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_stays_that_nobody_leads_or_that_nobody_else_can_take() {
+    fn a_partition_stays_that_has_no_majority_or_that_nobody_else_can_take() {
         let mut image = cluster(3, &[&[2], &[0, 1, 2], &[2, 0]]);
-        assert_eq!(mended(&mut image, &[0, 1], &[2]), [vec![2], vec![0, 1, 2], vec![1, 0]]);
+        assert_eq!(mended(&mut image, &[0, 1], &[2]), [vec![2], vec![0, 1, 2], vec![2, 0]]);
     }
 
     #[test]

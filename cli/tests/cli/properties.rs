@@ -27,6 +27,7 @@ const USAGE: i32 = 2;
 const COMMANDS: &[(&str, &str, &[Client], i32)] = &[
     ("topic create", "t gone", &[Admin], OK),
     ("topic alter", "t --config retention.ms=-1", &[Admin], OK),
+    ("topic recover", "t", &[Admin], OK),
     ("topic delete", "gone", &[Admin], OK),
     ("produce", "t lines.txt", &[Producer, Admin], OK),
     ("sql", "--file pipeline.sql", &[Admin], OK),

@@ -92,8 +92,8 @@ impl Poll<'_> {
         let Some((candidate, best)) = self.best(|id| voters.contains(&id)) else {
             return Verdict::Wait(Wait::Operator);
         };
-        // An intact learner has what the voters have lost, but cannot be elected.
-        if newest.condition() == Condition::Intact && newest.last > best.last {
+        // An intact learner may have what the voters have lost, but cannot be elected.
+        if !is_safe && newest.condition() == Condition::Intact && newest.last > best.last {
             return Verdict::Wait(Wait::Operator);
         }
         let takes_part = |id: u64| self.reports.get(&id).is_some_and(|report| !report.is_polling);

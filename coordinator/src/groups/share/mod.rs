@@ -184,7 +184,10 @@ impl ShareGroup {
         let has_changed = self.seen.look(&beat.image, topics);
         let is_raised = !self.stores_partitions && beat.image.level() >= leat_metadata::SHARE_PARTITIONS;
         self.stores_partitions |= is_raised;
-        if self.register_topics() || is_raised || has_changed || differs {
+        if is_raised && !self.initial_partitions.is_empty() {
+            changes.push(self.record(group));
+        }
+        if self.register_topics() || has_changed || differs {
             self.next_epoch(group, changes);
             self.assign();
         } else if self.members.values().all(|member| member.assigned.is_empty()) {

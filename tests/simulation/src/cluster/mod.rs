@@ -64,6 +64,7 @@ fn of_seed(seed: u64) -> Options {
     let clients = clients[(seed / 5 % 5) as usize];
     Options {
         operated: seed % 3 > 0,
+        loses_nodes: seed % 7 == 6,
         steps,
         trouble,
         batches,
@@ -143,26 +144,27 @@ fn an_operator_loses_no_acknowledged_record() {
 /// Each of these worlds keeps every promise without its bug, so the operator's own actions are not what breaks one.
 #[test]
 fn planted_bugs_of_recovery_are_found() {
+    let operated = Options { operated: true, steps: 6000, ..Options::default() };
+    let favoring = |action| Options { favorite: Some(action), ..operated };
     let plants = [
-        (3, Plant::WipeTrusted),
-        (51, Plant::DeletedLogTrusted),
-        (0, Plant::RestoreTrusted),
-        (0, Plant::FoundedAgain),
-        (0, Plant::CloneAdmitted),
-        (0, Plant::SteersBlindly),
-        (0, Plant::LagIgnored),
-        (0, Plant::ForcedWithoutFence),
+        (3, Plant::WipeTrusted, operated),
+        (51, Plant::DeletedLogTrusted, operated),
+        (17, Plant::RestoreTrusted, favoring(Action::Restore)),
+        (3, Plant::FoundedAgain, operated),
+        (5, Plant::CloneAdmitted, favoring(Action::Clone)),
+        (0, Plant::SteersBlindly, Options { loses_nodes: true, steps: 12_000, ..operated }),
+        (3, Plant::LagIgnored, operated),
+        (1, Plant::ForcedWithoutFence, operated),
     ];
-    let world = Options { operated: true, steps: 6000, ..Options::default() };
     let seeds = number("LEAT_SIM_SEEDS").unwrap_or(300);
-    let is_missed = |&(known, plant): &(u64, Plant)| {
+    let is_missed = |&(known, plant, world): &(u64, Plant, Options)| {
         let found = find(known, 0..seeds, |seed| run(seed, Options { plant: Some(plant), ..world }).map(drop));
         let Some((seed, broken)) = found else { return true };
         eprintln!("{plant:?}: seed {seed}: {}", broken.lines().next().unwrap_or_default());
         assert_eq!(run(seed, world).err(), None, "{plant:?}");
         false
     };
-    let missed: Vec<_> = plants.into_iter().filter(is_missed).collect();
+    let missed: Vec<_> = plants.into_iter().filter(is_missed).map(|(_, plant, _)| plant).collect();
     assert!(missed.is_empty(), "not found: {missed:?}");
 }
 
@@ -192,33 +194,33 @@ fn the_same_seed_gives_the_same_trace() {
 #[test]
 fn planted_bugs_are_found() {
     let plants = [
-        (10, Plant::SyncLies),
-        (17, Plant::BallotForgotten),
-        (222, Plant::LossUnnoticed),
+        (1, Plant::SyncLies),
+        (24, Plant::BallotForgotten),
+        (5, Plant::LossUnnoticed),
         (2, Plant::FailureForgotten),
-        (0, Plant::FullLies),
-        (1, Plant::CutForgotten),
+        (3, Plant::FullLies),
+        (0, Plant::CutForgotten),
         (0, Plant::RepeatAppended),
-        (25, Plant::IdReused),
-        (4, Plant::NumberedAfterwards),
+        (26, Plant::IdReused),
+        (0, Plant::NumberedAfterwards),
         (0, Plant::AnsweredEarly),
-        (1, Plant::OldValueKept),
+        (0, Plant::OldValueKept),
         (0, Plant::TailCompacted),
         (2, Plant::TailSeeded),
         (1, Plant::TrimGoesFar),
         (0, Plant::CoordinatorEarly),
-        (64, Plant::CoordinatorKept),
+        (33, Plant::CoordinatorKept),
         (0, Plant::MemberKeeps),
         (10, Plant::AcknowledgedEarly),
-        (4, Plant::StateLetGo),
-        (192, Plant::BuriedEarly),
+        (13, Plant::StateLetGo),
+        (193, Plant::BuriedEarly),
         (1, Plant::TaskKept),
         (0, Plant::MetadataSkipped),
-        (1, Plant::ReadsMixedUp),
-        (5, Plant::UnreadableEmpty),
-        (801, Plant::SilenceUnnoticed),
+        (9, Plant::ReadsMixedUp),
+        (24, Plant::UnreadableEmpty),
+        (55, Plant::SilenceUnnoticed),
     ];
-    let stored = [(157, Plant::FailureForgotten)];
+    let stored = [(13, Plant::FailureForgotten)];
     let piped = [Plant::NumberForgotten, Plant::TickForgotten, Plant::MapOrder, Plant::BaseHurried];
     let plants = plants.map(|(known, plant)| (known, plant, false, false)).into_iter();
     let plants = plants.chain(stored.map(|(known, plant)| (known, plant, true, false)));
@@ -229,7 +231,8 @@ fn planted_bugs_are_found() {
             Plant::TaskKept => Clients::Tasks,
             _ => Clients::Readers,
         };
-        let options = Options { plant: Some(plant), stored, piped, clients, ..Options::default() };
+        let loses_nodes = matches!(plant, Plant::IdReused | Plant::SilenceUnnoticed);
+        let options = Options { plant: Some(plant), stored, piped, clients, loses_nodes, ..Options::default() };
         (plant, find(known, 0..200, |seed| run(seed, options).map(drop)))
     });
     let found: Vec<_> = found.collect();

@@ -43,8 +43,12 @@ pub(super) struct Operator {
 
 impl World {
     pub(super) fn act(&mut self, at: usize) -> Result<(), String> {
-        let action = Action::draw(|bound| self.random.below(bound));
-        if self.nodes[at].lost || self.lacks_topics() {
+        let action = match self.options.favorite {
+            Some(favorite) if self.random.per_mille(600) => favorite,
+            Some(_) => Action::Backup,
+            None => Action::draw(|bound| self.random.below(bound)),
+        };
+        if self.nodes[at].lost || self.lacks_topics() || self.options.loses_nodes && self.summary.lost == 0 {
             return Ok(());
         }
         let (all, one) = (self.groups_of(at), self.some_group(at));
@@ -110,7 +114,16 @@ impl World {
         };
         let (lost, distrusted) = self.harmed(group);
         let is_tolerated = lost < (voters - 1) / 2 || (voters, lost) == (2, 0);
-        is_tolerated && (distrusted == 0 || !self.has_silent_member(group))
+        is_tolerated && (distrusted == 0 || !self.has_silent_member(group)) && !self.may_need_rescue(group)
+    }
+
+    /// Whether one more distrusted replica could make the metadata wait for `leat broker recover`, which is not simulated:
+    /// it does if a majority is distrusted and a learner is ahead of all voters.
+    fn may_need_rescue(&self, group: GroupId) -> bool {
+        let Some(placed) = self.placement(group).filter(|_| group == GroupId::METADATA) else { return false };
+        let voters = placed.change.as_ref().map_or(usize::MAX, |change| change.before.len()).min(placed.replicas.len());
+        let (lost, distrusted) = self.harmed(group);
+        self.nodes.len() > voters && (lost + distrusted + 1) * 2 > voters
     }
 
     /// Whether a node can come back with all of its entries, but without trust in them.
@@ -118,7 +131,8 @@ impl World {
         self.nodes[at].held.iter().all(|(group, held)| {
             // A replica of the metadata without entries cannot be told from one that has lost them.
             let looks_lost = *group == GroupId::METADATA && held.applied == 0;
-            !self.has_silent_member(*group) && (!looks_lost || held.harm == Some(Harm::DataLost))
+            let can_converge = !self.has_silent_member(*group) && !self.may_need_rescue(*group);
+            can_converge && (!looks_lost || held.harm == Some(Harm::DataLost))
         })
     }
 

@@ -6,6 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use leat_metadata::{Partition, Replica};
 use leat_protocol::Uuid;
 use leat_storage::GroupId;
+use leat_tests::operator::Action;
 
 use super::super::client::Producer;
 use super::super::disk;
@@ -77,6 +78,10 @@ pub(super) struct Options {
     pub(super) clients: Clients,
     /// An operator is at work too.
     pub(super) operated: bool,
+    /// The operator takes only this action, and backups.
+    pub(super) favorite: Option<Action>,
+    /// Nodes are lost for good instead of losing power, and the operator waits for the first loss.
+    pub(super) loses_nodes: bool,
     /// Prints what happens.
     pub(super) tells: bool,
 }
@@ -92,6 +97,8 @@ impl Default for Options {
             stored: false,
             piped: false,
             operated: false,
+            favorite: None,
+            loses_nodes: false,
             clients,
             tells,
         }
@@ -305,7 +312,7 @@ impl World {
             946..952 => self.cut_off(at),
             972..980 | 993.. if self.options.operated => self.act(at),
             // Some bugs show only where nodes are lost often.
-            952..957 if matches!(self.options.plant, Some(Plant::IdReused | Plant::SilenceUnnoticed)) => self.lose(at),
+            952..957 if self.options.loses_nodes => self.lose(at),
             952..957 => self.crash(at, true),
             957..962 => self.crash(at, false),
             962..967 => {

@@ -154,7 +154,9 @@ fn planted_bugs_are_found() {
         (13, Options { spares: 2, steps: 12_000, ..bug(Plant::IdReused, 3, false) }),
         (1, Options { relaxed: true, ..bug(Plant::WriteLies, 3, false) }),
     ]
-    .map(|(known, options)| (options, find(known, 0..300, |seed| run(seed, options).map(drop))))
+    .map(|(known, options)| {
+        (options, find(known, 0..number("LEAT_SIM_SEEDS").unwrap_or(300), |seed| run(seed, options).map(drop)))
+    })
     .into();
     for (options, found) in &found {
         eprintln!("{:?}: {found:?}", options.plant);
