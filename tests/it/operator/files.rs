@@ -81,9 +81,16 @@ fn remove(directory: &Path) {
     }
 }
 
+/// The segments of a broker's replica, oldest first.
+pub(super) fn segments(cluster: &Cluster, node: usize, topic: &str) -> Vec<PathBuf> {
+    let files = fs::read_dir(partition_directory(&cluster.folder(node), topic)).into_iter().flatten().flatten();
+    let mut segments: Vec<PathBuf> = files.map(|file| file.path()).collect();
+    segments.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
+    segments.sort();
+    segments
+}
+
 /// Bytes in the segments of a broker's replica.
 pub(super) fn log_bytes(cluster: &Cluster, node: usize, topic: &str) -> u64 {
-    let files = fs::read_dir(partition_directory(&cluster.folder(node), topic)).into_iter().flatten().flatten();
-    let segments = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "log"));
-    segments.filter_map(|segment| segment.metadata().ok()).map(|metadata| metadata.len()).sum()
+    segments(cluster, node, topic).iter().filter_map(|segment| segment.metadata().ok()).map(|it| it.len()).sum()
 }

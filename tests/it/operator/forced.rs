@@ -149,3 +149,27 @@ fn moves_of_partitions_without_a_majority_do_not_block_the_repair_of_others() {
     assert!(admin::is_moving(&cluster, 1, "single"));
     wait_until("the metric counts the others", || admin::metric(&cluster, 1, OFFLINE) == Some(10.0));
 }
+
+#[test]
+fn a_partition_can_be_recovered_again_after_its_survivor_is_lost_too() {
+    if skip_unless_leat("a_partition_can_be_recovered_again_after_its_survivor_is_lost_too") {
+        return;
+    }
+    let mut cluster = Cluster::start(1, &[]);
+    let mut topic = Topic::create(&cluster, "events", &[1]);
+    let mut epochs = Vec::new();
+    for _ in 0..2 {
+        epochs.push(topic.describe(&cluster, 1).unwrap().leader_epoch);
+        cluster.terminate(1);
+        files::delete_partition(&cluster, 1, "events");
+        cluster.restart(1);
+        wait_until("the partition is offline", || admin::metric(&cluster, 1, OFFLINE) == Some(1.0));
+        let (is_ok, output) = admin::recover(&cluster, &["--allow-empty", "--execute"]);
+        assert!(is_ok && output.contains("Recovered 1 partition"), "{output}");
+        topic.acknowledged.clear();
+        topic.write(&cluster);
+        topic.verify(&cluster);
+    }
+    epochs.push(topic.describe(&cluster, 1).unwrap().leader_epoch);
+    assert!(epochs.is_sorted_by(|one, next| one < next), "{epochs:?}");
+}

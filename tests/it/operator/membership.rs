@@ -126,3 +126,16 @@ fn the_offsets_topic_gains_replicas_as_the_cluster_grows() {
     cluster.kill(1);
     wait_until("another broker coordinates the group", || coordinator(&cluster).is_some_and(|node| node != 1));
 }
+
+#[test]
+fn brokers_that_start_together_with_the_founders_are_linked_to_all_of_them() {
+    if skip_unless_leat("brokers_that_start_together_with_the_founders_are_linked_to_all_of_them") {
+        return;
+    }
+    let mut cluster = Cluster::of(tempfile::tempdir().unwrap(), 5, &[]);
+    let founders = [1, 2, 3].map(|node| cluster.peer_address(node));
+    cluster.sets.push(format!("leat.cluster={}", founders.join(",")));
+    cluster.restart_all();
+    admin::wait_for_liveness(&cluster);
+    Topic::create(&cluster, "events", &[4, 1, 5, 2, 3]);
+}

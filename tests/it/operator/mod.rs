@@ -3,6 +3,7 @@
 //! ```text
 //! wiped        empty data directories, and deleted directories of partitions or the metadata
 //! restored     backups and snapshots, of one broker or of all
+//! segments     deleted segment files, and directories that are deleted under a running broker
 //! forced       partitions that have lost their majority, and `leat topic recover`
 //! membership   reassignments and unregistrations while brokers are down; what is in sync
 //! identity     clones, and members that are started with the wrong addresses
@@ -24,5 +25,6 @@ mod levels;
 mod membership;
 mod random;
 mod restored;
+mod segments;
 mod topic;
 mod wiped;

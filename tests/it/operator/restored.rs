@@ -1,5 +1,7 @@
 //! Brokers return with an earlier state of their data directories: a copy, or a snapshot that keeps creation times.
 
+use leat_protocol::ErrorCode;
+use leat_protocol::messages::InitProducerIdRequest;
 use leat_storage::{Env, Incarnations, Provenance};
 
 use super::topic::Topic;
@@ -169,4 +171,69 @@ fn backups_converge_if_the_newest_is_of_a_broker_without_a_vote_on_the_metadata(
     cluster.add();
     wait_until("broker 4 does not vote", || admin::voters(&cluster) == Some(vec![1, 2, 3]));
     restore_all(cluster, &[2, 3, 4]);
+}
+
+/// The restored broker was the partition's only replica at the time of the backup.
+#[test]
+fn a_backup_from_before_a_partition_grew_does_not_take_it_offline() {
+    if skip_unless_leat("a_backup_from_before_a_partition_grew_does_not_take_it_offline") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    let mut topic = Topic::create(&cluster, "grown", &[1]);
+    back_up(&mut cluster, 1);
+    topic.move_to(&cluster, &[1, 2, 3]);
+    topic.write(&cluster);
+    cluster.terminate(1);
+    files::restore(&cluster, 1);
+    cluster.restart(1);
+    topic.verify(&cluster);
+    topic.write(&cluster);
+    topic.verify(&cluster);
+}
+
+#[test]
+fn backups_from_before_the_cluster_grew_continue_with_the_brokers_that_joined_later() {
+    if skip_unless_leat("backups_from_before_the_cluster_grew_continue_with_the_brokers_that_joined_later") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    let mut topic = Topic::create(&cluster, "moved", &[1, 2, 3]);
+    [1, 2, 3].into_iter().for_each(|node| back_up(&mut cluster, node));
+    let (fourth, fifth) = (cluster.add(), cluster.add());
+    wait_until("all vote on the metadata", || admin::voters(&cluster).is_some_and(|voters| voters.len() == 5));
+    topic.move_to(&cluster, &[3, fourth, fifth]);
+    topic.write(&cluster);
+    topic.verify(&cluster);
+    cluster.kill_these(&[1, 2, 3]);
+    [1, 2, 3].into_iter().for_each(|node| files::restore(&cluster, node));
+    cluster.restart_these(&[1, 2, 3]);
+    topic.wait_for_replicas(&cluster, &[3, fourth, fifth]);
+    topic.write(&cluster);
+    topic.verify(&cluster);
+}
+
+/// A partition would take the records of a new producer for duplicates of those of the id's first owner.
+#[test]
+fn restored_metadata_gives_out_no_producer_id_again() {
+    if skip_unless_leat("restored_metadata_gives_out_no_producer_id_again") {
+        return;
+    }
+    let producer_id = |cluster: &Cluster| {
+        let mut id = -1;
+        wait_until("a producer gets an id", || {
+            let response = cluster.connect(1).call(4, &InitProducerIdRequest::default());
+            id = response.producer_id;
+            response.error_code == ErrorCode::NONE
+        });
+        id
+    };
+    let mut cluster = Cluster::start(1, &[]);
+    Topic::create(&cluster, "events", &[1]);
+    back_up(&mut cluster, 1);
+    let first = producer_id(&cluster);
+    cluster.terminate(1);
+    files::restore_partition(&cluster, 1, files::METADATA);
+    cluster.restart(1);
+    assert!(producer_id(&cluster) > first);
 }

@@ -147,12 +147,12 @@ fn planted_bugs_of_recovery_are_found() {
     let operated = Options { operated: true, steps: 6000, ..Options::default() };
     let favoring = |action| Options { favorite: Some(action), ..operated };
     let plants = [
-        (3, Plant::WipeTrusted, operated),
-        (51, Plant::DeletedLogTrusted, operated),
+        (21, Plant::WipeTrusted, operated),
+        (14, Plant::DeletedLogTrusted, operated),
         (17, Plant::RestoreTrusted, favoring(Action::Restore)),
-        (3, Plant::FoundedAgain, operated),
+        (9, Plant::FoundedAgain, operated),
         (5, Plant::CloneAdmitted, favoring(Action::Clone)),
-        (0, Plant::SteersBlindly, Options { loses_nodes: true, steps: 12_000, ..operated }),
+        (53, Plant::SteersBlindly, Options { loses_nodes: true, steps: 12_000, ..operated }),
         (3, Plant::LagIgnored, operated),
         (1, Plant::ForcedWithoutFence, operated),
     ];

@@ -151,7 +151,7 @@ fn planted_bugs_are_found() {
         (0, bug(Plant::CutForgotten, 3, false)),
         (0, bug(Plant::RepeatAppended, 1, false)),
         (2, bug(Plant::OpenedUnsynced, 1, true)),
-        (13, Options { spares: 2, steps: 12_000, ..bug(Plant::IdReused, 3, false) }),
+        (1066, Options { spares: 2, steps: 12_000, ..bug(Plant::IdReused, 3, false) }),
         (1, Options { relaxed: true, ..bug(Plant::WriteLies, 3, false) }),
     ]
     .map(|(known, options)| {
