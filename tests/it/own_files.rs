@@ -187,7 +187,7 @@ fn foreign_files_in_a_brokers_folder_stay_whatever_it_does() {
         let of_partition = [&kept, &deleted, &trimmed].iter().any(|partition| name.starts_with(&partition.topic));
         let is_note =
             ["README", "notes.new", "old", "old/00000000000000000000.log"].iter().any(|note| name.ends_with(note));
-        ["meta", "cluster", "boot", "ballots", "lock"].contains(&name.as_str())
+        ["meta", "cluster", "boot", "ballots", "lock", "incarnations", "inventory"].contains(&name.as_str())
             || name.starts_with("__cluster_metadata")
             || (of_partition && !is_note)
     };

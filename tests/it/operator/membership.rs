@@ -84,6 +84,8 @@ fn a_replica_that_is_far_behind_is_not_in_sync() {
     let mut cluster = Cluster::start_with_net(3, &[]);
     let mut topic = Topic::create(&cluster, "events", &[3, 1, 2]);
     cluster.terminate(3);
+    // Behind the proxy its port stays open, so the others miss it only after a timeout.
+    admin::wait_for_liveness(&cluster);
     topic.write_bulk(&cluster, 60);
     cluster.net().limit(3, 1_000_000);
     cluster.launch(3);

@@ -112,7 +112,7 @@ pub(crate) struct Leadership {
     pub(crate) leader_id: i32,
     /// The leader's epoch: its Raft term. Without a leader that of the last one, or -1.
     pub(crate) leader_epoch: i32,
-    /// Nodes in sync, the leader among them. Without a leader nobody knows who is in sync, so these are the live ones.
+    /// Nodes in sync, the leader among them. Without a leader, the live ones that the last leader had in sync.
     pub(crate) isr: Vec<i32>,
     /// Nodes that hold a replica and are down, or whose disk failed.
     pub(crate) offline: Vec<i32>,
