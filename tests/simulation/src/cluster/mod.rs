@@ -63,7 +63,7 @@ fn of_seed(seed: u64) -> Options {
     let clients = [Clients::Readers, Clients::Readers, Clients::Readers, Clients::Workers, Clients::Tasks];
     let clients = clients[(seed / 5 % 5) as usize];
     Options {
-        operated: seed % 3 > 0,
+        operated: !seed.is_multiple_of(3),
         loses_nodes: seed % 7 == 6,
         steps,
         trouble,
