@@ -80,7 +80,13 @@ pub(super) fn live_brokers(cluster: &Cluster, node: usize) -> Vec<usize> {
 /// Waits until all brokers that serve agree on which ones do.
 pub(super) fn wait_for_liveness(cluster: &Cluster) {
     let serving = cluster.serving();
-    wait_until("brokers know which are alive", || serving.iter().all(|&node| live_brokers(cluster, node) == serving));
+    let knows = |&node: &usize| {
+        let listed = live_brokers(cluster, node);
+        // A broker that hears no majority lists all brokers.
+        let is_cut_off = serving.len() * 2 <= listed.len();
+        listed == serving || is_cut_off && metric(cluster, node, "leat_brokers_alive") == Some(serving.len() as f64)
+    };
+    wait_until("brokers know which are alive", || serving.iter().all(knows));
 }
 
 pub(super) fn metric(cluster: &Cluster, node: usize, name: &str) -> Option<f64> {
