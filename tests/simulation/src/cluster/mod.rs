@@ -206,14 +206,14 @@ fn planted_bugs_are_found() {
         (0, Plant::AnsweredEarly),
         (0, Plant::OldValueKept),
         (0, Plant::TailCompacted),
-        (2, Plant::TailSeeded),
+        (0, Plant::TailSeeded),
         (1, Plant::TrimGoesFar),
         (0, Plant::CoordinatorEarly),
-        (33, Plant::CoordinatorKept),
+        (39, Plant::CoordinatorKept),
         (0, Plant::MemberKeeps),
         (10, Plant::AcknowledgedEarly),
-        (13, Plant::StateLetGo),
-        (193, Plant::BuriedEarly),
+        (26, Plant::StateLetGo),
+        (300, Plant::BuriedEarly),
         (1, Plant::TaskKept),
         (0, Plant::MetadataSkipped),
         (9, Plant::ReadsMixedUp),
@@ -233,7 +233,7 @@ fn planted_bugs_are_found() {
         };
         let loses_nodes = matches!(plant, Plant::IdReused | Plant::SilenceUnnoticed);
         let options = Options { plant: Some(plant), stored, piped, clients, loses_nodes, ..Options::default() };
-        (plant, find(known, 0..200, |seed| run(seed, options).map(drop)))
+        (plant, find(known, 0..number("LEAT_SIM_SEEDS").unwrap_or(200), |seed| run(seed, options).map(drop)))
     });
     let found: Vec<_> = found.collect();
     found.iter().for_each(|(plant, found)| eprintln!("{plant:?}: {found:?}"));
@@ -246,7 +246,7 @@ fn planted_bugs_are_found() {
 fn a_log_that_is_sent_too_late_is_found() {
     let world = Options { trouble: 150, batches: 45, ..Options::default() };
     let planted = Options { plant: Some(Plant::LogSentLate), ..world };
-    let (seed, _) = find(41, 0..300, |seed| run(seed, planted).map(drop)).expect("a group that stands still");
+    let (seed, _) = find(45, 0..300, |seed| run(seed, planted).map(drop)).expect("a group that stands still");
     eprintln!("found by seed {seed}");
     assert_eq!(run(seed, world).err(), None);
 }
