@@ -184,10 +184,11 @@ impl ShareGroup {
         let has_changed = self.seen.look(&beat.image, topics);
         let is_raised = !self.stores_partitions && beat.image.level() >= leat_metadata::SHARE_PARTITIONS;
         self.stores_partitions |= is_raised;
-        if is_raised && !self.initial_partitions.is_empty() {
+        let is_unsaved = (self.register_topics() || is_raised) && self.stores_partitions;
+        if is_unsaved && !has_changed && !differs {
             changes.push(self.record(group));
         }
-        if self.register_topics() || has_changed || differs {
+        if has_changed || differs {
             self.next_epoch(group, changes);
             self.assign();
         } else if self.members.values().all(|member| member.assigned.is_empty()) {
