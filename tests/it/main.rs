@@ -32,6 +32,7 @@
 //! `LEAT_TEST_BOOTSTRAP=host:port` they run against that broker instead, for example Apache Kafka
 //! 4.4, and Leat-specific tests are skipped.
 
+mod api;
 mod api_versions;
 mod architecture;
 mod bad_input;

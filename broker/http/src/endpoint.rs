@@ -15,6 +15,7 @@ use hyper::StatusCode;
 use hyper::header::{ACCEPT, ALLOW, CONNECTION, HeaderValue, RETRY_AFTER};
 use leat_admin::Meter;
 use leat_admin::authentication::{PasswordCache, Session};
+use leat_api::Operation;
 use leat_node::server::Server;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
@@ -26,7 +27,7 @@ use crate::limits::{self, REQUEST_TIMEOUT};
 use crate::origin::{self, Sensitivity};
 use crate::services::Services;
 use crate::worker::Worker;
-use crate::{body, health, registry, scrape, sql};
+use crate::{api, body, console, health, registry, scrape, sql};
 
 /// The state of the router.
 #[derive(Debug)]
@@ -35,11 +36,14 @@ pub(crate) struct Context {
     passwords: PasswordCache,
     request_permits: Arc<Semaphore>,
     registry_request_permits: Arc<Semaphore>,
+    api_request_permits: Arc<Semaphore>,
+    stream_permits: Arc<Semaphore>,
     /// One permit per byte.
     large_response_permits: Arc<Semaphore>,
     metrics: Worker,
     sql: Worker,
     registry: Worker,
+    api: Worker,
 }
 
 impl Context {
@@ -54,10 +58,13 @@ impl Context {
             passwords: PasswordCache::default(),
             request_permits: Arc::new(Semaphore::new(limits::requests_max(connections_max))),
             registry_request_permits: Arc::new(Semaphore::new(limits::registry_requests_max(connections_max))),
+            api_request_permits: Arc::new(Semaphore::new(limits::api_requests_max(connections_max))),
+            stream_permits: Arc::new(Semaphore::new(limits::streams_max(connections_max))),
             large_response_permits: Arc::new(Semaphore::new(limits::LARGE_RESPONSES_BYTES_MAX as usize)),
             metrics: Worker::start("leat-metrics", limits::METRICS_REQUESTS_MAX, threads)?,
             sql: Worker::start("leat-sql", limits::SQL_REQUESTS_MAX, threads)?,
             registry: Worker::start("leat-registry", limits::REGISTRY_REQUESTS_MAX, threads)?,
+            api: Worker::start("leat-api", limits::API_REQUESTS_MAX + limits::streams_max(connections_max), threads)?,
         })
     }
 }
@@ -82,6 +89,8 @@ pub(crate) enum Endpoint {
     Metrics,
     Sql,
     Registry(Handler),
+    Api(Arc<Operation>),
+    Console,
     NotFound,
     /// With the value of the `Allow` header, unless the router is to derive it.
     MethodNotAllowed(Option<&'static str>),
@@ -129,7 +138,9 @@ impl Endpoint {
     fn json_content_type(&self, parts: &Parts) -> Option<&'static str> {
         match self {
             Endpoint::Registry(_) => Some(registry::CONTENT_TYPE),
-            Endpoint::NotFound | Endpoint::MethodNotAllowed(_) => Some(CONTENT_TYPE_JSON),
+            Endpoint::Api(_) | Endpoint::Console | Endpoint::NotFound | Endpoint::MethodNotAllowed(_) => {
+                Some(CONTENT_TYPE_JSON)
+            }
             Endpoint::Liveness | Endpoint::Readiness | Endpoint::Metrics | Endpoint::Sql => {
                 let accept = parts.headers.get(ACCEPT)?.to_str().ok()?;
                 let accepts_json = accept.contains(CONTENT_TYPE_JSON) || accept.contains("+json");
@@ -141,8 +152,10 @@ impl Endpoint {
     fn sensitivity(&self) -> Sensitivity {
         match self {
             Endpoint::Liveness | Endpoint::Readiness => Sensitivity::Public,
-            Endpoint::Metrics | Endpoint::NotFound | Endpoint::MethodNotAllowed(_) => Sensitivity::Monitoring,
-            Endpoint::Sql | Endpoint::Registry(_) => Sensitivity::Data,
+            Endpoint::Metrics | Endpoint::Console | Endpoint::NotFound | Endpoint::MethodNotAllowed(_) => {
+                Sensitivity::Monitoring
+            }
+            Endpoint::Sql | Endpoint::Registry(_) | Endpoint::Api(_) => Sensitivity::Data,
         }
     }
 
@@ -156,19 +169,27 @@ impl Endpoint {
             // These need no credentials, no permit and no quota, so that probes always work.
             Endpoint::Liveness => return health_response(health::check_liveness(server).await),
             Endpoint::Readiness => return health_response(health::check_readiness(server).await),
+            Endpoint::Console => return console::respond(&parts).ok_or_else(not_found),
             Endpoint::NotFound => return Err(not_found()),
             Endpoint::MethodNotAllowed(allow) => return Err(method_not_allowed(&parts, *allow)),
             Endpoint::Metrics => (&context.metrics, Arc::new(|request| Box::pin(scrape::handle(request)))),
             Endpoint::Sql => (&context.sql, Arc::new(|request| Box::pin(async { sql::handle(request) }))),
             Endpoint::Registry(handler) => (&context.registry, handler.clone()),
+            Endpoint::Api(operation) => {
+                let operation = operation.clone();
+                (&context.api, Arc::new(move |request| Box::pin(api::handle(operation.clone(), request))))
+            }
         };
         // Until it is admitted, a request holds no permit and its connection can be evicted. So
         // clients without credentials, or beyond their quota, take nothing from the others.
         let session = self.admit(context, &connection, &parts).await?;
-        let is_registry = matches!(self, Endpoint::Registry(_));
-        for permits in
-            is_registry.then_some(&context.registry_request_permits).into_iter().chain([&context.request_permits])
-        {
+        let own_permits = match self {
+            Endpoint::Registry(_) => Some(&context.registry_request_permits),
+            Endpoint::Api(operation) if operation.is_stream => Some(&context.stream_permits),
+            Endpoint::Api(_) => Some(&context.api_request_permits),
+            _ => None,
+        };
+        for permits in own_permits.into_iter().chain([&context.request_permits]) {
             let permit = permits.clone().try_acquire_owned();
             let permit = permit.map_err(|_| unavailable("too many requests are in progress; try again"))?;
             connection.activity.hold(Box::new(permit));
@@ -183,7 +204,7 @@ impl Endpoint {
         *body = None;
 
         let request = ApiRequest { services: context.services.clone(), session, parts, body: bytes };
-        let response_permits = is_registry.then(|| context.large_response_permits.clone());
+        let response_permits = own_permits.map(|_| context.large_response_permits.clone());
         let (reply, result) = oneshot::channel();
         let job = move || -> LocalBoxFuture<'static, ()> {
             Box::pin(async move {
@@ -207,7 +228,7 @@ impl Endpoint {
             return Ok(Session::anonymous(connection.peer.host));
         }
         // Until then users and schemas are missing, and clients retry neither a 401 nor a 404.
-        if is_registry && !server.is_serving() {
+        if (is_registry || matches!(self, Endpoint::Api(_))) && !server.is_serving() {
             return Err(unavailable("the broker is starting; try again"));
         }
         charge_connection(server, connection)?;
@@ -266,8 +287,8 @@ fn unavailable(reason: &str) -> ApiError {
 }
 
 fn not_found() -> ApiError {
-    let message = "HTTP 404 Not Found: the paths are /metrics, /healthz, /readyz, /v1/sql, and those of the schema \
-                   registry, such as /subjects";
+    let message = "HTTP 404 Not Found: the paths are /ui/, /metrics, /healthz, /readyz, /v1/sql, those in \
+                   /v1/openapi.json, and those of the schema registry, such as /subjects";
     ApiError::new(StatusCode::NOT_FOUND, message)
 }
 

@@ -1,8 +1,9 @@
-//! The HTTP server: health checks, metrics, SQL and the schema registry. No shard ever waits for it.
+//! The HTTP server: health checks, metrics, SQL, the schema registry, the API and the console. No
+//! shard ever waits for it.
 //!
 //! ```text
 //!   thread leat-http                                        one worker thread each
-//!   listener -> connection -> routes -> endpoint ─────────► metrics | SQL | registry
+//!   listener -> connection -> routes -> endpoint ─────────► metrics | SQL | registry | API
 //!   (evicts)    (TLS, timeouts)         (origin, quota, authentication, body)
 //!                                          └► health checks
 //! ```
@@ -13,9 +14,11 @@
 #![forbid(unsafe_code)]
 
 mod activity;
+mod api;
 mod authentication;
 mod body;
 mod connection;
+mod console;
 mod endpoint;
 mod error;
 pub mod health;
@@ -26,7 +29,6 @@ mod origin;
 mod registry;
 mod routes;
 mod scrape;
-pub mod services;
 mod sql;
 mod worker;
 
@@ -48,6 +50,7 @@ use self::endpoint::Context;
 use self::https::Https;
 use self::listener::Connections;
 use self::services::Services;
+pub use leat_api::services;
 
 /// How often to check whether the certificate has changed.
 const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);

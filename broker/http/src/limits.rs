@@ -35,6 +35,7 @@ pub(crate) const LINGER_BYTES_MAX: u64 = 64 << 20;
 pub(crate) const METRICS_REQUESTS_MAX: usize = 16;
 pub(crate) const SQL_REQUESTS_MAX: usize = 64;
 pub(crate) const REGISTRY_REQUESTS_MAX: usize = 64;
+pub(crate) const API_REQUESTS_MAX: usize = 32;
 
 // Requests that wait for a metadata leader must leave permits to those that need none.
 const _: () = assert!(leat_node::schemas::LEADER_WAITERS_MAX < REGISTRY_REQUESTS_MAX);
@@ -62,4 +63,14 @@ pub(crate) fn requests_max(connections_max: usize) -> usize {
 /// How many of those may be the registry's, so that its queue cannot lock out metrics and SQL.
 pub(crate) fn registry_requests_max(connections_max: usize) -> usize {
     requests_max(connections_max) / 4 * 3
+}
+
+/// How many of those may be the API's, without its streams.
+pub(crate) fn api_requests_max(connections_max: usize) -> usize {
+    requests_max(connections_max) / 2
+}
+
+/// How many of those may consume records. Each has a consumer with connections and buffers.
+pub(crate) fn streams_max(connections_max: usize) -> usize {
+    requests_max(connections_max) / 8
 }

@@ -9,7 +9,7 @@ use axum::{Router, ServiceExt};
 use hyper::Uri;
 
 use crate::endpoint::{Context, Endpoint};
-use crate::registry;
+use crate::{api, registry};
 
 /// The paths outside the registry. They match only exactly.
 const EXACT_PATHS: [&str; 4] = ["/healthz", "/readyz", "/metrics", "/v1/sql"];
@@ -18,6 +18,11 @@ pub(crate) fn router(context: Arc<Context>) -> Router {
     let read_only = |endpoint| get(endpoint).fallback(Endpoint::MethodNotAllowed(Some("GET, HEAD")));
     let [liveness, readiness, metrics, sql] = EXACT_PATHS;
     registry::routes()
+        .merge(api::routes())
+        .route("/", read_only(Endpoint::Console))
+        .route("/ui", read_only(Endpoint::Console))
+        .route("/ui/", read_only(Endpoint::Console))
+        .route("/ui/{*path}", read_only(Endpoint::Console))
         .route(liveness, read_only(Endpoint::Liveness))
         .route(readiness, read_only(Endpoint::Readiness))
         .route(metrics, read_only(Endpoint::Metrics))
@@ -43,7 +48,9 @@ pub(crate) async fn dispatch(router: &Router, mut request: Request) -> Response 
 /// `//subjects` if their base URL ends with a slash.
 fn without_extra_slashes(uri: &Uri) -> Option<Uri> {
     let trimmed = uri.path().trim_matches('/');
-    if trimmed.len() + 1 >= uri.path().len() || EXACT_PATHS.iter().any(|path| path[1..] == *trimmed) {
+    // Without its last parameter, a path of the API would name another resource.
+    let is_exact = trimmed == "ui" || trimmed.starts_with("v1/");
+    if trimmed.len() + 1 >= uri.path().len() || is_exact || EXACT_PATHS.iter().any(|path| path[1..] == *trimmed) {
         return None;
     }
     let mut parts = uri.clone().into_parts();

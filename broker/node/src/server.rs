@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use crate::audit::Audit;
+use crate::gateway::Gateway;
 use crate::holds::RetentionHold;
 use crate::listeners::ClientListener;
 use crate::metrics::Metrics;
@@ -25,6 +26,7 @@ use crate::schemas::{LEADER_WAITERS_MAX, SchemaCache};
 use crate::shard::{PendingDeletions, ShardHandle};
 use crate::strays::Strays;
 use crate::views::ViewRequests;
+use leat_authorizer::Caller;
 use leat_disk::throttle;
 use leat_disk::{Pool, SharedHardStateStore};
 
@@ -38,6 +40,7 @@ pub struct Server {
     pub node_id: i32,
     pub cluster_id: String,
     pub peers: Arc<Peers>,
+    pub gateway: Gateway,
     pub env: Env,
     /// The data directory, and its id.
     pub directory: PathBuf,
@@ -118,6 +121,7 @@ impl Server {
         let ServerParts { config, cluster_id, peers, env, directory, directory_id, .. } = parts;
         let ServerParts { listeners, metadata, hard_states, inventory, pool, strays, shard_count, .. } = parts;
         Arc::new(Server {
+            gateway: Gateway::default(),
             node_id: config.node_id,
             cluster_id,
             failed: peers.failed.clone(),
@@ -279,6 +283,19 @@ impl Server {
 
     pub fn set_serving(&self) {
         self.is_serving.store(true, Ordering::Release);
+    }
+
+    /// Opens a Kafka connection to this broker on behalf of `caller`.
+    pub fn connect_locally(&self, caller: Caller) -> std::io::Result<std::net::TcpStream> {
+        if !self.is_serving() || *self.stopping.borrow() {
+            return Err(std::io::ErrorKind::ConnectionRefused.into());
+        }
+        self.gateway.connect(caller)
+    }
+
+    /// Opens a Kafka connection to any broker on behalf of `caller`.
+    pub async fn connect(&self, node: i32, caller: Caller) -> std::io::Result<std::net::TcpStream> {
+        if node == self.node_id { self.connect_locally(caller) } else { self.peers.open_tunnel(node, &caller).await }
     }
 
     pub fn shards(&self) -> &[ShardHandle] {

@@ -49,7 +49,7 @@ pub fn callbacks(server: &Arc<Server>, coordinators: &Arc<Coordinators>, pipelin
     let (raft_server, notice_server, snapshot_server) = (server.clone(), server.clone(), server.clone());
     let (registration_server, shards) = (server.clone(), server.clone());
     let services = (server.clone(), coordinators.clone(), pipelines.clone());
-    let audit_server = server.clone();
+    let (audit_server, gateway_server) = (server.clone(), server.clone());
     PeerCallbacks {
         on_handshake_error: Box::new(move |host, error| {
             leat_node::listeners::audit_rejected_certificate(&audit_server.audit, host, error);
@@ -88,6 +88,7 @@ pub fn callbacks(server: &Arc<Server>, coordinators: &Arc<Coordinators>, pipelin
             }
             Ok(image.broker(node).and_then(|broker| Uuid::from_slice(&broker.directory_id).ok()))
         }),
+        connect_client: Box::new(move |caller| gateway_server.connect_locally(caller)),
         run_on_shard: Box::new(move |shard, run| {
             let shards = shards.shards();
             shards[shard % shards.len()].send(Command::Run(run));

@@ -2,9 +2,16 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+use tokio::net::TcpStream;
+
 use super::Login;
+use super::plugin::Plugin;
 use super::security::SecurityConfig;
 use super::table::{any, plain};
+
+/// Opens a connection to the broker at `host:port`.
+pub(crate) type Connector = dyn Fn(&str) -> BoxFuture<'static, std::io::Result<TcpStream>> + Send + Sync;
 
 const fn ms(value: u64) -> Duration {
     Duration::from_millis(value)
@@ -12,7 +19,7 @@ const fn ms(value: u64) -> Duration {
 
 plain! {
     /// Properties that all clients have.
-    pub(crate) struct CommonConfig with security: SecurityConfig, login: Option<Login>;
+    pub(crate) struct CommonConfig with security: SecurityConfig, login: Option<Login>, connector: Option<Plugin<Connector>>;
 
     /// The brokers for the initial connection. One reachable broker is enough to discover the rest.
     "bootstrap.servers", bootstrap_servers: Vec<String> = Vec::new(), |v| !v.is_empty(), "host:port,host:port";
@@ -93,6 +100,14 @@ macro_rules! common_setters {
                     *protocol = $crate::SecurityProtocol::SaslSsl;
                 }
                 self.common.login = Some(login);
+                self
+            }
+
+            /// Replaces TCP connections. For the broker's HTTP API; not a stable interface.
+            #[doc(hidden)]
+            #[must_use]
+            pub fn connector(mut self, connector: std::sync::Arc<$crate::config::common::Connector>) -> Self {
+                self.common.connector = Some($crate::config::plugin::Plugin(connector));
                 self
             }
 

@@ -37,7 +37,6 @@ async fn establish(
     let connection_error = |reason: String| Error::Connection { address: address.to_owned(), reason };
     let connected = async {
         let stream = connect(address, config).await.map_err(|error| connection_error(error.to_string()))?;
-        stream.set_nodelay(true).map_err(|error| connection_error(error.to_string()))?;
         security.wrap_stream(stream, address).await
     };
     let (reader, writer) = timeout(config.connection_setup_timeout, connected)
@@ -77,6 +76,15 @@ fn client_id(config: &CommonConfig) -> Option<Str> {
 }
 
 async fn connect(address: &str, config: &CommonConfig) -> std::io::Result<TcpStream> {
+    if let Some(connector) = &config.connector {
+        return connector(address).await;
+    }
+    let stream = connect_tcp(address, config).await?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
+async fn connect_tcp(address: &str, config: &CommonConfig) -> std::io::Result<TcpStream> {
     if config.send_buffer_bytes < 0 && config.receive_buffer_bytes < 0 {
         return TcpStream::connect(address).await;
     }

@@ -25,6 +25,12 @@ impl Session {
         Session::new(Caller::new(&Principal::anonymous().to_string(), host), None)
     }
 
+    /// The session of a gateway connection. The HTTP API has authenticated the caller, and does so
+    /// again for each of its requests.
+    pub fn of_gateway(caller: Caller) -> Session {
+        Session::new(caller, None)
+    }
+
     #[inline]
     pub fn caller(&self) -> &Caller {
         &self.caller

@@ -38,10 +38,10 @@ impl Encryption {
     }
 
     /// Connects to `host:port`, using `connect` to open the TCP stream.
-    pub(super) async fn connect(
+    pub(super) async fn connect<F: Future<Output = io::Result<TcpStream>>>(
         &self,
         address: &str,
-        connect: impl AsyncFn() -> io::Result<TcpStream>,
+        connect: impl Fn() -> F,
     ) -> io::Result<Socket> {
         let stream = connect().await?;
         let Some(tls) = &self.0 else { return Ok(Socket::Plaintext(stream)) };

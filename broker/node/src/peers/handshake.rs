@@ -118,7 +118,7 @@ pub(super) async fn connect(
     shard: usize,
 ) -> io::Result<(PeerConnection, HelloResponse)> {
     let connecting = async {
-        let dial = async || {
+        let dial = || async move {
             let stream = TcpStream::connect(address).await?;
             configure_socket(&stream)?;
             Ok(stream)

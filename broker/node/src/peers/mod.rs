@@ -7,6 +7,7 @@
 //!   shard n       links        -> Raft, SnapshotNeeded ->  the remote shard n, which forwards them to the owning shard
 //!   a replica     dedicated    -> SnapshotRequest      ->  the remote peer thread
 //!                              <- snapshot             <-
+//!   the HTTP API  tunnel       <> Kafka protocol       <>  a remote shard
 //! ```
 //!
 //! Each broker sends over the connections that it opened; only replies travel in the other
@@ -26,6 +27,7 @@ pub mod listener;
 mod server;
 mod snapshot_transfer;
 mod socket;
+mod tunnel;
 mod watermarks;
 
 use std::collections::{BTreeMap, HashMap, HashSet};

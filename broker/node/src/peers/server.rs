@@ -24,7 +24,8 @@ use super::leader_cache::LeaderReport;
 use super::snapshot_transfer::{self, SnapshotSource};
 use super::socket::{DetachedSocket, Socket};
 use super::wire::{Body, Call, Frame, Leader, Leaders, Purpose, Reply, SnapshotNeeded, SnapshotRequest};
-use super::{HandshakeError, PeerCall, PeerResponse, Peers, SnapshotError, convert};
+use super::{HandshakeError, PeerCall, PeerResponse, Peers, SnapshotError, convert, tunnel};
+use leat_authorizer::Caller;
 use leat_disk::Pool;
 use leat_disk::throttle;
 use leat_metadata::ApiError;
@@ -60,6 +61,8 @@ pub struct PeerCallbacks {
     pub registered_directory_id: Box<dyn Fn(i32) -> Result<Option<Uuid>, HandshakeError> + Send + Sync>,
     /// Called when the handshake of an incoming connection from this address has failed.
     pub on_handshake_error: HandshakeErrorHandler,
+    /// Opens a Kafka connection to this broker for a client that another broker has authenticated.
+    pub connect_client: Box<dyn Fn(Caller) -> io::Result<std::net::TcpStream> + Send + Sync>,
     /// Runs a connection's read loop on a shard's thread.
     pub run_on_shard: Box<dyn Fn(usize, Task) + Send + Sync>,
 }
@@ -142,6 +145,11 @@ async fn accept(peers: &Arc<Peers>, listener: std::net::TcpListener, callbacks: 
                 Purpose::Control => serve_control(&peers, peer.connection, &callbacks).await,
                 Purpose::Replication => serve_replication(peer.shard, peer.connection, peers, callbacks),
                 Purpose::Snapshot => serve_snapshot(peer.connection, &callbacks).await,
+                Purpose::Tunnel => {
+                    if let Err(error) = tunnel::serve(peer.connection, &callbacks).await {
+                        tracing::debug!(%error, "could not open a tunnel");
+                    }
+                }
             }
         });
     }

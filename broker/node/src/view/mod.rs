@@ -15,6 +15,8 @@ use leat_config::Config;
 use leat_metadata::record::Endpoint;
 use leat_metadata::{Broker, Image, Topic};
 
+use crate::gateway;
+
 pub use self::observed::{Producers, Viewer};
 
 /// The `authorized_operations` bits of every operation on a topic. An authorizer narrows them.
@@ -88,8 +90,12 @@ pub struct Node {
 impl Node {
     /// A broker with its address on `listener`; `None` if it has no such listener.
     pub fn on_listener(broker: &Broker, listener: &str) -> Option<Node> {
-        let Endpoint { host, port, .. } = broker.endpoint(listener)?.clone();
-        let port = i32::try_from(port).unwrap_or(0);
+        let (host, port) = if listener == gateway::LISTENER {
+            (gateway::HOST.to_owned(), broker.node_id)
+        } else {
+            let Endpoint { host, port, .. } = broker.endpoint(listener)?.clone();
+            (host, i32::try_from(port).unwrap_or(0))
+        };
         Some(Node { id: broker.node_id, host: host.into(), port, rack: broker.rack.clone().map(Str::from) })
     }
 

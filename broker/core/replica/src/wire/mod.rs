@@ -81,6 +81,22 @@ pub enum Purpose {
     Replication,
     /// Transfers a snapshot to one replica.
     Snapshot,
+    /// A [`TunnelHeader`], then the bytes of a Kafka connection.
+    Tunnel,
+}
+
+/// The client on whose behalf a broker opens a tunnel. That broker has authenticated it.
+#[derive(Clone, PartialEq, Message)]
+pub struct TunnelHeader {
+    #[prost(string, tag = "1")]
+    pub principal: String,
+    /// The client's IP address.
+    #[prost(string, tag = "2")]
+    pub host: String,
+    #[prost(bool, tag = "3")]
+    pub has_password: bool,
+    #[prost(bool, tag = "4")]
+    pub is_delegated: bool,
 }
 
 /// Stands in for the directory id of a node that was removed from the cluster.
@@ -404,7 +420,7 @@ impl From<Group> for GroupId {
 
 impl Purpose {
     pub fn from_wire(number: u32) -> Option<Purpose> {
-        let all = [Purpose::Query, Purpose::Control, Purpose::Replication, Purpose::Snapshot];
+        let all = [Purpose::Query, Purpose::Control, Purpose::Replication, Purpose::Snapshot, Purpose::Tunnel];
         all.into_iter().find(|purpose| purpose.to_wire() == number)
     }
 
@@ -414,6 +430,7 @@ impl Purpose {
             Purpose::Control => 2,
             Purpose::Replication => 3,
             Purpose::Snapshot => 4,
+            Purpose::Tunnel => 5,
         }
     }
 }

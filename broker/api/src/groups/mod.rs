@@ -1,0 +1,7 @@
+//! Consumer, share and streams groups.
+
+use crate::operation::Operation;
+
+pub(crate) fn operations() -> Vec<Operation> {
+    Vec::new()
+}

@@ -1,0 +1,56 @@
+//! Routes the operations of `leat_api`, and converts their requests and responses.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{FromRequestParts as _, RawPathParams};
+use axum::routing::{MethodFilter, on};
+use futures_util::stream;
+use hyper::StatusCode;
+use hyper::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use leat_api::{Method, Operation};
+
+use crate::endpoint::{ApiRequest, ApiResult, Context, Endpoint};
+use crate::error::{ApiError, response};
+
+pub(crate) fn routes() -> Router<Arc<Context>> {
+    leat_api::operations().into_iter().fold(Router::new(), |router, operation| {
+        let method = match operation.method {
+            Method::Get => MethodFilter::GET,
+            Method::Post => MethodFilter::POST,
+            Method::Put => MethodFilter::PUT,
+            Method::Patch => MethodFilter::PATCH,
+            Method::Delete => MethodFilter::DELETE,
+        };
+        router.route(operation.path, on(method, Endpoint::Api(Arc::new(operation))))
+    })
+}
+
+pub(crate) async fn handle(operation: Arc<Operation>, request: ApiRequest) -> ApiResult {
+    let ApiRequest { services, session, mut parts, body } = request;
+    let path = RawPathParams::from_request_parts(&mut parts, &()).await;
+    let path = path.map_err(|rejection| ApiError::new(StatusCode::BAD_REQUEST, rejection.body_text()))?;
+    let path = path.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    let headers = parts.headers.iter().filter(|(name, _)| *name != AUTHORIZATION);
+    let headers =
+        headers.filter_map(|(name, value)| Some((name.to_string(), value.to_str().ok()?.to_owned()))).collect();
+    let query = parts.uri.query().unwrap_or_default().to_owned();
+    let result = operation.call(leat_api::Request { services, session, path, query, headers, body }).await;
+    let leat_api::Response { status, content_type, body } =
+        result.map_err(|error| ApiError::with_code(error.code, error.message))?;
+    let body = match body {
+        leat_api::Body::Full(bytes) => Body::from(bytes),
+        leat_api::Body::Stream(mut chunks) => Body::from_stream(stream::poll_fn(move |context| {
+            chunks.poll_recv(context).map(|chunk| chunk.map(Ok::<_, Infallible>))
+        })),
+    };
+    let mut response = response(content_type, body);
+    *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    if content_type.is_empty() {
+        response.headers_mut().remove(CONTENT_TYPE);
+    }
+    response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    Ok(response)
+}

@@ -1,0 +1,1 @@
+//! Brokers, health, and the history of throughput.

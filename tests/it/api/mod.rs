@@ -1,0 +1,8 @@
+//! The HTTP API.
+
+mod cluster;
+mod groups;
+mod pipelines;
+mod records;
+mod security;
+mod topics;

@@ -1,0 +1,1 @@
+//! Produces and consumes records.
