@@ -458,7 +458,8 @@ impl Broker {
     /// Starts the peer listener and forwards changes of the live brokers to the shards.
     fn start_peer_listener(&mut self, peer_listener: PeerListener) -> Result<(), Error> {
         let server = self.server.clone();
-        let callbacks = leat_peer_api::callbacks(&server, &self.services.coordinators, &self.services.pipelines);
+        let Services { coordinators, pipelines, .. } = &self.services;
+        let callbacks = leat_peer_api::callbacks(&server, coordinators, pipelines, Box::new(drop));
         let Some(thread) = peer_listener.start(server.peers.clone(), callbacks, self.shards_stopped.subscribe())?
         else {
             return Ok(());

@@ -45,7 +45,13 @@ async fn handle(server: &Arc<Server>, coordinators: &Arc<Coordinators>, pipeline
 }
 
 /// Builds the callbacks through which the peer thread dispatches incoming messages.
-pub fn callbacks(server: &Arc<Server>, coordinators: &Arc<Coordinators>, pipelines: &Arc<Pipelines>) -> PeerCallbacks {
+/// `handle_api_call` receives each [`PeerRequest::Api`], and must not block.
+pub fn callbacks(
+    server: &Arc<Server>,
+    coordinators: &Arc<Coordinators>,
+    pipelines: &Arc<Pipelines>,
+    handle_api_call: Box<dyn Fn(PeerCall) + Send + Sync>,
+) -> PeerCallbacks {
     let (raft_server, notice_server, snapshot_server) = (server.clone(), server.clone(), server.clone());
     let (registration_server, shards) = (server.clone(), server.clone());
     let services = (server.clone(), coordinators.clone(), pipelines.clone());
@@ -78,6 +84,9 @@ pub fn callbacks(server: &Arc<Server>, coordinators: &Arc<Coordinators>, pipelin
         pool: server.pool.clone(),
         catch_up_throttle: server.catch_up_throttle.clone(),
         handle_call: Box::new(move |request| {
+            if matches!(request.request, PeerRequest::Api(_)) {
+                return handle_api_call(request);
+            }
             let (server, coordinators, pipelines) = services.clone();
             tokio::task::spawn_local(async move { handle(&server, &coordinators, &pipelines, request).await });
         }),

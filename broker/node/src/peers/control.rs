@@ -135,6 +135,10 @@ async fn serve(
             () = &mut changed => {}
             call = calls.recv() => {
                 let Some(OutgoingCall { request, reply }) = call else { return Ok(()) };
+                if pending.len() == IN_FLIGHT_REQUESTS_MAX {
+                    // An older release never responds to a request that it does not know.
+                    pending.retain(|_, reply| !reply.is_closed());
+                }
                 if pending.len() < IN_FLIGHT_REQUESTS_MAX {
                     last_request_id += 1;
                     pending.insert(last_request_id, reply);

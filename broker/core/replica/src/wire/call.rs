@@ -10,7 +10,7 @@ use super::Group;
 pub struct Call {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    #[prost(oneof = "PeerRequest", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16")]
+    #[prost(oneof = "PeerRequest", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17")]
     pub request: Option<PeerRequest>,
 }
 
@@ -69,6 +69,10 @@ pub enum PeerRequest {
     /// [`Report`](crate::Report).
     #[prost(message, tag = "16")]
     Report(Group),
+    /// A query of the HTTP API, which defines the encoding of the request and of the response's
+    /// body. An older release does not respond.
+    #[prost(bytes = "bytes", tag = "17")]
+    Api(Bytes),
 }
 
 /// A share group's state of a partition.
