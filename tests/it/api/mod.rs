@@ -1,8 +1,11 @@
 //! The HTTP API.
 
+mod client;
 mod cluster;
 mod groups;
 mod pipelines;
 mod records;
 mod security;
 mod topics;
+
+pub(crate) use self::client::Api;
