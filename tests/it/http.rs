@@ -134,7 +134,8 @@ fn paths_methods_and_headers_are_checked() {
     assert_eq!(get(http, "/healthz"), (200, "ok\n".to_owned()));
     assert_eq!(get(http, "/readyz"), (200, "ok\n".to_owned()));
     assert_eq!(get(http, "/readyz?verbose").0, 200);
-    assert_eq!(get(http, "/").0, 404);
+    assert_eq!([get(http, "/").0, get(http, "/ui").0, get(http, "/ui/").0], [302, 302, 200]);
+    assert_eq!([get(http, "/unknown").0, get(http, "/ui/../Cargo.toml").0], [404, 404]);
     assert_eq!(get(http, "/metrics/").0, 404);
     for method in ["POST", "PUT", "DELETE", "OPTIONS"] {
         let (status, response) =

@@ -21,6 +21,7 @@
 mod args;
 mod cluster;
 mod commands;
+mod console_url;
 mod logging;
 mod lost_quorum;
 mod partitions;

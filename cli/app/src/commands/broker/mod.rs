@@ -10,6 +10,7 @@ use std::time::Duration;
 use leat_broker::Broker;
 
 use super::config::BrokerConfigSources;
+use crate::console_url::console_url;
 use crate::logging;
 use crate::session;
 use leat_terminal::error::{Error, Result};
@@ -28,11 +29,11 @@ const FAILURE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 #[command(
     after_help = "\
 The broker writes its addresses to standard output once it accepts clients:
-bootstrap=HOST:PORT for Kafka clients, http=HOST:PORT for SQL, metrics and
-health (/metrics, /healthz, /readyz). Its log goes to standard error. LEAT_LOG
-filters the log (LEAT_LOG=warn, LEAT_LOG=info,leat=debug). Ctrl-C and SIGTERM
-stop the broker cleanly, usually at once and within 10 seconds. `leat config`
-lists all broker configs.
+bootstrap=HOST:PORT for Kafka clients, http=HOST:PORT for the HTTP API, metrics
+and health (/metrics, /healthz, /readyz), console=URL for a browser. Its log
+goes to standard error. LEAT_LOG filters the log (LEAT_LOG=warn,
+LEAT_LOG=info,leat=debug). Ctrl-C and SIGTERM stop the broker cleanly, usually
+at once and within 10 seconds. `leat config` lists all broker configs.
 
 Examples:
   leat broker --data-dir data
@@ -123,6 +124,7 @@ fn announce(broker: &Broker, port_file: Option<&Path>, example_commands: Vec<Str
     let mut out = Out::stdout();
     let mut lines = vec![format!("bootstrap={}", broker.bootstrap())];
     lines.extend(broker.http_addresses().iter().map(|address| format!("http={address}")));
+    lines.extend(broker.http_addresses().first().map(|address| format!("console={}", console_url(*address))));
     lines.extend(example_commands);
     match lines.iter().try_for_each(|line| out.line(line)).and_then(|()| out.flush()) {
         // The broker keeps serving if its output is closed.

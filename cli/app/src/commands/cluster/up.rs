@@ -1,9 +1,11 @@
 //! `leat cluster up`.
 
+use std::net::Ipv4Addr;
 use std::time::Instant;
 
 use super::{Dir, status, wait_ready};
 use crate::cluster::{Cluster, Node};
+use crate::console_url::console_url;
 use crate::session::{block_on, key_value};
 use leat_terminal::error::{Error, Result};
 use leat_terminal::output::Out;
@@ -105,6 +107,9 @@ pub(super) fn run(args: &Args) -> Result<()> {
         }
     }
     out.flush()?;
+    if let Some(node) = cluster.state.nodes.first() {
+        report!("Console: {}", console_url((Ipv4Addr::LOCALHOST, node.ports.http).into()));
+    }
     report!("{} of {} started in {:.2} s", down.len(), cluster.state.nodes.len(), started.elapsed().as_secs_f64());
     Ok(())
 }

@@ -67,9 +67,11 @@ fn write_instructions(bootstrap: &str, http: &str, has_default_ports: bool) -> R
         "\
 bootstrap={bootstrap}
 http={http}
+console=http://{http}/ui/
 
 A shop produces to the topics page_views and orders, which keep ten minutes of
-events. Four pipelines read them. Try this in a second terminal:
+events. Four pipelines read them. Open the console in a browser, or try this in
+a second terminal:
 
 {export}  leat consume orders --from -10s
   leat sql -e \"SHOW PIPELINES\"
