@@ -2,11 +2,11 @@
 // README.md describes the interface and the environment variables.
 
 import { test as nodeTest } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
-import { closeBrowser, Pages, TIMEOUT_MS } from "./harness/browser.js";
+import { closeBrowser, Pages } from "./harness/browser.js";
 import { Cluster } from "./harness/cluster.js";
 
 export { screenshot } from "./harness/browser.js";
+export { eventually } from "./harness/eventually.js";
 
 const TEST_TIMEOUT_MS = 180_000;
 
@@ -29,21 +29,6 @@ export function test(name, run, { only } = {}) {
  */
 export function testWithBrokerDown(name, run, { only, prepare } = {}) {
   tests.push({ name: `${subject}: ${name}`, run, only, prepare, phase: "down" });
-}
-
-/** Calls `check` until it neither throws nor returns `false`, and returns its result. */
-export async function eventually(check) {
-  const deadline = Date.now() + TIMEOUT_MS;
-  for (;;) {
-    try {
-      const result = await check();
-      if (result !== false) return result;
-      throw new Error(`still false: ${check}`);
-    } catch (error) {
-      if (Date.now() > deadline) throw error;
-    }
-    await sleep(50);
-  }
 }
 
 /** Calls `action` with a context whose pages are checked for errors and closed afterwards. */

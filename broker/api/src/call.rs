@@ -9,12 +9,15 @@ use leat_metadata::acl::{Operation, Resource};
 use leat_node::server::Server;
 
 use crate::services::Services;
+use crate::session::TokenIssuer;
 
 /// An authenticated request with its whole body.
 #[derive(Debug)]
 pub struct Request {
     pub services: Services,
     pub session: Session,
+    /// `None` unless a password or an OAuth token has authenticated the request.
+    pub token_issuer: Option<Arc<dyn TokenIssuer>>,
     /// The decoded parameters of the path.
     pub path: Vec<(String, String)>,
     /// The query string, still encoded.
@@ -29,6 +32,7 @@ pub struct Request {
 pub(crate) struct Call {
     pub(crate) services: Services,
     pub(crate) session: Session,
+    pub(crate) token_issuer: Option<Arc<dyn TokenIssuer>>,
     pub(crate) headers: Vec<(String, String)>,
 }
 

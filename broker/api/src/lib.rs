@@ -28,6 +28,7 @@ mod topics;
 pub use self::call::Request;
 pub use self::error::Error;
 pub use self::operation::{Body, Method, Operation, Response};
+pub use self::session::{SessionToken, TokenIssuer};
 
 /// Every operation, in the order of the OpenAPI document.
 pub fn operations() -> Vec<Operation> {

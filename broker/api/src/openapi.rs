@@ -37,13 +37,14 @@ fn document() -> Value {
     json!({
         "openapi": "3.1.0",
         "info": { "title": "Leat HTTP API", "version": env!("CARGO_PKG_VERSION") },
-        "security": [{}, { "password": [] }, { "token": [] }],
+        "security": [{}, { "password": [] }, { "token": [] }, { "session": [] }],
         "paths": paths,
         "components": {
             "schemas": schemas,
             "securitySchemes": {
                 "password": { "type": "http", "scheme": "basic" },
                 "token": { "type": "http", "scheme": "bearer" },
+                "session": { "type": "http", "scheme": "session", "description": "A token from POST /v1/session" },
             },
         },
     })

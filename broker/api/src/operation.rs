@@ -149,17 +149,18 @@ impl Operation {
         O: Output,
         F: Future<Output = Result<O, Error>> + 'static,
     {
-        let handler: Handler = Arc::new(move |Request { services, session, path, query, headers, body }| {
-            Box::pin(async move {
-                let call = Call { services, session, headers };
-                let query = join_parameters(&path, &query);
-                let deserializer = serde_urlencoded::Deserializer::new(form_urlencoded::parse(query.as_bytes()));
-                let parameters = serde_path_to_error::deserialize(deserializer)
-                    .map_err(|error| Error::invalid(format!("invalid parameter: {error}")))?;
-                let input = I::parse(&call, body)?;
-                handler(call, parameters, input).await?.into_response()
-            })
-        });
+        let handler: Handler =
+            Arc::new(move |Request { services, session, token_issuer, path, query, headers, body }| {
+                Box::pin(async move {
+                    let call = Call { services, session, token_issuer, headers };
+                    let query = join_parameters(&path, &query);
+                    let deserializer = serde_urlencoded::Deserializer::new(form_urlencoded::parse(query.as_bytes()));
+                    let parameters = serde_path_to_error::deserialize(deserializer)
+                        .map_err(|error| Error::invalid(format!("invalid parameter: {error}")))?;
+                    let input = I::parse(&call, body)?;
+                    handler(call, parameters, input).await?.into_response()
+                })
+            });
         Operation {
             method,
             path,

@@ -10,10 +10,12 @@ use axum::routing::{MethodFilter, on};
 use futures_util::stream;
 use hyper::StatusCode;
 use hyper::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
-use leat_api::{Method, Operation};
+use leat_api::{Method, Operation, TokenIssuer};
 
+use crate::authentication::login_credentials;
 use crate::endpoint::{ApiRequest, ApiResult, Context, Endpoint};
 use crate::error::{ApiError, response};
+use crate::session_token::{Issuer, TokenKey};
 
 pub(crate) fn routes() -> Router<Arc<Context>> {
     leat_api::operations().into_iter().fold(Router::new(), |router, operation| {
@@ -28,7 +30,7 @@ pub(crate) fn routes() -> Router<Arc<Context>> {
     })
 }
 
-pub(crate) async fn handle(operation: Arc<Operation>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn handle(operation: Arc<Operation>, token_key: Arc<TokenKey>, request: ApiRequest) -> ApiResult {
     let ApiRequest { services, session, mut parts, body } = request;
     let path = RawPathParams::from_request_parts(&mut parts, &()).await;
     let path = path.map_err(|rejection| ApiError::new(StatusCode::BAD_REQUEST, rejection.body_text()))?;
@@ -37,7 +39,10 @@ pub(crate) async fn handle(operation: Arc<Operation>, request: ApiRequest) -> Ap
     let headers =
         headers.filter_map(|(name, value)| Some((name.to_string(), value.to_str().ok()?.to_owned()))).collect();
     let query = parts.uri.query().unwrap_or_default().to_owned();
-    let result = operation.call(leat_api::Request { services, session, path, query, headers, body }).await;
+    let token_issuer = login_credentials(&services.server, &parts.headers)
+        .map(|credentials| Arc::new(Issuer::new(token_key, credentials.clone())) as Arc<dyn TokenIssuer>);
+    let result =
+        operation.call(leat_api::Request { services, session, token_issuer, path, query, headers, body }).await;
     let leat_api::Response { status, content_type, body } =
         result.map_err(|error| ApiError::with_code(error.code, error.message))?;
     let body = match body {

@@ -21,6 +21,8 @@ use zeroize::Zeroizing;
 use super::connection::Connection;
 use super::error::ApiError;
 use super::https::client_auth;
+use super::session_token::TokenKey;
+use leat_node::clock::now_ms;
 use leat_node::listeners::{ClientListener, SaslMechanism};
 use leat_node::server::Server;
 
@@ -42,12 +44,13 @@ pub(super) struct Peer {
 pub(super) async fn authenticate(
     server: &Arc<Server>,
     passwords: &PasswordCache,
+    token_key: &TokenKey,
     connection: &Connection,
     headers: &HeaderMap,
 ) -> Result<Session, ApiError> {
     let peer = &connection.peer;
     let anonymous = Session::anonymous(peer.host);
-    let uses_sasl = server.listeners.iter().any(|listener| listener.protocol.has_login());
+    let uses_sasl = uses_sasl(server);
     let is_required = uses_sasl || server.listeners.iter().any(|it| client_auth(it) == ClientAuth::Required);
     // Without SASL, the header is meant for a proxy.
     let header = headers.get(AUTHORIZATION).filter(|_| uses_sasl);
@@ -59,6 +62,12 @@ pub(super) async fn authenticate(
         return Err(ApiError::new(StatusCode::FORBIDDEN, reason));
     }
     let listeners = EligibleListeners::new(server, peer);
+    let unauthorized = |reason: &str| {
+        ApiError::new(StatusCode::UNAUTHORIZED, reason).with_header(WWW_AUTHENTICATE, listeners.challenge(headers))
+    };
+    let sealed = header.and_then(session_token).map(|token| token_key.open(token, now_ms()));
+    let sealed = sealed.transpose().map_err(|error| unauthorized(&error.to_string()))?;
+    let header = sealed.as_ref().or(header);
     let result = if let Some(token) = header.and_then(bearer_token) {
         listeners.verify_bearer_token(token).await
     } else if let Some(credentials) = header.and_then(basic_credentials) {
@@ -83,6 +92,17 @@ pub(super) async fn authenticate(
             Err(unauthorized("invalid user, password, token or certificate; the broker's log has the reason"))
         }
     }
+}
+
+/// The header of an authenticated request, if it holds a password or an OAuth token. These take
+/// precedence in [`authenticate`], so they have been verified.
+pub(super) fn login_credentials<'a>(server: &Server, headers: &'a HeaderMap) -> Option<&'a HeaderValue> {
+    let header = headers.get(AUTHORIZATION).filter(|_| uses_sasl(server))?;
+    (bearer_token(header).is_some() || basic_credentials(header).is_some()).then_some(header)
+}
+
+fn uses_sasl(server: &Server) -> bool {
+    server.listeners.iter().any(|listener| listener.protocol.has_login())
 }
 
 /// Audits one authentication per connection and principal, as for a Kafka connection.
@@ -114,6 +134,22 @@ impl<'a> EligibleListeners<'a> {
 
     fn with_mechanism(&self, matches: fn(&SaslMechanism) -> bool) -> Vec<Authenticator<'a>> {
         self.0.iter().copied().filter(move |it| it.listener.mechanisms.iter().any(matches)).collect()
+    }
+
+    /// The `WWW-Authenticate` header. A browser responds to `Basic` with a prompt of its own, so a
+    /// script that sends `X-Requested-With` gets another scheme, with the accepted credentials.
+    fn challenge(&self, headers: &HeaderMap) -> HeaderValue {
+        if !headers.contains_key("x-requested-with") {
+            return HeaderValue::from_static("Basic realm=\"leat\", charset=\"UTF-8\"");
+        }
+        let accepts_password = !self.with_mechanism(|it| *it != SaslMechanism::OAuthBearer).is_empty();
+        let accepts_token = !self.with_mechanism(|it| *it == SaslMechanism::OAuthBearer).is_empty();
+        HeaderValue::from_static(match (accepts_password, accepts_token) {
+            (true, true) => r#"Session realm="leat", credentials="password oauth""#,
+            (true, false) => r#"Session realm="leat", credentials="password""#,
+            (false, true) => r#"Session realm="leat", credentials="oauth""#,
+            (false, false) => r#"Session realm="leat", credentials="certificate""#,
+        })
     }
 
     async fn verify_bearer_token(&self, token: &str) -> Result<Session, Rejection> {
@@ -161,10 +197,17 @@ fn not_accepted(user: &str, credentials: &str) -> Rejection {
     )
 }
 
-/// Extracts the token from a `Bearer` header.
 fn bearer_token(header: &HeaderValue) -> Option<&str> {
-    let (scheme, bearer_token) = header.to_str().ok()?.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("Bearer").then(|| bearer_token.trim())
+    token_of_scheme(header, "Bearer")
+}
+
+fn session_token(header: &HeaderValue) -> Option<&str> {
+    token_of_scheme(header, "Session")
+}
+
+fn token_of_scheme<'a>(header: &'a HeaderValue, expected: &str) -> Option<&'a str> {
+    let (scheme, token) = header.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case(expected).then(|| token.trim())
 }
 
 /// Parses a `Basic` header: `NAME:PASSWORD` in Base64.
@@ -174,9 +217,4 @@ fn basic_credentials(header: &HeaderValue) -> Option<Credentials> {
     let (user, password) = str::from_utf8(&credentials).ok()?.split_once(':')?;
     let credentials = Credentials { user: user.to_owned(), password: Zeroizing::new(password.to_owned()) };
     scheme.eq_ignore_ascii_case("Basic").then_some(credentials)
-}
-
-fn unauthorized(reason: &str) -> ApiError {
-    let challenge = HeaderValue::from_static("Basic realm=\"leat\", charset=\"UTF-8\"");
-    ApiError::new(StatusCode::UNAUTHORIZED, reason).with_header(WWW_AUTHENTICATE, challenge)
 }

@@ -26,6 +26,7 @@ use crate::error::{ApiError, CONTENT_TYPE_JSON, CONTENT_TYPE_TEXT, response};
 use crate::limits::{self, REQUEST_TIMEOUT};
 use crate::origin::{self, Sensitivity};
 use crate::services::Services;
+use crate::session_token::TokenKey;
 use crate::worker::Worker;
 use crate::{api, body, console, health, registry, scrape, sql};
 
@@ -34,6 +35,7 @@ use crate::{api, body, console, health, registry, scrape, sql};
 pub(crate) struct Context {
     services: Services,
     passwords: PasswordCache,
+    token_key: Arc<TokenKey>,
     request_permits: Arc<Semaphore>,
     registry_request_permits: Arc<Semaphore>,
     api_request_permits: Arc<Semaphore>,
@@ -53,9 +55,12 @@ impl Context {
         connections_max: usize,
         threads: &mut Vec<JoinHandle<()>>,
     ) -> io::Result<Context> {
+        let token_key =
+            TokenKey::new(services.server.config().leat_peer_secret.as_deref(), &services.server.cluster_id)?;
         Ok(Context {
             services,
             passwords: PasswordCache::default(),
+            token_key: Arc::new(token_key),
             request_permits: Arc::new(Semaphore::new(limits::requests_max(connections_max))),
             registry_request_permits: Arc::new(Semaphore::new(limits::registry_requests_max(connections_max))),
             api_request_permits: Arc::new(Semaphore::new(limits::api_requests_max(connections_max))),
@@ -176,8 +181,8 @@ impl Endpoint {
             Endpoint::Sql => (&context.sql, Arc::new(|request| Box::pin(async { sql::handle(request) }))),
             Endpoint::Registry(handler) => (&context.registry, handler.clone()),
             Endpoint::Api(operation) => {
-                let operation = operation.clone();
-                (&context.api, Arc::new(move |request| Box::pin(api::handle(operation.clone(), request))))
+                let (operation, key) = (operation.clone(), context.token_key.clone());
+                (&context.api, Arc::new(move |request| Box::pin(api::handle(operation.clone(), key.clone(), request))))
             }
         };
         // Until it is admitted, a request holds no permit and its connection can be evicted. So
@@ -232,7 +237,7 @@ impl Endpoint {
             return Err(unavailable("the broker is starting; try again"));
         }
         charge_connection(server, connection)?;
-        let session = authenticate(server, &context.passwords, connection, &parts.headers).await?;
+        let session = authenticate(server, &context.passwords, &context.token_key, connection, &parts.headers).await?;
         if is_registry {
             // Here, so that a throttled client holds no permit.
             Meter::new(server.clone(), session.caller().clone()).wait_for_time().await;

@@ -29,6 +29,7 @@ mod origin;
 mod registry;
 mod routes;
 mod scrape;
+mod session_token;
 mod sql;
 mod worker;
 

@@ -5,9 +5,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { chromium } from "playwright-core";
-
-/** How long a test waits for a condition. */
-export const TIMEOUT_MS = Number(process.env.CONSOLE_TIMEOUT_MS ?? 45_000);
+import { eventually, TIMEOUT_MS } from "./eventually.js";
 
 const VIEWPORT = { width: 1440, height: 900 };
 const CONSOLE = fileURLToPath(new URL("../..", import.meta.url));
@@ -54,8 +52,9 @@ export class Pages {
   /** Opens the console at `hash` in a new profile, logged in as `user` unless that is null. */
   async open(hash = "#/", { user = "admin", node = 1 } = {}) {
     const options = { viewport: VIEWPORT, locale: "en-US", timezoneId: "UTC" };
-    const extraHTTPHeaders = this.#cluster.authorization(user);
-    const context = await (await browser()).newContext({ ...options, extraHTTPHeaders });
+    const origin = `http://${this.#cluster.nodes[node - 1].http}`;
+    const storageState = await this.#loggedIn(origin, user, node);
+    const context = await (await browser()).newContext({ ...options, storageState });
     context.setDefaultTimeout(TIMEOUT_MS);
     await context.grantPermissions(["clipboard-read", "clipboard-write"]);
     if (process.env.CONSOLE_FROM_DISK) await serveFromDisk(context);
@@ -71,8 +70,17 @@ export class Pages {
     });
     const page = await context.newPage();
     this.#pages.push(page);
-    await page.goto(`http://${this.#cluster.nodes[node - 1].http}/ui/${hash}`);
+    await page.goto(`${origin}/ui/${hash}`);
     return page;
+  }
+
+  /** The storage of a browser after a login. */
+  async #loggedIn(origin, user, node) {
+    if (!this.#cluster.secured || user === null) return undefined;
+    // A new user may not have reached this broker yet.
+    const { token } = await eventually(() => this.#cluster.api("POST", "/v1/session", undefined, { user, node }));
+    const localStorage = [{ name: "leat.session:/ui/", value: JSON.stringify(token) }];
+    return { cookies: [], origins: [{ origin, localStorage }] };
   }
 
   assertNoErrors() {

@@ -3,6 +3,9 @@
 import { parseJson, printJson } from "./json.js";
 
 export class ApiError extends Error {
+  /** The `WWW-Authenticate` header of a 401. */
+  challenge = "";
+
   /**
    * @param {number} status The HTTP status, or 0 if the broker cannot be reached.
    * @param {string} message
@@ -93,6 +96,7 @@ async function request(method, target, { query = {}, body, headers, signal } = {
   if (/\/\.\.?(\/|$)/.test(target)) throw new ApiError(400, 'A browser cannot address the names "." and "..".');
   const isRaw = body === undefined || typeof body === "string" || body instanceof Blob;
   const sent = authorization;
+  // With this header, a 401 does not make the browser prompt for a password.
   const all = new Headers({ "X-Requested-With": "leat-console" });
   if (sent) all.set("Authorization", sent);
   if (!isRaw) all.set("Content-Type", "application/json");
@@ -106,6 +110,7 @@ async function request(method, target, { query = {}, body, headers, signal } = {
   connection.dispatchEvent(new Event("reachable"));
   if (response.ok) return response;
   const error = await responseError(response);
+  error.challenge = response.headers.get("WWW-Authenticate") ?? "";
   if (response.status === 401 && sent === authorization) connection.dispatchEvent(new Event("unauthorized"));
   throw error;
 }

@@ -7,19 +7,27 @@ import { h, replace } from "../lib/dom.js";
 import { currentLocation, matchPath } from "../lib/router.js";
 import { routes } from "../routes.js";
 
-/** @param {HTMLElement} main */
-export function showPages(main) {
+/**
+ * @param {HTMLElement} main
+ * @param {AbortSignal} signal Ends the current page, and shows no further one.
+ */
+export function showPages(main, signal) {
   let current = new AbortController();
   const show = () => {
     current.abort();
     current = new AbortController();
     showPage(main, current.signal);
   };
-  addEventListener("hashchange", () => {
-    show();
-    scrollTo(0, 0);
-    main.focus({ preventScroll: true });
-  });
+  addEventListener(
+    "hashchange",
+    () => {
+      show();
+      scrollTo(0, 0);
+      main.focus({ preventScroll: true });
+    },
+    { signal },
+  );
+  signal.addEventListener("abort", () => current.abort());
   // Leaving a page cancels its requests, which is no failure.
   addEventListener("unhandledrejection", (event) => isAbort(event.reason) && event.preventDefault());
   show();

@@ -1,8 +1,9 @@
 // The navigation, and which cluster and user the console shows.
 
+import { button } from "../components/button.js";
 import { icon } from "../components/icon.js";
 import { h } from "../lib/dom.js";
-import { session } from "../lib/session.js";
+import { can, hasToken, logOut, session } from "../lib/session.js";
 import { themeSwitch } from "./theme.js";
 
 /** @type {[label: string, href: string, icon: import("../components/icon.js").IconName][]} */
@@ -18,7 +19,11 @@ const ENTRIES = [
 ];
 
 export function sidebar() {
-  const links = ENTRIES.map(([label, href, name]) => h("a", { href }, icon(name), label));
+  const seesSecurity = can("describe") || can("describe_configs");
+  const entries = ENTRIES.filter(([label]) => label !== "Security" || seesSecurity);
+  const logout =
+    hasToken() && button("Log out", { icon: "logout", iconOnly: true, small: true, kind: "ghost", onClick: logOut });
+  const links = entries.map(([label, href, name]) => h("a", { href }, icon(name), label));
   const user = session.principal === "User:ANONYMOUS" ? "Anonymous" : session.principal.replace(/^User:/, "");
   return h(
     "aside",
@@ -34,7 +39,13 @@ export function sidebar() {
         icon("server"),
         h("div", null, h("strong", null, `Broker ${session.node_id}`), h("small", null, session.cluster_id)),
       ),
-      h("div", { class: "identity", title: session.principal }, icon("user"), h("div", null, h("strong", null, user))),
+      h(
+        "div",
+        { class: "identity", title: session.principal },
+        icon("user"),
+        h("div", null, h("strong", null, user)),
+        logout,
+      ),
       h("div", { class: "row spread" }, themeSwitch(), h("small", { class: "muted" }, `v${session.version}`)),
     ),
   );
