@@ -50,6 +50,16 @@ doc:
 write-docs:
     LEAT_WRITE_DOCS=1 cargo test --workspace --lib --test messages --test cli -- docs_ document:: pages::
 
+# Test the HTTP API against its OpenAPI document; `just openapi --seed 2 --examples 500` runs longer
+[group('check')]
+openapi *ARGS: _release
+    {{ tools }} openapi "$@"
+
+# Lint the web console, and test it in headless Chromium; `just console topics` runs one file
+[group('check')]
+console *ARGS: _release
+    {{ tools }} console "$@"
+
 # Check the public crates against the APIs of all releases
 [group('check')]
 semver:

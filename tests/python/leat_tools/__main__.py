@@ -23,6 +23,8 @@ SUBCOMMANDS = {
     "engines": ("engines.runner", "compare SQL results with those of Flink SQL and Kafka Streams"),
     "expressions": ("engines.expressions", "evaluate the SQL expression cases with Flink SQL"),
     "python-page": ("python_page", "run the code of docs/python.md"),
+    "openapi": ("openapi.runner", "test the HTTP API against its OpenAPI document with schemathesis"),
+    "console": ("console", "lint the web console, and test it in headless Chromium"),
     "sim": ("simulation", "trace one simulation seed, or search for a failing one"),
     "release": ("releases", "archive the data of a release, or test an upgrade from it"),
     "semver": ("semver", "check the public crates against the APIs of all releases"),

@@ -27,10 +27,12 @@ def millis(value):
 class BrokerClient:
     """Starts a broker in a temporary directory. Sends statements over HTTP, and records through `leat`."""
 
-    def __init__(self) -> None:
+    def __init__(self, settings: dict[str, object] | None = None, port: int = 0) -> None:
         self.directory = tempfile.TemporaryDirectory(prefix="leat-sql-")
-        settings = {"leat.pipeline.flush.rows": 20}
-        self.broker = Leat(Path(self.directory.name, "data"), http=ANY_PORT, settings=settings, log_level="warn").wait_ready()
+        settings = {"leat.pipeline.flush.rows": 20, **(settings or {})}
+        listen, http_listen = (f"127.0.0.1:{port}", f"127.0.0.1:{port + 1}") if port else (ANY_PORT, ANY_PORT)
+        data_dir = Path(self.directory.name, "data")
+        self.broker = Leat(data_dir, listen=listen, http=http_listen, settings=settings, log_level="warn").wait_ready()
         self.bootstrap = self.broker.bootstrap
         self.http = http.client.HTTPConnection(self.broker.http, timeout=60)
 

@@ -1,0 +1,1 @@
+"""Tests the HTTP API against its own OpenAPI document with schemathesis."""
