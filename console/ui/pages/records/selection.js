@@ -1,0 +1,62 @@
+// Which records the browser shows, and how the URL's query stores that.
+
+import { currentLocation } from "../../lib/router.js";
+
+/** @typedef {"newest" | "oldest" | "offset" | "time" | "live"} Mode */
+/**
+ * @typedef {object} Selection
+ * @property {Mode} mode
+ * @property {number | null} partition Null selects all.
+ * @property {number} offset The start in mode "offset".
+ * @property {number} time The start in mode "time", in epoch milliseconds.
+ * @property {string} where A SQL condition, or "".
+ */
+
+const HOUR_MS = 3_600_000;
+
+/**
+ * @param {URLSearchParams} query
+ * @returns {Selection}
+ */
+export function readSelection(query) {
+  const [partition, offset, time] = ["partition", "offset", "time"].map((name) => {
+    const text = query.get(name) ?? "";
+    return /^\d{1,15}$/.test(text) ? Number(text) : null;
+  });
+  const from = query.get("from");
+  const implied = offset !== null ? "offset" : time !== null ? "time" : "newest";
+  return {
+    mode: from === "oldest" || from === "live" ? from : implied,
+    partition,
+    offset: offset ?? 0,
+    time: time ?? Math.floor(Date.now() / 1000) * 1000 - HOUR_MS,
+    where: query.get("where")?.trim() ?? "",
+  };
+}
+
+/**
+ * @param {Selection} selection
+ * @returns {Record<string, string | number | null>}
+ */
+export function selectionParameters({ mode, partition, offset, time, where }) {
+  return {
+    from: mode === "oldest" || mode === "live" ? mode : null,
+    partition,
+    offset: mode === "offset" ? offset : null,
+    time: mode === "time" ? time : null,
+    where: where || null,
+  };
+}
+
+/**
+ * Updates the page's query and the URL, without adding to the history.
+ * @param {URLSearchParams} query
+ * @param {Selection} selection
+ */
+export function writeSelection(query, selection) {
+  for (const [name, value] of Object.entries(selectionParameters(selection))) {
+    if (value === null) query.delete(name);
+    else query.set(name, String(value));
+  }
+  history.replaceState(null, "", `#${currentLocation().path}${query.size > 0 ? `?${query}` : ""}`);
+}
