@@ -11,35 +11,50 @@ import { byTime } from "./record.js";
  *   After a failure, the next call returns the same page.
  */
 /**
- * A partition's unread offsets, and the records that precede them in reading order. `span` is the number of
- * offsets to read next: it grows over the gaps that compaction and aborted transactions leave.
- * @typedef {import("./client.js").Range & {buffer: TopicRecord[], span: number}} Reader
+ * A partition's unread offsets, and the records that precede them in reading order. `limit` is the number of
+ * records to read next, and `span` that of offsets, which grows over the gaps that compaction leaves.
+ * @typedef {import("./client.js").Range & {buffer: TopicRecord[], limit: number, span: number}} Reader
  */
 
 /**
- * Reads more records of each reader, at most `limit` of each.
+ * Reads more records of each reader.
  * @param {string} topic
  * @param {Reader[]} readers
- * @param {{isBackward: boolean, limit: number, signal: AbortSignal}} options
+ * @param {{isBackward: boolean, signal: AbortSignal}} options
  */
-async function fill(topic, readers, { isBackward, limit, signal }) {
-  const ranges = readers.map(({ partition, from, until, span }) => {
+async function fill(topic, readers, { isBackward, signal }) {
+  const ranges = readers.map(({ partition, from, until, limit, span }) => {
     const size = Math.min(Math.max(span, limit), until - from);
     return isBackward ? { partition, from: until - size, until } : { partition, from, until: from + size };
   });
-  const found = new Map(ranges.map(({ partition }) => [partition, /** @type {TopicRecord[]} */ ([])]));
+  const reads = readers.map(({ limit }) => ({ limit, records: /** @type {TopicRecord[]} */ ([]) }));
+  const byPartition = new Map(ranges.map(({ partition }, index) => [partition, reads[index]]));
   for await (const record of readRanges(topic, ranges, signal)) {
-    const records = found.get(record.partition) ?? [];
+    const { records, limit } = byPartition.get(record.partition) ?? { records: [record], limit: 0 };
     if (records.push(record) > limit) records.splice(isBackward ? 0 : limit, 1);
   }
   for (const [index, reader] of readers.entries()) {
-    const [range, records] = [ranges[index], found.get(reader.partition) ?? []];
+    const [range, { records, limit }] = [ranges[index], reads[index]];
     const isFull = records.length === limit;
     if (isBackward) reader.until = isFull ? records[0].offset : range.from;
     else reader.from = isFull ? records[limit - 1].offset + 1 : range.until;
     reader.span = Math.ceil((range.until - range.from) * (isFull ? 0.5 : 2));
-    reader.buffer = isBackward ? records.reverse() : records;
+    reader.buffer.push(...(isBackward ? records.reverse() : records));
   }
+}
+
+/**
+ * Returns the readers whose buffers are low, so that one request serves them all. Each starts with an equal
+ * share of a page, which doubles whenever it has not been enough.
+ * @param {Reader[]} readers
+ * @param {number} count
+ */
+function dueReaders(readers, count) {
+  const share = Math.ceil(count / readers.length) + 1;
+  for (const reader of readers) {
+    reader.limit = Math.max(share, Math.min(reader.limit * (reader.buffer.length === 0 ? 2 : 1), count));
+  }
+  return readers.filter(({ from, until, buffer, limit }) => from < until && buffer.length < limit / 2);
 }
 
 /**
@@ -57,14 +72,18 @@ export function offsetPager(topic, selection) {
 
   /** @type {Pager["next"]} */
   async function next(count, signal) {
-    readers ??= (await selectedRanges(topic, selection, signal)).map((range) => ({ ...range, buffer: [], span: 0 }));
+    readers ??= (await selectedRanges(topic, selection, signal)).map((range) => ({
+      ...range,
+      buffer: [],
+      limit: 0,
+      span: 0,
+    }));
     // One record beyond the page shows whether there is another page.
     while (page.length <= count) {
       readers = readers.filter(({ from, until, buffer }) => from < until || buffer.length > 0);
       if (readers.length === 0) break;
-      const empty = readers.filter(({ buffer }) => buffer.length === 0);
-      if (empty.length > 0) {
-        await fill(topic, empty, { isBackward, limit: Math.ceil((count + 1) / empty.length) + 1, signal });
+      if (readers.some(({ buffer }) => buffer.length === 0)) {
+        await fill(topic, dueReaders(readers, count + 1), { isBackward, signal });
         continue;
       }
       const first = readers.reduce((a, b) => (sign * byTime(a.buffer[0], b.buffer[0]) <= 0 ? a : b));
