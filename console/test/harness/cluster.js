@@ -11,6 +11,8 @@ import { fileURLToPath } from "node:url";
 const BINARY = resolve(process.env.LEAT_BIN ?? fileURLToPath(new URL("../../../target/debug/leat", import.meta.url)));
 const ENVIRONMENT = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("LEAT_")));
 const TIMEOUT_MS = 90_000;
+/** The client, peer and HTTP ports of three brokers. */
+const PORT_OFFSETS = [0, 1, 2, 100, 101, 102, 200, 201, 202];
 
 function run(args, input) {
   return new Promise((resolve, reject) => {
@@ -28,12 +30,11 @@ function isFree(port) {
   });
 }
 
-/** Finds the client, peer and HTTP ports of three brokers, below the range of ephemeral ports. */
-async function freeBasePort() {
+/** Finds a port that is free at each of `offsets`, below the range of ephemeral ports. */
+export async function freePort(offsets = [0]) {
   const first = Number(process.env.CONSOLE_PORT ?? 10_000 + Math.floor(Math.random() * 20_000));
   for (let base = first; base < first + 90; base += 3) {
-    const ports = [0, 100, 200].flatMap((offset) => [0, 1, 2].map((node) => base + offset + node));
-    if ((await Promise.all(ports.map(isFree))).every(Boolean)) return base;
+    if ((await Promise.all(offsets.map((offset) => isFree(base + offset)))).every(Boolean)) return base;
   }
   throw new Error(`no free ports from ${first}: set CONSOLE_PORT`);
 }
@@ -51,6 +52,7 @@ export class Cluster {
   /** By name. A secured cluster has `admin`, and `reader`, who may read topics and groups named `public*`. */
   passwords = {};
   directory = mkdtempSync(join(tmpdir(), "leat-console-"));
+  #stopped = new AbortController();
   #watchdog = startWatchdog(this.directory);
 
   static async start(kind) {
@@ -67,7 +69,7 @@ export class Cluster {
   async #start(kind) {
     this.kind = kind;
     this.secured = kind === "secured";
-    const options = ["--base-port", `${await freeBasePort()}`, "--json", ...(this.secured ? ["--secure"] : [])];
+    const options = ["--base-port", `${await freePort(PORT_OFFSETS)}`, "--json", ...(this.secured ? ["--secure"] : [])];
     const output = await this.control("up", ...options, "--set", "group.initial.rebalance.delay.ms=0");
     this.nodes = output.trim().split("\n").map(JSON.parse);
     this.url = `http://${this.nodes[0].http}`;
@@ -100,13 +102,13 @@ export class Cluster {
   /** Starts a long-running `leat ARGS`, such as a consumer. It is killed with the cluster at the latest. */
   spawn(args, { user = "admin" } = {}) {
     const options = { env: ENVIRONMENT, stdio: ["pipe", "pipe", "ignore"], signal: this.#stopped.signal };
-    const child = spawn(BINARY, [...args, ...this.#connection(user)], { ...options, killSignal: "SIGKILL" });
+    // The kernel ends it if this process is killed.
+    const command = ["--pdeathsig", "KILL", BINARY, ...args, ...this.#connection(user)];
+    const child = spawn("setpriv", command, { ...options, killSignal: "SIGKILL" });
     child.stdout.resume();
     child.stdin.on("error", () => {});
     return child.on("error", () => {});
   }
-
-  #stopped = new AbortController();
 
   /** Creates a user or changes the password. `acl` holds arguments of `leat acl add`. */
   async addUser(user, acl, password = `${user}-password`) {
