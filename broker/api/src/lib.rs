@@ -23,12 +23,14 @@ mod records;
 mod security;
 pub mod services;
 mod session;
+mod sql;
 mod topics;
 
 pub use self::call::Request;
 pub use self::error::Error;
 pub use self::operation::{Body, Method, Operation, Response};
 pub use self::session::{SessionToken, TokenIssuer};
+pub use self::sql::SqlRequest;
 
 /// Every operation, in the order of the OpenAPI document.
 pub fn operations() -> Vec<Operation> {

@@ -24,6 +24,7 @@ fn document() -> Value {
         let method = format!("{:?}", operation.method).to_lowercase();
         paths[operation.path][method] = describe(&operation, &mut generator);
     }
+    paths["/v1/sql"]["post"] = with_errors(crate::sql::describe(&mut generator));
     let mut schemas = generator.take_definitions(true);
     let error = json!({
         "type": "object",
@@ -58,13 +59,17 @@ fn describe(operation: &Operation, generator: &mut SchemaGenerator) -> Value {
         "parameters": parameters(operation, generator),
         "responses": (operation.describe_output)(generator),
     });
+    if let Some(body) = (operation.describe_input)(generator) {
+        description["requestBody"] = body;
+    }
+    with_errors(description)
+}
+
+fn with_errors(mut description: Value) -> Value {
     description["responses"]["default"] = json!({
         "description": "An error",
         "content": { JSON: { "schema": { "$ref": "#/components/schemas/Error" } } },
     });
-    if let Some(body) = (operation.describe_input)(generator) {
-        description["requestBody"] = body;
-    }
     description
 }
 

@@ -1,9 +1,8 @@
 //! `/v1/sql`: accepts SQL statements and streams back events, one line of JSON each.
 //!
-//! The body is plain SQL, or `{"sql": ..., "settings": {...}, "until_end": ...}` as
-//! `application/json`. The response is `application/x-ndjson`, or server-sent events if the client
-//! requests them. Its status means only that the request was readable; the outcome of the
-//! statements is in the events.
+//! The body is plain SQL, or a [`SqlRequest`] as `application/json`. The response is
+//! `application/x-ndjson`, or server-sent events if the client requests them. Its status means only
+//! that the request was readable; the outcome of the statements is in the events.
 
 use std::convert::Infallible;
 
@@ -12,10 +11,9 @@ use axum::response::Response;
 use futures_util::{StreamExt as _, stream};
 use hyper::StatusCode;
 use hyper::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use leat_api::SqlRequest;
 use leat_authorizer::can_use_sql;
-use leat_config::Overrides;
 use leat_sql::{self as sql, BUFFERED_EVENTS_MAX, Event, Script};
-use serde::Deserialize;
 use tokio::sync::mpsc;
 use tokio::task::spawn_local;
 
@@ -29,16 +27,6 @@ enum BodyError {
     Json { error: serde_json::Error },
     #[error("the body is not UTF-8")]
     NotUtf8,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct SqlRequest {
-    sql: String,
-    #[serde(default)]
-    settings: Overrides,
-    #[serde(default)]
-    until_end: bool,
 }
 
 pub(super) fn handle(ApiRequest { services, session, parts, body }: ApiRequest) -> ApiResult {
@@ -63,8 +51,9 @@ pub(super) fn handle(ApiRequest { services, session, parts, body }: ApiRequest) 
 
 fn parse_body(body: &[u8], is_json: bool) -> Result<Script, BodyError> {
     if is_json {
-        let request: SqlRequest = serde_json::from_slice(body).map_err(|error| BodyError::Json { error })?;
-        return Ok(Script { text: request.sql, settings: request.settings, until_end: request.until_end });
+        let SqlRequest { sql, settings, until_end, read_only } =
+            serde_json::from_slice(body).map_err(|error| BodyError::Json { error })?;
+        return Ok(Script { text: sql, settings, until_end, read_only });
     }
     let text = std::str::from_utf8(body).map_err(|_| BodyError::NotUtf8)?;
     Ok(Script { text: text.to_owned(), ..Script::default() })

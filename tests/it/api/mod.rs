@@ -6,6 +6,7 @@ mod groups;
 mod pipelines;
 mod records;
 mod security;
+mod sql;
 mod topics;
 
 pub(crate) use self::client::Api;

@@ -35,6 +35,10 @@ impl Failure {
         Failure { message: format!("{}. {hint}", self.message), text: format!("{}\n{hint}", self.text), ..self }
     }
 
+    pub(crate) fn with_kind(self, kind: ErrorKind) -> Failure {
+        Failure { kind, ..self }
+    }
+
     /// The category of the failure, which determines the status code that the client receives.
     pub fn kind(&self) -> ErrorKind {
         self.kind

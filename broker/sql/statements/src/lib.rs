@@ -20,6 +20,7 @@ mod print;
 mod progress;
 mod pull;
 mod query;
+mod read_only;
 mod read_your_writes;
 mod rejections;
 mod replace;
@@ -73,6 +74,8 @@ pub struct Script {
     pub settings: Overrides,
     /// If set, queries read to the current end of the log, close all windows, and finish.
     pub until_end: bool,
+    /// If set, no statement runs unless all of them only read.
+    pub read_only: bool,
 }
 
 /// An event sent to the client, in order. A setting whose value is `None` is removed.
@@ -199,6 +202,9 @@ async fn execute_statements(
     let text = sql::expand(&script.text, &settings)?;
     let parsed = sql::parse_with(&text, pipelines.catalog(&server.image()).definitions.types())
         .map_err(|error| infer::suggest_quotes(&authorizer, &text, error))?;
+    if script.read_only {
+        read_only::check(&parsed)?;
+    }
     for (index, statement) in parsed.iter().enumerate() {
         out.meter.wait_for_time().await;
         let visible_catalog = || authorizer.filter_catalog(pipelines.catalog(&server.image()));
@@ -246,7 +252,7 @@ async fn execute_statements(
             boxed(infer::report_absent_columns(cx, &catalog, &undeclared, &action)).await?;
         }
         let authorized = catalog.clone();
-        if boxed(views::materialize_for(pipelines, &catalog, &action)).await? {
+        if boxed(views::materialize_for(pipelines, &catalog, &action, script.read_only)).await? {
             catalog = visible_catalog();
         }
         if let Action::Set { name, value } = action {

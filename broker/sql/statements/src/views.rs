@@ -51,11 +51,12 @@ pub(super) fn continues_state(catalog: &Catalog, statement: &sql::Statement, nam
 }
 
 /// Creates the pipelines of the views whose pipeline or topic a statement needs. Returns whether
-/// there were any.
+/// there were any. A read-only request fails instead.
 pub(super) async fn materialize_for(
     pipelines: &Pipelines,
     catalog: &Catalog,
     action: &Action,
+    read_only: bool,
 ) -> Result<bool, Failure> {
     let image = pipelines.server.image();
     let pipeline = match action {
@@ -83,6 +84,13 @@ pub(super) async fn materialize_for(
         pipeline.filter(|entry| entry.statement.is_virtual_view()).map(|entry| entry.statement.name.as_str());
     let views: Vec<&str> =
         topics.into_iter().filter(|name| image.is_missing_view_topic(name)).chain(pipeline).collect();
+    if read_only && let Some(name) = views.first() {
+        let message = format!(
+            "the request is read-only, and this statement would start a pipeline for the view {name}: run it once \
+             without read_only"
+        );
+        return Err(Failure::new(ErrorKind::Denied, message));
+    }
     for name in &views {
         materialize(pipelines, name).await.map_err(|reason| {
             Failure::new(reason.kind(), format!("the view {name} cannot get its pipeline and topic: {reason}"))
