@@ -1,0 +1,65 @@
+//! The tasks of a pipeline, one for each stage and partition, with the reports of their brokers.
+
+use leat_metadata::Image;
+use leat_pipeline::graph::plan::StageKind;
+use leat_pipeline::operator::{OperatorId, Stage};
+use leat_pipeline::plan::{Body, PhysicalPlan, Source};
+use leat_sql_catalog::{CatalogEntry, StageTasks};
+use leat_sql_runtime::{StageReport, StageStatus};
+
+/// A stage with the reports of its tasks.
+pub(super) struct StageProgress<'a> {
+    pub(super) layout: StageTasks,
+    /// `None` for a stage that reads the pipeline's internal topic.
+    pub(super) source: Option<&'a Source>,
+    /// Whether it reads a source whose watermark an operator waits for.
+    pub(super) is_timed: bool,
+    /// By index in the stage; `None` for a task that no broker has reported.
+    pub(super) reports: Vec<Option<&'a StageReport>>,
+}
+
+impl StageProgress<'_> {
+    pub(super) fn is_source(&self) -> bool {
+        self.layout.stage != Stage::Merge
+    }
+
+    pub(super) fn statuses(&self) -> impl Iterator<Item = &StageStatus> {
+        self.reports.iter().flatten().map(|report| &report.status)
+    }
+
+    /// The sum over the reported tasks; `None` if there are none.
+    pub(super) fn sum(&self, count: impl Fn(&StageStatus) -> u64) -> Option<u64> {
+        self.statuses().map(count).reduce(u64::saturating_add)
+    }
+}
+
+/// The stages of a pipeline, sources first. `reports` must be sorted by id.
+pub(super) fn stages<'a>(entry: &'a CatalogEntry, image: &Image, reports: &'a [StageReport]) -> Vec<StageProgress<'a>> {
+    let mut sources = entry.plan.iter().flat_map(PhysicalPlan::sources);
+    let progress = |(index, layout): (usize, StageTasks)| {
+        let report = |partition| {
+            let id = OperatorId { pipeline: entry.statement.number, stage: layout.stage, partition };
+            let position = reports.binary_search_by_key(&id, |report| report.id).ok()?;
+            // The tasks of a pipeline that was just paused stop one by one.
+            reports.get(position).filter(|_| !entry.statement.paused)
+        };
+        let reports = layout.partitions.clone().map(report).collect();
+        let is_timed = entry.plan.as_ref().is_some_and(|plan| is_timed(plan, index));
+        StageProgress { source: sources.next(), is_timed, reports, layout }
+    };
+    entry.stages(image).into_iter().enumerate().map(progress).collect()
+}
+
+fn is_timed(plan: &PhysicalPlan, stage: usize) -> bool {
+    match plan {
+        PhysicalPlan::Linear(_) if stage > 0 => false,
+        PhysicalPlan::Linear(plan) => match &plan.body {
+            Body::Join(join) => join.watermark_delay_ms().is_some(),
+            body => body.output_watermark(0).is_some(),
+        },
+        PhysicalPlan::Graph(graph) => match graph.stages.get(stage) {
+            Some(StageKind::Source(scan)) => graph.is_watermark_awaited(*scan),
+            _ => false,
+        },
+    }
+}

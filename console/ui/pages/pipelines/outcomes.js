@@ -1,0 +1,57 @@
+// What became of the source records, as a bar whose late and rejected parts lead to those records.
+
+import { icon } from "../../components/icon.js";
+import { card } from "../../components/layout.js";
+import { h } from "../../lib/dom.js";
+import { formatCount, formatPercent } from "../../lib/format.js";
+import { href } from "../../lib/router.js";
+
+/** @type {{id: keyof import("./types.js").Outcomes, label: string, tone: string, title: string}[]} */
+const OUTCOMES = [
+  { id: "applied", label: "Applied", tone: "success", title: "Passed on to the next operators" },
+  {
+    id: "filtered",
+    label: "Filtered",
+    tone: "neutral",
+    title: "Dropped by WHERE, a null key or a gap between windows",
+  },
+  { id: "late", label: "Late", tone: "warning", title: "Arrived after all their windows had closed" },
+  { id: "rejected", label: "Rejected", tone: "danger", title: "Not decodable, in the future, or an expression failed" },
+];
+
+export function outcomeBar() {
+  // The links stay in place, so that a refresh cannot swallow a click.
+  const parts = OUTCOMES.map(({ id, label, tone, title }) => {
+    const [count, share] = [h("strong"), h("span", { class: "muted" })];
+    const segment = h("a", { class: tone, tabindex: -1, title: label });
+    const legend = h("a", { class: tone, title }, `${label} `, count, " ", share, icon("right"));
+    return { id, count, share, segment, legend };
+  });
+  const total = h("span");
+  const element = card(
+    { title: "Row outcomes", description: total },
+    h("div", { class: "outcome-bar", "aria-hidden": true }, ...parts.map((part) => part.segment)),
+    h("div", { class: "outcome-legend" }, ...parts.map((part) => part.legend)),
+  );
+  return {
+    /** @param {import("./types.js").Pipeline} pipeline */
+    update({ outcomes, late_topic, rejected_topic }) {
+      total.textContent = outcomes
+        ? `${formatCount(outcomes.rows)} rows = applied + filtered + late + rejected`
+        : "No task reports its counts.";
+      for (const { id, count, share, segment, legend } of parts) {
+        const fraction = outcomes && Number(outcomes.rows) > 0 ? Number(outcomes[id]) / Number(outcomes.rows) : 0;
+        const topic = id === "late" ? late_topic : id === "rejected" ? rejected_topic : null;
+        count.textContent = formatCount(outcomes?.[id]);
+        share.textContent = fraction > 0 ? formatPercent(fraction) : "";
+        segment.hidden = fraction === 0;
+        segment.style.flexGrow = `${fraction * 100}`;
+        for (const link of [segment, legend]) {
+          if (topic === null) link.removeAttribute("href");
+          else link.href = href(["topics", topic]);
+        }
+      }
+      return element;
+    },
+  };
+}
