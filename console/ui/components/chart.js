@@ -218,5 +218,6 @@ export function sparkline(values, { width = 96, height = 24, color = seriesColor
     y: (value) => height - 2 - (value / high) * (height - 4),
   };
   const paths = linePaths([...values.entries()], scales, true);
-  return svg("svg", { class: "sparkline", width, height, style: { color }, "aria-hidden": true }, paths);
+  const box = { width, height, viewBox: `0 0 ${width} ${height}`, preserveAspectRatio: "none" };
+  return svg("svg", { class: "sparkline", ...box, style: { color }, "aria-hidden": true }, paths);
 }

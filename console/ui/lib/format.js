@@ -36,7 +36,10 @@ export const formatBytes = formatter((bytes) => {
 });
 
 /** "1.23K/s" */
-export const formatRate = formatter((rate) => `${rate > 0 && rate < 0.01 ? "<0.01" : compact.format(rate)}/s`);
+export const formatRate = formatter((rate) => {
+  if (rate > 0 && rate < 0.01) return "<0.01/s";
+  return `${(Math.abs(rate) < 1 ? grouped : compact).format(rate)}/s`;
+});
 
 /** "1.18 MiB/s" */
 export const formatByteRate = formatter((rate) => `${formatBytes(rate)}/s`);
