@@ -10,7 +10,7 @@ const HIGHLIGHT_CHARS_MAX = 50_000;
 const SQL_KEYWORDS = `all alter and as asc between by case cast create cross delete desc describe distinct drop else emit
   end except exists explain false filter for from full group having if in inner insert intersect interval into is join
   left like limit materialized not null offset on or order outer over partition pause pipeline resume right select set
-  show start stream table then true union using values view watermark when where window with`;
+  show start stream table then true union using values view watermark when where window with changes final hopping size tumbling`;
 const PROTOBUF_KEYWORDS = "enum import map message oneof option optional package repeated required reserved syntax";
 
 const STRING = String.raw`"[^"\\\n]*(?:\\.[^"\\\n]*)*"?`;

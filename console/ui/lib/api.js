@@ -185,7 +185,7 @@ async function* stream(method, target, options) {
 }
 
 /** Unlike a timer, a message is not throttled in a hidden tab. */
-function nextTask() {
+export function nextTask() {
   return new Promise((resolve) => {
     const { port1, port2 } = new MessageChannel();
     port1.onmessage = () => resolve(port1.close());

@@ -17,7 +17,10 @@ import { ApiError, api } from "./api.js";
  * @property {string} [notice]
  * @property {{name: string, value: string | null}} [set]
  */
-/** @typedef {{settings?: Record<string, string>, until_end?: boolean, signal?: AbortSignal}} SqlOptions */
+/**
+ * @typedef {{settings?: Record<string, string>, until_end?: boolean, read_only?: boolean, signal?: AbortSignal}}
+ *   SqlOptions
+ */
 
 /** @type {Record<string, number>} */
 const STATUS = { invalid: 400, unauthenticated: 401, denied: 403, not_found: 404, already_exists: 409, conflict: 409 };

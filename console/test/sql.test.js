@@ -1,0 +1,217 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { Result, ROWS_MAX } from "../ui/pages/sql/result.js";
+import { hasSecret, indexOfPosition, isDestructive, splitStatements } from "../ui/pages/sql/syntax.js";
+import { eventually, screenshot, test, testWithBrokerDown, unitTest } from "./harness.js";
+
+const link = (page, query) => `#/${page}?${new URLSearchParams(query)}`;
+const editor = (page) => page.getByRole("textbox", { name: "SQL" });
+const declare = (name, columns) =>
+  `CREATE STREAM ${name} (${columns}) WITH (kafka_topic='${name}', value_format='JSON', partitions=3);`;
+
+async function run(page, script) {
+  await editor(page).fill(script);
+  await editor(page).press("Control+Enter");
+}
+
+function expectRows(page, expected) {
+  const cells = (rows) => rows.map((row) => [...row.cells].map((cell) => cell.textContent));
+  return eventually(async () => assert.deepEqual(await page.locator("tbody tr").evaluateAll(cells), expected));
+}
+
+async function exported(page, format) {
+  const [file] = await Promise.all([page.waitForEvent("download"), page.getByRole("button", { name: format }).click()]);
+  return [file.suggestedFilename(), readFileSync(await file.path(), "utf8")];
+}
+
+unitTest("finds destructive statements, secrets and error positions", () => {
+  const script = `SELECT 'it''s; DROP', "a;drop" /* ; DROP */ FROM t; -- ;DROP\n drop table t; Create or replace view v`;
+  assert.deepEqual(splitStatements(script).map(isDestructive), [false, true, true]);
+  assert.ok(hasSecret("WITH ('properties.sasl.jaas.config' = 'x')") && hasSecret("'url'='https://a:b@c'"));
+  assert.ok(!hasSecret("SELECT token FROM logins"));
+  assert.equal(indexOfPosition("a\n'😀' b", { line: 2, column: 5 }), 7);
+});
+
+unitTest("a changing result stays bounded and counts the rows that it dropped", () => {
+  const result = new Result([{ name: "n", type: "BIGINT" }], true);
+  result.isChangelog = true;
+  for (let n = 0; n < ROWS_MAX + 1; n++) result.add(`[${n}]`);
+  result.add("[5]");
+  result.trim();
+  assert.deepEqual([result.kept, result.total, result.isTruncated], [ROWS_MAX, ROWS_MAX + 2, true]);
+  for (const text of ["[0]", "[1]", "[5]"]) result.retract(text);
+  assert.deepEqual([result.rows().length, result.isTruncated], [ROWS_MAX - 1, false]);
+  assert.equal(result.rows().filter(({ text }) => text === "[5]").length, 1);
+});
+
+test("completes, runs, exports, marks an error and asks before a drop", async ({ cluster, open }) => {
+  const script = `${declare("sql_notes", "serial BIGINT, remark VARCHAR")}
+    INSERT INTO sql_notes VALUES (9223372036854775807, '=<img src=x>');`;
+  const page = await open(link("sql", { sql: script }));
+  await page.getByText(/Examples for|Nothing to query/).waitFor();
+  assert.equal(await editor(page).inputValue(), script);
+  assert.ok(!(await cluster.sql("SHOW STREAMS;")).flat().includes("sql_notes"), "a link must not run by itself");
+  await page.getByRole("button", { name: "Run", exact: true }).click();
+  await page.getByRole("searchbox").fill("sql_notes");
+  await page.locator("summary", { hasText: "sql_notes" }).click();
+  await page.getByRole("button", { name: /remark\s*STRING/ }).waitFor();
+
+  await editor(page).fill("SELECT * FROM ");
+  await editor(page).pressSequentially("sql_no");
+  await page.getByRole("option", { name: "sql_notes" }).waitFor();
+  await page.keyboard.press("Enter");
+  await page.keyboard.type(" ORDER BY rem");
+  await page.getByRole("option", { name: "remark" }).waitFor();
+  await screenshot(page, "sql-completion");
+  await page.keyboard.press("Tab");
+  assert.equal(await editor(page).inputValue(), "SELECT * FROM sql_notes ORDER BY remark");
+  await page.keyboard.press("Tab");
+  assert.equal(await page.locator(":focus").innerText(), "Run");
+  await page.keyboard.press("Enter");
+  await expectRows(page, [["9223372036854775807", "=<img src=x>"]]);
+  await page.getByText("Complete", { exact: true }).waitFor();
+  assert.deepEqual(await exported(page, "CSV"), [
+    "result.csv",
+    "serial,remark\r\n9223372036854775807,'=<img src=x>\r\n",
+  ]);
+  assert.equal((await exported(page, "NDJSON"))[1], '{"serial":9223372036854775807,"remark":"=<img src=x>"}\n');
+
+  await run(page, "SELECT remark FROM sql_notes; -- once");
+  await page.getByRole("button", { name: "Keep it live" }).click();
+  await page.getByText("1 row, newest first").waitFor();
+
+  await editor(page).fill("DROP STREAM sql_notes;\nSELECT 1; SELECT remarc FROM sql_notes;");
+  await editor(page).evaluate((input) => input.setSelectionRange(23, 100));
+  await page.getByRole("button", { name: "Run selection" }).click();
+  await page.getByRole("alert").getByText("there is no column 'remarc'").waitFor();
+  assert.equal(await page.locator("mark").innerText(), "remarc");
+  await expectRows(page, [["1"]]);
+  await screenshot(page, "sql-error");
+
+  await run(page, "SELECT 2 FROM sql_notes WHERE password = 'hunter2';");
+  await page.getByRole("alert").getByText("there is no column 'password'").waitFor();
+  await run(page, "DROP STREAM sql_notes;");
+  await page.getByRole("button", { name: "Cancel" }).click();
+  assert.deepEqual(await cluster.sql("SELECT COUNT(*) FROM sql_notes;"), [[1]]);
+  await editor(page).press("Control+Enter");
+  await page.getByRole("button", { name: "Run it" }).click();
+  await page.locator("summary", { hasText: /sql_notes\s*topic/ }).waitFor();
+
+  await page.reload();
+  await page.getByRole("tab", { name: "History" }).click();
+  await page.getByRole("button", { name: "ORDER BY remark" }).click();
+  assert.equal(await editor(page).inputValue(), "SELECT * FROM sql_notes ORDER BY remark");
+  assert.doesNotMatch(await page.evaluate(() => JSON.stringify(localStorage)), /hunter2/);
+});
+
+test("turns an example into a live chart and a dashboard", async ({ cluster, open }) => {
+  // A window in the future is open however long the test takes.
+  const time = (Math.floor(Date.now() / 10_000) + 60) * 10_000;
+  const insert = (values) => cluster.sql(`INSERT INTO sql_sales (shop, amount, ROWTIME) VALUES ${values};`);
+  await cluster.sql(declare("sql_sales", "shop VARCHAR, amount INT"));
+  await insert(`('north', 5, ${time}), ('south', 7, ${time})`);
+  const page = await open("#/sql");
+  await page.getByRole("searchbox").fill("sql_sales");
+  await page.locator("summary", { hasText: "sql_sales" }).click();
+  await page.getByRole("button", { name: "Examples" }).click();
+  await page.getByRole("button", { name: /Chart amount by shop.*sql_sales/s }).click();
+  const expectValues = (pattern) =>
+    eventually(async () => {
+      await page.getByRole("img", { name: "Chart of the result" }).press("ArrowLeft");
+      assert.match(String(await page.getByRole("tooltip").allTextContents()), pattern);
+    });
+  await expectValues(/open.*north5south7$/);
+  await insert(`('north', 10, ${time + 1})`);
+  await expectValues(/north15south7$/);
+  await page.getByLabel("Series").selectOption("None");
+  await expectValues(/total22$/);
+  await page.getByRole("button", { name: "Stop" }).click();
+  await page.locator(".badge", { hasText: "Stopped" }).waitFor();
+
+  await page.getByRole("button", { name: "Save as dashboard" }).click();
+  await page.getByLabel("Name").fill("<b>Sales</b> & more");
+  await page.keyboard.press("Enter");
+  await page.getByRole("heading", { name: "<b>Sales</b> & more" }).waitFor();
+  await expectValues(/total22$/);
+
+  const setHidden = (value) =>
+    page.evaluate((value) => {
+      Object.defineProperty(document, "hidden", { value, configurable: true });
+      document.dispatchEvent(new Event("visibilitychange"));
+    }, value);
+  await Promise.all([page.waitForEvent("requestfailed", (it) => it.url().endsWith("/v1/sql")), setHidden(true)]);
+  await insert(`('south', 100, ${time + 2})`);
+  await page.route("**/v1/sql", (route) => route.abort(), { times: 1 });
+  await setHidden(false);
+  await expectValues(/total122$/);
+  assert.equal(await page.getByRole("alert").count(), 0);
+
+  await page.getByRole("navigation", { name: "Main" }).getByRole("link", { name: "Dashboards" }).click();
+  await page.getByRole("link", { name: /^Edit .*Sales/ }).click();
+  assert.match(await editor(page).inputValue(), /FROM sql_sales/);
+  await page.goBack();
+  await page.getByRole("button", { name: /^Delete .*Sales/ }).waitFor();
+  await screenshot(page, "sql-dashboards");
+  await page.getByRole("button", { name: /^Delete .*Sales/ }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
+  await page.getByText("No dashboards yet").waitFor();
+
+  await page.goto(page.url().replace(/#.*/, link("dashboard", { sql: "DROP STREAM sql_sales DELETE TOPIC;" })));
+  await page.getByText("the request is read-only").waitFor();
+  assert.deepEqual(await cluster.sql("SELECT COUNT(*) FROM sql_sales;"), [[4]]);
+});
+
+test(
+  "says when a result is truncated",
+  async ({ cluster, open }) => {
+    await cluster.cli(["topic", "create", "sql-many", "--partitions", "1"]);
+    const input = Array.from({ length: ROWS_MAX + 500 }, (_, n) => `{"n":${n}}\n`).join("");
+    await cluster.cli(["produce", "sql-many"], { input });
+    const page = await open("#/sql");
+    await run(page, 'SELECT n FROM "sql-many";');
+    await page.getByText("only the first 10,000 rows").waitFor();
+    const [name, text] = await exported(page, "CSV");
+    assert.deepEqual([name, text.split("\r\n").at(-2)], ["result-partial.csv", "9999"]);
+    await run(page, 'SELECT n FROM "sql-many"; SELECT COUNT(*) FROM "sql-many";');
+    await page.getByText("only the first 10,000 of 10,500 rows").waitFor();
+    await page.getByRole("cell", { name: "10500" }).waitFor();
+    await run(page, 'SELECT n FROM "sql-many" EMIT CHANGES;');
+    await page.getByText("latest 10,000 of 10,500 rows").waitFor();
+    assert.equal(await page.locator("tbody td").first().innerText(), "10499");
+  },
+  { only: "open" },
+);
+
+test(
+  "a dashboard shows only what its viewer may read",
+  async ({ cluster, open }) => {
+    await cluster.sql(`${declare("sql_private", "n INT")} ${declare("public_sql", "n INT")}`);
+    const page = await open("#/sql", { user: "reader" });
+    await page.locator("summary", { hasText: "public_sql" }).waitFor();
+    assert.equal(await page.getByText("sql_private").count(), 0);
+    await page.goto(page.url().replace(/#.*/, link("dashboard", { sql: "SELECT * FROM sql_private;" })));
+    await page.getByText(/Permission denied|there is no .*sql_private/).waitFor();
+  },
+  { only: "secured" },
+);
+
+testWithBrokerDown(
+  "a dashboard keeps counting each row once",
+  async ({ cluster, open }) => {
+    const sql = "SELECT shop, COUNT(*) AS n FROM sql_visits GROUP BY shop EMIT CHANGES;";
+    const page = await open(link("dashboard", { sql }));
+    await expectRows(page, [
+      ["a", "2"],
+      ["b", "1"],
+    ]);
+    await cluster.cli(["produce", "sql_visits"], { input: '{"shop":"b"}\n' });
+    await expectRows(page, [
+      ["a", "2"],
+      ["b", "2"],
+    ]);
+  },
+  {
+    prepare: ({ cluster }) =>
+      cluster.sql(`${declare("sql_visits", "shop VARCHAR")} INSERT INTO sql_visits VALUES ('a'), ('a'), ('b');`),
+  },
+);

@@ -1,0 +1,64 @@
+// Shows a run: its error, the broker's messages, and a card for each result.
+
+import { icon } from "../../components/icon.js";
+import { alert } from "../../components/layout.js";
+import { h, replace } from "../../lib/dom.js";
+import { errorMessage, plural } from "../../lib/format.js";
+import { SqlError } from "../../lib/sql.js";
+import { resultView } from "./result-view.js";
+
+/** @typedef {import("./run.js").Run} Run */
+
+/**
+ * The broker's text has the position, a suggestion, and the source line with a caret.
+ * @param {unknown} error
+ * @param {import("../../lib/dom.js").Child} [more]
+ */
+export function errorAlert(error, more) {
+  const [first, ...rest] = (error instanceof SqlError && error.text ? error.text : errorMessage(error)).split("\n");
+  const message = first.replace(/^line /, "Line ");
+  return alert("danger", message, rest.length > 0 && h("pre", { class: "sql-excerpt" }, rest.join("\n")), more);
+}
+
+/** @param {Run} run */
+function messageItems({ messages, omitted }) {
+  const missing = [
+    omitted.results > 0 && plural(omitted.results, "earlier result"),
+    omitted.messages > 0 && plural(omitted.messages, "earlier message"),
+  ].filter(Boolean);
+  const all =
+    missing.length > 0 ? [{ isNotice: true, text: `Not shown: ${missing.join(", ")}.` }, ...messages] : messages;
+  return all.map(({ isNotice, text }) =>
+    h("li", { class: isNotice ? "info" : "success" }, icon(isNotice ? "info" : "success"), h("span", null, text)),
+  );
+}
+
+/**
+ * @param {Run} run
+ * @param {Parameters<typeof resultView>[2]} options
+ */
+export function runView(run, options) {
+  const element = h("div", { class: "stack" });
+  const messages = h("ul", { class: "sql-messages", "aria-label": "Messages" });
+  /** @type {WeakMap<object, ReturnType<typeof resultView>>} */
+  const views = new WeakMap();
+  let messageCount = 0;
+
+  function update() {
+    const count = run.messages.length + run.omitted.messages + run.omitted.results;
+    if (count !== messageCount) replace(messages, messageItems(run));
+    messageCount = count;
+    const cards = run.results.map((result) => {
+      const view = views.get(result) ?? resultView(result, run, options);
+      views.set(result, view);
+      return view;
+    });
+    const elements = cards.map((view) => view.element);
+    const list = count > 0 && messages;
+    replace(element, options.isDashboard ? [elements, list] : [list, elements]);
+    for (const view of cards) view.update();
+    return element;
+  }
+
+  return { run, update };
+}

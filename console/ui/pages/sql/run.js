@@ -1,0 +1,145 @@
+// One execution of a script: its results, messages and outcome. It reads the response no faster than the
+// browser can, and reports changes at most a few times a second.
+
+import { api, nextTask } from "../../lib/api.js";
+import { parseJson, printJson } from "../../lib/json.js";
+import { SqlError } from "../../lib/sql.js";
+import { Result } from "./result.js";
+import { isContinuous, isSetting, splitStatements } from "./syntax.js";
+
+/** Without `retractions`, a query that only groups would send its updates as new rows. */
+const SETTINGS = { retractions: "true", progress: "true", wait: "10 s" };
+const REPORT_INTERVAL_MS = 200;
+const BUSY_MS_MAX = 12;
+const MESSAGES_MAX = 100;
+const RESULTS_MAX = 20;
+const [ROW, RETRACT] = ['{"row":', '{"retract":'];
+
+export class Run {
+  /**
+   * A run is `limited` if it was ended because no more rows fit.
+   * @type {"running" | "finished" | "stopped" | "limited" | "failed"}
+   */
+  state = "running";
+  /** @type {Result[]} The latest ones. */
+  results = [];
+  /** @type {{isNotice: boolean, text: string}[]} The latest ones. */
+  messages = [];
+  omitted = { results: 0, messages: 0 };
+  /** @type {{records: number, total: number} | null} */
+  progress = null;
+  /** @type {unknown} */
+  error = null;
+  startedAt = Date.now();
+  endedAt = 0;
+  #controller = new AbortController();
+  #timer = 0;
+  #awaitsUpdate = false;
+
+  /**
+   * Starts the script.
+   * @param {string} script
+   * @param {{signal: AbortSignal, readOnly?: boolean, onChange: (run: Run) => void}} options
+   */
+  constructor(script, { signal, readOnly = false, onChange }) {
+    const statements = splitStatements(script).filter((statement) => !isSetting(statement));
+    this.script = script;
+    this.isContinuous = statements.slice(-1).some(isContinuous);
+    this.isGrouped = ["GROUP", "CHANGES"].every((word) => statements.at(-1)?.words.includes(word));
+    this.isSingle = statements.length === 1;
+    this.onChange = onChange;
+    const stop = () => this.stop();
+    signal.addEventListener("abort", stop);
+    /** Resolves when the run has ended, however it did. */
+    this.ended = this.#read({ sql: script, settings: SETTINGS, read_only: readOnly })
+      .catch((error) => {
+        if (this.state === "running") [this.state, this.error] = ["failed", error];
+      })
+      .then(() => {
+        signal.removeEventListener("abort", stop);
+        clearTimeout(this.#timer);
+        this.results.at(-1)?.trim();
+        this.endedAt = Date.now();
+        onChange(this);
+      });
+  }
+
+  stop() {
+    if (this.state === "running") this.state = "stopped";
+    this.#controller.abort();
+  }
+
+  /** @param {object} body */
+  async #read(body) {
+    const { signal } = this.#controller;
+    let busySince = performance.now();
+    for await (const lines of api.lines("POST", "/v1/sql", { body, signal })) {
+      signal.throwIfAborted();
+      for (const line of lines) this.#apply(line);
+      const result = this.results.at(-1);
+      result?.trim();
+      if (this.isSingle && result?.isTruncated && !result.keepsLatest) {
+        this.state = "limited";
+        return;
+      }
+      this.#awaitsUpdate = lines[lines.length - 1].startsWith(RETRACT);
+      this.#timer ||= setTimeout(() => this.#report(), REPORT_INTERVAL_MS);
+      if (performance.now() - busySince < BUSY_MS_MAX) continue;
+      await nextTask();
+      busySince = performance.now();
+    }
+    signal.throwIfAborted();
+    this.#completeResult();
+    this.state = "finished";
+  }
+
+  /** Waits once for the second half of an update, so that its row does not flicker. */
+  #report() {
+    this.#timer = this.#awaitsUpdate ? setTimeout(() => this.#report(), REPORT_INTERVAL_MS / 4) : 0;
+    if (this.#awaitsUpdate) this.#awaitsUpdate = false;
+    else this.onChange(this);
+  }
+
+  #completeResult() {
+    const result = this.results.at(-1);
+    if (!result) return;
+    result.trim();
+    result.isComplete = true;
+  }
+
+  /** @param {string} line */
+  #apply(line) {
+    const result = this.results.at(-1);
+    if (line.endsWith("]}")) {
+      if (line.startsWith(ROW)) return result?.add(line.slice(ROW.length, -1));
+      if (line.startsWith(RETRACT)) return result?.retract(line.slice(RETRACT.length, -1));
+    }
+    const event = parseJson(line);
+    if (event.error) throw new SqlError(event.error);
+    if (event.columns || event.done || event.set) this.#completeResult();
+    if (event.columns) {
+      this.progress = null;
+      this.results.push(new Result(event.columns, this.isContinuous, this.isGrouped));
+      this.omitted.results += this.results.splice(0, this.results.length - RESULTS_MAX).length;
+    } else if (event.progress) this.progress = event.progress;
+    else if (event.notice) this.#addMessage(true, event.notice);
+    else if (event.done) this.#addMessage(false, event.done);
+    else if (event.set) {
+      const { name, value } = event.set;
+      this.#addMessage(false, `${name} is ${value === null ? "unset" : "set"} for the rest of this run.`);
+    } else if (!result) return;
+    else if (event.changelog) result.isChangelog = true;
+    else if (event.order) result.order = event.order;
+    else if (event.row) result.add(printJson(event.row));
+    else if (event.retract) result.retract(printJson(event.retract));
+  }
+
+  /**
+   * @param {boolean} isNotice
+   * @param {string} text
+   */
+  #addMessage(isNotice, text) {
+    this.messages.push({ isNotice, text });
+    this.omitted.messages += this.messages.splice(0, this.messages.length - MESSAGES_MAX).length;
+  }
+}
