@@ -11,6 +11,7 @@
 
 #![forbid(unsafe_code)]
 
+mod administration;
 mod call;
 mod clients;
 mod cluster;
@@ -21,6 +22,7 @@ mod operation;
 mod pipelines;
 mod records;
 mod security;
+mod selection;
 pub mod services;
 mod session;
 mod sql;
