@@ -208,9 +208,10 @@ export function timeChart({
 
 /**
  * A small chart without axes, for a tile or a table cell.
- * @param {(number | null)[]} values
+ * @param {(number | null)[]} samples Leading nulls are dropped, so that a short history fills the width.
  */
-export function sparkline(values, { width = 96, height = 24, color = seriesColor(0) } = {}) {
+export function sparkline(samples, { width = 96, height = 24, color = seriesColor(0) } = {}) {
+  const values = samples.slice(samples.findIndex((sample) => sample !== null));
   const high = values.reduce((/** @type {number} */ most, value) => Math.max(most, value ?? 0), 0) || 1;
   /** @type {Scales} */
   const scales = {
