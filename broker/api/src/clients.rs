@@ -23,6 +23,17 @@ const CLIENT_ID: &str = "leat-http";
 /// The time for a call of a client, with its retries. It is below the server's request timeout.
 const API_TIMEOUT: Duration = Duration::from_secs(15);
 
+/// A batch that exceeds a topic's `max.message.bytes` is split.
+pub(crate) const PRODUCER_BATCH_BYTES: usize = 512 << 10;
+
+/// Larger than any record of a request, so that only the topic limits a record's size.
+const PRODUCER_BUFFER_BYTES: usize = 16 << 20;
+
+const PRODUCER_LINGER: Duration = Duration::from_millis(1);
+
+/// Leaves time for a retry at another leader.
+const PRODUCER_REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
+
 /// The number of callers whose clients are retained, and for how long after their last request.
 const CALLERS_MAX: usize = 64;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -67,8 +78,29 @@ impl Call {
     }
 
     pub(crate) async fn producer(&self) -> Result<Producer, Error> {
-        let build = || configure!(self, Producer::builder()).build();
+        let build = || {
+            configure!(self, Producer::builder())
+                .enable_idempotence(Some(true))
+                .linger(PRODUCER_LINGER)
+                .batch_size(PRODUCER_BATCH_BYTES)
+                .buffer_memory(PRODUCER_BUFFER_BYTES)
+                .max_request_size(PRODUCER_BUFFER_BYTES)
+                .max_block(API_TIMEOUT)
+                .request_timeout(PRODUCER_REQUEST_TIMEOUT)
+                .delivery_timeout(API_TIMEOUT)
+                .build()
+        };
         Ok(self.clients().producer.get_or_try_init(build).await?.clone())
+    }
+
+    /// Makes the caller's next request build new clients. A producer does not recover from a fatal
+    /// error, such as a denied request for its id.
+    pub(crate) fn discard_clients(&self) {
+        let discarded = self.clients();
+        CACHE.with_borrow_mut(|cache| {
+            let entry = cache.iter_mut().find(|entry| Rc::ptr_eq(&entry.clients, &discarded));
+            entry.into_iter().for_each(|entry| entry.clients = Rc::default());
+        });
     }
 
     /// Makes a consumer act as the caller.

@@ -4,14 +4,15 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, HttpBody as _};
 use axum::extract::{FromRequestParts as _, RawPathParams};
 use axum::routing::{MethodFilter, on};
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
 use hyper::StatusCode;
 use hyper::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use leat_api::{Method, Operation, TokenIssuer};
 
+use crate::activity::Activity;
 use crate::authentication::login_credentials;
 use crate::endpoint::{ApiRequest, ApiResult, Context, Endpoint};
 use crate::error::{ApiError, response};
@@ -58,4 +59,18 @@ pub(crate) async fn handle(operation: Arc<Operation>, token_key: Arc<TokenKey>, 
     }
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     Ok(response)
+}
+
+/// Disconnects a client that does not read a stream. hyper asks for the next chunk only when it has
+/// room for it, so the response timeout runs from each chunk until then.
+pub(crate) fn with_read_timeout(body: Body, activity: Arc<Activity>) -> Body {
+    if body.size_hint().exact().is_some() {
+        return body;
+    }
+    let mut chunks = body.into_data_stream();
+    Body::from_stream(stream::poll_fn(move |context| {
+        let poll = chunks.poll_next_unpin(context);
+        activity.begin_response(poll.is_pending());
+        poll
+    }))
 }

@@ -222,6 +222,9 @@ impl Endpoint {
             |_| Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "the request has failed; see the broker's log"));
         let (response, response_permit) = result.await.unwrap_or_else(failed)?;
         connection.activity.hold(Box::new(response_permit));
+        if matches!(self, Endpoint::Api(_)) {
+            return Ok(response.map(|body| api::with_read_timeout(body, connection.activity.clone())));
+        }
         Ok(response)
     }
 

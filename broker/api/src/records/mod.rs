@@ -1,7 +1,51 @@
-//! Produces and consumes records.
+//! Produces and consumes records. No state outlives a request: a consumer's position is a cursor,
+//! which any broker resumes.
+//!
+//! ```text
+//!   produce ─────► line ──────┐                consume ─► position, cursor
+//!   rest_proxy ──► avro_json ─┴─► delivery        └─► reader, sample ─► print ─► output
+//! ```
 
+mod avro_json;
+mod commit;
+mod consume;
+mod cursor;
+mod delivery;
+mod line;
+mod output;
+mod position;
+mod print;
+mod produce;
+mod reader;
+mod rest_proxy;
+mod sample;
+mod schemas;
+mod topic;
+
+use crate::operation::Method::{Get, Post};
 use crate::operation::Operation;
 
+const NDJSON: &str = "application/x-ndjson";
+
 pub(crate) fn operations() -> Vec<Operation> {
-    Vec::new()
+    let records = "/v1/topics/{topic}/records";
+    vec![
+        Operation::new(Post, records, "produceRecords", "Produce records, one per line", produce::handle),
+        Operation::new(Get, records, "consumeRecords", "Consume records as a stream", consume::handle).streaming(),
+        Operation::new(Post, "/v1/groups/{group}/commit", "commitOffsets", "Commit offsets", commit::handle),
+        Operation::new(
+            Post,
+            "/topics/{topic}",
+            "restProxyProduce",
+            "Produce records, as with Confluent's REST proxy v2",
+            rest_proxy::to_topic,
+        ),
+        Operation::new(
+            Post,
+            "/topics/{topic}/partitions/{partition}",
+            "restProxyProduceToPartition",
+            "Produce records to a partition, as with Confluent's REST proxy v2",
+            rest_proxy::to_partition,
+        ),
+    ]
 }

@@ -1,0 +1,222 @@
+//! The JSON form of a record, which is that of `leat consume --json`. Parses it for producing;
+//! `print` writes it.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use bytes::Bytes;
+use leat_client::{Header, ProducerRecord};
+use leat_schema::Schema;
+use leat_schema::framing::{self, KEY_HEADER, SchemaKey, VALUE_HEADER};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::schemas::{SchemaName, Schemas};
+use crate::error::Error;
+
+/// A record. A consumed record can be produced again as it is.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+#[expect(dead_code, reason = "producing ignores the fields that describe a consumed record's origin")]
+pub(super) struct RecordLine {
+    /// Ignored when producing.
+    topic: Option<String>,
+    /// By default that of the key's hash, as in Java. The records of a request that have no key
+    /// share one partition.
+    #[schemars(range(min = 0))]
+    partition: Option<i32>,
+    /// Ignored when producing.
+    offset: Option<i64>,
+    /// Epoch milliseconds. By default, or if it is -1, the current time.
+    #[schemars(range(min = -1))]
+    timestamp: Option<i64>,
+    /// `create` or `append`. Ignored when producing.
+    timestamp_type: Option<String>,
+    /// Like `value`, as are the other fields of the key.
+    key: Option<Box<RawValue>>,
+    key_base64: Option<String>,
+    key_schema_id: Option<i32>,
+    key_schema_guid: Option<String>,
+    key_subject: Option<String>,
+    key_version: Option<i32>,
+    key_message: Option<String>,
+    key_error: Option<String>,
+    /// A string stands for its text, and null for a tombstone. Other JSON is stored byte for byte.
+    /// If a schema is named, it is the JSON form of a value of that schema.
+    value: Option<Box<RawValue>>,
+    /// The bytes, instead of `value`.
+    value_base64: Option<String>,
+    /// The id of the value's schema.
+    value_schema_id: Option<i32>,
+    /// The GUID of the value's schema.
+    value_schema_guid: Option<String>,
+    /// The subject of the value's schema. Only for producing.
+    value_subject: Option<String>,
+    /// The version of that subject; by default the latest.
+    value_version: Option<i32>,
+    /// The full name of the Protobuf message; by default the schema's first.
+    value_message: Option<String>,
+    /// Why the value was not decoded. Ignored when producing.
+    value_error: Option<String>,
+    headers: Option<Vec<RecordHeader>>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct RecordHeader {
+    key: String,
+    value: Option<String>,
+    /// The bytes, instead of `value`.
+    value_base64: Option<String>,
+}
+
+/// The fields of a line that describe its key, or its value.
+struct Field {
+    name: &'static str,
+    schema_header: &'static str,
+    json: Option<Box<RawValue>>,
+    base64: Option<String>,
+    schema_id: Option<i32>,
+    schema_guid: Option<String>,
+    subject: Option<String>,
+    version: Option<i32>,
+    message: Option<String>,
+}
+
+/// The record of a line, without its topic.
+pub(super) async fn parse(line: &[u8], schemas: &mut Schemas) -> Result<ProducerRecord, Error> {
+    let invalid = |error: &dyn std::fmt::Display| {
+        Error::invalid(format!(r#"a line must be a record such as {{"key":"a","value":{{"b":1}}}}: {error}"#))
+    };
+    // serde would also accept an array for a struct.
+    if !line.starts_with(b"{") {
+        return Err(invalid(&"this is not a JSON object"));
+    }
+    let line: RecordLine = serde_json::from_slice(line).map_err(|error| invalid(&error))?;
+    if let Some(timestamp @ ..-1) = line.timestamp {
+        return Err(Error::invalid(format!("timestamp {timestamp} is negative; use epoch milliseconds")));
+    }
+    let mut headers = Vec::new();
+    for RecordHeader { key, value, value_base64 } in line.headers.unwrap_or_default() {
+        headers.push(Header { key: key.into(), value: text_or_base64("value", value, value_base64)? });
+    }
+    let key = Field {
+        name: "key",
+        schema_header: KEY_HEADER,
+        json: line.key,
+        base64: line.key_base64,
+        schema_id: line.key_schema_id,
+        schema_guid: line.key_schema_guid,
+        subject: line.key_subject,
+        version: line.key_version,
+        message: line.key_message,
+    };
+    let value = Field {
+        name: "value",
+        schema_header: VALUE_HEADER,
+        json: line.value,
+        base64: line.value_base64,
+        schema_id: line.value_schema_id,
+        schema_guid: line.value_schema_guid,
+        subject: line.value_subject,
+        version: line.value_version,
+        message: line.value_message,
+    };
+    let key = key.into_bytes(schemas, &mut headers).await?;
+    let value = value.into_bytes(schemas, &mut headers).await?;
+    let timestamp = line.timestamp.filter(|timestamp| *timestamp >= 0);
+    Ok(ProducerRecord { partition: line.partition, timestamp, key, value, headers, ..ProducerRecord::default() })
+}
+
+impl Field {
+    /// If `headers` has the header that names this field's schema, the schema is named there rather
+    /// than in a prefix.
+    async fn into_bytes(self, schemas: &mut Schemas, headers: &mut [Header]) -> Result<Option<Bytes>, Error> {
+        let name = self.name;
+        let Some(schema_name) = self.schema_name()? else {
+            let text = self.json.map(|json| match json.get().starts_with('"') {
+                true => serde_json::from_str(json.get()).map_err(|error| Error::invalid(format!("{name}: {error}"))),
+                false => Ok(Box::<str>::from(json).into()),
+            });
+            return text_or_base64(name, text.transpose()?, self.base64);
+        };
+        if self.base64.is_some() {
+            return Err(Error::invalid(format!("a schema encodes {name}, not {name}_base64; remove one of them")));
+        }
+        let (key, schema) = schemas.get(schema_name).await?;
+        let json = self.json.as_deref().map_or("null", RawValue::get);
+        let (mut prefix, payload) = encode(key, &schema, self.message.as_deref(), json)
+            .map_err(|reason| Error::invalid(format!("the {name} does not match schema {key}: {reason}")))?;
+        match headers.iter_mut().rfind(|header| &*header.key == self.schema_header && header.value.is_some()) {
+            Some(header) => {
+                header.value = Some(prefix.into());
+                Ok(Some(payload.into()))
+            }
+            None => {
+                prefix.extend_from_slice(&payload);
+                Ok(Some(prefix.into()))
+            }
+        }
+    }
+
+    fn schema_name(&self) -> Result<Option<SchemaName>, Error> {
+        let name = self.name;
+        let key = match (self.schema_id, &self.schema_guid, &self.subject, self.version) {
+            (None, None, None, None) if self.message.is_none() => return Ok(None),
+            (None, None, Some(subject), version) => return Ok(Some(SchemaName::Version(subject.clone(), version))),
+            (Some(id), None, None, None) => SchemaKey::Id(id),
+            (None, Some(guid), None, None) => {
+                let invalid = |error| Error::invalid(format!("{name}_schema_guid: {error}"));
+                SchemaKey::Guid(leat_client::Uuid::parse_str(guid).map_err(invalid)?.into_bytes())
+            }
+            _ => {
+                return Err(Error::invalid(format!(
+                    "name a schema by one of {name}_schema_id, {name}_schema_guid, and {name}_subject with an \
+                     optional {name}_version"
+                )));
+            }
+        };
+        Ok(Some(SchemaName::Key(key)))
+    }
+}
+
+/// Returns the prefix that names the schema and the message, and the payload.
+pub(super) fn encode(
+    key: SchemaKey,
+    schema: &Schema,
+    message: Option<&str>,
+    json: &str,
+) -> Result<(Vec<u8>, Vec<u8>), Box<dyn std::error::Error>> {
+    let (mut prefix, mut payload) = (Vec::new(), Vec::new());
+    match key {
+        SchemaKey::Id(id) => framing::put_id(&mut prefix, id),
+        SchemaKey::Guid(guid) => prefix = [&[1], &guid[..]].concat(),
+    }
+    match schema {
+        Schema::Protobuf(file) => {
+            let indexes = file.message_indexes(message)?;
+            framing::put_message_indexes(&mut prefix, &indexes);
+            file.encode(&indexes, &json.parse::<Value>()?, &mut payload)?;
+        }
+        _ if message.is_some() => return Err("only a Protobuf schema has messages".into()),
+        Schema::Avro(avro) => avro.encode(&json.parse::<Value>()?, &mut payload)?,
+        // Not through a `Value`, which would round long numbers.
+        Schema::Json(json_schema) => {
+            json_schema.validate(json.as_bytes())?;
+            payload = json.into();
+        }
+    }
+    Ok((prefix, payload))
+}
+
+fn text_or_base64(name: &str, text: Option<String>, base64: Option<String>) -> Result<Option<Bytes>, Error> {
+    match (text, base64) {
+        (text, None) => Ok(text.map(Bytes::from)),
+        (Some(_), Some(_)) => Err(Error::invalid(format!("{name} and {name}_base64 are mutually exclusive"))),
+        (None, Some(base64)) => match BASE64.decode(base64) {
+            Ok(bytes) => Ok(Some(bytes.into())),
+            Err(error) => Err(Error::invalid(format!("{name}_base64: {error}"))),
+        },
+    }
+}

@@ -1,0 +1,118 @@
+//! Writes a consumed record as a line that `line` parses to the same record.
+
+use std::io::Write as _;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use leat_client::{ConsumerRecord, TimestampType};
+use leat_schema::Schema;
+use leat_schema::framing::{Frame, KEY_HEADER, SchemaKey, VALUE_HEADER};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::schemas::{SchemaName, Schemas};
+
+/// Bytes that start with a larger id, which is not registered, are more likely a binary number.
+const PLAUSIBLE_ID_MAX: i32 = 10_000_000;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum RecordFormat {
+    #[default]
+    Json,
+    Text,
+    Base64,
+}
+
+pub(super) struct Printer {
+    pub(super) format: RecordFormat,
+    /// Present if records are to be decoded.
+    pub(super) schemas: Option<Schemas>,
+}
+
+// Writing to a `Vec` cannot fail.
+macro_rules! put {
+    ($out:expr, $($arguments:tt)*) => {{
+        let _ = write!($out, $($arguments)*);
+    }};
+}
+
+impl Printer {
+    /// Appends the record, without a newline.
+    pub(super) async fn print(&mut self, record: &ConsumerRecord, out: &mut Vec<u8>) {
+        // A topic's name has no character that JSON escapes.
+        let ConsumerRecord { topic, partition, offset, timestamp, .. } = record;
+        let kind = if record.timestamp_type == TimestampType::LogAppendTime { "append" } else { "create" };
+        put!(out, r#"{{"topic":"{topic}","partition":{partition},"offset":{offset},"#);
+        put!(out, r#""timestamp":{timestamp},"timestamp_type":"{kind}""#);
+        for (name, bytes, header) in [("key", &record.key, KEY_HEADER), ("value", &record.value, VALUE_HEADER)] {
+            if let (Some(schemas), Some(bytes)) = (&mut self.schemas, bytes) {
+                let start = out.len();
+                match decode(schemas, name, record.header(header), bytes, out).await {
+                    Ok(true) => continue,
+                    Ok(false) => {}
+                    Err(reason) => {
+                        out.truncate(start);
+                        put!(out, r#","{name}_error":{}"#, Value::String(reason.to_string()));
+                    }
+                }
+            }
+            print_bytes(name, bytes.as_deref(), self.format, out);
+        }
+        let format = if self.format == RecordFormat::Json { RecordFormat::Text } else { self.format };
+        for (index, header) in record.headers.iter().enumerate() {
+            let opening = if index == 0 { r#","headers":["# } else { "," };
+            put!(out, r#"{opening}{{"key":{}"#, Value::from(&*header.key));
+            print_bytes("value", header.value.as_deref(), format, out);
+            out.push(b'}');
+        }
+        out.extend_from_slice(if record.headers.is_empty() { b"}" } else { b"]}" });
+    }
+}
+
+/// Returns false, and writes nothing, if the bytes name no schema.
+async fn decode(
+    schemas: &mut Schemas,
+    name: &str,
+    header: Option<&[u8]>,
+    bytes: &[u8],
+    out: &mut Vec<u8>,
+) -> Result<bool, Box<dyn std::error::Error>> {
+    let frame = match Frame::parse(header, bytes) {
+        Err(_) if header.is_none() => return Ok(false),
+        frame => frame?,
+    };
+    if header.is_none() && !matches!(frame.key, SchemaKey::Id(1..=PLAUSIBLE_ID_MAX)) && !schemas.is_known(frame.key) {
+        return Ok(false);
+    }
+    let (key, schema) = schemas.get(SchemaName::Key(frame.key)).await?;
+    put!(out, r#","{name}":"#);
+    schema.write_json(&frame, out)?;
+    match key {
+        SchemaKey::Id(id) => put!(out, r#","{name}_schema_id":{id}"#),
+        SchemaKey::Guid(_) => put!(out, r#","{name}_schema_guid":"{key}""#),
+    }
+    if let Schema::Protobuf(file) = &*schema {
+        let mut indexes = Vec::new();
+        frame.protobuf_payload(&mut indexes)?;
+        put!(out, r#","{name}_message":{}"#, Value::from(file.message_name(&indexes)));
+    }
+    Ok(true)
+}
+
+fn print_bytes(name: &str, bytes: Option<&[u8]>, format: RecordFormat, out: &mut Vec<u8>) {
+    let Some(bytes) = bytes else { return put!(out, r#","{name}":null"#) };
+    match (std::str::from_utf8(bytes), format) {
+        (Ok(text), RecordFormat::Json) if can_inline(text) => put!(out, r#","{name}":{text}"#),
+        (Ok(text), RecordFormat::Json | RecordFormat::Text) => put!(out, r#","{name}":{}"#, Value::from(text)),
+        _ => put!(out, r#","{name}":null,"{name}_base64":"{}""#, BASE64.encode(bytes)),
+    }
+}
+
+/// Whether `text` is a JSON object or array that can be part of a line as it is. Parsing it as a
+/// `Value` also excludes what many parsers refuse: deep nesting, lone surrogates, infinite numbers.
+fn can_inline(text: &str) -> bool {
+    let is_enclosed = matches!(text.as_bytes(), [b'{', .., b'}'] | [b'[', .., b']']);
+    is_enclosed && !text.contains('\n') && !text.contains('\r') && text.parse::<Value>().is_ok()
+}

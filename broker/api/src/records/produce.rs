@@ -1,0 +1,126 @@
+//! `POST /v1/topics/{topic}/records`: a record per line in, a result per line out.
+
+use bytes::Bytes;
+use leat_client::ProducerRecord;
+use leat_metadata::acl::Operation;
+use schemars::{JsonSchema, SchemaGenerator};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+
+use super::delivery::{self, ProduceOutcome, RECORDS_MAX};
+use super::line::{self, RecordLine};
+use super::output::ConsumeEvent;
+use super::schemas::Schemas;
+use super::{NDJSON, topic};
+use crate::call::Call;
+use crate::error::Error;
+use crate::operation::{Body, Input, Output, Response};
+
+/// Parsing yields to other requests after this many lines.
+const LINES_PER_YIELD: usize = 64;
+
+/// An error can quote its line, so its length is limited.
+const MESSAGE_CHARS_MAX: usize = 1000;
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Parameters {
+    topic: String,
+    /// With `false`, the `partition` of each line is ignored.
+    keep_partition: Option<bool>,
+}
+
+pub(super) struct Lines(Bytes);
+
+/// What became of a line.
+#[derive(Debug, Serialize, JsonSchema)]
+#[serde(untagged)]
+pub(super) enum ProduceResult {
+    Written {
+        /// The number of the line, from 1.
+        line: usize,
+        partition: i32,
+        offset: i64,
+    },
+    Failed {
+        line: usize,
+        error_code: u32,
+        message: String,
+        outcome: ProduceOutcome,
+    },
+}
+
+pub(super) async fn handle(call: Call, parameters: Parameters, lines: Lines) -> Result<Vec<ProduceResult>, Error> {
+    let deadline = Instant::now() + delivery::TIMEOUT;
+    let topic = topic::find(&call, &parameters.topic, Operation::Write).await?;
+    let (mut schemas, mut numbers, mut records) = (Schemas::new(&call), Vec::new(), Vec::new());
+    for (line, number) in lines.0.split(|byte| *byte == b'\n').zip(1..) {
+        if number % LINES_PER_YIELD == 0 {
+            tokio::task::yield_now().await;
+        }
+        let line = line.trim_ascii();
+        if line.is_empty() || ConsumeEvent::is_event(line) {
+            continue;
+        }
+        if records.len() == RECORDS_MAX {
+            let message = format!("the body has more than {RECORDS_MAX} records; none was written, so split it");
+            return Err(Error::new(413, message));
+        }
+        if Instant::now() >= deadline {
+            return Err(Error::unavailable("encoding the records has timed out; none was written, so try again"));
+        }
+        let record = line::parse(line, &mut schemas).await;
+        records.push(match parameters.keep_partition {
+            Some(false) => record.map(|record| ProducerRecord { partition: None, ..record }),
+            _ => record,
+        });
+        numbers.push(number);
+    }
+    let results = delivery::deliver(&call, &topic, records, deadline).await?;
+    let results = results.into_iter().zip(numbers).map(|(result, line)| match result {
+        Ok(metadata) => ProduceResult::Written { line, partition: metadata.partition, offset: metadata.offset },
+        Err((Error { code, message, .. }, outcome)) => {
+            ProduceResult::Failed { line, error_code: code, message: format!("{message:.MESSAGE_CHARS_MAX$}"), outcome }
+        }
+    });
+    Ok(results.collect())
+}
+
+impl Input for Lines {
+    /// The content type is ignored, so that `curl --data-binary` works.
+    fn parse(_: &Call, body: Bytes) -> Result<Lines, Error> {
+        if body.trim_ascii().is_empty() {
+            return Err(Error::invalid(r#"the body is empty; send a record per line, such as {"value":"a"}"#));
+        }
+        Ok(Lines(body))
+    }
+
+    fn describe(generator: &mut SchemaGenerator) -> Option<Value> {
+        let example = r#"{"key":"a","value":{"id":1}}"#;
+        let schema = json!({ "type": "string", "minLength": 1, "examples": [example] });
+        Some(json!({
+            "required": true,
+            "description": format!("At most {RECORDS_MAX} records, one per line. Blank lines and the events of a consume response are skipped."),
+            "content": { NDJSON: { "schema": schema, "x-itemSchema": generator.subschema_for::<RecordLine>() } },
+        }))
+    }
+}
+
+impl Output for Vec<ProduceResult> {
+    fn into_response(self) -> Result<Response, Error> {
+        let mut body = Vec::new();
+        for result in self {
+            serde_json::to_writer(&mut body, &result).map_err(|error| Error::new(500, error.to_string()))?;
+            body.push(b'\n');
+        }
+        Ok(Response { status: 200, content_type: NDJSON, body: Body::Full(body.into()) })
+    }
+
+    fn describe(generator: &mut SchemaGenerator) -> Value {
+        json!({ "200": {
+            "description": "A line for each record, in order. The status is 200 even if records have failed.",
+            "content": { NDJSON: { "x-itemSchema": generator.subschema_for::<ProduceResult>() } },
+        } })
+    }
+}
