@@ -236,6 +236,7 @@ impl Broker {
         let stop = broker.server.stopping.subscribe();
         broker.threads.push(pipelines::start(&broker.services.pipelines, stop)?);
         broker.threads.push(broker.services.start_views()?);
+        broker.threads.push(broker.services.start_history()?);
         broker.threads.extend(audit_writer::start(&broker.server, broker.server.stopping.subscribe())?);
         broker.threads.push(watchdog::start(
             &broker.server,
@@ -459,7 +460,7 @@ impl Broker {
     fn start_peer_listener(&mut self, peer_listener: PeerListener) -> Result<(), Error> {
         let server = self.server.clone();
         let Services { coordinators, pipelines, .. } = &self.services;
-        let callbacks = leat_peer_api::callbacks(&server, coordinators, pipelines, Box::new(drop));
+        let callbacks = leat_peer_api::callbacks(&server, coordinators, pipelines, self.services.peer_call_handler());
         let Some(thread) = peer_listener.start(server.peers.clone(), callbacks, self.shards_stopped.subscribe())?
         else {
             return Ok(());

@@ -7,8 +7,11 @@ use std::thread::JoinHandle;
 use leat_net::Requests;
 
 use leat_node::coordinators::Coordinators;
+use leat_node::peers::PeerCall;
 use leat_node::server::Server;
 use leat_sql_runtime::Pipelines;
+
+use crate::cluster::history::{self, History};
 
 /// The services of one broker. Clones share them.
 #[derive(Debug, Clone)]
@@ -17,6 +20,7 @@ pub struct Services {
     pub requests: Arc<Requests>,
     pub coordinators: Arc<Coordinators>,
     pub pipelines: Arc<Pipelines>,
+    pub(crate) history: Arc<History>,
 }
 
 impl Services {
@@ -26,6 +30,7 @@ impl Services {
             requests: Arc::new(Requests::new(request_bytes_max)),
             coordinators: Coordinators::new(server.clone()),
             pipelines: Pipelines::new(server.clone()),
+            history: Arc::new(History::new()),
             server,
         }
     }
@@ -34,5 +39,17 @@ impl Services {
     /// broker stops.
     pub fn start_views(&self) -> std::io::Result<JoinHandle<()>> {
         leat_sql::start_views(self.pipelines.clone())
+    }
+
+    /// Starts the thread that samples traffic and lag, and responds to the API's queries from other
+    /// brokers. It exits when the broker stops.
+    pub fn start_history(&self) -> std::io::Result<JoinHandle<()>> {
+        history::start(self.clone())
+    }
+
+    /// The receiver of the API's queries from other brokers. It does not block.
+    pub fn peer_call_handler(&self) -> Box<dyn Fn(PeerCall) + Send + Sync> {
+        let history = self.history.clone();
+        Box::new(move |call| history.enqueue(call))
     }
 }

@@ -1,1 +1,49 @@
-//! Brokers, health, and the history of throughput.
+//! The cluster's health and history.
+
+use serde_json::{Value, json};
+
+use super::Api;
+use crate::harness::{Cluster, Partition, batch, create_topic, wait_until};
+
+fn list(value: &Value) -> &[Value] {
+    value.as_array().expect("an array")
+}
+
+#[test]
+fn any_broker_reports_the_traffic_of_all_and_marks_what_dead_brokers_take_with_them() {
+    let mut cluster = Cluster::start(3, &[]);
+    let api = Api::at(cluster.http_address(1));
+    create_topic(&mut cluster.connect(1), "orders", 1, &[]);
+    let describe = || api.get("/v1/cluster").expect("a description");
+    let problems = || {
+        let kinds = list(&describe()["problems"]).iter().map(|problem| problem["kind"].clone()).collect::<Vec<_>>();
+        // The disk of the machine that runs the test may be nearly full.
+        kinds.into_iter().filter(|kind| kind != "low_disk").collect::<Value>()
+    };
+    wait_until("a healthy cluster", || problems() == json!([]));
+    let description = describe();
+    assert_eq!((&description["counts"]["topics"], &description["counts"]["partitions"]), (&json!(1), &json!(1)));
+    assert!(list(&description["brokers"]).iter().all(|broker| broker["disk"]["total_bytes"].as_i64() > Some(0)));
+
+    // The traffic is read from a broker that has had none.
+    let leader = 1 + list(&description["brokers"]).iter().position(|broker| broker["leaders"] == 1).expect("a leader");
+    let mut partition = Partition { topic: "orders".to_owned(), connection: cluster.connect(leader) };
+    let other = Api::at(cluster.http_address(leader % 3 + 1));
+    wait_until("a sample with the traffic", || {
+        partition.produce(batch(&["a"]));
+        let history = other.get("/v1/cluster/history").expect("a history");
+        list(&history["samples"]).iter().any(|sample| sample["total"]["records_in"].as_f64() > Some(0.0))
+    });
+
+    cluster.kill(3);
+    wait_until("one broker down", || problems() == json!(["broker_down", "under_replicated_partitions"]));
+    assert_eq!(describe()["problems"][1]["topics"], json!(["orders"]));
+    cluster.kill(2);
+    let expected = json!(["no_metadata_leader", "offline_partitions", "broker_down", "broker_down"]);
+    wait_until("two brokers down", || problems() == expected);
+    assert_eq!((&describe()["controller"], &describe()["brokers"][2]["disk"]), (&Value::Null, &Value::Null));
+    let history = api.get("/v1/cluster/history").expect("a history");
+    let sample = list(&history["samples"]).last().expect("a sample");
+    assert_eq!((&sample["total"], &sample["missing_brokers"]), (&Value::Null, &json!([2, 3])));
+    assert!(sample["partial"].is_object());
+}
