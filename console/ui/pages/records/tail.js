@@ -14,7 +14,7 @@ import { parseRecord } from "./record.js";
  */
 /** @typedef {(signal: AbortSignal) => AsyncGenerator<Update, void>} Tail */
 
-const RECORDS_PER_SECOND = 100;
+const RECORDS_PER_SECOND = 200;
 const SEARCH_INTERVAL_MS = 500;
 /** A filter that cannot keep up with the producers searches only the newest offsets. */
 const SEARCH_OFFSETS_MAX = 1_000_000;

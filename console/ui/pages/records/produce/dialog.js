@@ -8,7 +8,7 @@ import { h } from "../../../lib/dom.js";
 import { errorMessage } from "../../../lib/format.js";
 import { produce } from "../client.js";
 import { partitionSelect } from "../controls.js";
-import { isDecoded, isNull } from "../record.js";
+import { isNull } from "../record.js";
 import { payloadEditor } from "./payload.js";
 
 /** @typedef {import("../record.js").Header} Header */
@@ -67,12 +67,7 @@ function headerEditor(originals) {
 export function produceDialog({ topic, partitionCount, original, onWritten }) {
   const key = payloadEditor({ label: "Key", topic, original: original?.key });
   const value = payloadEditor({ label: "Value", topic, original: original?.value });
-  // When the broker encodes a copy, it names the schema anew.
-  const isGenerated = (/** @type {Header} */ { key }) =>
-    /** @type {const} */ (["key", "value"]).some(
-      (it) => key === `__${it}_schema_id` && original && isDecoded(original[it]),
-    );
-  const headers = headerEditor(original?.headers.filter((header) => !isGenerated(header)) ?? []);
+  const headers = headerEditor(original?.headers ?? []);
   const partition = partitionSelect(partitionCount, "Automatic, by key", original?.partition ?? null);
   const tombstone = checkbox("Tombstone: a null value, which deletes the key from a compacted topic", {
     checked: original !== undefined && isNull(original.value),
