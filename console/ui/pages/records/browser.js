@@ -96,10 +96,14 @@ export function recordBrowser({ topic, partitionCount, signal, query }) {
   const files = fileTarget(topic, signal, (file) => importDialog({ topic, file, onWritten }));
   const actions = h(
     "div",
-    { class: "row" },
+    { class: "row record-actions" },
     refresh,
     button("Import", { icon: "upload", title: "Import a file, or drop one on this page", onClick: files.choose }),
-    button("Export", { icon: "download", onClick: () => exportDialog({ topic, selection, shown: list.records() }) }),
+    button("Export", {
+      icon: "download",
+      title: "Export records",
+      onClick: () => exportDialog({ topic, selection, shown: list.records() }),
+    }),
     button("Produce", { icon: "plus", kind: "primary", onClick: () => produce() }),
   );
   const toolbar = h("div", { class: "table-toolbar" }, positionControls(selection, partitionCount, change), actions);

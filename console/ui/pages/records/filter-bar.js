@@ -120,7 +120,8 @@ export function filterBar({ topic, where, signal, onChange, onOpenSql }) {
     if (!isInvalid) return false;
     // The condition is the second line of the statement. The full text adds a suggestion to the message.
     const message = errorMessage(error.text?.split("\n")[0].replace(/^line \d+, column \d+: /, "") ?? error);
-    failure.textContent = error.line === 2 ? `${message} (at character ${error.column})` : message;
+    if (error.line === 2) failure.textContent = `${message} (at character ${error.column})`;
+    else failure.textContent = message.replace(/^unexpected '\)'/i, "The condition is incomplete");
     return true;
   }
 

@@ -76,13 +76,13 @@ export function selectStatement(source, { mode, where, partition, offset, time }
  * @param {string} where
  */
 function checkCondition(where) {
+  const invalid = (/** @type {string} */ message) => new SqlError({ kind: "invalid", message, line: 0, column: 0 });
   let depth = 0;
   for (const char of where.replace(QUOTED, "")) {
     depth += Number(char === "(") - Number(char === ")");
-    if (depth >= 0 && char !== ";") continue;
-    const message = `The filter must be a single condition: remove the extra "${char}".`;
-    throw new SqlError({ kind: "invalid", message, line: 0, column: 0 });
+    if (depth < 0 || char === ";") throw invalid(`The filter must be a single condition: remove the extra "${char}".`);
   }
+  if (depth > 0) throw invalid("A parenthesis is not closed.");
 }
 
 /**

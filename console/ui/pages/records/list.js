@@ -6,6 +6,7 @@ import { h, replace } from "../../lib/dom.js";
 import { formatTimestamp } from "../../lib/format.js";
 import { href } from "../../lib/router.js";
 import { inlineText, payloadDetail, payloadSummary } from "./payload.js";
+import { isNull } from "./record.js";
 
 /** @typedef {import("./record.js").TopicRecord} TopicRecord */
 
@@ -108,6 +109,13 @@ export function recordList({ topic, onCopy, onExpand }) {
     rows = new Map(records.map((record) => [record, rows.get(record) ?? createRow(record)]));
     replace(body, [...rows.values()].flat());
     element.hidden = records.length === 0;
+    // The columns leave as much width as possible to the values.
+    const digits = Math.max(7, ...records.map(({ offset }) => String(offset).length + 1));
+    element.style.setProperty("--offset-digits", String(digits));
+    element.classList.toggle(
+      "keyless",
+      records.every(({ key }) => isNull(key)),
+    );
   }
   return { element, show, records: () => [...rows.keys()] };
 }

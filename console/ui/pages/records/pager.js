@@ -50,11 +50,11 @@ async function fill(topic, readers, { isBackward, signal }) {
  * @param {number} count
  */
 function dueReaders(readers, count) {
-  const share = Math.ceil(count / readers.length) + 1;
+  const share = Math.ceil(count / readers.length) + 3;
   for (const reader of readers) {
     reader.limit = Math.max(share, Math.min(reader.limit * (reader.buffer.length === 0 ? 2 : 1), count));
   }
-  return readers.filter(({ from, until, buffer, limit }) => from < until && buffer.length < limit / 2);
+  return readers.filter(({ from, until, buffer, limit }) => from < until && buffer.length <= limit / 2);
 }
 
 /**

@@ -7,6 +7,7 @@ import { checkbox, field, select } from "../../../components/form.js";
 import { alert, meter } from "../../../components/layout.js";
 import { table } from "../../../components/table.js";
 import { toast } from "../../../components/toast.js";
+import { api, path } from "../../../lib/api.js";
 import { h, replace } from "../../../lib/dom.js";
 import { errorMessage, formatBytes, formatCount, plural } from "../../../lib/format.js";
 import { members } from "../members.js";
@@ -98,8 +99,12 @@ function report({ written, failed, failures, interruption }) {
 export async function importDialog({ topic, file, onWritten }) {
   const [format, key] = [select(FORMATS), select([])];
   const keepPartition = checkbox("Keep each record's partition. Keys, headers and timestamps are always kept.");
+  const subject = `${topic}-value`;
+  const encode = checkbox(`Encode the values with the latest schema of ${subject}`, { checked: true });
+  // Without such a subject, or without access to it, values are written as they are.
+  const hasSchema = api.get(path`/subjects/${subject}/versions`).then(Boolean, () => false);
   const choices = h("div", { class: "fields" }, field("Format", format), field("Key field", key));
-  const settings = h("fieldset", { class: "stack", hidden: true }, choices, keepPartition.element);
+  const settings = h("fieldset", { class: "stack", hidden: true }, choices, keepPartition.element, encode.element);
   const body = h("div", { class: "stack" });
   const name = h("p", null, h("strong", null, inlineText(file.name)), ` · ${formatBytes(file.size)}`);
   const modal = dialog({
@@ -136,9 +141,12 @@ export async function importDialog({ topic, file, onWritten }) {
     const onProgress = (/** @type {number} */ fraction) => replace(body, progress(fraction, "Checking the file…"));
     Object.assign(modal.submit, { disabled: true, textContent: "Import" });
     keepPartition.element.hidden = format.value !== "records";
+    encode.element.hidden = true;
     key.disabled = true;
     try {
       survey = await surveyFile(file, /** @type {Format} */ (format.value), { signal, onProgress });
+      encode.element.hidden = !(await hasSchema) || survey.format === "records";
+      signal.throwIfAborted();
       fields = keyFields(survey);
       const labels = [survey.format === "records" ? "As exported" : "No key", ...fields];
       replace(
@@ -166,7 +174,11 @@ export async function importDialog({ topic, file, onWritten }) {
       h("div", { class: "row bottom" }, status, button("Stop", { icon: "stop", onClick: () => stop.abort() })),
     );
     const signal = AbortSignal.any([modal.signal, stop.signal]);
-    const options = { keyField: keyField(), keepPartition: keepPartition.input.checked };
+    const options = {
+      keyField: keyField(),
+      subject: !encode.element.hidden && encode.input.checked ? subject : null,
+      keepPartition: keepPartition.input.checked,
+    };
     const outcome = await upload({ topic, file, survey, signal, onProgress, ...options });
     onWritten();
     // Leaving the page closes the dialog.

@@ -25,11 +25,14 @@ const REQUEST_LINES_MAX = 5000;
  * @param {string} text
  * @param {import("./file.js").Format} format
  * @param {string | null} keyField
+ * @param {string | null} [subject] Its latest schema encodes the value.
  */
-export function recordLine(text, format, keyField) {
+export function recordLine(text, format, keyField, subject = null) {
   if (format === "records") return text;
   const key = keyField === null ? null : unquote(members(text).get(keyField) ?? "null");
-  return JSON.stringify({ key, value: text });
+  if (subject === null) return JSON.stringify({ key, value: text });
+  const value = format === "lines" ? JSON.stringify(text) : text;
+  return `{"key":${JSON.stringify(key)},"value":${value},"value_subject":${JSON.stringify(subject)}}`;
 }
 
 /**
@@ -38,11 +41,12 @@ export function recordLine(text, format, keyField) {
  * @param {File} options.file
  * @param {import("./file.js").Survey} options.survey
  * @param {string | null} options.keyField
+ * @param {string | null} options.subject
  * @param {boolean} options.keepPartition
  * @param {AbortSignal} options.signal Stops the upload after the current request, whose result is then known.
  * @param {(outcome: Outcome) => void} options.onProgress
  */
-export async function upload({ topic, file, survey, keyField, keepPartition, signal, onProgress }) {
+export async function upload({ topic, file, survey, keyField, subject, keepPartition, signal, onProgress }) {
   /** @type {Outcome} */
   const outcome = { written: 0, failed: 0, failures: [] };
   /** @type {Row[]} */
@@ -73,7 +77,7 @@ export async function upload({ topic, file, survey, keyField, keepPartition, sig
   try {
     for await (const rows of readRows(file, survey, { signal, onProgress() {} })) {
       for (const row of rows) {
-        const text = row.error === undefined ? recordLine(row.text, survey.format, keyField) : "";
+        const text = row.error === undefined ? recordLine(row.text, survey.format, keyField, subject) : "";
         const isTooLarge = text.length > REQUEST_CHARS_MAX && new Blob([text]).size > REQUEST_BYTES_MAX;
         if (row.error !== undefined || isTooLarge) {
           fail(row.line, row.error ?? "The record is larger than 4 MiB");

@@ -19,7 +19,12 @@ function headerEditor(originals) {
   const rows = new Map();
   const add = button("Add header", { icon: "plus", small: true, onClick: () => addRow().focus() });
   const actions = h("div", null, add);
-  const element = h("div", { class: "header-editor", role: "group", "aria-label": "Headers" }, actions);
+  const element = h(
+    "div",
+    { class: "header-editor", role: "group", "aria-label": "Headers" },
+    h("span", null, "Headers"),
+    actions,
+  );
 
   /** @param {Header} [original] */
   function addRow(original) {
@@ -69,6 +74,10 @@ export function produceDialog({ topic, partitionCount, original, onWritten }) {
   const value = payloadEditor({ label: "Value", topic, original: original?.value });
   const headers = headerEditor(original?.headers ?? []);
   const partition = partitionSelect(partitionCount, "Automatic, by key", original?.partition ?? null);
+  // Another key may belong in another partition.
+  const resetPartition = () => Object.assign(partition, { value: "" });
+  key.editor.addEventListener("input", resetPartition);
+  partition.addEventListener("change", () => key.editor.removeEventListener("input", resetPartition));
   const tombstone = checkbox("Tombstone: a null value, which deletes the key from a compacted topic", {
     checked: original !== undefined && isNull(original.value),
   });
