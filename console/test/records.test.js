@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
+import { mock } from "node:test";
 import { gzipSync } from "node:zlib";
 import { Columns } from "../ui/pages/records/import/columns.js";
 import { csvSplitter, jsonSplitter, lineSplitter } from "../ui/pages/records/import/splitters.js";
 import { members } from "../ui/pages/records/members.js";
+import { offsetPager } from "../ui/pages/records/pager.js";
 import { eventually, screenshot, test, testWithBrokerDown, unitTest } from "./harness.js";
 
 const OPEN = { only: "open" };
@@ -88,6 +90,37 @@ unitTest("splits files wherever their chunks end, and keeps digits", () => {
   const cells = ["9223372036854775807", "12", "1", "TRUE"];
   for (const row of [cells, ["", "007", "9223372036854775808", "false"]]) columns.observe(row);
   assert.equal(columns.toJson(cells), '{"n":9223372036854775807,"n_1":"12","column2":"1","ok":true}');
+});
+
+unitTest("pages over the gaps of compacted partitions, and repeats a page that has failed", async () => {
+  const logs = [[], [5, 6, 900_000], [...range(0, 300), ...range(50_000, 50_003)], range(0, 200).map((it) => it * 37)];
+  const record = (partition, offset) => ({ partition, offset, timestamp: offset * 4 + partition });
+  const all = logs.flatMap((log, partition) => log.map((offset) => record(partition, offset)));
+  let requests = 0;
+  const fetch = mock.method(globalThis, "fetch", async ({ searchParams }) => {
+    if (++requests % 5 === 0) return new Response("unavailable", { status: 503 });
+    const [from, until] = ["from", "until"].map((name) => {
+      return Object.fromEntries((searchParams.get(name) ?? "").split(",").map((pair) => pair.split(":")));
+    });
+    const partitions = logs.map((_, partition) => ({ partition, earliest: 0, latest: 1_000_000 }));
+    const records = all.filter(({ partition, offset }) => offset >= from[partition] && offset < until[partition]);
+    const lines = [{ event: "start", partitions }, ...records, { event: "end" }];
+    return new Response(lines.map((line) => JSON.stringify(line)).join("\n"));
+  });
+  try {
+    const times = all.map(({ timestamp }) => timestamp).sort((a, b) => a - b);
+    for (const mode of ["oldest", "newest"]) {
+      const [pager, seen] = [offsetPager("compacted", { mode, partition: null }), []];
+      for (let hasMore = true; hasMore; assert.ok(requests < 400)) {
+        const page = await pager.next(50, new AbortController().signal).catch((it) => assert.equal(it.status, 503));
+        seen.push(...(page?.records ?? []).map(({ timestamp }) => timestamp));
+        hasMore = page?.hasMore ?? true;
+      }
+      assert.deepEqual(seen, mode === "oldest" ? times : times.toReversed());
+    }
+  } finally {
+    fetch.mock.restore();
+  }
 });
 
 test("pages in both directions, filters by SQL and exports the selection", async ({ cluster, open }) => {
