@@ -107,7 +107,7 @@ test("shows which partition holds a window open, and controls the pipeline", asy
 });
 
 test(
-  "draws the graph of a join with live rates, and follows its edges by keyboard",
+  "draws the graph of a join with live rates, follows its edges by keyboard, and shows why it stops",
   async ({ cluster, open }) => {
     await cluster.sql(`
       CREATE TABLE pair_lines (order_id INT, product STRING) WITH ('connector' = 'kafka', 'topic' = 'pair_lines',
@@ -131,6 +131,10 @@ test(
     assert.match(await graph.locator(":focus").innerText(), /^shuffle/);
     await page.keyboard.press("End");
     assert.match(await graph.getByRole("button", { pressed: true }).innerText(), /^write.*pairs/s);
+
+    await cluster.cli(["topic", "delete", "pair_lines", "--force"]);
+    await page.getByRole("alert").getByText("its source topic was deleted").waitFor();
+    await screenshot(page, "pipeline-stopped");
   },
   { only: "open" },
 );
@@ -151,6 +155,21 @@ test(
     assert.equal(await status("DELETE", "/v1/pipelines/public_counts"), 403);
     assert.equal(await status("GET", "/v1/pipelines/private_counts"), 404);
     assert.equal(await status("POST", "/v1/pipelines/private_counts/pause"), 404);
+
+    // A pipeline stops when its owner loses a permission, and does not report zeros for its counts.
+    await cluster.addUser("pipeline_owner", ["--allow", "all", "--topic", "public_counts*"]);
+    const copy = "CREATE STREAM public_counts_copy AS SELECT * FROM public_counts_in";
+    await eventually(() => cluster.sql(copy, { user: "pipeline_owner" }));
+    await produce(cluster, "public_counts_in", 0, [row("a", 1)]);
+    const describe = () => cluster.api("GET", "/v1/pipelines/public_counts_copy");
+    await eventually(async () => (await describe()).outcomes?.rows === 1);
+    await cluster.cli(["acl", "add", "pipeline_owner", "--deny", "read", "--topic", "public_counts_in"]);
+    await eventually(async () => {
+      const { state, reason, outcomes } = await describe();
+      assert.equal(state, "stopped");
+      assert.match(reason, /not authorized to read topic public_counts_in/);
+      assert.notEqual(outcomes?.rows, 0);
+    });
   },
   { only: "secured" },
 );

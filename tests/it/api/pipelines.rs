@@ -16,7 +16,7 @@ fn field<'a>(items: &'a Value, name: &str) -> Vec<&'a Value> {
 
 #[test]
 fn pipelines_are_described_and_controlled_by_their_exact_names() {
-    let cluster = Cluster::start(1, &[]);
+    let cluster = Cluster::start(3, &[]);
     let api = Api::at(cluster.http_address(cluster.serving_nodes()[0]));
     sql(
         &api,

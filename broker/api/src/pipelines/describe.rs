@@ -77,7 +77,8 @@ struct StagePartition {
     partition: i32,
     /// The leader of the partition, which runs the task; null if there is none.
     broker: Option<i32>,
-    /// Null if no broker has reported the task.
+    stop_reason: Option<String>,
+    /// Null if no broker has reported it.
     progress: Option<TaskProgress>,
 }
 
@@ -94,11 +95,9 @@ struct TaskProgress {
     idle_ms: Option<u64>,
     /// Only for a source.
     outcomes: Option<RowOutcomes>,
-    open_windows: usize,
     state_bytes: u64,
     /// The part of `state_bytes` that is on disk.
     spilled_bytes: u64,
-    stop_reason: Option<String>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -148,9 +147,11 @@ fn topic_name(image: &Image, id: Uuid) -> Option<String> {
 
 fn describe_stage(server: &Server, image: &Image, stage: &StageProgress<'_>, activity: &Activity) -> PipelineStage {
     let layout = &stage.layout;
-    let partitions = layout.partitions.clone().zip(&stage.reports).map(|(partition, report)| StagePartition {
+    let tasks = layout.partitions.clone().zip(&stage.reports).zip(&stage.stop_reasons);
+    let partitions = tasks.map(|((partition, report), stop_reason)| StagePartition {
         partition: partition - layout.partitions.start,
         broker: server.leader_of(GroupId { topic_id: layout.topic, partition }).map(|it| it.leader),
+        stop_reason: stop_reason.cloned(),
         progress: report.map(|report| TaskProgress {
             watermark: event_time::finite(report.status.watermark),
             has_ended: report.status.watermark == i64::MAX,
@@ -158,10 +159,8 @@ fn describe_stage(server: &Server, image: &Image, stage: &StageProgress<'_>, act
             lag: report.lag,
             idle_ms: activity.idle_ms(report.id).filter(|_| stage.is_source()),
             outcomes: RowOutcomes::sum(stage.is_source().then_some(&report.status)),
-            open_windows: report.status.open_windows,
             state_bytes: report.status.state_bytes,
             spilled_bytes: report.status.spilled_bytes,
-            stop_reason: report.status.stop_reason.clone(),
         }),
     });
     PipelineStage {

@@ -101,7 +101,7 @@ pub(super) fn describe(plan: &PhysicalPlan, stages: &[StageProgress<'_>], activi
     let watermarks = tasks.filter_map(|(_, _, report)| watermark_of(report));
     let is_behind = lowest.is_none() || watermark_of(lowest) < watermarks.clone().max();
     let held_by =
-        LowestPartition { stage: stage.layout.name.clone(), partition, cause: cause(stage, lowest, activity) };
+        LowestPartition { stage: stage.layout.name.clone(), partition, cause: cause(stage, partition, activity) };
     let window = watermark_of(lowest).and_then(finite).zip(only_window(plan));
     Some(EventTime {
         highest_watermark: watermarks.filter_map(finite).max(),
@@ -110,11 +110,12 @@ pub(super) fn describe(plan: &PhysicalPlan, stages: &[StageProgress<'_>], activi
     })
 }
 
-fn cause(stage: &StageProgress<'_>, report: Option<&StageReport>, activity: &Activity) -> WatermarkCause {
-    let Some(report) = report else { return WatermarkCause::NotReported };
-    if report.status.stop_reason.is_some() {
-        WatermarkCause::Stopped
-    } else if report.lag >= LAG_RECORDS_MIN || activity.get(report.id).is_some_and(|it| it.is_behind) {
+fn cause(stage: &StageProgress<'_>, partition: usize, activity: &Activity) -> WatermarkCause {
+    if stage.stop_reasons[partition].is_some() {
+        return WatermarkCause::Stopped;
+    }
+    let Some(report) = stage.reports[partition] else { return WatermarkCause::NotReported };
+    if report.lag >= LAG_RECORDS_MIN || activity.get(report.id).is_some_and(|it| it.is_behind) {
         WatermarkCause::Lag
     } else if stage.source.is_some_and(|source| source.watermark_from_writer || source.upstream_watermark) {
         WatermarkCause::Upstream

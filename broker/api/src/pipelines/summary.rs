@@ -44,7 +44,7 @@ pub(super) struct PipelineSummary {
     /// One for each stage and partition.
     tasks: usize,
     reported_tasks: usize,
-    /// Some tasks should run but are not reported: they are starting, or their broker is down.
+    /// Some tasks report no progress: they are starting or cannot start, or their broker is down.
     is_partial: bool,
 }
 
@@ -120,5 +120,5 @@ fn stop_reason(entry: &CatalogEntry, image: &Image, stages: &[StageProgress<'_>]
     if inputs.any(|topic| image.topic_by_id(topic).is_none()) {
         return Some("its source topic was deleted: drop the pipeline, and recreate it on the new topic".to_owned());
     }
-    stages.iter().flat_map(StageProgress::statuses).find_map(|status| status.stop_reason.clone())
+    stages.iter().flat_map(|stage| &stage.stop_reasons).find_map(|reason| reason.cloned())
 }

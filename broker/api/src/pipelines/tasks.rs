@@ -14,8 +14,10 @@ pub(super) struct StageProgress<'a> {
     pub(super) source: Option<&'a Source>,
     /// Whether it reads a source whose watermark an operator waits for.
     pub(super) is_timed: bool,
-    /// By index in the stage; `None` for a task that no broker has reported.
+    /// By index in the stage; `None` for a task whose progress no broker has reported.
     pub(super) reports: Vec<Option<&'a StageReport>>,
+    /// By index in the stage.
+    pub(super) stop_reasons: Vec<Option<&'a String>>,
 }
 
 impl StageProgress<'_> {
@@ -43,11 +45,18 @@ pub(super) fn stages<'a>(entry: &'a CatalogEntry, image: &Image, reports: &'a [S
             // The tasks of a pipeline that was just paused stop one by one.
             reports.get(position).filter(|_| !entry.statement.paused)
         };
-        let reports = layout.partitions.clone().map(report).collect();
+        let all = layout.partitions.clone().map(report);
+        let stop_reasons = all.clone().map(|report| report?.status.stop_reason.as_ref()).collect();
+        let reports = all.map(|report| report.filter(|it| has_progress(&it.status))).collect();
         let is_timed = entry.plan.as_ref().is_some_and(|plan| is_timed(plan, index));
-        StageProgress { source: sources.next(), is_timed, reports, layout }
+        StageProgress { source: sources.next(), is_timed, reports, stop_reasons, layout }
     };
     entry.stages(image).into_iter().enumerate().map(progress).collect()
+}
+
+/// A task that stops before it has loaded its state reports its reason, and zeros for the rest.
+fn has_progress(status: &StageStatus) -> bool {
+    status.stop_reason.is_none() || status.next_offset > 0
 }
 
 fn is_timed(plan: &PhysicalPlan, stage: usize) -> bool {

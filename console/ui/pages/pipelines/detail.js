@@ -32,7 +32,7 @@ export default function render({ root, params, signal, setTitle }) {
   const [notices, totals, statement] = [h("div", { class: "stack" }), h("div"), h("div")];
   const parts = [outcomeBar(), operatorGraph(signal), watermarkView(), taskTable(), savepointList(refresh)];
   const rate = new Rate();
-  // The header and the statement are rebuilt only when they change, so that a selection survives.
+  // Static parts are rebuilt only when they change, so that selected text stays and no alert is announced twice.
   let shown = "";
   const view = liveView({
     signal,
@@ -40,14 +40,14 @@ export default function render({ root, params, signal, setTitle }) {
     load: (signal) => api.get(path`/v1/pipelines/${params.name}`, { signal }),
     /** @param {Pipeline} pipeline */
     render(pipeline) {
-      const { id, generation, state, is_partial, can_alter } = pipeline;
-      const version = [id, generation, state, is_partial, can_alter].join();
+      const { id, generation, state, reason, tasks, reported_tasks, can_alter } = pipeline;
+      const version = [id, generation, state, reason, tasks, reported_tasks, can_alter].join();
       if (version !== shown) {
         replace(header, headerOf(pipeline, refresh));
+        replace(notices, noticesOf(pipeline));
         replace(statement, statementCard(pipeline));
       }
       shown = version;
-      replace(notices, noticesOf(pipeline));
       replace(totals, totalsOf(pipeline, rate.add(pipeline.timestamp, pipeline.outcomes?.rows, basisOf(pipeline))));
       return [notices.hasChildNodes() && notices, totals, parts.map((part) => part.update(pipeline)), statement];
     },
@@ -73,12 +73,13 @@ function headerOf(pipeline, refresh) {
 /** @param {Pipeline} pipeline */
 function noticesOf({ state, reason, is_partial, tasks, reported_tasks }) {
   const paused = "The pipeline is paused and reports no progress. Its sources keep their records until it resumes.";
-  const partial = `Only ${reported_tasks} of ${plural(tasks, "task")} are reported, so the totals are too low. The others are starting, or their broker is down.`;
+  const partial = `Only ${reported_tasks} of ${plural(tasks, "task")} are reported, so the totals are too low.`;
+  const cause = state === "running" && " The others are starting, or their broker is down.";
   return [
     state === "stopped" && alert("danger", h("strong", null, "The pipeline has stopped: "), reason),
     state === "invalid" && alert("danger", h("strong", null, "The statement cannot be compiled: "), reason),
     state === "paused" && alert("info", paused),
-    is_partial && alert("warning", partial),
+    is_partial && alert("warning", partial, cause),
   ];
 }
 

@@ -39,8 +39,24 @@ export function diagnose({ watermark, stages }, { held_by, highest_watermark, ne
   if (watermark === null) effect = "holds back every result that waits for the watermark";
   const [cause, remedy] = explain(held_by.cause, stage, stage.partitions[held_by.partition]);
   const tone = next_window && !isWindowHeld ? "info" : "warning";
-  return { tone, finding: `Partition ${held_by.partition} of ${stage.topic} ${effect}: ${cause}.`, remedy };
+  const task = stage.partitions[held_by.partition];
+  const tied = awaitedTasks(stages).filter((it) => it !== task && isAtSameTime(it, task)).length;
+  const others = tied > 0 ? ` ${plural(tied, "other partition is", "other partitions are")} equally far behind.` : "";
+  return {
+    tone,
+    finding: `Partition ${held_by.partition} of ${stage.topic} ${effect}: ${cause}.`,
+    remedy: remedy + others,
+  };
 }
+
+/** @param {import("./types.js").Stage[]} stages */
+function awaitedTasks(stages) {
+  return stages.filter((stage) => stage.source?.is_watermark_awaited).flatMap((stage) => stage.partitions);
+}
+
+/** @type {(a: import("./types.js").Task, b: import("./types.js").Task) => boolean} */
+const isAtSameTime = ({ progress: a }, { progress: b }) =>
+  a?.watermark === b?.watermark && a?.has_ended === b?.has_ended;
 
 /**
  * All partitions agree, and none has a time: either none has started, or all have ended.
@@ -48,8 +64,7 @@ export function diagnose({ watermark, stages }, { held_by, highest_watermark, ne
  * @returns {Diagnosis}
  */
 function withoutWatermark(stages) {
-  const tasks = stages.filter((stage) => stage.source?.is_watermark_awaited).flatMap((stage) => stage.partitions);
-  return tasks.every((task) => task.progress?.has_ended)
+  return awaitedTasks(stages).every((task) => task.progress?.has_ended)
     ? { tone: "success", finding: "The input has ended, and all windows have closed.", remedy: "" }
     : { tone: "info", finding: "No partition has a watermark yet.", remedy: "Each gets one with its first row." };
 }
@@ -60,7 +75,7 @@ function withoutWatermark(stages) {
  * @param {import("./types.js").Task} task
  * @returns {[cause: string, remedy: string]}
  */
-function explain(cause, { source }, { broker, progress }) {
+function explain(cause, { source }, { broker, stop_reason, progress }) {
   const timeout = source?.idle_timeout_ms ?? null;
   const advance = `ADVANCE ${quoteIdentifier(source?.name ?? "")} TO TIMESTAMP '…'`;
   const idleRemedy =
@@ -73,10 +88,7 @@ function explain(cause, { source }, { broker, progress }) {
         ? ["it has no leader", "Restart the brokers that hold its replicas."]
         : [`broker ${broker} does not report its task`, "If the task is not just starting, check that broker."];
     case "stopped":
-      return [
-        `its task has stopped (${progress?.stop_reason})`,
-        "Remove the cause, then pause and resume the pipeline.",
-      ];
+      return [`its task has stopped (${stop_reason})`, "Remove the cause, then pause and resume the pipeline."];
     case "lag":
       return [
         `its task has ${plural(progress?.lag, "record")} left to read`,

@@ -15,7 +15,7 @@ export function operatorGraph(signal) {
   const canvas = h("div", { class: "operator-graph" });
   const [summary, counts] = [h("p"), h("dl")];
   const description =
-    "Rows per second that leave each operator. Select one for details; the arrow keys follow the edges.";
+    "Rows per second out of each operator, or its total while idle. Select one for details, also by arrow keys.";
   const element = card(
     { title: "Operators", description },
     canvas,
@@ -180,8 +180,11 @@ function operatorButton({ operator, topic, description }, onclick) {
    * @param {number | null} perSecond
    * @param {boolean} isSelected
    */
-  function update({ rows_in, state_rows, late, rejected }, perSecond, isSelected) {
-    rate.textContent = rows_in === null ? "" : formatRate(perSecond);
+  function update({ rows_in, rows_out, state_rows, late, rejected }, perSecond, isSelected) {
+    const amount = perSecond ? formatRate(perSecond) : formatCompact(rows_out ?? rows_in);
+    const unit = rows_out === null ? " in" : perSecond ? "" : " out";
+    rate.textContent = rows_in === null ? "" : amount + unit;
+    rate.classList.toggle("muted", !perSecond);
     /** @type {[number | null, string, string][]} */
     const flags = [
       [rejected, "rejected", "danger"],

@@ -84,6 +84,6 @@ function pathOf(from, to, port) {
     return `M${startX},${startY}H${before}C${turn + 6},${startY} ${turn - 6},${endY} ${after},${endY}H${to.x}`;
   }
   if (to.y - from.y === NODE.height + NODE.gap) return `M${from.x + from.width / 2},${from.y + from.height}V${to.y}`;
-  // Around the operators in between.
-  return `M${from.x},${startY + 16}h-10V${endY}H${to.x}`;
+  // Around the operators in between, on the side where no edges of other stages arrive.
+  return `M${startX},${startY + 12}h10V${to.y + 12}H${startX}`;
 }

@@ -21,7 +21,7 @@ const PIPELINES_MAX = 1000;
 
 /** @type {import("../../components/table.js").Column<Row>[]} */
 const COLUMNS = [
-  { id: "name", label: "Name" },
+  { id: "name", label: "Name", render: (row) => h("span", { class: "pipeline-name" }, row.name) },
   { id: "state", label: "State", render: (row) => h("div", { class: "row" }, stateBadges(row)) },
   {
     id: "topics",
@@ -58,7 +58,7 @@ export default function render({ root, signal }) {
   /** @type {Map<number, Rate>} */
   let rates = new Map();
   let search = "";
-  const create = () => linkButton("New pipeline", href(["sql"]), { kind: "primary", icon: "plus" });
+  const create = linkButton("New pipeline", href(["sql"]), { kind: "primary", icon: "plus" });
   const list = table({
     label: "Pipelines",
     columns: COLUMNS,
@@ -93,5 +93,5 @@ export default function render({ root, signal }) {
     },
   });
   const description = "SQL statements that run continuously in the brokers.";
-  root.append(pageHeader({ title: "Pipelines", description, actions: create() }), view.element);
+  root.append(pageHeader({ title: "Pipelines", description, actions: create }), view.element);
 }

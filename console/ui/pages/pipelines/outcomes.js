@@ -6,25 +6,24 @@ import { h } from "../../lib/dom.js";
 import { formatCount, formatPercent } from "../../lib/format.js";
 import { href } from "../../lib/router.js";
 
-/** @type {{id: keyof import("./types.js").Outcomes, label: string, tone: string, title: string}[]} */
+/** @type {{id: keyof import("./types.js").Outcomes, label: string, title: string}[]} */
 const OUTCOMES = [
-  { id: "applied", label: "Applied", tone: "success", title: "Passed on to the next operators" },
+  { id: "applied", label: "Applied", title: "Passed on to the next operators" },
   {
     id: "filtered",
     label: "Filtered",
-    tone: "neutral",
     title: "Dropped by WHERE, a null key or a gap between windows",
   },
-  { id: "late", label: "Late", tone: "warning", title: "Arrived after all their windows had closed" },
-  { id: "rejected", label: "Rejected", tone: "danger", title: "Not decodable, in the future, or an expression failed" },
+  { id: "late", label: "Late", title: "Arrived after all their windows had closed" },
+  { id: "rejected", label: "Rejected", title: "Not decodable, in the future, or an expression failed" },
 ];
 
 export function outcomeBar() {
   // The links stay in place, so that a refresh cannot swallow a click.
-  const parts = OUTCOMES.map(({ id, label, tone, title }) => {
+  const parts = OUTCOMES.map(({ id, label, title }) => {
     const [count, share] = [h("strong"), h("span", { class: "muted" })];
-    const segment = h("a", { class: tone, tabindex: -1, title: label });
-    const legend = h("a", { class: tone, title }, `${label} `, count, " ", share, icon("right"));
+    const segment = h("a", { class: `outcome-${id}`, tabindex: -1, title: label });
+    const legend = h("a", { class: `outcome-${id}`, title }, `${label} `, count, " ", share, icon("right"));
     return { id, count, share, segment, legend };
   });
   const total = h("span");
@@ -35,9 +34,10 @@ export function outcomeBar() {
   );
   return {
     /** @param {import("./types.js").Pipeline} pipeline */
-    update({ outcomes, late_topic, rejected_topic }) {
+    update(pipeline) {
+      const { outcomes, late_topic, rejected_topic } = pipeline;
       total.textContent = outcomes
-        ? `${formatCount(outcomes.rows)} rows = applied + filtered + late + rejected`
+        ? `${formatCount(outcomes.rows)} rows = applied + filtered + late + rejected.${laterLosses(pipeline)}`
         : "No task reports its counts.";
       for (const { id, count, share, segment, legend } of parts) {
         const fraction = outcomes && Number(outcomes.rows) > 0 ? Number(outcomes[id]) / Number(outcomes.rows) : 0;
@@ -54,4 +54,17 @@ export function outcomeBar() {
       return element;
     },
   };
+}
+
+/**
+ * The outcomes are those of the source stages. An operator after a shuffle, such as a join, can drop rows too.
+ * @param {import("./types.js").Pipeline} pipeline
+ */
+function laterLosses({ stages, graph }) {
+  const later = graph.nodes.filter((node) => stages.some((stage) => stage.name === node.stage && !stage.source));
+  const late = later.reduce((sum, node) => sum + Number(node.late), 0);
+  const rejected = later.reduce((sum, node) => sum + Number(node.rejected), 0);
+  return late + rejected > 0
+    ? ` Later stages found ${formatCount(late)} more late and rejected ${formatCount(rejected)} more.`
+    : "";
 }

@@ -28,7 +28,8 @@ export class Rate {
     while (this.#samples.length > 2 && time - this.#samples[1].time >= SPAN_MS) this.#samples.shift();
     const [first] = this.#samples;
     this.value = first && time > first.time ? ((total - first.count) * 1000) / (time - first.time) : null;
-    this.history = [...this.history, this.value].slice(-HISTORY_LENGTH);
+    if (this.value !== null || this.history.length > 0)
+      this.history = [...this.history, this.value].slice(-HISTORY_LENGTH);
     return this;
   }
 }

@@ -7,9 +7,9 @@ import { formatBytes, formatDuration, formatTime, MISSING } from "../../lib/form
 /** @typedef {import("./types.js").Task & {stage: string}} Row */
 
 /** @param {Row} row */
-function watermarkOf({ progress }) {
+function watermarkOf({ progress, stop_reason }) {
+  if (stop_reason) return badge("Stopped", "danger", stop_reason);
   if (!progress) return badge("Not reported", "warning");
-  if (progress.stop_reason) return badge("Stopped", "danger", progress.stop_reason);
   return progress.has_ended ? "Input ended" : formatTime(progress.watermark);
 }
 
@@ -35,7 +35,6 @@ const COLUMNS = [
     render: (row) => formatDuration(row.progress?.idle_ms),
   },
   { id: "rows", label: "Rows", numeric: true, value: (row) => row.progress?.outcomes?.rows },
-  { id: "windows", label: "Open windows", numeric: true, value: (row) => row.progress?.open_windows },
   {
     id: "state",
     label: "State",

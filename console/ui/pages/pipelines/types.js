@@ -42,12 +42,10 @@
  * @property {number} lag
  * @property {number | null} idle_ms
  * @property {Outcomes | null} outcomes
- * @property {number} open_windows
  * @property {number} state_bytes
  * @property {number} spilled_bytes
- * @property {string | null} stop_reason
  */
-/** @typedef {{partition: number, broker: number | null, progress: Progress | null}} Task */
+/** @typedef {{partition: number, broker: number | null, stop_reason: string | null, progress: Progress | null}} Task */
 /**
  * @typedef {object} Stage
  * @property {string} name
