@@ -91,10 +91,14 @@ impl Acl {
         }
     }
 
-    fn to_new(&self) -> Result<NewAcl, Error> {
+    fn check_lengths(&self) -> Result<(), Error> {
         check_length("principal", &self.principal)?;
         check_length("host", &self.host)?;
-        check_length("resource_name", &self.resource_name)?;
+        check_length("resource_name", &self.resource_name)
+    }
+
+    fn to_new(&self) -> Result<NewAcl, Error> {
+        self.check_lengths()?;
         Ok(NewAcl {
             resource_type: Some(self.resource_type.into()),
             pattern_type: Some(self.pattern_type.into()),
@@ -198,6 +202,7 @@ pub(super) async fn delete(
     Json(batch): Json<AclBatch>,
 ) -> Result<Json<AclDeletion>, Error> {
     let acls = batch.into_checked()?;
+    acls.iter().try_for_each(Acl::check_lengths)?;
     run_to_completion(async move {
         let filters: Vec<_> = acls.iter().map(Acl::to_filter).collect();
         let mut deleted = all(call.admin_service().delete_acls(call.caller(), &filters).await)?.concat();

@@ -8,7 +8,7 @@ from ..sql_client import BrokerClient
 NAMES = {
     "topic": ("orders", "spare"),
     "group": ("billing", "spare"),
-    "pipeline": ("totals", "spare_totals"),
+    "name": ("totals", "spare_totals"),  # of a pipeline
     "user": ("ann", "spare"),
 }
 
@@ -21,8 +21,8 @@ def create(client: BrokerClient) -> None:
     for group in NAMES["group"]:
         client.command("consume", "orders", "--group", group, "--from", "earliest", "--count", "10")
     client.sql("CREATE STREAM orders (id BIGINT, item STRING) WITH (kafka_topic='orders', value_format='JSON')")
-    for pipeline in NAMES["pipeline"]:
-        client.sql(f"CREATE TABLE {pipeline} AS SELECT item, COUNT(*) AS n FROM orders WINDOW TUMBLING (SIZE 1 MINUTE) GROUP BY item")
+    for pipeline in NAMES["name"]:
+        client.sql(f"CREATE TABLE `{pipeline}` AS SELECT item, COUNT(*) AS n FROM orders WINDOW TUMBLING (SIZE 1 MINUTE) GROUP BY item")
     for user in NAMES["user"]:
         client.command("user", "add", user)
         client.command("acl", "add", user, "--allow", "read", "--topic", "orders")

@@ -34,8 +34,8 @@ def end_streams(query: dict[str, Any]) -> None:
 
 def limit_partitions(body: dict[str, Any]) -> None:
     """Thousands of partitions are valid, but take too long to create."""
-    if isinstance(body.get("partitions"), int):
-        body["partitions"] = min(body["partitions"], PARTITIONS_MAX)
+    if isinstance(body.get("partition_count"), int):
+        body["partition_count"] = min(body["partition_count"], PARTITIONS_MAX)
 
 
 def avoid_own_quota(body: dict[str, Any]) -> None:
