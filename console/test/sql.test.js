@@ -86,6 +86,7 @@ test("completes, runs, exports, marks an error and asks before a drop", async ({
   await page.getByRole("alert").getByText("there is no column 'remarc'").waitFor();
   assert.equal(await page.locator("mark").innerText(), "remarc");
   await expectRows(page, [["1"]]);
+  await page.getByText("Complete", { exact: true }).waitFor();
   await screenshot(page, "sql-error");
 
   await run(page, "SELECT 2 FROM sql_notes WHERE password = 'hunter2';");

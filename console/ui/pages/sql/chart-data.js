@@ -7,6 +7,8 @@ import { toText, toTime, uniqueNames } from "./columns.js";
 const SERIES_MAX = 8;
 const CATEGORIES_MAX = 40;
 
+const rounded = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 9, useGrouping: false });
+
 /** @typedef {{sum: number, max: number, last: number, count: number, text: string}} Accumulator */
 /** @typedef {{key: string | number, end: number, cells: Map<string, Accumulator>}} Group */
 /** @typedef {{value: number, text: string}} Cell */
@@ -55,9 +57,10 @@ function groupRows(rows, { x, isTime, end, y, series }, names) {
 function combine(accumulator, combination) {
   if (!accumulator) return null;
   const { sum, max, last, count, text } = accumulator;
-  if (count === 1 || combination === "last") return { value: last, text };
-  const value = { sum, max, mean: sum / count }[combination] ?? sum;
-  return { value, text: String(Number(value.toPrecision(15))) };
+  const value = { sum, max, last, mean: sum / count }[combination] ?? sum;
+  if (!Number.isInteger(value)) return { value, text: rounded.format(value) };
+  // A single integer keeps the digits that a double would lose.
+  return { value, text: count === 1 || combination === "last" ? text : String(value) };
 }
 
 /**

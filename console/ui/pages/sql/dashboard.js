@@ -104,7 +104,8 @@ export default function render({ root, query, signal, setTitle }) {
       replace(failure);
       return replace(output, forbiddenState(errorMessage(run.error)));
     }
-    if (run.state === "failed") replace(failure, errorAlert(run.error, next && h("p", null, `Trying ${next}.`)));
+    if (run.state === "failed")
+      replace(failure, errorAlert(run.error, { more: next && h("p", null, `Trying ${next}.`) }));
     else if (isFinished || run.results.length > 0) replace(failure);
     // The previous result stays, with its state, until there is a better one.
     const isLive = run.results.some((result) => result.keepsLatest && result.total > 0);

@@ -75,7 +75,7 @@ export default function render({ root, query, signal }) {
   }
 
   async function start() {
-    const [{ text, start }, edited] = [editor.runnable(), editor.input.value];
+    const [{ text, start, isSelection }, edited] = [editor.runnable(), editor.input.value];
     const statements = splitStatements(text);
     if (statements.length === 0) return editor.input.focus();
     const destructive = statements.filter(isDestructive);
@@ -102,7 +102,7 @@ export default function render({ root, query, signal }) {
       if (signal.aborted) return;
       if (!statements.every(onlyReads)) loadCatalog();
       if (run !== current || run.state !== "failed") return;
-      replace(failure, errorAlert(run.error));
+      replace(failure, errorAlert(run.error, { isSelection }));
       const isPlaced = run.error instanceof SqlError && run.error.line > 0 && edited === editor.input.value;
       if (isPlaced) editor.markError(start + indexOfPosition(text, /** @type {SqlError} */ (run.error)));
     });

@@ -45,7 +45,7 @@ export function resultTable(result, pageSize) {
     id: String(index),
     label: isTimeColumn(column) && column.type !== "DATE" ? `${column.name} (UTC)` : column.name,
     title: column.type,
-    numeric: isNumberColumn(column) && !isTimeColumn(column),
+    numeric: isNumberColumn(column) && !isTimeColumn(column) && index > 0,
     class: isTimeColumn(column) ? "nowrap" : "sql-cell",
     value: ({ values: { [index]: value } }) => (value === null || isNumeric(value) ? value : toText(value)),
     render: ({ values }) => cell(column, values[index]),

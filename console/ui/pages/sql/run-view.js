@@ -12,11 +12,11 @@ import { resultView } from "./result-view.js";
 /**
  * The broker's text has the position, a suggestion, and the source line with a caret.
  * @param {unknown} error
- * @param {import("../../lib/dom.js").Child} [more]
+ * @param {{more?: import("../../lib/dom.js").Child, isSelection?: boolean}} options
  */
-export function errorAlert(error, more) {
+export function errorAlert(error, { more, isSelection }) {
   const [first, ...rest] = (error instanceof SqlError && error.text ? error.text : errorMessage(error)).split("\n");
-  const message = first.replace(/^line /, "Line ");
+  const message = first.replace(/^line /, isSelection ? "In the selection, line " : "Line ");
   return alert("danger", message, rest.length > 0 && h("pre", { class: "sql-excerpt" }, rest.join("\n")), more);
 }
 
@@ -48,8 +48,9 @@ export function runView(run, options) {
     const count = run.messages.length + run.omitted.messages + run.omitted.results;
     if (count !== messageCount) replace(messages, messageItems(run));
     messageCount = count;
-    const cards = run.results.map((result) => {
-      const view = views.get(result) ?? resultView(result, run, options);
+    const cards = run.results.map((result, index) => {
+      // A URL has the settings of one chart, the first.
+      const view = views.get(result) ?? resultView(result, run, index === 0 ? options : { ...options, choices: {} });
       views.set(result, view);
       return view;
     });

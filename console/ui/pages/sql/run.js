@@ -115,8 +115,9 @@ export class Run {
       if (line.startsWith(RETRACT)) return result?.retract(line.slice(RETRACT.length, -1));
     }
     const event = parseJson(line);
+    // Only a statement that has not started can fail with a position.
+    if (event.columns || event.done || event.set || event.error?.line > 0) this.#completeResult();
     if (event.error) throw new SqlError(event.error);
-    if (event.columns || event.done || event.set) this.#completeResult();
     if (event.columns) {
       this.progress = null;
       this.results.push(new Result(event.columns, this.isContinuous, this.isGrouped));
