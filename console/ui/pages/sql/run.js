@@ -4,6 +4,7 @@
 import { api, nextTask } from "../../lib/api.js";
 import { parseJson, printJson } from "../../lib/json.js";
 import { SqlError } from "../../lib/sql.js";
+import { timeColumn } from "./columns.js";
 import { Result } from "./result.js";
 import { isContinuous, isSetting, splitStatements } from "./syntax.js";
 
@@ -46,6 +47,7 @@ export class Run {
     this.script = script;
     this.isContinuous = statements.slice(-1).some(isContinuous);
     this.isGrouped = ["GROUP", "CHANGES"].every((word) => statements.at(-1)?.words.includes(word));
+    this.isWindowed = statements.some(({ words }) => words.some((word) => /^(TUMBLING|HOPPING)$/.test(word)));
     this.isSingle = statements.length === 1;
     this.onChange = onChange;
     const stop = () => this.stop();
@@ -120,6 +122,8 @@ export class Run {
     if (event.error) throw new SqlError(event.error);
     if (event.columns) {
       this.progress = null;
+      const lacksWindow = this.isSingle && this.isWindowed && this.isGrouped && timeColumn(event.columns) < 0;
+      if (lacksWindow) this.#addMessage(true, "Select window_start and window_end to see each window on a time axis.");
       this.results.push(new Result(event.columns, this.isContinuous, this.isGrouped));
       this.omitted.results += this.results.splice(0, this.results.length - RESULTS_MAX).length;
     } else if (event.progress) this.progress = event.progress;

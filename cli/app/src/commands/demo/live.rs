@@ -79,6 +79,8 @@ a second terminal:
   leat sql -e \"SELECT * FROM visitors EMIT CHANGES\"
   leat sql -e \"SELECT country, SUM(amount) AS eur FROM orders GROUP BY country\"
 
+For a live chart, open http://{http}/ui/#/sql and click an example.
+
 The pipeline sales sums the orders in windows of five seconds. Each window
 appears below when it closes, a second after its end. Ctrl-C ends the demo.
 "
