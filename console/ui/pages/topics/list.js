@@ -73,5 +73,6 @@ export default function render({ root, signal, query, setQuery }) {
 
   // An ACL on a prefix also permits creation, so the cluster permissions cannot hide the button.
   const actions = button("Create topic", { kind: "primary", icon: "plus", onClick: createTopic });
-  root.append(pageHeader({ title: "Topics", actions }), view.element);
+  const description = "The logs of the cluster, with their health and size.";
+  root.append(pageHeader({ title: "Topics", description, actions }), view.element);
 }
