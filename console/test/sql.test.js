@@ -52,6 +52,7 @@ test("completes, runs, exports, marks an error and asks before a drop", async ({
   assert.equal(await editor(page).inputValue(), script);
   assert.ok(!(await cluster.sql("SHOW STREAMS;")).flat().includes("sql_notes"), "a link must not run by itself");
   await page.getByRole("button", { name: "Run", exact: true }).click();
+  await page.getByText("1 written to sql_notes").waitFor();
   await page.getByRole("searchbox").fill("sql_notes");
   await page.locator("summary", { hasText: "sql_notes" }).click();
   await page.getByRole("button", { name: /remark\s*STRING/ }).waitFor();
