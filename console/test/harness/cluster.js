@@ -8,8 +8,12 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
-const BINARY = resolve(process.env.LEAT_BIN ?? fileURLToPath(new URL("../../../target/debug/leat", import.meta.url)));
-const ENVIRONMENT = Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("LEAT_")));
+export const BINARY = resolve(
+  process.env.LEAT_BIN ?? fileURLToPath(new URL("../../../target/debug/leat", import.meta.url)),
+);
+export const ENVIRONMENT = Object.fromEntries(
+  Object.entries(process.env).filter(([name]) => !name.startsWith("LEAT_")),
+);
 const TIMEOUT_MS = 90_000;
 /** The client, peer and HTTP ports of three brokers. */
 const PORT_OFFSETS = [0, 1, 2, 100, 101, 102, 200, 201, 202];
