@@ -123,58 +123,62 @@ unitTest("pages over the gaps of compacted partitions, and repeats a page that h
   }
 });
 
-test("pages in both directions, filters by SQL and exports the selection", async ({ cluster, open }) => {
-  const topic = "public-records.orders";
-  await createTopic(cluster, topic, 3, range(0, 120).map(order));
-  const page = await open(`#/topics/${topic}`, { user: "reader" });
-  await showsKeys(page, range(70, 120).reverse());
-  await produce(cluster, topic, [order(120)]);
-  await button(page, "Load more").click();
-  await showsKeys(page, range(20, 120).reverse());
-  await button(page, "Load more").click();
-  await showsKeys(page, range(0, 120).reverse());
-  assert.equal(await button(page, "Load more").isVisible(), false);
+test(
+  "pages in both directions, filters by SQL and exports the selection",
+  async ({ cluster, open }) => {
+    const topic = "public-records.orders";
+    await createTopic(cluster, topic, 3, range(0, 120).map(order));
+    const page = await open(`#/topics/${topic}`, { user: "reader" });
+    await showsKeys(page, range(70, 120).reverse());
+    await produce(cluster, topic, [order(120)]);
+    await button(page, "Load more").click();
+    await showsKeys(page, range(20, 120).reverse());
+    await button(page, "Load more").click();
+    await showsKeys(page, range(0, 120).reverse());
+    assert.equal(await button(page, "Load more").isVisible(), false);
 
-  await page.getByRole("radio", { name: "Oldest" }).click();
-  await showsKeys(page, range(0, 50));
-  await page.getByRole("radio", { name: "Time" }).click();
-  const time = new Date(HOUR_AGO + 115_000).toISOString().slice(0, 19);
-  await page.getByLabel("From time").fill(time.replace(/:00$/, ""));
-  await showsKeys(page, range(115, 121));
-  await page.getByRole("radio", { name: "Offset" }).click();
-  await page.getByLabel("From offset").fill("10");
-  await page.getByLabel("From offset").press("Enter");
-  await page.getByLabel("Partition", { exact: true }).selectOption("1");
-  await showsKeys(page, [108, 118]);
-  await page.reload();
-  await showsKeys(page, [108, 118]);
-  await filter(page, "id > 110");
-  await showsKeys(page, [118]);
+    await page.getByRole("radio", { name: "Oldest" }).click();
+    await showsKeys(page, range(0, 50));
+    await page.getByRole("radio", { name: "Time" }).click();
+    const time = new Date(HOUR_AGO + 115_000).toISOString().slice(0, 19);
+    await page.getByLabel("From time").fill(time.replace(/:00$/, ""));
+    await showsKeys(page, range(115, 121));
+    await page.getByRole("radio", { name: "Offset" }).click();
+    await page.getByLabel("From offset").fill("10");
+    await page.getByLabel("From offset").press("Enter");
+    await page.getByLabel("Partition", { exact: true }).selectOption("1");
+    await showsKeys(page, [108, 118]);
+    await page.reload();
+    await showsKeys(page, [108, 118]);
+    await filter(page, "id > 110");
+    await showsKeys(page, [118]);
 
-  await page.getByLabel("Partition", { exact: true }).selectOption("");
-  await page.getByRole("radio", { name: "Newest" }).click();
-  await filter(page, "itme = 'tea'");
-  await page.getByText(/no column 'itme'; did you mean 'item'/).waitFor();
-  await screenshot(page, "records-invalid");
-  await filter(page, "item <> 'tea' -- not tea");
-  const matches = range(0, 121).filter((id) => id % 3 > 0);
-  await showsKeys(page, matches.toReversed().slice(0, 50));
-  const lines = (await exported(page, "all", "ndjson")).trim().split("\n").map(JSON.parse);
-  assert.deepEqual(lines.map(({ value }) => value.id).sort(), matches.toSorted());
-  await button(page, "Load more").click();
-  await showsKeys(page, matches.toReversed());
+    await page.getByLabel("Partition", { exact: true }).selectOption("");
+    await page.getByRole("radio", { name: "Newest" }).click();
+    await filter(page, "itme = 'tea'");
+    await page.getByText(/no column 'itme'; did you mean 'item'/).waitFor();
+    await screenshot(page, "records-invalid");
+    await filter(page, "item <> 'tea' -- not tea");
+    const matches = range(0, 121).filter((id) => id % 3 > 0);
+    await showsKeys(page, matches.toReversed().slice(0, 50));
+    const lines = (await exported(page, "all", "ndjson")).trim().split("\n").map(JSON.parse);
+    assert.deepEqual(lines.map(({ value }) => value.id).sort(), matches.toSorted());
+    await button(page, "Load more").click();
+    await showsKeys(page, matches.toReversed());
 
-  await filter(page, "price = 1");
-  await button(page, "Save filter").click();
-  await button(page.getByRole("dialog"), "Save").click();
-  await filter(page, "id < 0");
-  await page.getByText("No matches").waitFor();
-  await button(page, "price = 1").click();
-  await showsKeys(page, [4]);
-  await screenshot(page, "records-filter");
-  await button(page, "Open in SQL").click();
-  await page.waitForURL(/#\/sql\?sql=SELECT.*price/);
-});
+    await filter(page, "price = 1");
+    await button(page, "Save filter").click();
+    await button(page.getByRole("dialog"), "Save").click();
+    await filter(page, "id < 0");
+    await page.getByText("No matches").waitFor();
+    await button(page, "price = 1").click();
+    await showsKeys(page, [4]);
+    await screenshot(page, "records-filter");
+    await button(page, "Open in SQL").click();
+    await page.waitForURL(/#\/sql\?sql=SELECT.*price/);
+  },
+  { only: "secured" },
+);
 
 test(
   "shows hostile records exactly, and copies, exports and imports them unchanged",
@@ -324,6 +328,8 @@ test(
     assert.doesNotMatch((await cluster.sql("SHOW STREAMS")).join(), /records_injected/);
     const [request] = await Promise.all([page.waitForRequest(/v1\/sql/), filter(page, "id = 1")]);
     assert.equal(request.postDataJSON().read_only, true);
+    await showsKeys(page, ["null"]);
+    await screenshot(page, "records-link");
   },
   OPEN,
 );
