@@ -65,6 +65,8 @@ fn lists_groups_and_resets_their_offsets() {
     let outdated = reset(json!({ "to": "latest", "dry_run": true })).expect("a preview");
     reset(json!({ "to": "shift", "value": -4 })).expect("a reset");
     assert_eq!(apply(&outdated), Err(409));
+    let uncommitted = json!({ "topic": topic, "partition": 0, "offset": 1, "committed": null });
+    assert_eq!(apply(&json!({ "offsets": [uncommitted] })), Err(409));
     assert_eq!(apply(&json!({ "offsets": [{ "topic": topic, "partition": 0, "offset": 11 }] })), Err(409));
     assert_eq!(api.get("/v1/groups/a").expect("a group")["lag"], 7);
 

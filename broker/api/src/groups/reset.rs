@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use leat_client::{IsolationLevel, OffsetSpec, TopicPartition};
 use leat_metadata::acl::{Operation, Resource};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::bounds::{self, ClosedLogs};
 use super::snapshot::{GroupSnapshot, GroupType};
@@ -79,8 +79,15 @@ struct RequestedOffset {
     partition: i32,
     /// The request fails with 409 if this is outside the log.
     offset: i64,
-    /// If it is given, the request fails with 409 unless it is still the committed offset.
-    committed: Option<i64>,
+    /// If it is given, the request fails with 409 unless it is still the committed offset. Null
+    /// stands for none.
+    #[serde(default, deserialize_with = "present")]
+    committed: Option<Option<i64>>,
+}
+
+/// Distinguishes null from a missing field.
+fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Option<i64>>, D::Error> {
+    Option::deserialize(deserializer).map(Some)
 }
 
 pub(super) async fn post(
@@ -131,7 +138,7 @@ pub(super) async fn put(
         let OffsetChange { topic, partition, committed, start, end, .. } = &*change;
         let conflict =
             |cause: String| Error::new(409, format!("{topic}-{partition}: {cause}; preview the reset again"));
-        if requested.committed.is_some_and(|expected| Some(expected) != *committed) {
+        if requested.committed.is_some_and(|expected| expected != *committed) {
             return Err(conflict("the committed offset has changed".to_owned()));
         }
         if !(*start..=*end).contains(&requested.offset) {

@@ -23,7 +23,7 @@ await loadStyles(new URL("groups.css", import.meta.url));
 function tiles({ lag, members, partitions, assignor, coordinator }, { catch_up }) {
   const unknown = partitions.some((it) => it.end === null) ? "A partition has no leader" : "No committed offsets";
   const omitted = partitions.filter((it) => it.committed === null && it.start !== it.end).length;
-  const known = omitted > 0 ? `Omits ${plural(omitted, "partition")} without a commit` : "Records to be consumed";
+  const known = omitted > 0 ? `Omits ${plural(omitted, "partition")} without a commit` : "Records waiting";
   const topics = new Set(partitions.map((it) => it.topic));
   return stats(
     stat({ label: "Lag", value: formatCount(lag), hint: lag === null ? unknown : known }),

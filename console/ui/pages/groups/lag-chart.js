@@ -5,10 +5,10 @@ import { seriesColor, timeChart } from "../../components/chart.js";
 /** @typedef {import("../../components/chart.js").Point} Point */
 
 const HOUR_MS = 3_600_000;
-const SPAN_MIN_MS = 60_000;
+const SPAN_MIN_MS = 10_000;
 
 /**
- * The time axis for samples from `first` to `last`: up to an hour, and enough for a few samples to look like a start.
+ * The time axis for samples from `first` to `last`: as long as they reach back, up to an hour.
  * @param {number} first
  * @param {number} last
  */
