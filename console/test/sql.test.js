@@ -6,8 +6,9 @@ import { eventually, screenshot, test, testWithBrokerDown, unitTest } from "./ha
 
 const link = (page, query) => `#/${page}?${new URLSearchParams(query)}`;
 const editor = (page) => page.getByRole("textbox", { name: "SQL" });
-const declare = (name, columns) =>
-  `CREATE STREAM ${name} (${columns}) WITH (kafka_topic='${name}', value_format='JSON', partitions=3);`;
+const produce = (cluster, topic, ...values) => cluster.cli(["produce", topic], { input: `${values.join("\n")}\n` });
+const declare = (name, columns, options = "") =>
+  `CREATE STREAM ${name} (${columns}) WITH (kafka_topic='${name}', value_format='JSON', partitions=3${options});`;
 
 async function run(page, script) {
   await editor(page).fill(script);
@@ -45,14 +46,14 @@ unitTest("a changing result stays bounded and counts the rows that it dropped", 
 });
 
 test("completes, runs, exports, marks an error and asks before a drop", async ({ cluster, open }) => {
-  const script = `${declare("sql_notes", "serial BIGINT, remark VARCHAR")}
-    INSERT INTO sql_notes VALUES (9223372036854775807, '=<img src=x>');`;
+  const script = declare("sql_notes", "serial BIGINT, remark VARCHAR");
   const page = await open(link("sql", { sql: script }));
   await page.getByText(/Examples for|Nothing to query/).waitFor();
   assert.equal(await editor(page).inputValue(), script);
   assert.ok(!(await cluster.sql("SHOW STREAMS;")).flat().includes("sql_notes"), "a link must not run by itself");
   await page.getByRole("button", { name: "Run", exact: true }).click();
-  await page.getByText("1 written to sql_notes").waitFor();
+  await page.getByText("Stream sql_notes reads topic sql_notes").waitFor();
+  await produce(cluster, "sql_notes", '{"serial":9223372036854775807,"remark":"=<img src=x>"}');
   await page.getByRole("searchbox").fill("sql_notes");
   await page.locator("summary", { hasText: "sql_notes" }).click();
   await page.getByRole("button", { name: /remark\s*STRING/ }).waitFor();
@@ -109,9 +110,9 @@ test("completes, runs, exports, marks an error and asks before a drop", async ({
 test("turns an example into a live chart and a dashboard", async ({ cluster, open }) => {
   // A window in the future is open however long the test takes.
   const time = (Math.floor(Date.now() / 10_000) + 60) * 10_000;
-  const insert = (values) => cluster.sql(`INSERT INTO sql_sales (shop, amount, ROWTIME) VALUES ${values};`);
-  await cluster.sql(declare("sql_sales", "shop VARCHAR, amount INT"));
-  await insert(`('north', 5, ${time}), ('south', 7, ${time})`);
+  const sale = (shop, amount) => JSON.stringify({ shop, amount, sold_at: time });
+  await cluster.sql(declare("sql_sales", "shop VARCHAR, amount INT, sold_at BIGINT", ", timestamp='sold_at'"));
+  await produce(cluster, "sql_sales", sale("north", 5), sale("south", 7));
   const page = await open("#/sql");
   await page.getByRole("searchbox").fill("sql_sales");
   await page.locator("summary", { hasText: "sql_sales" }).click();
@@ -123,7 +124,7 @@ test("turns an example into a live chart and a dashboard", async ({ cluster, ope
       assert.match(String(await page.getByRole("tooltip").allTextContents()), pattern);
     });
   await expectValues(/open.*north5south7$/);
-  await insert(`('north', 10, ${time + 1})`);
+  await produce(cluster, "sql_sales", sale("north", 10));
   await expectValues(/north15south7$/);
   await page.getByLabel("Series").selectOption("None");
   await expectValues(/total22$/);
@@ -142,7 +143,7 @@ test("turns an example into a live chart and a dashboard", async ({ cluster, ope
       document.dispatchEvent(new Event("visibilitychange"));
     }, value);
   await Promise.all([page.waitForEvent("requestfailed", (it) => it.url().endsWith("/v1/sql")), setHidden(true)]);
-  await insert(`('south', 100, ${time + 2})`);
+  await produce(cluster, "sql_sales", sale("south", 100));
   await page.route("**/v1/sql", (route) => route.abort(), { times: 1 });
   await setHidden(false);
   await expectValues(/total122$/);
@@ -206,14 +207,16 @@ testWithBrokerDown(
       ["a", "2"],
       ["b", "1"],
     ]);
-    await cluster.cli(["produce", "sql_visits"], { input: '{"shop":"b"}\n' });
+    await produce(cluster, "sql_visits", '{"shop":"b"}');
     await expectRows(page, [
       ["a", "2"],
       ["b", "2"],
     ]);
   },
   {
-    prepare: ({ cluster }) =>
-      cluster.sql(`${declare("sql_visits", "shop VARCHAR")} INSERT INTO sql_visits VALUES ('a'), ('a'), ('b');`),
+    async prepare({ cluster }) {
+      await cluster.sql(declare("sql_visits", "shop VARCHAR"));
+      await produce(cluster, "sql_visits", '{"shop":"a"}', '{"shop":"a"}', '{"shop":"b"}');
+    },
   },
 );
