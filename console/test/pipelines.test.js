@@ -56,55 +56,62 @@ unitTest("no operators overlap, and edges between stages lead to the right", () 
   for (const { from, to } of edges) assert.equal(nodes[from].x < nodes[to].x, stages[from] !== stages[to]);
 });
 
-test("shows which partition holds a window open, and controls the pipeline", async ({ cluster, open }) => {
-  await createWindowed(cluster, "minutes", "partitions=2");
-  await produce(cluster, "minutes_in", 0, [row("a", 5), row("bot", 6), row("a", 200), row("late", 1), "not json"]);
-  const page = await open("#/pipelines");
-  await page.getByRole("searchbox").fill("minutes");
-  await page
-    .getByRole("row", { name: /^minutes Running minutes_in/ })
-    .getByRole("link")
-    .first()
-    .click();
-  await page.getByText(/Partition 1 of minutes_in holds back every result.*no row yet/).waitFor();
-  await produce(cluster, "minutes_in", 1, [row("b", 30)]);
-  await page.getByText("Partition 1 of minutes_in holds the window 2024-01-01 10:00:00 to 10:01:00 open").waitFor();
-  await page.getByText("6 rows = applied").waitFor();
-  await screenshot(page, "pipeline");
+test(
+  "shows which partition holds a window open, and controls the pipeline",
+  async ({ cluster, open }) => {
+    await createWindowed(cluster, "minutes", "partitions=2");
+    await produce(cluster, "minutes_in", 0, [row("a", 5), row("bot", 6), row("a", 200), row("late", 1), "not json"]);
+    const page = await open("#/pipelines");
+    await page.getByRole("searchbox").fill("minutes");
+    await page
+      .getByRole("row", { name: /^minutes Running minutes_in/ })
+      .getByRole("link")
+      .first()
+      .click();
+    await page.getByText(/Partition 1 of minutes_in holds back every result.*no row yet/).waitFor();
+    await produce(cluster, "minutes_in", 1, [row("b", 30)]);
+    await page.getByText("Partition 1 of minutes_in holds the window 2024-01-01 10:00:00 to 10:01:00 open").waitFor();
+    await page.getByText("6 rows = applied").waitFor();
+    await screenshot(page, "pipeline");
 
-  await page.getByRole("link", { name: /^Late 1 / }).click();
-  await page.waitForURL(/#\/topics\/minutes-late/);
-  await page.goBack();
-  assert.equal(
-    await page.getByRole("link", { name: /^Rejected 1 / }).getAttribute("href"),
-    "#/topics/minutes-rejected",
-  );
-  const query = await page.getByRole("link", { name: "Query output" }).getAttribute("href");
-  const sql = new URLSearchParams(query.split("?")[1]).get("sql");
-  await eventually(async () => (await cluster.sql(sql)).length === 3);
+    await page.getByRole("link", { name: /^Late 1 / }).click();
+    await page.waitForURL(/#\/topics\/minutes-late/);
+    await page.getByRole("row", { name: /"id": ?"late"/ }).waitFor();
+    await page.goBack();
+    assert.equal(
+      await page.getByRole("link", { name: /^Rejected 1 / }).getAttribute("href"),
+      "#/topics/minutes-rejected",
+    );
+    const query = await page.getByRole("link", { name: "Query output" }).getAttribute("href");
+    const sql = new URLSearchParams(query.split("?")[1]).get("sql");
+    await eventually(async () => (await cluster.sql(sql)).length === 3);
 
-  await page.getByRole("button", { name: "Take savepoint" }).click();
-  await page.getByRole("dialog").getByLabel("Name").fill("minutes-1");
-  await page.keyboard.press("Enter");
-  await page.getByRole("row", { name: /minutes-1 .* Complete/ }).waitFor();
-  await page.getByRole("button", { name: "Drop savepoint minutes-1" }).click();
-  await page.getByRole("dialog").getByRole("button", { name: "Drop savepoint" }).click();
-  await page.getByText("No savepoints yet").waitFor();
+    await page.getByRole("button", { name: "Take savepoint" }).click();
+    await page.getByRole("dialog").getByLabel("Name").fill("minutes-1");
+    await page.keyboard.press("Enter");
+    await page.getByRole("row", { name: /minutes-1 .* Complete/ }).waitFor();
+    await page.getByRole("button", { name: "Drop savepoint minutes-1" }).click();
+    await page.getByRole("dialog").getByRole("button", { name: "Drop savepoint" }).click();
+    await page.getByText("No savepoints yet").waitFor();
 
-  await page.getByRole("button", { name: "Pause" }).click();
-  await page.getByText("The pipeline is paused").waitFor();
-  await screenshot(page, "pipeline-paused");
-  await page.getByRole("button", { name: "Resume" }).click();
-  await page.getByText("6 rows = applied").waitFor();
+    await page.getByRole("button", { name: "Pause" }).click();
+    await page.getByText("The pipeline is paused").waitFor();
+    await screenshot(page, "pipeline-paused");
+    await page.getByRole("button", { name: "Resume" }).click();
+    await page.getByText("6 rows = applied").waitFor();
 
-  await page.getByRole("button", { name: "Drop", exact: true }).click();
-  await page.getByLabel("Also delete the topic minutes").check();
-  await page.getByLabel("Type minutes to confirm").fill("minutes");
-  await page.getByRole("button", { name: "Drop pipeline" }).click();
-  await page.waitForURL(/#\/pipelines$/);
-  const topics = (await cluster.sql("SHOW TOPICS")).map(([name]) => name).filter((name) => name.startsWith("minutes"));
-  assert.deepEqual(topics, ["minutes_in"]);
-});
+    await page.getByRole("button", { name: "Drop", exact: true }).click();
+    await page.getByLabel("Also delete the topic minutes").check();
+    await page.getByLabel("Type minutes to confirm").fill("minutes");
+    await page.getByRole("button", { name: "Drop pipeline" }).click();
+    await page.waitForURL(/#\/pipelines$/);
+    const topics = (await cluster.sql("SHOW TOPICS"))
+      .map(([name]) => name)
+      .filter((name) => name.startsWith("minutes"));
+    assert.deepEqual(topics, ["minutes_in"]);
+  },
+  { only: "secured" },
+);
 
 test(
   "draws the graph of a join with live rates, follows its edges by keyboard, and shows why it stops",
