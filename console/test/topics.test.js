@@ -21,10 +21,7 @@ test("creates a topic, changes its settings and partitions, and deletes it", asy
   await dialog.getByLabel("Retention").selectOption("Unlimited");
   await dialog.getByLabel("Other settings").fill("segment.ms = 3600000");
   await click(dialog, "Create");
-  await dialog
-    .getByRole("alert")
-    .getByText(/replication factor/i)
-    .waitFor();
+  await dialog.getByRole("alert").getByText("only 3 broker").waitFor();
   await screenshot(page, "topics-create");
   await dialog.getByLabel("Replication factor").fill("3");
   await click(dialog, "Create");
@@ -36,7 +33,7 @@ test("creates a topic, changes its settings and partitions, and deletes it", asy
   );
 
   await openTab(page, "Settings");
-  await row(page, "-1 unlimited").filter({ hasText: "Topic" }).first().waitFor();
+  await row(page, "-1 (unlimited)").filter({ hasText: "Topic" }).first().waitFor();
   await screenshot(page, "topics-settings");
   await click(page, "Edit retention.ms");
   await dialog.getByLabel("Value (ms)").fill("soon");
@@ -48,7 +45,7 @@ test("creates a topic, changes its settings and partitions, and deletes it", asy
   await dialog.getByText("Records older than 1 d will be deleted").waitFor();
   assert.equal(await config(cluster, name, "retention.ms"), "-1");
   await click(dialog, "Change setting");
-  await page.getByRole("cell", { name: "86400000 1 d" }).nth(1).waitFor();
+  await page.getByRole("cell", { name: "86400000 (1 d)" }).nth(1).waitFor();
   assert.equal(await config(cluster, name, "retention.ms"), "86400000");
   // The default is longer, so the reset asks nothing.
   await click(page, "Reset retention.ms to its default");
@@ -128,7 +125,8 @@ test(
     await page.getByRole("table", { name: "Partitions" }).waitFor();
     assert.equal(await page.getByRole("button", { name: /Delete|Add partitions/ }).count(), 0);
     await openTab(page, "Settings");
-    await page.getByText("Permission denied").waitFor();
+    await page.getByRole("table", { name: "Settings" }).waitFor();
+    assert.equal(await page.getByRole("button", { name: /^Edit/ }).count(), 0);
     await page.evaluate(() => location.assign("#/topics/private-topics-news"));
     await page.getByText("authorized for Describe on Topic 'private-topics-news'").waitFor();
   },
@@ -145,7 +143,7 @@ testWithBrokerDown(
     await page.evaluate(() => location.assign("#/topics/topics-down-1?tab=partitions"));
     await page.getByText(/partitions? ha(s|ve) no leader/).waitFor();
     // A sum without that partition would be wrong.
-    await page.getByText("leader has not reported it").waitFor();
+    await page.getByText("Not reported by a leader").waitFor();
     await row(page, "3 offline").first().waitFor();
     await screenshot(page, "topics-offline");
   },

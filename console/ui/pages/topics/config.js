@@ -24,9 +24,9 @@ const LONG_MAX = 2n ** 63n - 1n;
  * @param {Config} config
  * @param {string} value
  */
-export function meaning({ unit }, value) {
+export function meaning({ name, unit }, value) {
   if (!INTEGER.test(value) || (unit !== "ms" && unit !== "bytes")) return "";
-  if (BigInt(value) === -1n || BigInt(value) === LONG_MAX) return "unlimited";
+  if ((BigInt(value) === -1n && name.includes("retention")) || BigInt(value) === LONG_MAX) return "unlimited";
   if (BigInt(value) < 1000n) return "";
   return unit === "ms" ? formatDuration(Number(value)) : formatBytes(Number(value));
 }

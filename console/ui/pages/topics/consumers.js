@@ -1,18 +1,17 @@
 // The Consumers tab: the groups and the pipelines that use a topic.
 
-import { badge, card, keyValues } from "../../components/layout.js";
+import { alert, card, keyValues } from "../../components/layout.js";
 import { emptyState, liveView } from "../../components/states.js";
 import { table } from "../../components/table.js";
 import { api } from "../../lib/api.js";
 import { h } from "../../lib/dom.js";
 import { href } from "../../lib/router.js";
+import { INCOMPLETE, stateBadge } from "../groups/labels.js";
 
-/** @typedef {{group: string, type: string, state: string, members: number, lag: number | null}} Group */
-
-/** @type {import("../../components/table.js").Column<Group>[]} */
+/** @type {import("../../components/table.js").Column<import("../groups/labels.js").GroupEntry>[]} */
 const COLUMNS = [
   { id: "group", label: "Group", class: "topic-name" },
-  { id: "state", label: "State", render: ({ state }) => badge(state, /^stable$/i.test(state) ? "success" : "neutral") },
+  { id: "state", label: "State", render: ({ state }) => stateBadge(state) },
   { id: "type", label: "Type" },
   { id: "members", label: "Members", numeric: true },
   { id: "lag", label: "Lag", numeric: true, title: "On this topic" },
@@ -53,7 +52,11 @@ export function consumersTab(topic, signal) {
       const { offset, limit } = list.state;
       return api.get("/v1/groups", { query: { topic: topic().name, offset, limit }, signal });
     },
-    render: ({ groups, total }) => [list.update(groups, total), pipelines(topic())],
+    render: ({ groups, total, complete }) => [
+      !complete && alert("warning", INCOMPLETE),
+      list.update(groups, total),
+      pipelines(topic()),
+    ],
   });
   return view.element;
 }

@@ -7,12 +7,12 @@ import { tabs } from "../../components/tabs.js";
 import { api, path } from "../../lib/api.js";
 import { h, loadStyles, replace } from "../../lib/dom.js";
 import { formatBytes, formatCount, plural } from "../../lib/format.js";
-import { href } from "../../lib/router.js";
+import { href, navigate } from "../../lib/router.js";
 import { deleteRecords, deleteTopic } from "./actions.js";
 import { consumersTab } from "./consumers.js";
 import { partitionsTab } from "./partitions.js";
 import { settingsTab } from "./settings.js";
-import { healthBadge, recordCount, UNREPORTED } from "./topic.js";
+import { cleanupPolicy, healthBadge, recordCount, UNREPORTED } from "./topic.js";
 
 await loadStyles(new URL("topics.css", import.meta.url));
 
@@ -27,7 +27,7 @@ function summary(topic) {
     stat({ label: "Size", value: formatBytes(topic.size_bytes), hint: "Of one replica" }),
     stat({ label: "Partitions", value: formatCount(topic.partition_count) }),
     stat({ label: "Replication factor", value: topic.replication_factor }),
-    stat({ label: "Cleanup policy", value: topic.cleanup_policy?.replace(",", ", ") }),
+    stat({ label: "Cleanup policy", value: cleanupPolicy(topic) }),
   );
 }
 
@@ -68,6 +68,8 @@ function topicView(page, topic, refresh) {
   const may = (/** @type {string} */ operation) => topic.operations.includes(operation);
   const [badges, overview] = [h("span", { class: "row" }), h("div", { class: "stack" })];
   const partitions = partitionsTab(() => topic, refresh);
+  // The Records tab must not keep showing deleted records.
+  const reload = () => navigate(location.hash);
   const header = pageHeader({
     title: name,
     breadcrumbs: [{ label: "Topics", href: href(["topics"]) }],
@@ -75,7 +77,7 @@ function topicView(page, topic, refresh) {
     actions: [
       schemaLink(name, page.signal),
       may("read") && linkButton("Query", href(["sql"], { sql: `SELECT * FROM "${name}" LIMIT 100;` }), { icon: "sql" }),
-      may("delete") && button("Delete records", { onClick: () => deleteRecords(topic, refresh) }),
+      may("delete") && button("Delete records", { onClick: () => deleteRecords(topic, reload) }),
       may("delete") && button("Delete topic", { icon: "trash", onClick: () => deleteTopic(topic) }),
     ],
   });

@@ -10,7 +10,7 @@ import { h, loadStyles } from "../../lib/dom.js";
 import { formatBytes, formatCount, plural } from "../../lib/format.js";
 import { href } from "../../lib/router.js";
 import { createTopic } from "./create.js";
-import { healthBadge, recordCount } from "./topic.js";
+import { cleanupPolicy, healthBadge, recordCount } from "./topic.js";
 
 await loadStyles(new URL("topics.css", import.meta.url));
 
@@ -18,7 +18,7 @@ await loadStyles(new URL("topics.css", import.meta.url));
 const COLUMNS = [
   { id: "name", label: "Name", class: "topic-name", render: (it) => [it.name, it.internal && badge("Internal")] },
   { id: "health", label: "Health", render: healthBadge },
-  { id: "cleanup_policy", label: "Cleanup" },
+  { id: "cleanup_policy", label: "Cleanup", render: cleanupPolicy },
   { id: "partition_count", label: "Partitions", numeric: true },
   { id: "replication_factor", label: "Replicas", numeric: true },
   { id: "records", label: "Records", numeric: true, title: "Counted from offsets", render: recordCount },

@@ -55,7 +55,10 @@ export function partitionsTab(topic, refresh) {
     columns,
     key: (it) => it.partition,
     state: { sort: "partition" },
-    toolbar: operations.includes("alter") && [h("span", { class: "grow" }), add],
+    toolbar: operations.includes("alter") && [
+      h("span", { class: "grow muted" }, "Leaders and replicas are broker ids."),
+      add,
+    ],
   });
   return { element: list.element, update: () => list.update(topic().partitions) };
 }

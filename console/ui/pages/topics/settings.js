@@ -43,7 +43,7 @@ function describeValue(config, value) {
   const explained = meaning(config, value);
   return [
     h("span", { class: "mono" }, value || "(empty)"),
-    explained && h("span", { class: "muted" }, ` ${explained}`),
+    explained && h("span", { class: "muted" }, ` (${explained})`),
   ];
 }
 

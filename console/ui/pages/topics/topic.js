@@ -2,7 +2,7 @@
 
 import { badge } from "../../components/layout.js";
 import { h } from "../../lib/dom.js";
-import { formatCount } from "../../lib/format.js";
+import { formatCount, MISSING } from "../../lib/format.js";
 
 /** @typedef {import("../../lib/json.js").Numeric} Numeric */
 /**
@@ -22,7 +22,7 @@ import { formatCount } from "../../lib/format.js";
  *   partitions: Partition[]}} Topic
  */
 
-export const UNREPORTED = "A partition's leader has not reported it";
+export const UNREPORTED = "Not reported by a leader";
 
 /** @param {Status} status */
 export function healthBadge({ health }) {
@@ -31,9 +31,14 @@ export function healthBadge({ health }) {
   return badge("Healthy", "success");
 }
 
+/** @param {TopicSummary} topic */
+export function cleanupPolicy({ cleanup_policy }) {
+  return cleanup_policy === null ? MISSING : cleanup_policy.replace(",", ", ") || "none";
+}
+
 /** @param {Status} status */
 export function recordCount({ records, records_estimated }) {
-  if (records === null) return h("span", { title: UNREPORTED }, formatCount(null));
+  if (records === null) return h("span", { title: UNREPORTED }, MISSING);
   if (!records_estimated) return formatCount(records);
   const title = "An estimate: compaction or transactions leave offsets without a record";
   return h("span", { title }, `≤ ${formatCount(records)}`);
