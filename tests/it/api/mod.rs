@@ -2,6 +2,7 @@
 
 mod client;
 mod cluster;
+mod docs;
 mod groups;
 mod pipelines;
 mod records;

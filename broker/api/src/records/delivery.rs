@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use leat_client::{Error as ClientError, Producer, ProducerRecord, RecordMetadata, partition_for_key};
 use leat_metadata::Topic;
+use leat_protocol::records::HEADER_LEN;
 use schemars::JsonSchema;
 use serde::Serialize;
 use tokio::task::coop::unconstrained;
@@ -66,7 +67,9 @@ pub(super) async fn deliver(
             Err(error) => results.push((index, Err((error, ProduceOutcome::NotWritten)))),
         }
     }
-    let sent = join_all(queues.into_values().map(|queue| send_partition(call, &producer, queue, deadline))).await;
+    let batch_bytes = batch_bytes(call, topic);
+    let send = |queue| send_partition(call, &producer, queue, batch_bytes, deadline);
+    let sent = join_all(queues.into_values().map(send)).await;
     results.extend(sent.into_iter().flatten());
     results.sort_by_key(|(index, _)| *index);
     Ok(results.into_iter().map(|(_, result)| result).collect())
@@ -85,15 +88,24 @@ async fn choose_partition(call: &Call, topic: &Topic, records: &[Result<Producer
     available.get(partition_for_key(&turn, available.len())).copied().unwrap_or(0)
 }
 
+/// How much of a partition is sent at a time. The producer would split a batch that is too large for
+/// the topic, and its parts could then fail separately. Concurrent requests share batches.
+fn batch_bytes(call: &Call, topic: &Topic) -> usize {
+    let configured = topic.configs.get("max.message.bytes").and_then(|bytes| bytes.parse().ok());
+    let bytes_max = configured.unwrap_or(call.server().config().topic_defaults().max_message_bytes as usize);
+    bytes_max.saturating_sub(HEADER_LEN).min(PRODUCER_BATCH_BYTES / 2)
+}
+
 async fn send_partition(
     call: &Call,
     producer: &Producer,
     mut queue: Queue,
+    batch_bytes: usize,
     deadline: Instant,
 ) -> Vec<(usize, DeliveryResult)> {
     let (mut results, mut is_available) = (Vec::new(), true);
     while !queue.is_empty() && is_available && Instant::now() < deadline {
-        let batch = take_batch(&mut queue);
+        let batch = take_batch(&mut queue, batch_bytes);
         let outcomes = send_batch(producer, &batch, deadline).await;
         // A record is not sent again if it could overtake a later one.
         let mut can_resend = true;
@@ -124,13 +136,13 @@ async fn send_partition(
     results
 }
 
-/// Takes at least one record, and at most half a batch, which concurrent requests share.
-fn take_batch(queue: &mut Queue) -> Vec<(usize, ProducerRecord)> {
+/// Takes at least one record.
+fn take_batch(queue: &mut Queue, bytes_max: usize) -> Vec<(usize, ProducerRecord)> {
     let mut bytes = 0;
     let fits = |(_, record): &&(usize, ProducerRecord)| {
         let header_bytes = record.headers.iter().map(|it| it.key.len() + it.value.as_ref().map_or(0, |it| it.len()));
         bytes += record.payload_len() + header_bytes.sum::<usize>() + OVERHEAD_BYTES * (1 + record.headers.len());
-        bytes <= PRODUCER_BATCH_BYTES / 2
+        bytes <= bytes_max
     };
     let count = queue.iter().take_while(fits).count().max(1);
     queue.drain(..count).collect()

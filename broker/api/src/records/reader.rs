@@ -165,7 +165,9 @@ impl Reader {
             match result {
                 Ok(record) => self.append(&record).await,
                 Err(error) => {
-                    self.flush().await?;
+                    if self.writer.has_records() {
+                        self.flush().await?;
+                    }
                     return self.recover(error).await;
                 }
             }
@@ -326,8 +328,8 @@ impl Reader {
         Ok(())
     }
 
-    /// The consumer would continue in a recreated topic of the same name. It has its metadata from
-    /// the cluster, so this check precedes every cursor and every chunk.
+    /// The consumer would continue in a recreated topic of the same name, so this check precedes
+    /// every cursor and every chunk.
     fn current_topic(&self) -> Result<Arc<Topic>, Error> {
         let Topic { name, id, .. } = &*self.subscription.topic;
         let deleted = || Error::not_found(format!("topic {name} was deleted"));
