@@ -2,15 +2,19 @@
 
 A part of a request that is invalid on purpose is never changed, because the broker must reject it."""
 
+import json
 import zlib
 from typing import Any
 
 import schemathesis
+from schemathesis.core.failures import AcceptedNegativeData
 from schemathesis.core.parameters import ParameterLocation
 
 from .fixtures import NAMES
 
 PARTITIONS_MAX = 4
+ITEMS_MAX = 100
+NDJSON = "application/x-ndjson"
 
 
 def is_valid(case: Any, location: Any) -> bool:
@@ -45,6 +49,48 @@ def avoid_own_quota(body: dict[str, Any]) -> None:
             part["name"] = "192.0.2.1" if kind == "ip" else "other"
 
 
+def use_existing_topic(body: dict[str, Any]) -> None:
+    """Commits and resets name their topics in the body."""
+    for value in body.values():
+        for item in value if isinstance(value, list) else []:
+            if isinstance(item, dict) and "topic" in item:
+                item["topic"] = NAMES["topic"][0]
+
+
+def drop_large_bounds(node: Any) -> None:
+    """Generating arrays of thousands of items would take most of the time, so those bounds are not probed."""
+    if isinstance(node, dict):
+        if isinstance(node.get("maxItems"), int) and node["maxItems"] > ITEMS_MAX:
+            del node["maxItems"]
+        for child in node.values():
+            drop_large_bounds(child)
+
+
+@schemathesis.hook
+def before_load_schema(_context: Any, raw_schema: Any) -> None:
+    drop_large_bounds(raw_schema)
+    # OpenAPI 3.1 can only describe NDJSON as a string, which would rarely hold a record.
+    content = raw_schema["paths"]["/v1/topics/{topic}/records"]["post"]["requestBody"]["content"][NDJSON]
+    content["schema"] = {"anyOf": [content["schema"], {"type": "array", "minItems": 1, "items": content["x-itemSchema"]}]}
+
+
+@schemathesis.serializer(NDJSON)
+def serialize_lines(_context: Any, value: Any) -> bytes:
+    if isinstance(value, bytes):
+        return value
+    lines = value if isinstance(value, list) else [value]
+    text = value if isinstance(value, str) else "".join(json.dumps(line, default=repr) + "\n" for line in lines)
+    return text.encode(errors="replace")
+
+
+@schemathesis.hook
+def filter_failure(_context: Any, failure: Any, case: Any, response: Any) -> bool:
+    """A produce request rejects an invalid line in that line's result, and has status 200 nevertheless.
+    An object is invalid only in the schema above: it is sent as one line."""
+    is_accepted = isinstance(failure, AcceptedNegativeData) and case.media_type == NDJSON
+    return not (is_accepted and ('"error_code"' in response.text or isinstance(case.body, dict)))
+
+
 @schemathesis.hook
 def before_call(_context: Any, case: Any, _kwargs: Any) -> None:
     if case.path_parameters and is_valid(case, ParameterLocation.PATH):
@@ -53,4 +99,5 @@ def before_call(_context: Any, case: Any, _kwargs: Any) -> None:
         end_streams(case.query)
     if isinstance(case.body, dict) and is_valid(case, ParameterLocation.BODY):
         limit_partitions(case.body)
+        use_existing_topic(case.body)
         avoid_own_quota(case.body)

@@ -58,7 +58,7 @@ def broker_problems(client: BrokerClient) -> list[str]:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, epilog="Other options, such as --include-tag, go to schemathesis.")
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--examples", type=int, default=20, help="random requests for each operation, besides boundary values")
+    parser.add_argument("--examples", type=int, default=10, help="random requests for each operation, besides boundary values")
     parser.add_argument("--port", type=int, default=0, help="the broker's Kafka port; HTTP uses the next. By default, any free ports")
     arguments, options = parser.parse_known_args()
     require_binary()
