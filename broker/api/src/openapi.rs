@@ -25,6 +25,8 @@ fn document() -> Value {
         paths[operation.path][method] = describe(&operation, &mut generator);
     }
     paths["/v1/sql"]["post"] = with_errors(crate::sql::describe(&mut generator));
+    // This route has plain-text errors, unless the client accepts only JSON.
+    paths["/v1/sql"]["post"]["responses"]["default"]["content"]["text/plain"] = json!({});
     let mut schemas = generator.take_definitions(true);
     let error = json!({
         "type": "object",

@@ -32,7 +32,7 @@ pub(crate) fn describe(generator: &mut SchemaGenerator) -> Value {
         "summary": "Run SQL statements",
         "tags": ["sql"],
         "requestBody": {
-            "required": true,
+            "description": "An empty body runs no statement.",
             "content": { JSON: { "schema": generator.subschema_for::<SqlRequest>() }, "text/plain": text },
         },
         "responses": {
