@@ -16,6 +16,7 @@ use super::status::StatusQuery;
 use super::traffic::TrafficQuery;
 use crate::groups::{BoundsQuery, GroupQuery, LagHistoryQuery, SummariesQuery};
 use crate::services::Services;
+use crate::topics::LogsQuery;
 
 pub(crate) trait Query: Serialize + DeserializeOwned {
     /// Identifies the query between brokers.
@@ -73,6 +74,7 @@ async fn dispatch(services: &Services, request: &[u8]) -> Option<Bytes> {
         GroupQuery::NAME => evaluate::<GroupQuery>(services, request).await,
         SummariesQuery::NAME => evaluate::<SummariesQuery>(services, request).await,
         LagHistoryQuery::NAME => evaluate::<LagHistoryQuery>(services, request).await,
+        LogsQuery::NAME => evaluate::<LogsQuery>(services, request).await,
         _ => None,
     }
 }

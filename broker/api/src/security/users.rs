@@ -1,5 +1,7 @@
 //! Users with SCRAM credentials. Passwords and their hashes are never returned or logged.
 
+use std::time::Duration;
+
 use leat_admin::users::{CredentialAlteration, SaltedPassword};
 use leat_metadata::acl::{CLUSTER, Operation, Resource};
 use leat_protocol::Uuid;
@@ -13,6 +15,9 @@ use crate::administration::{rejection, run_to_completion, single};
 use crate::call::Call;
 use crate::error::Error;
 use crate::operation::Json;
+
+/// How long to wait for the changes that other brokers have committed.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A change takes one step for each mechanism. If those of two changes interleaved, the mechanisms
 /// could end up with different passwords. The lock also limits hashing to one thread.
@@ -144,7 +149,7 @@ fn mechanism(code: i32) -> Option<Mechanism> {
 /// Includes what another broker has just added. Without a metadata leader the result may be
 /// outdated, but then the change fails too.
 async fn mechanisms_of(call: &Call, user: &str) -> Vec<Mechanism> {
-    let _ = call.server().sync_image(std::time::Duration::from_secs(2)).await;
+    let _ = call.server().sync_image(SYNC_TIMEOUT).await;
     call.server().image().credentials_of(user).filter_map(|stored| mechanism(stored.mechanism)).collect()
 }
 

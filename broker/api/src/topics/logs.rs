@@ -12,14 +12,17 @@ use leat_node::server::Server;
 use leat_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
+use crate::cluster::query::{self, Query};
+use crate::services::Services;
+
 /// The most partitions that one call reads. The others are reported as unknown.
 pub(super) const PARTITIONS_MAX: usize = 10_000;
 
-/// How long to wait for a leader. A broker of an older release never responds.
-const TIMEOUT: Duration = Duration::from_secs(2);
+/// It is below the timeout of the whole query.
+const PARTITION_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// A topic id and a partition index.
-pub(crate) type PartitionId = ([u8; 16], i32);
+pub(super) type PartitionId = ([u8; 16], i32);
 
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 pub(crate) struct LogSummary {
@@ -30,38 +33,47 @@ pub(crate) struct LogSummary {
     pub(super) has_gaps: bool,
 }
 
+/// Summarizes the partitions that a broker leads.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct LogsQuery {
+    partitions: Vec<PartitionId>,
+}
+
+impl Query for LogsQuery {
+    const NAME: &str = "logs";
+
+    /// In the order of `partitions`; `None` for one that the broker does not lead.
+    type Response = Vec<Option<LogSummary>>;
+
+    async fn run(&self, Services { server, .. }: &Services) -> Self::Response {
+        let summaries = self.partitions.iter().take(PARTITIONS_MAX).map(async |&(topic_id, index)| {
+            let partition = server.partitions.get(Uuid::from_bytes(topic_id), index)?;
+            // A slow disk affects only the partitions that have to be opened.
+            tokio::time::timeout(PARTITION_TIMEOUT, summarize(server, &partition)).await.ok()?
+        });
+        join_all(summaries).await
+    }
+}
+
 /// Reads partitions, each from the leader that it is paired with. The result lacks those whose
 /// leader has changed or did not respond.
 pub(super) async fn collect(
-    server: &Arc<Server>,
+    services: &Services,
     partitions: impl Iterator<Item = (PartitionId, i32)>,
 ) -> HashMap<PartitionId, LogSummary> {
     let mut by_leader: BTreeMap<i32, Vec<PartitionId>> = BTreeMap::new();
     for (id, leader) in partitions.take(PARTITIONS_MAX) {
         by_leader.entry(leader).or_default().push(id);
     }
-    let responses = join_all(by_leader.into_iter().map(async |(leader, ids)| {
-        let logs = tokio::time::timeout(TIMEOUT, query(server, leader, &ids)).await.ok().flatten();
-        ids.into_iter().zip(logs.unwrap_or_default()).filter_map(|(id, log)| Some((id, log?)))
+    let responses = join_all(by_leader.into_iter().map(async |(leader, partitions)| {
+        let request = LogsQuery { partitions };
+        let logs = query::send(services, leader, &request).await.unwrap_or_default();
+        request.partitions.into_iter().zip(logs).filter_map(|(id, log)| Some((id, log?)))
     }));
     responses.await.into_iter().flatten().collect()
 }
 
-async fn query(server: &Arc<Server>, leader: i32, ids: &[PartitionId]) -> Option<Vec<Option<LogSummary>>> {
-    if leader == server.node_id { Some(summarize(server, ids).await) } else { None }
-}
-
-/// Summarizes local partitions, in the order of `ids`; `None` for one that this broker does not
-/// lead.
-pub(crate) async fn summarize(server: &Server, ids: &[PartitionId]) -> Vec<Option<LogSummary>> {
-    let summaries = ids.iter().take(PARTITIONS_MAX).map(async |&(topic_id, index)| {
-        let partition = server.partitions.get(Uuid::from_bytes(topic_id), index)?;
-        summarize_partition(server, &partition).await
-    });
-    join_all(summaries).await
-}
-
-async fn summarize_partition(server: &Server, partition: &Arc<Partition>) -> Option<LogSummary> {
+async fn summarize(server: &Server, partition: &Arc<Partition>) -> Option<LogSummary> {
     if partition.state() == State::Closed {
         // A partition that was never written to has no directory, and can stay closed.
         if !partition.is_replicated() && !server.directory.join(partition.dir_name()).try_exists().ok()? {

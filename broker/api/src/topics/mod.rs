@@ -6,7 +6,7 @@ mod create;
 mod delete;
 mod describe;
 mod list;
-pub(crate) mod logs;
+mod logs;
 mod partitions;
 mod pipelines;
 mod summary;
@@ -18,6 +18,7 @@ use leat_metadata::acl::{self, Resource};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+pub(crate) use self::logs::LogsQuery;
 use crate::call::Call;
 use crate::error::Error;
 use crate::operation::Method::{Delete, Get, Patch, Post};

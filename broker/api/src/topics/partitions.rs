@@ -1,6 +1,7 @@
 //! Adds partitions to a topic, and deletes the oldest records of partitions.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use leat_admin::MutationOptions;
 use leat_admin::records::HIGH_WATERMARK;
@@ -10,6 +11,7 @@ use leat_config::TopicConfig;
 use leat_metadata::Topic;
 use leat_metadata::acl::Operation;
 use leat_protocol::ErrorCode;
+use leat_storage::GroupId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +21,9 @@ use crate::administration::{run_to_completion, single};
 use crate::call::Call;
 use crate::error::Error;
 use crate::operation::Json;
+
+/// How long a deletion waits for an election that is in progress.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -74,6 +79,7 @@ pub(super) async fn delete_records(
 ) -> Result<Json<RecordDeletionResult>, Error> {
     let topic = find(&call, Operation::Delete, &parameters.topic)?;
     check_deletion(&call, &topic, &partitions)?;
+    check_leaders(&call, &topic, &partitions).await?;
     let offsets = partitions.iter().map(|it| (TopicPartition::new(topic.name.clone(), it.partition), it.before_offset));
     let results = call.admin().await?.delete_records(&Vec::from_iter(offsets)).await;
     let (count, succeeded) = (results.len(), results.iter().filter(|result| result.is_ok()).count());
@@ -116,6 +122,17 @@ fn check_deletion(call: &Call, topic: &Topic, deletions: &[PartitionRecordDeleti
         return Err(Error::new(409, format!("topic {name} keeps its records; add delete to its cleanup.policy first")));
     }
     Ok(())
+}
+
+async fn check_leaders(call: &Call, topic: &Topic, deletions: &[PartitionRecordDeletion]) -> Result<(), Error> {
+    call.server().wait_for_leaders(&topic.name, ELECTION_TIMEOUT).await;
+    let has_leader = |partition| call.server().leader_of(GroupId { topic_id: topic.id, partition }).is_some();
+    match deletions.iter().map(|deletion| deletion.partition).find(|partition| !has_leader(*partition)) {
+        Some(partition) => Err(Error::unavailable(format!(
+            "nothing was deleted, because partition {partition} has no leader; try again when it has one"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// DeleteRecords responds with bare error codes.

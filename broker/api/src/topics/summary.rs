@@ -32,7 +32,7 @@ pub(super) struct TopicSummary {
     internal: bool,
     partition_count: usize,
     replication_factor: i16,
-    /// `delete`, `compact` or `compact,delete`. Null without DescribeConfigs on the topic.
+    /// `delete`, `compact`, `compact,delete`, or empty. Null without DescribeConfigs on the topic.
     cleanup_policy: Option<&'static str>,
     /// That of its worst partition.
     health: TopicHealth,
@@ -114,7 +114,7 @@ pub(super) async fn describe_partitions(call: &Call, topics: &[Arc<Topic>]) -> V
     let leaders = topics.iter().zip(&described).flat_map(|(topic, partitions)| {
         partitions.iter().filter_map(|it| Some(((topic.id.into_bytes(), it.partition), it.leader?)))
     });
-    let logs = logs::collect(call.server(), leaders).await;
+    let logs = logs::collect(&call.services, leaders).await;
     for (topic, partitions) in topics.iter().zip(&mut described) {
         for partition in partitions {
             if let Some(log) = logs.get(&(topic.id.into_bytes(), partition.partition)) {
