@@ -7,6 +7,7 @@ use leat_admin::authentication::Session;
 use leat_authorizer::Caller;
 use leat_metadata::acl::{Operation, Resource};
 use leat_node::server::Server;
+use tokio::time::Instant;
 
 use crate::services::Services;
 use crate::session::TokenIssuer;
@@ -25,6 +26,8 @@ pub struct Request {
     /// The headers that are text, with names in lowercase. Credentials are not among them.
     pub headers: Vec<(String, String)>,
     pub body: Bytes,
+    /// When the server gives up on the handler, and responds with 503.
+    pub deadline: Instant,
 }
 
 /// The caller of an operation, and the broker that serves it.
@@ -34,6 +37,7 @@ pub(crate) struct Call {
     pub(crate) session: Session,
     pub(crate) token_issuer: Option<Arc<dyn TokenIssuer>>,
     pub(crate) headers: Vec<(String, String)>,
+    pub(crate) deadline: Instant,
 }
 
 impl Call {

@@ -150,9 +150,9 @@ impl Operation {
         F: Future<Output = Result<O, Error>> + 'static,
     {
         let handler: Handler =
-            Arc::new(move |Request { services, session, token_issuer, path, query, headers, body }| {
+            Arc::new(move |Request { services, session, token_issuer, path, query, headers, body, deadline }| {
                 Box::pin(async move {
-                    let call = Call { services, session, token_issuer, headers };
+                    let call = Call { services, session, token_issuer, headers, deadline };
                     let query = join_parameters(&path, &query);
                     let deserializer = serde_urlencoded::Deserializer::new(form_urlencoded::parse(query.as_bytes()));
                     let parameters = serde_path_to_error::deserialize(deserializer)

@@ -11,6 +11,7 @@ use futures_util::{StreamExt as _, stream};
 use hyper::StatusCode;
 use hyper::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use leat_api::{Method, Operation, TokenIssuer};
+use tokio::time::Instant;
 
 use crate::activity::Activity;
 use crate::authentication::login_credentials;
@@ -31,7 +32,12 @@ pub(crate) fn routes() -> Router<Arc<Context>> {
     })
 }
 
-pub(crate) async fn handle(operation: Arc<Operation>, token_key: Arc<TokenKey>, request: ApiRequest) -> ApiResult {
+pub(crate) async fn handle(
+    operation: Arc<Operation>,
+    token_key: Arc<TokenKey>,
+    deadline: Instant,
+    request: ApiRequest,
+) -> ApiResult {
     let ApiRequest { services, session, mut parts, body } = request;
     let path = RawPathParams::from_request_parts(&mut parts, &()).await;
     let path = path.map_err(|rejection| ApiError::new(StatusCode::BAD_REQUEST, rejection.body_text()))?;
@@ -42,8 +48,8 @@ pub(crate) async fn handle(operation: Arc<Operation>, token_key: Arc<TokenKey>, 
     let query = parts.uri.query().unwrap_or_default().to_owned();
     let token_issuer = login_credentials(&services.server, &parts.headers)
         .map(|credentials| Arc::new(Issuer::new(token_key, credentials.clone())) as Arc<dyn TokenIssuer>);
-    let result =
-        operation.call(leat_api::Request { services, session, token_issuer, path, query, headers, body }).await;
+    let request = leat_api::Request { services, session, token_issuer, path, query, headers, body, deadline };
+    let result = operation.call(request).await;
     let leat_api::Response { status, content_type, body } =
         result.map_err(|error| ApiError::with_code(error.code, error.message))?;
     let body = match body {

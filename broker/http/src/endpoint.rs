@@ -18,7 +18,7 @@ use leat_admin::authentication::{PasswordCache, Session};
 use leat_api::Operation;
 use leat_node::server::Server;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use crate::authentication::authenticate;
 use crate::connection::Connection;
@@ -40,6 +40,8 @@ pub(crate) struct Context {
     registry_request_permits: Arc<Semaphore>,
     api_request_permits: Arc<Semaphore>,
     stream_permits: Arc<Semaphore>,
+    /// For the API requests that are being served, so that they leave jobs to the streams.
+    api_job_permits: Arc<Semaphore>,
     /// One permit per byte.
     large_response_permits: Arc<Semaphore>,
     metrics: Worker,
@@ -65,6 +67,7 @@ impl Context {
             registry_request_permits: Arc::new(Semaphore::new(limits::registry_requests_max(connections_max))),
             api_request_permits: Arc::new(Semaphore::new(limits::api_requests_max(connections_max))),
             stream_permits: Arc::new(Semaphore::new(limits::streams_max(connections_max))),
+            api_job_permits: Arc::new(Semaphore::new(limits::API_REQUESTS_MAX)),
             large_response_permits: Arc::new(Semaphore::new(limits::LARGE_RESPONSES_BYTES_MAX as usize)),
             metrics: Worker::start("leat-metrics", limits::METRICS_REQUESTS_MAX, threads)?,
             sql: Worker::start("leat-sql", limits::SQL_REQUESTS_MAX, threads)?,
@@ -122,7 +125,8 @@ impl axum::handler::Handler<(), Arc<Context>> for Endpoint {
             let (parts, body) = request.into_parts();
             let json_content_type = self.json_content_type(&parts);
             let mut body = Some(body).filter(|body| !body.is_end_stream());
-            let result = timeout(REQUEST_TIMEOUT, self.respond(&context, parts, &mut body)).await;
+            let deadline = Instant::now() + REQUEST_TIMEOUT;
+            let result = timeout_at(deadline, self.respond(&context, parts, &mut body, deadline)).await;
             let result = result.unwrap_or_else(|_| Err(unavailable("the request has timed out; try again")));
             let mut response = result.unwrap_or_else(|error| match json_content_type {
                 Some(content_type) => error.into_json(content_type),
@@ -165,7 +169,13 @@ impl Endpoint {
     }
 
     /// Takes `body` if it has been read to its end.
-    async fn respond(&self, context: &Context, mut parts: Parts, body: &mut Option<Body>) -> ApiResult {
+    async fn respond(
+        &self,
+        context: &Context,
+        mut parts: Parts,
+        body: &mut Option<Body>,
+        deadline: Instant,
+    ) -> ApiResult {
         let server = &context.services.server;
         let connection: Arc<Connection> = parts.extensions.remove().expect("the connection adds itself");
         origin::check(&parts, &connection.peer, self.sensitivity(), &server.config())
@@ -182,7 +192,8 @@ impl Endpoint {
             Endpoint::Registry(handler) => (&context.registry, handler.clone()),
             Endpoint::Api(operation) => {
                 let (operation, key) = (operation.clone(), context.token_key.clone());
-                (&context.api, Arc::new(move |request| Box::pin(api::handle(operation.clone(), key.clone(), request))))
+                let handle = move |request| api::handle(operation.clone(), key.clone(), deadline, request);
+                (&context.api, Arc::new(move |request| Box::pin(handle(request))))
             }
         };
         // Until it is admitted, a request holds no permit and its connection can be evicted. So
@@ -200,6 +211,10 @@ impl Endpoint {
             connection.activity.hold(Box::new(permit));
         }
 
+        if matches!(self, Endpoint::Api(operation) if !operation.is_stream) {
+            let permit = context.api_job_permits.clone().acquire_owned().await;
+            connection.activity.hold(Box::new(permit.expect("the semaphore is never closed")));
+        }
         let permit = worker.acquire().await;
         connection.activity.hold(Box::new(permit.clone()));
         let bytes = match body {

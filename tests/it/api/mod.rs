@@ -5,6 +5,7 @@ mod cluster;
 mod docs;
 mod groups;
 mod pipelines;
+mod record_encoding;
 mod records;
 mod security;
 mod sql;

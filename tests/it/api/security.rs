@@ -47,6 +47,10 @@ fn users_acls_and_quotas_take_effect_and_need_permissions() {
     for name in ["open-1", "secret"] {
         admin.post("/v1/topics", &json!({ "name": name })).expect("a topic");
     }
+    let (_, consumed) = admin.send("GET", "/v1/topics/secret/records", "");
+    let end: Value = serde_json::from_str(consumed.lines().last().expect("an event")).expect("JSON");
+    let (status, refusal) = ann.send("POST", "/v1/groups/g/commit", &json!({ "cursor": end["cursor"] }).to_string());
+    assert!(status == 403 && !refusal.contains("secret"), "{refusal}");
     let list = ann.get("/v1/topics").expect("a list");
     assert_eq!((&list["total"], &list["topics"][0]["cleanup_policy"]), (&json!(1), &Value::Null));
     assert_eq!(ann.get("/v1/topics/open-1").expect("a topic")["operations"], json!(["describe", "read"]));

@@ -1,6 +1,7 @@
 //! `POST /v1/groups/{group}/commit`: stores offsets for a group that has no members.
 
 use leat_client::{ErrorCode, TopicPartition};
+use leat_metadata::acl::{Operation, Resource};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -59,7 +60,7 @@ pub(super) async fn handle(
             return Err(Error::invalid(format!("offset {offset} is negative; commit the next offset to read")));
         }
         // The coordinator would commit the other offsets of a request with an invalid one.
-        topic::check_partition(&*topic::find(&call, &topic, leat_metadata::acl::Operation::Read).await?, partition)?;
+        topic::check_partition(&*topic::find(&call, &topic, Operation::Read).await?, partition)?;
         commits.push((TopicPartition::new(topic, partition), offset.into()));
     }
     let results = call.admin().await?.alter_group_offsets(&group, &commits).await?;
@@ -76,6 +77,11 @@ async fn offsets_of(call: &Call, cursor: &Cursor) -> Result<Vec<CommitOffset>, E
     topic::sync(call).await;
     let image = call.server().image();
     let topic = image.topic_by_id(cursor.topic_id).ok_or_else(|| Error::new(409, "the cursor's topic was deleted"))?;
+    // The caller has supplied only an id, so the error must not reveal the name.
+    if !call.check(Operation::Read, Resource::Topic, &topic.name) {
+        let principal = call.caller().principal();
+        return Err(Error::forbidden(format!("{principal} is not authorized for Read on the cursor's topic")));
+    }
     let offset = |&(partition, offset): &(i32, i64)| CommitOffset { topic: topic.name.to_string(), partition, offset };
     Ok(cursor.offsets.iter().map(offset).collect())
 }

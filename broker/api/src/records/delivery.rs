@@ -25,8 +25,11 @@ use crate::error::Error;
 /// The records of one request.
 pub(super) const RECORDS_MAX: usize = 10_000;
 
-/// With the 10 s that a body may take, this is below the server's request timeout.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(18);
+/// The time to write the records of one request.
+const TIMEOUT: Duration = Duration::from_secs(18);
+
+/// The part of the server's request timeout that is left for the response.
+const RESPONSE_TIME: Duration = Duration::from_secs(2);
 
 /// An upper bound on what a record or a header adds to a batch, besides its contents.
 const OVERHEAD_BYTES: usize = 32;
@@ -43,6 +46,12 @@ pub(super) enum ProduceOutcome {
 pub(super) type DeliveryResult = Result<RecordMetadata, (Error, ProduceOutcome)>;
 
 type Queue = VecDeque<(usize, ProducerRecord)>;
+
+/// When to stop writing. A request that has waited for its turn gets less time: after the server's
+/// timeout, its client would not learn which records were written.
+pub(super) fn deadline(call: &Call) -> Instant {
+    (Instant::now() + TIMEOUT).min(call.deadline - RESPONSE_TIME)
+}
 
 /// Returns a result for each input, in order.
 pub(super) async fn deliver(
@@ -190,7 +199,9 @@ fn is_rejected_for_another(error: &ClientError) -> bool {
 fn outcome_of(error: ClientError) -> ProduceOutcome {
     let is_refused = match error {
         ClientError::Timeout { what, .. } => what.ends_with("(never sent)"),
-        error @ ClientError::Broker { .. } => Error::from(error).status < 500,
+        // Every attempt fails in the same way for the record's contents. Any other refusal, such as
+        // for a revoked permission, may follow an attempt that was written but not acknowledged.
+        error @ ClientError::Broker { .. } => matches!(Error::from(error).status, 400 | 413),
         _ => false,
     };
     if is_refused { ProduceOutcome::NotWritten } else { ProduceOutcome::Unknown }

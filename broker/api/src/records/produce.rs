@@ -20,6 +20,10 @@ use crate::operation::{Body, Input, Output, Response};
 /// Parsing yields to other requests after this many lines.
 const LINES_PER_YIELD: usize = 64;
 
+/// The keys and values of one request, encoded. A schema's defaults can make a record far larger
+/// than its line.
+const ENCODED_BYTES_MAX: usize = 16 << 20;
+
 /// An error can quote its line, so its length is limited.
 const MESSAGE_CHARS_MAX: usize = 1000;
 
@@ -52,9 +56,10 @@ pub(super) enum ProduceResult {
 }
 
 pub(super) async fn handle(call: Call, parameters: Parameters, lines: Lines) -> Result<Vec<ProduceResult>, Error> {
-    let deadline = Instant::now() + delivery::TIMEOUT;
+    let deadline = delivery::deadline(&call);
     let topic = topic::find(&call, &parameters.topic, Operation::Write).await?;
     let (mut schemas, mut numbers, mut records) = (Schemas::new(&call), Vec::new(), Vec::new());
+    let mut encoded_bytes = 0;
     for (line, number) in lines.0.split(|byte| *byte == b'\n').zip(1..) {
         if number % LINES_PER_YIELD == 0 {
             tokio::task::yield_now().await;
@@ -71,6 +76,12 @@ pub(super) async fn handle(call: Call, parameters: Parameters, lines: Lines) -> 
             return Err(Error::unavailable("encoding the records has timed out; none was written, so try again"));
         }
         let record = line::parse(line, &mut schemas).await;
+        encoded_bytes += record.as_ref().map_or(0, ProducerRecord::payload_len);
+        if encoded_bytes > ENCODED_BYTES_MAX {
+            let mib = ENCODED_BYTES_MAX >> 20;
+            let message = format!("the encoded records exceed {mib} MiB; none was written, so split the body");
+            return Err(Error::new(413, message));
+        }
         records.push(match parameters.keep_partition {
             Some(false) => record.map(|record| ProducerRecord { partition: None, ..record }),
             _ => record,

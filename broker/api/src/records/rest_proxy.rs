@@ -16,7 +16,6 @@ use schemars::{JsonSchema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
-use tokio::time::Instant;
 
 use super::delivery::{self, DeliveryResult, ProduceOutcome, RECORDS_MAX};
 use super::schemas::{SchemaName, Schemas, registry_error};
@@ -126,7 +125,7 @@ async fn produce(
     partition: Option<i32>,
     TypedRequest(format, request): TypedRequest,
 ) -> Result<RestProxyResponse, Error> {
-    let deadline = Instant::now() + delivery::TIMEOUT;
+    let deadline = delivery::deadline(call);
     let topic = topic::find(call, name, Operation::Write).await;
     let topic = topic.map_err(|error| with_code(error.status, TOPIC_NOT_FOUND, error.message))?;
     let RestProxyRequest { key_schema, key_schema_id, value_schema, value_schema_id, records } = request;
@@ -228,11 +227,11 @@ impl Encoder {
         let Some((id, schema)) = &self.schema else {
             return Ok(match self.format {
                 Format::Binary => BASE64.decode(json.parse::<Value>()?.as_str().ok_or("expected a base64 string")?)?,
-                _ => json.into(),
+                _ => compact(json)?.into(),
             });
         };
         let Schema::Avro(avro) = &**schema else {
-            let (prefix, payload) = line::encode(SchemaKey::Id(*id), schema, None, json)?;
+            let (prefix, payload) = line::encode(SchemaKey::Id(*id), schema, None, &compact(json)?)?;
             return Ok([prefix, payload].concat());
         };
         let (mut prefix, mut payload) = (Vec::new(), Vec::new());
@@ -244,6 +243,20 @@ impl Encoder {
             payload = leat_schema::avro::binary::Cursor::new(&payload).bytes().unwrap_or_default().to_vec();
         }
         Ok([prefix, payload].concat())
+    }
+}
+
+/// Removes whitespace and optional escapes, as Confluent's proxy does by parsing and serializing.
+/// Otherwise a key's partition would depend on how its client formats JSON. Numbers stay exact.
+fn compact(mut json: &str) -> serde_json::Result<String> {
+    let mut compacted = String::with_capacity(json.len());
+    loop {
+        let (before, rest) = json.split_at(json.find('"').unwrap_or(json.len()));
+        compacted.extend(before.split_ascii_whitespace());
+        let mut strings = serde_json::Deserializer::from_str(rest).into_iter::<String>();
+        let Some(string) = strings.next() else { return Ok(compacted) };
+        compacted += &serde_json::to_string(&string?)?;
+        json = &rest[strings.byte_offset()..];
     }
 }
 
