@@ -55,7 +55,13 @@ fn consume(api: &Api, topic: &str, query: &str) -> Consumed {
 fn follow(api: &Api, topic: &str, query: &str) -> impl Iterator<Item = Value> + use<> {
     let response = api.open("GET", &format!("/v1/topics/{topic}/records?{query}"), "");
     assert_eq!(response.status, 200);
-    response.flat_map(|chunk| parse_lines(&chunk))
+    // A chunk can end within a line.
+    let mut pending = String::new();
+    response.flat_map(move |chunk| {
+        pending += &chunk;
+        let end = pending.rfind('\n').map_or(0, |index| index + 1);
+        parse_lines(pending.drain(..end).as_str())
+    })
 }
 
 #[test]
