@@ -102,3 +102,13 @@ testWithBrokerDown(
   },
   { prepare: ({ cluster }) => seed(cluster, "groups-down", SURVIVORS, 25) },
 );
+
+test(
+  "names the commands for a group that a browser cannot address",
+  async ({ open }) => {
+    const page = await open("#/groups/..");
+    await page.getByText("leat group delete ..").waitFor();
+    assert.equal(await page.getByRole("button", { name: /Reset|Delete/ }).count(), 0);
+  },
+  { only: "secured" },
+);

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { timeTicks, valueTicks } from "../ui/components/scale.js";
+import { api, path } from "../ui/lib/api.js";
 import { csvLine, toCsv } from "../ui/lib/csv.js";
 import { formatBytes, formatCount, formatDuration, formatTimestamp } from "../ui/lib/format.js";
 import { ExactNumber, indentJson, parseJson, printJson } from "../ui/lib/json.js";
@@ -47,4 +48,13 @@ unitTest("formatters, links and axes handle extreme values", () => {
   assert.deepEqual(valueTicks(0, 0, { integer: true }), [0, 1]);
   assert.deepEqual(valueTicks(-0.1, 0.3, {}), [-0.1, 0, 0.1, 0.2, 0.3]);
   assert.ok(timeTicks(0, 9e18, 5).length <= 6);
+});
+
+unitTest("sends no request for a name that a browser would resolve", async () => {
+  for (const name of [".", ".."]) {
+    for (const target of [path`/v1/groups/${name}`, path`/v1/groups/${name}/lag`, path`/subjects/${name}?a=b`]) {
+      await assert.rejects(api.get(target), /cannot address/);
+    }
+  }
+  assert.equal(path`/v1/groups/${"%2e%2e"}/${"../a"}`, "/v1/groups/%252e%252e/..%2Fa");
 });

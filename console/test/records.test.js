@@ -3,9 +3,11 @@ import { readFileSync } from "node:fs";
 import { mock } from "node:test";
 import { gzipSync } from "node:zlib";
 import { Columns } from "../ui/pages/records/import/columns.js";
+import { fieldTypes } from "../ui/pages/records/import/schema-types.js";
 import { csvSplitter, jsonSplitter, lineSplitter } from "../ui/pages/records/import/splitters.js";
 import { members } from "../ui/pages/records/members.js";
 import { offsetPager } from "../ui/pages/records/pager.js";
+import { lineBreakOf, restoreLineBreaks } from "../ui/pages/records/produce/line-breaks.js";
 import { eventually, screenshot, test, testWithBrokerDown, unitTest } from "./harness.js";
 
 const OPEN = { only: "open" };
@@ -91,6 +93,66 @@ unitTest("splits files wherever their chunks end, and keeps digits", () => {
   for (const row of [cells, ["", "007", "9223372036854775808", "false"]]) columns.observe(row);
   assert.equal(columns.toJson(cells), '{"n":9223372036854775807,"n_1":"12","column2":"1","ok":true}');
 });
+
+unitTest("types CSV cells by a schema, and restores line breaks", () => {
+  const types = { id: "long", note: ["null", "string"], code: "string" };
+  const schemas = {
+    AVRO: JSON.stringify({ fields: Object.entries(types).map(([name, type]) => ({ name, type })) }),
+    JSON: '{"properties":{"id":{"type":"integer"},"note":{"type":["null","string"]},"code":{"type":"string"}}}',
+    PROTOBUF: "message A { int64 id = 1; oneof o { string note = 2; } string code = 3; message B { int32 code = 1; } }",
+  };
+  for (const [schemaType, schema] of Object.entries(schemas)) {
+    const columns = new Columns(["id", "note", "code"], fieldTypes({ schema, schemaType }));
+    const rows = [
+      ["2", "456", "TRUE"],
+      ["x", "", ""],
+    ];
+    for (const row of rows) columns.observe(row);
+    assert.deepEqual(
+      rows.map((row) => JSON.parse(columns.toJson(row))),
+      [
+        { id: 2, note: "456", code: "TRUE" },
+        { id: "x", note: null, code: schemaType === "PROTOBUF" ? null : "" },
+      ],
+    );
+  }
+  assert.deepEqual(
+    ["", "a\r\nb", "a\rb"].map((it) => restoreLineBreaks("c\nd", it)),
+    ["c\nd", "c\r\nd", "c\rd"],
+  );
+  assert.equal(lineBreakOf("a\r\nb\n"), null);
+});
+
+test(
+  "names time zones, keeps the line breaks of an edited copy, and imports CSV by a schema",
+  async ({ cluster, open }) => {
+    const topic = "records-edited";
+    await createTopic(cluster, topic, 1, [{ key: "k\r\n\n", value: "a\r\nb", timestamp: HOUR_AGO }]);
+    const fields = [
+      { name: "id", type: "long" },
+      { name: "note", type: ["null", "string"] },
+    ];
+    const schema = JSON.stringify({ type: "record", name: "Note", fields });
+    await cluster.api("POST", `/subjects/${topic}-value/versions`, { schema });
+    const page = await open(`#/topics/${topic}?time=0`, { timezoneId: "America/New_York" });
+    await page.getByRole("columnheader", { name: "Time (America/New_York)" }).waitFor();
+    for (const text of ["America/New_York", "SQL times are UTC"]) await page.getByText(text, { exact: true }).waitFor();
+    await screenshot(page, "records-zone");
+    await page.locator("td.record-value").click();
+    await button(page, "Produce a copy").click();
+    const dialog = page.getByRole("dialog");
+    await dialog.getByLabel("Value", { exact: true }).fill("a\nbc");
+    await dialog.getByLabel("Key", { exact: true }).fill("copy");
+    await dialog.getByText("The key mixes kinds of line break").waitFor();
+    await button(dialog, "Produce").click();
+    await button(page, "Details of partition 0, offset 1").waitFor();
+    assert.equal((await consume(cluster, topic))[1].value, "a\r\nbc");
+    await choose(page, "notes.csv", "id,note\n2,456\n");
+    await button(dialog, "Import 1 record").click();
+    await eventually(async () => assert.match((await column(page, "value"))[2], /"id":2,"note":.*"456"/));
+  },
+  OPEN,
+);
 
 unitTest("pages over the gaps of compacted partitions, and repeats a page that has failed", async () => {
   const logs = [[], [5, 6, 900_000], [...range(0, 300), ...range(50_000, 50_003)], range(0, 200).map((it) => it * 37)];
@@ -326,7 +388,7 @@ test(
     const page = await open(`#/topics/records-link?${new URLSearchParams({ where })}`);
     await page.getByText("The filter must be a single condition").waitFor();
     assert.doesNotMatch((await cluster.sql("SHOW STREAMS")).join(), /records_injected/);
-    const [request] = await Promise.all([page.waitForRequest(/v1\/sql/), filter(page, "id = 1")]);
+    const [request] = await Promise.all([page.waitForRequest(/v1\/sql/), filter(page, "where id = 1")]);
     assert.equal(request.postDataJSON().read_only, true);
     await showsKeys(page, ["null"]);
     await screenshot(page, "records-link");
@@ -337,17 +399,16 @@ test(
 test(
   "reports missing permissions",
   async ({ cluster, open }) => {
-    await createTopic(cluster, "public-records-denied", 1);
+    await createTopic(cluster, "public-records-denied", 1, [{ value: "a" }]);
     const page = await open("#/topics/public-records-denied", { user: "reader" });
-    await button(page, "Produce").click();
-    await button(page.getByRole("dialog"), "Produce").click();
-    await page.getByRole("dialog").getByRole("alert").waitFor();
-    assert.deepEqual(await consume(cluster, "public-records-denied"), []);
+    await page.locator("td.record-value").click();
+    await button(page, "Copy record").waitFor();
+    assert.equal(await page.getByRole("button", { name: /^(Produce|Import)/ }).count(), 0);
+    assert.equal(await page.getByLabel("File to import").count(), 0);
     await cluster.cli(["acl", "add", "reader", "--deny", "read", "--topic", "public-records-denied"]);
-    await page.keyboard.press("Escape");
     await eventually(async () => {
       await button(page, "Refresh").click();
-      await page.getByText(/Permission denied|No records/).waitFor();
+      await page.getByText("Permission denied").or(page.locator("td.record-value")).waitFor();
       return page.getByText("Permission denied").isVisible();
     });
   },

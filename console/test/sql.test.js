@@ -1,5 +1,8 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
+import { chartData } from "../ui/pages/sql/chart-data.js";
+import { resolveSettings } from "../ui/pages/sql/chart-settings.js";
+import { isAdditive } from "../ui/pages/sql/columns.js";
 import { Result, ROWS_MAX } from "../ui/pages/sql/result.js";
 import { hasSecret, indexOfPosition, isDestructive, splitStatements } from "../ui/pages/sql/syntax.js";
 import { eventually, screenshot, test, testWithBrokerDown, unitTest } from "./harness.js";
@@ -106,6 +109,80 @@ test("completes, runs, exports, marks an error and asks before a drop", async ({
   assert.equal(await editor(page).inputValue(), "SELECT * FROM sql_notes ORDER BY remark");
   assert.doesNotMatch(await page.evaluate(() => JSON.stringify(localStorage)), /hunter2/);
 });
+
+unitTest("a chart combines no rows silently, and stacks only sums and counts", () => {
+  const columns = Object.entries({ window_start: "BIGINT", country: "STRING", kind: "STRING", v: "DOUBLE" });
+  const result = new Result(
+    columns.map(([name, type]) => ({ name, type })),
+    false,
+  );
+  for (const row of ['"DE","a",1', '"DE","b",3', 'null,"a",5', '"null","a",7']) result.add(`[0,${row}]`);
+  const chart = (script, choices = {}) => {
+    const settings = resolveSettings(result, choices, [], script);
+    const { names, slots, warnings } = chartData(result, settings, false);
+    return {
+      kind: settings.kind,
+      names,
+      slots,
+      values: slots[0].cells.map((it) => it?.value),
+      warning: warnings.join(),
+    };
+  };
+  const averages = chart("SELECT AVG(x) v FROM t");
+  assert.deepEqual(averages.names, ['"null" · a', "DE · a", "DE · b", "NULL · a"]);
+  assert.deepEqual([averages.kind, averages.values, averages.warning], ["line", [7, 1, 3, 5], ""]);
+  assert.equal(chart("SELECT SUM(x) v FROM t").kind, "stack");
+  const combined = chart("SELECT AVG(x) v FROM t", { series: "country" });
+  assert.deepEqual(combined.values, [7, 2, 5]);
+  assert.match(combined.warning, /shows their average/);
+  const categories = chart("", { view: "chart", x: "country" });
+  assert.deepEqual(
+    [categories.slots.map(({ key }) => key), categories.names],
+    [
+      ["DE", "NULL", '"null"'],
+      ["a", "b"],
+    ],
+  );
+  const items = [
+    "count(*) AS total",
+    'SUM(f(a, b)) "total"',
+    "total",
+    "AVG(x) total",
+    "SUM(a) / SUM(b) AS total",
+    "COUNT(DISTINCT a) total",
+  ];
+  assert.deepEqual(
+    items.map((item) => isAdditive("total", `SELECT k, ${item} FROM t`)),
+    [true, true, true, false, false, false],
+  );
+});
+
+test(
+  "charts dates and times in UTC in any time zone",
+  async ({ cluster, open }) => {
+    await cluster.sql(declare("sql_days", "t TIMESTAMP"));
+    await produce(cluster, "sql_days", ...[1, 2].map((day) => JSON.stringify({ t: Date.UTC(2026, 0, day, 1) })));
+    const page = await open(link("sql", { view: "chart" }), { timezoneId: "America/New_York" });
+    await page.setViewportSize({ width: 1280, height: 800 });
+    const chart = page.getByRole("img", { name: "Chart of the result" });
+    for (const [x, title] of [
+      ["DATE(t)", "2026-01-02"],
+      ["t", "2026-01-02 01:00:00 UTC"],
+    ]) {
+      await run(page, `SELECT ${x} d, COUNT(*) n FROM sql_days GROUP BY ${x};`);
+      await eventually(async () => {
+        await chart.blur();
+        await chart.press("ArrowLeft");
+        assert.deepEqual(await page.getByRole("tooltip").locator("small").allTextContents(), [title]);
+      });
+      assert.match(await chart.textContent(), x === "t" ? /01-02 00:00/ : /^012026-01-012026-01-02$/);
+    }
+    const note = await page.getByText("Times are in UTC.").boundingBox();
+    assert.ok(note.y + note.height + (await page.evaluate(() => scrollY)) <= 800);
+    await screenshot(page, "sql-utc");
+  },
+  { only: "secured" },
+);
 
 test("turns an example into a live chart and a dashboard", async ({ cluster, open }) => {
   // A window in the future is open however long the test takes.

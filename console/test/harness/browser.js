@@ -50,8 +50,8 @@ export class Pages {
   }
 
   /** Opens the console at `hash` in a new profile, logged in as `user` unless that is null. */
-  async open(hash = "#/", { user = "admin", node = 1 } = {}) {
-    const options = { viewport: VIEWPORT, locale: "en-US", timezoneId: "UTC" };
+  async open(hash = "#/", { user = "admin", node = 1, timezoneId = "UTC" } = {}) {
+    const options = { viewport: VIEWPORT, locale: "en-US", timezoneId };
     const origin = `http://${this.#cluster.nodes[node - 1].http}`;
     const storageState = await this.#loggedIn(origin, user, node);
     const context = await (await browser()).newContext({ ...options, storageState });

@@ -1,6 +1,6 @@
 // The ticks of chart axes.
 
-import { formatTime } from "../lib/format.js";
+import { formatTimestamp, formatUtc } from "../lib/format.js";
 
 const [SECOND, MINUTE, HOUR, DAY] = [1000, 60_000, 3_600_000, 86_400_000];
 const TIME_STEPS = [
@@ -35,21 +35,23 @@ export function valueTicks(low, high, { binary, integer }) {
 }
 
 /**
- * At most `count` round local times between `from` and `to`, with their labels.
+ * At most `count` round times between `from` and `to`, with their labels.
  * @param {number} from
  * @param {number} to
  * @param {number} count
+ * @param {{isUtc?: boolean, isDate?: boolean}} [options] By default, times are local. Dates have only whole days.
  */
-export function timeTicks(from, to, count) {
-  const minimum = (to - from) / count;
+export function timeTicks(from, to, count, { isUtc = false, isDate = false } = {}) {
+  const format = isUtc ? formatUtc : formatTimestamp;
+  const minimum = Math.max((to - from) / count, isDate ? DAY : 0);
   const step = TIME_STEPS.find((it) => it >= minimum) ?? roundStep(minimum / DAY) * DAY;
-  const zone = (new Date(from).getTimezoneOffset() || 0) * MINUTE;
+  const zone = isUtc ? 0 : (new Date(from).getTimezoneOffset() || 0) * MINUTE;
   const first = Math.ceil((from - zone) / step) * step + zone;
   const times = Array.from({ length: count + 1 }, (_, index) => first + index * step).filter((time) => time <= to);
   return times.map((time) => {
     // A change of daylight saving time must not move a day's tick to the previous day.
-    if (step >= DAY) return { time, label: formatTime(time + HOUR).slice(0, 10) };
-    const text = formatTime(time);
+    if (step >= DAY) return { time, label: format(time + HOUR).slice(0, 10) };
+    const text = format(time).replace(/\.\d{3}$/, "");
     if (step < MINUTE) return { time, label: text.slice(11) };
     return { time, label: to - from > DAY ? text.slice(5, 16) : text.slice(11, 16) };
   });

@@ -66,11 +66,13 @@ export function liveView({ signal, interval, load, render }) {
     interval,
     load,
     onData(data) {
+      element.classList.remove("stale");
       last = { content: render(data) };
       replace(element, last.content);
     },
     onError(error) {
       if (error instanceof ApiError && [403, 404].includes(error.status)) last = null;
+      element.classList.toggle("stale", last !== null);
       if (!last) replace(element, errorState(error, refresh));
       else replace(element, alert("warning", `Showing earlier data. ${errorMessage(error)}`), last.content);
     },

@@ -93,7 +93,8 @@ async function responseError(response) {
  */
 async function request(method, target, { query = {}, body, headers, signal } = {}) {
   // A browser would resolve such a segment, and so send the request to another resource.
-  if (/\/\.\.?(\/|$)/.test(target)) throw new ApiError(400, 'A browser cannot address the names "." and "..".');
+  if (/\/(\.|%2e){1,2}([/?#]|$)/i.test(target))
+    throw new ApiError(400, 'A browser cannot address the names "." and "..".');
   const isRaw = body === undefined || typeof body === "string" || body instanceof Blob;
   const sent = authorization;
   // With this header, a 401 does not make the browser prompt for a password.

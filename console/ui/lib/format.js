@@ -62,11 +62,17 @@ export const formatDuration = formatter((signed) => {
   return pair(seconds / 86_400, "d", (seconds % 86_400) / 3600, "h");
 });
 
-/** Epoch milliseconds as "2025-03-01 14:05:09.123", in the browser's time zone. */
-export const formatTimestamp = formatter((ms) => {
-  const local = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
-  return Number.isNaN(local.getTime()) ? String(ms) : local.toISOString().replace("T", " ").slice(0, -1);
+/** The browser's time zone, such as "America/New_York". */
+export const LOCAL_ZONE = new Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+/** Epoch milliseconds as "2025-03-01 14:05:09.123", in UTC. */
+export const formatUtc = formatter((ms) => {
+  const date = new Date(ms);
+  return Number.isNaN(date.getTime()) ? String(ms) : date.toISOString().replace("T", " ").slice(0, -1);
 });
+
+/** Epoch milliseconds as "2025-03-01 14:05:09.123", in the browser's time zone. */
+export const formatTimestamp = formatter((ms) => formatUtc(ms - (new Date(ms).getTimezoneOffset() || 0) * 60_000));
 
 /** "2025-03-01 14:05:09" */
 export const formatTime = formatter((ms) => formatTimestamp(ms).replace(/\.\d{3}$/, ""));

@@ -1,8 +1,9 @@
 // One group: its lag, partitions and members.
 
 import { button } from "../../components/button.js";
+import { codeView } from "../../components/code.js";
 import { confirm } from "../../components/dialog.js";
-import { badge, card, pageHeader, stat, stats } from "../../components/layout.js";
+import { alert, badge, card, pageHeader, stat, stats } from "../../components/layout.js";
 import { liveView } from "../../components/states.js";
 import { toast } from "../../components/toast.js";
 import { api, path } from "../../lib/api.js";
@@ -53,6 +54,19 @@ async function deleteGroup(name) {
 
 /** @param {import("../../lib/router.js").Page} page */
 export default function render({ root, params: { group: name }, signal }) {
+  const breadcrumbs = [{ label: "Groups", href: "#/groups" }];
+  if (name === "." || name === "..") {
+    root.append(
+      pageHeader({ title: name, breadcrumbs }),
+      alert("info", `A browser cannot address a group named "${name}". Use the command line:`),
+      codeView(
+        [`describe ${name}`, `reset ${name} --to earliest`, `delete ${name}`]
+          .map((it) => `leat group ${it}`)
+          .join("\n"),
+      ),
+    );
+    return;
+  }
   /** @type {Group | undefined} */
   let current;
   const badges = h("div", { class: "row" });
@@ -84,6 +98,5 @@ export default function render({ root, params: { group: name }, signal }) {
       return [tiles(group, lag), cards];
     },
   });
-  const breadcrumbs = [{ label: "Groups", href: "#/groups" }];
   root.append(pageHeader({ title: name, breadcrumbs, badges, actions }), view.element);
 }

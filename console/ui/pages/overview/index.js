@@ -38,7 +38,10 @@ function tiles({ brokers, controller, counts }, history) {
     stat({
       label: "Topics",
       value: formatCount(counts.topics),
-      hint: plural(counts.partitions, "partition"),
+      hint: [
+        plural(counts.partitions, "partition"),
+        counts.pipelines > 0 && ". Counts the auxiliary topics of pipelines",
+      ],
       href: "#/topics",
     }),
     stat({ label: "Pipelines", value: formatCount(counts.pipelines), hint: "Streaming SQL", href: "#/pipelines" }),

@@ -25,6 +25,7 @@ const NOTICES_MAX = 3;
  * What the history and the live tail need to show one selection.
  * @typedef {object} View
  * @property {string} topic
+ * @property {boolean} mayWrite
  * @property {import("./selection.js").Selection} selection
  * @property {ReturnType<typeof recordList>} list
  * @property {AbortSignal} signal Aborted when the selection changes.
@@ -37,10 +38,11 @@ const NOTICES_MAX = 3;
  * @param {object} options
  * @param {string} options.topic
  * @param {number} options.partitionCount
+ * @param {boolean} options.mayWrite
  * @param {AbortSignal} options.signal
  * @param {URLSearchParams} options.query The page's query, in which the selection is kept.
  */
-export function recordBrowser({ topic, partitionCount, signal, query }) {
+export function recordBrowser({ topic, partitionCount, mayWrite, signal, query }) {
   let selection = readSelection(query);
   let current = new AbortController();
   let pause = () => {};
@@ -48,7 +50,7 @@ export function recordBrowser({ topic, partitionCount, signal, query }) {
   const onWritten = () => selection.mode !== "live" && load();
   /** @param {import("./record.js").TopicRecord} [original] */
   const produce = (original) => produceDialog({ topic, partitionCount, original, onWritten });
-  const list = recordList({ topic, onCopy: produce, onExpand: () => pause() });
+  const list = recordList({ topic, onCopy: mayWrite ? produce : undefined, onExpand: () => pause() });
   const filter = filterBar({
     topic,
     signal,
@@ -87,26 +89,35 @@ export function recordBrowser({ topic, partitionCount, signal, query }) {
     list.show([]);
     replace(notices);
     filter.showError(null);
-    const view = { topic, selection, list, signal: AbortSignal.any([signal, current.signal]), onNotice, onFilterError };
+    const view = {
+      topic,
+      mayWrite,
+      selection,
+      list,
+      signal: AbortSignal.any([signal, current.signal]),
+      onNotice,
+      onFilterError,
+    };
     const live = selection.mode === "live" ? showLive(view) : null;
     pause = live?.pause ?? (() => {});
     replace(results, live?.content ?? showHistory(view));
   }
 
-  const files = fileTarget(topic, signal, (file) => importDialog({ topic, file, onWritten }));
+  const files = mayWrite ? fileTarget(topic, signal, (file) => importDialog({ topic, file, onWritten })) : null;
   const actions = h(
     "div",
     { class: "row record-actions" },
     refresh,
-    button("Import", { icon: "upload", title: "Import a file, or drop one on this page", onClick: files.choose }),
+    files &&
+      button("Import", { icon: "upload", title: "Import a file, or drop one on this page", onClick: files.choose }),
     button("Export", {
       icon: "download",
       title: "Export records",
       onClick: () => exportDialog({ topic, selection, shown: list.records() }),
     }),
-    button("Produce", { icon: "plus", kind: "primary", onClick: () => produce() }),
+    mayWrite && button("Produce", { icon: "plus", kind: "primary", onClick: () => produce() }),
   );
   const toolbar = h("div", { class: "table-toolbar" }, positionControls(selection, partitionCount, change), actions);
   load();
-  return h("div", { class: "table record-browser" }, toolbar, filter.element, notices, results, files.element);
+  return h("div", { class: "table record-browser" }, toolbar, filter.element, notices, results, files?.element);
 }

@@ -3,7 +3,7 @@
 import { input, select } from "../../components/form.js";
 import { segmented } from "../../components/tabs.js";
 import { h } from "../../lib/dom.js";
-import { formatTimestamp } from "../../lib/format.js";
+import { formatTimestamp, LOCAL_ZONE } from "../../lib/format.js";
 
 /** @typedef {import("./selection.js").Selection} Selection */
 
@@ -44,6 +44,7 @@ export function positionControls(selection, partitionCount, onChange) {
     const ms = new Date(time.value).getTime();
     if (!Number.isNaN(ms)) onChange({ time: Math.max(ms, 0) });
   });
+  const zone = h("span", { class: "muted small" }, LOCAL_ZONE);
   const partition = partitionSelect(partitionCount, "All partitions", selection.partition);
   partition.ariaLabel = "Partition";
   partition.addEventListener("change", () => onChange({ partition: partition.value ? Number(partition.value) : null }));
@@ -52,6 +53,7 @@ export function positionControls(selection, partitionCount, onChange) {
   function showInputs(mode) {
     offset.hidden = mode !== "offset";
     time.hidden = mode !== "time";
+    zone.hidden = time.hidden;
   }
   showInputs(selection.mode);
   const modes = segmented({
@@ -63,5 +65,5 @@ export function positionControls(selection, partitionCount, onChange) {
       onChange({ mode });
     },
   });
-  return h("div", { class: "row position-controls" }, modes, offset, time, partition);
+  return h("div", { class: "row position-controls" }, modes, offset, time, zone, partition);
 }

@@ -9,6 +9,7 @@ import { quoteIdentifier, SqlError } from "../../lib/sql.js";
 import { readStored, writeStored } from "../../lib/storage.js";
 import { describeSource, findSource } from "./filter.js";
 import { inlineText } from "./payload.js";
+import { toCondition } from "./selection.js";
 
 const CONDITION_CHARS_MAX = 4000;
 const SAVED_MAX = 20;
@@ -86,12 +87,16 @@ export function filterBar({ topic, where, signal, onChange, onOpenSql }) {
   });
   let applied = where;
   const saved = savedFilters(topic, apply);
-  const save = button("Save filter", { icon: "save", iconOnly: true, onClick: () => saved.save(control.value.trim()) });
+  const save = button("Save filter", {
+    icon: "save",
+    iconOnly: true,
+    onClick: () => saved.save(toCondition(control.value)),
+  });
   save.disabled = where === "";
 
   /** @param {string} condition */
   function apply(condition) {
-    applied = condition.trim();
+    applied = toCondition(condition);
     control.value = applied;
     save.disabled = applied === "";
     onChange(applied);
@@ -127,7 +132,7 @@ export function filterBar({ topic, where, signal, onChange, onOpenSql }) {
 
   control.addEventListener("focus", showColumns, { once: true });
   control.addEventListener("input", () => {
-    save.disabled = control.value.trim() === "";
+    save.disabled = toCondition(control.value) === "";
     if (control.value === "" && applied !== "") apply("");
   });
   const form = h(
@@ -135,9 +140,10 @@ export function filterBar({ topic, where, signal, onChange, onOpenSql }) {
     { class: "row" },
     h("span", { class: "mono muted" }, "WHERE"),
     control,
+    h("span", { class: "muted small nowrap" }, "SQL times are UTC"),
     button("Filter", { icon: "filter", type: "submit" }),
     save,
-    button("Open in SQL", { icon: "sql", onClick: () => onOpenSql(control.value.trim()) }),
+    button("Open in SQL", { icon: "sql", onClick: () => onOpenSql(toCondition(control.value)) }),
   );
   form.addEventListener("submit", (event) => {
     event.preventDefault();

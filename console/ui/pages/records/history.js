@@ -11,20 +11,24 @@ const PAGE_RECORDS = 50;
 /** Beyond this, a new page replaces the first one. */
 const SHOWN_MAX = 1000;
 
-/** @param {import("./selection.js").Selection} selection */
-function noRecords({ mode, where, partition }) {
+/**
+ * @param {import("./selection.js").Selection} selection
+ * @param {boolean} mayWrite
+ */
+function noRecords({ mode, where, partition }, mayWrite) {
   if (where) return emptyState({ icon: "search", title: "No matches", message: "No record satisfies the condition." });
   if (mode === "offset" || mode === "time") {
     return emptyState({ title: "No records", message: `There are no records at or after this ${mode}.` });
   }
-  const message = `This ${partition === null ? "topic" : "partition"} is empty. Produce a record, or drop a file here.`;
+  const hint = mayWrite ? " Produce a record, or drop a file here." : "";
+  const message = `This ${partition === null ? "topic" : "partition"} is empty.${hint}`;
   return emptyState({ title: "No records", message });
 }
 
 /**
  * @param {import("./browser.js").View} view
  */
-export function showHistory({ topic, selection, list, signal, onNotice, onFilterError }) {
+export function showHistory({ topic, mayWrite, selection, list, signal, onNotice, onFilterError }) {
   const placeholder = h("div");
   const summary = h("span", { class: "grow", role: "status" });
   const more = button("Load more", { small: true, onClick: load });
@@ -47,7 +51,7 @@ export function showHistory({ topic, selection, list, signal, onNotice, onFilter
       if (signal.aborted) return;
       loaded += records.length;
       list.show([...list.records(), ...records].slice(-SHOWN_MAX));
-      replace(placeholder, loaded === 0 && !hasMore && noRecords(selection));
+      replace(placeholder, loaded === 0 && !hasMore && noRecords(selection, mayWrite));
       const count = plural(loaded, selection.where ? "matching record" : "record");
       const order = selection.mode === "newest" ? "newest first" : "oldest first";
       const bound = loaded > SHOWN_MAX ? `; showing the last ${formatCount(SHOWN_MAX)} loaded` : "";

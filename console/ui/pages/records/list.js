@@ -3,7 +3,7 @@
 import { button, copyButton } from "../../components/button.js";
 import { badge, keyValues } from "../../components/layout.js";
 import { h, replace } from "../../lib/dom.js";
-import { formatTimestamp } from "../../lib/format.js";
+import { formatTimestamp, LOCAL_ZONE } from "../../lib/format.js";
 import { href } from "../../lib/router.js";
 import { inlineText, payloadDetail, payloadSummary } from "./payload.js";
 import { isNull } from "./record.js";
@@ -36,7 +36,7 @@ function headerDetail(headers) {
 /**
  * @param {string} topic
  * @param {TopicRecord} record
- * @param {(record: TopicRecord) => void} onCopy
+ * @param {(record: TopicRecord) => void} [onCopy]
  */
 function recordDetail(topic, record, onCopy) {
   const { partition, offset, timestamp, timestampType, headers } = record;
@@ -52,7 +52,7 @@ function recordDetail(topic, record, onCopy) {
       h("span", { class: "muted grow" }, timestamp === null ? "No timestamp" : `Timestamp ${timestamp} (${clock})`),
       copyButton(link, "Copy link", { small: true, icon: "link" }),
       copyButton(record.line, "Copy record", { small: true }),
-      button("Produce a copy", { icon: "send", small: true, onClick: () => onCopy(record) }),
+      onCopy && button("Produce a copy", { icon: "send", small: true, onClick: () => onCopy(record) }),
     ),
     payloadDetail("Key", record.key, filename),
     payloadDetail("Value", record.value, filename),
@@ -63,12 +63,13 @@ function recordDetail(topic, record, onCopy) {
 /**
  * @param {object} options
  * @param {string} options.topic
- * @param {(record: TopicRecord) => void} options.onCopy
+ * @param {(record: TopicRecord) => void} [options.onCopy] Absent if the user may not write.
  * @param {() => void} options.onExpand
  */
 export function recordList({ topic, onCopy, onExpand }) {
   const body = h("tbody");
   const headings = COLUMNS.map((name) => h("th", { scope: "col", class: `record-${name.toLowerCase()}` }, name));
+  headings[0].append(` (${LOCAL_ZONE})`);
   const head = h("thead", null, h("tr", null, h("td", { class: "record-toggle" }), headings));
   const element = h("table", { class: "record-list", "aria-label": "Records", hidden: true }, head, body);
   /** @type {Map<TopicRecord, HTMLElement[]>} The row of each record, followed by its detail row if expanded. */

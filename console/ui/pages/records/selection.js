@@ -15,6 +15,14 @@ import { currentLocation } from "../../lib/router.js";
 const HOUR_MS = 3_600_000;
 
 /**
+ * A filter as it was typed, without a leading `WHERE`.
+ * @param {string} text
+ */
+export function toCondition(text) {
+  return text.replace(/^\s*where\b/i, "").trim();
+}
+
+/**
  * @param {URLSearchParams} query
  * @returns {Selection}
  */
@@ -30,7 +38,7 @@ export function readSelection(query) {
     partition,
     offset: offset ?? 0,
     time: time ?? Math.floor(Date.now() / 1000) * 1000 - HOUR_MS,
-    where: query.get("where")?.trim() ?? "",
+    where: toCondition(query.get("where") ?? ""),
   };
 }
 

@@ -3,7 +3,7 @@
 import { checkbox, select } from "../../components/form.js";
 import { h } from "../../lib/dom.js";
 import { formatCount } from "../../lib/format.js";
-import { COMBINATIONS, KINDS, NO_SERIES, POINT_LIMITS } from "./chart-settings.js";
+import { ALL_SERIES, COMBINATIONS, KINDS, NO_SERIES, POINT_LIMITS } from "./chart-settings.js";
 import { isNumberColumn, isTimeColumn, uniqueNames } from "./columns.js";
 
 /**
@@ -32,10 +32,13 @@ export function chartControls(columns, settings, isCombined, onChange) {
     const y = (checked ? settings.y.filter((it) => it !== index) : [...settings.y, index]).map((it) => names[it]);
     return checkbox(names[index], { checked, disabled: y.length === 0, onchange: () => onChange({ y }) }).element;
   });
+  /** @type {[string, string][]} */
+  const all = settings.labels.length > 1 ? [[ALL_SERIES, settings.labels.map((it) => names[it]).join(" · ")]] : [];
+  const series = settings.series.length > 1 ? ALL_SERIES : (names[settings.series[0]] ?? NO_SERIES);
   return [
     choice("Type", "kind", Object.entries(KINDS), settings.kind),
     choice("X axis", "x", named, names[settings.x]),
-    choice("Series", "series", [[NO_SERIES, "None"], ...named], names[settings.series] ?? NO_SERIES),
+    choice("Series", "series", [[NO_SERIES, "None"], ...all, ...named], series),
     settings.isTime && choice("Latest", "points", limits, settings.points),
     isCombined && choice("Combine", "combine", Object.entries(COMBINATIONS), settings.combine),
     boxes.length > 1 && h("div", { class: "row", role: "group", "aria-label": "Values" }, "Values", boxes),

@@ -2,7 +2,7 @@
 
 import { formatCount, plural } from "../../lib/format.js";
 import { COMBINATIONS } from "./chart-settings.js";
-import { toText, toTime, uniqueNames } from "./columns.js";
+import { toLabel, toText, toTime, uniqueNames } from "./columns.js";
 
 const SERIES_MAX = 8;
 const CATEGORIES_MAX = 40;
@@ -16,7 +16,7 @@ const rounded = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 9, us
  * One position on the X axis, with a cell or null for each series.
  * @typedef {{key: string | number, end: number, isOpen: boolean, cells: (Cell | null)[]}} Slot
  */
-/** @typedef {{names: string[], slots: Slot[], isCombined: boolean, notes: string[]}} ChartData */
+/** @typedef {{names: string[], slots: Slot[], isCombined: boolean, notes: string[], warnings: string[]}} ChartData */
 /** @typedef {import("./chart-settings.js").Settings} Settings */
 
 /**
@@ -29,7 +29,7 @@ function groupRows(rows, { x, isTime, end, y, series }, names) {
   const groups = new Map();
   let skipped = 0;
   for (const { values } of rows) {
-    const key = isTime ? toTime(values[x]) : toText(values[x]);
+    const key = isTime ? toTime(values[x]) : toLabel(values[x]);
     if (Number.isNaN(key)) {
       skipped++;
       continue;
@@ -39,7 +39,8 @@ function groupRows(rows, { x, isTime, end, y, series }, names) {
     for (const column of y) {
       const value = Number(values[column] ?? Number.NaN);
       if (!Number.isFinite(value)) continue;
-      const parts = series < 0 ? [names[column]] : [toText(values[series]), ...(y.length > 1 ? [names[column]] : [])];
+      const parts = series.map((index) => toLabel(values[index]));
+      if (parts.length === 0 || y.length > 1) parts.push(names[column]);
       const name = parts.join(" · ");
       const { sum = 0, max = value, count = 0 } = group.cells.get(name) ?? {};
       const text = toText(values[column]);
@@ -90,9 +91,14 @@ export function chartData(result, settings, isLive) {
   const combination = Object.entries(COMBINATIONS).find(([id]) => id === settings.combine)?.[1];
   const notes = [
     shown.length < groups.length && `Shows the ${part} ${isTime ? "times" : "categories"}.`,
-    names.length < sizes.size && `Shows the largest ${names.length} of ${formatCount(sizes.size)} series.`,
-    isCombined && `${combination} of the rows that share a position.`,
     skipped > 0 && `Omits ${plural(skipped, "row")} without a time.`,
+    isTime && !settings.isDate && "Times are in UTC.",
+  ];
+  const warnings = [
+    isCombined &&
+      `Several rows have the same X value and series, so the chart shows their ${combination?.toLowerCase()}.`,
+    names.length < sizes.size &&
+      `The chart shows only the largest ${names.length} of ${formatCount(sizes.size)} series.`,
   ];
   const slots = shown.map(({ key, end, cells }) => ({
     key,
@@ -100,5 +106,11 @@ export function chartData(result, settings, isLive) {
     isOpen: isLive && end > Date.now(),
     cells: names.map((name) => combine(cells.get(name), settings.combine)),
   }));
-  return { names, slots, isCombined, notes: notes.filter((note) => typeof note === "string") };
+  return {
+    names,
+    slots,
+    isCombined,
+    notes: notes.filter((note) => typeof note === "string"),
+    warnings: warnings.filter((warning) => typeof warning === "string"),
+  };
 }

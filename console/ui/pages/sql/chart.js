@@ -3,11 +3,11 @@
 import { seriesColor } from "../../components/chart.js";
 import { timeTicks, valueTicks } from "../../components/scale.js";
 import { h, replace, svg } from "../../lib/dom.js";
-import { formatCompact, formatTimestamp } from "../../lib/format.js";
+import { formatCompact, formatUtc } from "../../lib/format.js";
 
 /** @typedef {import("./chart-data.js").ChartData} ChartData */
 /** @typedef {import("./chart-data.js").Slot} Slot */
-/** @typedef {{kind: string, isTime: boolean, end: number, isLive: boolean}} Shape */
+/** @typedef {{kind: string, isTime: boolean, isDate: boolean, end: number, isLive: boolean}} Shape */
 /** @typedef {{centers: number[], band: number, labels: {at: number, label: string}[]}} Axis */
 
 const MARGIN = { top: 22, right: 12, bottom: 24 };
@@ -16,7 +16,7 @@ const WINDOWS_MIN = 12;
 const BAR_WIDTH_MAX = 96;
 
 /** @type {(slots: Slot[], left: number, right: number, shape: Shape) => Axis} */
-function timeAxis(slots, left, right, { end, isLive }) {
+function timeAxis(slots, left, right, { end, isLive, isDate }) {
   const times = slots.map(({ key }) => Number(key));
   const spacing = times.reduce((least, time, index) => Math.min(least, time - times[index - 1] || least), Infinity);
   const least = Math.min(spacing, slots[0].end - times[0] || Infinity);
@@ -27,7 +27,7 @@ function timeAxis(slots, left, right, { end, isLive }) {
   const steps = isLive && end >= 0 ? WINDOWS_MIN : 1;
   const to = Math.max(times[times.length - 1] + shift + step / 2, from + steps * step);
   const x = (/** @type {number} */ time) => left + ((time - from) / (to - from)) * (right - left);
-  const ticks = timeTicks(from, to, Math.max(2, Math.floor((right - left) / 90)));
+  const ticks = timeTicks(from, to, Math.max(2, Math.floor((right - left) / 90)), { isUtc: true, isDate });
   const labels = ticks.map(({ time, label }) => ({ at: x(time), label }));
   return {
     centers: times.map((time) => x(time + shift)),
@@ -102,6 +102,11 @@ function drawSeries({ names, slots }, kind, { centers, band }, y) {
   });
 }
 
+/** @type {(time: number, isDate: boolean) => string} */
+function timeLabel(time, isDate) {
+  return isDate ? formatUtc(time).split(" ")[0] : `${formatUtc(time).replace(/\.000$/, "")} UTC`;
+}
+
 /** @param {number} index */
 function swatch(index) {
   return h("span", { class: "swatch", style: { background: seriesColor(index) } });
@@ -119,9 +124,9 @@ export function resultChart(height) {
   const element = h("div", { class: "chart" }, canvas, tooltip, legend);
   const bottom = height - MARGIN.bottom;
   /** @type {ChartData} */
-  let data = { names: [], slots: [], isCombined: false, notes: [] };
+  let data = { names: [], slots: [], isCombined: false, notes: [], warnings: [] };
   /** @type {Shape} */
-  let shape = { kind: "bar", isTime: false, end: -1, isLive: false };
+  let shape = { kind: "bar", isTime: false, isDate: false, end: -1, isLive: false };
   /** @type {Axis} */
   let axis = { centers: [], band: 0, labels: [] };
   /** @type {Slot["key"] | undefined} */
@@ -171,7 +176,7 @@ export function resultChart(height) {
     cursor.setAttribute("width", String(slot ? band : 0));
     if (!slot) return;
     cursor.setAttribute("x", String(x - band / 2));
-    const title = shape.isTime ? formatTimestamp(Number(slot.key)).replace(/\.000$/, "") : `${slot.key}`.slice(0, 100);
+    const title = shape.isTime ? timeLabel(Number(slot.key), shape.isDate) : `${slot.key}`.slice(0, 100);
     const lines = slot.cells.map(
       (cell, at) =>
         cell && h("div", null, swatch(at), h("span", null, data.names[at].slice(0, 100)), h("strong", null, cell.text)),

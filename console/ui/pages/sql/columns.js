@@ -70,3 +70,33 @@ export function uniqueNames(columns) {
   }
   return [...names];
 }
+
+/**
+ * The label of a category or a series. Text that could be mistaken for NULL, or for several values, is quoted.
+ * @param {unknown} value
+ */
+export function toLabel(value) {
+  if (value === null) return "NULL";
+  return typeof value === "string" && /^(null)?$|^"|·/i.test(value) ? JSON.stringify(value) : toText(value);
+}
+
+/**
+ * Whether a column is known to be a sum or a count: by its expression in the script, or else by its name.
+ * @param {string} name
+ * @param {string} script
+ */
+export function isAdditive(name, script) {
+  let text = script.replace(/'[^']*'|--.*|["`]/g, " ").toLowerCase();
+  // Without their arguments, only the outermost calls remain. A subquery keeps its own columns.
+  for (let depth = 0; depth < 8; depth++) {
+    text = text.replace(/\((?!\s*select\b)([^()]*)\)/g, (_, inner) => (/^\s*distinct\b/.test(inner) ? "?{}" : "{}"));
+  }
+  const alias = name.toLowerCase();
+  const definitions = text.split(/,|\bselect\b|\bfrom\b/).flatMap((item) => {
+    const words = item.trim().replace("{}", "{} ").split(/\s+/);
+    return words.length > 1 && words.at(-1) === alias ? words.slice(0, -1).join("") : [];
+  });
+  if (definitions.length > 0) return definitions.every((it) => /^(sum|count)\{\}(filter\{\})?(as)?$/.test(it));
+  const isOther = /avg|average|mean|min|max|median|rat(e|io)|percent|distinct|unique|p\d\d|\//.test(alias);
+  return !isOther && /(^|_)(count|cnt|sum|total|records|n)($|[_(])/.test(alias);
+}

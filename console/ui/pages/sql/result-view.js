@@ -47,7 +47,8 @@ export function resultView(result, run, { choices, onChoice, isDashboard = false
   const chart = resultChart(isDashboard ? 360 : 290);
   const [summary, views, notice] = [h("div", { class: "row grow" }), h("div"), h("div", { class: "sql-notice" })];
   const controls = h("div", { class: "sql-controls" });
-  const plot = h("div", { class: "sql-plot" }, controls, chart.element);
+  const warning = h("div", { class: "sql-slot sql-chart-warning" });
+  const plot = h("div", { class: "sql-plot" }, controls, warning, chart.element);
   const body = h("div");
   const exports = /** @type {const} */ (["csv", "ndjson"]).map((format) => {
     const onClick = () => exportResult(result, format);
@@ -55,7 +56,7 @@ export function resultView(result, run, { choices, onChoice, isDashboard = false
   });
   const element = h("section", { class: "card sql-result" }, h("header", null, summary, exports, views), notice, body);
   /** What each part last showed. Rebuilding a control would close its open list. */
-  const shown = { rows: "", views: "", controls: "" };
+  const shown = { rows: "", views: "", controls: "", warning: "" };
   /** @type {unknown[] | undefined} */
   let sample;
 
@@ -80,7 +81,7 @@ export function resultView(result, run, { choices, onChoice, isDashboard = false
     const second = isRunning && Math.floor(Date.now() / 1000);
     if (!hasChanged("rows", result.version, result.isComplete, run.state, second)) return;
     sample ??= result.rows()[0]?.values;
-    const settings = resolveSettings(result, choices, sample ?? []);
+    const settings = resolveSettings(result, choices, sample ?? [], run.script);
     const isChart = settings.view === "chart";
     const count = plural(run.state === "limited" ? result.kept : result.total, "row");
     const order = !isChart && table.isReversed() && ", newest first";
@@ -102,6 +103,9 @@ export function resultView(result, run, { choices, onChoice, isDashboard = false
     if (!isChart) return;
     const data = chartData(result, settings, isRunning);
     chart.update(data, { ...settings, isLive: isRunning && result.keepsLatest });
+    if (hasChanged("warning", data.warnings)) {
+      replace(warning, data.warnings.length > 0 && alert("warning", data.warnings.join(" ")));
+    }
     if (hasChanged("controls", settings, data.isCombined)) {
       replace(controls, chartControls(result.columns, settings, data.isCombined, choose));
     }

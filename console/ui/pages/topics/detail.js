@@ -86,7 +86,13 @@ function topicView(page, topic, refresh) {
   async function records(signal) {
     if (!may("read") && !may("write")) return forbiddenState(`Reading ${name} needs the Read permission.`);
     const { recordBrowser } = await import("../records/browser.js");
-    return recordBrowser({ topic: name, partitionCount: topic.partition_count, signal, query: page.query });
+    return recordBrowser({
+      topic: name,
+      partitionCount: topic.partition_count,
+      mayWrite: may("write"),
+      signal,
+      query: page.query,
+    });
   }
 
   const sections = tabs({

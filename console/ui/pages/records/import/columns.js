@@ -1,4 +1,5 @@
-// Gives each CSV column one type, which all of its cells fit, and turns rows into JSON. No digit is changed.
+// Turns CSV rows into JSON. A column has the type that a schema declares, or else one that all of its cells fit.
+// No digit is changed.
 
 /** @typedef {"empty" | "boolean" | "number" | "string"} ColumnType */
 
@@ -18,9 +19,24 @@ function cellType(cell) {
   return NUMBER.test(cell) ? "number" : "string";
 }
 
+/**
+ * A cell that fits none of the declared types is a string, so the broker rejects only its row.
+ * @param {string} cell
+ * @param {string[]} declared
+ * @returns {ColumnType}
+ */
+function declaredType(cell, declared) {
+  if (cell === "") return declared.includes("string") && !declared.includes("null") ? "string" : "empty";
+  const type = NUMBER.test(cell) ? "number" : cellType(cell);
+  return declared.includes(type) ? type : "string";
+}
+
 export class Columns {
-  /** @param {string[]} header Empty and repeated names are replaced. */
-  constructor(header) {
+  /**
+   * @param {string[]} header Empty and repeated names are replaced.
+   * @param {import("./schema-types.js").FieldTypes} [fields] Of the schema that encodes the rows.
+   */
+  constructor(header, fields) {
     /** @type {Set<string>} */
     const names = new Set();
     /** @type {Map<string, number>} */
@@ -35,6 +51,9 @@ export class Columns {
       names.add(name);
     }
     this.names = [...names];
+    this.declared = this.names
+      .map((name) => fields?.get(name))
+      .map((types) => (types?.includes("other") ? undefined : types));
     /** @type {ColumnType[]} */
     this.types = header.map(() => "empty");
   }
@@ -53,9 +72,10 @@ export class Columns {
   /** @param {string[]} cells A row that has been observed. */
   toJson(cells) {
     const members = cells.map((cell, index) => {
-      const type = this.types[index];
+      const declared = this.declared[index];
+      const type = declared ? declaredType(cell, declared) : cell === "" ? "empty" : this.types[index];
       const text = type === "string" ? JSON.stringify(cell) : type === "boolean" ? cell.toLowerCase() : cell;
-      return `${JSON.stringify(this.names[index])}:${cell === "" ? "null" : text}`;
+      return `${JSON.stringify(this.names[index])}:${type === "empty" ? "null" : text}`;
     });
     return `{${members.join(",")}}`;
   }

@@ -14,6 +14,7 @@ import { members } from "../members.js";
 import { inlineText, payloadSummary } from "../payload.js";
 import { parseRecord } from "../record.js";
 import { detectFormat, surveyFile, UnsupportedFile } from "./file.js";
+import { fieldTypes } from "./schema-types.js";
 import { recordLine, upload } from "./upload.js";
 
 /** @typedef {import("./file.js").Format} Format */
@@ -102,7 +103,8 @@ export async function importDialog({ topic, file, onWritten }) {
   const subject = `${topic}-value`;
   const encode = checkbox(`Encode the values with the latest schema of ${subject}`, { checked: true });
   // Without such a subject, or without access to it, values are written as they are.
-  const hasSchema = api.get(path`/subjects/${subject}/versions`).then(Boolean, () => false);
+  const latest = api.get(path`/subjects/${subject}/versions/latest`).catch(() => null);
+  encode.element.hidden = true;
   const choices = h("div", { class: "fields" }, field("Format", format), field("Key field", key));
   const settings = h("fieldset", { class: "stack", hidden: true }, choices, keepPartition.element, encode.element);
   const body = h("div", { class: "stack" });
@@ -141,11 +143,13 @@ export async function importDialog({ topic, file, onWritten }) {
     const onProgress = (/** @type {number} */ fraction) => replace(body, progress(fraction, "Checking the file…"));
     Object.assign(modal.submit, { disabled: true, textContent: "Import" });
     keepPartition.element.hidden = format.value !== "records";
-    encode.element.hidden = true;
+    const chosenKey = keyField();
     key.disabled = true;
     try {
-      survey = await surveyFile(file, /** @type {Format} */ (format.value), { signal, onProgress });
-      encode.element.hidden = !(await hasSchema) || survey.format === "records";
+      const schema = await latest;
+      encode.element.hidden = !schema || format.value === "records";
+      const types = schema && encode.input.checked ? fieldTypes(schema) : undefined;
+      survey = await surveyFile(file, /** @type {Format} */ (format.value), { signal, onProgress }, types);
       signal.throwIfAborted();
       fields = keyFields(survey);
       const labels = [survey.format === "records" ? "As exported" : "No key", ...fields];
@@ -153,6 +157,7 @@ export async function importDialog({ topic, file, onWritten }) {
         key,
         labels.map((label) => h("option", null, label.slice(0, 100))),
       );
+      key.selectedIndex = chosenKey === null ? 0 : fields.indexOf(chosenKey) + 1;
       key.disabled = fields.length === 0;
       showPreview();
     } catch (error) {
@@ -188,6 +193,7 @@ export async function importDialog({ topic, file, onWritten }) {
   }
 
   format.addEventListener("change", inspect);
+  encode.input.addEventListener("change", inspect);
   key.addEventListener("change", showPreview);
   try {
     format.value = await detectFormat(file);

@@ -16,6 +16,7 @@ import { csvSplitter, jsonSplitter, lineSplitter } from "./splitters.js";
  * @property {Row[]} preview The first rows.
  * @property {Row[]} failures The first invalid rows.
  * @property {Columns} [columns]
+ * @property {import("./schema-types.js").FieldTypes} [fields] Of the schema that encodes the values.
  */
 /** @typedef {{signal: AbortSignal, onProgress: (fraction: number) => void}} Reading */
 
@@ -138,7 +139,7 @@ export async function* readRows(file, survey, reading) {
   for await (const items of readItems(file, csvSplitter(format), reading)) {
     if (isHeader && items.length > 0) {
       const [header] = items.splice(0, 1);
-      survey.columns ??= new Columns(header.content);
+      survey.columns ??= new Columns(header.content, survey.fields);
       isHeader = false;
     }
     const { columns } = survey;
@@ -158,10 +159,11 @@ export async function* readRows(file, survey, reading) {
  * @param {File} file
  * @param {Format} format
  * @param {Reading} reading
+ * @param {Survey["fields"]} [fields]
  */
-export async function surveyFile(file, format, reading) {
+export async function surveyFile(file, format, reading, fields) {
   /** @type {Survey} */
-  const survey = { format, valid: 0, invalid: 0, preview: [], failures: [] };
+  const survey = { format, fields, valid: 0, invalid: 0, preview: [], failures: [] };
   for await (const rows of readRows(file, survey, reading)) {
     for (const row of rows) {
       if (row.error === undefined) survey.valid++;

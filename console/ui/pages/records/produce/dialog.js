@@ -48,11 +48,14 @@ function headerEditor(originals) {
       key,
       value,
       isBinary && h("span", { class: "muted small" }, "Base64"),
+      /[\r\n]/.test(`${original?.key}${original?.value}`) &&
+        h("span", { class: "toned warning small" }, "Editing removes its line breaks"),
       remove,
     );
     rows.set(row, () => {
-      if (original && key.value === unedited[0] && value.value === unedited[1]) return original;
-      return { key: key.value, ...(isBinary ? { value: null, value_base64: value.value } : { value: value.value }) };
+      const name = original && key.value === unedited[0] ? original.key : key.value;
+      if (original && value.value === unedited[1]) return { ...original, key: name };
+      return { key: name, ...(isBinary ? { value: null, value_base64: value.value } : { value: value.value }) };
     });
     actions.before(row);
     return key;

@@ -2,11 +2,13 @@
 
 import { codeView } from "../../../components/code.js";
 import { field, select, textarea } from "../../../components/form.js";
+import { alert } from "../../../components/layout.js";
 import { api, path } from "../../../lib/api.js";
 import { h, replace } from "../../../lib/dom.js";
 import { errorMessage } from "../../../lib/format.js";
 import { indentJson } from "../../../lib/json.js";
 import { isDecoded } from "../record.js";
+import { lineBreakOf, restoreLineBreaks } from "./line-breaks.js";
 
 /** @typedef {import("../record.js").Payload} Payload */
 /** @typedef {Record<string, string | undefined>} Fields Members of a record line, as JSON text. */
@@ -86,6 +88,14 @@ export function payloadEditor({ label, topic, original }) {
   });
   // A text area changes line breaks, so an unedited copy is made from the original.
   const unedited = editor.value;
+  const warning = alert(
+    "warning",
+    `The ${name} mixes kinds of line break. The edited copy has only line feeds, no carriage returns.`,
+  );
+  warning.hidden = true;
+  if (!own && lineBreakOf(source ?? "") === null) {
+    editor.addEventListener("input", () => Object.assign(warning, { hidden: editor.value === unedited }));
+  }
 
   function onEncoding() {
     schema.element.hidden = encoding.value !== "subject";
@@ -105,7 +115,7 @@ export function payloadEditor({ label, topic, original }) {
 
   /** @returns {Fields} */
   function read() {
-    const text = editor.value === unedited ? source : editor.value;
+    const text = editor.value === unedited ? source : restoreLineBreaks(editor.value, source ?? "");
     if (label === "Key" && (text === null || (text === "" && source !== ""))) return {};
     if (encoding.value === "text") return { [name]: JSON.stringify(text ?? "") };
     if (encoding.value === "base64") return { [`${name}_base64`]: JSON.stringify((text ?? "").replace(/\s/g, "")) };
@@ -125,6 +135,6 @@ export function payloadEditor({ label, topic, original }) {
     return { [name]: json.replace(/[\r\n]/g, " "), ...Object.fromEntries(fields) };
   }
 
-  const element = h("fieldset", { class: "payload-editor" }, encoding, field(label, editor), schema.element);
+  const element = h("fieldset", { class: "payload-editor" }, encoding, field(label, editor), warning, schema.element);
   return { element, editor, read };
 }
