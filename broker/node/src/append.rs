@@ -50,6 +50,10 @@ pub async fn handle_emit(server: &Server, emit: &Emit) -> Result<u64, ApiError> 
     match deliver_local(server, &partition, BytesMut::from(&emit.batch[..]), header).await {
         AppendOutcome::Committed => Ok(0),
         AppendOutcome::ExpectsSequence(next) => Ok(u64::from(next) + 1),
+        // `INSERT` can retry only if it knows that nothing was appended.
+        AppendOutcome::Failed(error) if error.code == ErrorCode::NOT_ENOUGH_REPLICAS && !header.has_producer() => {
+            Err(error)
+        }
         AppendOutcome::Failed(error) => Err(ApiError { code: ErrorCode::NOT_LEADER_OR_FOLLOWER, ..error }),
     }
 }

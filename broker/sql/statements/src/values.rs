@@ -3,13 +3,14 @@
 use leat_node::peers::AppendOutcome;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use leat_config::topic::TopicConfig;
 use leat_metadata::quota::QuotaType;
 use leat_planner::compile::NewRecord;
-use leat_protocol::partitioner;
 use leat_protocol::records::{BatchHeader, Builder, Compression};
+use leat_protocol::{ErrorCode, partitioner};
 use leat_storage::GroupId;
 
 use super::topics::require;
@@ -19,6 +20,10 @@ use leat_node::append::deliver;
 use leat_node::clock::now_ms;
 use leat_node::schema_validation::{CATCH_UP_TIMEOUT, RecordValidator, VALIDATION_TIMEOUT};
 use leat_node::server::Server;
+
+/// How long to wait for enough in-sync replicas. Those of a new topic take a moment to join.
+const IN_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 pub(super) async fn insert(
     server: &Arc<Server>,
@@ -77,7 +82,7 @@ async fn validate(
     let image = server.image();
     let validated = server.schemas.compute(&server.pool, move |cache| {
         let mut validator = RecordValidator::new(image.schemas(), cache, &topic, &config);
-        let started = std::time::Instant::now();
+        let started = Instant::now();
         for (row, record) in (1..).zip(&records) {
             if started.elapsed() > VALIDATION_TIMEOUT {
                 let message =
@@ -104,9 +109,20 @@ pub(super) async fn write(server: &Arc<Server>, group: GroupId, records: &[NewRe
     }
     let batch = builder.finish()?;
     let header = BatchHeader::parse(&batch)?;
-    match deliver(server, group, BytesMut::from(batch), header).await {
-        AppendOutcome::Committed => Ok(()),
-        AppendOutcome::ExpectsSequence(_) => Err(Failure::new(ErrorKind::Internal, "the records were rejected")),
-        AppendOutcome::Failed(error) => Err(error.into()),
+    let deadline = Instant::now() + IN_SYNC_TIMEOUT;
+    loop {
+        match deliver(server, group, BytesMut::from(&batch[..]), header).await {
+            AppendOutcome::Committed => return Ok(()),
+            AppendOutcome::ExpectsSequence(_) => {
+                return Err(Failure::new(ErrorKind::Internal, "the records were rejected"));
+            }
+            // The leader has appended nothing, so a retry cannot duplicate the records.
+            AppendOutcome::Failed(error)
+                if error.code == ErrorCode::NOT_ENOUGH_REPLICAS && Instant::now() < deadline =>
+            {
+                tokio::time::sleep(RETRY_BACKOFF).await;
+            }
+            AppendOutcome::Failed(error) => return Err(error.into()),
+        }
     }
 }
