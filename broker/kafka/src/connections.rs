@@ -179,6 +179,8 @@ async fn serve(
     let (peer, client) = (context.peer, context.client_software());
     match result {
         Ok(()) => tracing::debug!(%peer, %client, "connection closed"),
+        // The HTTP API drops a consumer with its fetch in flight.
+        Err(reason) if *context.listener == *gateway::LISTENER => tracing::debug!(%peer, %reason, "connection closed"),
         Err(reason) => {
             audit_rejected_certificate(&context.server.audit, peer.ip(), &reason);
             if let Some(suppressed) = context.requests.close_log.record(peer.ip(), &reason.to_string(), Instant::now())

@@ -135,7 +135,8 @@ fn peer_port(config: &Config) -> Option<Exposure> {
 }
 
 fn http(config: &Config) -> Vec<Exposure> {
-    let exposure = |address: &SocketAddr| match any_authenticates(config) {
+    let exposure = |address: &SocketAddr| {
+        match any_authenticates(config) {
         true => config.leat_http_metrics_open.then(|| {
             Kind::OpenMetrics.at(
                 "leat.http.metrics.open",
@@ -146,10 +147,11 @@ fn http(config: &Config) -> Vec<Exposure> {
         false => (!address.ip().to_canonical().is_loopback() || is_secured(config)).then(|| {
             Kind::OpenHttp.at(
                 "leat.http.listen",
-                format!("anyone who reaches {address} can run SQL, because no listener authenticates its clients"),
+                format!("anyone who reaches {address} can run SQL and use the HTTP API, because no listener authenticates its clients"),
                 "add a SASL_SSL listener, whose users HTTP then requires, or set leat.http.listen to an empty value",
             )
         }),
+    }
     };
     config.leat_http_listen.iter().filter_map(exposure).collect()
 }

@@ -512,8 +512,8 @@ broker_keys! {
          recently used one is closed.",
         "With four files and three mappings each, this stays far below the kernel's limits of both.";
     leat_http_listen: Vec<SocketAddr> = "leat.http.listen", Kind::List, None, Some("127.0.0.1:9644"), Start,
-        "The address on which the broker serves metrics, health, SQL and the schema registry over HTTP: \
-         ADDRESS:PORT. Port 0 picks a free port; empty turns HTTP off. With a certificate \
+        "The address on which the broker serves metrics, health, SQL, the schema registry, the HTTP API and the \
+         web console: ADDRESS:PORT. Port 0 picks a free port; empty turns HTTP off. With a certificate \
          (ssl.keystore.location), the same port serves HTTPS.",
         "Only this machine has access until you configure otherwise.";
     leat_http_allowed_hosts: Vec<String> = "leat.http.allowed.hosts", Kind::List, None, Some(""), Start,
