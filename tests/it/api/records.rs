@@ -78,6 +78,10 @@ fn records_are_produced_and_consumed() {
     a_sample_accounts_for_every_offset(api);
     reading_ends_behind_transaction_markers(api, &broker.bootstrap().to_string());
     the_rest_proxy_has_confluents_responses(api);
+
+    let lines = follow(api, "times", "from=latest&follow=true");
+    drop(broker);
+    assert_eq!(lines.last().expect("an event")["error_code"], 503, "a stopping broker ends its streams");
 }
 
 fn consumed_lines_are_produced_again_unchanged(api: &Api, registry: &Registry) {
@@ -126,19 +130,23 @@ fn a_bad_line_stops_no_other(api: &Api) {
     create(api, "strict", 1, &json!({ "cleanup.policy": "compact", "max.message.bytes": "2000" }));
     let large = json!({ "key": "b", "value": "x".repeat(3000) }).to_string();
     let lines = [
-        r#"{"key":"a"}"#,
+        "\u{feff}{\"key\":\"a\",\"value\":1}",
         "text",
         r#"{"value":"a compacted topic needs a key"}"#,
-        r#"{"key":"b"}"#,
+        r#"{"key":"b","value":null}"#,
         &large,
-        r#"{"key":"c","partition":1}"#,
+        r#"{"key":"c","value":1,"partition":1}"#,
         r#"{"event":"start","user":1}"#,
         r#"{"key":"c","value":{"n":"x"},"value_subject":"forms-value"}"#,
+        r#"{"key":"c","value":2}"#,
+        // An accidental tombstone, and the signs of an incomplete copy.
         r#"{"key":"c"}"#,
+        r#"{"event":"lost","partition":0,"from":2,"until":8}"#,
+        r#"{"event":"error","error_code":403,"message":"denied","cursor":"a"}"#,
     ];
     let results = produce(api, "strict", &lines.join("\r\n"));
-    assert_eq!(column(&results, "error_code"), json!([null, 400, 400, null, 413, 404, 400, 400, null]));
-    assert_eq!(column(&results, "offset"), json!([0, null, null, 1, null, null, null, null, 2]));
+    assert_eq!(column(&results, "error_code"), json!([null, 400, 400, null, 413, 404, 400, 400, null, 400, 400, 400]));
+    assert_eq!(column(&results, "offset"), json!([0, null, null, 1, null, null, null, null, 2, null, null, null]));
     assert!(results.iter().all(|result| result["offset"].is_i64() || result["outcome"] == "not_written"));
     assert_eq!(api.send("POST", "/v1/topics/strict/records", &numbered(0..10_001)).0, 413);
     assert_eq!(api.post("/v1/topics/missing/records", &json!({ "value": 1 })), Err(404));

@@ -120,7 +120,7 @@ pub(super) async fn handle(call: Call, parameters: Parameters, (): ()) -> Result
         let (index, (earliest, latest)) = (partition.partition, bounds[partition]);
         let from = starts.get(&index).copied().unwrap_or(earliest);
         if from > latest {
-            check_start(&call, partition, from).await?;
+            check_start(&call, partition, from, parameters.group.as_deref().filter(|_| cursor.is_none())).await?;
         }
         let end = ends.get(&index).copied().unwrap_or(i64::MAX);
         ranges.insert(index, Range { position: from, end: if is_following { end } else { end.min(latest) } });
@@ -232,13 +232,15 @@ async fn explain(call: &Call, topic: &Topic, indexes: &BTreeSet<i32>, error: Err
 }
 
 /// A start behind the last stable offset is valid up to the high watermark.
-async fn check_start(call: &Call, partition: &TopicPartition, from: i64) -> Result<(), Error> {
+async fn check_start(call: &Call, partition: &TopicPartition, from: i64, group: Option<&str>) -> Result<(), Error> {
+    let remedy = group
+        .map_or_else(|| "start at an earlier one".to_owned(), |group| format!("reset the offsets of group {group}"));
     let query = [(partition.clone(), OffsetSpec::Latest)];
     let listed = call.admin().await?.list_offsets(&query, IsolationLevel::ReadUncommitted).await?;
     match listed.first().and_then(|listed| listed.offset) {
-        Some(end) if from > end => Err(Error::invalid(format!(
-            "offset {from} is past the end of {partition}, which is {end}; start at an earlier one"
-        ))),
+        Some(end) if from > end => {
+            Err(Error::invalid(format!("offset {from} is past the end of {partition}, which is {end}; {remedy}")))
+        }
         _ => Ok(()),
     }
 }

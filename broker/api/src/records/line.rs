@@ -93,7 +93,11 @@ pub(super) async fn parse(line: &[u8], schemas: &mut Schemas) -> Result<Producer
     if !line.starts_with(b"{") {
         return Err(invalid(&"this is not a JSON object"));
     }
-    let line: RecordLine = serde_json::from_slice(line).map_err(|error| invalid(&error))?;
+    let mut deserializer = serde_json::Deserializer::from_slice(line);
+    let line = RecordLine::deserialize(&mut deserializer).map_err(|error| invalid(&error))?;
+    deserializer
+        .end()
+        .map_err(|_| invalid(&"more text follows the record. curl -d removes line breaks: use --data-binary"))?;
     if let Some(timestamp @ ..-1) = line.timestamp {
         return Err(Error::invalid(format!("timestamp {timestamp} is negative; use epoch milliseconds")));
     }

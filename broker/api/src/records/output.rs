@@ -58,8 +58,19 @@ pub(super) enum EndReason {
 
 impl ConsumeEvent {
     /// Parses the whole line, so that a user's own object with a field `event` is not taken for one.
-    pub(super) fn is_event(line: &[u8]) -> bool {
-        line.starts_with(br#"{"event":"#) && serde_json::from_slice::<ConsumeEvent>(line).is_ok()
+    pub(super) fn parse(line: &[u8]) -> Option<ConsumeEvent> {
+        line.starts_with(br#"{"event":"#).then(|| serde_json::from_slice(line).ok())?
+    }
+
+    /// Why the response that has this event lacks records, if it does.
+    pub(super) fn gap(&self) -> Option<String> {
+        match self {
+            ConsumeEvent::Lost { partition, from, until } => {
+                Some(format!("offsets {from} to {until} of partition {partition} were deleted"))
+            }
+            ConsumeEvent::Error { message, .. } => Some(message.clone()),
+            _ => None,
+        }
     }
 }
 

@@ -1,9 +1,13 @@
 //! `POST /v1/topics/{topic}/records`: a record per line in, a result per line out.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use leat_client::ProducerRecord;
+use leat_config::topic::TopicConfig;
 use leat_metadata::acl::Operation;
 use schemars::{JsonSchema, SchemaGenerator};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -60,12 +64,14 @@ pub(super) async fn handle(call: Call, parameters: Parameters, lines: Lines) -> 
     let topic = topic::find(&call, &parameters.topic, Operation::Write).await?;
     let (mut schemas, mut numbers, mut records) = (Schemas::new(&call), Vec::new(), Vec::new());
     let mut encoded_bytes = 0;
+    let is_compacted = TopicConfig::resolve(&topic.configs, &call.server().config()).cleanup_policy.compact;
     for (line, number) in lines.0.split(|byte| *byte == b'\n').zip(1..) {
         if number % LINES_PER_YIELD == 0 {
             tokio::task::yield_now().await;
         }
         let line = line.trim_ascii();
-        if line.is_empty() || ConsumeEvent::is_event(line) {
+        let gap = ConsumeEvent::parse(line).map(|event| event.gap());
+        if line.is_empty() || gap == Some(None) {
             continue;
         }
         if records.len() == RECORDS_MAX {
@@ -75,7 +81,16 @@ pub(super) async fn handle(call: Call, parameters: Parameters, lines: Lines) -> 
         if Instant::now() >= deadline {
             return Err(Error::unavailable("encoding the records has timed out; none was written, so try again"));
         }
-        let record = line::parse(line, &mut schemas).await;
+        let record = match gap.flatten() {
+            Some(reason) => Err(Error::invalid(format!("the consume response in this body is incomplete: {reason}"))),
+            None => line::parse(line, &mut schemas).await,
+        };
+        let record = record.and_then(|record| match is_compacted && record.value.is_none() && !has_value_field(line) {
+            true => Err(Error::invalid(
+                r#"the line has no value; to delete the key from this compacted topic, add "value":null"#,
+            )),
+            false => Ok(record),
+        });
         encoded_bytes += record.as_ref().map_or(0, ProducerRecord::payload_len);
         if encoded_bytes > ENCODED_BYTES_MAX {
             let mib = ENCODED_BYTES_MAX >> 20;
@@ -98,9 +113,17 @@ pub(super) async fn handle(call: Call, parameters: Parameters, lines: Lines) -> 
     Ok(results.collect())
 }
 
+fn has_value_field(line: &[u8]) -> bool {
+    serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(line).is_ok_and(|fields| fields.contains_key("value"))
+}
+
 impl Input for Lines {
     /// The content type is ignored, so that `curl --data-binary` works.
-    fn parse(_: &Call, body: Bytes) -> Result<Lines, Error> {
+    fn parse(call: &Call, body: Bytes) -> Result<Lines, Error> {
+        if !matches!(call.header("content-encoding"), "" | "identity") {
+            return Err(Error::new(415, "Content-Encoding is not supported; send the body uncompressed"));
+        }
+        let body = body.strip_prefix("\u{feff}".as_bytes()).map_or_else(|| body.clone(), |rest| body.slice_ref(rest));
         if body.trim_ascii().is_empty() {
             return Err(Error::invalid(r#"the body is empty; send a record per line, such as {"value":"a"}"#));
         }

@@ -107,10 +107,14 @@ impl Reader {
         self.cursor = self.encode_cursor();
         self.writer.event(&ConsumeEvent::Start { cursor: self.cursor.clone(), partitions }).await;
         let (session, disconnected) = (self.call.session.clone(), self.writer.disconnected());
+        let mut stopping = self.call.server().stopping.subscribe();
         let result = tokio::select! {
             biased;
             () = disconnected => None,
             () = session.expired() => Some(Err(Error::new(401, "the session has expired; authenticate again and resume"))),
+            _ = stopping.wait_for(|is_stopping| *is_stopping) => {
+                Some(Err(Error::unavailable("the broker is stopping; resume at the cursor, on any broker")))
+            }
             result = self.read() => Some(result),
         };
         let Reader { consumer, writer, cursor, .. } = self;

@@ -226,7 +226,10 @@ impl Encoder {
     fn encode_json(&self, json: &str) -> Result<Vec<u8>, Box<dyn std::error::Error>> {
         let Some((id, schema)) = &self.schema else {
             return Ok(match self.format {
-                Format::Binary => BASE64.decode(json.parse::<Value>()?.as_str().ok_or("expected a base64 string")?)?,
+                Format::Binary => {
+                    let bytes = json.parse::<Value>()?.as_str().and_then(|text| BASE64.decode(text).ok());
+                    bytes.ok_or("expected a base64 string; for JSON, use application/vnd.kafka.json.v2+json")?
+                }
                 _ => compact(json)?.into(),
             });
         };
