@@ -62,8 +62,11 @@ pub(super) fn has_unknown_progress(partitions: &[GroupPartition]) -> bool {
     partitions.iter().any(|it| it.committed.is_none() && (it.end.is_none() || it.start != it.end))
 }
 
+/// A partition's offsets, and the ids of the members that it is assigned to.
+type PositionAndMembers = (Option<Position>, Vec<String>);
+
 pub(super) async fn partitions(call: &Call, group: &GroupSnapshot) -> Vec<GroupPartition> {
-    let mut entries: BTreeMap<(&str, i32), (Option<Position>, Vec<String>)> =
+    let mut entries: BTreeMap<(&str, i32), PositionAndMembers> =
         group.partitions().map(|(topic, it)| ((topic, it.partition), (Some(it), Vec::new()))).collect();
     for member in &group.members {
         for (topic, indexes) in &member.assignment {
