@@ -139,7 +139,7 @@ impl DocSession {
             .env("LEAT_LOG", "warn");
         let mut child = shell.stdout(Stdio::piped()).spawn().unwrap();
         // A secured broker also prints two example commands.
-        let count = if command.contains("--secure") { 4 } else { 2 };
+        let count = if command.contains("--secure") { 5 } else { 3 };
         let lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap).take(count);
         let text: String = lines.map(|line| line + "\n").collect();
         self.brokers.push(child);
