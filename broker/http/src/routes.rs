@@ -49,7 +49,7 @@ pub(crate) async fn dispatch(router: &Router, mut request: Request) -> Response 
 fn without_extra_slashes(uri: &Uri) -> Option<Uri> {
     let trimmed = uri.path().trim_matches('/');
     // Without its last parameter, a path of the API would name another resource.
-    let is_exact = trimmed == "ui" || trimmed.starts_with("v1/");
+    let is_exact = trimmed == "ui" || (trimmed.starts_with("v1/") && !trimmed.starts_with("v1/metadata/"));
     if trimmed.len() + 1 >= uri.path().len() || is_exact || EXACT_PATHS.iter().any(|path| path[1..] == *trimmed) {
         return None;
     }

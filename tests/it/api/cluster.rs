@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Api;
-use crate::harness::{Cluster, Partition, batch, create_topic, wait_until};
+use crate::harness::{Cluster, Partition, batch, create_topic, skip_unless_leat, wait_until};
 
 fn list(value: &Value) -> &[Value] {
     value.as_array().expect("an array")
@@ -11,6 +11,9 @@ fn list(value: &Value) -> &[Value] {
 
 #[test]
 fn any_broker_reports_the_traffic_of_all_and_marks_what_dead_brokers_take_with_them() {
+    if skip_unless_leat("any_broker_reports_the_traffic_of_all_and_marks_what_dead_brokers_take_with_them") {
+        return;
+    }
     let mut cluster = Cluster::start(3, &[]);
     let api = Api::at(cluster.http_address(1));
     create_topic(&mut cluster.connect(1), "orders", 1, &[]);

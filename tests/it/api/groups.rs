@@ -8,7 +8,7 @@ use leat_protocol::messages::{
 use serde_json::{Value, json};
 
 use super::Api;
-use crate::harness::{Member, Partition, Target, batch, wait_until};
+use crate::harness::{Member, Partition, Target, batch, skip_unless_leat, wait_until};
 use crate::http::start_with_http;
 
 /// Commits an offset of partition 0 from outside the group.
@@ -23,6 +23,9 @@ fn names(list: &Value) -> Vec<&str> {
 
 #[test]
 fn lists_groups_and_resets_their_offsets() {
+    if skip_unless_leat("lists_groups_and_resets_their_offsets") {
+        return;
+    }
     let (broker, address, _directory) = start_with_http(&[]);
     let (target, api) = (Target::of(&broker), Api::at(address));
     assert_eq!(api.get("/v1/groups"), Ok(json!({ "groups": [], "total": 0, "complete": true })));
@@ -85,6 +88,9 @@ fn lists_groups_and_resets_their_offsets() {
 
 #[test]
 fn describes_the_members_of_consumer_share_and_streams_groups() {
+    if skip_unless_leat("describes_the_members_of_consumer_share_and_streams_groups") {
+        return;
+    }
     let (broker, address, _directory) = start_with_http(&[("group.streams.initial.rebalance.delay.ms", "0")]);
     let (target, api) = (Target::of(&broker), Api::at(address));
     let mut orders = Partition::with_configs(&target, "orders", &[]);

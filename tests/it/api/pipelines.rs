@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Api;
-use crate::harness::{Cluster, wait_until};
+use crate::harness::{Cluster, skip_unless_leat, wait_until};
 
 fn sql(api: &Api, script: &str) {
     let (status, events) = api.send("POST", "/v1/sql", script);
@@ -16,6 +16,9 @@ fn field<'a>(items: &'a Value, name: &str) -> Vec<&'a Value> {
 
 #[test]
 fn pipelines_are_described_and_controlled_by_their_exact_names() {
+    if skip_unless_leat("pipelines_are_described_and_controlled_by_their_exact_names") {
+        return;
+    }
     let cluster = Cluster::start(3, &[]);
     let api = Api::at(cluster.http_address(cluster.serving_nodes()[0]));
     sql(

@@ -3,11 +3,14 @@
 use serde_json::json;
 
 use super::Api;
-use crate::harness::Registry;
+use crate::harness::{Registry, skip_unless_leat};
 use crate::http::start_with_http;
 
 #[test]
 fn encoding_is_bounded_and_the_rest_proxy_stores_compact_json() {
+    if skip_unless_leat("encoding_is_bounded_and_the_rest_proxy_stores_compact_json") {
+        return;
+    }
     let (_broker, address, _directory) = start_with_http(&[]);
     let api = Api::at(address);
     api.post("/v1/topics", &json!({ "name": "t", "partition_count": 1 })).expect("a topic");

@@ -2,10 +2,14 @@
 
 use serde_json::json;
 
+use crate::harness::skip_unless_leat;
 use crate::http::{send_request, start_with_http};
 
 #[test]
 fn read_only_request_changes_nothing() {
+    if skip_unless_leat("read_only_request_changes_nothing") {
+        return;
+    }
     let (_broker, http, _directory) = start_with_http(&[]);
     let run = |sql: &str, read_only: bool| {
         let body = json!({ "sql": sql, "read_only": read_only }).to_string();
