@@ -137,7 +137,8 @@ fn paths_methods_and_headers_are_checked() {
     assert_eq!([get(http, "/").0, get(http, "/ui").0, get(http, "/ui/").0], [302, 302, 200]);
     assert_eq!([get(http, "/unknown").0, get(http, "/ui/../Cargo.toml").0], [404, 404]);
     assert_eq!(get(http, "/metrics/").0, 404);
-    assert_eq!([get(http, "//v1/metadata/id").0, get(http, "/v1/topics/").0], [200, 404]);
+    assert_eq!(get(http, "/v1/topics/").0, 404);
+    assert_eq!(send_request(http, "GET //v1/metadata/id HTTP/1.1\r\nHost: localhost\r\n\r\n").0, 200);
     for method in ["POST", "PUT", "DELETE", "OPTIONS"] {
         let (status, response) =
             send_request(http, &format!("{method} /metrics HTTP/1.1\r\nHost: h\r\nContent-Length: 0\r\n\r\n"));
