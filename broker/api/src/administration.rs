@@ -2,10 +2,8 @@
 //! has applied a change, so the next read on this broker sees it. A Kafka client would send the
 //! change to the controller.
 
-use leat_admin::ErrorKind;
-
 use crate::call::Call;
-use crate::error::Error;
+use crate::error::{Error, status_of_kind};
 
 impl Call {
     pub(crate) fn admin_service(&self) -> leat_admin::Admin<'_> {
@@ -31,16 +29,7 @@ pub(crate) fn single<T>(results: impl IntoIterator<Item = leat_admin::Result<T>>
 }
 
 pub(crate) fn rejection(error: leat_admin::Error) -> Error {
-    let status = match error.kind() {
-        ErrorKind::Invalid => 400,
-        ErrorKind::Unauthenticated => 401,
-        ErrorKind::Denied => 403,
-        ErrorKind::NotFound => 404,
-        ErrorKind::AlreadyExists | ErrorKind::Conflict => 409,
-        ErrorKind::Exhausted => 429,
-        ErrorKind::Internal => 500,
-        ErrorKind::Retriable => 503,
-    };
+    let status = status_of_kind(error.kind());
     let message = match error {
         leat_admin::Error::AuthorizerDisabled => {
             "this cluster does not enforce ACLs; set authorizer.class.name on its brokers".to_owned()

@@ -1,5 +1,6 @@
 //! Why an operation has failed.
 
+use leat_metadata::ErrorKind;
 use leat_protocol::ErrorCode;
 
 /// An HTTP status, and a message that names the cause and the remedy.
@@ -72,5 +73,19 @@ pub(crate) fn status_of(code: ErrorCode) -> u16 {
         ErrorCode::UNKNOWN_SERVER_ERROR => 500,
         _ if code.is_retryable() => 503,
         _ => 400,
+    }
+}
+
+/// The HTTP status of an error of the admin service or of SQL.
+pub(crate) fn status_of_kind(kind: ErrorKind) -> u16 {
+    match kind {
+        ErrorKind::Invalid => 400,
+        ErrorKind::Unauthenticated => 401,
+        ErrorKind::Denied => 403,
+        ErrorKind::NotFound => 404,
+        ErrorKind::AlreadyExists | ErrorKind::Conflict => 409,
+        ErrorKind::Exhausted => 429,
+        ErrorKind::Internal => 500,
+        ErrorKind::Retriable => 503,
     }
 }

@@ -1,16 +1,15 @@
 //! Pauses, resumes and drops pipelines, and manages savepoints. Each operation runs one SQL
 //! statement, which authorizes and audits it.
 
-use leat_metadata::ErrorKind;
 use leat_planner::sql::quote_identifier;
-use leat_sql::{BUFFERED_EVENTS_MAX, Event, Failure, Script};
+use leat_sql::{BUFFERED_EVENTS_MAX, Event, Script};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::sync::mpsc;
 
 use super::{PipelinePath, find, visible_catalog};
 use crate::call::Call;
-use crate::error::Error;
+use crate::error::{Error, status_of_kind};
 use crate::operation::Json;
 
 #[derive(Deserialize, JsonSchema)]
@@ -82,22 +81,9 @@ async fn execute(call: &Call, text: String) -> Result<(), Error> {
     while let Some(event) = events.recv().await {
         match event {
             Event::Done(_) => return Ok(()),
-            Event::Error(failure) => return Err(Error::new(status_of(&failure), failure.message)),
+            Event::Error(failure) => return Err(Error::new(status_of_kind(failure.kind()), failure.message)),
             _ => {}
         }
     }
     Err(Error::unavailable("the statement was interrupted; check its effect, and try again"))
-}
-
-fn status_of(failure: &Failure) -> u16 {
-    match failure.kind() {
-        ErrorKind::Invalid => 400,
-        ErrorKind::Unauthenticated => 401,
-        ErrorKind::Denied => 403,
-        ErrorKind::NotFound => 404,
-        ErrorKind::AlreadyExists | ErrorKind::Conflict => 409,
-        ErrorKind::Exhausted => 429,
-        ErrorKind::Internal => 500,
-        ErrorKind::Retriable => 503,
-    }
 }
