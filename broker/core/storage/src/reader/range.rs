@@ -81,9 +81,11 @@ impl FileRange {
     /// # Errors
     /// Same as [`FileRange::read_to_bytes`].
     pub fn read_once(&self) -> Result<Bytes> {
+        // A probe starts readahead, which a fast disk can complete before the probe returns.
+        let blocks_before = blocks_read();
         let was_resident = self.is_resident();
         let bytes = self.read_to_bytes();
-        if !was_resident {
+        if !was_resident || blocks_read() > blocks_before {
             self.advise(Advice::DontNeed);
         }
         bytes
@@ -269,15 +271,21 @@ mod tests {
         let range = log.reader().read(0, i64::MAX, 1, true).unwrap().ranges.remove(0);
         range.read_once().unwrap();
         assert!(range.is_resident(), "it was cached before");
-        range.advise(Advice::DontNeed);
-        if range.is_resident() {
-            leat_tests::skip::unsupported("needs a disk-backed temporary directory");
+        // A probe starts readahead, so only the block count tells reliably that a read was cold.
+        let is_cold = || {
+            let blocks = blocks_read();
+            range.read_to_bytes().unwrap();
+            blocks_read() > blocks
+        };
+        range.file.drop_page_cache().unwrap();
+        if !is_cold() {
+            leat_tests::skip::unsupported("needs a disk-backed temporary directory and block I/O accounting");
             return;
         }
-        range.read_once().unwrap();
-        assert!(!range.is_resident(), "it was not cached before");
-        range.read_to_bytes().unwrap();
         assert!(range.is_resident());
+        range.file.drop_page_cache().unwrap();
+        range.read_once().unwrap();
+        assert!(is_cold(), "it was not cached before");
     }
 
     #[test]
