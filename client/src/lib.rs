@@ -361,6 +361,8 @@ pub use consumer::{
     SubscribedTopics, Subscriber, TimestampType,
 };
 pub use error::{Error, RegistryErrorCode};
+/// The types of [`Admin::cluster_health`], [`Admin::cluster_status`] and [`Admin::execute_change`].
+pub use leat_cluster_api as cluster_api;
 pub use leat_protocol::records::Compression;
 pub use leat_protocol::{Bytes, ErrorCode, Str, Uuid};
 pub use producer::{Delivery, Partitioner, Producer, ProducerRecord, RecordMetadata, partition_for_key};

@@ -25,6 +25,7 @@ pub mod acls;
 mod audit;
 pub mod authentication;
 mod brokers;
+pub mod cluster;
 pub mod configs;
 mod duplicates;
 pub mod elections;

@@ -13,12 +13,15 @@ use crate::describe::{
     alter_replica_log_dirs, describe_cluster, describe_log_dirs, describe_producers, describe_quorum,
     describe_topic_partitions, list_config_resources, list_partition_reassignments,
 };
-use crate::{Context, Decision, encode};
+use crate::{Context, Decision, cluster_api, encode};
 
 type Response = LocalBoxFuture<'static, Result<Reply, CloseReason>>;
 
 /// Serves a request whose version is supported.
 pub fn dispatch(context: Context, api: ApiKey, header: &RequestHeader, body: Bytes) -> Response {
+    if cluster_api::is_request(header) {
+        return Box::pin(cluster_api::handle(context, header.correlation_id, body));
+    }
     let call = Call { context, version: header.api_version, correlation_id: header.correlation_id, body };
     match api {
         ApiKey::CreateTopics => call.run_adapter(topics::create),

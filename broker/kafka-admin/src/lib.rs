@@ -7,12 +7,14 @@
 //! ```text
 //! dispatch  the table from API to handler
 //! adapters  translate between Kafka's messages and `leat_admin`, which authorizes and audits
+//! cluster_api  the one API of Leat's own: health, status and changes of the cluster
 //! describe  read-only APIs that are served from a view of the cluster
 //! ```
 
 #![forbid(unsafe_code)]
 
 mod adapters;
+pub mod cluster_api;
 mod context;
 mod decision;
 mod describe;

@@ -103,8 +103,10 @@ pub(crate) fn respond(image: &Image, version: i16, request: &ApiVersionsRequest)
             finalized_features.push(finalized(name, max_level));
         }
     }
+    let mut api_keys = supported_apis();
+    api_keys.extend(leat_kafka_admin::cluster_api::advertised_to(&request.client_software_name));
     ApiVersionsResponse {
-        api_keys: supported_apis(),
+        api_keys,
         supported_features,
         finalized_features_epoch: i64::try_from(image.version()).unwrap_or(i64::MAX),
         finalized_features,

@@ -41,6 +41,7 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
+use leat_kafka_admin::cluster_api;
 use leat_net::{CloseReason, Limits, PendingRequest, Permit, Reply, Requests, ResponseFuture, Service, StartedRequest};
 use leat_protocol::header::RequestHeader;
 use leat_protocol::wire::{Part, Reader};
@@ -157,8 +158,10 @@ fn start(context: &Rc<Context>, frame: BytesMut, permit: Permit) -> Result<Start
     }
     let mut reader = Reader::new(frame.clone());
     let header = RequestHeader::decode(&mut reader).map_err(|error| CloseReason::MalformedHeader(Box::new(error)))?;
-    let Some(api) = ApiKey::from_i16(header.api_key).filter(|api| api.api().served) else {
-        return Err(CloseReason::UnsupportedApi(header.api_key));
+    let api = match ApiKey::from_i16(header.api_key) {
+        Some(api) if api.api().served => api,
+        None if cluster_api::is_request(&header) => cluster_api::ACCOUNTED_AS,
+        _ => return Err(CloseReason::UnsupportedApi(header.api_key)),
     };
     context.authenticator.check_api_allowed(api, &context.session.borrow())?;
     context.pending.set_api(api);

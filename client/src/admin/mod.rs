@@ -11,6 +11,7 @@ mod features;
 mod groups;
 mod members;
 mod offsets;
+mod operations;
 mod quorum;
 mod quotas;
 mod reassign;

@@ -69,6 +69,10 @@ impl Metadata {
         self.brokers.values().map(address).collect()
     }
 
+    pub(crate) fn node_ids(&self) -> Vec<i32> {
+        self.brokers.keys().copied().collect()
+    }
+
     /// Returns a copy of this snapshot without the given topics.
     pub(crate) fn without_topics(&self, names: &[Str]) -> Self {
         let mut next = self.clone();

@@ -14,9 +14,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
+use leat_cluster_api::wire::API_KEY as CLUSTER_API_KEY;
+use leat_protocol::ApiKey;
 use leat_protocol::Str;
 use leat_protocol::header::{self, RequestHeader, ResponseHeader};
 use leat_protocol::messages::{Message, Request};
+use leat_protocol::wire::Writer;
 use leat_protocol::wire::{Part, Reader};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
@@ -165,22 +168,52 @@ impl Connection {
         timeout: Duration,
         callback: Option<ResponseCallback>,
     ) {
+        let encode = |header: &RequestHeader| {
+            header::encode_request(header, request).map_err(|error| format!("{} v{version}: {error}", R::KEY.name()))
+        };
+        self.send_frame(R::KEY as i16, version, &encode, timeout, callback);
+    }
+
+    /// Sends a cluster operation, an API of Leat's own, and returns the body of its response.
+    pub(crate) async fn call_cluster_api(&self, body: Bytes, timeout: Duration) -> Result<Bytes, Error> {
+        if !self.versions.serves(CLUSTER_API_KEY) {
+            let reason = "does not serve cluster operations, which need Leat 0.3.0 or later";
+            return Err(Error::Unsupported(format!("broker {}: {reason}", self.address)));
+        }
+        let encode = |header: &RequestHeader| {
+            let mut writer = Writer::new();
+            writer.i32(0);
+            header.encode(&mut writer).map_err(|error| error.to_string())?;
+            writer.slice(&body);
+            writer.set_size_prefix().map_err(|error| error.to_string())?;
+            Ok(writer.finish())
+        };
+        let (sender, receiver) = oneshot::channel();
+        self.send_frame(CLUSTER_API_KEY, 0, &encode, timeout, Some(Box::new(|frame| _ = sender.send(frame))));
+        let frame = receiver.await.unwrap_or_else(|_| Err(self.connection_error("closed")))?;
+        // The frame was matched to its request by the correlation id, so it has one.
+        Ok(frame.slice(size_of::<i32>()..))
+    }
+
+    fn send_frame(
+        &self,
+        api_key: i16,
+        api_version: i16,
+        encode: &dyn Fn(&RequestHeader) -> Result<Vec<Part>, String>,
+        timeout: Duration,
+        callback: Option<ResponseCallback>,
+    ) {
         let mut outgoing = self.outgoing.lock();
         // Only SASL requests may be sent during re-authentication.
-        let must_wait = outgoing.deferred.is_some() && !sasl::is_sasl_request(R::KEY);
+        let must_wait = outgoing.deferred.is_some() && !ApiKey::from_i16(api_key).is_some_and(sasl::is_sasl_request);
         let correlation_id = outgoing.next_correlation_id;
-        let header = RequestHeader {
-            api_key: R::KEY as i16,
-            api_version: version,
-            correlation_id,
-            client_id: self.client_id.clone(),
-        };
-        let parts = match header::encode_request(&header, request) {
+        let header = RequestHeader { api_key, api_version, correlation_id, client_id: self.client_id.clone() };
+        let parts = match encode(&header) {
             Ok(parts) => parts,
-            Err(error) => {
+            Err(reason) => {
                 drop(outgoing);
                 if let Some(callback) = callback {
-                    callback(Err(Error::Unsupported(format!("{} v{version}: {error}", R::KEY.name()))));
+                    callback(Err(Error::Unsupported(reason)));
                 }
                 return;
             }

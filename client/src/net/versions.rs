@@ -26,6 +26,10 @@ impl Versions {
         Self { ranges: ranges.into_iter().collect(), has_transaction_v2: false }
     }
 
+    pub(crate) fn serves(&self, api_key: i16) -> bool {
+        self.ranges.iter().any(|(key, _, _)| *key == api_key)
+    }
+
     pub(crate) fn range(&self, api: ApiKey) -> Option<(i16, i16)> {
         let entry = self.ranges.iter().find(|(key, _, _)| *key == api as i16);
         entry.map(|(_, min_version, max_version)| (*min_version, *max_version))

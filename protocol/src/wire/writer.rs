@@ -202,7 +202,7 @@ impl Writer {
 
     /// Writes the size of the rest of the frame into the first four bytes, which the caller has
     /// reserved.
-    pub(crate) fn set_size_prefix(&mut self) -> Result<(), Error> {
+    pub fn set_size_prefix(&mut self) -> Result<(), Error> {
         let size = self.len().saturating_sub(4);
         let prefix = i32::try_from(size).map_err(|_| ErrorKind::TooLong(size))?;
         if let Some(front) = self.buffer.first_chunk_mut() {

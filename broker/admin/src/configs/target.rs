@@ -214,6 +214,8 @@ fn invalid_config(reason: impl ToString) -> Error {
 fn required_level(name: &str) -> u32 {
     if ["consumer.", "sasl.kerberos.", "sasl.login."].iter().any(|prefix| name.starts_with(prefix)) {
         CONSUMER_AND_LOGIN_KEYS_LEVEL
+    } else if name.starts_with("leat.balancer.") {
+        leat_metadata::CLUSTER_OPERATIONS_LEVEL
     } else if broker::key(name).is_some_and(|key| key.effect == Effect::Kept) {
         IGNORED_KEYS_LEVEL
     } else {

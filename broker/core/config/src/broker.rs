@@ -427,6 +427,9 @@ broker_keys! {
         "Size of a segment of `__transaction_state`.",
         "As Kafka: small, so that compaction is quick and there is little to load.";
 
+    leat_node_id_from_hostname: bool = "leat.node.id.from.hostname", Kind::Bool, None, Some("false"), Start,
+        "Takes `node.id` from the number at the end of the host name: 2 for `leat-2`.",
+        "The pods of a StatefulSet share one configuration, and differ only in that number.";
     leat_peer_listen: Option<Address> = "leat.peer.listen", Kind::Text, None, None, Start,
         "The address on which the broker accepts other brokers: HOST:PORT. Port 0 picks a free port. Without \
          it, the broker is standalone.",
@@ -459,9 +462,24 @@ broker_keys! {
         "Accepted because Kafka's tools set it together with `leader.replication.throttled.rate`. It has no effect: that key already limits what brokers send.",
         "As Kafka.";
     leat_replica_repair_after_ms: u64 = "leat.replica.repair.after.ms", long(0), Ms, Some("900000"), Dynamic,
-        "How long a broker must be down before its replicas are reassigned to others; 0 is never. They are \
-         not moved back if it returns.",
+        "How long a broker must be down before its replicas are reassigned to others; 0 is never. If it \
+         returns, only the balancer moves replicas back.",
         "15 minutes: a restart, an upgrade or a boot takes less, and a second loss within that time is unlikely.";
+    leat_balancer_enable: Option<bool> = "leat.balancer.enable", Kind::Bool, None, None, Dynamic,
+        "Whether the cluster moves replicas and leaders to keep the brokers even. `leat cluster balance` sets it.",
+        "On in a cluster that was created by release 0.3.0 or later. Off in an upgraded one, whose replicas an operator may have placed.";
+    leat_balancer_delay_ms: u64 = "leat.balancer.delay.ms", long(0), Ms, Some("60000"), Dynamic,
+        "How long all brokers must have been up, out of maintenance and free of operators' moves before balancing starts.",
+        "A minute: brokers that are added together are filled by one plan, and a rolling restart moves nothing.";
+    leat_balancer_moves_max: u32 = "leat.balancer.moves.max", Kind::Int(1, 10_000), None, Some("10"), Dynamic,
+        "The most partitions that balancing and decommissioning move at a time. `leader.replication.throttled.rate` limits their bandwidth.",
+        "Enough to use the throttled rate, and few enough that each move ends soon.";
+    leat_balancer_tolerance_percent: u32 = "leat.balancer.tolerance.percent", Kind::Int(1, 100), None, Some("10"), Dynamic,
+        "How far a broker's bytes, replicas or leaders can differ from its even share before balancing starts.",
+        "Logs grow and shrink by several percent as segments roll and expire, which should move nothing.";
+    leat_balancer_disk_high_percent: u32 = "leat.balancer.disk.high.percent", Kind::Int(1, 100), None, Some("80"), Dynamic,
+        "The share of a volume above which replicas move to brokers with more space, and none move to it.",
+        "Leaves time to copy replicas before the disk is full.";
     leat_stray_retention_ms: i64 = "leat.stray.retention.ms", long(-1), Ms, Some("604800000"), Dynamic,
         "How long a partition that is not in the metadata stays quarantined before it is deleted; -1 retains \
          it forever. Only time during which the broker runs with intact metadata counts.",
@@ -494,6 +512,9 @@ broker_keys! {
          and on disk. Beyond it, stages whose state grows stop, and resume once the limit is raised. The default \
          applies to each pipeline or query separately, and not to operator graphs, which only the disk limits.",
         "1 GiB holds some millions of groups. Only operator graphs write snapshots without holding them in memory.";
+    leat_memory_bytes: u64 = "leat.memory.bytes", long(0), Bytes, Some("0"), Start,
+        "The memory that the broker can use, from which it derives the defaults of its memory budgets; 0 is the limit of its cgroup.",
+        "In a container, exceeding the cgroup's limit kills the process.";
     leat_shards: u32 = "leat.shards", Kind::Int(0, 1024), None, Some("0"), Start,
         "Threads that own connections and partitions; 0 is one per core.",
         "One thread per core never waits for another.";

@@ -148,6 +148,8 @@ impl Image {
             Some(Kind::PartitionReassigned(record)) => self.reassign_partition(record)?,
             Some(Kind::ReassignmentCompleted(record)) => self.complete_reassignment(record)?,
             Some(Kind::PartitionRecovered(record)) => self.recover_partition(record)?,
+            Some(Kind::PartitionsPinned(record)) => self.pin_partitions(record)?,
+            Some(Kind::BrokerModeChanged(record)) => self.change_broker_mode(record)?,
             Some(Kind::BrokerConfigChanged(record)) => self.change_broker_config(record),
             Some(Kind::FeatureSet(record)) => self.set_feature(record)?,
             Some(Kind::BrokerRegistered(record)) => self.register_broker(record)?,
@@ -247,21 +249,28 @@ impl Image {
                 Err(RecordError::Invalid("a voter has no replica"))
             };
         }
-        let mut topic = self.clone_topic_by_id(&record.topic_id)?;
-        let partition = partition_mut(&mut topic, record.partition)?;
+        let mut partition = self.clone_partition(&record.topic_id, record.partition)?;
         if partition.recovery.is_some() {
             return Err(RecordError::Invalid("the partition is being recovered; try again when it has a leader"));
         }
         match (&record.target, &partition.reassignment) {
             (None, None) => return Err(RecordError::NoReassignment),
-            (None, Some(change)) => partition.reassign(change.original.clone()),
+            (None, Some(change)) => {
+                partition.is_pinned = change.was_pinned;
+                partition.reassign(change.original.clone());
+            }
             (Some(target), _) if target.nodes.is_empty() => {
                 return Err(RecordError::Invalid("a partition has no replica"));
             }
-            (Some(target), _) => self.reassign_to(partition, &target.nodes),
+            (Some(target), _) => {
+                self.reassign_to(&mut partition, &target.nodes);
+                if target.pins {
+                    partition.is_pinned = true;
+                    self.vacated_brokers.extend(partition.removing().iter().map(|replica| replica.node_id));
+                }
+            }
         }
-        self.replace_topic(topic);
-        Ok(Outcome::Done)
+        self.replace_partition(&record.topic_id, record.partition, partition)
     }
 
     fn reassign_to(&mut self, partition: &mut Partition, nodes: &[i32]) {
@@ -278,17 +287,15 @@ impl Image {
         if topic_id(&record.topic_id)?.is_nil() {
             return complete_partition_reassignment(&mut self.metadata, record);
         }
-        let mut topic = self.clone_topic_by_id(&record.topic_id)?;
-        let partition = partition_mut(&mut topic, record.partition)?;
-        complete_partition_reassignment(partition, record)?;
+        let mut partition = self.clone_partition(&record.topic_id, record.partition)?;
+        complete_partition_reassignment(&mut partition, record)?;
         if let Some(mut recovery) = partition.recovery.take() {
             recovery.nodes.retain(|node_id| self.brokers.contains_key(node_id));
             if !recovery.nodes.is_empty() {
-                self.reassign_to(partition, &recovery.nodes);
+                self.reassign_to(&mut partition, &recovery.nodes);
             }
         }
-        self.replace_topic(topic);
-        Ok(Outcome::Done)
+        self.replace_partition(&record.topic_id, record.partition, partition)
     }
 
     fn change_broker_config(&mut self, record: &BrokerConfigChanged) -> Outcome {
@@ -368,6 +375,7 @@ impl Image {
         self.metadata.leave(node_id);
         self.brokers.remove(&node_id);
         self.broker_configs.remove(&node_id);
+        self.forget_mode(node_id);
         self.removed_brokers.insert(node_id);
         Ok(Outcome::Done)
     }
@@ -470,6 +478,20 @@ impl Image {
         self.topic_by_id(id).map(|topic| Topic::clone(topic)).ok_or(RecordError::UnknownTopic(id))
     }
 
+    fn clone_partition(&self, topic: &[u8], index: i32) -> Result<Partition, RecordError> {
+        let id = topic_id(topic)?;
+        let topic = self.topic_by_id(id).ok_or(RecordError::UnknownTopic(id))?;
+        topic.partition(index).cloned().ok_or(RecordError::Invalid("the topic has no such partition"))
+    }
+
+    /// Copies the topic only if another image shares it, so once for all records of an entry.
+    fn replace_partition(&mut self, topic: &[u8], index: i32, partition: Partition) -> Result<Outcome, RecordError> {
+        let id = topic_id(topic)?;
+        let topic = self.topic_names.get(&id).and_then(|name| self.topics.get_mut(name));
+        *partition_mut(Arc::make_mut(topic.ok_or(RecordError::UnknownTopic(id))?), index)? = partition;
+        Ok(Outcome::Done)
+    }
+
     pub(super) fn replace_topic(&mut self, topic: Topic) {
         self.topics.insert(topic.name.clone(), Arc::new(topic));
     }
@@ -479,11 +501,11 @@ impl Image {
         if placements.is_empty() || placements.iter().any(|placement| placement.nodes.is_empty()) {
             return Err(RecordError::Invalid("a partition has no replica"));
         }
-        Ok(placements
-            .iter()
-            .map(|placement| placement.nodes.iter().map(|node_id| self.allocate_replica(*node_id)).collect())
-            .map(Partition::new)
-            .collect())
+        let build = |placement: &Placement| {
+            let replicas = placement.nodes.iter().map(|node_id| self.allocate_replica(*node_id)).collect();
+            Partition { is_pinned: placement.pins, ..Partition::new(replicas) }
+        };
+        Ok(placements.iter().map(build).collect())
     }
 
     pub(super) fn allocate_replica(&mut self, node_id: i32) -> Replica {

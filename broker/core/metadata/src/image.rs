@@ -11,7 +11,7 @@ use super::acl::Acls;
 use super::level::Levels;
 use super::partition::Partition;
 use super::quota::Quotas;
-use super::record::{CredentialSet, Endpoint, TokenSet};
+use super::record::{BrokerModeChanged, CredentialSet, Endpoint, TokenSet};
 use super::savepoint::Savepoint;
 use super::schemas::Schemas;
 use super::statement::Statement;
@@ -62,6 +62,11 @@ pub struct Image {
     pub(super) next_metadata_replica_id: u64,
     /// Node ids of removed brokers.
     pub(super) removed_brokers: OrdSet<i32>,
+    /// The brokers that are not active.
+    pub(super) broker_modes: OrdMap<i32, BrokerModeChanged>,
+    /// Brokers from which an operator has moved replicas.
+    pub(super) vacated_brokers: OrdSet<i32>,
+    pub(super) balances_by_default: bool,
     /// The SCRAM credentials of each user, at least one, in the order of `credentials_of`.
     pub(super) credentials: OrdMap<String, Vec<Arc<CredentialSet>>>,
     /// Delegation tokens, by id.
@@ -91,6 +96,9 @@ impl Default for Image {
             metadata: Partition::default(),
             next_metadata_replica_id: 0,
             removed_brokers: OrdSet::new(),
+            broker_modes: OrdMap::new(),
+            vacated_brokers: OrdSet::new(),
+            balances_by_default: false,
             credentials: OrdMap::new(),
             tokens: OrdMap::new(),
             acls: Acls::default(),

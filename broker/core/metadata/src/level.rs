@@ -67,6 +67,10 @@ pub(crate) const CREDENTIAL_SEQUENCE_LEVEL: u32 = 4;
 /// levels do not know their records.
 pub const SCHEMA_REGISTRY_LEVEL: u32 = 4;
 
+/// The level from which brokers have modes, partitions can be pinned, and replicas are balanced.
+/// Releases that support only lower levels do not know these records and keys.
+pub const CLUSTER_OPERATIONS_LEVEL: u32 = 4;
+
 /// The range of feature levels that a broker supports; zeros if it has not reported it yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Levels {
@@ -137,6 +141,9 @@ impl Image {
     pub(super) fn set_feature(&mut self, record: &FeatureSet) -> Result<Outcome, RecordError> {
         if record.name == LEAT_FEATURE_NAME {
             self.check_upgrade(record.level)?;
+            if self.level() == 0 && record.level >= CLUSTER_OPERATIONS_LEVEL {
+                self.balances_by_default = true;
+            }
         }
         if record.level == 0 {
             self.features.remove(&record.name);

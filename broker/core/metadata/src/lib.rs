@@ -8,6 +8,7 @@
 //! topic       one topic in the image
 //! partition   the replicas of a partition
 //! placer      chooses the brokers of replicas
+//! operations  modes of brokers, and pinned partitions
 //! statement   a stream, a table or a pipeline
 //! savepoint   a named snapshot of a pipeline's state
 //! schemas     the schema registry: schemas, subjects and versions
@@ -33,6 +34,7 @@ mod apply;
 mod error;
 mod image;
 mod level;
+mod operations;
 mod partition;
 mod placer;
 mod producer_ids;
@@ -55,9 +57,9 @@ pub use apply::{Outcome, Outcomes, RecordError};
 pub use error::{ApiError, ErrorKind};
 pub use image::{Broker, Image};
 pub use level::{
-    ACLS_AND_QUOTAS_LEVEL, BUMPED_MARKERS_LEVEL, CONSUMER_AND_LOGIN_KEYS_LEVEL, FORCED_RECOVERY_LEVEL,
-    GROUP_PROTOCOLS_LEVEL, IGNORED_KEYS_LEVEL, LEAT_FEATURE_NAME, SCHEMA_REGISTRY_LEVEL, SHARE_PARTITION_COUNTS_LEVEL,
-    SQL_SEMANTICS_V2_LEVEL, SQL_SEMANTICS_V3_LEVEL, SUPPORTED_LEVELS,
+    ACLS_AND_QUOTAS_LEVEL, BUMPED_MARKERS_LEVEL, CLUSTER_OPERATIONS_LEVEL, CONSUMER_AND_LOGIN_KEYS_LEVEL,
+    FORCED_RECOVERY_LEVEL, GROUP_PROTOCOLS_LEVEL, IGNORED_KEYS_LEVEL, LEAT_FEATURE_NAME, SCHEMA_REGISTRY_LEVEL,
+    SHARE_PARTITION_COUNTS_LEVEL, SQL_SEMANTICS_V2_LEVEL, SQL_SEMANTICS_V3_LEVEL, SUPPORTED_LEVELS,
 };
 pub use level::{LevelError, Levels};
 pub use partition::{Partition, Reassignment, Recovery, Replica};

@@ -33,6 +33,8 @@ pub struct Partition {
     pub committed_change: (u64, u64),
     /// Set from a forced recovery until the surviving replica leads.
     pub recovery: Option<Box<Recovery>>,
+    /// An operator chose its replicas, so the balancer does not change them.
+    pub is_pinned: bool,
 }
 
 /// A forced recovery in progress; [`PartitionRecovered`](crate::record::PartitionRecovered)
@@ -54,6 +56,8 @@ pub struct Reassignment {
     pub original: Vec<Replica>,
     /// Replicas that may still be members of the group, but should not be.
     pub leaving: Vec<Replica>,
+    /// Whether the partition was pinned before. A cancellation reverts to that.
+    pub was_pinned: bool,
 }
 
 /// The maximum number of metadata voters.
@@ -183,8 +187,8 @@ impl Partition {
     /// Starts a reassignment to these replicas.
     pub(super) fn reassign(&mut self, replicas: Vec<Replica>) {
         let previous = std::mem::replace(&mut self.replicas, replicas);
-        let reassignment =
-            self.reassignment.get_or_insert_with(|| Reassignment { original: previous.clone(), leaving: Vec::new() });
+        let start = || Reassignment { original: previous.clone(), leaving: Vec::new(), was_pinned: self.is_pinned };
+        let reassignment = self.reassignment.get_or_insert_with(start);
         for replica in previous {
             if !reassignment.leaving.contains(&replica) {
                 reassignment.leaving.push(replica);

@@ -4,14 +4,17 @@
 //! These criteria compare two brokers; the first difference decides:
 //!
 //! 1. fewer of the partition's replicas are in its rack (KIP-36; brokers without a rack share one);
-//! 2. it is up;
+//! 2. it is up, and not in maintenance;
 //! 3. it has less load from this topic. A candidate follower is compared by how often it already
 //!    follows this leader, then by how many partitions it follows; a candidate leader by how many
 //!    it leads;
 //! 4. it has less load in the whole cluster, by the same measures.
+//!
+//! A broker that is being decommissioned is never chosen.
 
 use super::image::Image;
 use super::partition::{Partition, Replica};
+use super::record::BrokerMode;
 
 /// The brokers of an image, and the load of each.
 #[derive(Debug)]
@@ -27,6 +30,7 @@ struct Broker<'a> {
     node_id: i32,
     rack: Option<&'a str>,
     is_alive: bool,
+    is_decommissioning: bool,
 }
 
 /// The load that some partitions put on brokers.
@@ -74,7 +78,8 @@ impl<'a> Placer<'a> {
         let broker = |broker: &'a super::Broker| Broker {
             node_id: broker.node_id,
             rack: broker.rack.as_deref(),
-            is_alive: is_alive(broker.node_id),
+            is_alive: is_alive(broker.node_id) && image.broker_mode(broker.node_id) == BrokerMode::Active,
+            is_decommissioning: image.broker_mode(broker.node_id) == BrokerMode::Decommissioning,
         };
         let brokers: Vec<_> = image.brokers().map(|registered| broker(registered)).collect();
         let (topic_load, mut cluster_load) = (Load::new(brokers.len()), Load::new(brokers.len()));
@@ -84,9 +89,9 @@ impl<'a> Placer<'a> {
         Placer { brokers, topic_load, cluster_load }
     }
 
-    /// Number of brokers, whether they are up or not.
+    /// Number of brokers that can get replicas, whether they are up or not.
     pub fn brokers(&self) -> usize {
-        self.brokers.len()
+        self.brokers.iter().filter(|broker| !broker.is_decommissioning).count()
     }
 
     /// Starts placing a topic that already has these partitions. Later calls balance the load of
@@ -168,7 +173,9 @@ impl<'a> Placer<'a> {
             let replicas_in_rack = existing.iter().filter(|&&other| self.brokers[other].rack == rack).count();
             (replicas_in_rack, !is_alive, self.topic_load.weight(at, leader), self.cluster_load.weight(at, leader))
         };
-        let candidates = (0..self.brokers.len()).filter(|at| !existing.contains(at) && is_eligible(&self.brokers[*at]));
+        let is_candidate = |broker: &Broker<'_>| !broker.is_decommissioning && is_eligible(broker);
+        let candidates =
+            (0..self.brokers.len()).filter(|at| !existing.contains(at) && is_candidate(&self.brokers[*at]));
         candidates.min_by_key(weight)
     }
 
@@ -209,7 +216,7 @@ mod tests {
         placer.start_topic(&[]);
         let placed: Vec<Vec<i32>> = (0..partitions).map(|_| placer.place(replicas)).collect();
         let id = Uuid::from_u128(image.topic_count() as u128 + 1);
-        let partitions = placed.iter().map(|nodes| Placement { nodes: nodes.clone() }).collect();
+        let partitions = placed.iter().map(|nodes| Placement::new(nodes.clone())).collect();
         let record = TopicCreated { name: id.to_string(), id: id.as_bytes().to_vec(), partitions, configs: Vec::new() };
         image.apply(&Kind::TopicCreated(record).into()).unwrap();
         placed

@@ -17,8 +17,8 @@ use prost::Message;
 
 pub use self::access::{AclRule, QuotaChanged, QuotaPart};
 pub use self::broker::{
-    BrokerConfigChanged, BrokerJoined, BrokerRegistered, BrokerUnregistered, Endpoint, FeatureSet, MetadataReplica,
-    OthersLost, ProducerIdsAllocated, SurvivingReplica,
+    BrokerConfigChanged, BrokerJoined, BrokerMode, BrokerModeChanged, BrokerRegistered, BrokerUnregistered, Endpoint,
+    FeatureSet, MetadataReplica, OthersLost, ProducerIdsAllocated, SurvivingReplica,
 };
 pub use self::group::GroupConfigChanged;
 pub use self::savepoint::{SavepointDropped, SavepointRestored, SavepointSaved, SavepointStarted};
@@ -27,8 +27,8 @@ pub use self::schema::{
 };
 pub use self::statement::{PipelinePaused, PipelineTopics, StatementDropped, StatementStored};
 pub use self::topic::{
-    PartitionReassigned, PartitionRecovered, PartitionsAdded, Placement, ReassignmentCompleted, TopicConfigChanged,
-    TopicCreated, TopicDeleted,
+    PartitionReassigned, PartitionRecovered, PartitionsAdded, PartitionsPinned, Placement, ReassignmentCompleted,
+    TopicConfigChanged, TopicCreated, TopicDeleted,
 };
 pub use self::user::{CredentialRemoved, CredentialSet, TokenRemoved, TokenSet};
 
@@ -49,7 +49,7 @@ pub struct Record {
     /// What changes; `None` is a kind that this release does not know.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 16, 17, 24, 25, 26, 27, 28, 32, 33, 34, 35, 36, 37, 38, 40, 41, 42, 43, 44, 45, 48, 49, 50, 51, 52"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 16, 17, 24, 25, 26, 27, 28, 29, 32, 33, 34, 35, 36, 37, 38, 40, 41, 42, 43, 44, 45, 48, 49, 50, 51, 52"
     )]
     pub kind: Option<Kind>,
 }
@@ -78,6 +78,9 @@ pub enum Kind {
     /// A partition that has lost its majority continues with one replica.
     #[prost(message, tag = "7")]
     PartitionRecovered(PartitionRecovered),
+    /// Partitions are excluded from balancing, or included again.
+    #[prost(message, tag = "8")]
+    PartitionsPinned(PartitionsPinned),
     /// The dynamic configuration of one broker or of all is altered.
     #[prost(message, tag = "16")]
     BrokerConfigChanged(BrokerConfigChanged),
@@ -99,6 +102,9 @@ pub enum Kind {
     /// Forced recovery of the cluster: one broker continues after all others are permanently lost.
     #[prost(message, tag = "28")]
     OthersLost(OthersLost),
+    /// A broker enters or leaves maintenance, or its decommissioning starts or is cancelled.
+    #[prost(message, tag = "29")]
+    BrokerModeChanged(BrokerModeChanged),
     /// A stream, a table or a pipeline is defined.
     #[prost(message, boxed, tag = "32")]
     StatementStored(Box<StatementStored>),

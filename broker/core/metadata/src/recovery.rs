@@ -37,7 +37,12 @@ impl Image {
         *partition = Partition {
             replicas: vec![survivor],
             initial_voters,
-            reassignment: Some(Reassignment { original: vec![survivor], leaving: Vec::new() }),
+            reassignment: Some(Reassignment {
+                original: vec![survivor],
+                leaving: Vec::new(),
+                was_pinned: partition.is_pinned,
+            }),
+            is_pinned: partition.is_pinned,
             recovery: Some(Box::new(recovery)),
             ..Partition::default()
         };
@@ -64,7 +69,7 @@ mod tests {
         for node_id in 1..=3 {
             image.apply(&Kind::BrokerRegistered(BrokerRegistered { node_id, ..Default::default() }).into()).unwrap();
         }
-        let partitions = vec![Placement { nodes: vec![1, 2, 3] }];
+        let partitions = vec![Placement::new(vec![1, 2, 3])];
         let created = TopicCreated { name: "t".into(), id: topic_id(), partitions, configs: Vec::new() };
         image.apply(&Kind::TopicCreated(created).into()).unwrap();
         image
@@ -101,7 +106,7 @@ mod tests {
             assert_eq!(replicas(&image), [(2, 2)]);
         }
         assert_eq!(Image::from_snapshot(&image.to_snapshot()).as_ref(), Ok(&image));
-        let target = Some(Placement { nodes: vec![1, 2] });
+        let target = Some(Placement::new(vec![1, 2]));
         let moved = Kind::PartitionReassigned(PartitionReassigned { topic_id: topic_id(), partition: 0, target });
         assert!(image.apply(&moved.into()).is_err());
         assert_eq!(

@@ -13,8 +13,8 @@ use super::image::{Broker, Image};
 use super::level::Levels;
 use super::partition::{Partition, Reassignment, Recovery, Replica};
 use super::record::{
-    AclRule, BrokerRegistered, ConfigEntry, CredentialSet, FeatureSet, GroupConfigChanged, QuotaChanged,
-    SavepointRestored, SavepointSaved, StatementStored, TokenSet,
+    AclRule, BrokerModeChanged, BrokerRegistered, ConfigEntry, CredentialSet, FeatureSet, GroupConfigChanged,
+    QuotaChanged, SavepointRestored, SavepointSaved, StatementStored, TokenSet,
 };
 use super::savepoint::{Savepoint, SavepointPart};
 use super::schemas::{Schemas, SchemasBody};
@@ -94,6 +94,12 @@ struct Body {
     tokens: Vec<TokenSet>,
     #[prost(message, optional, tag = "25")]
     schemas: Option<SchemasBody>,
+    #[prost(message, repeated, tag = "26")]
+    broker_modes: Vec<BrokerModeChanged>,
+    #[prost(int32, repeated, tag = "27")]
+    vacated_brokers: Vec<i32>,
+    #[prost(bool, tag = "28")]
+    balances_by_default: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -171,6 +177,8 @@ struct PartitionBody {
     observers: Vec<ReplicaBody>,
     #[prost(message, optional, boxed, tag = "8")]
     recovery: Option<Box<Recovery>>,
+    #[prost(bool, tag = "9")]
+    is_pinned: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -187,6 +195,8 @@ struct ReassignmentBody {
     original: Vec<ReplicaBody>,
     #[prost(message, repeated, tag = "2")]
     leaving: Vec<ReplicaBody>,
+    #[prost(bool, tag = "3")]
+    was_pinned: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -233,6 +243,9 @@ impl Image {
                 .collect(),
             tokens: self.tokens().map(|token| TokenSet::clone(token)).collect(),
             schemas: self.schemas.to_body(),
+            broker_modes: self.inactive_brokers().copied().collect(),
+            vacated_brokers: self.vacated_brokers.iter().copied().collect(),
+            balances_by_default: self.balances_by_default,
         }
         .encode_to_vec();
         let mut framed = Vec::with_capacity(HEADER_LEN + body.len());
@@ -256,6 +269,9 @@ impl Image {
             metadata: body.metadata.map(partition_from_body).unwrap_or_default(),
             next_metadata_replica_id: body.next_metadata_replica_id,
             removed_brokers: body.removed_brokers.into_iter().collect(),
+            broker_modes: body.broker_modes.into_iter().map(|change| (change.node_id, change)).collect(),
+            vacated_brokers: body.vacated_brokers.into_iter().collect(),
+            balances_by_default: body.balances_by_default,
             schemas: body.schemas.map(Schemas::from_body).unwrap_or_default(),
             ..Self::default()
         };
@@ -363,14 +379,14 @@ fn partition_body(partition: &Partition) -> PartitionBody {
         } else {
             bodies(&partition.initial_voters)
         },
-        reassignment: partition.reassignment.as_ref().map(|Reassignment { original, leaving }| ReassignmentBody {
-            original: bodies(original),
-            leaving: bodies(leaving),
+        reassignment: partition.reassignment.as_ref().map(|Reassignment { original, leaving, was_pinned }| {
+            ReassignmentBody { was_pinned: *was_pinned, original: bodies(original), leaving: bodies(leaving) }
         }),
         committed_index,
         committed_term,
         observers: bodies(&partition.observers),
         recovery: partition.recovery.clone(),
+        is_pinned: partition.is_pinned,
     }
 }
 
@@ -387,13 +403,15 @@ fn partition_from_body(body: PartitionBody) -> Partition {
             to_replicas(body.initial_voters)
         },
         replicas,
-        reassignment: body.reassignment.map(|ReassignmentBody { original, leaving }| Reassignment {
+        reassignment: body.reassignment.map(|ReassignmentBody { original, leaving, was_pinned }| Reassignment {
+            was_pinned,
             original: to_replicas(original),
             leaving: to_replicas(leaving),
         }),
         committed_change: (body.committed_index, body.committed_term),
         observers: to_replicas(body.observers),
         recovery: body.recovery,
+        is_pinned: body.is_pinned,
     }
 }
 

@@ -44,6 +44,8 @@ impl Image {
             self.broker_configs.remove(&other);
             self.removed_brokers.insert(other);
         }
+        self.broker_modes.clear();
+        self.vacated_brokers.clear();
         Ok(Outcome::Done)
     }
 }
@@ -73,7 +75,7 @@ mod tests {
         for node_id in 1..=3 {
             apply(Kind::BrokerRegistered(BrokerRegistered { node_id, ..BrokerRegistered::default() }));
         }
-        let placed = |nodes: &[i32]| Placement { nodes: nodes.to_vec() };
+        let placed = |nodes: &[i32]| Placement::new(nodes.to_vec());
         let partitions = vec![placed(&[1, 2, 3]), placed(&[2, 3])];
         let id = Uuid::from_u128(7);
         apply(Kind::TopicCreated(TopicCreated {

@@ -17,14 +17,14 @@ fn created(name: &str, topic: u8, partitions: usize) -> Record {
     Kind::TopicCreated(TopicCreated {
         name: name.to_owned(),
         id: id(topic),
-        partitions: vec![Placement { nodes: vec![0] }; partitions],
+        partitions: vec![Placement::new(vec![0]); partitions],
         configs: vec![ConfigEntry::set("retention.ms", "5")],
     })
     .into()
 }
 
 fn added(topic: u8, first_partition: i32, more: usize) -> Record {
-    let partitions = vec![Placement { nodes: vec![0, 1] }; more];
+    let partitions = vec![Placement::new(vec![0, 1]); more];
     Kind::PartitionsAdded(PartitionsAdded { topic_id: id(topic), first_partition, partitions }).into()
 }
 
@@ -164,7 +164,7 @@ fn ten_thousand_topics_are_created_one_published_image_each_without_deep_copies(
     let mut published = Vec::new();
     for n in 0..10_000u32 {
         let id = Uuid::from_u128(u128::from(n) + 1).as_bytes().to_vec();
-        let partitions = vec![Placement { nodes: vec![0] }];
+        let partitions = vec![Placement::new(vec![0])];
         let record = TopicCreated { name: format!("t{n}"), id, partitions, configs: vec![] };
         image.apply(&Kind::TopicCreated(record).into()).expect("created");
         published.push(image.clone());
@@ -299,7 +299,7 @@ proptest! {
 }
 
 fn reassigned(topic: u8, nodes: Option<&[i32]>) -> Record {
-    let target = nodes.map(|nodes| Placement { nodes: nodes.to_vec() });
+    let target = nodes.map(|nodes| Placement::new(nodes.to_vec()));
     Kind::PartitionReassigned(PartitionReassigned { topic_id: id(topic), partition: 0, target }).into()
 }
 

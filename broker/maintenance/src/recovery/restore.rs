@@ -116,7 +116,7 @@ fn recreate_topic_record(server: &Server, image: &Image, id: Uuid, topic: &str, 
         Some(Ok(Kind::TopicCreated(created))) => (created.partitions.len(), created.configs),
         _ => (0, UNLIMITED_RETENTION.map(|(key, value)| ConfigEntry::set(key, value)).to_vec()),
     };
-    let placement = Placement { nodes: vec![server.node_id] };
+    let placement = Placement::new(vec![server.node_id]);
     let partitions = vec![placement; partitions_min.max(usize::try_from(partition_count).unwrap_or(1))];
     Kind::TopicCreated(TopicCreated { name: topic.to_owned(), id: id.as_bytes().to_vec(), partitions, configs })
 }

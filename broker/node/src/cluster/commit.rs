@@ -172,6 +172,7 @@ impl Server {
             | PeerRequest::VerifyTransaction(_)
             | PeerRequest::ShareState(_)
             | PeerRequest::Api(_)
+            | PeerRequest::BrokerReport(_)
             | PeerRequest::DescribeQuorum(_) => Err(not_committed()),
             PeerRequest::CommitIndex(_) => {
                 let read_commit_index = |replica: &leat_replica::Replica<Ticket>| replica.leader_commit_index();

@@ -67,7 +67,7 @@ pub(super) fn grow(
         let mut placer = None;
         for (index, partition) in (0..).zip(&topic.partitions).filter(can_grow).take(partitions_max - records.len()) {
             let placer = placer.get_or_insert_with(|| placer_for_topic(image, topic, writable_brokers));
-            let target = Some(Placement { nodes: placer.grow(partition, replication_factor, is_eligible) });
+            let target = Some(Placement::new(placer.grow(partition, replication_factor, is_eligible)));
             let topic_id = topic.id.as_bytes().to_vec();
             records.push(Kind::PartitionReassigned(PartitionReassigned { topic_id, partition: index, target }).into());
         }

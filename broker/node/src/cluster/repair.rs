@@ -115,7 +115,7 @@ fn plan_voter_change(image: &Image, down: &[i32], lost: &[i32]) -> Option<Record
     if nodes.len() == metadata.replicas.len() && metadata.replicas.iter().all(is_voter) {
         return None;
     }
-    let (topic_id, target) = (Uuid::nil().as_bytes().to_vec(), Some(Placement { nodes }));
+    let (topic_id, target) = (Uuid::nil().as_bytes().to_vec(), Some(Placement::new(nodes)));
     Some(Kind::PartitionReassigned(PartitionReassigned { topic_id, partition: 0, target }).into())
 }
 
@@ -169,7 +169,7 @@ fn plan(
         if current_topic.replace(topic.id) != Some(topic.id) {
             placer.start_topic(&topic.partitions);
         }
-        let target = Some(Placement { nodes: placer.replace(partition, is_lost) });
+        let target = Some(Placement::new(placer.replace(partition, is_lost)));
         let topic_id = topic.id.as_bytes().to_vec();
         Record::from(Kind::PartitionReassigned(PartitionReassigned { topic_id, partition: index, target }))
     };
@@ -188,7 +188,7 @@ mod tests {
         for node_id in 0..brokers {
             image.apply(&Kind::BrokerRegistered(BrokerRegistered { node_id, ..Default::default() }).into()).unwrap();
         }
-        let partitions = partitions.iter().map(|nodes| Placement { nodes: nodes.to_vec() }).collect();
+        let partitions = partitions.iter().map(|nodes| Placement::new(nodes.to_vec())).collect();
         let id = Uuid::from_u128(1).as_bytes().to_vec();
         let record = TopicCreated { name: "t".into(), id, partitions, configs: Vec::new() };
         image.apply(&Kind::TopicCreated(record).into()).unwrap();

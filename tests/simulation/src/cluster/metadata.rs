@@ -271,9 +271,8 @@ impl World {
     pub(super) fn create_topic(&mut self, name: &str, id: Uuid, partition_count: usize) -> Result<(), String> {
         let has_two_replicas = self.options.with_operator && !self.options.real_files && self.random.per_mille(300);
         let replication_factor = if has_two_replicas { 2 } else { REPLICATION_FACTOR };
-        let partitions = (0..partition_count)
-            .map(|_| Placement { nodes: self.pick_nodes(Vec::new(), replication_factor) })
-            .collect();
+        let partitions =
+            (0..partition_count).map(|_| Placement::new(self.pick_nodes(Vec::new(), replication_factor))).collect();
         let topic = TopicCreated { name: name.into(), id: id.as_bytes().to_vec(), partitions, configs: Vec::new() };
         self.propose_change(Kind::TopicCreated(topic))
     }
@@ -303,7 +302,7 @@ impl World {
         let nodes = self.pick_nodes(retained_nodes, replication_factor);
         let min_voters = self.operator.min_voters.entry(group).or_insert(REPLICATION_FACTOR);
         *min_voters = nodes.len().min(*min_voters);
-        let target = Some(Placement { nodes });
+        let target = Some(Placement::new(nodes));
         let topic_id = group.topic_id.as_bytes().to_vec();
         self.propose_change(Kind::PartitionReassigned(PartitionReassigned {
             topic_id,

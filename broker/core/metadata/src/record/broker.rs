@@ -80,6 +80,41 @@ pub struct BrokerUnregistered {
     pub initial_voters: Vec<MetadataReplica>,
 }
 
+/// What an operator has asked of a broker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum BrokerMode {
+    /// It leads partitions and gets new replicas.
+    Active = 0,
+    /// It keeps its replicas, but leads only partitions that no other broker can lead.
+    Maintenance = 1,
+    /// Its replicas are moved to other brokers, and then it is unregistered.
+    Decommissioning = 2,
+}
+
+/// A broker enters or leaves maintenance, or its decommissioning starts or is cancelled.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct BrokerModeChanged {
+    /// Its node id.
+    #[prost(int32, tag = "1")]
+    pub node_id: i32,
+    /// The new mode.
+    #[prost(enumeration = "BrokerMode", tag = "2")]
+    pub mode: i32,
+    /// When the change was requested, in epoch milliseconds.
+    #[prost(int64, tag = "3")]
+    pub since_ms: i64,
+    /// For a decommissioning: a partition loses the replica if no other broker can take it.
+    #[prost(bool, tag = "4")]
+    pub allows_fewer_replicas: bool,
+    /// For a decommissioning: the number of replicas that the broker had at the start.
+    #[prost(uint64, tag = "5")]
+    pub initial_replicas: u64,
+    /// The record is rejected if another broker is in maintenance.
+    #[prost(bool, tag = "6")]
+    pub is_exclusive: bool,
+}
+
 /// One broker continues after all others are permanently lost. This record bypasses consensus: it
 /// is written while the broker is stopped, as the last entry of its metadata log.
 #[derive(Clone, PartialEq, Message)]

@@ -3,6 +3,7 @@
 use prost::Message;
 
 use super::ConfigEntry;
+use crate::{CLUSTER_OPERATIONS_LEVEL, Image};
 
 /// A topic is created. Its replicas get their ids when the record is applied, in this order.
 #[derive(Clone, PartialEq, Message)]
@@ -27,6 +28,35 @@ pub struct Placement {
     /// Their node ids.
     #[prost(int32, repeated, tag = "1")]
     pub nodes: Vec<i32>,
+    /// An operator chose them, so the balancer must not change them. Set from level 4 on.
+    #[prost(bool, tag = "2")]
+    pub pins: bool,
+}
+
+impl Placement {
+    /// Brokers that the cluster chose.
+    pub fn new(nodes: Vec<i32>) -> Self {
+        Self { nodes, pins: false }
+    }
+
+    /// Brokers that an operator chose.
+    pub fn manual(image: &Image, nodes: Vec<i32>) -> Self {
+        Self { nodes, pins: image.level() >= CLUSTER_OPERATIONS_LEVEL }
+    }
+}
+
+/// Partitions are excluded from balancing, or included again.
+#[derive(Clone, PartialEq, Message)]
+pub struct PartitionsPinned {
+    /// The topic's id.
+    #[prost(bytes = "vec", tag = "1")]
+    pub topic_id: Vec<u8>,
+    /// The partitions.
+    #[prost(int32, repeated, tag = "2")]
+    pub partitions: Vec<i32>,
+    /// False unpins them.
+    #[prost(bool, tag = "3")]
+    pub is_pinned: bool,
 }
 
 /// Partitions are added to a topic.

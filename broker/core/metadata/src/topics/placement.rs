@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use leat_config::Config;
 use leat_protocol::ErrorCode;
 
-use crate::record::Placement;
+use crate::record::{BrokerMode, Placement};
 use crate::{ApiError, Image, Partition, Placer};
 
 /// Places the partitions of a new topic. A partition count or replication factor of -1 means the
@@ -47,7 +47,7 @@ pub fn assign_replicas(
         return Err(ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, message));
     }
     placer.start_topic(partitions);
-    Ok((0..count).map(|_| Placement { nodes: placer.place(factor) }).collect())
+    Ok((0..count).map(|_| Placement::new(placer.place(factor))).collect())
 }
 
 /// Checks one partition's brokers as a client assigned them.
@@ -63,11 +63,16 @@ pub fn validate_assignment(image: &Image, nodes: &[i32]) -> Result<Placement, Ap
                 "The manual partition assignment includes broker {node}, but no such broker is registered."
             )));
         }
+        if image.broker_mode(*node) == BrokerMode::Decommissioning {
+            return Err(invalid(format!(
+                "The manual partition assignment includes broker {node}, which is being decommissioned."
+            )));
+        }
         if !seen.insert(node) {
             return Err(invalid(format!("The manual partition assignment includes the broker {node} more than once.")));
         }
     }
-    Ok(Placement { nodes: nodes.to_vec() })
+    Ok(Placement::manual(image, nodes.to_vec()))
 }
 
 /// Checks that every partition has `factor` replicas.

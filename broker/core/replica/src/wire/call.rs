@@ -10,7 +10,7 @@ use super::Group;
 pub struct Call {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    #[prost(oneof = "PeerRequest", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17")]
+    #[prost(oneof = "PeerRequest", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18")]
     pub request: Option<PeerRequest>,
 }
 
@@ -73,6 +73,10 @@ pub enum PeerRequest {
     /// body. An older release does not respond.
     #[prost(bytes = "bytes", tag = "17")]
     Api(Bytes),
+    /// Returns what only the receiver knows: its disk, its replicas and their progress. The admin
+    /// service defines the encoding. An older release does not respond.
+    #[prost(bytes = "bytes", tag = "18")]
+    BrokerReport(Bytes),
 }
 
 /// A share group's state of a partition.

@@ -47,7 +47,7 @@ fn name(index: usize) -> Str {
 
 /// Partitions on three brokers in three racks; each has one replica.
 fn placements(count: usize) -> Vec<Placement> {
-    (0..count).map(|index| Placement { nodes: vec![i32::try_from(index % 3).unwrap()] }).collect()
+    (0..count).map(|index| Placement::new(vec![i32::try_from(index % 3).unwrap()])).collect()
 }
 
 fn apply(image: &mut Image, kind: Kind) {

@@ -109,7 +109,7 @@ fn records(state: &Snapshot) -> BTreeSet<i64> {
 impl World {
     fn new() -> World {
         let mut image = Image::default();
-        let partitions = vec![Placement { nodes: vec![0] }; PARTITIONS];
+        let partitions = vec![Placement::new(vec![0]); PARTITIONS];
         let created = TopicCreated { name: "t".to_owned(), id: TOPIC.as_bytes().to_vec(), partitions, configs: vec![] };
         image.apply(&Record::from(Kind::TopicCreated(created))).unwrap();
         let mut world = World {

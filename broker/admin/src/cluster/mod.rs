@@ -1,0 +1,6 @@
+//! Operations on the cluster as a whole: health, status and changes. They need the Describe
+//! permission on the cluster; planning or executing a change needs Alter.
+
+mod change;
+mod describe;
+pub mod observe;

@@ -1,0 +1,53 @@
+//! The cluster operations that Kafka's protocol lacks, under an API key of Leat's own.
+//!
+//! The key is not an [`ApiKey`], because programs match on that enum exhaustively.
+
+use leat_cluster_api::wire::{API_KEY, Request, Response};
+use leat_net::{CloseReason, Reply};
+use leat_protocol::header::RequestHeader;
+use leat_protocol::messages::api_versions::ApiVersion;
+use leat_protocol::wire::Writer;
+use leat_protocol::{ApiKey, Bytes, ErrorCode};
+
+use crate::Context;
+
+/// The API under which metrics and quotas count these requests.
+pub const ACCOUNTED_AS: ApiKey = ApiKey::DescribeCluster;
+
+#[inline]
+pub fn is_request(header: &RequestHeader) -> bool {
+    (header.api_key, header.api_version) == (API_KEY, 0)
+}
+
+/// The entry for an ApiVersions response. Other clients see only Kafka's APIs.
+pub fn advertised_to(client_software_name: &str) -> Option<ApiVersion> {
+    (client_software_name == "leat").then_some(ApiVersion { api_key: API_KEY, min_version: 0, max_version: 0 })
+}
+
+pub(crate) async fn handle(context: Context, correlation_id: i32, body: Bytes) -> Result<Reply, CloseReason> {
+    let response = match Request::decode(&body) {
+        Ok(request) => run(&context, request)
+            .await
+            .unwrap_or_else(|error| Response::Error { code: error.code().0, message: error.to_string() }),
+        Err(message) => Response::Error { code: ErrorCode::INVALID_REQUEST.0, message },
+    };
+    context.throttle.finish_request(ACCOUNTED_AS);
+    let mut writer = Writer::new();
+    writer.i32(0);
+    writer.i32(correlation_id);
+    writer.slice(&response.encode());
+    writer.set_size_prefix().map_err(|error| CloseReason::UnencodableResponse(ACCOUNTED_AS, Box::new(error)))?;
+    Ok(Reply { parts: writer.finish(), ..Reply::default() })
+}
+
+async fn run(context: &Context, request: Request) -> leat_admin::Result<Response> {
+    let (admin, caller) = (context.admin(), &context.caller);
+    match request {
+        Request::Health => admin.cluster_health(caller).await.map(Response::Health),
+        Request::Status { topic } => admin.cluster_status(caller, topic.as_deref()).await.map(Response::Status),
+        Request::CheckRestart { broker } => admin.check_restart(caller, broker).await.map(Response::CheckRestart),
+        Request::Change { change, execute } => {
+            admin.change_cluster(caller, &change, execute).await.map(Response::Change)
+        }
+    }
+}

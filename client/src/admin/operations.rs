@@ -1,0 +1,118 @@
+//! Cluster operations that only Leat has: health, status, and changes that the cluster plans.
+
+use leat_cluster_api::wire::{REQUEST_BYTES_MAX, Request, Response};
+use leat_cluster_api::{Change, ClusterStatus, Health, Plan, RestartCheck};
+use leat_protocol::{Bytes, ErrorCode};
+
+use super::{Admin, Target};
+use crate::Error;
+
+const API_NAME: &str = "ClusterOperation";
+
+impl Admin {
+    /// Returns the cluster's problems, each with its remedy. Needs no metadata leader.
+    ///
+    /// # Errors
+    /// The caller lacks Describe on the cluster, no broker responded within
+    /// `default.api.timeout.ms`, or the broker is Apache Kafka or older than Leat 0.3.0
+    /// ([`Error::Unsupported`]).
+    pub async fn cluster_health(&self) -> Result<Health, Error> {
+        match self.operate(Request::Health).await? {
+            Response::Health(health) => Ok(health),
+            _ => Err(unexpected_response()),
+        }
+    }
+
+    /// Returns the brokers, the balancer's state, and the moves in progress: those of `topic`, or
+    /// all.
+    ///
+    /// # Errors
+    /// As [`Admin::cluster_health`].
+    pub async fn cluster_status(&self, topic: Option<&str>) -> Result<ClusterStatus, Error> {
+        match self.operate(Request::Status { topic: topic.map(str::to_owned) }).await? {
+            Response::Status(status) => Ok(status),
+            _ => Err(unexpected_response()),
+        }
+    }
+
+    /// Returns whether a broker can be stopped now without an outage.
+    ///
+    /// # Errors
+    /// As [`Admin::cluster_health`], or the broker is not registered.
+    pub async fn check_restart(&self, broker: i32) -> Result<RestartCheck, Error> {
+        match self.operate(Request::CheckRestart { broker }).await? {
+            Response::CheckRestart(check) => Ok(check),
+            _ => Err(unexpected_response()),
+        }
+    }
+
+    /// Returns what [`Admin::execute_change`] would do now, and changes nothing.
+    ///
+    /// # Errors
+    /// As [`Admin::execute_change`].
+    pub async fn plan_change(&self, change: &Change) -> Result<Plan, Error> {
+        self.change(change, false).await
+    }
+
+    /// Starts a change, and returns once the metadata has it. The cluster then completes it without
+    /// this client; [`Admin::cluster_status`] reports the progress.
+    ///
+    /// # Errors
+    /// The cluster rejected the change, the caller lacks Alter on the cluster, or as
+    /// [`Admin::cluster_health`]. After a timeout the change may have started; repeating it is safe.
+    pub async fn execute_change(&self, change: &Change) -> Result<Plan, Error> {
+        self.change(change, true).await
+    }
+
+    async fn change(&self, change: &Change, execute: bool) -> Result<Plan, Error> {
+        match self.operate(Request::Change { change: change.clone(), execute }).await? {
+            Response::Change(plan) => Ok(plan),
+            _ => Err(unexpected_response()),
+        }
+    }
+
+    async fn operate(&self, request: Request) -> Result<Response, Error> {
+        let body = Bytes::from(request.encode());
+        if body.len() > REQUEST_BYTES_MAX {
+            let bytes = body.len();
+            let message = format!("the request has {bytes} bytes, the limit is {REQUEST_BYTES_MAX}; split it");
+            return Err(rejection(ErrorCode::INVALID_REQUEST, message));
+        }
+        let mut retry = self.retry(API_NAME);
+        loop {
+            match self.operate_once(&body).await {
+                // Unlike for a new topic in Metadata, the broker has checked the newest image.
+                Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => return Err(error),
+                Err(error) => retry.backoff(error).await?,
+                Ok(response) => return Ok(response),
+            }
+        }
+    }
+
+    async fn operate_once(&self, body: &Bytes) -> Result<Response, Error> {
+        let timeout = self.cluster.config().request_timeout;
+        let mut result = self.connection(Target::Any).await?.call_cluster_api(body.clone(), timeout).await;
+        // During a rolling upgrade, only some brokers serve the API.
+        for node in self.cluster.metadata().node_ids() {
+            if !matches!(result, Err(Error::Unsupported(_))) {
+                break;
+            }
+            if let Ok(connection) = self.connection(Target::Node(node)).await {
+                result = connection.call_cluster_api(body.clone(), timeout).await;
+            }
+        }
+        match Response::decode(&result?) {
+            Ok(Response::Error { code, message }) => Err(rejection(ErrorCode(code), message)),
+            Ok(response) => Ok(response),
+            Err(reason) => Err(Error::Unsupported(format!("{API_NAME}: cannot read the response: {reason}"))),
+        }
+    }
+}
+
+fn rejection(code: ErrorCode, message: String) -> Error {
+    Error::broker(code, Some(&message), API_NAME)
+}
+
+fn unexpected_response() -> Error {
+    Error::Unsupported(format!("{API_NAME}: the response does not match the request"))
+}

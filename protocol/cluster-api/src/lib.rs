@@ -1,0 +1,27 @@
+//! The cluster operations that Kafka's protocol lacks. The client library, the broker and the HTTP
+//! API share these types, which are JSON on the wire.
+//!
+//! ```text
+//! health   what is wrong, and whether a broker can be restarted
+//! status   brokers, the metadata quorum, moves in progress, the balancer
+//! change   what an operator can change, and the plan that shows its effect
+//! wire     requests and responses on a Kafka connection
+//! ```
+//!
+//! Times are epoch milliseconds. A later release may add fields to responses.
+
+#![forbid(unsafe_code)]
+
+mod change;
+mod health;
+mod status;
+pub mod wire;
+
+pub use change::{Assignment, BrokerPlan, Change, Move, Plan};
+pub use health::{Health, Problem, ProblemKind, RestartCheck, Severity};
+pub use status::{
+    BalancerState, BalancerStatus, BrokerMode, BrokerStatus, ClusterStatus, Disk, MoveProgress, QuorumRole,
+};
+
+/// The most moves that a [`Plan`] or a [`ClusterStatus`] lists. Their totals count all.
+pub const LISTED_MOVES_MAX: usize = 1000;

@@ -1,0 +1,73 @@
+//! Cluster operations on a Kafka connection (docs/protocol.md). The body of a request and of a
+//! response is one JSON document.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Change, ClusterStatus, Health, Plan, RestartCheck};
+
+/// The API key, far above Kafka's. It has version 0 only, and the headers of a version that is not
+/// flexible.
+pub const API_KEY: i16 = 32_000;
+
+/// The largest request body.
+pub const REQUEST_BYTES_MAX: usize = 8 << 20;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum Request {
+    Health,
+    /// With a topic, reports only that topic's moves.
+    Status {
+        topic: Option<String>,
+    },
+    CheckRestart {
+        broker: i32,
+    },
+    Change {
+        change: Change,
+        execute: bool,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Response {
+    Health(Health),
+    Status(ClusterStatus),
+    CheckRestart(RestartCheck),
+    Change(Plan),
+    /// `code` is one of Kafka's error codes.
+    Error {
+        code: i16,
+        message: String,
+    },
+}
+
+// These functions are not generic, so that the serializers are compiled here, and not again in
+// each optimized crate that calls them.
+impl Request {
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    /// # Errors
+    /// The body is too large, or is not a request that this release knows.
+    pub fn decode(body: &[u8]) -> Result<Self, String> {
+        if body.len() > REQUEST_BYTES_MAX {
+            return Err(format!("the request has {} bytes, the limit is {REQUEST_BYTES_MAX}; split it", body.len()));
+        }
+        serde_json::from_slice(body).map_err(|error| error.to_string())
+    }
+}
+
+impl Response {
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    /// # Errors
+    /// The body is not a response that this release knows.
+    pub fn decode(body: &[u8]) -> Result<Self, String> {
+        serde_json::from_slice(body).map_err(|error| error.to_string())
+    }
+}
