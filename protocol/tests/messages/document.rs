@@ -68,6 +68,15 @@ Produce, Fetch and ListOffsets report KAFKA_STORAGE_ERROR and OFFSET_NOT_AVAILAB
 so that their clients retry.
 ";
 
+const CLUSTER_OPERATIONS: &str = "
+## Cluster operations
+
+Leat has one API of its own, for [health, status and changes of a cluster](cluster.md): key 32000, version 0, with the headers
+of a version that is not flexible. The body of a request (at most 8 MiB) and of a response is one JSON document, defined in
+`protocol/cluster-api`. ApiVersions lists the key only for clients whose software name is `leat`. Metrics and quotas count its
+requests as DescribeCluster.
+";
+
 const CONSUMER_PROTOCOL: &str = "
 ## Consumer protocol
 
@@ -112,6 +121,7 @@ fn document() -> String {
         );
     }
     text += LEGACY_VERSIONS;
+    text += CLUSTER_OPERATIONS;
     for api in APIS {
         let _ = write!(text, "\n## {}\n", api.name);
         let mut done = BTreeSet::new();

@@ -1,5 +1,6 @@
 //! Futures of an admin client: a change is applied fully or not at all, and the next call works.
 
+use leat_client::cluster_api::Change;
 use leat_client::{
     Acl, AclFilter, AclOperation, AclResource, Admin, CommittedOffset, ConfigOperation, ConfigResource,
     DelegationToken, Election, Error, ErrorCode, FeatureUpdate, IsolationLevel, MemberName, NewDelegationToken,
@@ -43,6 +44,11 @@ cases! {
     Admin::reassign_partitions => reassign_partitions,
     Admin::list_partition_reassignments => list_partition_reassignments,
     Admin::unregister_broker => unregister_broker,
+    Admin::cluster_health => cluster_health,
+    Admin::cluster_status => cluster_status,
+    Admin::check_restart => check_restart,
+    Admin::plan_change => plan_change,
+    Admin::execute_change => execute_change,
     Admin::list_transactions => list_transactions,
     Admin::describe_transactions => describe_transactions,
     Admin::abort_transaction => abort_transaction,
@@ -226,6 +232,35 @@ async fn reassign_partitions(bootstrap: String) {
 async fn unregister_broker(bootstrap: String) {
     let rejected = check_query(&bootstrap, async |admin| admin.unregister_broker(987_654).await).await;
     assert_eq!(rejected.unwrap_err().code(), Some(ErrorCode::BROKER_ID_NOT_REGISTERED));
+}
+
+async fn cluster_health(bootstrap: String) {
+    let health = if_supported(check_query(&bootstrap, async |admin| admin.cluster_health().await).await);
+    assert!(health.is_none_or(|health| health.now > 0));
+}
+
+async fn cluster_status(bootstrap: String) {
+    let status = if_supported(check_query(&bootstrap, async |admin| admin.cluster_status(None).await).await);
+    assert!(status.is_none_or(|status| !status.brokers.is_empty()));
+}
+
+async fn check_restart(bootstrap: String) {
+    let broker = admin(&bootstrap).await.describe_cluster().await.unwrap().brokers[0].id;
+    let check = if_supported(check_query(&bootstrap, async |admin| admin.check_restart(broker).await).await);
+    assert!(check.is_none_or(|check| check.broker == broker));
+}
+
+async fn plan_change(bootstrap: String) {
+    let pin = Change::Pin { topic: Some(filled_topic(&bootstrap).await), partitions: Vec::new(), pinned: true };
+    let plan = if_supported(check_query(&bootstrap, async |admin| admin.plan_change(&pin).await).await);
+    assert!(plan.is_none_or(|plan| plan.has_effect && !plan.executed));
+}
+
+async fn execute_change(bootstrap: String) {
+    let pin = Change::Pin { topic: Some(filled_topic(&bootstrap).await), partitions: Vec::new(), pinned: true };
+    if if_supported(check_query(&bootstrap, async |admin| admin.execute_change(&pin).await).await).is_some() {
+        assert!(!admin(&bootstrap).await.plan_change(&pin).await.unwrap().has_effect);
+    }
 }
 
 /// Takes several requests: all are sent, even if the future is dropped.
