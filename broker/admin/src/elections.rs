@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use leat_authorizer::operation::Alter;
 use leat_authorizer::{Authorized, Caller, Cluster};
+use leat_metadata::record::BrokerMode;
 use leat_metadata::{Kind, Topic};
 use leat_node::peers::PeerRequest;
 use leat_node::server::Server;
@@ -185,7 +186,8 @@ impl Election<'_> {
         let leader_info = server.leader_of(group).ok_or(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE)?;
         let preferred = placement.replicas.first().map(|first| first.node_id);
         let preferred = preferred.filter(|node| *node != leader_info.leader).ok_or(ErrorCode::ELECTION_NOT_NEEDED)?;
-        if !server.peers.alive().contains_key(&preferred) || !leader_info.in_sync.contains(&preferred) {
+        let is_active = server.image().broker_mode(preferred) == BrokerMode::Active;
+        if !is_active || !server.peers.alive().contains_key(&preferred) || !leader_info.in_sync.contains(&preferred) {
             return Err(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE.into());
         }
         let request = PeerRequest::ElectPreferred(group.into());

@@ -41,6 +41,9 @@ pub struct Metrics {
     pub strays: IntGauge,
     pub recovering_replicas: IntGauge,
     pub unclean_elections: IntCounter,
+    pub(crate) broker_mode: IntGauge,
+    pub controller_moves_started: IntCounter,
+    pub controller_moves_pending: IntGauge,
     pub compactions: IntCounter,
     pub compactions_failed: IntCounter,
     pub compaction_bytes_in: IntCounter,
@@ -103,6 +106,22 @@ impl Default for Metrics {
             unclean_elections: counter(
                 "kafka_controller_controllerstats_uncleanleaderelections_total",
                 "Partitions that continued without an intact majority, so that acknowledged records may be lost.",
+            ),
+            broker_mode: register(
+                &registry,
+                IntGauge::new("leat_broker_mode", "0 if the broker is active, 1 in maintenance, 2 decommissioning."),
+            ),
+            controller_moves_started: counter(
+                "leat_controller_moves_started_total",
+                "Moves that this broker started to balance the cluster or to decommission a broker.",
+            ),
+            controller_moves_pending: register(
+                &registry,
+                IntGauge::new(
+                    "leat_controller_moves_pending",
+                    "Moves of balancing and decommissioning that have not completed; 0 unless this broker leads the \
+                     metadata.",
+                ),
             ),
             compactions: counter("leat_compactions_total", "Compaction passes completed."),
             compactions_failed: counter("leat_compactions_failed_total", "Compaction passes that failed."),

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
+use leat_cluster_api::BalancerStatus;
 use leat_config::key::Effect;
 use leat_config::{Config, Key, Overrides};
 use leat_metadata::{Image, Outcomes, ProducerIds};
@@ -88,6 +89,7 @@ pub struct Server {
     pub quotas: QuotaManager,
     pub retention_holds: Mutex<Vec<Arc<dyn RetentionHold>>>,
     pub view_requests: ViewRequests,
+    balancer_status: Mutex<Option<BalancerStatus>>,
     shards: OnceLock<Vec<ShardHandle>>,
     /// Configuration keys that have no effect in Leat and for which a warning has been logged.
     warned_keys: Mutex<BTreeSet<&'static str>>,
@@ -158,6 +160,7 @@ impl Server {
             shard_count,
             metrics: Arc::default(),
             retention_holds: Mutex::default(),
+            balancer_status: Mutex::default(),
             shards: OnceLock::new(),
             warned_keys: Mutex::default(),
             is_serving: AtomicBool::new(false),
@@ -180,6 +183,8 @@ impl Server {
             self.peers.set_address(broker.node_id, &broker.peer);
         }
         image.fully_removed_brokers().for_each(|node_id| self.peers.forget(node_id));
+        self.peers.set_broker_modes(&image);
+        self.metrics.broker_mode.set(image.broker_mode(self.node_id) as i64);
         self.quotas.update(&image);
         self.peers.local.cluster_level.store(image.level(), Ordering::Relaxed);
         self.image.store(Arc::new(image));
@@ -269,6 +274,15 @@ impl Server {
                 tracing::warn!(key = key.name, value, "a Kafka configuration key is set but has no effect in Leat");
             }
         }
+    }
+
+    /// The state of the balancer, if it runs on this broker, which is then the metadata leader.
+    pub fn balancer_status(&self) -> Option<BalancerStatus> {
+        self.balancer_status.lock().clone()
+    }
+
+    pub fn set_balancer_status(&self, status: Option<BalancerStatus>) {
+        *self.balancer_status.lock() = status;
     }
 
     pub fn set_shards(&self, shards: Vec<ShardHandle>) {

@@ -140,6 +140,7 @@ impl RecordError {
 impl Image {
     /// Applies one record. The version increases by one unless the record is rejected.
     pub fn apply(&mut self, record: &Record) -> Result<Outcome, RecordError> {
+        self.check_precondition(record)?;
         let outcome = match &record.kind {
             Some(Kind::TopicCreated(record)) => self.create_topic(record)?,
             Some(Kind::PartitionsAdded(record)) => self.add_partitions(record)?,

@@ -9,6 +9,7 @@
 //! partition   the replicas of a partition
 //! placer      chooses the brokers of replicas
 //! operations  modes of brokers, and pinned partitions
+//! precondition  rejects an automatic change that was planned before an operator's
 //! statement   a stream, a table or a pipeline
 //! savepoint   a named snapshot of a pipeline's state
 //! schemas     the schema registry: schemas, subjects and versions
@@ -37,6 +38,7 @@ mod level;
 mod operations;
 mod partition;
 mod placer;
+mod precondition;
 mod producer_ids;
 pub mod quota;
 pub mod record;

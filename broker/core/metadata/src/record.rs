@@ -52,6 +52,29 @@ pub struct Record {
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 16, 17, 24, 25, 26, 27, 28, 29, 32, 33, 34, 35, 36, 37, 38, 40, 41, 42, 43, 44, 45, 48, 49, 50, 51, 52"
     )]
     pub kind: Option<Kind>,
+    /// If set, the record is rejected unless the image matches it. Set from level 4 on.
+    #[prost(message, optional, boxed, tag = "100")]
+    pub precondition: Option<Box<Precondition>>,
+}
+
+/// The parts of the image that a record was planned from, and that operators can change.
+#[derive(Clone, PartialEq, Message)]
+pub struct Precondition {
+    /// The mode of each broker that is not active, by node id.
+    #[prost(message, repeated, tag = "1")]
+    pub inactive_brokers: Vec<BrokerModeChanged>,
+    /// The number of brokers that were ever removed.
+    #[prost(uint64, tag = "2")]
+    pub removed_broker_count: u64,
+    /// For a reassignment: the partition's target replicas.
+    #[prost(uint64, repeated, tag = "3")]
+    pub replica_ids: Vec<u64>,
+    /// For a reassignment: whether another one is in progress.
+    #[prost(bool, tag = "4")]
+    pub is_reassigning: bool,
+    /// For a reassignment: whether the partition is pinned.
+    #[prost(bool, tag = "5")]
+    pub is_pinned: bool,
 }
 
 /// The payload of a metadata record, by record type.
@@ -197,7 +220,7 @@ impl From<Vec<Record>> for Batch {
 
 impl From<Kind> for Record {
     fn from(kind: Kind) -> Self {
-        Self { kind: Some(kind) }
+        Self { kind: Some(kind), precondition: None }
     }
 }
 

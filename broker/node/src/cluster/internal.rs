@@ -7,7 +7,7 @@ use std::sync::Arc;
 use leat_config::Config;
 use leat_coordinator::groups::OFFSETS_TOPIC;
 use leat_coordinator::transactions::STATE_TOPIC;
-use leat_metadata::record::{Kind, PartitionReassigned, Placement};
+use leat_metadata::record::{BrokerMode, Kind, PartitionReassigned, Placement};
 use leat_metadata::{Image, Partition, Placer, Record, Topic};
 use leat_storage::GroupId;
 
@@ -35,6 +35,9 @@ impl DrainedBrokers {
                 self.nodes.extend(removed.map(|replica| replica.node_id));
             }
         }
+        // The mode of these brokers excludes them, and only until their decommissioning is cancelled.
+        let is_decommissioning = |image: &Image, node: i32| image.broker_mode(node) == BrokerMode::Decommissioning;
+        self.nodes.retain(|node| !is_decommissioning(&previous_image, *node) && !is_decommissioning(image, *node));
     }
 }
 
@@ -52,7 +55,11 @@ pub(super) fn grow(
         (OFFSETS_TOPIC, config.offsets_topic_replication_factor),
         (STATE_TOPIC, config.transaction_state_log_replication_factor),
     ];
-    let is_eligible = |node: i32| writable_brokers.contains_key(&node) && !drained.nodes.contains(&node);
+    let is_eligible = |node: i32| {
+        writable_brokers.contains_key(&node)
+            && image.broker_mode(node) == BrokerMode::Active
+            && !drained.nodes.contains(&node)
+    };
     let mut records = Vec::new();
     for (name, replication_factor) in replication_factors {
         let Some(topic) = image.topic(name) else { continue };
@@ -69,7 +76,8 @@ pub(super) fn grow(
             let placer = placer.get_or_insert_with(|| placer_for_topic(image, topic, writable_brokers));
             let target = Some(Placement::new(placer.grow(partition, replication_factor, is_eligible)));
             let topic_id = topic.id.as_bytes().to_vec();
-            records.push(Kind::PartitionReassigned(PartitionReassigned { topic_id, partition: index, target }).into());
+            let record = PartitionReassigned { topic_id, partition: index, target };
+            records.push(image.conditional(Kind::PartitionReassigned(record)));
         }
     }
     records

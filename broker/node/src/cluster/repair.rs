@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leat_metadata::record::{Kind, PartitionReassigned, Placement};
+use leat_metadata::record::{BrokerMode, Kind, PartitionReassigned, Placement};
 use leat_metadata::{Image, Partition, Placer, Record, Replica, Topic};
 use leat_protocol::Uuid;
 use leat_storage::GroupId;
@@ -41,7 +41,7 @@ pub async fn run(server: Arc<Server>, mut stop: watch::Receiver<bool>) {
         absent.update(&image, &alive);
         drained.update(&image);
         let repair_delay = Duration::from_millis(server.config().leat_replica_repair_after_ms);
-        let lost = if repair_delay.is_zero() { Vec::new() } else { absent.absent_longer_than(repair_delay) };
+        let lost = absent.lost(&image, repair_delay);
         if !server.metadata.is_ready_leader() {
             continue;
         }
@@ -98,6 +98,13 @@ impl AbsenceTracker {
         self.0 = missing.map(|node| (node, self.0.get(&node).map_or(1, |checks| checks.saturating_add(1)))).collect();
     }
 
+    /// The brokers whose replicas should move. One in maintenance is expected to return.
+    fn lost(&self, image: &Image, repair_delay: Duration) -> Vec<i32> {
+        let mut lost = if repair_delay.is_zero() { Vec::new() } else { self.absent_longer_than(repair_delay) };
+        lost.retain(|node| image.broker_mode(*node) != BrokerMode::Maintenance);
+        lost
+    }
+
     fn absent_longer_than(&self, duration: Duration) -> Vec<i32> {
         self.0.iter().filter(|(_, checks)| CHECK_INTERVAL * **checks > duration).map(|(node, _)| *node).collect()
     }
@@ -152,14 +159,16 @@ fn plan(
     };
     let has_lost_replica = |partition: &Partition| partition.replicas.iter().any(|replica| is_lost(replica.node_id));
     let in_progress = active_reassignment_count(image, alive, |group| leader_of(group).is_some());
+    let is_candidate = |node: &i32| is_alive(*node) && image.broker_mode(*node) == BrokerMode::Active;
+    let candidates: Vec<i32> = image.brokers().map(|broker| broker.node_id).filter(is_candidate).collect();
     let can_repair = |(topic, index, partition): &(&Topic, i32, &Partition)| {
-        let live_replicas = partition.replicas.iter().filter(|replica| is_alive(replica.node_id)).count();
+        let is_spare = |node: &i32| partition.replicas.iter().all(|replica| replica.node_id != *node);
         // If the partition's leader still has the broker in sync, only this node has lost contact
         // with it.
         let is_out_of_sync = |report: LeaderReport| !report.in_sync.iter().any(|node| is_lost(*node));
         has_lost_replica(partition)
             && partition.has_majority(is_alive)
-            && live_replicas < live_broker_count
+            && candidates.iter().any(is_spare)
             && leader_of(GroupId { topic_id: topic.id, partition: *index }).is_some_and(is_out_of_sync)
     };
     let to_repair = partitions().filter(can_repair).take(CONCURRENT_REASSIGNMENTS_MAX.saturating_sub(in_progress));
@@ -171,7 +180,7 @@ fn plan(
         }
         let target = Some(Placement::new(placer.replace(partition, is_lost)));
         let topic_id = topic.id.as_bytes().to_vec();
-        Record::from(Kind::PartitionReassigned(PartitionReassigned { topic_id, partition: index, target }))
+        image.conditional(Kind::PartitionReassigned(PartitionReassigned { topic_id, partition: index, target }))
     };
     to_repair.map(repair).collect()
 }

@@ -37,7 +37,8 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use leat_metadata::ApiError;
+use leat_metadata::record::BrokerMode;
+use leat_metadata::{ApiError, Image};
 use leat_protocol::ErrorCode;
 use leat_replica::peers::Addresses;
 use leat_replica::wire::{self, convert};
@@ -91,6 +92,8 @@ pub struct Peers {
     disk_stalls: Mutex<BTreeMap<i32, Instant>>,
     /// The Raft groups with corrupt logs on each node, according to its last report.
     corrupt_logs: Mutex<BTreeMap<i32, HashSet<GroupId>>>,
+    /// The brokers that are not active, according to the metadata.
+    broker_modes: ArcSwap<BTreeMap<i32, BrokerMode>>,
     /// How far each node's clock is ahead of this one's, in milliseconds; `None` if the node's
     /// release does not report it.
     clock_offsets: Mutex<BTreeMap<i32, Option<i64>>>,
@@ -144,6 +147,7 @@ impl Peers {
             alive_changed: Notify::new(),
             disk_stalls: Mutex::default(),
             corrupt_logs: Mutex::default(),
+            broker_modes: ArcSwap::default(),
             clock_offsets: Mutex::default(),
             leader_cache: LeaderCache::default(),
             source_watermarks: SourceWatermarks::default(),
@@ -229,6 +233,35 @@ impl Peers {
     /// is intact.
     pub(crate) fn can_lead(&self, node: i32, group: GroupId) -> bool {
         !self.is_disk_stalled(node) && !self.is_corrupt(node, group)
+    }
+
+    pub(crate) fn set_broker_modes(&self, image: &Image) {
+        self.broker_modes.store(Arc::new(image.inactive_brokers().map(|it| (it.node_id, it.mode())).collect()));
+    }
+
+    /// Orders nodes as leaders by their mode, the best first. A broker in maintenance is last,
+    /// because it may stop at any moment.
+    pub(crate) fn leader_rank(&self, node: i32) -> u8 {
+        match self.broker_modes.load().get(&node) {
+            None | Some(BrokerMode::Active) => 0,
+            Some(BrokerMode::Decommissioning) => 1,
+            Some(BrokerMode::Maintenance) => 2,
+        }
+    }
+
+    /// Whether a node is neither in maintenance nor being decommissioned.
+    pub(crate) fn is_active(&self, node: i32) -> bool {
+        self.leader_rank(node) == 0
+    }
+
+    /// Queries another node whether this one was unregistered and has left the metadata group. The
+    /// local metadata never shows the latter. False if that node is unreachable.
+    pub async fn is_removed_according_to(&self, node: i32) -> bool {
+        let Some(address) = self.address(node) else { return false };
+        handshake::connect(&address, &self.local, wire::Purpose::Query, 0).await.is_ok_and(|(_, response)| {
+            response.cluster_id == self.local.cluster_id
+                && response.registered_directory_id == wire::REMOVED_DIRECTORY_ID.as_bytes()
+        })
     }
 
     /// Whether a node has reported that its log of a group is corrupt.

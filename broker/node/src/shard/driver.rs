@@ -177,8 +177,8 @@ impl ReplicaDriver {
     }
 
     /// Joins the Raft group, if the partition has other replicas. The preferred leader campaigns
-    /// immediately, without waiting for an election timeout.
-    pub(super) fn join_group(&mut self, alive: &LiveNodes) {
+    /// immediately, without waiting for an election timeout, if its broker is active.
+    pub(super) fn join_group(&mut self, alive: &LiveNodes, peers: &Peers) {
         if !self.partition.is_replicated() {
             return;
         }
@@ -186,7 +186,8 @@ impl ReplicaDriver {
         // The metadata may have recorded a commit while the log was being opened.
         self.apply_metadata_commit();
         let preferred = self.partition.placement().replicas.first().map(|first| first.id);
-        if preferred == Some(self.partition.replica_id) && self.corruption.is_none() {
+        let should_lead = self.corruption.is_none() && peers.is_active(peers.local.node_id);
+        if preferred == Some(self.partition.replica_id) && should_lead {
             self.step(Event::Campaign);
         }
     }
@@ -215,7 +216,7 @@ impl ReplicaDriver {
     }
 
     /// Handles a change of the live nodes. `lost` holds the nodes that have gone down or restarted.
-    pub(super) fn on_live_nodes_changed(&mut self, alive: &LiveNodes, lost: &[i32]) {
+    pub(super) fn on_live_nodes_changed(&mut self, alive: &LiveNodes, lost: &[i32], peers: &Peers) {
         let down = self.down_replicas(alive);
         let is_leader_lost = lost.contains(&self.partition.leader().0);
         if lost.iter().any(|node| alive.contains_key(node)) {
@@ -227,26 +228,33 @@ impl ReplicaDriver {
         }
         self.step(Event::Down { replicas: down });
         if is_leader_lost {
-            self.on_leader_lost(alive);
+            self.on_leader_lost(alive, peers);
         }
     }
 
     /// Campaigns if the leader is down, since the group may have quiesced after the failure.
     /// Returns whether the leader is down.
-    pub(super) fn campaign_if_leaderless(&mut self, alive: &LiveNodes) -> bool {
+    pub(super) fn campaign_if_leaderless(&mut self, alive: &LiveNodes, peers: &Peers) -> bool {
         let leaderless = self.partition.is_replicated() && !alive.contains_key(&self.partition.leader().0);
         if leaderless {
-            self.on_leader_lost(alive);
+            self.on_leader_lost(alive, peers);
         }
         leaderless
     }
 
-    fn on_leader_lost(&mut self, alive: &LiveNodes) {
+    fn on_leader_lost(&mut self, alive: &LiveNodes, peers: &Peers) {
         let down = self.down_replicas(alive);
-        let placement = self.partition.placement();
-        let mut remaining = placement.members().filter(|replica| !down.contains(&replica.id));
+        let mut remaining =
+            self.members_by_leader_rank(peers).into_iter().filter(|replica| !down.contains(&replica.id));
         let rank = remaining.position(|replica| replica.id == self.partition.replica_id).unwrap_or(0);
         self.step(Event::LeaderLost { rank });
+    }
+
+    /// The members in the order in which they should lead: by their brokers' modes, then as listed.
+    fn members_by_leader_rank(&self, peers: &Peers) -> Vec<leat_metadata::Replica> {
+        let mut members: Vec<_> = self.partition.placement().members().collect();
+        members.sort_by_cached_key(|member| peers.leader_rank(member.node_id));
+        members
     }
 
     fn down_replicas(&self, alive: &LiveNodes) -> Vec<u64> {
@@ -270,14 +278,35 @@ impl ReplicaDriver {
         }
     }
 
-    /// Transfers leadership to another node that is caught up and whose disk accepts writes.
+    /// Transfers leadership to another node that is caught up and whose disk accepts writes; to an
+    /// active one if possible.
     pub(super) fn transfer_leadership(&mut self, peers: &Peers) {
         let Phase::Open(open_replica) = &self.phase else { return };
+        let replica = &open_replica.replica;
         let can_lead = |id| self.partition.node_of(id).is_some_and(|node| peers.can_lead(node, self.partition.group));
-        let successor = open_replica.replica.is_leader().then(|| open_replica.replica.successor(can_lead)).flatten();
-        if let Some(to) = successor {
+        let is_active = |id| self.partition.node_of(id).is_some_and(|node| peers.is_active(node));
+        let successor =
+            || replica.successor(|id| can_lead(id) && is_active(id)).or_else(|| replica.successor(can_lead));
+        if let Some(to) = replica.is_leader().then(successor).flatten() {
             self.step(Event::Transfer { to });
         }
+    }
+
+    /// Transfers leadership to the first caught-up voter whose broker has a better
+    /// [`Peers::leader_rank`] than this one. Returns whether there is such a voter.
+    pub(super) fn shed_leadership(&mut self, peers: &Peers) -> bool {
+        let Phase::Open(open_replica) = &self.phase else { return false };
+        if !open_replica.replica.is_established_leader() {
+            return false;
+        }
+        let local_rank = peers.leader_rank(peers.local.node_id);
+        let is_better = |node| peers.leader_rank(node) < local_rank && peers.can_lead(node, self.partition.group);
+        let mut candidates = self.members_by_leader_rank(peers).into_iter().filter(|member| is_better(member.node_id));
+        let Some(to) = candidates.find_map(|member| open_replica.replica.successor(|id| id == member.id)) else {
+            return false;
+        };
+        self.step(Event::Transfer { to });
+        true
     }
 
     /// On a follower with a full disk, deletes what the leader has already deleted. The trim entry

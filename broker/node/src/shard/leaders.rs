@@ -10,6 +10,9 @@ use crate::peers::LiveNodes;
 /// long before it leads.
 const BALANCE_INTERVAL: Duration = Duration::from_secs(10);
 
+/// How often a broker that is in maintenance or being decommissioned hands over what it leads.
+const SHED_INTERVAL: Duration = Duration::from_millis(300);
+
 impl Shard {
     pub(super) fn on_live_nodes_changed(&mut self, alive: Arc<LiveNodes>) {
         let previously_alive = std::mem::replace(&mut self.alive, alive);
@@ -23,7 +26,7 @@ impl Shard {
                 driver.update_roster(&self.context);
             }
             if let Some(driver) = self.slots[slot].as_mut().filter(|driver| driver.partition.is_replicated()) {
-                driver.on_live_nodes_changed(&self.alive, &lost);
+                driver.on_live_nodes_changed(&self.alive, &lost, &self.context.peers);
                 self.mark_dirty(slot);
             }
         }
@@ -33,6 +36,21 @@ impl Shard {
         for slot in 0..self.slots.len() {
             if let Some(driver) = self.slots[slot].as_mut() {
                 driver.transfer_leadership(&self.context.peers);
+                self.mark_dirty(slot);
+            }
+        }
+    }
+
+    /// Hands over leadership while this broker is not active. Raft knows nothing of modes, so the
+    /// broker can win an election at any time, and must when no other replica can.
+    pub(super) fn shed_if_due(&mut self) {
+        let peers = &self.context.peers;
+        if peers.is_active(peers.local.node_id) || self.last_shed.elapsed() < SHED_INTERVAL {
+            return;
+        }
+        self.last_shed = Instant::now();
+        for slot in 0..self.slots.len() {
+            if self.slots[slot].as_mut().is_some_and(|driver| driver.shed_leadership(&self.context.peers)) {
                 self.mark_dirty(slot);
             }
         }
@@ -52,8 +70,11 @@ impl Shard {
                     self.alive.get(&node).is_some_and(|incarnation| previously_alive.get(&node) == Some(incarnation))
                 };
                 let group = driver.partition.group;
-                driver.transfer_to_preferred(|node| is_stable(node) && self.context.peers.can_lead(node, group));
-            } else if !driver.campaign_if_leaderless(&self.alive) {
+                let peers = &self.context.peers;
+                driver.transfer_to_preferred(|node| {
+                    is_stable(node) && peers.is_active(node) && peers.can_lead(node, group)
+                });
+            } else if !driver.campaign_if_leaderless(&self.alive, &self.context.peers) {
                 continue;
             }
             self.mark_dirty(slot);

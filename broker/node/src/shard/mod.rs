@@ -95,6 +95,8 @@ pub struct Shard {
     alive: Arc<LiveNodes>,
     /// The time of the last leader balancing, and the nodes that were alive then.
     last_balance: (Instant, Arc<LiveNodes>),
+    /// When the shard last handed over leadership because of the broker's mode.
+    last_shed: Instant,
     /// The number of corrupt segments at the last scan for affected partitions.
     corrupt_segments: u64,
     /// During shutdown, the shard's partitions and the index of the last applied entry of each.
@@ -122,6 +124,7 @@ impl Shard {
             links: Links::new(context.peers.clone(), id),
             alive: context.peers.alive(),
             last_balance: (Instant::now(), context.peers.alive()),
+            last_shed: Instant::now(),
             corrupt_segments: 0,
             closing_partitions: Vec::new(),
             context,
@@ -279,7 +282,7 @@ impl Shard {
             Ok(opened) => {
                 driver.start(slot, opened, &mut io);
                 driver.update_roster(&self.context);
-                driver.join_group(&self.alive);
+                driver.join_group(&self.alive, &self.context.peers);
             }
             Err(OpenError { reason, corruption, .. }) => {
                 tracing::error!(partition = %driver.partition.dir_name(), %reason, "partition is offline");
@@ -320,9 +323,9 @@ impl Shard {
                 driver.on_snapshot_needed(slot, leader, first_index, &self.context, &self.sender);
             }
             ReplicaCommand::ElectPreferred => {
-                let group = driver.partition.group;
+                let (group, peers) = (driver.partition.group, &self.context.peers);
                 driver.transfer_to_preferred(|node| {
-                    self.alive.contains_key(&node) && self.context.peers.can_lead(node, group)
+                    self.alive.contains_key(&node) && peers.is_active(node) && peers.can_lead(node, group)
                 });
             }
             ReplicaCommand::DirectoryDeleted { generation } if generation == driver.partition.generation() => {
@@ -427,6 +430,7 @@ impl Shard {
 
     fn tick(&mut self) {
         self.balance_if_due();
+        self.shed_if_due();
         let corrupt_segments = self.context.env.corrupt_segments();
         let has_new_corruption = std::mem::replace(&mut self.corrupt_segments, corrupt_segments) != corrupt_segments;
         if has_new_corruption {

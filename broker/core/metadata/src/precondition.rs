@@ -1,0 +1,44 @@
+//! Preconditions of the records that the cluster proposes by itself. Operators' changes are planned
+//! on any broker, so one can commit between such a record's plan and its entry. The operator's
+//! change then wins: the record is rejected.
+
+use super::apply::{RecordError, topic_id};
+use super::image::Image;
+use super::level::CLUSTER_OPERATIONS_LEVEL;
+use super::record::{Kind, Precondition, Record};
+
+impl Image {
+    /// A record that is rejected if the brokers' modes, or the partition that it reassigns, differ
+    /// from this image's when it is applied. Below level 4 it is unconditional, because some
+    /// brokers would not check it.
+    pub fn conditional(&self, kind: Kind) -> Record {
+        let precondition = (self.level() >= CLUSTER_OPERATIONS_LEVEL).then(|| Box::new(self.precondition_of(&kind)));
+        Record { kind: Some(kind), precondition }
+    }
+
+    pub(super) fn check_precondition(&self, record: &Record) -> Result<(), RecordError> {
+        match (&record.kind, &record.precondition) {
+            (Some(kind), Some(expected)) if self.precondition_of(kind) != **expected => {
+                Err(RecordError::Invalid("the cluster has changed since it was planned"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn precondition_of(&self, kind: &Kind) -> Precondition {
+        let mut precondition = Precondition {
+            inactive_brokers: self.inactive_brokers().copied().collect(),
+            removed_broker_count: self.removed_brokers.len() as u64,
+            ..Precondition::default()
+        };
+        if let Kind::PartitionReassigned(record) = kind
+            && let Some(topic) = topic_id(&record.topic_id).ok().and_then(|id| self.topic_by_id(id))
+            && let Some(partition) = topic.partition(record.partition)
+        {
+            precondition.replica_ids = partition.target_ids();
+            precondition.is_reassigning = partition.reassignment.is_some();
+            precondition.is_pinned = partition.is_pinned;
+        }
+        precondition
+    }
+}
