@@ -1,8 +1,33 @@
 //! Chooses the brokers of replicas. Every function starts from the target replicas of the moves in
-//! progress, and returns at most one move for each partition.
+//! progress, and returns at most one move for each partition. docs/internals/balancing.md explains
+//! the algorithm.
+//!
+//! ```text
+//! layout      the replicas of every partition, and the load that they put on brokers
+//! volume      how full a disk is, and what it can take
+//! shares      each broker's even share, as far as racks allow
+//! potential   the measure of imbalance that every move lowers
+//! replicas    the search for moves of replicas
+//! leaders     the search for better preferred leaders
+//! tolerance   whether an imbalance justifies a pass
+//! assignment  adds and drops replicas, for `evacuate` and `resize`
+//! ```
+
+mod assignment;
+mod layout;
+mod leaders;
+mod potential;
+mod replicas;
+mod shares;
+#[cfg(test)]
+mod tests;
+mod tolerance;
+mod volume;
 
 use leat_metadata::{ApiError, Topic};
 
+use self::layout::Layout;
+use self::shares::Shares;
 use crate::{Cluster, PartitionId};
 
 /// A change of a partition's replicas, or only of their order.
@@ -28,17 +53,43 @@ pub struct Evacuation<'a> {
 }
 
 /// The moves that make the cluster even, most urgent first; none if it is within the tolerance.
-/// STUB
-pub fn balance(_cluster: Cluster<'_>) -> Vec<Move> {
-    Vec::new()
+pub fn balance(cluster: Cluster<'_>) -> Vec<Move> {
+    let (mut layout, shares) = balanceable(cluster);
+    let violations = tolerance::violations(&layout, &shares);
+    if violations.is_empty() {
+        return Vec::new();
+    }
+    improve(&mut layout, &shares);
+    if violations.iter().any(|violation| violation.is_reduced(&layout, &shares)) { layout.moves() } else { Vec::new() }
 }
 
-/// The moves that take the replicas off some brokers, pinned or not. STUB
-pub fn evacuate(_cluster: Cluster<'_>, _evacuation: Evacuation<'_>) -> Result<Vec<Move>, ApiError> {
-    Ok(Vec::new())
+/// Like [`balance`], for a pass that has started: it continues until the cluster is well within the
+/// tolerance. The pass has ended when this returns nothing and no move is in progress.
+pub fn continue_balancing(cluster: Cluster<'_>) -> Vec<Move> {
+    let (mut layout, shares) = balanceable(cluster);
+    improve(&mut layout, &shares);
+    layout.moves()
 }
 
-/// The moves that give each partition of a topic this many replicas. STUB
-pub fn resize(_cluster: Cluster<'_>, _topic: &Topic, _replication_factor: usize) -> Result<Vec<Move>, ApiError> {
-    Ok(Vec::new())
+/// The moves that take the replicas off some brokers, pinned or not. A broker that is down or in
+/// maintenance gets a replica only if no other can.
+pub fn evacuate(cluster: Cluster<'_>, evacuation: Evacuation<'_>) -> Result<Vec<Move>, ApiError> {
+    assignment::evacuate(cluster, evacuation)
+}
+
+/// The moves that give each partition of a topic this many replicas.
+pub fn resize(cluster: Cluster<'_>, topic: &Topic, replication_factor: usize) -> Result<Vec<Move>, ApiError> {
+    assignment::resize(cluster, topic, replication_factor)
+}
+
+fn balanceable(cluster: Cluster<'_>) -> (Layout, Shares) {
+    let layout = Layout::new(cluster);
+    let shares = Shares::new(&layout, cluster.settings, |broker| broker.is_balanced);
+    (layout, shares)
+}
+
+fn improve(layout: &mut Layout, shares: &Shares) {
+    replicas::improve(layout, shares);
+    leaders::improve(layout, shares);
+    potential::retain_improvements(layout, shares);
 }
