@@ -23,6 +23,7 @@ use leat_protocol::Uuid;
 use leat_storage::{DataDir, Env, GroupId, Inventory, OpenFiles};
 use tokio::sync::{mpsc, watch};
 
+use leat_admin::cluster::monitor;
 use leat_admin::{Admin, exposure};
 use leat_disk::Pool;
 use leat_http::HttpServer;
@@ -150,6 +151,7 @@ impl Broker {
         let ineffective = config.ineffective().filter(|key| exposures.iter().all(|logged| logged.key != key.name));
         server.warn_ineffective_keys(ineffective.map(|key| (key, config.value(key).0.unwrap_or_default())));
         let services = Services::new(server.clone(), IN_FLIGHT_REQUEST_BYTES_MAX);
+        monitor::install(&server, pipelines::stopped_pipelines(&services.pipelines));
         let topic_observer: Arc<dyn TopicObserver> = services.coordinators.clone();
         let context = ShardContext {
             env: env.clone(),
@@ -226,6 +228,7 @@ impl Broker {
                 tokio::task::spawn_local(cluster::repair(server.clone(), repair_stop));
             }
             tokio::task::spawn_local(recovery::deleted_dirs::run(server.clone(), stop.clone()));
+            tokio::task::spawn_local(monitor::run(server.clone()));
             tokio::task::spawn_local(recovery::strays::run(server.clone(), stop.clone()));
             tokio::task::spawn_local(retention::run(server, stop));
         })));
@@ -301,6 +304,7 @@ impl Broker {
         let Some(data) = self.data_dir.take() else { return };
         let timeout = Duration::from_millis(self.server.config().leat_stop_timeout_ms);
         let started = std::time::Instant::now();
+        monitor::announce_shutdown(&self.server);
         self.transfer_leadership(timeout);
         self.server.stopping.send_replace(true);
         while Arc::strong_count(&self.connection_refcount) > 1 && started.elapsed() < timeout {

@@ -87,6 +87,8 @@ pub struct Server {
     pub audit: Audit,
     /// Client usage against quotas.
     pub quotas: QuotaManager,
+    /// The state behind this broker's reports, whose type belongs to the admin service above.
+    pub monitor: OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
     pub retention_holds: Mutex<Vec<Arc<dyn RetentionHold>>>,
     pub view_requests: ViewRequests,
     balancer_status: Mutex<Option<BalancerStatus>>,
@@ -159,6 +161,7 @@ impl Server {
             pool,
             shard_count,
             metrics: Arc::default(),
+            monitor: OnceLock::new(),
             retention_holds: Mutex::default(),
             balancer_status: Mutex::default(),
             shards: OnceLock::new(),

@@ -3,4 +3,7 @@
 
 mod change;
 mod describe;
+pub mod monitor;
 pub mod observe;
+mod report;
+mod usage;

@@ -44,7 +44,9 @@ pub use self::error::Error;
 pub use self::host::{Pipelines, start};
 pub use self::records::{handle_request as handle_records_request, read as records_from, sample as sample_from};
 pub use self::registry::latest_schema_sequence;
-pub use self::reports::{StageReport, handle_request as handle_stages_request, local as local_stages};
+pub use self::reports::{
+    StageReport, handle_request as handle_stages_request, local as local_stages, stopped_pipelines,
+};
 pub use self::sample::PartitionSample;
 pub use self::status::StageStatus;
 

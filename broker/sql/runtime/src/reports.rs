@@ -30,6 +30,19 @@ pub fn local(pipelines: &Pipelines, pipeline: &Statement) -> impl Iterator<Item 
     })
 }
 
+/// Returns a function that lists the numbers of the pipelines with a stage that has stopped on this
+/// node. It does not keep `pipelines` alive.
+pub fn stopped_pipelines(pipelines: &std::sync::Arc<Pipelines>) -> Box<dyn Fn() -> Vec<u64> + Send + Sync> {
+    let pipelines = std::sync::Arc::downgrade(pipelines);
+    Box::new(move || {
+        let Some(pipelines) = pipelines.upgrade() else { return Vec::new() };
+        let has_stopped = |number: &u64| {
+            pipelines.status_board.stages_of(*number).iter().any(|(_, status)| status.stop_reason.is_some())
+        };
+        pipelines.server.image().statements().map(|statement| statement.number).filter(has_stopped).collect()
+    })
+}
+
 /// The reports of the stages on this node: those of one pipeline, or of all pipelines if `pipeline`
 /// is `None`.
 fn all_local(pipelines: &Pipelines, pipeline: Option<u64>) -> Vec<StageReport> {

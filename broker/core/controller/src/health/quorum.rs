@@ -1,0 +1,31 @@
+//! How many replicas a partition, or the metadata, needs.
+
+use std::borrow::Cow;
+
+use leat_metadata::{Partition, Replica, Topic};
+
+use crate::Cluster;
+
+pub(super) fn majority(replica_count: usize) -> usize {
+    replica_count / 2 + 1
+}
+
+/// The number of in-sync replicas that a write with `acks=all` needs. A setting above the replica
+/// count means all replicas.
+pub(super) fn write_quorum(replica_count: usize, min_insync_replicas: usize) -> usize {
+    majority(replica_count).max(min_insync_replicas.min(replica_count))
+}
+
+pub(super) fn min_insync_replicas(cluster: Cluster<'_>, topic: &Topic) -> usize {
+    let configured = topic.configs.get("min.insync.replicas").and_then(|value| value.trim().parse().ok());
+    configured.unwrap_or(cluster.settings.min_insync_replicas)
+}
+
+/// The replicas of the metadata. It has none if it is a standalone broker's.
+pub(super) fn metadata_partition(cluster: Cluster<'_>) -> Cow<'_, Partition> {
+    if !cluster.image.metadata().replicas.is_empty() {
+        return Cow::Borrowed(cluster.image.metadata());
+    }
+    let voters = cluster.observed.initial_voters.iter();
+    Cow::Owned(Partition::new(voters.map(|voter| Replica { id: voter.replica_id, node_id: voter.node_id }).collect()))
+}
