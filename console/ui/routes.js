@@ -10,6 +10,7 @@
 /** @type {Route[]} */
 export const routes = [
   { path: "/", section: "Overview", load: () => import("./pages/overview/index.js") },
+  { path: "/cluster", section: "Cluster", load: () => import("./pages/cluster/index.js") },
   { path: "/topics", section: "Topics", load: () => import("./pages/topics/list.js") },
   { path: "/topics/:topic", section: "Topics", load: () => import("./pages/topics/detail.js") },
   { path: "/groups", section: "Groups", load: () => import("./pages/groups/list.js") },

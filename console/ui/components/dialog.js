@@ -12,6 +12,7 @@ import { alert } from "./layout.js";
  * @property {string} title
  * @property {Child} content
  * @property {string} [submitLabel] Without it, the dialog has only a Close button.
+ * @property {string} [cancelLabel]
  * @property {() => unknown} [onSubmit] The dialog closes when this finishes, unless it returns `false`. An error
  *   is shown in the dialog.
  * @property {boolean} [danger]
@@ -23,13 +24,13 @@ import { alert } from "./layout.js";
  * Opens a dialog. `closed` resolves to whether it was submitted, and `signal` is aborted when it closes.
  * @param {DialogOptions} options
  */
-export function dialog({ title, content, submitLabel, onSubmit, danger, size = "normal", actions }) {
+export function dialog({ title, content, submitLabel, cancelLabel, onSubmit, danger, size = "normal", actions }) {
   const id = uniqueId();
   const controller = new AbortController();
   const close = () => element.close();
   const failure = h("div", { class: "dialog-error" });
   const submit = button(submitLabel ?? "", { type: "submit", kind: danger ? "danger" : "primary" });
-  const cancel = button(submitLabel ? "Cancel" : "Close", { onClick: close });
+  const cancel = button(cancelLabel ?? (submitLabel ? "Cancel" : "Close"), { onClick: close });
   const form = h(
     "form",
     { onsubmit },

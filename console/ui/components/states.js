@@ -53,7 +53,7 @@ export function errorState(error, retry) {
  * @template T
  * @param {object} options
  * @param {AbortSignal} options.signal
- * @param {number} [options.interval] Milliseconds, by default 5,000. 0 loads only once.
+ * @param {number | (() => number)} [options.interval] Milliseconds, by default 5,000. 0 loads only once.
  * @param {(signal: AbortSignal) => Promise<T>} options.load
  * @param {(data: T) => Child} options.render
  */

@@ -22,6 +22,8 @@ import { emptyState, loadingState } from "./states.js";
  * @property {string} [width] A CSS length.
  * @property {string} [class] For its cells, such as "mono", "truncate" or "actions".
  * @property {string} [title] Explains the column.
+ * @property {boolean} [keepControls] Its controls use only the row's key, so they stay while they look the same, and
+ *   a dialog can return the focus to them.
  */
 /** @typedef {{search: string, sort: string, descending: boolean, offset: number, limit: number}} TableState */
 /**
@@ -132,6 +134,7 @@ function rowRenderer(options, body) {
       const cells = renderCells(options, row).map((cell, index) => {
         const old = entry.element.cells[index];
         if (!old?.isEqualNode(cell)) return cell;
+        if (options.columns[index].keepControls) return old;
         // A control's listener refers to the row that it was rendered for.
         const isStale = old.querySelector("button, input, select") && printJson(entry.row) !== printJson(row);
         return isStale ? cell : old;

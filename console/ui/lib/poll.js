@@ -4,7 +4,7 @@
  * @template T
  * @typedef {object} PollOptions
  * @property {AbortSignal} signal Stops the polling.
- * @property {number} [interval] Milliseconds between loads, by default 5,000. 0 loads only once.
+ * @property {number | (() => number)} [interval] Milliseconds between loads, by default 5,000. 0 loads only once.
  * @property {(signal: AbortSignal) => Promise<T>} load
  * @property {(data: T) => void} onData
  * @property {(error: unknown) => void} onError
@@ -45,7 +45,8 @@ export function poll({ signal, interval = 5000, load, onData, onError }) {
       (error) => () => onError(error),
     );
     if (own.aborted) return;
-    if (interval > 0) timer = setTimeout(tick, interval);
+    const delay = typeof interval === "function" ? interval() : interval;
+    if (delay > 0) timer = setTimeout(tick, delay);
     deliver();
   }
 

@@ -15,12 +15,14 @@ const ENTRIES = [
   ["Dashboards", "#/dashboards", "chart"],
   ["Pipelines", "#/pipelines", "pipeline"],
   ["Schemas", "#/schemas", "schema"],
+  ["Cluster", "#/cluster", "server"],
   ["Security", "#/security", "shield"],
 ];
 
 export function sidebar() {
-  const seesSecurity = can("describe") || can("describe_configs");
-  const entries = ENTRIES.filter(([label]) => label !== "Security" || seesSecurity);
+  /** @type {Record<string, boolean>} */
+  const permitted = { Cluster: can("describe"), Security: can("describe") || can("describe_configs") };
+  const entries = ENTRIES.filter(([label]) => permitted[label] ?? true);
   const logout =
     hasToken() && button("Log out", { icon: "logout", iconOnly: true, small: true, kind: "ghost", onClick: logOut });
   const links = entries.map(([label, href, name]) => h("a", { href }, icon(name), label));

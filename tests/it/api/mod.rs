@@ -2,6 +2,7 @@
 
 mod client;
 mod cluster;
+mod cluster_changes;
 mod docs;
 mod groups;
 mod pipelines;

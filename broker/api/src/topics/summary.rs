@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use leat_config::TopicConfig;
-use leat_metadata::Topic;
 use leat_metadata::acl::{Operation, Resource};
+use leat_metadata::{Partition, Topic};
 use leat_node::gateway;
 use leat_node::view::{ClusterView, Viewer};
 use schemars::JsonSchema;
@@ -57,6 +57,10 @@ pub(super) struct TopicPartition {
     in_sync: Vec<i32>,
     /// The replicas whose broker is down or whose disk has failed.
     offline: Vec<i32>,
+    /// Whether its replicas are changing. `replicas` then has the old and the new ones.
+    moving: bool,
+    /// Whether the balancer leaves its replicas where they are.
+    pinned: bool,
     /// The first retained offset. Like the fields below, it is null if no leader has reported it.
     start_offset: Option<i64>,
     /// The high watermark.
@@ -70,7 +74,8 @@ pub(super) struct TopicPartition {
 }
 
 impl TopicPartition {
-    fn new(view: &ClusterView<'_>, topic: &Topic, partition: i32, replicas: Vec<i32>) -> TopicPartition {
+    fn new(view: &ClusterView<'_>, topic: &Topic, partition: i32, placement: &Partition) -> TopicPartition {
+        let replicas = placement.nodes();
         let leadership = view.leadership(topic, partition);
         let leader = (leadership.leader_id >= 0).then_some(leadership.leader_id);
         let health = match leader {
@@ -86,6 +91,8 @@ impl TopicPartition {
             replicas,
             in_sync: leadership.isr,
             offline: leadership.offline,
+            moving: placement.reassignment.is_some(),
+            pinned: placement.is_pinned,
             start_offset: None,
             end_offset: None,
             size_bytes: None,
@@ -107,7 +114,7 @@ pub(super) async fn describe_partitions(call: &Call, topics: &[Arc<Topic>]) -> V
     let mut described: Vec<Vec<_>> = viewer.view(|view| {
         let describe = |topic: &Arc<Topic>| {
             let placements = (0..).zip(&topic.partitions);
-            placements.map(|(index, placement)| TopicPartition::new(view, topic, index, placement.nodes())).collect()
+            placements.map(|(index, placement)| TopicPartition::new(view, topic, index, placement)).collect()
         };
         topics.iter().map(describe).collect()
     });

@@ -1,9 +1,10 @@
 // The table of brokers.
 
-import { badge, meter } from "../../components/layout.js";
+import { badge } from "../../components/layout.js";
 import { table } from "../../components/table.js";
 import { h } from "../../lib/dom.js";
-import { formatAgo, formatBytes, MISSING } from "../../lib/format.js";
+import { formatAgo } from "../../lib/format.js";
+import { diskUsage } from "../cluster/labels.js";
 
 /**
  * @typedef {object} Broker
@@ -31,15 +32,6 @@ function addressCell({ addresses, rack }) {
   return [lines, rack !== null && h("div", { class: "muted small" }, `Rack ${rack}`)];
 }
 
-/** @param {Broker} broker */
-function diskCell({ disk }) {
-  if (!disk) return MISSING;
-  const used = 1 - disk.free_bytes / disk.total_bytes;
-  const text = `${formatBytes(disk.free_bytes)} free of ${formatBytes(disk.total_bytes)}`;
-  const bar = meter(used, "Disk space in use", used > 0.9 ? "warning" : undefined);
-  return h("div", { class: "broker-disk small" }, text, bar);
-}
-
 export function brokerTable() {
   /** @type {import("../../components/table.js").Column<Broker>[]} */
   const columns = [
@@ -48,7 +40,7 @@ export function brokerTable() {
     { id: "addresses", label: "Address", render: addressCell },
     { id: "leaders", label: "Leaders", numeric: true, title: "Including internal topics" },
     { id: "replicas", label: "Replicas", numeric: true, title: "Including internal topics" },
-    { id: "disk", label: "Disk", value: ({ disk }) => disk?.free_bytes, render: diskCell },
+    { id: "disk", label: "Disk", value: ({ disk }) => disk?.free_bytes, render: diskUsage },
     { id: "version", label: "Version" },
     { id: "started_at", label: "Started", class: "nowrap", render: ({ started_at }) => formatAgo(started_at) },
   ];

@@ -8,8 +8,8 @@ import { ApiError, api } from "../../lib/api.js";
 import { h, loadStyles, replace } from "../../lib/dom.js";
 import { formatCount, plural } from "../../lib/format.js";
 import { can, session } from "../../lib/session.js";
+import { healthBadge, problemList } from "../cluster/problems.js";
 import { brokerTable } from "./brokers.js";
-import { healthBadge, problemList } from "./health.js";
 import { laggingGroups } from "./lag.js";
 import { trafficCharts, trafficTiles } from "./traffic.js";
 
@@ -21,7 +21,7 @@ await loadStyles(new URL("overview.css", import.meta.url));
  * @property {number} feature_level
  * @property {Record<"topics" | "partitions" | "offline_partitions" | "under_replicated_partitions" | "pipelines", number>} counts
  * @property {import("./brokers.js").Broker[]} brokers
- * @property {import("./health.js").Problem[]} problems
+ * @property {import("../cluster/types.js").Problem[]} problems
  */
 /** @typedef {import("./traffic.js").History} History */
 
@@ -91,8 +91,9 @@ async function load(signal) {
 /** @param {import("../../lib/router.js").Page} page */
 export default function render({ root, signal }) {
   const [badges, level] = [h("div", { class: "row", role: "status" }), h("span")];
-  const [charts, brokers] = [trafficCharts(), brokerTable()];
-  const brokerCard = card({ title: "Brokers" }, brokers.element);
+  const [problems, charts, brokers] = [problemList(), trafficCharts(), brokerTable()];
+  const manage = linkButton("Manage", "#/cluster", { small: true });
+  const brokerCard = card({ title: "Brokers", actions: manage }, brokers.element);
   brokerCard.hidden = true;
   /** @type {HTMLElement | undefined} */
   let hint;
@@ -113,7 +114,7 @@ export default function render({ root, signal }) {
       brokers.update(cluster.brokers);
       hint ??= gettingStarted(cluster.brokers.find((it) => it.id === session.node_id)?.addresses[0] ?? "HOST:PORT");
       const isEmpty = cluster.counts.topics === 0;
-      return [problemList(cluster.problems), isEmpty && hint, tiles(cluster, history), charts.update(history)];
+      return [problems(cluster.problems), isEmpty && hint, tiles(cluster, history), charts.update(history)];
     },
   });
   const description = ["Cluster ", h("span", { class: "mono" }, session.cluster_id), level];

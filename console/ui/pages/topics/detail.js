@@ -100,7 +100,7 @@ function topicView(page, topic, refresh) {
     page,
     tabs: [
       { id: "records", label: "Records", render: records },
-      { id: "partitions", label: "Partitions", render: () => partitions.element },
+      { id: "partitions", label: "Partitions", render: partitions.render },
       { id: "settings", label: "Settings", render: (signal) => settingsTab(topic, signal, refresh) },
       { id: "consumers", label: "Consumers", render: (signal) => consumersTab(() => topic, signal) },
     ],

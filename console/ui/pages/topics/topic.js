@@ -17,7 +17,8 @@ import { formatCount, MISSING } from "../../lib/format.js";
  * @typedef {Status & {name: string, id: string, internal: boolean, partition_count: number,
  *   replication_factor: number, cleanup_policy: string | null}} TopicSummary
  * @typedef {Status & {partition: number, leader: number | null, leader_epoch: number | null, replicas: number[],
- *   in_sync: number[], offline: number[], start_offset: Numeric | null, end_offset: Numeric | null}} Partition
+ *   in_sync: number[], offline: number[], moving: boolean, pinned: boolean, start_offset: Numeric | null,
+ *   end_offset: Numeric | null}} Partition
  * @typedef {TopicSummary & {operations: string[], read_by: string[], written_by: string | null,
  *   partitions: Partition[]}} Topic
  */

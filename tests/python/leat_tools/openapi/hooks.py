@@ -7,13 +7,15 @@ import zlib
 from typing import Any
 
 import schemathesis
-from schemathesis.core.failures import AcceptedNegativeData
+from schemathesis.core.failures import AcceptedNegativeData, ServerError
 from schemathesis.core.parameters import ParameterLocation
 
 from .fixtures import NAMES
 
 PARTITIONS_MAX = 4
 ITEMS_MAX = 100
+BROKER = 0
+CHECK_FAILED = 50310
 NDJSON = "application/x-ndjson"
 
 
@@ -28,6 +30,8 @@ def use_existing_objects(case: Any) -> None:
     for parameter, (kept, spare) in NAMES.items():
         if parameter in case.path_parameters and (not is_random or case.path_parameters[parameter] == kept):
             case.path_parameters[parameter] = spare if case.method.upper() == "DELETE" else kept
+    if "broker" in case.path_parameters and not is_random:
+        case.path_parameters["broker"] = BROKER
 
 
 def end_streams(query: dict[str, Any]) -> None:
@@ -55,6 +59,15 @@ def use_existing_topic(body: dict[str, Any]) -> None:
         for item in value if isinstance(value, list) else []:
             if isinstance(item, dict) and "topic" in item:
                 item["topic"] = NAMES["topic"][0]
+
+
+def aim_cluster_change(path: str, body: dict[str, Any]) -> None:
+    """Plans name the existing broker and topic. Executed changes must leave the only broker in service."""
+    if isinstance(body.get("topic"), str):
+        body["topic"] = NAMES["topic"][0]
+    if "broker" in body:
+        leaves_service = path.endswith("/execute") and body.get("action") in ("start_maintenance", "decommission")
+        body["broker"] = BROKER + 1 if leaves_service else BROKER
 
 
 def drop_large_bounds(node: Any) -> None:
@@ -86,7 +99,10 @@ def serialize_lines(_context: Any, value: Any) -> bytes:
 @schemathesis.hook
 def filter_failure(_context: Any, failure: Any, case: Any, response: Any) -> bool:
     """A produce request rejects an invalid line in that line's result, and has status 200 nevertheless.
-    An object is invalid only in the schema above: it is sent as one line."""
+    An object is invalid only in the schema above: it is sent as one line.
+    A health check fails with 503 on request, for example if the machine's disk is nearly full."""
+    if isinstance(failure, ServerError) and f'"error_code":{CHECK_FAILED}' in response.text:
+        return False
     is_accepted = isinstance(failure, AcceptedNegativeData) and case.media_type == NDJSON
     return not (is_accepted and ('"error_code"' in response.text or isinstance(case.body, dict)))
 
@@ -101,3 +117,5 @@ def before_call(_context: Any, case: Any, _kwargs: Any) -> None:
         limit_partitions(case.body)
         use_existing_topic(case.body)
         avoid_own_quota(case.body)
+        if case.path.startswith("/v1/cluster/changes/"):
+            aim_cluster_change(case.path, case.body)
