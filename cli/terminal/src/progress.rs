@@ -6,8 +6,12 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
+use crate::escape::escape_controls;
+
 const PROGRESS_BAR_TEMPLATE: &str = "{bar:30} {binary_bytes}/{binary_total_bytes} {binary_bytes_per_sec} {msg} {eta}";
 const RECORDS_TEMPLATE: &str = "{bar:24} {percent}% {human_pos} of {human_len} records";
+const TASK_BAR_TEMPLATE: &str = "{bar:24} {percent}% {msg}";
+const TASK_SPINNER_TEMPLATE: &str = "{spinner} {msg}";
 const SPINNER_TEMPLATE: &str = "{spinner} {binary_bytes} {binary_bytes_per_sec} {msg}";
 
 /// Progress indicator of a long-running command.
@@ -74,6 +78,44 @@ impl RecordProgress {
 
     /// Removes the bar until the next report.
     pub fn clear(&mut self) {
+        if let Some(bar) = self.0.take() {
+            bar.finish_and_clear();
+        }
+    }
+}
+
+/// The progress of work that a cluster does. It appears with the first report, and is removed when
+/// dropped.
+#[derive(Debug, Default)]
+pub struct TaskProgress(Option<ProgressBar>);
+
+impl TaskProgress {
+    /// Whether standard error is a terminal that can show it.
+    pub fn is_visible() -> bool {
+        !ProgressDrawTarget::stderr().is_hidden()
+    }
+
+    /// Shows a bar for the work that is done of a total, or else a spinner. `note` is a second line.
+    pub fn show(&mut self, done_of_total: Option<(u64, u64)>, text: &str, note: Option<&str>) {
+        let bar = self.0.get_or_insert_with(ProgressBar::no_length);
+        let template = if done_of_total.is_some() { TASK_BAR_TEMPLATE } else { TASK_SPINNER_TEMPLATE };
+        if let Ok(style) = ProgressStyle::with_template(template) {
+            bar.set_style(style);
+        }
+        if let Some((done, total)) = done_of_total {
+            bar.update(|state| {
+                state.set_len(total);
+                state.set_pos(done);
+            });
+        }
+        let note = note.map(|note| format!("\n{}", escape_controls(note))).unwrap_or_default();
+        bar.set_message(format!("{}{note}", escape_controls(text)));
+        bar.tick();
+    }
+}
+
+impl Drop for TaskProgress {
+    fn drop(&mut self) {
         if let Some(bar) = self.0.take() {
             bar.finish_and_clear();
         }

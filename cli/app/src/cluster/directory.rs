@@ -8,7 +8,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use leat_broker::Config;
-use leat_client::Admin;
+use leat_client::{Admin, AdminConfig};
 use leat_storage::fs::permissions::{create_private_dir, file_mode};
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
@@ -153,11 +153,15 @@ impl Cluster {
 
     /// Builds an admin client.
     pub(crate) async fn admin(&self) -> Result<Admin> {
+        Ok(self.admin_config()?.build().await?)
+    }
+
+    pub(crate) fn admin_config(&self) -> Result<AdminConfig> {
         let mut builder = Admin::builder().client_id("leat");
         if let Some(secure) = self.load_secure_dir()? {
             builder = builder.properties_file(secure.client_properties_path())?;
         }
-        Ok(builder.bootstrap(self.bootstrap()).build().await?)
+        Ok(builder.bootstrap(self.bootstrap()))
     }
 
     /// Certificates and client config files, if the cluster is secured.

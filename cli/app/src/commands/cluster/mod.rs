@@ -1,100 +1,64 @@
-//! `leat cluster`: manages several brokers on this machine.
+//! `leat cluster`.
+//!
+//! ```text
+//! local    brokers on this machine: their processes and their directory
+//! remote   any cluster, through its client listeners: health, moves, maintenance, balancing
+//! ```
 
-mod down;
-mod remove;
-mod restart;
-mod signal;
-mod status;
-mod up;
+mod local;
+mod remote;
 
-use std::path::PathBuf;
-use std::thread::sleep;
-use std::time::{Duration, Instant};
+use leat_terminal::error::Result;
+use leat_terminal::instant::format_iso;
 
-use crate::cluster::{Cluster, DEFAULT_DIR, Node, Readiness, readiness};
-use leat_terminal::error::{Error, Result};
-
-/// How long to wait for a broker to become ready. That usually takes under a second, but recovery
-/// can take longer.
-const READY_TIMEOUT: Duration = Duration::from_secs(60);
-/// How long to wait for a broker to exit. Its own clean shutdown times out after 9 s.
-const STOP_TIMEOUT: Duration = Duration::from_secs(15);
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// Run a cluster of brokers on this machine
+/// Operate a cluster, or run one on this machine
 #[derive(Debug, clap::Subcommand)]
 #[command(after_help = "\
-The brokers are background processes that outlive this command. The directory
-holds their data, their logs (node-1.log) and cluster.json, which the other
-commands use to find them.
+The commands from `up` to `down` run brokers as background processes on this
+machine. Their directory holds their data, their logs (node-1.log) and
+cluster.json, which the other commands use to find them.
+
+The commands from `health` on also work on any other cluster, with
+--bootstrap-server. A change only shows its plan, unless you add --execute.
 
 Examples:
   leat cluster up --nodes 3
-  leat cluster status
   leat cluster kill 2
-  leat cluster up
-  leat cluster down")]
+  leat cluster health
+  leat cluster down
+  leat cluster describe --bootstrap-server host-a:9092
+  leat cluster decommission 4 --bootstrap-server host-a:9092 --execute")]
 pub(crate) enum Command {
-    Up(up::Args),
-    Status(status::Args),
-    Kill(signal::Kill),
-    Pause(signal::Pause),
-    Resume(signal::Resume),
-    Restart(restart::Args),
-    Remove(remove::Args),
-    Down(down::Args),
-}
-
-/// Selects the cluster.
-#[derive(Debug, clap::Args)]
-pub(super) struct Dir {
-    /// The cluster directory
-    #[arg(long, value_name = "DIR", default_value = DEFAULT_DIR)]
-    dir: PathBuf,
-}
-
-impl Dir {
-    fn cluster(&self) -> Result<Cluster> {
-        Cluster::open(&self.dir)
-    }
+    #[command(flatten)]
+    Local(local::Command),
+    #[command(flatten)]
+    Remote(Box<remote::Command>),
 }
 
 pub(crate) fn run(command: Command) -> Result<()> {
     match command {
-        Command::Up(args) => up::run(&args),
-        Command::Status(args) => status::run(&args),
-        Command::Kill(args) => args.run(),
-        Command::Pause(args) => args.run(),
-        Command::Resume(args) => args.run(),
-        Command::Restart(args) => restart::run(&args),
-        Command::Remove(args) => remove::run(&args),
-        Command::Down(args) => down::run(&args),
+        Command::Local(command) => local::run(command),
+        Command::Remote(command) => remote::run(*command),
     }
 }
 
-/// Waits until all of `nodes` are ready.
-fn wait_ready<'a>(cluster: &Cluster, nodes: impl IntoIterator<Item = &'a Node>) -> Result<()> {
-    let started = Instant::now();
-    for node in nodes {
-        loop {
-            // Check the process first: another program may own the port.
-            let Some(process) = node.process(&cluster.directory) else {
-                let tail = node.log_tail(&cluster.directory);
-                return Err(Error::Failed(format!("node {} has exited. Its log ends with:\n{tail}", node.id)));
-            };
-            if process.is_paused() {
-                return Err(Error::Failed(format!(
-                    "node {0} is paused; resume it with `leat cluster resume {0}`",
-                    node.id
-                )));
-            }
-            let Readiness::NotReady(reason) = readiness(node.ports.http) else { break };
-            if started.elapsed() > READY_TIMEOUT {
-                let seconds = READY_TIMEOUT.as_secs();
-                return Err(Error::Unavailable(format!("node {} is not ready after {seconds} s: {reason}", node.id)));
-            }
-            sleep(POLL_INTERVAL);
-        }
-    }
-    Ok(())
+fn format_size(bytes: u64) -> String {
+    let (shift, name) = match bytes >> 10 {
+        0..1024 => (10, "KiB"),
+        1024..1_048_576 => (20, "MiB"),
+        1_048_576..1_073_741_824 => (30, "GiB"),
+        _ => (40, "TiB"),
+    };
+    format!("{:.1} {name}", bytes as f64 / (1_u64 << shift) as f64)
+}
+
+/// Formats a past time with its age: `2026-03-01T10:22:07.518Z (3 min ago)`.
+fn format_since(since_ms: i64, now_ms: i64) -> String {
+    let age = match now_ms.saturating_sub(since_ms).max(0) / 1000 {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7200 => format!("{} min", seconds / 60),
+        seconds @ ..172_800 => format!("{} h", seconds / 3600),
+        seconds => format!("{} days", seconds / 86_400),
+    };
+    format!("{} ({age} ago)", format_iso(since_ms))
 }

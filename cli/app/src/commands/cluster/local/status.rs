@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use super::Dir;
 use crate::cluster::{BrokerStatus, Cluster, Node, Readiness, readiness, status};
+use crate::commands::cluster::format_size;
 use leat_terminal::error::Result;
 use leat_terminal::output::Out;
 use leat_terminal::report;
@@ -23,7 +24,7 @@ Examples:
 LEADS and FOLLOWS count partitions. LAG is the number of entries that the node
 is missing in the partition where it is furthest behind. --wide adds RSS
 (memory), DISK, METADATA (the metadata leader and its term) and LEVEL (the
-feature level of the cluster, which you raise after an upgrade).")]
+feature level of the cluster, which `leat cluster upgrade` raises).")]
 pub(crate) struct Args {
     #[command(flatten)]
     dir: Dir,
@@ -205,15 +206,6 @@ impl NodeStatus<'_> {
             "feature_level_newest": status.map(|status| status.max_supported_feature_level),
         })
     }
-}
-
-fn format_size(bytes: u64) -> String {
-    let (unit, name) = match bytes >> 10 {
-        0..1024 => (1 << 10, "KiB"),
-        1024..1_048_576 => (1 << 20, "MiB"),
-        _ => (1 << 30, "GiB"),
-    };
-    format!("{:.1} {name}", bytes as f64 / f64::from(unit))
 }
 
 /// Disk usage of a directory. Files deleted in the meantime count as zero.

@@ -1,20 +1,27 @@
 //! `leat cluster restart`: a rolling restart, so that a replicated cluster stays available.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use leat_client::Admin;
 
 use super::{Dir, POLL_INTERVAL, READY_TIMEOUT, STOP_TIMEOUT, wait_ready};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Node};
+use crate::commands::cluster::remote::{Deadline, restart_is_safe, watch};
 use crate::session;
 use leat_terminal::error::{Error, Result};
 use leat_terminal::output::Out;
+use leat_terminal::report;
+
+/// How long the first node waits until its restart is safe. It is then restarted anyway, since that
+/// may be the fix for what is wrong.
+const FIRST_NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Restart nodes one at a time
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Each node is restarted only after the previous one is ready and in sync in all
-its partitions.
+its partitions. If all nodes are running, it also waits as in
+`leat cluster wait-safe`.
 
 Examples:
   leat cluster restart 2
@@ -34,6 +41,12 @@ pub(super) fn run(args: &Args) -> Result<()> {
     let nodes = if args.nodes.is_empty() { all_ids() } else { args.nodes.clone() };
     let mut out = Out::stdout();
     for (index, id) in nodes.iter().enumerate() {
+        cluster.node(*id)?;
+        let timeout = if index == 0 { FIRST_NODE_TIMEOUT } else { READY_TIMEOUT };
+        match session::block_on(wait_safe(&cluster, *id, timeout)) {
+            Err(error) if index == 0 => report!("Warning: {error}"),
+            result => result?,
+        }
         restart(&mut cluster, *id)?;
         out.line(format_args!("node {id} restarted (pid {})", cluster.node(*id)?.pid.unwrap_or_default()))?;
         out.flush()?;
@@ -54,6 +67,25 @@ fn restart(cluster: &mut Cluster, id: u32) -> Result<()> {
     }
     cluster.start(id)?;
     wait_ready(cluster, [cluster.node(id)?])
+}
+
+/// Waits until a node can stop without an outage, if the cluster has the restart check. No waiting
+/// helps while a node is down or paused.
+async fn wait_safe(cluster: &Cluster, id: u32, timeout: Duration) -> Result<()> {
+    let is_running = |node: &Node| node.process(&cluster.directory).is_some_and(|process| !process.is_paused());
+    if cluster.state.nodes.len() == 1 || !cluster.state.nodes.iter().all(is_running) {
+        return Ok(());
+    }
+    let wait = async {
+        let (admin, broker) = (cluster.admin().await?, id.cast_signed());
+        match admin.check_restart(broker).await {
+            Ok(check) if check.is_safe => Ok(()),
+            Err(leat_client::Error::Unsupported(_)) => Ok(()),
+            _ => watch(Deadline::After(timeout), async || Ok(restart_is_safe(&admin, broker).await?.1)).await,
+        }
+    };
+    let no_response = |_| Error::Unavailable(format!("the restart check of node {id} got no response"));
+    tokio::time::timeout(2 * timeout, wait).await.map_err(no_response)?
 }
 
 /// Waits until a node is in sync in all its partitions.

@@ -4,13 +4,18 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
+use leat_client::cluster_api::Change;
 use leat_client::{Admin, TopicDescription, TopicPartition};
 
 use super::{Dir, POLL_INTERVAL, STOP_TIMEOUT};
 use crate::cluster::Cluster;
+use crate::commands::cluster::remote::Goal;
 use crate::session;
 use leat_terminal::error::{Error, Result};
 use leat_terminal::output::{Out, format_count};
+
+/// The feature level from which a cluster decommissions a broker by itself.
+const DECOMMISSION_LEVEL: u32 = 4;
 
 /// Reassignments per request.
 const REASSIGNMENT_BATCH: usize = 100;
@@ -43,37 +48,57 @@ pub(super) fn run(args: &Args) -> Result<()> {
     }
     let moved = session::block_on(decommission(&cluster, args.node.cast_signed(), &remaining_nodes))?;
     if let Some(process) = process {
-        process.terminate()?;
+        // A decommissioned broker exits by itself, so the signal may find no process.
+        let signalled = process.terminate();
         if !process.wait_for_exit(STOP_TIMEOUT) {
+            signalled?;
             let seconds = STOP_TIMEOUT.as_secs();
             return Err(Error::Failed(format!("node {} was removed, but did not exit within {seconds} s", args.node)));
         }
     }
     cluster.remove(args.node)?;
     let mut out = Out::stdout();
-    let (moved, seconds) = (format_count(moved as u64, "partition"), started.elapsed().as_secs_f64());
+    let (moved, seconds) = (format_count(moved, "partition"), started.elapsed().as_secs_f64());
     out.line(format_args!("node {} is out of the cluster: {moved} moved in {seconds:.2} s", args.node))?;
     out.flush()
 }
 
 /// Moves all replicas off a node and unregisters it. Returns the number of partitions moved.
-async fn decommission(cluster: &Cluster, node: i32, remaining_nodes: &[i32]) -> Result<usize> {
+async fn decommission(cluster: &Cluster, node: i32, remaining_nodes: &[i32]) -> Result<u64> {
     let admin = cluster.admin().await?;
+    let status = match admin.cluster_status(None).await {
+        Ok(status) if status.feature_level >= DECOMMISSION_LEVEL => status,
+        Ok(_) | Err(leat_client::Error::Unsupported(_)) => {
+            return reassign_and_unregister(&admin, node, remaining_nodes).await;
+        }
+        Err(error) => return Err(error.into()),
+    };
+    if status.controller.is_some() && status.brokers.iter().all(|broker| broker.id != node) {
+        // `leat cluster decommission`, or an interrupted run of this command, has removed it.
+        return Ok(0);
+    }
+    let plan = admin.execute_change(&Change::Decommission { broker: node, allow_fewer_replicas: true }).await?;
+    Goal::Unregistered(node).wait(admin, &cluster.admin_config()?).await?;
+    Ok(plan.move_count)
+}
+
+/// Does the same from the client, for a cluster at a lower feature level.
+async fn reassign_and_unregister(admin: &Admin, node: i32, remaining_nodes: &[i32]) -> Result<u64> {
     let brokers = admin.describe_cluster().await?.brokers;
     let racks = brokers.into_iter().filter_map(|broker| Some((broker.id, broker.rack?.to_string()))).collect();
-    let moves = plan_moves(&describe_all_topics(&admin).await?, node, remaining_nodes, &racks);
+    let moves = plan_moves(&describe_all_topics(admin).await?, node, remaining_nodes, &racks);
     for batch in moves.chunks(REASSIGNMENT_BATCH) {
         for moved in admin.reassign_partitions(batch).await? {
             moved?;
         }
-        while partitions_on(&describe_all_topics(&admin).await?, node)
+        while partitions_on(&describe_all_topics(admin).await?, node)
             .any(|(partition, _)| batch.iter().any(|(moved, _)| *moved == partition))
         {
             tokio::time::sleep(POLL_INTERVAL * 10).await;
         }
     }
     admin.unregister_broker(node).await?;
-    Ok(moves.len())
+    Ok(moves.len() as u64)
 }
 
 async fn describe_all_topics(admin: &Admin) -> Result<Vec<TopicDescription>> {
