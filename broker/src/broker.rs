@@ -5,6 +5,8 @@
 //!   shard 0..n: one thread, one runtime: connections and replicas   (+ a write thread each, and the disk pool)
 //! ```
 
+mod cgroup;
+mod sizing;
 #[cfg(test)]
 mod tests;
 mod users;
@@ -46,14 +48,16 @@ use leat_node::shard::{Command, METADATA_DIVERGED, Shard, ShardContext};
 use leat_node::strays::Strays;
 use leat_sql_runtime as pipelines;
 
+use self::sizing::Sizing;
+
 /// How long shutdown waits for other brokers to take over leadership.
 const LEADERSHIP_TRANSFER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// How often to check whether a corrupt metadata log has been replaced.
 const REPAIR_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Memory limit for in-flight requests across all connections; see [`leat_net::Budget`].
-const IN_FLIGHT_REQUEST_BYTES_MAX: usize = 48 << 20;
+/// What `/readyz` reports before and after cluster discovery.
+const OPENING_DATA_DIR: &str = "opening its data directory";
 
 /// A broker in this process. Stops when dropped.
 #[derive(Debug)]
@@ -78,14 +82,17 @@ impl Broker {
     /// # Errors
     /// Fails if the data directory is in use, belongs to another cluster, has a newer format, or is
     /// read-only or corrupt, or if the address is in use.
-    pub fn start(config: Config) -> Result<Broker, Error> {
-        match Broker::try_start(config.clone()) {
-            Err(Error::Failed(reason)) if reason == METADATA_DIVERGED => Broker::try_start(config),
+    pub fn start(mut config: Config) -> Result<Broker, Error> {
+        config.derive_node_id()?;
+        let sizing = Sizing::apply(&mut config);
+        match Broker::try_start(config.clone(), sizing) {
+            Err(Error::Failed(reason)) if reason == METADATA_DIVERGED => Broker::try_start(config, sizing),
             started => started,
         }
     }
 
-    fn try_start(config: Config) -> Result<Broker, Error> {
+    fn try_start(config: Config, sizing: Sizing) -> Result<Broker, Error> {
+        let Sizing { shard_count, in_flight_request_bytes } = sizing;
         let started_at = std::time::Instant::now();
         let files_max = leat_storage::raise_file_limit().unwrap_or(1024);
         let env = Env::new(config.leat_open_segments.min(OpenFiles::for_file_limit(files_max).max()));
@@ -101,8 +108,15 @@ impl Broker {
         }
         let peer_listener = PeerListener::bind(&config)?;
         DataDir::check(&env, &directory)?;
+        let wait_reason = watch::Sender::new(OPENING_DATA_DIR.to_owned());
+        let http = match HttpServer::start(&config, &client_listeners, wait_reason.subscribe()) {
+            Err(error) if !config.leat_cluster.is_empty() => return Err(error),
+            // A standalone broker does not wait, and first reports that its directory is in use.
+            http => http,
+        };
         let Membership { cluster_id, bootstrap, is_replacement } =
-            peer_listener.find_cluster(&env, &directory, &config)?;
+            peer_listener.find_cluster(&env, &directory, &config, &wait_reason)?;
+        wait_reason.send_replace(OPENING_DATA_DIR.to_owned());
         let data_dir = match is_replacement {
             true => DataDir::open_as_replacement(&env, &directory, &cluster_id, config.node_id)?,
             false => DataDir::open(&env, &directory, Some(&cluster_id), config.node_id)?,
@@ -124,7 +138,6 @@ impl Broker {
         let has_other_seed = local.seeds.iter().any(|seed| *seed != local.address);
         let brokers_min = local.seeds.len().max(usize::from(has_other_seed) + 1).max(known_peer_count + 1);
         let pool = Pool::start()?;
-        let shard_count = shard_count(&config);
         let metadata_epoch = hard_states.lock().get(GroupId::METADATA).map_or(0, |hard_state| hard_state.term);
         let server = Server::new(ServerParts {
             listeners: client_listeners,
@@ -150,7 +163,7 @@ impl Broker {
         }
         let ineffective = config.ineffective().filter(|key| exposures.iter().all(|logged| logged.key != key.name));
         server.warn_ineffective_keys(ineffective.map(|key| (key, config.value(key).0.unwrap_or_default())));
-        let services = Services::new(server.clone(), IN_FLIGHT_REQUEST_BYTES_MAX);
+        let services = Services::new(server.clone(), in_flight_request_bytes);
         monitor::install(&server, pipelines::stopped_pipelines(&services.pipelines));
         let topic_observer: Arc<dyn TopicObserver> = services.coordinators.clone();
         let context = ShardContext {
@@ -171,7 +184,7 @@ impl Broker {
             peers: server.peers.clone(),
             metrics: server.metrics.clone(),
         };
-        let http = Some(HttpServer::start(&services, &config)?);
+        let http = Some(http?);
         let mut broker = Broker {
             server,
             services,
@@ -184,6 +197,10 @@ impl Broker {
             data_dir: Some(data_dir),
         };
         let connection_senders = broker.start_shards(&context, shard_count)?;
+        // Not earlier, because `/healthz` would report shards that do not run yet.
+        if let Some(http) = &mut broker.http {
+            http.attach(&broker.services)?;
+        }
         let peer_address = peer_listener.address.clone();
         let server = broker.server.clone();
         broker.server.shards()[0].send(Command::Run(Box::new(move || {
@@ -523,12 +540,4 @@ pub(crate) fn block_on<T: Send>(future: impl Future<Output = T> + Send) -> std::
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let result = thread::scope(|scope| scope.spawn(move || runtime.block_on(future)).join());
     result.map_err(|_| std::io::Error::other("a thread panicked"))
-}
-
-/// The configured number of shards, or one per core.
-fn shard_count(config: &Config) -> usize {
-    match config.leat_shards {
-        0 => thread::available_parallelism().map_or(1, std::num::NonZero::get),
-        count => count as usize,
-    }
 }

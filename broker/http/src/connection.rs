@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -31,6 +31,7 @@ use crate::body::ResponseBody;
 use crate::https::Https;
 use crate::limits::{HEADER_BYTES_MAX, LINGER_BYTES_MAX, LINGER_TIMEOUT};
 use crate::routes;
+use crate::startup::Startup;
 
 /// The first byte that a TLS client sends.
 const TLS_HANDSHAKE_RECORD_TYPE: u8 = 22;
@@ -38,8 +39,16 @@ const TLS_HANDSHAKE_RECORD_TYPE: u8 = 22;
 /// What all connections share.
 #[derive(Debug)]
 pub(crate) struct Port {
-    pub(crate) server: Arc<Server>,
     pub(crate) https: Option<Https>,
+    /// Responds until `backend` is set.
+    pub(crate) startup: Startup,
+    pub(crate) backend: Arc<OnceLock<Backend>>,
+}
+
+/// A broker that knows its cluster, and the routes to it.
+#[derive(Debug)]
+pub(crate) struct Backend {
+    pub(crate) server: Arc<Server>,
     pub(crate) router: Router,
 }
 
@@ -91,7 +100,9 @@ async fn detect_tls_and_serve(
             serve(&mut stream, Peer { host, is_encrypted: true, certificate, trusting_listeners }, activity, port).await
         }
         Err((error, mut stream)) => {
-            audit_rejected_certificate(&port.server.audit, host, &error);
+            if let Some(backend) = port.backend.get() {
+                audit_rejected_certificate(&backend.server.audit, host, &error);
+            }
             linger(&mut stream).await;
             Err(error)
         }
@@ -125,8 +136,16 @@ async fn handle(
     connection.activity.begin_request();
     let mut request = request.map(Body::new);
     request.extensions_mut().insert(connection.clone());
-    let response = routes::dispatch(&port.router, request).await;
-    let idle_timeout = u64::try_from(port.server.config().connections_max_idle_ms).ok().filter(|ms| *ms > 0);
+    let (response, idle_ms) = match port.backend.get() {
+        Some(Backend { server, router }) => {
+            (routes::dispatch(router, request).await, server.config().connections_max_idle_ms)
+        }
+        None => (
+            port.startup.respond(&request.into_parts().0, &connection.peer),
+            port.startup.config.connections_max_idle_ms,
+        ),
+    };
+    let idle_timeout = u64::try_from(idle_ms).ok().filter(|ms| *ms > 0);
     let idle_timeout = idle_timeout.map(Duration::from_millis);
     Ok(response.map(|body| ResponseBody::new(body, connection.activity.clone(), idle_timeout)))
 }

@@ -144,7 +144,7 @@ impl axum::handler::Handler<(), Arc<Context>> for Endpoint {
 impl Endpoint {
     /// The content type of errors, if they are JSON. The routes that were released with errors in
     /// plain text keep them, unless the client accepts only JSON.
-    fn json_content_type(&self, parts: &Parts) -> Option<&'static str> {
+    pub(crate) fn json_content_type(&self, parts: &Parts) -> Option<&'static str> {
         match self {
             Endpoint::Registry(_) => Some(registry::CONTENT_TYPE),
             Endpoint::Api(_) | Endpoint::Console | Endpoint::NotFound | Endpoint::MethodNotAllowed(_) => {

@@ -31,26 +31,29 @@ mod routes;
 mod scrape;
 mod session_token;
 mod sql;
+mod startup;
 mod worker;
 
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use leat_config::Config;
 use leat_net::BoundListener;
 use leat_node::error::Error;
-use tokio::sync::oneshot;
+use leat_node::listeners::ClientListener;
+use tokio::sync::{oneshot, watch};
 use tokio::task::{LocalSet, spawn_local};
 use tokio::time::sleep;
 
-use self::connection::Port;
+use self::connection::{Backend, Port};
 use self::endpoint::Context;
 use self::https::Https;
 use self::listener::Connections;
 use self::services::Services;
+use self::startup::Startup;
 pub use leat_api::services;
 
 /// How often to check whether the certificate has changed.
@@ -60,13 +63,20 @@ const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub struct HttpServer {
     pub addresses: Vec<SocketAddr>,
+    /// Owned by the server's thread.
+    backend: Weak<OnceLock<Backend>>,
     stop: Option<oneshot::Sender<()>>,
     threads: Vec<JoinHandle<()>>,
 }
 
 impl HttpServer {
-    /// Binds the configured addresses and serves them. Without an address there is no thread.
-    pub fn start(services: &Services, config: &Config) -> Result<HttpServer, Error> {
+    /// Binds the configured addresses, and serves only the health checks until [`Self::attach`].
+    /// Without an address there is no thread.
+    pub fn start(
+        config: &Config,
+        listeners: &[ClientListener],
+        wait_reason: watch::Receiver<String>,
+    ) -> Result<HttpServer, Error> {
         let mut bound = Vec::new();
         for address in &config.leat_http_listen {
             let bound_listener = BoundListener::bind(&address.ip().to_string(), address.port(), limits::BACKLOG);
@@ -74,17 +84,16 @@ impl HttpServer {
         }
         let addresses = bound.iter().map(|bound_listener| bound_listener.address).collect();
         if bound.is_empty() {
-            return Ok(HttpServer { addresses, stop: None, threads: Vec::new() });
+            return Ok(HttpServer { addresses, backend: Weak::new(), stop: None, threads: Vec::new() });
         }
-        let https = Https::load(config, &services.server.listeners)?;
-        let (connections_max, mut threads) = (limits::connections_max(), Vec::new());
-        let context = Context::start(services.clone(), connections_max, &mut threads)?;
-        let port = Port { server: services.server.clone(), https, router: routes::router(Arc::new(context)) };
+        let (https, startup) = (Https::load(config, listeners)?, Startup { config: config.clone(), wait_reason });
+        let port = Port { https, startup, backend: Arc::default() };
+        let backend = Arc::downgrade(&port.backend);
         let (stop, stopped) = oneshot::channel();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        threads.push(thread::Builder::new().name("leat-http".into()).spawn(move || {
+        let thread = thread::Builder::new().name("leat-http".into()).spawn(move || {
             LocalSet::new().block_on(&runtime, async move {
-                let (port, connections) = (Rc::new(port), Rc::new(Connections::new(connections_max)));
+                let (port, connections) = (Rc::new(port), Rc::new(Connections::new(limits::connections_max())));
                 for bound_listener in bound {
                     spawn_local(listener::accept(bound_listener, port.clone(), connections.clone()));
                 }
@@ -92,8 +101,16 @@ impl HttpServer {
                 // Dropping the sender also stops the server.
                 let _ = stopped.await;
             });
-        })?);
-        Ok(HttpServer { addresses, stop: Some(stop), threads })
+        })?;
+        Ok(HttpServer { addresses, backend, stop: Some(stop), threads: vec![thread] })
+    }
+
+    /// Serves all routes from the next request on, also on connections that are already open.
+    pub fn attach(&mut self, services: &Services) -> Result<(), Error> {
+        let Some(backend) = self.backend.upgrade() else { return Ok(()) };
+        let context = Context::start(services.clone(), limits::connections_max(), &mut self.threads)?;
+        backend.get_or_init(|| Backend { server: services.server.clone(), router: routes::router(Arc::new(context)) });
+        Ok(())
     }
 }
 

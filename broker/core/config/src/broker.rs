@@ -49,11 +49,13 @@ macro_rules! broker_keys {
             /// Converts every value to its type. The error names the key whose value is invalid.
             pub fn from_settings(settings: Settings) -> Result<Self, Error> {
                 let mut rows = KEYS.iter();
-                let config = Self {
+                let mut config = Self {
                     $($field: field::<$type>($name, rows.next(), &settings)?,)*
                     topic_defaults: TopicConfig::of(&settings),
                     settings,
                 };
+                // Kubernetes passes a missing label as an empty variable.
+                config.broker_rack.take_if(|rack| rack.trim().is_empty());
                 config.check()?;
                 Ok(config)
             }
@@ -85,7 +87,7 @@ broker_keys! {
         "The data directory, exactly one. The broker creates it if it does not exist.",
         "In the working directory, which needs no privilege. Kafka's /tmp is emptied at boot.";
     broker_rack: Option<String> = "broker.rack", Kind::Text, None, None, Start,
-        "The rack or zone of this broker, as clients see it. The replicas of a partition are spread over as many racks as possible.",
+        "The rack or zone of this broker, as clients see it. The replicas of a partition are spread over as many racks as possible. Empty means no rack.",
         "Not set: all brokers count as one rack.";
     replica_selector_class: Option<String> = "replica.selector.class", Kind::Choice(SELECTORS), None, None, Start,
         "With RackAwareReplicaSelector, a consumer that sets client.rack reads from an in-sync replica in its rack.",
@@ -428,7 +430,7 @@ broker_keys! {
         "As Kafka: small, so that compaction is quick and there is little to load.";
 
     leat_node_id_from_hostname: bool = "leat.node.id.from.hostname", Kind::Bool, None, Some("false"), Start,
-        "Takes `node.id` from the number at the end of the host name: 2 for `leat-2`.",
+        "Takes `node.id` from the number at the end of the host name's first label: 2 for `leat-2.example.com`. Startup fails if there is no number, or if `node.id` is set to another one.",
         "The pods of a StatefulSet share one configuration, and differ only in that number.";
     leat_peer_listen: Option<Address> = "leat.peer.listen", Kind::Text, None, None, Start,
         "The address on which the broker accepts other brokers: HOST:PORT. Port 0 picks a free port. Without \
@@ -513,10 +515,10 @@ broker_keys! {
          applies to each pipeline or query separately, and not to operator graphs, which only the disk limits.",
         "1 GiB holds some millions of groups. Only operator graphs write snapshots without holding them in memory.";
     leat_memory_bytes: u64 = "leat.memory.bytes", long(0), Bytes, Some("0"), Start,
-        "The memory that the broker can use, from which it derives the defaults of its memory budgets; 0 is the limit of its cgroup.",
+        "The memory that the broker can use, or 0 for the limit of its cgroup. Below 2 GiB, it lowers the defaults of `leat.pipeline.memory.bytes`, `leat.groups.bytes.max` and `log.cleaner.dedupe.buffer.size`, and its internal buffers, in proportion.",
         "In a container, exceeding the cgroup's limit kills the process.";
     leat_shards: u32 = "leat.shards", Kind::Int(0, 1024), None, Some("0"), Start,
-        "Threads that own connections and partitions; 0 is one per core.",
+        "Threads that own connections and partitions; 0 is one per core, or per whole CPU of the cgroup's quota.",
         "One thread per core never waits for another.";
     leat_connection_requests_max: u32 = "leat.connection.requests.max", Kind::Int(1, 100_000), None, Some("1000"), Start,
         "The maximum number of in-flight requests per connection. The next request is read when a response \

@@ -20,6 +20,7 @@ impl Config {
             return Err(self.invalid_value("authorizer.class.name", &problem));
         }
         self.check_endpoints()?;
+        self.check_memory()?;
         let is_user =
             |user: &str| user.split_once(':').is_some_and(|(name, password)| !name.is_empty() && !password.is_empty());
         if self.leat_bootstrap_user.as_deref().is_some_and(|user| !is_user(user)) {

@@ -8,6 +8,7 @@
 //! group      a group's keys
 //! topic      a topic's keys and TopicConfig      policy, listener, address, field   value types
 //! settings   values by source, with precedence   load, check, endpoints   from sources to Config
+//! hostname   node.id from the host name          memory   default budgets by the available memory
 //! render     `leat config`, docs/configuration.md
 //! ```
 
@@ -18,10 +19,12 @@ mod endpoints;
 mod error;
 mod field;
 pub mod group;
+mod hostname;
 mod ignored_keys;
 pub mod key;
 mod listener;
 mod load;
+mod memory;
 mod policy;
 mod render;
 pub mod security;

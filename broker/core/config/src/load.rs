@@ -37,7 +37,10 @@ impl Config {
         for (name, value) in sets {
             put(&mut settings, Source::Set, Source::Set.origin(), name.trim(), value)?;
         }
-        Self::from_settings(settings)
+        let mut config = Self::from_settings(settings)?;
+        config.derive_node_id()?;
+        config.fit_to_memory(None);
+        Ok(config)
     }
 
     /// Returns this configuration with the cluster-wide and per-broker dynamic values applied.

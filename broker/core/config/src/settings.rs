@@ -146,7 +146,8 @@ impl Settings {
                 synonyms.push(Synonym { name: key.name, value: value.clone(), source: *source });
             }
         }
-        if let Some(default) = key.default {
+        // A default that was lowered to fit the memory replaces the built-in one.
+        if let Some(default) = key.default.filter(|_| synonyms.last().is_none_or(|it| it.source != Source::Default)) {
             synonyms.push(Synonym { name: key.name, value: default.to_owned(), source: Source::Default });
         }
         synonyms

@@ -21,6 +21,7 @@ use leat_protocol::ErrorCode;
 use leat_storage::{BootstrapInfo, DataDir, Env, InitialVoter};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use uuid::Uuid;
 
 use super::encryption::Encryption;
@@ -69,6 +70,8 @@ pub struct DiscoveryConfig<'a> {
     pub address: String,
     /// The addresses of all brokers, possibly including this one; empty for a standalone broker.
     pub seeds: &'a [String],
+    /// Receives what the node is waiting for.
+    pub wait_reason: watch::Sender<String>,
 }
 
 /// Determines the cluster that a data directory belongs to, from the directory itself or from the
@@ -154,9 +157,9 @@ async fn discover(
         cluster_level: Arc::default(),
         incarnation_tracker: Arc::default(),
         liveness: Arc::default(),
+        resolver: Arc::default(),
     };
     let local = Arc::new(local);
-    let last_logged = Mutex::new(None);
     let (started, existing_cluster) = (tokio::time::Instant::now(), Arc::new(Mutex::new(None)));
     let responding = async {
         loop {
@@ -172,7 +175,8 @@ async fn discover(
         }
     };
     let querying = async {
-        let mut logged_at = tokio::time::Instant::now();
+        let (mut logged_at, mut logged_missing) = (tokio::time::Instant::now(), None);
+        config.wait_reason.send_replace(format!("waiting for the brokers {}", config.seeds.join(", ")));
         loop {
             let round = query_seeds(config, &local).await;
             let is_too_early = |it: &Membership| it.is_new_cluster() && started.elapsed() < BOOTSTRAP_DELAY;
@@ -197,9 +201,14 @@ async fn discover(
                 let local = LocalNode { cluster_id: membership.cluster_id.clone(), ..LocalNode::clone(&local) };
                 return join_cluster(config, &local, membership).await;
             }
-            if logged_at.elapsed() >= LOG_INTERVAL {
-                logged_at = tokio::time::Instant::now();
-                log_unreachable(config, &round, &last_logged);
+            let missing = unreachable_seeds(config, &round);
+            config.wait_reason.send_replace(match missing.as_str() {
+                "" => "waiting for the broker with the lowest id to bootstrap the cluster".to_owned(),
+                missing => format!("waiting for the other brokers of the cluster: {missing}"),
+            });
+            if logged_at.elapsed() >= LOG_INTERVAL && logged_missing.as_ref() != Some(&missing) {
+                tracing::info!(%missing, "waiting for the other brokers of the cluster");
+                (logged_at, logged_missing) = (tokio::time::Instant::now(), Some(missing));
             }
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
@@ -265,6 +274,7 @@ async fn join_cluster(
 ) -> Result<Membership, Error> {
     let directory_id = membership.bootstrap.directory_id.as_bytes().to_vec();
     let request = Join { node_id: config.node_id, directory_id, address: config.address.clone() };
+    config.wait_reason.send_replace("waiting for a majority of the cluster to add this broker".to_owned());
     for seed in config.seeds.iter().cycle() {
         match request_join(seed, local, &request).await {
             Ok(reply) if reply.error_code == i32::from(ErrorCode::NONE.0) => {
@@ -336,21 +346,15 @@ pub fn unregistered_message(node: i32, cluster_id: &str) -> String {
     )
 }
 
-fn log_unreachable(
-    config: &DiscoveryConfig<'_>,
-    round: &[io::Result<HelloResponse>],
-    last_logged: &Mutex<Option<String>>,
-) {
+/// The seeds that did not respond, each with its error.
+fn unreachable_seeds(config: &DiscoveryConfig<'_>, round: &[io::Result<HelloResponse>]) -> String {
     let missing: Vec<String> = config
         .seeds
         .iter()
         .zip(round)
         .filter_map(|(seed, response)| Some(format!("{seed}: {}", response.as_ref().err()?)))
         .collect();
-    let missing = missing.join("; ");
-    if last_logged.lock().replace(missing.clone()).as_ref() != Some(&missing) {
-        tracing::info!(%missing, "waiting for the other brokers of the cluster");
-    }
+    missing.join("; ")
 }
 
 /// Generates a cluster id in Kafka's format: 22 characters of URL-safe Base64.
@@ -377,6 +381,7 @@ mod tests {
             encryption: Encryption::default(),
             address: "x".into(),
             seeds,
+            wait_reason: watch::Sender::default(),
         }
     }
 

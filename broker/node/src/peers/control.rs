@@ -64,7 +64,7 @@ pub(super) async fn run(peers: Arc<Peers>, node: i32) {
         if !is_expected_node {
             peers.addresses.lock().mark_unreachable(node, &address);
             // A host that is down must not delay the next attempt.
-            let _ = timeout(RECONNECT_BACKOFF_MAX, rediscover(&peers, &address)).await;
+            let _ = timeout(RECONNECT_BACKOFF_MAX, rediscover(&peers, node, &address)).await;
         }
         sleep(backoff).await;
         backoff = (backoff * 2).min(RECONNECT_BACKOFF_MAX);
@@ -74,14 +74,19 @@ pub(super) async fn run(peers: Arc<Peers>, node: i32) {
 /// Queries the seed addresses that no live broker uses, because any other broker may have changed
 /// its address since it registered. Also queries the unreachable address: a broker there that has
 /// lost its data thereby learns that it must not bootstrap a cluster.
-async fn rediscover(peers: &Peers, unreachable_address: &String) {
+async fn rediscover(peers: &Peers, unreachable_node: i32, unreachable_address: &String) {
     let live_addresses: Vec<String> = peers.alive().keys().filter_map(|&node| peers.address(node)).collect();
     let seeds = peers.local.seeds.iter().filter(|seed| **seed != peers.local.address && !live_addresses.contains(seed));
     let queries = seeds.filter(|seed| *seed != unreachable_address).chain([unreachable_address]).map(async |seed| {
         if let Ok((_, handshake_response)) = handshake::connect(seed, &peers.local, Purpose::Query, 0).await
             && handshake_response.cluster_id == peers.local.cluster_id
         {
-            peers.set_discovered_address(handshake_response.node_id, seed);
+            // A live broker has reported its own address. It also responds under another broker's
+            // name while that name resolves to an IP address that has been reassigned.
+            let found = handshake_response.node_id;
+            if found == unreachable_node || !peers.alive().contains_key(&found) {
+                peers.set_discovered_address(found, seed);
+            }
             if handshake_response.registered_directory_id == REMOVED_DIRECTORY_ID.as_bytes() {
                 peers.unregistered.notify_waiters();
             }

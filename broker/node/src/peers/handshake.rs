@@ -24,6 +24,7 @@ use super::duplicate;
 use super::encryption::Encryption;
 use super::frame::{FrameBuffer, FrameReader, HANDSHAKE_BYTES_MAX};
 use super::incarnation_tracker::IncarnationTracker;
+use super::resolver::Resolver;
 use super::socket::{Reader, Socket, Writer};
 use super::wire::{self, Hello, HelloResponse, InitialVoter, Proof, Purpose};
 
@@ -70,6 +71,7 @@ pub struct LocalNode {
     pub cluster_level: Arc<AtomicU32>,
     pub incarnation_tracker: Arc<IncarnationTracker>,
     pub(crate) liveness: Arc<Mutex<Liveness>>,
+    pub(crate) resolver: Arc<Resolver>,
 }
 
 impl LocalNode {
@@ -119,7 +121,7 @@ pub(super) async fn connect(
 ) -> io::Result<(PeerConnection, HelloResponse)> {
     let connecting = async {
         let dial = || async move {
-            let stream = TcpStream::connect(address).await?;
+            let stream = local.resolver.connect(address).await?;
             configure_socket(&stream)?;
             Ok(stream)
         };
@@ -370,6 +372,7 @@ mod tests {
             cluster_level: Arc::default(),
             incarnation_tracker: Arc::default(),
             liveness: Arc::default(),
+            resolver: Arc::default(),
         }
     }
 

@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use super::Peers;
 use super::convert;
 use super::frame::{FrameBuffer, PEER_FRAME_BYTES_MAX};
-use super::handshake::{self, PeerConnection};
+use super::handshake::PeerConnection;
 use super::wire::{Body, Frame, Purpose, SnapshotNeeded};
 
 /// Maximum bytes queued per connection. Further messages are dropped.
@@ -121,14 +121,7 @@ impl Queue {
 async fn run(peers: Arc<Peers>, node: i32, shard: usize, mut queue: Queue) {
     let mut backoff = Duration::from_millis(10);
     loop {
-        let Some(address) = peers.address(node) else {
-            queue.drop_all();
-            sleep(RECONNECT_BACKOFF_MAX).await;
-            continue;
-        };
-        if let Ok((mut connection, _)) = handshake::connect(&address, &peers.local, Purpose::Replication, shard).await
-            && connection.node_id == node
-        {
+        if let Ok(mut connection) = peers.connect(node, Purpose::Replication, shard).await {
             backoff = Duration::from_millis(10);
             match write_all(&mut connection, &mut queue, peers.watch_incarnation(node)).await {
                 Ok(()) => return,
@@ -181,8 +174,8 @@ mod tests {
     use tokio::net::TcpListener;
     use tokio::task::LocalSet;
 
-    use super::super::LocalNode;
     use super::super::wire::Raft;
+    use super::super::{LocalNode, handshake};
     use super::*;
     use leat_metadata::SUPPORTED_LEVELS;
 
@@ -203,6 +196,7 @@ mod tests {
             cluster_level: Arc::default(),
             incarnation_tracker: Arc::default(),
             liveness: Arc::default(),
+            resolver: Arc::default(),
         }
     }
 

@@ -42,7 +42,14 @@ impl PeerListener {
         Ok(PeerListener { socket: Some(bound.socket), address: Some(advertised.to_string()), incarnation, encryption })
     }
 
-    pub fn find_cluster(&self, env: &Env, directory: &Path, config: &Config) -> Result<Membership, Error> {
+    /// Blocks until the cluster is known, and meanwhile sends what it waits for to `wait_reason`.
+    pub fn find_cluster(
+        &self,
+        env: &Env,
+        directory: &Path,
+        config: &Config,
+        wait_reason: &watch::Sender<String>,
+    ) -> Result<Membership, Error> {
         let seeds: Vec<String> = config.leat_cluster.iter().map(ToString::to_string).collect();
         let discovery = DiscoveryConfig {
             node_id: config.node_id,
@@ -51,6 +58,7 @@ impl PeerListener {
             encryption: self.encryption.clone(),
             address: self.address.clone().unwrap_or_default(),
             seeds: &seeds,
+            wait_reason: wait_reason.clone(),
         };
         peers::find_cluster(env, directory, &discovery, self.socket.as_ref())
     }
@@ -81,6 +89,7 @@ impl PeerListener {
             cluster_level: Arc::default(),
             incarnation_tracker: Arc::new(incarnation_tracker),
             liveness: Arc::default(),
+            resolver: Arc::default(),
         }
     }
 

@@ -24,6 +24,7 @@ mod incarnation_tracker;
 mod leader_cache;
 mod links;
 pub mod listener;
+mod resolver;
 mod server;
 mod snapshot_transfer;
 mod socket;
@@ -31,6 +32,7 @@ mod tunnel;
 mod watermarks;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -61,7 +63,8 @@ pub use self::wire::{
     ReportedNode, ReportedStage, ShareState, Stages, StagesRequest, VerifyTransaction,
 };
 
-use self::wire::{Ping, Reply};
+use self::handshake::PeerConnection;
+use self::wire::{Ping, Purpose, Reply};
 use crate::clock;
 
 /// The live nodes, each with its incarnation: a random id of its current process. A restarted
@@ -188,6 +191,20 @@ impl Peers {
 
     fn address(&self, node: i32) -> Option<String> {
         self.addresses.lock().get(node).map(str::to_owned)
+    }
+
+    /// Connects to a node. Fails if another node is at its address, for example because a name
+    /// still resolves to an IP address that has been reassigned.
+    async fn connect(&self, node: i32, purpose: Purpose, shard: usize) -> io::Result<PeerConnection> {
+        let unknown = || io::Error::new(io::ErrorKind::NotFound, "its peer address is unknown");
+        let address = self.address(node).ok_or_else(unknown)?;
+        let (connection, _) = handshake::connect(&address, &self.local, purpose, shard).await?;
+        if connection.node_id != node {
+            // The control link may be up, and would then never correct a discovered address.
+            self.addresses.lock().mark_unreachable(node, &address);
+            return Err(io::Error::other(format!("node {} is at its peer address", connection.node_id)));
+        }
+        Ok(connection)
     }
 
     fn other_nodes(&self) -> Vec<i32> {

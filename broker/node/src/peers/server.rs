@@ -193,7 +193,9 @@ async fn serve_control(peers: &Arc<Peers>, connection: PeerConnection, callbacks
 async fn is_peer_port_closed(peers: &Peers, node_id: i32) -> bool {
     let Some(address) = peers.address(node_id) else { return false };
     for _ in 0..PORT_CHECK_ATTEMPTS {
-        let connected = tokio::net::TcpStream::connect(&address).await;
+        let connecting = tokio::time::timeout(handshake::HANDSHAKE_TIMEOUT, peers.local.resolver.connect(&address));
+        // An address that drops packets proves nothing; the node's heartbeats expire instead.
+        let Ok(connected) = connecting.await else { return false };
         if connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
             return true;
         }

@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 
 use super::Peers;
 use super::frame::{FrameBuffer, FrameReader, PEER_FRAME_BYTES_MAX, invalid};
-use super::handshake::{self, PeerConnection};
+use super::handshake::PeerConnection;
 use super::wire::{self, Body, Frame, Purpose, SnapshotChunk, SnapshotEnd, SnapshotRequest};
 use crate::clock::now_ms;
 use crate::partition::Partition;
@@ -160,9 +160,7 @@ pub struct SnapshotFetch {
 pub fn fetch_snapshot(peers: &Peers, params: &SnapshotFetch) -> io::Result<StagedSnapshot> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let address = peers.address(params.leader).ok_or(io::ErrorKind::NotFound)?;
-        let (connection, _) = handshake::connect(&address, &peers.local, Purpose::Snapshot, 0).await?;
-        let PeerConnection { mut reader, mut writer, .. } = connection;
+        let PeerConnection { mut reader, mut writer, .. } = peers.connect(params.leader, Purpose::Snapshot, 0).await?;
         let mut receiver =
             SnapshotReceiver::start(&params.env, &params.directory, params.identity).map_err(to_io_error)?;
         // The replica's local log, if it is readable.

@@ -10,7 +10,7 @@ use tokio::io::{AsyncWriteExt as _, BufReader, copy_buf};
 use tokio::net::TcpStream;
 
 use super::frame::{FrameBuffer, HANDSHAKE_BYTES_MAX, invalid};
-use super::handshake::{self, HANDSHAKE_TIMEOUT, PeerConnection};
+use super::handshake::{HANDSHAKE_TIMEOUT, PeerConnection};
 use super::socket::{DetachedSocket, Socket};
 use super::wire::{Purpose, TunnelHeader};
 use super::{PeerCallbacks, Peers};
@@ -25,12 +25,7 @@ impl Peers {
     /// Opens a connection to `node`, and returns the client's end. A task on the current runtime
     /// relays its bytes.
     pub(crate) async fn open_tunnel(&self, node: i32, caller: &Caller) -> io::Result<StdTcpStream> {
-        let address = self.address(node).ok_or_else(|| io::Error::other("its peer address is unknown"))?;
-        let (connection, _) = handshake::connect(&address, &self.local, Purpose::Tunnel, 0).await?;
-        let PeerConnection { reader, mut writer, node_id, .. } = connection;
-        if node_id != node {
-            return Err(io::Error::other(format!("node {node_id} is at its peer address")));
-        }
+        let PeerConnection { reader, mut writer, .. } = self.connect(node, Purpose::Tunnel, 0).await?;
         let header = TunnelHeader {
             principal: caller.principal().to_owned(),
             host: caller.client().host.to_string(),

@@ -34,7 +34,7 @@ pub struct KeyedRecord {
 
 /// The approximate memory limit of all indexes. Beyond it, the indexes of other partitions are
 /// evicted. A partition whose index alone is larger is scanned in full for each query.
-const INDEX_BYTES_MAX: usize = 64 << 20;
+const INDEX_BYTES_MAX: u64 = 64 << 20;
 
 /// How long to wait for a partition's leader.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -57,9 +57,10 @@ pub async fn newest_records(pipelines: &Pipelines, group: GroupId, prefix: &[u8]
     };
     let (reply, read) = oneshot::channel();
     let (tables, prefix) = (pipelines.tables.clone(), prefix.to_vec());
+    let index_bytes_max = server.config().memory_budget(INDEX_BYTES_MAX) as usize;
     server.pool.spawn(move || {
         // The caller may have stopped waiting.
-        let _ = reply.send(tables.newest_records(&partition, &prefix));
+        let _ = reply.send(tables.newest_records(&partition, &prefix, index_bytes_max));
     });
     read.await.map_err(|_| Error::Stopping)?
 }
@@ -134,14 +135,19 @@ struct KeyIndex {
 
 impl KeyIndexCache {
     /// The newest record of each key that starts with `prefix`. Reads from disk.
-    pub fn newest_records(&self, partition: &Partition, prefix: &[u8]) -> Result<NewestRecords, Error> {
+    pub fn newest_records(
+        &self,
+        partition: &Partition,
+        prefix: &[u8],
+        bytes_max: usize,
+    ) -> Result<NewestRecords, Error> {
         let Some(reader) = partition.reader() else { return Ok(NewestRecords::new()) };
         let end_offset = partition.last_stable_offset();
         if !prefix.is_empty() {
             let cached = self.0.lock().entry(partition.group).or_default().clone();
             let mut index = cached.lock();
-            index.catch_up(partition, &reader, end_offset)?;
-            self.evict_others(partition.group, index.bytes);
+            index.catch_up(partition, &reader, end_offset, bytes_max)?;
+            self.evict_others(partition.group, index.bytes, bytes_max);
             if !index.is_too_large {
                 return read_at_offsets(&reader, &index.offsets(prefix), end_offset);
             }
@@ -155,13 +161,13 @@ impl KeyIndexCache {
         Ok(newest)
     }
 
-    /// Evicts the indexes of all other partitions if the total exceeds [`INDEX_BYTES_MAX`].
-    fn evict_others(&self, current: GroupId, current_bytes: usize) {
+    /// Evicts the indexes of all other partitions if the total exceeds `bytes_max`.
+    fn evict_others(&self, current: GroupId, current_bytes: usize, bytes_max: usize) {
         let mut indexes = self.0.lock();
         // An index that is currently locked is counted next time.
         let others = indexes.iter().filter(|(group, _)| **group != current);
         let others_bytes: usize = others.filter_map(|(_, index)| Some(index.try_lock()?.bytes)).sum();
-        if others_bytes + current_bytes > INDEX_BYTES_MAX {
+        if others_bytes + current_bytes > bytes_max {
             indexes.retain(|group, _| *group == current);
         }
     }
@@ -169,7 +175,13 @@ impl KeyIndexCache {
 
 impl KeyIndex {
     /// Indexes the records appended since the last call.
-    fn catch_up(&mut self, partition: &Partition, reader: &LogReader, end_offset: i64) -> Result<(), Error> {
+    fn catch_up(
+        &mut self,
+        partition: &Partition,
+        reader: &LogReader,
+        end_offset: i64,
+        bytes_max: usize,
+    ) -> Result<(), Error> {
         let generation = partition.generation();
         if self.generation != generation {
             *self = KeyIndex { generation, ..KeyIndex::default() };
@@ -190,7 +202,7 @@ impl KeyIndex {
             }
         })?;
         self.next_offset = scanned_to.max(self.next_offset);
-        if self.bytes > INDEX_BYTES_MAX {
+        if self.bytes > bytes_max {
             *self = KeyIndex { generation, is_too_large: true, ..KeyIndex::default() };
         }
         Ok(())

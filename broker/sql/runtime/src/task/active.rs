@@ -167,7 +167,8 @@ impl ActiveTask<'_> {
     /// Waits while too many emissions are queued.
     async fn apply_backpressure(&mut self) {
         let limit = (TARGET_QUEUE_BYTES_MAX * self.channels.len() as u64).min(TASK_QUEUE_BYTES_MAX);
-        while self.measure_queues() > limit.min(self.queued.allowance(NODE_QUEUE_BYTES_MAX))
+        let node_limit = self.task.server.config().memory_budget(NODE_QUEUE_BYTES_MAX);
+        while self.measure_queues() > limit.min(self.queued.allowance(node_limit))
             && let Some(longest) = self.channels.values().max_by_key(|channel| channel.bytes())
         {
             self.channels.values().for_each(|channel| channel.set_linger(false));

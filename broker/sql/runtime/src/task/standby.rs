@@ -177,7 +177,8 @@ impl Task {
     /// log for a confirmation from the leader.
     fn has_buffer_space(&self, running: &mut RunningStandby) -> bool {
         let standby = &mut running.standby;
-        standby.set_buffer_bytes_max(usize::try_from(running.buffered.allowance(NODE_BUFFER_BYTES_MAX)).unwrap_or(0));
+        let node_limit = self.server.config().memory_budget(NODE_BUFFER_BYTES_MAX);
+        standby.set_buffer_bytes_max(usize::try_from(running.buffered.allowance(node_limit)).unwrap_or(0));
         if standby.is_buffer_full()
             && let Ok(Some(index)) =
                 log::last_delivered_index(&self.partition, self.id().pipeline, standby.next_index())

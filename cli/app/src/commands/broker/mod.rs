@@ -1,6 +1,7 @@
 //! `leat broker`: runs a broker until it is signalled to stop.
 
 mod port_file;
+mod probe;
 mod recover;
 mod secured;
 
@@ -63,24 +64,28 @@ pub(crate) struct Args {
     log_format: logging::Format,
 }
 
-/// Operations on a stopped broker.
+/// Operations that do not run a broker.
 #[derive(Debug, clap::Subcommand)]
 enum Command {
+    Probe(probe::Args),
     Recover(recover::Args),
 }
 
 pub(crate) fn run(args: Args) -> Result<()> {
-    if let Some(Command::Recover(args)) = &args.command {
-        return recover::run(args);
+    match &args.command {
+        Some(Command::Probe(args)) => return probe::run(args),
+        Some(Command::Recover(args)) => return recover::run(args),
+        None => {}
     }
     logging::start("info", args.log_format)?;
-    let (config, secure) = match args.secure {
-        true => secured::load(&args.sources).map(|(config, secure)| (config.clone(), Some((config, secure))))?,
-        false => (args.sources.load()?, None),
-    };
-    let stop_timeout = Duration::from_millis(config.leat_stop_timeout_ms).saturating_add(DISK_CLOSE_TIMEOUT);
     session::block_on(async move {
+        // First, because PID 1 loses a signal for which it has no handler.
         let mut signals = Signals::catch()?;
+        let (config, secure) = match args.secure {
+            true => secured::load(&args.sources).map(|(config, secure)| (config.clone(), Some((config, secure))))?,
+            false => (args.sources.load()?, None),
+        };
+        let stop_timeout = Duration::from_millis(config.leat_stop_timeout_ms).saturating_add(DISK_CLOSE_TIMEOUT);
         let broker = tokio::select! {
             broker = session::blocking(move || Broker::start(config)) => broker?,
             name = signals.next() => {

@@ -1,0 +1,73 @@
+//! `leat broker probe`: a health check for images without an HTTP client.
+
+use std::io::{self, Read as _, Write as _};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
+use std::time::Duration;
+
+use leat_terminal::error::{Error, Result};
+use leat_terminal::output::Out;
+
+/// Longer than the 5 s after which the broker itself reports a hung shard.
+const TIMEOUT: Duration = Duration::from_secs(8);
+
+const RESPONSE_BYTES_MAX: u64 = 64 << 10;
+
+/// Check that a broker is ready, as a container's health check
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Requests /readyz, or /healthz with --live, and needs no credentials. Exits with
+0 if the broker responds with status 200, and otherwise with 1 and the reason.
+
+Examples:
+  leat broker probe
+  leat broker probe --live --http 127.0.0.1:9645")]
+pub(crate) struct Args {
+    /// The broker's HTTP address (leat.http.listen). A wildcard means loopback
+    #[arg(long, value_name = "ADDRESS:PORT", env = "LEAT_HTTP_LISTEN", default_value = "127.0.0.1:9644")]
+    http: String,
+
+    /// Check only that the broker is alive, which it also is while it waits for other brokers
+    #[arg(long)]
+    live: bool,
+}
+
+pub(super) fn run(args: &Args) -> Result<()> {
+    // Not a usage error: Docker reserves the exit code 2.
+    let address = local_address(&args.http).ok_or_else(|| {
+        Error::Failed(format!("--http or LEAT_HTTP_LISTEN: `{}` is not an address like 127.0.0.1:9644", args.http))
+    })?;
+    let path = if args.live { "/healthz" } else { "/readyz" };
+    let failed = |reason: &str| Error::Failed(format!("http://{address}{path}: {reason}"));
+    let response = get(address, path).map_err(|error| match error.kind() {
+        io::ErrorKind::WouldBlock => failed(&format!("no response within {} s", TIMEOUT.as_secs())),
+        _ => failed(&error.to_string()),
+    })?;
+    let Some((head, body)) = response.split_once("\r\n\r\n").filter(|_| response.starts_with("HTTP/")) else {
+        return Err(failed("the response is not HTTP; use the address of leat.http.listen"));
+    };
+    if head.split(' ').nth(1) != Some("200") {
+        return Err(failed(body.trim()));
+    }
+    let mut out = Out::stdout();
+    out.line("ok")?;
+    out.flush()
+}
+
+/// The first address of the list, as one can connect to it.
+fn local_address(list: &str) -> Option<SocketAddr> {
+    let mut address: SocketAddr = list.split(',').next()?.trim().parse().ok()?;
+    if address.ip().is_unspecified() {
+        address.set_ip(if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
+    }
+    Some(address)
+}
+
+/// The port serves the health checks in plain HTTP even if it has a certificate.
+fn get(address: SocketAddr, path: &str) -> io::Result<String> {
+    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
+    let mut response = Vec::new();
+    stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response)?;
+    Ok(String::from_utf8_lossy(&response).into_owned())
+}
