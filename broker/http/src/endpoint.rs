@@ -23,6 +23,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::authentication::authenticate;
 use crate::connection::Connection;
 use crate::error::{ApiError, CONTENT_TYPE_JSON, CONTENT_TYPE_TEXT, response};
+use crate::in_sync::InSyncCheck;
 use crate::limits::{self, REQUEST_TIMEOUT};
 use crate::origin::{self, Sensitivity};
 use crate::services::Services;
@@ -34,6 +35,7 @@ use crate::{api, body, console, health, registry, scrape, sql};
 #[derive(Debug)]
 pub(crate) struct Context {
     services: Services,
+    in_sync: InSyncCheck,
     passwords: PasswordCache,
     token_key: Arc<TokenKey>,
     request_permits: Arc<Semaphore>,
@@ -61,6 +63,7 @@ impl Context {
             TokenKey::new(services.server.config().leat_peer_secret.as_deref(), &services.server.cluster_id)?;
         Ok(Context {
             services,
+            in_sync: InSyncCheck::default(),
             passwords: PasswordCache::default(),
             token_key: Arc::new(token_key),
             request_permits: Arc::new(Semaphore::new(limits::requests_max(connections_max))),
@@ -183,7 +186,7 @@ impl Endpoint {
         let (worker, handler): (_, Handler) = match self {
             // These need no credentials, no permit and no quota, so that probes always work.
             Endpoint::Liveness => return health_response(health::check_liveness(server).await),
-            Endpoint::Readiness => return health_response(health::check_readiness(server).await),
+            Endpoint::Readiness => return health_response(readiness(context, parts.uri.query()).await),
             Endpoint::Console => return console::respond(&parts).ok_or_else(not_found),
             Endpoint::NotFound => return Err(not_found()),
             Endpoint::MethodNotAllowed(allow) => return Err(method_not_allowed(&parts, *allow)),
@@ -298,6 +301,15 @@ fn charge_connection(server: &Server, connection: &Connection) -> Result<(), Api
         return Err(error.with_header(RETRY_AFTER, throttle_time.as_secs().saturating_add(1).into()));
     }
     connection.is_charged.store(true, Ordering::Relaxed);
+    Ok(())
+}
+
+async fn readiness(context: &Context, query: Option<&str>) -> Result<(), health::HealthError> {
+    let server = &context.services.server;
+    health::check_readiness(server).await?;
+    if query.is_some_and(|query| query.split('&').any(|pair| matches!(pair, "in-sync" | "in-sync=" | "in-sync=true"))) {
+        context.in_sync.check(server).await?;
+    }
     Ok(())
 }
 

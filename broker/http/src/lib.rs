@@ -23,6 +23,7 @@ mod endpoint;
 mod error;
 pub mod health;
 mod https;
+mod in_sync;
 mod limits;
 mod listener;
 mod origin;

@@ -2,6 +2,7 @@
 
 mod address_change;
 mod clock;
+mod containers;
 mod corruption;
 mod decommission;
 mod faults;
@@ -11,6 +12,7 @@ mod leaderless;
 mod listeners;
 mod members;
 mod networks;
+mod probes;
 mod quorum;
 mod racks;
 mod repair;

@@ -35,7 +35,8 @@ pub(crate) fn rerun_in_namespace(test: &str) -> bool {
     false
 }
 
-fn run(program: &str, args: &str) {
+/// Runs a program with the words of `args`, and asserts that it succeeds.
+pub(crate) fn run(program: &str, args: &str) {
     let status = Command::new(program).args(args.split(' ')).status().expect("a program");
     assert!(status.success(), "{program} {args}");
 }

@@ -19,7 +19,7 @@ Requests /readyz, or /healthz with --live, and needs no credentials. Exits with
 0 if the broker responds with status 200, and otherwise with 1 and the reason.
 
 Examples:
-  leat broker probe
+  leat broker probe --in-sync
   leat broker probe --live --http 127.0.0.1:9645")]
 pub(crate) struct Args {
     /// The broker's HTTP address (leat.http.listen). A wildcard means loopback
@@ -29,6 +29,10 @@ pub(crate) struct Args {
     /// Check only that the broker is alive, which it also is while it waits for other brokers
     #[arg(long)]
     live: bool,
+
+    /// Also require that every replica has caught up since the broker started
+    #[arg(long, conflicts_with = "live")]
+    in_sync: bool,
 }
 
 pub(super) fn run(args: &Args) -> Result<()> {
@@ -36,7 +40,11 @@ pub(super) fn run(args: &Args) -> Result<()> {
     let address = local_address(&args.http).ok_or_else(|| {
         Error::Failed(format!("--http or LEAT_HTTP_LISTEN: `{}` is not an address like 127.0.0.1:9644", args.http))
     })?;
-    let path = if args.live { "/healthz" } else { "/readyz" };
+    let path = match (args.live, args.in_sync) {
+        (true, _) => "/healthz",
+        (_, true) => "/readyz?in-sync",
+        _ => "/readyz",
+    };
     let failed = |reason: &str| Error::Failed(format!("http://{address}{path}: {reason}"));
     let response = get(address, path).map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => failed(&format!("no response within {} s", TIMEOUT.as_secs())),
