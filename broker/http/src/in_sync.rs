@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use leat_node::partition::{Partition, State};
 use leat_node::server::Server;
-use leat_storage::GroupId;
 use tokio::sync::Mutex;
 use tokio::task::yield_now;
 
@@ -64,7 +63,7 @@ impl PendingReplica {
         }
         let is_intact = partition.state() == State::Open && !partition.is_recovering();
         // Startup has waited for the metadata, of which this broker may be only an observer.
-        if partition.group == GroupId::METADATA {
+        if partition.group == server.metadata.group {
             return is_intact;
         }
         let alive = server.peers.alive();
