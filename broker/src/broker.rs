@@ -13,6 +13,7 @@ mod users;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -33,6 +34,7 @@ use leat_http::services::Services;
 use leat_kafka::Connections;
 use leat_maintenance::audit_writer;
 use leat_maintenance::compaction;
+use leat_maintenance::controller;
 use leat_maintenance::recovery;
 use leat_maintenance::recovery::incarnations::{self, IncarnationHistory};
 use leat_maintenance::retention;
@@ -71,6 +73,7 @@ pub struct Broker {
     connection_refcount: Arc<()>,
     /// Set once the shards have stopped. The peer thread runs until then.
     shards_stopped: watch::Sender<bool>,
+    is_decommissioned: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
     data_dir: Option<DataDir>,
 }
@@ -193,6 +196,7 @@ impl Broker {
             http,
             connection_refcount: Arc::new(()),
             shards_stopped: watch::Sender::new(false),
+            is_decommissioned: Arc::default(),
             threads: Vec::new(),
             data_dir: Some(data_dir),
         };
@@ -255,6 +259,10 @@ impl Broker {
         }
         let stop = broker.server.stopping.subscribe();
         broker.threads.push(pipelines::start(&broker.services.pipelines, stop)?);
+        if broker.server.peers.is_clustered() {
+            let stop = broker.server.stopping.subscribe();
+            broker.threads.push(controller::start(&broker.server, broker.is_decommissioned.clone(), stop)?);
+        }
         broker.threads.push(broker.services.start_views()?);
         broker.threads.push(broker.services.start_history()?);
         broker.threads.extend(audit_writer::start(&broker.server, broker.server.stopping.subscribe())?);
@@ -310,6 +318,12 @@ impl Broker {
     /// The fatal error, if one has occurred. The caller should then stop the broker.
     pub fn failure(&self) -> Option<String> {
         self.server.failed.borrow().clone()
+    }
+
+    /// Whether this broker's decommissioning is complete, so that it has left its cluster. The caller
+    /// should then stop it.
+    pub fn is_decommissioned(&self) -> bool {
+        self.is_decommissioned.load(Ordering::Acquire)
     }
 
     /// Completes in-flight requests, syncs and closes every log, and shuts down. Blocks until done.

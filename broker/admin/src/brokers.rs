@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use leat_authorizer::operation::Alter;
 use leat_authorizer::{Authorized, Caller, Cluster};
+use leat_controller::controller::plan_unregistration;
 use leat_metadata::Image;
-use leat_metadata::record::{BrokerUnregistered, Kind, Record};
+use leat_metadata::record::BrokerUnregistered;
 use leat_node::peers::LiveNodes;
 
 use crate::audit::Changes;
@@ -46,19 +47,7 @@ fn plan(
     record: BrokerUnregistered,
     alive: &LiveNodes,
 ) -> Result<Change<()>> {
-    let (node_id, record) = (record.node_id, Record::from(Kind::BrokerUnregistered(record)));
-    let mut image_after = image.clone();
-    // If this image rejects the record, propose it anyway: the image may be stale, and the record
-    // is checked again when it is applied.
-    if image_after.apply(&record).is_ok() {
-        let voters = image_after.metadata().replicas.iter().map(|replica| replica.node_id);
-        let (up, down): (Vec<i32>, Vec<i32>) = voters.partition(|node| alive.contains_key(node));
-        if up.len() <= down.len() {
-            return Err(Error::invalid(format!(
-                "Without broker {node_id} the metadata would have no live majority: brokers {down:?} are down. Start \
-                 them, or unregister them first."
-            )));
-        }
-    }
+    let is_alive = |node| alive.contains_key(&node);
+    let record = plan_unregistration(image, record.initial_voters, record.node_id, is_alive).map_err(Error::invalid)?;
     Ok(((), vec![record]))
 }

@@ -1,10 +1,11 @@
-//! Background work of a broker: retention, compaction, recovery of lost replicas, the watchdog and
-//! the audit log writer.
+//! Background work of a broker: retention, compaction, recovery of lost replicas, the controller
+//! loop, the watchdog and the audit log writer.
 
 #![forbid(unsafe_code)]
 
 pub mod audit_writer;
 pub mod compaction;
+pub mod controller;
 pub mod recovery;
 pub mod retention;
 pub mod watchdog;

@@ -102,6 +102,8 @@ pub(crate) fn run(args: Args) -> Result<()> {
             announce(&broker, args.port_file.as_deref(), commands.unwrap_or_default())?;
             tokio::select! {
                 name = signals.next() => tracing::info!(signal = name, "stopping"),
+                // Exits with 0, so that a service manager does not restart it.
+                () = wait_until_decommissioned(&broker) => {}
                 reason = wait_for_fatal_error(&broker) => return Err(Error::Failed(format!("fatal broker error: {reason}"))),
             }
             Ok(())
@@ -109,6 +111,12 @@ pub(crate) fn run(args: Args) -> Result<()> {
         let served = served.await;
         served.and(stop(broker, stop_timeout).await)
     })
+}
+
+async fn wait_until_decommissioned(broker: &Broker) {
+    while !broker.is_decommissioned() {
+        tokio::time::sleep(FAILURE_POLL_INTERVAL).await;
+    }
 }
 
 /// Waits for a fatal broker error and returns it.
