@@ -9,7 +9,7 @@ use std::fmt::Display;
 
 use leat_authorizer::Caller;
 use leat_metadata::acl::{Operation, Pattern, Permission, Resource};
-use leat_metadata::record::{AclRule, ConfigEntry, Kind, QuotaChanged, TokenSet};
+use leat_metadata::record::{AclRule, BrokerMode, BrokerModeChanged, ConfigEntry, Kind, QuotaChanged, TokenSet};
 use leat_metadata::{Image, Record};
 use leat_protocol::Uuid;
 use leat_security::scram::Mechanism;
@@ -90,6 +90,12 @@ pub(crate) fn describe(image: &Image, record: &Record) -> Value {
             "partition": moved.partition,
             "replicas": moved.target.as_ref().map(|target| &target.nodes),
         }),
+        Kind::PartitionsPinned(pinned) => json!({
+            "action": if pinned.is_pinned { "pin_partitions" } else { "unpin_partitions" },
+            "topic": topic(&pinned.topic_id),
+            "partitions": pinned.partitions,
+        }),
+        Kind::BrokerModeChanged(changed) => broker_mode(image, changed),
         Kind::TopicConfigChanged(changed) => config("Topic", topic(&changed.topic_id).into(), &changed.changes),
         Kind::GroupConfigChanged(changed) => config("Group", changed.group.as_str().into(), &changed.changes),
         Kind::BrokerConfigChanged(changed) => config("Broker", changed.node_id.into(), &changed.changes),
@@ -140,6 +146,22 @@ fn keys(entries: &[ConfigEntry], is_set: bool) -> Vec<&str> {
 fn config(resource: &str, name: Value, entries: &[ConfigEntry]) -> Value {
     let (set, deleted) = (keys(entries, true), keys(entries, false));
     json!({ "action": "alter_config", "resource": resource, "name": name, "set": set, "deleted": deleted })
+}
+
+fn broker_mode(image: &Image, changed: &BrokerModeChanged) -> Value {
+    let broker = changed.node_id;
+    match (changed.mode(), image.broker_mode(broker)) {
+        (BrokerMode::Maintenance, _) => {
+            json!({ "action": "start_maintenance", "broker": broker, "force": !changed.is_exclusive })
+        }
+        (BrokerMode::Decommissioning, _) => {
+            json!({ "action": "decommission", "broker": broker, "allow_fewer_replicas": changed.allows_fewer_replicas })
+        }
+        (BrokerMode::Active, BrokerMode::Decommissioning) => {
+            json!({ "action": "cancel_decommission", "broker": broker })
+        }
+        (BrokerMode::Active, _) => json!({ "action": "end_maintenance", "broker": broker }),
+    }
 }
 
 fn credential(action: &str, user: &str, mechanism: i32) -> Value {

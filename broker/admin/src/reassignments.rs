@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use leat_authorizer::operation::Alter;
 use leat_authorizer::{Authorized, Caller, Cluster};
 use leat_metadata::Image;
-use leat_metadata::record::{Kind, PartitionReassigned, Placement};
+use leat_metadata::record::{BrokerMode, Kind, PartitionReassigned, Placement};
 use leat_node::cluster::LEADER_WAIT_TIMEOUT;
 use leat_protocol::ErrorCode;
 
@@ -96,6 +96,9 @@ fn check_replicas(image: &Image, nodes: &[i32]) -> Result<()> {
     for node in nodes {
         if image.broker(*node).is_none() {
             return invalid(&format!("broker {node}, but no such broker is registered"));
+        }
+        if image.broker_mode(*node) == BrokerMode::Decommissioning {
+            return invalid(&format!("broker {node}, which is being decommissioned"));
         }
         if !seen.insert(node) {
             return invalid(&format!("the broker {node} more than once"));

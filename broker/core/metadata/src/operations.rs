@@ -69,3 +69,6 @@ impl Image {
         Ok(Outcome::Done)
     }
 }
+
+#[cfg(test)]
+mod tests;
