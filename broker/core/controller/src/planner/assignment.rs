@@ -66,7 +66,12 @@ pub(super) fn evacuate(cluster: Cluster<'_>, evacuation: Evacuation<'_>) -> Resu
         }
         assignment.layout.assign(index, replicas);
     }
-    Ok(assignment.layout.moves())
+    // A partition in recovery cannot move yet, and must not hold up the others.
+    let mut moves = assignment.layout.moves();
+    moves.sort_by_cached_key(|Move { partition: (topic, index), .. }| {
+        cluster.image.topic_by_id(*topic).and_then(|topic| topic.partition(*index)).map(|it| it.recovery.is_some())
+    });
+    Ok(moves)
 }
 
 pub(super) fn resize(cluster: Cluster<'_>, topic: &Topic, factor: usize) -> Result<Vec<Move>, ApiError> {

@@ -72,6 +72,8 @@ pub(super) struct Layout {
     pub topics: Vec<Topic>,
     /// Ordered by size.
     pub partitions: Vec<Partition>,
+    /// Partitions of at most this size have no load.
+    pub negligible_bytes: f64,
     /// The partition of each change so far, in order.
     pub changes: Vec<usize>,
     /// No broker that can take replicas has space below the high mark.
@@ -85,6 +87,7 @@ impl Layout {
             rack_count: 0,
             topics: Vec::new(),
             partitions: Vec::new(),
+            negligible_bytes: 0.0,
             changes: Vec::new(),
             are_all_disks_high: false,
         };
@@ -175,7 +178,8 @@ impl Layout {
 
     fn count_load(&mut self) {
         let total: f64 = self.partitions.iter().map(|partition| partition.bytes as f64).sum();
-        let negligible = total / self.partitions.len() as f64 / NEGLIGIBLE_RATIO;
+        let negligible = total / self.partitions.len().max(1) as f64 / NEGLIGIBLE_RATIO;
+        self.negligible_bytes = negligible;
         for (index, partition) in self.partitions.iter_mut().enumerate() {
             partition.load = if partition.bytes as f64 > negligible { partition.bytes as f64 } else { 0.0 };
             let topic = &mut self.topics[partition.topic];

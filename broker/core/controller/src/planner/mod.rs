@@ -30,6 +30,9 @@ use self::layout::Layout;
 use self::shares::Shares;
 use crate::{Cluster, PartitionId};
 
+/// How often the search runs if some of its moves are rejected. The next plan does the rest.
+const ATTEMPTS_MAX: usize = 3;
+
 /// A change of a partition's replicas, or only of their order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Move {
@@ -59,15 +62,18 @@ pub fn balance(cluster: Cluster<'_>) -> Vec<Move> {
     if violations.is_empty() {
         return Vec::new();
     }
-    improve(&mut layout, &shares);
-    if violations.iter().any(|violation| violation.is_reduced(&layout, &shares)) { layout.moves() } else { Vec::new() }
+    improve(&mut layout, &shares, tolerance::START_MARGIN);
+    if !violations.iter().any(|violation| violation.is_reduced(&layout, &shares)) {
+        return Vec::new();
+    }
+    continue_balancing(cluster)
 }
 
 /// Like [`balance`], for a pass that has started: it continues until the cluster is well within the
 /// tolerance. The pass has ended when this returns nothing and no move is in progress.
 pub fn continue_balancing(cluster: Cluster<'_>) -> Vec<Move> {
     let (mut layout, shares) = balanceable(cluster);
-    improve(&mut layout, &shares);
+    improve(&mut layout, &shares, 0.0);
     layout.moves()
 }
 
@@ -88,8 +94,12 @@ fn balanceable(cluster: Cluster<'_>) -> (Layout, Shares) {
     (layout, shares)
 }
 
-fn improve(layout: &mut Layout, shares: &Shares) {
-    replicas::improve(layout, shares);
-    leaders::improve(layout, shares);
-    potential::retain_improvements(layout, shares);
+fn improve(layout: &mut Layout, shares: &Shares, extra_margin: f64) {
+    for _ in 0..ATTEMPTS_MAX {
+        replicas::improve(layout, shares, extra_margin);
+        leaders::improve(layout, shares);
+        if potential::retain_improvements(layout, shares) {
+            break;
+        }
+    }
 }

@@ -120,10 +120,13 @@ fn change(layout: &Layout, shares: &Shares, index: usize, to: &[usize]) -> Chang
 ///
 /// The search may also have changed partitions that are moving, rather than move worse ones in
 /// their place. Those changes are left to a later plan.
-pub(super) fn retain_improvements(layout: &mut Layout, shares: &Shares) {
-    let mut pending = Vec::new();
+///
+/// Returns false if another search can replace a rejected move.
+pub(super) fn retain_improvements(layout: &mut Layout, shares: &Shares) -> bool {
+    let (mut pending, mut must_wait) = (Vec::new(), false);
     for index in layout.changed() {
         let partition = &layout.partitions[index];
+        must_wait |= partition.is_moving;
         if !partition.is_moving {
             pending.push((index, partition.replicas.clone()));
         }
@@ -139,4 +142,5 @@ pub(super) fn retain_improvements(layout: &mut Layout, shares: &Shares) {
             !is_improvement
         });
     }
+    pending.is_empty() || must_wait
 }

@@ -18,15 +18,19 @@ const CANDIDATES_MAX: usize = 16;
 /// Bounds the time of one plan. The next plan continues where it stopped.
 const ROUNDS_MAX: usize = 16;
 
-pub(super) fn improve(layout: &mut Layout, shares: &Shares) {
-    let mut search = Search { layout, shares, is_direct: true };
+/// `extra_margin` lowers the largest load that can move, by a fraction of the tolerance.
+pub(super) fn improve(layout: &mut Layout, shares: &Shares, extra_margin: f64) {
+    let mut search = Search { layout, shares, extra_margin, is_direct: true };
     search.spread_over_racks();
     search.relieve_disks();
     for _ in 0..ROUNDS_MAX {
         let changes = search.layout.changes.len();
         // Topics come before bytes, because a move that serves both saves another.
         search.spread_topics();
-        search.even_out_bytes();
+        search.even_out_bytes(false);
+        if !search.is_direct {
+            search.even_out_bytes(true);
+        }
         search.even_out_counts();
         if !search.is_direct && search.layout.changes.len() == changes {
             break;
@@ -38,6 +42,7 @@ pub(super) fn improve(layout: &mut Layout, shares: &Shares) {
 struct Search<'a> {
     layout: &'a mut Layout,
     shares: &'a Shares,
+    extra_margin: f64,
     /// Replicas move only from brokers above their share to brokers below it, and neither passes
     /// its band. Such moves copy no more than necessary, so they are exhausted first.
     is_direct: bool,
@@ -144,7 +149,9 @@ impl Search<'_> {
         });
     }
 
-    fn even_out_bytes(&mut self) {
+    fn even_out_bytes(&mut self, may_harm_topics: bool) {
+        // Noise must not make a partition that moved for its bytes negligible, and free to return.
+        let least = (2.0 * self.layout.negligible_bytes).max(1.0);
         let standing = |search: &Self, broker: usize| {
             let excess = search.shares.byte_deviation(search.layout, broker);
             Standing { broker, excess, is_outside_goal: excess.abs() > BYTE_GOAL }
@@ -159,8 +166,9 @@ impl Search<'_> {
                 - (to.partitions.len() as f64 - shares.replicas[target]);
             let space = layout.space(source, target, BALANCING_HEADROOM);
             let candidates =
-                search.candidates(&from.partitions, source, target, bytes / count.max(2.0), (1.0, most), space);
-            search.least_harmful(candidates, source, target)
+                search.candidates(&from.partitions, source, target, bytes / count.max(2.0), (least, most), space);
+            let index = search.least_harmful(candidates, source, target)?;
+            (may_harm_topics || search.topic_harm(index, source, target) <= 0).then_some(index)
         });
     }
 
@@ -295,13 +303,15 @@ impl Search<'_> {
     /// The largest load whose move narrows the gap between two brokers, with a margin.
     fn narrowing_load(&self, source: usize, target: usize) -> f64 {
         let gap = self.shares.byte_deviation(self.layout, source) - self.shares.byte_deviation(self.layout, target);
-        (gap - BYTE_MARGIN) * self.shares.tolerance_bytes(source).min(self.shares.tolerance_bytes(target))
+        (gap - BYTE_MARGIN - self.extra_margin)
+            * self.shares.tolerance_bytes(source).min(self.shares.tolerance_bytes(target))
     }
 
     /// The largest load whose move does not raise the potential's term for bytes.
     fn harmless_load(&self, source: usize, target: usize) -> f64 {
         let to_band_edge = |broker: usize, sign: f64| {
-            (BYTE_BAND + sign * self.shares.byte_deviation(self.layout, broker)) * self.shares.tolerance_bytes(broker)
+            (BYTE_BAND - self.extra_margin + sign * self.shares.byte_deviation(self.layout, broker))
+                * self.shares.tolerance_bytes(broker)
         };
         let within_bands = to_band_edge(source, 1.0).min(to_band_edge(target, -1.0)).max(0.0);
         if self.is_direct { within_bands } else { within_bands.max(self.narrowing_load(source, target)) }

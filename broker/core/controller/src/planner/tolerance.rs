@@ -5,6 +5,10 @@ use super::layout::Layout;
 use super::potential::{EPSILON, rack_term};
 use super::shares::Shares;
 
+/// A move justifies a pass only if it is possible with this fraction of the tolerance to spare.
+/// Otherwise noise would admit moves that the last pass narrowly rejected.
+pub(super) const START_MARGIN: f64 = 0.15;
+
 /// Something that has an even share. The last field is a broker, and the one before it a topic.
 #[derive(Clone, Copy, Debug)]
 enum Measure {
