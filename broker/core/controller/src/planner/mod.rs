@@ -8,12 +8,14 @@
 //! shares      each broker's even share, as far as racks allow
 //! potential   the measure of imbalance that every move lowers
 //! replicas    the search for moves of replicas
+//! candidates  the replicas that can move between two brokers
 //! leaders     the search for better preferred leaders
 //! tolerance   whether an imbalance justifies a pass
 //! assignment  adds and drops replicas, for `evacuate` and `resize`
 //! ```
 
 mod assignment;
+mod candidates;
 mod layout;
 mod leaders;
 mod potential;

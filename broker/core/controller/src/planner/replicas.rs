@@ -2,19 +2,15 @@
 //! of the potential that is more important than the one it lowers.
 
 use super::assignment::preference;
+use super::candidates::BYTE_MARGIN;
 use super::layout::Layout;
-use super::potential::{BYTE_BAND, Band, EPSILON, count_change, rack_term, topic_change};
+use super::potential::{Band, EPSILON, count_change, rack_term, topic_change};
 use super::shares::Shares;
 use super::volume::{BALANCING_HEADROOM, URGENT_HEADROOM};
 
-/// Bytes move until each broker is within this fraction of the tolerance. It is wider than
-/// [`BYTE_BAND`], so that noise cannot turn a move for counts into a reason to move bytes.
+/// Bytes move until each broker is within this fraction of the tolerance. It is wider than the
+/// band of the potential, so that noise cannot make a move for counts a reason to move bytes.
 const BYTE_GOAL: f64 = 1.0 / 3.0;
-/// A move for bytes must narrow the gap between its brokers by this fraction of the tolerance less
-/// than would reverse it, so that noise cannot make the opposite move an improvement.
-const BYTE_MARGIN: f64 = 0.2;
-/// How many partitions of about the right size are compared by their topic.
-const CANDIDATES_MAX: usize = 16;
 /// Bounds the time of one plan. The next plan continues where it stopped.
 const ROUNDS_MAX: usize = 16;
 
@@ -39,13 +35,13 @@ pub(super) fn improve(layout: &mut Layout, shares: &Shares, extra_margin: f64) {
     }
 }
 
-struct Search<'a> {
-    layout: &'a mut Layout,
-    shares: &'a Shares,
-    extra_margin: f64,
+pub(super) struct Search<'a> {
+    pub layout: &'a mut Layout,
+    pub shares: &'a Shares,
+    pub extra_margin: f64,
     /// Replicas move only from brokers above their share to brokers below it, and neither passes
     /// its band. Such moves copy no more than necessary, so they are exhausted first.
-    is_direct: bool,
+    pub is_direct: bool,
 }
 
 /// A broker's position relative to its share of something.
@@ -240,80 +236,5 @@ impl Search<'_> {
                 return;
             }
         }
-    }
-
-    /// The partitions of `held` that can move, with a load in the inclusive range and at most
-    /// `space` bytes. Those nearest to the ideal load come first.
-    fn candidates(
-        &self,
-        held: &[usize],
-        source: usize,
-        target: usize,
-        ideal: f64,
-        (least, most): (f64, f64),
-        space: f64,
-    ) -> impl Iterator<Item = usize> {
-        let partitions = &self.layout.partitions;
-        let held = &held[held.partition_point(|&it| partitions[it].load < least)..];
-        let held =
-            &held[..held.partition_point(|&it| partitions[it].load <= most && partitions[it].bytes as f64 <= space)];
-        let mut above = held.partition_point(|&it| partitions[it].load < ideal);
-        let mut below = above;
-        let nearest = std::iter::from_fn(move || {
-            let is_below_nearer = || ideal - partitions[held[below - 1]].load < partitions[held[above]].load - ideal;
-            if below > 0 && (above == held.len() || is_below_nearer()) {
-                below -= 1;
-                Some(held[below])
-            } else if above < held.len() {
-                above += 1;
-                Some(held[above - 1])
-            } else {
-                None
-            }
-        });
-        nearest.filter(move |&index| self.can_move(index, source, target))
-    }
-
-    /// Whether a replica can move without leaving its partition less spread over racks.
-    fn can_move(&self, index: usize, source: usize, target: usize) -> bool {
-        let (brokers, partition) = (&self.layout.brokers[..], &self.layout.partitions[index]);
-        let (source_rack, target_rack) = (brokers[source].rack, brokers[target].rack);
-        let mut surplus = 0;
-        for &broker in &partition.replicas {
-            if broker == target {
-                return false;
-            }
-            surplus += i32::from(brokers[broker].rack == source_rack) - i32::from(brokers[broker].rack == target_rack);
-        }
-        partition.is_movable && (source_rack == target_rack || surplus > 0)
-    }
-
-    /// Of the first candidates, the one whose move is best for the spread of its topic.
-    fn least_harmful(&self, candidates: impl Iterator<Item = usize>, source: usize, target: usize) -> Option<usize> {
-        let rank = |&index: &usize| (self.topic_harm(index, source, target), self.layout.partitions[index].is_moving);
-        candidates.take(CANDIDATES_MAX).min_by_key(rank)
-    }
-
-    fn topic_harm(&self, index: usize, source: usize, target: usize) -> i64 {
-        let topic = self.layout.partitions[index].topic;
-        topic_change(self.layout, self.shares, topic, source, -1)
-            + topic_change(self.layout, self.shares, topic, target, 1)
-    }
-
-    /// The largest load whose move narrows the gap between two brokers, with a margin.
-    fn narrowing_load(&self, source: usize, target: usize) -> f64 {
-        let gap = self.shares.byte_deviation(self.layout, source) - self.shares.byte_deviation(self.layout, target);
-        (gap - BYTE_MARGIN - self.extra_margin)
-            * self.shares.tolerance_bytes(source).min(self.shares.tolerance_bytes(target))
-    }
-
-    /// The largest load whose move does not raise the potential's term for bytes.
-    fn harmless_load(&self, source: usize, target: usize) -> f64 {
-        let to_band_edge = |broker: usize, sign: f64| {
-            (BYTE_BAND - self.extra_margin + sign * self.shares.byte_deviation(self.layout, broker))
-                * self.shares.tolerance_bytes(broker)
-        };
-        let within_bands = to_band_edge(source, 1.0).min(to_band_edge(target, -1.0)).max(0.0);
-        if self.is_direct { within_bands } else { within_bands.max(self.narrowing_load(source, target)) }
     }
 }

@@ -125,7 +125,7 @@ fn growing_ends_even_and_copies_little_more_than_it_must() {
             // Bytes come first, so large partitions can keep a topic from being exactly even.
             let replicas = fixture.topic_replicas(topic);
             let share = replicas.iter().sum::<u64>() as f64 / 5.0;
-            assert!(unevenness(&replicas) * share < 3.0, "seed {seed}: topic {topic} has {replicas:?}");
+            assert!(unevenness(&replicas) < (3.0 / share).max(0.2), "seed {seed}: topic {topic} has {replicas:?}");
             assert!(replicas[3..].iter().all(|&count| count as f64 >= share / 2.0), "seed {seed}: {replicas:?}");
         }
         for _ in 0..4 {

@@ -59,3 +59,20 @@ fn a_large_cluster_grows_and_shrinks() {
 fn a_large_cluster_with_racks_grows_and_shrinks() {
     grow_and_shrink(tier::pick(3, 5));
 }
+
+#[test]
+fn a_long_pass_with_noise_copies_little_more_than_it_must() {
+    let (mut fixture, mut random) = (Fixture::new(9, 3), Random(11));
+    for _ in 0..tier::pick(12, 60) {
+        let (count, bytes) = (random.size(1, 100.0) as usize, random.size(MIB, 1000.0));
+        fixture.add_topic(count, 3, || random.size(bytes, 10.0));
+    }
+    fixture.execute(&fixture.plan(balance));
+    fixture.add_brokers(3, 3);
+    fixture.noise = 0.02;
+    let bound = lower_bound(&fixture.bytes());
+    let copied = fixture.run_pass(&mut random, false) as f64 / bound;
+    let uneven = [fixture.bytes(), fixture.replicas(), fixture.leaders()].map(|it| unevenness(&it));
+    println!("copied {copied:.3}; bytes, replicas, leaders {uneven:.3?}");
+    assert!(copied <= 1.1 && uneven[0] <= 0.05 && uneven[1] <= 0.1 && uneven[2] <= 0.1);
+}
