@@ -112,6 +112,10 @@ def kafkajs() -> Path:
     return npm_install("kafkajs")
 
 
+# Optimizing librdkafka takes longer than all the tests that use it.
+UNOPTIMIZED: dict[str, object] = {"CFLAGS": "-O0 -g0", "CXXFLAGS": "-O0 -g0"}
+
+
 @cache
 def node_rdkafka() -> Path:
     """Compiles the bundled librdkafka, and the binding against Node's headers. That takes minutes."""
@@ -122,7 +126,7 @@ def node_rdkafka() -> Path:
     prefix = Path(shutil.which("node") or "").resolve().parents[1]
     if not (prefix / "include/node/node.h").exists():
         raise Unavailable(f"needs Node's headers in {prefix}/include (Debian: libnode-dev)")
-    return npm_install("node-rdkafka", {"npm_config_nodedir": prefix})
+    return npm_install("node-rdkafka", {"npm_config_nodedir": prefix, **UNOPTIMIZED})
 
 
 @cache
@@ -133,7 +137,7 @@ def rust() -> Path:
     inputs = [path for pattern in ("Cargo.*", "src/*.rs", "src/bin/*.rs", "src/bin/*/*.rs") for path in sorted(source.glob(pattern))]
     with stamped(target, *inputs) as is_stale:
         if is_stale:
-            run_quietly("cargo", "build", "--locked", "--target-dir", target, cwd=source)
+            run_quietly("cargo", "build", "--locked", "--target-dir", target, cwd=source, env=UNOPTIMIZED)
     return target / "debug"
 
 
