@@ -60,6 +60,11 @@ openapi *ARGS: _release
 console *ARGS: _release
     {{ tools }} console "$@"
 
+# Validate the Helm chart and the Compose file, and run them in namespaces; needs root
+[group('check')]
+deployment *ARGS: _release
+    {{ tools }} deployment "$@"
+
 # Check the public crates against the APIs of all releases
 [group('check')]
 semver:

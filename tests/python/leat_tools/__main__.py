@@ -25,6 +25,7 @@ SUBCOMMANDS = {
     "python-page": ("python_page", "run the code of docs/python.md"),
     "openapi": ("openapi.runner", "test the HTTP API against its OpenAPI document with schemathesis"),
     "console": ("console", "lint the web console, and test it in headless Chromium"),
+    "deployment": ("deployment.launcher", "validate the Helm chart and the Compose file, and run them in namespaces"),
     "sim": ("simulation", "trace one simulation seed, or search for a failing one"),
     "release": ("releases", "archive the data of a release, or test an upgrade from it"),
     "semver": ("semver", "check the public crates against the APIs of all releases"),
