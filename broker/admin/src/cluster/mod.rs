@@ -2,8 +2,13 @@
 //! permission on the cluster; planning or executing a change needs Alter.
 
 mod change;
+mod checks;
 mod describe;
 pub mod monitor;
 pub mod observe;
 mod report;
+mod status;
+mod survey;
 mod usage;
+
+pub use self::describe::Overview;

@@ -15,10 +15,10 @@ use leat_protocol::ErrorCode;
 use parking_lot::Mutex;
 use prost::Message as _;
 
+use super::checks::Checks;
+pub use super::checks::run;
 use super::report::{BrokerReport, LiveBroker, ReplicaReport, ReportRequest, TopicReport};
 use super::usage::DiskUsage;
-
-const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// By this time after a broker has started, every other broker has noticed that, or has seen the
 /// heartbeats of its previous process expire.
@@ -32,7 +32,8 @@ pub(super) struct Monitor {
     started_ms: i64,
     is_stopping: AtomicBool,
     stopped_pipelines: StoppedPipelines,
-    usage: Arc<DiskUsage>,
+    pub(super) usage: Arc<DiskUsage>,
+    pub(super) checks: Checks,
     /// The incarnation of each live broker, and when this broker first saw it.
     live_since: Mutex<BTreeMap<i32, (u64, Instant)>>,
 }
@@ -47,21 +48,10 @@ pub fn install(server: &Arc<Server>, stopped_pipelines: StoppedPipelines) {
             is_stopping: AtomicBool::new(false),
             stopped_pipelines,
             usage: Arc::default(),
+            checks: Checks::default(),
             live_since: Mutex::default(),
         })
     });
-}
-
-/// Checks the cluster periodically, until the broker stops.
-pub async fn run(server: Arc<Server>) {
-    let (Some(monitor), mut stop) = (Monitor::of(&server), server.stopping.subscribe()) else { return };
-    loop {
-        monitor.settled_brokers(&server.peers.alive());
-        tokio::select! {
-            () = tokio::time::sleep(TICK_INTERVAL) => {}
-            _ = stop.wait_for(|stop| *stop) => return,
-        }
-    }
 }
 
 /// From now on, this broker's replicas do not count for the restart of another broker.
@@ -118,6 +108,9 @@ impl Monitor {
         self.usage.refresh(&self.server.upgrade()?, request.includes_replicas).await;
         self.compute(move |monitor, server| {
             let mut report = monitor.summary(server);
+            if request.includes_problems {
+                monitor.checks.add_problems(monitor, server, &mut report);
+            }
             if request.includes_replicas {
                 monitor.add_replicas(server, &mut report);
             }
@@ -127,7 +120,7 @@ impl Monitor {
     }
 
     /// The report without its lists of replicas and problems.
-    fn summary(&self, server: &Server) -> BrokerReport {
+    pub(super) fn summary(&self, server: &Server) -> BrokerReport {
         let (alive, disk) = (server.peers.alive(), self.usage.disk().unwrap_or_default());
         BrokerReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -140,6 +133,7 @@ impl Monitor {
             stopped_pipelines: (self.stopped_pipelines)(),
             min_insync_replicas: u32::try_from(server.config().min_insync_replicas).unwrap_or(1),
             metadata: Some(replica_report(server, &server.metadata, None)),
+            balancer: server.balancer_status().and_then(|status| serde_json::to_vec(&status).ok()).unwrap_or_default(),
             ..BrokerReport::default()
         }
     }

@@ -1,31 +1,22 @@
-//! Collects the reports of all live brokers, and combines them into [`Observations`].
+//! Combines the reports of all live brokers into [`Observations`].
 //!
 //! A leader's list of in-sync replicas can be outdated, so a replica counts only if the leader has
 //! reported it since this call began, knows its broker's current process, and that process
 //! confirms that it follows the leader. Older releases send no report: their word counts once both
 //! brokers have been up for a few seconds.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
-use std::time::Duration;
+use std::collections::HashMap;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
+use leat_controller::health::runs_older_release;
 use leat_controller::{BrokerObservation, Observations, PartitionObservation};
-use leat_metadata::{CLUSTER_OPERATIONS_LEVEL, Image};
 use leat_node::clock;
-use leat_node::peers::{LiveNodes, PeerRequest};
 use leat_node::server::Server;
 use leat_protocol::Uuid;
 use leat_storage::GroupId;
-use prost::Message as _;
 
-use super::monitor::Monitor;
 use super::report::{BrokerReport, ReplicaReport, ReportRequest};
-
-/// The longest wait for a broker that sends heartbeats but no report.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
-
-const LIVENESS_POLL_INTERVAL: Duration = Duration::from_millis(50);
+use super::survey::{Survey, survey};
 
 /// Collects the reports of all live brokers, and what this broker knows of leaders. It waits for
 /// no broker that is down or runs an older release, and at most two seconds for any other.
@@ -37,71 +28,7 @@ pub fn observe(server: &Server) -> BoxFuture<'_, Observations> {
     })
 }
 
-/// The reports of the brokers that are alive after the last has responded, and the image of that
-/// moment.
-pub(super) struct Survey<'a> {
-    pub(super) server: &'a Server,
-    pub(super) image: Arc<Image>,
-    pub(super) alive: Arc<LiveNodes>,
-    pub(super) reports: BTreeMap<i32, BrokerReport>,
-    /// The brokers that have been alive for a few seconds.
-    pub(super) settled: Vec<i32>,
-}
-
-/// Collects the reports and passes them to `evaluate` on the compute pool. Returns `None` if the
-/// broker stops.
-pub(super) async fn survey<R: Send + 'static>(
-    server: &Server,
-    request: ReportRequest,
-    evaluate: impl FnOnce(Survey<'_>) -> R + Send + 'static,
-) -> Option<R> {
-    let (monitor, image, alive) = (Monitor::of(server)?, server.image(), server.peers.alive());
-    let others = alive.keys().filter(|&&node| node != server.node_id && sends_reports(&image, node));
-    let remote = join_all(others.map(async |&node| Some((node, request_report(server, node, request).await?))));
-    let (local, remote) = tokio::join!(monitor.report(request, |report| report), remote);
-    let combine = move |monitor: &Monitor, server: &Server| {
-        let decode = |(node, body): (i32, bytes::Bytes)| Some((node, BrokerReport::decode(body).ok()?));
-        let reports = remote.into_iter().flatten().filter_map(decode);
-        let reports = reports.chain(local.map(|report| (server.node_id, report)));
-        evaluate(Survey::new(monitor, server, reports))
-    };
-    monitor.compute(combine).await
-}
-
-/// Whether a broker has registered with a release that responds to a request for its report.
-pub(super) fn sends_reports(image: &Image, node: i32) -> bool {
-    image.broker(node).is_some_and(|broker| broker.levels.max_level >= CLUSTER_OPERATIONS_LEVEL)
-}
-
-async fn request_report(server: &Server, node: i32, request: ReportRequest) -> Option<bytes::Bytes> {
-    let down = async {
-        while server.peers.alive().contains_key(&node) {
-            tokio::time::sleep(LIVENESS_POLL_INTERVAL).await;
-        }
-    };
-    tokio::select! {
-        biased;
-        response = server.peers.request(node, PeerRequest::BrokerReport(request.encode_to_vec().into())) => {
-            response.ok().map(|response| response.body)
-        }
-        _ = tokio::time::timeout(REPORT_TIMEOUT, down) => None,
-    }
-}
-
-impl<'a> Survey<'a> {
-    pub(super) fn new(
-        monitor: &Monitor,
-        server: &'a Server,
-        reports: impl Iterator<Item = (i32, BrokerReport)>,
-    ) -> Self {
-        let alive = server.peers.alive();
-        let is_current = |(node, report): &(i32, BrokerReport)| {
-            alive.get(node).is_some_and(|it| report.incarnation_of(*node) == Some(*it))
-        };
-        let reports = reports.filter(is_current).collect();
-        Survey { server, image: server.image(), settled: monitor.settled_brokers(&alive), alive, reports }
-    }
-
+impl Survey<'_> {
     /// The observations without any partition.
     pub(super) fn broker_observations(&self) -> Observations {
         let writable = self.server.peers.writable();
@@ -158,7 +85,7 @@ impl<'a> Survey<'a> {
         else {
             return PartitionObservation { replica_bytes, ..PartitionObservation::default() };
         };
-        let is_trusted = |node: i32| !sends_reports(&self.image, node) && self.settled.contains(&node);
+        let is_trusted = |node: i32| runs_older_release(&self.image, node) && self.settled.contains(&node);
         let is_known_to_leader = |node: i32| match self.reports.get(&leader) {
             Some(report) => self.alive.get(&node).is_some_and(|it| report.incarnation_of(node) == Some(*it)),
             None => is_trusted(leader) && self.settled.contains(&node),

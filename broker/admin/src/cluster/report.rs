@@ -50,6 +50,9 @@ pub(super) struct BrokerReport {
     /// JSON: the status of the balancer, if this broker runs it.
     #[prost(bytes = "vec", tag = "14")]
     pub(super) balancer: Vec<u8>,
+    /// When a move last progressed, if none has for minutes. Only the metadata leader knows.
+    #[prost(int64, optional, tag = "15")]
+    pub(super) moves_stalled_since: Option<i64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]

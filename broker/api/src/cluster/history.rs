@@ -26,7 +26,6 @@ const QUERIES_MAX: usize = 256;
 pub(crate) struct History {
     pub(super) traffic: Mutex<TrafficHistory>,
     pub(crate) lag: Mutex<LagHistory>,
-    pub(super) started_ms: i64,
     calls: mpsc::Sender<PeerCall>,
     call_receiver: Mutex<Option<mpsc::Receiver<PeerCall>>>,
 }
@@ -34,13 +33,7 @@ pub(crate) struct History {
 impl History {
     pub(crate) fn new() -> History {
         let (calls, receiver) = mpsc::channel(QUERIES_MAX);
-        History {
-            traffic: Mutex::default(),
-            lag: Mutex::default(),
-            started_ms: clock::now_ms(),
-            calls,
-            call_receiver: Mutex::new(Some(receiver)),
-        }
+        History { traffic: Mutex::default(), lag: Mutex::default(), calls, call_receiver: Mutex::new(Some(receiver)) }
     }
 
     /// Queues another broker's query, so that it cannot delay the heartbeats of the peer thread.

@@ -10,9 +10,7 @@ mod changes;
 mod checks;
 mod description;
 pub(crate) mod history;
-mod problems;
 pub(crate) mod query;
-mod status;
 mod traffic;
 
 use leat_metadata::acl::{self, Resource};

@@ -12,7 +12,6 @@ use leat_protocol::ErrorCode;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::status::StatusQuery;
 use super::traffic::TrafficQuery;
 use crate::groups::{BoundsQuery, GroupQuery, LagHistoryQuery, SummariesQuery};
 use crate::services::Services;
@@ -68,7 +67,6 @@ pub(super) async fn serve(services: &Services, call: PeerCall) {
 async fn dispatch(services: &Services, request: &[u8]) -> Option<Bytes> {
     let envelope: Envelope<String, serde::de::IgnoredAny> = serde_json::from_slice(request).ok()?;
     match envelope.name.as_str() {
-        StatusQuery::NAME => evaluate::<StatusQuery>(services, request).await,
         TrafficQuery::NAME => evaluate::<TrafficQuery>(services, request).await,
         BoundsQuery::NAME => evaluate::<BoundsQuery>(services, request).await,
         GroupQuery::NAME => evaluate::<GroupQuery>(services, request).await,

@@ -1,7 +1,26 @@
 //! What is wrong with a cluster, how far its moves are, and whether a broker can be restarted.
+//!
+//! ```text
+//! tracker     one broker's successive checks: since when each problem exists
+//! partitions  offline and under-replicated partitions, apart from brief elections
+//! brokers     brokers that are down, full, in maintenance or not upgraded
+//! placement   racks, balance and decommissioning
+//! moves       the progress of moves, and what blocks them
+//! restart     whether a broker can stop
+//! ```
 
+mod brokers;
+mod moves;
+mod partitions;
+mod placement;
+mod problem;
 mod quorum;
 mod restart;
 mod text;
+mod tracker;
 
+pub use self::brokers::{feature_level_max, runs_older_release};
+pub use self::moves::moves;
+pub use self::quorum::{has_metadata_quorum, metadata_partition};
 pub use self::restart::check_restart;
+pub use self::tracker::{BrokerCondition, Evidence, Findings, FirstSeen, Tracker};

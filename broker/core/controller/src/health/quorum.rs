@@ -22,10 +22,17 @@ pub(super) fn min_insync_replicas(cluster: Cluster<'_>, topic: &Topic) -> usize 
 }
 
 /// The replicas of the metadata. It has none if it is a standalone broker's.
-pub(super) fn metadata_partition(cluster: Cluster<'_>) -> Cow<'_, Partition> {
+pub fn metadata_partition(cluster: Cluster<'_>) -> Cow<'_, Partition> {
     if !cluster.image.metadata().replicas.is_empty() {
         return Cow::Borrowed(cluster.image.metadata());
     }
     let voters = cluster.observed.initial_voters.iter();
     Cow::Owned(Partition::new(voters.map(|voter| Replica { id: voter.replica_id, node_id: voter.node_id }).collect()))
+}
+
+/// Whether a majority of the metadata's voters is alive. A leader takes a moment to notice that it
+/// has lost that.
+pub fn has_metadata_quorum(cluster: Cluster<'_>) -> bool {
+    let metadata = metadata_partition(cluster);
+    metadata.replicas.is_empty() || metadata.has_majority(|node| cluster.observed.brokers.contains_key(&node))
 }

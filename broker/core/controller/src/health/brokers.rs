@@ -1,0 +1,155 @@
+//! The problems of brokers: their processes, disks and releases.
+
+use std::collections::BTreeSet;
+
+use leat_cluster_api::{Disk, Problem, ProblemKind, Severity};
+use leat_metadata::record::BrokerMode;
+use leat_metadata::{CLUSTER_OPERATIONS_LEVEL, Image};
+
+use super::Evidence;
+use super::problem::{operations_command, problem};
+use super::text::subject;
+use crate::Cluster;
+
+/// A disk is low on space below this share of its size, unless that is still plenty.
+const LOW_DISK_PERCENT: u64 = 10;
+const AMPLE_DISK_BYTES: u64 = 20 << 30;
+
+/// The highest feature level that all brokers support.
+pub fn feature_level_max(image: &Image) -> u32 {
+    image.brokers().map(|broker| broker.levels.max_level).min().unwrap_or(0).max(image.level())
+}
+
+/// Whether a broker last registered with a release that sends no reports.
+pub fn runs_older_release(image: &Image, node: i32) -> bool {
+    let is_older = |level: u32| level.max(image.level()) < CLUSTER_OPERATIONS_LEVEL;
+    image.broker(node).is_some_and(|broker| is_older(broker.levels.max_level))
+}
+
+pub(super) fn problems(evidence: Evidence<'_>) -> Vec<Problem> {
+    let (cluster, mut problems) = (evidence.cluster, Vec::new());
+    for node in cluster.image.brokers().map(|broker| broker.node_id) {
+        let found = [down(cluster, node), unresponsive(evidence, node), failed_replicas(evidence, node)];
+        let found = found.into_iter().chain([disk(cluster, node), maintenance(cluster, node)]);
+        problems.extend(found.flatten().map(|problem| Problem { broker: Some(node), ..problem }));
+    }
+    problems.extend(stopped_pipelines(evidence));
+    problems.extend(upgrade(cluster.image));
+    problems
+}
+
+fn down(cluster: Cluster<'_>, node: i32) -> Option<Problem> {
+    let mode = cluster.image.broker_mode(node);
+    if cluster.observed.brokers.contains_key(&node) || mode == BrokerMode::Maintenance {
+        return None;
+    }
+    let detail = "It sends no heartbeats: it has stopped, or the network to it has failed.";
+    let remedy = "Start the broker, or check the network to its peer port. If it is lost for good, decommission it.";
+    let command = operations_command(cluster, format!("leat cluster decommission {node}"));
+    let command = command.filter(|_| cluster.image.level() >= CLUSTER_OPERATIONS_LEVEL);
+    Some(Problem { command, ..problem(ProblemKind::BrokerDown, format!("Broker {node} is down"), detail, remedy) })
+}
+
+fn unresponsive(evidence: Evidence<'_>, node: i32) -> Option<Problem> {
+    let (image, kind) = (evidence.cluster.image, ProblemKind::BrokerNotResponding);
+    evidence.cluster.observed.brokers.get(&node)?;
+    let notice =
+        |summary, detail, remedy| Problem { severity: Severity::Notice, ..problem(kind, summary, detail, remedy) };
+    match evidence.conditions.get(&node) {
+        Some(condition) if condition.is_serving => None,
+        Some(_) => Some(notice(
+            format!("Broker {node} is starting or stopping"),
+            "It serves no clients.",
+            "If this lasts, read the broker's log.",
+        )),
+        None if runs_older_release(image, node) => Some(notice(
+            format!("Broker {node} runs an older release"),
+            "It does not report its disk and its replicas, so their problems are not listed.",
+            "Finish the rolling upgrade.",
+        )),
+        None => evidence.has_queried_brokers.then(|| {
+            let detail = "It sends heartbeats, but has not responded in time. Its figures are missing.";
+            problem(kind, format!("Broker {node} does not report"), detail, "Check the broker's load and its log.")
+        }),
+    }
+}
+
+fn failed_replicas(evidence: Evidence<'_>, node: i32) -> Option<Problem> {
+    let count = evidence.conditions.get(&node).map(|condition| condition.failed_replicas).filter(|count| *count > 0)?;
+    let summary = format!("{} unusable on broker {node}", subject(count, "replica"));
+    let detail =
+        "A log is corrupt, or could not be opened or written. If it has other replicas, it is repaired from them.";
+    let remedy =
+        "Read the broker's log for the cause, and check its disk. If the disk is failing, move the replicas off it.";
+    let has_other_brokers = evidence.cluster.image.brokers().nth(1).is_some();
+    let command = has_other_brokers.then(|| format!("leat cluster move --from {node}"));
+    Some(Problem { command, ..problem(ProblemKind::FailedReplicas, summary, detail, remedy) })
+}
+
+fn disk(cluster: Cluster<'_>, node: i32) -> Option<Problem> {
+    let broker = cluster.observed.brokers.get(&node)?;
+    let is_low = |disk: &Disk| disk.free_bytes < (disk.total_bytes / 100 * LOW_DISK_PERCENT).min(AMPLE_DISK_BYTES);
+    let gib = |bytes: u64| bytes as f64 / f64::from(1 << 30);
+    let space = |disk: Disk| format!("{:.1} of {:.1} GiB are free. ", gib(disk.free_bytes), gib(disk.total_bytes));
+    let (kind, state, effect) = match broker.is_writable && broker.disk.is_none_or(|disk| disk.free_bytes > 0) {
+        false => {
+            (ProblemKind::DiskFull, "cannot write to its disk", "The disk is full or hangs, so writes to it fail.")
+        }
+        true => (
+            ProblemKind::LowDisk,
+            broker.disk.filter(is_low).map(|_| "is low on disk space")?,
+            "A full disk rejects writes.",
+        ),
+    };
+    let detail = broker.disk.map(space).unwrap_or_default() + effect;
+    let remedy = "Enlarge the volume, delete topics, or lower `retention.ms` or `retention.bytes`.";
+    let found = problem(kind, format!("Broker {node} {state}"), detail, remedy);
+    if cluster.image.brokers().nth(1).is_none() {
+        return Some(found);
+    }
+    let command =
+        if cluster.settings.is_balancing_enabled { "leat cluster balance" } else { "leat cluster balance on" };
+    let remedy = format!("{remedy} The balancer moves replicas to brokers that have space.");
+    Some(Problem { command: operations_command(cluster, command), remedy, ..found })
+}
+
+fn maintenance(cluster: Cluster<'_>, node: i32) -> Option<Problem> {
+    let record =
+        cluster.image.inactive_brokers().find(|it| it.node_id == node && it.mode() == BrokerMode::Maintenance)?;
+    let (state, detail) = match cluster.observed.brokers.contains_key(&node) {
+        true => {
+            ("is in maintenance", "It leads only partitions that no other broker can lead, and gets no new replicas.")
+        }
+        false => (
+            "is down for maintenance",
+            "Its partitions lack a replica, which is not replaced while it is in maintenance.",
+        ),
+    };
+    let remedy = "End the maintenance once the broker runs again.";
+    Some(Problem {
+        since: record.since_ms,
+        command: Some(format!("leat cluster maintenance end {node}")),
+        ..problem(ProblemKind::BrokerInMaintenance, format!("Broker {node} {state}"), detail, remedy)
+    })
+}
+
+fn stopped_pipelines(evidence: Evidence<'_>) -> Option<Problem> {
+    let stopped: BTreeSet<_> =
+        evidence.conditions.values().flat_map(|condition| &condition.stopped_pipelines).collect();
+    let summary = format!("{} stopped", subject(stopped.len(), "pipeline"));
+    let detail = "A stage has stopped with an error, so its pipeline writes no further results.";
+    let remedy = "`SHOW PIPELINES` shows which ones have stopped.";
+    let command = Some("leat sql -e \"SHOW PIPELINES\"".to_owned());
+    (!stopped.is_empty())
+        .then(|| Problem { command, ..problem(ProblemKind::StoppedPipelines, summary, detail, remedy) })
+}
+
+fn upgrade(image: &Image) -> Option<Problem> {
+    let (level, level_max) = (image.level(), feature_level_max(image));
+    let summary = format!("The feature level is {level}, but all brokers support {level_max}");
+    let detail = "Until it is raised, the newer features are off, and the brokers can be rolled back.";
+    let remedy = "Raise the level once you intend to keep this release.";
+    let command = Some("leat cluster upgrade".to_owned());
+    (level < level_max)
+        .then(|| Problem { command, ..problem(ProblemKind::UpgradeNotFinalized, summary, detail, remedy) })
+}

@@ -1,0 +1,64 @@
+//! The parts from which problems are built.
+
+use leat_cluster_api::{Problem, ProblemKind, Severity};
+use leat_metadata::{CLUSTER_OPERATIONS_LEVEL, Topic};
+
+use super::Evidence;
+use crate::Cluster;
+
+/// The number of affected topics that a problem names.
+const NAMED_TOPICS_MAX: usize = 5;
+
+/// The partitions that have a problem, and some of their topics that the caller can describe.
+#[derive(Default)]
+pub(super) struct AffectedPartitions {
+    pub(super) count: usize,
+    pub(super) topics: Vec<String>,
+    last_topic: Option<leat_protocol::Uuid>,
+}
+
+impl AffectedPartitions {
+    /// The partitions of a topic must be added consecutively.
+    pub(super) fn add(&mut self, evidence: Evidence<'_>, topic: &Topic) {
+        self.count += 1;
+        let is_new_topic = self.last_topic.replace(topic.id) != Some(topic.id);
+        if is_new_topic && self.topics.len() < NAMED_TOPICS_MAX && (evidence.can_describe)(&topic.name) {
+            self.topics.push(topic.name.to_string());
+        }
+    }
+}
+
+/// A problem of the kind's usual severity, which exists since now unless the tracker knows better.
+pub(super) fn problem(
+    kind: ProblemKind,
+    summary: String,
+    detail: impl Into<String>,
+    remedy: impl Into<String>,
+) -> Problem {
+    let severity = match kind {
+        ProblemKind::NoMetadataLeader
+        | ProblemKind::OfflinePartitions
+        | ProblemKind::UnderMinInSyncReplicas
+        | ProblemKind::FailedReplicas
+        | ProblemKind::DiskFull => Severity::Critical,
+        ProblemKind::BrokerInMaintenance | ProblemKind::Imbalance | ProblemKind::UpgradeNotFinalized => {
+            Severity::Notice
+        }
+        _ => Severity::Warning,
+    };
+    Problem {
+        kind,
+        severity,
+        summary,
+        detail: detail.into(),
+        remedy: remedy.into(),
+        since: i64::MAX,
+        ..Problem::default()
+    }
+}
+
+/// `command`, or the command that enables it if the feature level is too low.
+pub(super) fn operations_command(cluster: Cluster<'_>, command: impl Into<String>) -> Option<String> {
+    let is_enabled = cluster.image.level() >= CLUSTER_OPERATIONS_LEVEL;
+    Some(if is_enabled { command.into() } else { "leat cluster upgrade".to_owned() })
+}
