@@ -176,7 +176,7 @@ impl World {
             |image: &Image| image.metadata().replicas.iter().any(|replica| replica.node_id == own_id);
         let image = &self.operator.newest_image.1;
         let is_safe = !self.is_missing_topics()
-            && self.operator.draining_node.is_none()
+            && self.operator.decommissioning.is_none()
             && image.topics().all(|topic| survives_node_loss(topic))
             && is_stable(GroupId::METADATA, image.metadata())
             && is_metadata_voter(image)

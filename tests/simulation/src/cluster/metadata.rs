@@ -5,10 +5,10 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::{Bytes, BytesMut};
 use leat_metadata::record::{
-    Batch, BrokerJoined, BrokerRegistered, Kind, MetadataReplica, PartitionReassigned, Placement,
+    Batch, BrokerJoined, BrokerRegistered, FeatureSet, Kind, MetadataReplica, PartitionReassigned, Placement,
     ReassignmentCompleted, TopicCreated,
 };
-use leat_metadata::{Image, Partition, Record, Replica};
+use leat_metadata::{CLUSTER_OPERATIONS_LEVEL, Image, LEAT_FEATURE_NAME, Partition, Record, Replica, SUPPORTED_LEVELS};
 use leat_protocol::Uuid;
 use leat_protocol::records::{BatchHeader, Builder, Compression, records};
 use leat_replica::{Acks, Event, TargetMembership};
@@ -139,6 +139,7 @@ impl World {
             self.install_snapshot(node_index, group)?;
             self.repair(node_index, group)?;
             self.apply_forced_recovery(node_index, group)?;
+            self.shed_leadership(node_index, group)?;
             let node = &self.nodes[node_index];
             let reassigning = node.placement(group).filter(|placement| placement.reassignment.is_some());
             let Some((placement, hosted)) = reassigning.zip(node.replicas.get(&group)) else { continue };
@@ -156,32 +157,54 @@ impl World {
                 }
             }
         }
-        Ok(())
+        if self.options.with_operator { self.run_controller(node_index) } else { Ok(()) }
+    }
+
+    /// A running node that believes that it leads the metadata.
+    pub(super) fn metadata_leader(&self) -> Option<usize> {
+        self.nodes.iter().position(|node| {
+            node.is_running(self.now)
+                && node.replicas.get(&GroupId::METADATA).is_some_and(HostedReplica::is_established_leader)
+        })
+    }
+
+    /// The metadata leader, unless the last proposal is so recent that its outcome is awaited.
+    pub(super) fn ready_metadata_leader(&self) -> Option<usize> {
+        self.metadata_leader().filter(|_| self.now >= self.last_proposal_step + PROPOSAL_INTERVAL_STEPS)
     }
 
     /// Proposes a change on the metadata leader, if there is one.
     pub(super) fn propose_change(&mut self, kind: Kind) -> Result<(), String> {
-        self.propose_changes(vec![kind])
+        self.propose_records(vec![kind.into()])
     }
 
-    fn propose_changes(&mut self, kinds: Vec<Kind>) -> Result<(), String> {
-        let is_metadata_leader = |node_index: &usize| {
-            self.nodes[*node_index].is_running(self.now)
-                && self.nodes[*node_index]
-                    .replicas
-                    .get(&GroupId::METADATA)
-                    .is_some_and(HostedReplica::is_established_leader)
-        };
-        // After a proposal, wait a while for its outcome.
-        let Some(node_index) = (0..self.nodes.len())
-            .find(is_metadata_leader)
-            .filter(|_| self.now >= self.last_proposal_step + PROPOSAL_INTERVAL_STEPS)
-        else {
-            return Ok(());
-        };
+    pub(super) fn propose_records(&mut self, records: Vec<Record>) -> Result<(), String> {
+        self.note_reassignments(&records);
+        let Some(node_index) = self.ready_metadata_leader() else { return Ok(()) };
         self.last_proposal_step = self.now;
-        trace!(self, "proposed metadata changes: {kinds:?}");
-        let records: Vec<Record> = kinds.into_iter().map(Record::from).collect();
+        self.propose_on(node_index, records)
+    }
+
+    /// Notes what the checks must know of a reassignment from the moment that it can be committed.
+    pub(super) fn note_reassignments(&mut self, records: &[Record]) {
+        for record in records {
+            let Some(Kind::PartitionReassigned(PartitionReassigned { topic_id, partition, target })) = &record.kind
+            else {
+                continue;
+            };
+            let group = GroupId { topic_id: Uuid::from_slice(topic_id).unwrap_or_default(), partition: *partition };
+            if target.is_none() {
+                self.operator.cancelled.insert((group.topic_id, group.partition));
+            }
+            let Some(target) = target else { continue };
+            self.summary.reassignments += 1;
+            let min_voters = self.operator.min_voters.entry(group).or_insert(REPLICATION_FACTOR);
+            *min_voters = target.nodes.len().min(*min_voters);
+        }
+    }
+
+    pub(super) fn propose_on(&mut self, node_index: usize, records: Vec<Record>) -> Result<(), String> {
+        trace!(self, "proposed metadata changes: {records:?}");
         let mut builder = Builder::new(Compression::None, None);
         builder.push(self.nodes[node_index].wall_ms(self.now), None, Some(&Batch::from(records).encode()), &[]);
         let batch = builder.finish().map_err(|error| error.to_string())?;
@@ -213,11 +236,8 @@ impl World {
     pub(super) fn propose_admin_changes(&mut self) -> Result<(), String> {
         let image = self.operator.newest_image.1.clone();
         if image.brokers().next().is_none() {
-            let register =
-                |it: MetadataReplica| BrokerRegistered { node_id: it.node_id, ..BrokerRegistered::default() };
-            return self.propose_changes(
-                self.initial_voters().into_iter().map(register).map(Kind::BrokerRegistered).collect(),
-            );
+            let records = self.bootstrap_records();
+            return self.propose_records(records);
         }
         for &(name, topic_id, partitions) in self.topics() {
             if image.topic_by_id(topic_id).is_none() {
@@ -230,13 +250,12 @@ impl World {
             (0..).zip(&topic.partitions).map(move |(index, assignment)| (group(index), assignment.clone()))
         });
         let partitions: Vec<(GroupId, Partition)> = partitions.collect();
-        self.unregister_drained_node()?;
+        self.follow_up_commands()?;
         for (group, assignment) in &partitions {
             if self.force_recovery_if_needed(*group, assignment)? {
                 return Ok(());
             }
-            let is_leaving =
-                |node: &i32| self.nodes[*node as usize - 1].is_lost || self.operator.draining_node == Some(*node);
+            let is_leaving = |node: &i32| self.nodes[*node as usize - 1].is_lost;
             let (leaving, retained_nodes): (Vec<i32>, Vec<i32>) =
                 assignment.replicas.iter().map(|it| it.node_id).partition(is_leaving);
             match (leaving.first(), retained_nodes.first()) {
@@ -251,6 +270,9 @@ impl World {
                 }
                 _ => return self.reassign(*group, retained_nodes, REPLICATION_FACTOR),
             }
+        }
+        if self.options.with_operator && !self.faults_disabled && self.random.per_mille(150) {
+            return self.run_random_command().map(drop);
         }
         if self.faults_disabled || !self.random.per_mille(150) {
             return Ok(());
@@ -268,6 +290,21 @@ impl World {
         }
     }
 
+    /// Registers the initial voters. Only a cluster with an operator has the feature level of its
+    /// commands; most count as upgraded, and so do not balance until the operator turns that on.
+    fn bootstrap_records(&mut self) -> Vec<Record> {
+        let (max_supported_level, levels) = match self.options.with_operator {
+            false => (0, &[][..]),
+            true if self.random.per_mille(250) => (SUPPORTED_LEVELS.max_level, &[CLUSTER_OPERATIONS_LEVEL][..]),
+            true => (SUPPORTED_LEVELS.max_level, &[1, CLUSTER_OPERATIONS_LEVEL][..]),
+        };
+        let register = |MetadataReplica { node_id, .. }| {
+            Kind::BrokerRegistered(BrokerRegistered { node_id, max_supported_level, ..BrokerRegistered::default() })
+        };
+        let set_level = |level: &u32| Kind::FeatureSet(FeatureSet { name: LEAT_FEATURE_NAME.into(), level: *level });
+        self.initial_voters().into_iter().map(register).chain(levels.iter().map(set_level)).map(Record::from).collect()
+    }
+
     pub(super) fn create_topic(&mut self, name: &str, id: Uuid, partition_count: usize) -> Result<(), String> {
         let has_two_replicas = self.options.with_operator && !self.options.real_files && self.random.per_mille(300);
         let replication_factor = if has_two_replicas { 2 } else { REPLICATION_FACTOR };
@@ -278,10 +315,10 @@ impl World {
     }
 
     /// Extends `nodes` to at most `count` with random nodes that can host replicas.
-    fn pick_nodes(&mut self, mut nodes: Vec<i32>, count: usize) -> Vec<i32> {
-        let eligible = |node: &&super::node::Node| {
-            !node.is_lost && !node.replicas.is_empty() && self.operator.draining_node != Some(node.id)
-        };
+    pub(super) fn pick_nodes(&mut self, mut nodes: Vec<i32>, count: usize) -> Vec<i32> {
+        let leaving = self.operator.decommissioning.map(|it| it.node);
+        let eligible =
+            |node: &&super::node::Node| !node.is_lost && !node.replicas.is_empty() && leaving != Some(node.id);
         let eligible: Vec<i32> = self.nodes.iter().filter(eligible).map(|node| node.id).collect();
         while nodes.len() < count.min(eligible.len()) {
             let id = eligible[self.random.below(eligible.len())];
@@ -292,16 +329,9 @@ impl World {
         nodes
     }
 
-    pub(super) fn reassign(
-        &mut self,
-        group: GroupId,
-        retained_nodes: Vec<i32>,
-        replication_factor: usize,
-    ) -> Result<(), String> {
-        self.summary.reassignments += 1;
+    /// Reassigns a partition without a plan, as Kafka's tools and the repair of a lost node do.
+    fn reassign(&mut self, group: GroupId, retained_nodes: Vec<i32>, replication_factor: usize) -> Result<(), String> {
         let nodes = self.pick_nodes(retained_nodes, replication_factor);
-        let min_voters = self.operator.min_voters.entry(group).or_insert(REPLICATION_FACTOR);
-        *min_voters = nodes.len().min(*min_voters);
         let target = Some(Placement::new(nodes));
         let topic_id = group.topic_id.as_bytes().to_vec();
         self.propose_change(Kind::PartitionReassigned(PartitionReassigned {
@@ -311,7 +341,7 @@ impl World {
         }))
     }
 
-    pub(super) fn cancel_reassignment(&mut self, group: GroupId) -> Result<(), String> {
+    fn cancel_reassignment(&mut self, group: GroupId) -> Result<(), String> {
         let topic_id = group.topic_id.as_bytes().to_vec();
         let request = PartitionReassigned { topic_id, partition: group.partition, target: None };
         self.propose_change(Kind::PartitionReassigned(request))

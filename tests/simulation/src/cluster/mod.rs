@@ -6,6 +6,8 @@
 //!   world            the scheduler: picks the next action of a node or client, or a fault
 //!   faults           fault injection
 //!   operator         wipes, restores and deletes data, and changes the cluster
+//!   commands         the operator's `leat cluster` commands, with the real plans
+//!   controller       the metadata leader decommissions and balances, with the real controller
 //!   effects          executes the replicas' effects, and checks invariants after every step
 //!   metadata         nodes create and remove replicas to match the image; operators and leaders change it
 //!   maintenance      checkpoints, trims, compaction, snapshot transfer
@@ -22,6 +24,8 @@
 //!   search           runs seeds on every CPU
 //! ```
 
+mod commands;
+mod controller;
 mod coordinator;
 mod dead_letters;
 mod effects;
@@ -194,6 +198,9 @@ fn operator_actions_lose_no_acknowledged_record() {
     eprintln!("{total:?}");
     let has_all = Action::all().all(|action| total.actions.get(&action).is_some_and(|count| *count > 5));
     assert!(!expects_coverage() || has_all && total.forced_recoveries > 0 && total.unclean_recoveries > 0, "{total:?}");
+    let has_commands = commands::COMMANDS.iter().all(|command| total.commands.contains_key(command));
+    let has_controller = total.evacuations > 5 && total.balancing_moves > 5 && total.removed_nodes > 5;
+    assert!(!expects_coverage() || has_commands && has_controller, "{total:?}");
 }
 
 /// Each failing seed must pass without its bug, which shows that the operator's actions alone do
@@ -203,12 +210,12 @@ fn injected_recovery_bugs_are_found() {
     let operator_options = Options { with_operator: true, steps: 6000, ..Options::default() };
     let options_preferring = |action| Options { preferred_action: Some(action), ..operator_options };
     let bugs = [
-        (46, InjectedBug::WipeTrusted, operator_options),
-        (27, InjectedBug::DeletedLogTrusted, operator_options),
-        (21, InjectedBug::RestoreTrusted, options_preferring(Action::Restore)),
+        (0, InjectedBug::WipeTrusted, options_preferring(Action::Wipe)),
+        (37, InjectedBug::DeletedLogTrusted, operator_options),
+        (79, InjectedBug::RestoreTrusted, options_preferring(Action::Restore)),
         (9, InjectedBug::BootstrappedAgain, operator_options),
-        (22, InjectedBug::CloneAdmitted, options_preferring(Action::Clone)),
-        (28, InjectedBug::UnsafeReconfiguration, Options { loses_nodes: true, steps: 12_000, ..operator_options }),
+        (31, InjectedBug::CloneAdmitted, options_preferring(Action::Clone)),
+        (9, InjectedBug::UnsafeReconfiguration, Options { loses_nodes: true, steps: 12_000, ..operator_options }),
         (3, InjectedBug::LagIgnored, operator_options),
         (0, InjectedBug::ForcedWithoutFence, operator_options),
     ];

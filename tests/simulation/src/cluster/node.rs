@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use leat_controller::controller::Controller;
 use leat_coordinator::StateMachine;
 use leat_coordinator::groups::Groups;
 use leat_metadata::{Image, Partition};
@@ -104,6 +105,8 @@ pub(super) struct HostedReplica {
     pub(super) voters: Vec<u64>,
     pub(super) voters_read_index: u64,
     pub(super) coordinator: Option<Coordinator>,
+    /// The controller, while this replica leads the metadata.
+    pub(super) controller: Option<Controller>,
     /// The pipeline stage that reads the partition, while this replica leads.
     pub(super) stage_task: Option<Task>,
     /// The standby of that stage, while another node leads.
@@ -153,6 +156,7 @@ impl HostedReplica {
             voters: Vec::new(),
             voters_read_index: 0,
             coordinator: None,
+            controller: None,
             stage_task: None,
             standby: None,
         }
@@ -165,7 +169,7 @@ impl HostedReplica {
     /// Drops the in-memory state, as a process exit does.
     pub(super) fn close(&mut self) {
         (self.replica, self.incoming_snapshot, self.coordinator) = (None, None, None);
-        (self.stage_task, self.standby) = (None, None);
+        (self.stage_task, self.standby, self.controller) = (None, None, None);
         (self.corruption, self.repair_barrier) = (None, None);
         self.was_leader = false;
         self.replica_nodes.clear();

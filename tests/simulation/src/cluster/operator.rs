@@ -2,9 +2,11 @@
 //! constraint is that a majority of each group's replicas retains its data. Detection of the loss
 //! is assumed here; tests with real processes cover it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use leat_metadata::record::{BrokerUnregistered, Kind, PartitionRecovered, TopicDeleted};
+use leat_cluster_api::Change;
+use leat_controller::PartitionId;
+use leat_metadata::record::{Kind, PartitionRecovered, TopicDeleted};
 use leat_metadata::{Image, Partition};
 use leat_protocol::Uuid;
 use leat_replica::{Event, TERMS_SKIPPED_PER_LOSS, WaitReason};
@@ -13,6 +15,7 @@ use leat_tests::operator::Action;
 
 use super::super::disk::Disk;
 use super::InjectedBug;
+use super::commands::Decommissioning;
 use super::node::HostedReplica;
 use super::world::{World, trace};
 
@@ -39,8 +42,11 @@ pub(super) struct Operator {
     backups: BTreeMap<usize, Backup>,
     /// The smallest number of voters ever requested for each group.
     pub(super) min_voters: BTreeMap<GroupId, usize>,
-    /// The node that is to be unregistered.
-    pub(super) draining_node: Option<i32>,
+    /// The last command that found no metadata leader, with its name.
+    pub(super) waiting_command: Option<(&'static str, Change)>,
+    pub(super) decommissioning: Option<Decommissioning>,
+    /// The partitions of which a move may have been cancelled.
+    pub(super) cancelled: BTreeSet<PartitionId>,
     scratch_topic_count: u128,
 }
 
@@ -67,10 +73,10 @@ impl World {
             Action::DeleteMetadataDirectory => self.roll_back(node_index, action, &[GroupId::METADATA])?,
             Action::Clone => self.clone_node(node_index)?,
             Action::Reassign | Action::Cancel | Action::ChangeReplicationFactor => match random_group {
-                Some(group) if group != GroupId::METADATA => self.change_replicas(group, action)?,
+                Some(group) if group != GroupId::METADATA => self.change_replicas(node_index, group, action)?,
                 _ => false,
             },
-            Action::Unregister => self.start_draining(node_index),
+            Action::Unregister => self.command_decommission(node_index as i32 + 1)?,
             Action::RecreateTopic => self.recreate_scratch_topic()?,
         };
         *self.summary.actions.entry(action).or_default() += u64::from(was_performed);
@@ -214,13 +220,14 @@ impl World {
         Ok(true)
     }
 
-    /// Replaces a node with its clone. While the original is running, the clone is rejected and
-    /// nothing happens.
+    /// Replaces a node with its clone. The original is stopped first, because the clone would be
+    /// rejected while it runs.
     fn clone_node(&mut self, node_index: usize) -> Result<bool, String> {
         if self.options.bug == Some(InjectedBug::CloneAdmitted) {
             return self.swap_with_clone(node_index);
         }
-        if self.nodes[node_index].is_up || !self.can_distrust(node_index) {
+        self.crash(node_index, false)?;
+        if !self.can_distrust(node_index) {
             return Ok(false);
         }
         trace!(self, "a clone replaces node {}", node_index + 1);
@@ -248,54 +255,27 @@ impl World {
         Ok(true)
     }
 
-    fn change_replicas(&mut self, group: GroupId, action: Action) -> Result<bool, String> {
+    fn change_replicas(&mut self, node_index: usize, group: GroupId, action: Action) -> Result<bool, String> {
         let Some(placement) = self.placement(group).cloned() else { return Ok(false) };
         let replication_factor = match action {
-            Action::Cancel => return self.cancel_reassignment(group).map(|()| placement.reassignment.is_some()),
+            Action::Cancel => return self.command_cancel(group),
             // Real files can have undetected corruption, so they need at least three replicas.
             Action::ChangeReplicationFactor if self.options.real_files => 3 + self.random.below(3),
             Action::ChangeReplicationFactor => 1 + self.random.below(5),
             _ => placement.replicas.len(),
         };
+        // The planner chooses only sensible replicas, so the operator mostly chooses them at random.
+        if self.random.per_mille(300) {
+            return match action {
+                Action::ChangeReplicationFactor => self.command_replication_factor(group, replication_factor),
+                _ => self.command_move(group, node_index as i32 + 1),
+            };
+        }
         let mut retained_nodes = placement.nodes();
         retained_nodes.retain(|_| self.random.per_mille(600));
         retained_nodes.truncate(replication_factor);
-        self.reassign(group, retained_nodes, replication_factor).map(|()| true)
-    }
-
-    fn start_draining(&mut self, node_index: usize) -> bool {
-        let members = self.placement(GroupId::METADATA).map_or(0, |placement| placement.members().count());
-        let is_possible =
-            members > 3 && self.operator.draining_node.is_none() && !self.has_unresponsive_member(GroupId::METADATA);
-        if is_possible
-            && self.placement(GroupId::METADATA).is_some_and(|it| it.replica_on(node_index as i32 + 1).is_some())
-        {
-            trace!(self, "node {} is to be unregistered", node_index + 1);
-            self.operator.draining_node = Some(node_index as i32 + 1);
-            self.operator.min_voters.insert(GroupId::METADATA, 3);
-            return true;
-        }
-        false
-    }
-
-    /// Unregisters the draining node once it hosts no partitions, and stops it once it has left.
-    pub(super) fn unregister_drained_node(&mut self) -> Result<(), String> {
-        let (Some(node_id), image) = (self.operator.draining_node, &self.operator.newest_image.1) else {
-            return Ok(());
-        };
-        let node_index = node_id as usize - 1;
-        if image.topics().flat_map(|topic| &topic.partitions).any(|placement| placement.replica_on(node_id).is_some()) {
-            return Ok(());
-        }
-        if !image.is_fully_removed(node_id) {
-            let initial_voters = self.initial_voters();
-            return self.propose_change(Kind::BrokerUnregistered(BrokerUnregistered { node_id, initial_voters }));
-        }
-        self.crash(node_index, false)?;
-        trace!(self, "node {node_id} has left");
-        self.nodes[node_index].replicas.clear();
-        (self.nodes[node_index].is_lost, self.operator.draining_node) = (true, None);
-        Ok(())
+        let replicas = self.pick_nodes(retained_nodes, replication_factor);
+        self.command_reassign(group, replicas)
     }
 
     fn recreate_scratch_topic(&mut self) -> Result<bool, String> {

@@ -32,6 +32,12 @@ pub(super) struct Summary {
     pub(super) actions: BTreeMap<Action, u64>,
     pub(super) forced_recoveries: u64,
     pub(super) unclean_recoveries: u64,
+    /// The operator's commands that were accepted and had an effect.
+    pub(super) commands: BTreeMap<&'static str, u64>,
+    /// The moves that a controller proposed, and the nodes whose decommissioning it finished.
+    pub(super) evacuations: u64,
+    pub(super) balancing_moves: u64,
+    pub(super) removed_nodes: u64,
     pub(super) coordinator_loads: u64,
     pub(super) offset_commits: u64,
     /// Group heartbeats that reached the coordinator.
@@ -78,6 +84,12 @@ impl Summary {
         }
         self.forced_recoveries += other.forced_recoveries;
         self.unclean_recoveries += other.unclean_recoveries;
+        for (command, count) in &other.commands {
+            *self.commands.entry(command).or_default() += count;
+        }
+        self.evacuations += other.evacuations;
+        self.balancing_moves += other.balancing_moves;
+        self.removed_nodes += other.removed_nodes;
         self.coordinator_loads += other.coordinator_loads;
         self.offset_commits += other.offset_commits;
         self.heartbeats += other.heartbeats;

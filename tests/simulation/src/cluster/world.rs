@@ -427,7 +427,8 @@ impl World {
         };
         !self.is_missing_topics()
             && image.version() == self.operator.newest_image.1.version()
-            && self.operator.draining_node.is_none()
+            && self.operator.decommissioning.is_none()
+            && image.inactive_brokers().next().is_none()
             && self.is_pipeline_done()
             && self
                 .nodes
@@ -440,6 +441,7 @@ impl World {
                 let group = |partition| GroupId { topic_id: topic.id, partition };
                 (0..).zip(&topic.partitions).all(|(index, assignment)| placed(group(index), assignment))
             })
+            && self.is_balanced()
     }
 
     fn stall_report(&self) -> String {
