@@ -126,7 +126,8 @@ impl Effect {
         self.moves.push(Move { topic: source.topic.name.to_string(), partition: source.index, from, to, bytes });
     }
 
-    fn into_plan(self, summary: String) -> Plan {
+    fn into_plan(mut self, summary: String) -> Plan {
+        self.moves.sort_unstable_by(|left, right| (&left.topic, left.partition).cmp(&(&right.topic, right.partition)));
         Plan {
             summary,
             move_count: self.moves.len() as u64,

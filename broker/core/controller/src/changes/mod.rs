@@ -37,7 +37,7 @@ pub const RECORDS_MAX: usize = 100_000;
 /// A valid change, and how to execute it.
 #[derive(Clone, Debug, Default)]
 pub struct PlannedChange {
-    /// Lists all moves; the caller removes those that it must not show.
+    /// Lists all moves, by topic and partition; the caller removes those that it must not show.
     pub plan: Plan,
     /// To commit as one entry.
     pub records: Vec<Record>,
