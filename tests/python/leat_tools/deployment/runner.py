@@ -1,6 +1,7 @@
 """Runs the checks concurrently, inside the namespaces that the launcher has created."""
 
 import sys
+import threading
 import time
 import traceback
 from collections.abc import Callable
@@ -22,6 +23,7 @@ LOG_LINES = 25
 
 def check(directory: Path) -> bool:
     started = time.monotonic()
+    threading.current_thread().name = directory.name
     directory.mkdir()
     try:
         CHECKS[directory.name](directory)

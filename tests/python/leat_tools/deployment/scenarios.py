@@ -78,7 +78,8 @@ class Release:
     def assert_caught_up(self, ordinal: int) -> None:
         """Called as soon as a pod is ready, which is when Kubernetes would stop the next one."""
         described = self.leat("topic", "describe", TOPIC, "--json", ordinal=ordinal)
-        for partition in json.loads(described)["partitions"]:
+        # A partition lists no in-sync replicas during an election.
+        for partition in (it for it in json.loads(described)["partitions"] if it["leader"] is not None):
             assert ordinal in partition["in_sync"] or ordinal not in partition["replicas"], f"pod {ordinal} is ready, but {partition}"
 
     def roll(self) -> None:
