@@ -210,7 +210,7 @@ fn injected_recovery_bugs_are_found() {
     let operator_options = Options { with_operator: true, steps: 6000, ..Options::default() };
     let options_preferring = |action| Options { preferred_action: Some(action), ..operator_options };
     let bugs = [
-        (0, InjectedBug::WipeTrusted, options_preferring(Action::Wipe)),
+        (31, InjectedBug::WipeTrusted, options_preferring(Action::Wipe)),
         (37, InjectedBug::DeletedLogTrusted, operator_options),
         (79, InjectedBug::RestoreTrusted, options_preferring(Action::Restore)),
         (9, InjectedBug::BootstrappedAgain, operator_options),
