@@ -14,13 +14,9 @@ import { openRestartCheck } from "./restart.js";
 
 /** @param {Broker} broker */
 function nameCell({ id, addresses, rack }) {
+  const location = rack !== null && h("span", { class: "muted small" }, `Rack ${rack}`);
   return [
-    h(
-      "div",
-      null,
-      h("strong", null, `Broker ${id}`),
-      rack !== null && h("span", { class: "muted" }, ` · rack ${rack}`),
-    ),
+    h("div", { class: "row broker-name" }, h("strong", null, `Broker ${id}`), location),
     h("div", { class: "muted small broker-address", title: addresses.join("\n") }, addresses[0]),
   ];
 }
