@@ -1,13 +1,12 @@
 // The brokers with their modes, loads and actions.
 
-import { badge, meter } from "../../components/layout.js";
 import { menuButton } from "../../components/menu.js";
 import { table } from "../../components/table.js";
 import { h } from "../../lib/dom.js";
-import { formatBytes, formatCount, formatTime, plural } from "../../lib/format.js";
+import { formatBytes } from "../../lib/format.js";
 import { can } from "../../lib/session.js";
 import { cancelDecommission, decommission, endMaintenance, startMaintenance } from "./changes.js";
-import { diskUsage } from "./labels.js";
+import { diskUsage, statusCell } from "./labels.js";
 import { openRestartCheck } from "./restart.js";
 
 /** @typedef {import("./types.js").Broker} Broker */
@@ -19,31 +18,6 @@ function nameCell({ id, addresses, rack }) {
     h("div", { class: "row broker-name" }, h("strong", null, `Broker ${id}`), location),
     h("div", { class: "muted small broker-address", title: addresses.join("\n") }, addresses[0]),
   ];
-}
-
-/** @param {Broker} broker */
-function modeProgress({ id, mode, replicas, initial_replicas, transferable_leaders }) {
-  if (mode === "maintenance" && transferable_leaders > 0) {
-    return h("div", { class: "muted small" }, `${plural(transferable_leaders, "leader")} to transfer`);
-  }
-  if (mode !== "decommissioning") return null;
-  const total = Math.max(initial_replicas ?? 0, replicas);
-  const text = `${formatCount(total - replicas)} of ${plural(total, "replica")} moved`;
-  const bar = meter(total > 0 ? 1 - replicas / total : 1, `Decommission of broker ${id}`);
-  return h("div", { class: "labeled-meter small" }, text, bar);
-}
-
-/** @param {Broker} broker */
-function statusCell(broker) {
-  const { alive, mode, mode_since, quorum_role } = broker;
-  const since = mode_since === null ? undefined : `Since ${formatTime(mode_since)}`;
-  const badges = [
-    alive ? badge("Up", "success") : badge("Down", "danger"),
-    mode === "maintenance" && badge("In maintenance", "warning", since),
-    mode === "decommissioning" && badge("Decommissioning", "warning", since),
-    quorum_role === "leader" && badge("Controller", "info", "The leader of the metadata"),
-  ];
-  return h("div", { class: "broker-state" }, h("div", { class: "row" }, badges), modeProgress(broker));
 }
 
 /** @type {(broker: Broker, onDone: () => unknown) => HTMLElement} */

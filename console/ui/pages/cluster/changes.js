@@ -84,7 +84,7 @@ export function electLeaders(onDone) {
     description: "The first replica of each partition becomes its leader, if it is in sync. No data is copied.",
     change: () => ({ action: "elect_leaders", topic: null }),
     submitLabel: "Elect leaders",
-    done: "Leadership is being transferred",
+    done: "Elected the preferred leaders",
     onDone,
   });
 }
@@ -93,7 +93,7 @@ export function electLeaders(onDone) {
 export function raiseFeatureLevel(level, onDone) {
   openPlan({
     title: `Raise the feature level to ${level}`,
-    description: "This finishes an upgrade and cannot be undone: older releases can no longer join the cluster.",
+    description: "This finishes an upgrade, and enables the features of the new release.",
     change: () => ({ action: "raise_feature_level", level }),
     submitLabel: "Raise feature level",
     done: `The feature level is ${level}`,

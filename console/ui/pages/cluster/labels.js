@@ -1,11 +1,13 @@
-// How the broker's messages, a move's brokers and a disk are shown.
+// How the broker's messages, a move's brokers, and a broker's status and disk are shown.
 
 import { icon } from "../../components/icon.js";
 import { badge, meter } from "../../components/layout.js";
 import { h, loadStyles } from "../../lib/dom.js";
-import { formatBytes, MISSING } from "../../lib/format.js";
+import { formatBytes, formatCount, formatTime, MISSING, plural } from "../../lib/format.js";
 
 await loadStyles(new URL("cluster.css", import.meta.url));
+
+/** @typedef {import("./types.js").Broker} Broker */
 
 /**
  * Shows a message of the broker as a sentence, and what is between backquotes as code.
@@ -28,7 +30,32 @@ export function replicaChange({ from, to }) {
   return h("span", { class: "replica-change", role: "img", "aria-label": label }, before, icon("arrow"), after);
 }
 
-/** @param {{disk: import("./types.js").Disk | null}} broker */
+/** @param {Broker} broker */
+function modeProgress({ id, mode, replicas, initial_replicas, transferable_leaders }) {
+  if (mode === "maintenance" && transferable_leaders > 0) {
+    return h("div", { class: "muted small" }, `${plural(transferable_leaders, "leader")} to transfer`);
+  }
+  if (mode !== "decommissioning") return null;
+  const total = Math.max(initial_replicas ?? 0, replicas);
+  const text = `${formatCount(total - replicas)} of ${plural(total, "replica")} moved`;
+  const bar = meter(total > 0 ? 1 - replicas / total : 1, `Decommission of broker ${id}`);
+  return h("div", { class: "labeled-meter small" }, text, bar);
+}
+
+/** @param {Broker} broker */
+export function statusCell(broker) {
+  const { alive, mode, mode_since, quorum_role } = broker;
+  const since = mode_since === null ? undefined : `Since ${formatTime(mode_since)}`;
+  const badges = [
+    alive ? badge("Up", "success") : badge("Down", "danger"),
+    mode === "maintenance" && badge("In maintenance", "warning", since),
+    mode === "decommissioning" && badge("Decommissioning", "warning", since),
+    quorum_role === "leader" && badge("Controller", "info", "The leader of the metadata"),
+  ];
+  return h("div", { class: "broker-state" }, h("div", { class: "row" }, badges), modeProgress(broker));
+}
+
+/** @param {Broker} broker */
 export function diskUsage({ disk }) {
   if (!disk) return MISSING;
   const used = 1 - disk.free_bytes / disk.total_bytes;

@@ -72,6 +72,17 @@ function planView({ summary, has_effect, moves, move_count, bytes, brokers, warn
 }
 
 /**
+ * A warning that the plan did not have, such as of a failed election, replaces the message of success.
+ * @type {(executed: Plan, plannedWarnings: string[], done: string) => void}
+ */
+function report({ has_effect, summary, warnings }, plannedWarnings, done) {
+  const added = warnings.filter((warning) => !plannedWarnings.includes(warning));
+  if (added.length > 0) toast(`The change was executed. ${added.join(" ")}`, "danger");
+  else if (has_effect) toast(done);
+  else toast(summary, "info");
+}
+
+/**
  * @param {object} options
  * @param {string} options.title
  * @param {string} options.description
@@ -85,7 +96,7 @@ function planView({ summary, has_effect, moves, move_count, bytes, brokers, warn
 export function openPlan({ title, description, controls, change, submitLabel, done = "Done", danger, onDone }) {
   const form = h("div", { class: "stack", hidden: !controls }, controls);
   const preview = h("div", { class: "stack plan" }, loadingState("Planning…"));
-  /** @type {Change | null} */
+  /** @type {{request: Change, warnings: string[]} | null} */
   let planned = null;
   let pending = new AbortController();
   const { submit, signal } = dialog({
@@ -99,10 +110,10 @@ export function openPlan({ title, description, controls, change, submitLabel, do
     danger,
     async onSubmit() {
       if (!planned) return false;
+      const shown = planned.warnings;
       /** @type {Plan} */
-      const executed = await api.post("/v1/cluster/changes/execute", planned);
-      if (executed.has_effect) toast(done);
-      else toast("The cluster was already as requested", "info");
+      const executed = await api.post("/v1/cluster/changes/execute", planned.request);
+      report(executed, shown, done);
       onDone?.();
       return true;
     },
@@ -126,7 +137,7 @@ export function openPlan({ title, description, controls, change, submitLabel, do
       const plan = await api.post("/v1/cluster/changes/plan", request, { signal: own });
       if (own.aborted) return;
       replace(preview, planView(plan));
-      planned = plan.has_effect ? request : null;
+      planned = plan.has_effect ? { request, warnings: plan.warnings } : null;
       submit.disabled = !planned;
     } catch (error) {
       if (own.aborted) return;

@@ -48,7 +48,7 @@ function problemAlert({ kind, severity, summary, detail, since, remedy, command,
 /** Returns a function that shows problems. It leaves unchanged ones in place, so their text stays selected. */
 export function problemList() {
   const element = h("div", { class: "problems", role: "list", "aria-label": "Problems" });
-  return (/** @type {Problem[]} */ problems, now = Date.now()) => {
+  return (/** @type {Problem[]} */ problems, /** @type {number} */ now) => {
     const items = problems.map((problem, index) => {
       const [item, old] = [problemAlert(problem, now), element.children[index]];
       return old?.isEqualNode(item) ? old : item;

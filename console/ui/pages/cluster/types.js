@@ -29,6 +29,8 @@
  * @property {number | null} initial_replicas
  * @property {number | null} bytes
  * @property {Disk | null} disk
+ * @property {string | null} version
+ * @property {number | null} started_at
  */
 /** @typedef {{topic: string, partition: number, from: number[], to: number[]}} Move */
 /**

@@ -1,30 +1,11 @@
 // The table of brokers.
 
-import { badge } from "../../components/layout.js";
 import { table } from "../../components/table.js";
 import { h } from "../../lib/dom.js";
 import { formatAgo } from "../../lib/format.js";
-import { diskUsage } from "../cluster/labels.js";
+import { diskUsage, statusCell } from "../cluster/labels.js";
 
-/**
- * @typedef {object} Broker
- * @property {number} id
- * @property {string[]} addresses
- * @property {string | null} rack
- * @property {boolean} alive
- * @property {boolean} controller
- * @property {number} leaders
- * @property {number} replicas
- * @property {string | null} version
- * @property {number | null} started_at
- * @property {{total_bytes: number, free_bytes: number} | null} disk
- */
-
-/** @param {Broker} broker */
-function statusCell({ alive, controller }) {
-  const leader = controller && badge("Controller", "info", "The leader of the metadata");
-  return h("div", { class: "row broker-status" }, alive ? badge("Up", "success") : badge("Down", "danger"), leader);
-}
+/** @typedef {import("../cluster/types.js").Broker} Broker */
 
 /** @param {Broker} broker */
 function addressCell({ addresses, rack }) {

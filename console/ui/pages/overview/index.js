@@ -17,6 +17,7 @@ await loadStyles(new URL("overview.css", import.meta.url));
 
 /**
  * @typedef {object} Cluster
+ * @property {number} now
  * @property {number | null} controller
  * @property {number} feature_level
  * @property {Record<"topics" | "partitions" | "offline_partitions" | "under_replicated_partitions" | "pipelines", number>} counts
@@ -114,7 +115,12 @@ export default function render({ root, signal }) {
       brokers.update(cluster.brokers);
       hint ??= gettingStarted(cluster.brokers.find((it) => it.id === session.node_id)?.addresses[0] ?? "HOST:PORT");
       const isEmpty = cluster.counts.topics === 0;
-      return [problems(cluster.problems), isEmpty && hint, tiles(cluster, history), charts.update(history)];
+      return [
+        problems(cluster.problems, cluster.now),
+        isEmpty && hint,
+        tiles(cluster, history),
+        charts.update(history),
+      ];
     },
   });
   const description = ["Cluster ", h("span", { class: "mono" }, session.cluster_id), level];
