@@ -49,7 +49,8 @@ async fn a_broker_is_live_from_the_start_and_in_sync_once_it_has_caught_up() {
     let on_3 = described.partitions.iter().find(|partition| partition.replicas.contains(&3)).unwrap();
     let partner = *on_3.replicas.iter().find(|node| **node != 3).unwrap() as usize;
     cluster.kill_nodes(&[partner, 3]);
-    cluster.restart(3);
+    cluster.launch(3);
+    cluster.wait_until_serving();
     assert_eq!(get(http, "/readyz").0, 200);
     let (status, reason) = get(http, "/readyz?in-sync");
     assert!(status == 503 && reason.contains("such as pairs-"), "{status} {reason}");
