@@ -75,9 +75,9 @@ class Release:
         self.load.wait_committed()
         return restarted
 
-    def assert_caught_up(self, ordinal: int) -> None:
+    def assert_caught_up(self, ordinal: int, topic: str = TOPIC) -> None:
         """Called as soon as a pod is ready, which is when Kubernetes would stop the next one."""
-        described = self.leat("topic", "describe", TOPIC, "--json", ordinal=ordinal)
+        described = self.leat("topic", "describe", topic, "--json", ordinal=ordinal)
         # A partition lists no in-sync replicas during an election.
         for partition in (it for it in json.loads(described)["partitions"] if it["leader"] is not None):
             assert ordinal in partition["in_sync"] or ordinal not in partition["replicas"], f"pod {ordinal} is ready, but {partition}"
@@ -88,12 +88,17 @@ class Release:
         partitions = lambda: json.loads(self.leat("topic", "describe", "defaults", "--json"))["partitions"]
         wait_until("a new topic has two partitions", lambda: len(partitions()) == 2)
 
-    def lose_volume(self, ordinal: int) -> None:
+    def fill(self, topic: str) -> None:
+        """Creates a topic that takes a while to copy, so that a pod that is ready too early is noticed."""
+        self.leat("topic", "create", topic, "--partitions", 1, "--if-not-exists")
+        run(*self.client.prefix, "leat", "produce", topic, *CLIENT_TIMEOUTS, env=self.client.env, stdin=f"{'x' * 10_000}\n" * 6000)
+
+    def lose_volume(self, ordinal: int, topic: str = TOPIC) -> None:
         self.cluster.crash(ordinal)
         self.cluster.delete_claim(ordinal)
         self.load.wait_committed()
         self.cluster.reconcile()
-        self.assert_caught_up(ordinal)
+        self.assert_caught_up(ordinal, topic)
 
     def crash_all(self) -> None:
         for ordinal in list(self.cluster.pods):
@@ -148,7 +153,9 @@ def plaintext(directory: Path) -> None:
     release.cluster.delete(1)
     release.install([2, 1, 0])
     release.scrape_by_annotations()
-    release.lose_volume(0)
+    release.fill("large")
+    release.lose_volume(0, "large")
+    release.leat("topic", "delete", "large", "--if-exists")
     release.scale()
     release.load.verify()
 
