@@ -109,11 +109,11 @@ test(
     for (const route of ["health", "status", "brokers/1/restart-check"]) {
       assert.equal((await cluster.fetch("GET", `/v1/cluster/${route}`, undefined, { user: "reader" })).status, 403);
     }
-    await cluster.cli(["acl", "remove", "cluster-viewer", "--allow", "describe", "--cluster"]);
-    await page.getByRole("link", { name: "Topics" }).click();
-    await page.goBack();
-    await page.getByText("Permission denied").waitFor();
+    await page.close();
+    const { acls } = await cluster.api("GET", "/v1/acls?search=cluster-viewer");
+    await cluster.api("POST", "/v1/acls/delete", { acls });
     await cluster.api("DELETE", "/v1/users/cluster-viewer");
+    await (await open("#/cluster", { user: "reader" })).getByText("Permission denied").waitFor();
   },
   { only: "secured" },
 );
@@ -127,7 +127,7 @@ testWithBrokerDown(
     const page = await open("#/cluster");
     const dialog = page.getByRole("dialog");
     const problems = page.getByRole("list", { name: "Problems" }).getByRole("listitem");
-    const down = problems.filter({ hasText: "Broker 3 is down" });
+    const down = problems.filter({ hasText: /^Broker 3 is down/ });
     await down.getByText(/^Since \d{4}-/).waitFor();
     await click(down, "Copy command");
     assert.match(await page.evaluate(() => navigator.clipboard.readText()), /^leat /);

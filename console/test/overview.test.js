@@ -60,7 +60,7 @@ testWithBrokerDown(
   async ({ open }) => {
     const page = await open("#/");
     const problems = page.getByRole("list", { name: "Problems" });
-    await problems.getByText("Broker 3 is down").waitFor();
+    await problems.getByText("Broker 3 is down", { exact: true }).waitFor();
     await problems.getByText("under-replicated").waitFor();
     await page
       .getByRole("table", { name: "Brokers" })
