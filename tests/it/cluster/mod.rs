@@ -6,6 +6,7 @@ mod containers;
 mod corruption;
 mod decommission;
 mod faults;
+mod health;
 pub(crate) mod history;
 mod leader_hints;
 mod leaderless;

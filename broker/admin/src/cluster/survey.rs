@@ -18,7 +18,7 @@ use super::report::{BrokerReport, ReportRequest};
 /// The longest wait for a broker that sends heartbeats but no report.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-const LIVENESS_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The reports of the brokers that are alive after the last has responded, and the image of that
 /// moment.
@@ -57,14 +57,22 @@ pub(super) async fn survey<R: Send + 'static>(
 async fn request_report(server: &Server, node: i32, request: ReportRequest) -> Option<bytes::Bytes> {
     let down = async {
         while server.peers.alive().contains_key(&node) {
-            tokio::time::sleep(LIVENESS_POLL_INTERVAL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    let request = PeerRequest::BrokerReport(request.encode_to_vec().into());
+    // A broker's heartbeats can arrive before the connection to it is open.
+    let report = async {
+        loop {
+            match server.peers.request(node, request.clone()).await {
+                Ok(response) => return response.body,
+                Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
+            }
         }
     };
     tokio::select! {
         biased;
-        response = server.peers.request(node, PeerRequest::BrokerReport(request.encode_to_vec().into())) => {
-            response.ok().map(|response| response.body)
-        }
+        body = report => Some(body),
         _ = tokio::time::timeout(REPORT_TIMEOUT, down) => None,
     }
 }

@@ -16,6 +16,8 @@ mod placement;
 mod problem;
 mod quorum;
 mod restart;
+#[cfg(test)]
+mod tests;
 mod text;
 mod tracker;
 

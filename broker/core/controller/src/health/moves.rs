@@ -34,7 +34,10 @@ fn progress(cluster: Cluster<'_>, topic: &Topic, index: i32, partition: &Partiti
     let leader = observed.and_then(|observed| observed.leader);
     let bytes_on = |node: i32| observed?.replica_bytes.iter().find(|(it, _)| *it == node).map(|(_, bytes)| *bytes);
     let size = leader.and_then(bytes_on).unwrap_or_else(|| observed.map_or(0, |observed| observed.bytes()));
-    let leaderless = || leader.is_none().then(|| "the partition has no leader".to_owned());
+    // With a majority, the partition is about to have a leader: many moves transfer leadership.
+    let live = original.iter().filter(|replica| cluster.observed.brokers.contains_key(&replica.node_id)).count();
+    let leaderless =
+        || (leader.is_none() && live < majority(original.len())).then(|| "the partition is offline".to_owned());
     MoveProgress {
         topic: topic.name.to_string(),
         partition: index,
