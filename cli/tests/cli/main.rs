@@ -5,6 +5,7 @@
 
 mod broker;
 mod certificates;
+mod cluster_procedures;
 mod completions;
 mod demo;
 mod doctor;
