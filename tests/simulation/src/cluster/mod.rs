@@ -172,7 +172,7 @@ fn run_with(clients: Clients, seeds: u64, has_coverage: impl Fn(&Summary) -> boo
 
 #[test]
 fn a_share_group_completes_each_record_without_redelivery() {
-    run_with(Clients::ShareConsumers, 40, |total| {
+    run_with(Clients::ShareConsumers, 48, |total| {
         total.share_state_loads > 40 && total.share_deliveries > 500 && total.dead_letters > 10
     });
 }
