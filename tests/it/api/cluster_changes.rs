@@ -34,7 +34,7 @@ fn only_the_execute_route_changes_the_cluster_and_checks_fail_on_request() {
     // Ignoring the misspelled field would select all topics.
     assert_eq!(api.post(EXECUTE, &json!({ "action": "pin", "topics": "other", "pinned": true })), Err(400));
     assert_eq!(api.post(EXECUTE, &json!({ "action": "pin", "topic": "other", "pinned": true })), Err(404));
-    assert_eq!(api.post(EXECUTE, &reassign(json!([1, 9]))), Err(400));
+    assert_eq!(api.post(EXECUTE, &reassign(json!([1, 9]))), Err(404));
     assert_eq!((&partition()["replicas"], &partition()["pinned"]), (&before, &json!(false)));
 
     assert_eq!(api.post(EXECUTE, &change).expect("a change")["executed"], true);
