@@ -45,7 +45,7 @@ pub(super) async fn restart(call: Call, parameters: RestartParameters, (): ()) -
     let RestartParameters { broker, fail_if_unsafe } = parameters;
     let check = call.admin_service().check_restart(call.caller(), broker).await.map_err(rejection)?;
     if fail_if_unsafe && !check.is_safe {
-        return Err(check_failed(format!("a restart of broker {broker} is not safe: {}", check.blockers.join("; "))));
+        return Err(check_failed(format!("a restart of broker {broker} is not safe: {}", check.blockers.join(" "))));
     }
     Ok(Json(check))
 }
