@@ -4,7 +4,7 @@
 //! ```text
 //! page        the commands of a section
 //! operator    the hosts, and the shell of their operator
-//! setup       a local cluster; containers and TLS
+//! setup       a local cluster, one of an earlier release; containers and TLS
 //! operations  restarts, growth, moves, balancing, removal
 //! recovery    lost brokers and lost majorities
 //! ```

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::operator::Operator;
 use super::{HEALTH, SEVERAL_MACHINES, broker, count_records, produce, start_cluster, wait_for_brokers, wait_until};
 
-const RESTART: &str = "Restart and upgrade";
+pub(super) const RESTART: &str = "Restart and upgrade";
 const ADD: &str = "Add a broker";
 const MOVE: &str = "Move partitions";
 const BALANCING: &str = "Balancing";
@@ -65,7 +65,7 @@ fn restart_and_upgrade(operator: &mut Operator) {
     operator.follow_through("maintenance end");
     wait_until("broker 2 is active", || broker(operator, 2)["mode"] == "active");
 
-    // A new cluster is at the highest level.
+    // A new cluster is at the highest level. `setup` upgrades one of an earlier release.
     operator.follow_rest();
     assert_eq!(operator.json("leat cluster upgrade")["has_effect"], false);
     operator.run("leat cluster upgrade --level 1 --execute").failed(1);

@@ -1,8 +1,9 @@
 //! A cluster on one machine, and one in containers that switches to TLS.
 
+use super::operations::RESTART;
 use super::operator::Operator;
 use super::page::{self, Step};
-use super::wait_for_brokers;
+use super::{wait_for_brokers, wait_until};
 use crate::certificates::issue_certificate;
 
 pub(super) const LOCAL: &[&str] = &["On one machine"];
@@ -22,6 +23,30 @@ fn a_local_cluster_is_operated_without_connection_options() {
     operator.run("leat cluster health --dir missing").failed(4);
     operator.finish();
     operator.run("leat cluster health --dir leat-cluster").failed(3);
+}
+
+#[test]
+fn a_cluster_of_an_earlier_release_shrinks_and_is_then_upgraded() {
+    let mut operator = Operator::new(&[]);
+    operator.run("leat cluster up --set leat.shards=1").ok();
+    operator.run("leat cluster down").ok();
+    operator.run("rm -r leat-cluster/node-1 leat-cluster/node-2 leat-cluster/node-3").ok();
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/released/b81221a/three.tar.gz");
+    operator.run(&format!("tar -xzf '{archive}' -C leat-cluster")).ok();
+    operator.run("leat cluster up").ok();
+    operator.run("leat cluster health --wait 120").ok();
+    let level = |operator: &Operator| operator.json("leat cluster describe")["feature_level"].as_u64().unwrap();
+    assert!(level(&operator) < 4);
+    let error = operator.run("leat cluster decommission 3 --allow-fewer-replicas --execute").failed(1);
+    assert!(error.contains("leat cluster upgrade"), "{error}");
+    operator.run("leat cluster remove 3").ok();
+
+    let mut upgrade = page::steps(RESTART).into_iter().filter(|step| step.command.contains("upgrade"));
+    assert!(operator.perform(&upgrade.next().unwrap()).contains("Nothing was changed"));
+    assert!(level(&operator) < 4);
+    operator.perform(&upgrade.next().unwrap());
+    wait_until("the level is raised", || level(&operator) >= 4);
+    assert_eq!(operator.json("leat cluster balance")["balancer"]["state"], "off");
 }
 
 #[test]
