@@ -96,8 +96,11 @@ impl Goal {
                 Ok(count_down(left.count() as u64, "cancelled move", obstacle))
             }
             Goal::Elected(change) => {
-                // Elections are not stored, so one that a failure has interrupted is repeated.
-                let plan = admin.execute_change(change).await.map_err(convert)?;
+                let plan = admin.plan_change(change).await.map_err(convert)?;
+                if plan.has_effect {
+                    // Elections are not stored, so one that a failure has interrupted is repeated.
+                    admin.execute_change(change).await.map_err(convert)?;
+                }
                 Ok(count_down(plan.move_count, "election", None))
             }
             Goal::Drained(broker) => drained(admin, *broker).await,
