@@ -38,14 +38,20 @@ async fn pipeline_of_an_earlier_release_keeps_its_results_until_it_is_upgraded()
         if level < 3 {
             for text in ["SET 'rules' = '2';", "UPGRADE totals;"] {
                 let rejected = rejection(&mut broker.sql, text).await;
-                assert!(rejected.contains("upgrade --feature leat.version=3"), "{rejected}");
+                assert!(
+                    rejected.contains("needs leat.version 3") && rejected.contains("leat cluster upgrade"),
+                    "{rejected}"
+                );
             }
         }
         if level == 3 {
             let distinct = "CREATE TABLE items AS SELECT DISTINCT item FROM sales;";
             for text in ["SET 'rules' = '3';", distinct] {
                 let rejected = rejection(&mut broker.sql, text).await;
-                assert!(rejected.contains("upgrade --feature leat.version=4"), "{rejected}");
+                assert!(
+                    rejected.contains("needs leat.version 4") && rejected.contains("leat cluster upgrade"),
+                    "{rejected}"
+                );
             }
         }
         assert_eq!(update_feature_level(&mut broker.connect(), newest, false).error_message, None);

@@ -154,7 +154,7 @@ impl<'a> Target<'a> {
         let mut levels = new_overrides.keys().map(|key| (key, required_level(key)));
         if let Some((key, level)) = levels.find(|(_, level)| image.level() < *level) {
             let message = format!(
-                "{key} can be altered once the cluster's {LEAT_FEATURE_NAME} is {level}; see `kafka-features upgrade`."
+                "{key} can be altered once the cluster's {LEAT_FEATURE_NAME} is {level}; see `leat cluster upgrade`."
             );
             return Err(Error::invalid(message));
         }

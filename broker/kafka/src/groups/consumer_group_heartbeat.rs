@@ -25,7 +25,7 @@ pub(crate) async fn handle(
     if context.server.image().level() < GROUP_PROTOCOLS_LEVEL {
         return error_response(
             ErrorCode::UNSUPPORTED_VERSION,
-            "Consumer groups need a higher leat.version; see `kafka-features upgrade`.",
+            "Consumer groups need a higher leat.version; see `leat cluster upgrade`.",
         );
     }
     let group = request.group_id.clone();

@@ -22,7 +22,7 @@ pub(crate) async fn heartbeat(
 ) -> ShareGroupHeartbeatResponse {
     let image = context.server.image();
     if image.level() < GROUP_PROTOCOLS_LEVEL {
-        let message = "Share groups need a higher leat.version; see `kafka-features upgrade`.";
+        let message = "Share groups need a higher leat.version; see `leat cluster upgrade`.";
         return share_heartbeat_response(Err(HeartbeatError::new(ErrorCode::UNSUPPORTED_VERSION, message)));
     }
     let host = context.host.clone();

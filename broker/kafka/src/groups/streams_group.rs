@@ -38,7 +38,7 @@ pub(crate) async fn heartbeat(
     };
     let image = context.server.image();
     if image.level() < GROUP_PROTOCOLS_LEVEL {
-        let message = "Streams groups need a higher leat.version; see `kafka-features upgrade`.";
+        let message = "Streams groups need a higher leat.version; see `leat cluster upgrade`.";
         return error_response(ErrorCode::UNSUPPORTED_VERSION, message);
     }
     let client_id = client_id.unwrap_or_default();

@@ -35,7 +35,7 @@ pub(super) fn require_feature_level(server: &Server, required: u32, feature: &st
     }
     let message = format!(
         "{feature} needs {LEAT_FEATURE_NAME} {required}, and the cluster is at {level}. Once all brokers run this release, \
-         `kafka-features.sh --bootstrap-server HOST:PORT upgrade --feature {LEAT_FEATURE_NAME}={required}` raises it"
+         `leat cluster upgrade --execute` raises it"
     );
     Err(Failure::new(ErrorKind::Conflict, message))
 }

@@ -100,7 +100,7 @@ impl Image {
         {
             let message = format!(
                 "{key} can be set once the cluster's {LEAT_FEATURE_NAME} is {SCHEMA_REGISTRY_LEVEL}; see \
-                 `kafka-features upgrade`."
+                 `leat cluster upgrade`."
             );
             return Err(ApiError::new(ErrorCode::INVALID_CONFIG, message));
         }
