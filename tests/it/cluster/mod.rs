@@ -1,6 +1,7 @@
 //! Three broker processes: what users see when one of them stops, hangs or restarts.
 
 mod address_change;
+mod balancing;
 mod clock;
 mod containers;
 mod corruption;
@@ -11,6 +12,7 @@ pub(crate) mod history;
 mod leader_hints;
 mod leaderless;
 mod listeners;
+mod maintenance;
 mod members;
 mod networks;
 mod probes;

@@ -267,7 +267,10 @@ impl Cluster {
             }
             _ => Some(setting.as_str()),
         });
-        node_settings.into_iter().chain(applicable.map(str::to_owned)).collect()
+        // The balancer must not move a slow test's partitions. Earlier releases do not have the key.
+        let is_delay_set = self.overrides.iter().any(|setting| setting.contains("leat.balancer.delay.ms"));
+        let delay = (self.leat == leat() && !is_delay_set).then_some("leat.balancer.delay.ms=86400000");
+        node_settings.into_iter().chain(applicable.chain(delay).map(str::to_owned)).collect()
     }
 
     /// Sends SIGKILL to a broker and waits for it to exit.
@@ -311,6 +314,13 @@ impl Cluster {
     pub(crate) fn terminate(&mut self, node: usize) {
         let (status, _) = self.brokers[node - 1].take().expect("a running broker").terminate();
         assert!(status.success(), "node {node} ended with {status}; its log: {}", log_of(&self.directory(node)));
+    }
+
+    /// Waits until a broker exits by itself.
+    pub(crate) fn wait_for_exit(&mut self, node: usize) -> std::process::ExitStatus {
+        let mut broker = self.brokers[node - 1].take().expect("a running broker");
+        wait_until("the broker exits", || broker.exit_status().is_some());
+        broker.exit_status().expect("an exit status")
     }
 
     /// Sends SIGSTOP: the broker's connections stay open, but it stops responding.

@@ -253,7 +253,16 @@ impl Peers {
     }
 
     pub(crate) fn set_broker_modes(&self, image: &Image) {
-        self.broker_modes.store(Arc::new(image.inactive_brokers().map(|it| (it.node_id, it.mode())).collect()));
+        let mut modes: BTreeMap<_, _> = image.inactive_brokers().map(|it| (it.node_id, it.mode())).collect();
+        if self.is_leaving() && image.broker(self.local.node_id).is_none() {
+            modes.insert(self.local.node_id, BrokerMode::Decommissioning);
+        }
+        self.broker_modes.store(Arc::new(modes));
+    }
+
+    /// Whether this broker is being decommissioned, or was when it was unregistered.
+    pub fn is_leaving(&self) -> bool {
+        self.broker_modes.load().get(&self.local.node_id) == Some(&BrokerMode::Decommissioning)
     }
 
     /// Orders nodes as leaders by their mode, the best first. A broker in maintenance is last,

@@ -1,0 +1,59 @@
+//! Maintenance mode.
+
+use leat_client::cluster_api::{BrokerMode, Change, ClusterStatus};
+use leat_protocol::ErrorCode;
+
+use super::balancing::{assignments, wait_for_status};
+use super::history::Load;
+use super::members::{connect, create_topic_on};
+use super::{admin, leader, wait_in_sync};
+use crate::harness::{Cluster, skip_unless_leat};
+use crate::reassignments::elect;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_in_maintenance_keeps_its_replicas_but_does_not_lead() {
+    if skip_unless_leat("a_broker_in_maintenance_keeps_its_replicas_but_does_not_lead") {
+        return;
+    }
+    let mut cluster = Cluster::start(5, &["leat.replica.repair.after.ms=3000"]);
+    let admin = admin(&cluster.bootstrap()).await;
+    let status = wait_for_status(&admin, "the metadata has a leader", |status| status.controller.is_some()).await;
+    let broker = status.controller.unwrap();
+    let (node, others) = (broker as usize, Vec::from_iter((1..=5).filter(|other| *other != broker)));
+    create_topic_on(&cluster, "kept", &[broker, others[0], others[1]]).await;
+    create_topic_on(&cluster, "repaired", &[others[2], others[0], others[1]]).await;
+    create_topic_on(&cluster, "alone", &[broker]).await;
+    let load = Load::start(&cluster.bootstrap(), "kept", 0).await;
+    let via = cluster.address(others[0] as usize);
+
+    admin.execute_change(&Change::StartMaintenance { broker, force: true }).await.unwrap();
+    let leads_only_sole_replica = |status: &ClusterStatus| {
+        let it = &status.brokers[node - 1];
+        status.controller.is_some_and(|leader| leader != broker)
+            && (it.mode, it.leaders) == (BrokerMode::Maintenance, 1)
+    };
+    wait_for_status(&admin, "the broker has handed over leadership", leads_only_sole_replica).await;
+
+    // Once a broker that stopped later has been replaced, the first one would have been too.
+    cluster.terminate(node);
+    cluster.kill(others[2] as usize);
+    wait_for_status(&admin, "the other broker is replaced", |it| it.brokers[others[2] as usize - 1].replicas == 0)
+        .await;
+    assert_eq!(assignments(&admin, &["kept"]).await, [[broker, others[0], others[1]]]);
+
+    cluster.restart(node);
+    wait_in_sync(&via, "kept", 0).await;
+    wait_for_status(&admin, "the restarted broker leads nothing else", leads_only_sole_replica).await;
+    let elected = elect(&mut connect(&cluster, others[0] as usize), 0, "kept", &[0]);
+    assert_eq!(elected, [ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE]);
+
+    // A broker can be decommissioned while it is down.
+    admin.execute_change(&Change::EndMaintenance { broker }).await.unwrap();
+    admin.execute_change(&Change::Decommission { broker: others[2], allow_fewer_replicas: false }).await.unwrap();
+    wait_for_status(&admin, "leadership has returned, and the lost broker is gone", |status| {
+        status.brokers.len() == 4 && status.brokers.iter().any(|it| it.id == broker && it.leaders == 2)
+    })
+    .await;
+    assert_eq!(leader(&via, "kept", 0, None).await, node);
+    load.finish(&via).await;
+}
