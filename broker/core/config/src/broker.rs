@@ -482,6 +482,9 @@ broker_keys! {
     leat_balancer_disk_high_percent: u32 = "leat.balancer.disk.high.percent", Kind::Int(1, 100), None, Some("80"), Dynamic,
         "The share of a volume above which replicas move to brokers with more space, and none move to it.",
         "Leaves time to copy replicas before the disk is full.";
+    leat_disk_low_percent: u32 = "leat.disk.low.percent", Kind::Int(0, 100), None, Some("10"), Start,
+        "Health checks warn of a broker whose volume has less than this share free, and less than 20 GiB; 0 is never.",
+        "On a large volume, 20 GiB leave time to act.";
     leat_stray_retention_ms: i64 = "leat.stray.retention.ms", long(-1), Ms, Some("604800000"), Dynamic,
         "How long a partition that is not in the metadata stays quarantined before it is deleted; -1 retains \
          it forever. Only time during which the broker runs with intact metadata counts.",

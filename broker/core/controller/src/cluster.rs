@@ -70,6 +70,7 @@ pub struct Settings {
     pub moves_max: usize,
     pub tolerance_percent: u32,
     pub disk_high_percent: u32,
+    pub disk_low_percent: u32,
     /// For topics that do not set `min.insync.replicas`.
     pub min_insync_replicas: usize,
 }
@@ -83,6 +84,7 @@ impl Settings {
             moves_max: config.leat_balancer_moves_max as usize,
             tolerance_percent: config.leat_balancer_tolerance_percent,
             disk_high_percent: config.leat_balancer_disk_high_percent,
+            disk_low_percent: config.leat_disk_low_percent,
             min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),
         }
     }

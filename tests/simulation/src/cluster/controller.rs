@@ -23,6 +23,7 @@ pub(super) fn settings(image: &Image) -> Settings {
         moves_max: 2,
         tolerance_percent: 10,
         disk_high_percent: 80,
+        disk_low_percent: 10,
         min_insync_replicas: 1,
     }
 }

@@ -29,6 +29,7 @@ impl Fixture {
             moves_max: 10,
             tolerance_percent: 10,
             disk_high_percent: 80,
+            disk_low_percent: 10,
             min_insync_replicas: 1,
         };
         let mut fixture = Fixture { image: Image::default(), observed: Observations::default(), settings };

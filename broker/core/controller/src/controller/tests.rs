@@ -30,6 +30,7 @@ impl Fixture {
             moves_max: 2,
             tolerance_percent: 10,
             disk_high_percent: 80,
+            disk_low_percent: 10,
             min_insync_replicas: 1,
         };
         let voter = |node_id| MetadataReplica { node_id, replica_id: node_id as u64 };

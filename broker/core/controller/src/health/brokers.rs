@@ -11,8 +11,7 @@ use super::problem::{operations_command, problem};
 use super::text::subject;
 use crate::Cluster;
 
-/// A disk is low on space below this share of its size, unless that is still plenty.
-const LOW_DISK_PERCENT: u64 = 10;
+/// With this much free, a disk is not low on space, however large it is.
 const AMPLE_DISK_BYTES: u64 = 20 << 30;
 
 /// The highest feature level that all brokers support.
@@ -88,7 +87,8 @@ fn failed_replicas(evidence: Evidence<'_>, node: i32) -> Option<Problem> {
 
 fn disk(cluster: Cluster<'_>, node: i32) -> Option<Problem> {
     let broker = cluster.observed.brokers.get(&node)?;
-    let is_low = |disk: &Disk| disk.free_bytes < (disk.total_bytes / 100 * LOW_DISK_PERCENT).min(AMPLE_DISK_BYTES);
+    let low_percent = u64::from(cluster.settings.disk_low_percent);
+    let is_low = |disk: &Disk| disk.free_bytes < (disk.total_bytes / 100 * low_percent).min(AMPLE_DISK_BYTES);
     let gib = |bytes: u64| bytes as f64 / f64::from(1 << 30);
     let space = |disk: Disk| format!("{:.1} of {:.1} GiB are free. ", gib(disk.free_bytes), gib(disk.total_bytes));
     let (kind, state, effect) = match broker.is_writable && broker.disk.is_none_or(|disk| disk.free_bytes > 0) {

@@ -37,6 +37,7 @@ impl Fixture {
             moves_max: 10,
             tolerance_percent: 5,
             disk_high_percent: 80,
+            disk_low_percent: 10,
             min_insync_replicas: 1,
         };
         let voters: Vec<i32> = (1..=broker_count.min(3)).collect();
