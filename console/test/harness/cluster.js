@@ -74,7 +74,8 @@ export class Cluster {
     this.kind = kind;
     this.secured = kind === "secured";
     const options = ["--base-port", `${await freePort(PORT_OFFSETS)}`, "--json", ...(this.secured ? ["--secure"] : [])];
-    const output = await this.control("up", ...options, "--set", "group.initial.rebalance.delay.ms=0");
+    const settings = ["group.initial.rebalance.delay.ms=0", "leat.disk.low.percent=0"].flatMap((it) => ["--set", it]);
+    const output = await this.control("up", ...options, ...settings);
     this.nodes = output.trim().split("\n").map(JSON.parse);
     this.url = `http://${this.nodes[0].http}`;
     this.bootstrap = this.nodes[0].bootstrap;

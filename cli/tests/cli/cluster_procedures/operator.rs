@@ -17,7 +17,7 @@ use crate::leat::{CommandOutput, free_port, signal};
 
 /// What the page has the reader configure, and settings that keep the tests short.
 const BROKER_OPTIONS: &str = "--http-listen= --set default.replication.factor=3 --set leat.shards=1 \
-    --set leat.balancer.delay.ms=500 --set offsets.topic.num.partitions=3";
+    --set leat.balancer.delay.ms=500 --set leat.disk.low.percent=0 --set offsets.topic.num.partitions=3";
 
 /// A process whose output goes to files; killed when dropped.
 pub(super) struct Process {

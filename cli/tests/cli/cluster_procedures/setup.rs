@@ -12,6 +12,9 @@ pub(super) const CONTAINERS: &[&str] = &["Containers and multiple networks", "En
 #[test]
 fn a_local_cluster_is_operated_without_connection_options() {
     let mut operator = Operator::new(LOCAL);
+    // The setting persists, and keeps this machine's free space out of the cluster's health.
+    operator.run("leat cluster up --set leat.disk.low.percent=0").ok();
+    operator.run("leat cluster down").ok();
     operator.open(LOCAL[0]);
     operator.follow_through("remove 4");
     operator.run("leat cluster health --wait 120").ok();
@@ -28,7 +31,7 @@ fn a_local_cluster_is_operated_without_connection_options() {
 #[test]
 fn a_cluster_of_an_earlier_release_shrinks_and_is_then_upgraded() {
     let mut operator = Operator::new(&[]);
-    operator.run("leat cluster up --set leat.shards=1").ok();
+    operator.run("leat cluster up --set leat.shards=1 --set leat.disk.low.percent=0").ok();
     operator.run("leat cluster down").ok();
     operator.run("rm -r leat-cluster/node-1 leat-cluster/node-2 leat-cluster/node-3").ok();
     let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/released/b81221a/three.tar.gz");

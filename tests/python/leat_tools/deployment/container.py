@@ -44,7 +44,8 @@ class Container:
         self.hostname, self.address, self.log = hostname, network.attach(), directory / f"{hostname}.log"
         self._network = network
         image_env = dict(word.split("=", 1) for word in shlex.split(instruction("ENV")))
-        self.env = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", **image_env, **(env or {})}
+        # The cluster's health must not depend on the free space of the machine that runs the test.
+        self.env = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "LEAT_DISK_LOW_PERCENT": "0", **image_env, **(env or {})}
 
         private = Path(tempfile.mkdtemp(dir=directory))
         image, root, fstab = private / "image", private / "root", private / "fstab"
