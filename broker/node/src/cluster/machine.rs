@@ -2,12 +2,15 @@
 //! reconciles this node's partitions with it.
 
 use std::cell::LazyCell;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use leat_config::{Key, TopicConfig, broker, topic};
 use leat_metadata::record::ConfigEntry;
-use leat_metadata::{ApiError, Batch, Image, Kind, LevelError, Outcomes, Record, SUPPORTED_LEVELS, Topic};
+use leat_metadata::{
+    ApiError, Batch, Image, Kind, LevelError, Outcome, Outcomes, Record, RecordError, SUPPORTED_LEVELS, Topic,
+};
 use leat_protocol::records;
 use leat_protocol::{ErrorCode, Uuid};
 use leat_storage::GroupId;
@@ -55,6 +58,17 @@ fn start_partition(server: &Server, partition: &Arc<Partition>) {
     }
 }
 
+/// The topic of a record that starts, cancels or completes a move of one of its partitions.
+fn moved_topic(record: &Record) -> Option<Uuid> {
+    let id = match record.kind.as_ref()? {
+        Kind::PartitionReassigned(record) => &record.topic_id,
+        Kind::ReassignmentCompleted(record) => &record.topic_id,
+        _ => return None,
+    };
+    // The nil id stands for the metadata group.
+    Uuid::from_slice(id).ok().filter(|id| !id.is_nil())
+}
+
 pub(super) struct MetadataMachine {
     server: Arc<Server>,
     observer: Arc<dyn TopicObserver>,
@@ -68,18 +82,36 @@ impl MetadataMachine {
 
     fn apply_batch(&mut self, batch: &Bytes) -> Result<Outcomes, ApplyError> {
         let mut outcomes = Vec::new();
-        for change in &changes(batch)? {
-            let topic_before = change.kind.as_ref().and_then(|kind| self.affected_topic(kind));
-            let outcome = self.image.apply(change);
-            if outcome.is_ok()
-                && let Some(kind) = &change.kind
-            {
-                self.reconcile(kind, topic_before.as_ref());
+        let changes = changes(batch)?;
+        // Reconciling walks a whole topic, so it runs once for consecutive moves.
+        for run in changes.chunk_by(|left, right| moved_topic(left).is_some() && moved_topic(right).is_some()) {
+            match run {
+                [change] if moved_topic(change).is_none() => outcomes.push(self.apply_record(change)),
+                moves => self.apply_moves(moves, &mut outcomes),
             }
-            outcomes.push(outcome);
         }
         self.check_level()?;
         Ok(outcomes)
+    }
+
+    fn apply_record(&mut self, change: &Record) -> Result<Outcome, RecordError> {
+        let topic_before = change.kind.as_ref().and_then(|kind| self.affected_topic(kind));
+        let outcome = self.image.apply(change)?;
+        if let Some(kind) = &change.kind {
+            self.reconcile(kind, topic_before.as_ref());
+        }
+        Ok(outcome)
+    }
+
+    /// Holds no reference to a topic meanwhile, so that the image changes it in place.
+    fn apply_moves(&mut self, moves: &[Record], outcomes: &mut Outcomes) {
+        let mut topic_ids = BTreeSet::new();
+        for change in moves {
+            let outcome = self.image.apply(change);
+            topic_ids.extend(moved_topic(change).filter(|_| outcome.is_ok()));
+            outcomes.push(outcome);
+        }
+        topic_ids.into_iter().filter_map(|id| self.image.topic_by_id(id)).for_each(|it| self.reconcile_topic(it));
     }
 
     /// Fails if the cluster's feature level is too new for this release.
@@ -93,8 +125,6 @@ impl MetadataMachine {
             Kind::PartitionsAdded(record) => &record.topic_id,
             Kind::TopicDeleted(record) => &record.topic_id,
             Kind::TopicConfigChanged(record) => &record.topic_id,
-            Kind::PartitionReassigned(record) => &record.topic_id,
-            Kind::ReassignmentCompleted(record) => &record.topic_id,
             Kind::PartitionRecovered(record) => &record.topic_id,
             _ => return None,
         };
@@ -138,13 +168,7 @@ impl MetadataMachine {
                     self.reconcile_topic(&topic);
                 }
             }
-            (
-                Kind::PartitionsAdded(_)
-                | Kind::PartitionReassigned(_)
-                | Kind::ReassignmentCompleted(_)
-                | Kind::PartitionRecovered(_),
-                Some(topic),
-            ) => {
+            (Kind::PartitionsAdded(_) | Kind::PartitionRecovered(_), Some(topic)) => {
                 if let Some(topic) = current_topic(&topic.name) {
                     self.reconcile_topic(&topic);
                 }

@@ -30,6 +30,7 @@ use leat_metadata::record::ReassignmentCompleted;
 use leat_metadata::{self, ApiError, Kind, Replica};
 use leat_protocol::Str;
 use leat_storage::{BootstrapInfo, GroupId};
+use parking_lot::Mutex;
 
 pub use self::machine::{TopicObserver, changes, start_topic};
 pub use self::propagation::LEADER_WAIT_TIMEOUT;
@@ -81,16 +82,21 @@ pub fn machine_factory(server: &Arc<Server>, observer: Arc<dyn TopicObserver>) -
 /// Returns a callback that reports to the metadata that a partition has reached its target
 /// replicas. The result is not awaited: if the report is lost, the partition's leader repeats it.
 pub fn membership_reporter(server: &Arc<Server>) -> MembershipReporter {
-    let server = server.clone();
+    let (server, reports) = (server.clone(), Arc::new(Mutex::new(Vec::new())));
     Arc::new(move |group, replica_ids, (index, term)| {
         let topic_id = group.topic_id.as_bytes().to_vec();
         let completed = ReassignmentCompleted { topic_id, partition: group.partition, replica_ids, index, term };
-        let committer = server.clone();
+        let mut pending = reports.lock();
+        pending.push(Kind::ReassignmentCompleted(completed).into());
+        if pending.len() > 1 {
+            // A task is waiting to commit, and takes all reports that have arrived by then.
+            return;
+        }
+        let (committer, reports) = (server.clone(), reports.clone());
         server.shards()[0].send(Command::Run(Box::new(move || {
             tokio::task::spawn_local(async move {
-                if let Err(ApiError { message: reason, .. }) =
-                    committer.commit_records(vec![Kind::ReassignmentCompleted(completed).into()]).await
-                {
+                let (committed, ()) = committer.commit_planned(|_| (std::mem::take(&mut *reports.lock()), ())).await;
+                if let Err(ApiError { message: reason, .. }) = committed {
                     tracing::warn!(%reason, "could not record the completion of a reassignment");
                 }
             });
