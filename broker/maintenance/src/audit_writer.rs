@@ -121,7 +121,8 @@ async fn ensure_topic(server: &Server) -> Result<GroupId, ApiError> {
     let topic_id = match existing {
         Some(id) => id,
         None => {
-            let replication_factor = server.image().brokers().count().min(AUDIT_REPLICATION_FACTOR);
+            let replication_factor =
+                leat_metadata::Placer::new(&server.image(), |_| true).brokers().min(AUDIT_REPLICATION_FACTOR);
             let new_topic = NewTopic {
                 partitions: 1,
                 replication_factor: replication_factor as i16,

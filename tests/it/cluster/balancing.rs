@@ -3,7 +3,9 @@
 use std::time::{Duration, Instant};
 
 use leat_client::cluster_api::{BalancerState, BrokerMode, Change, ClusterStatus};
-use leat_client::{Admin, ConfigOperation, ConfigResource, NewTopic, Producer, ProducerRecord};
+use leat_client::{
+    Admin, CommittedOffset, ConfigOperation, ConfigResource, NewTopic, Producer, ProducerRecord, TopicPartition,
+};
 
 use super::history::{Load, read};
 use super::{admin, wait_until};
@@ -207,6 +209,26 @@ async fn a_cancelled_decommission_returns_the_broker_to_service() {
     .await;
     cluster.assert_none_exited();
     topic.check(&cluster.bootstrap()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_group_can_commit_while_a_cluster_shrinks_to_two_brokers() {
+    if skip_unless_leat("the_first_group_can_commit_while_a_cluster_shrinks_to_two_brokers") {
+        return;
+    }
+    let cluster = Cluster::start(3, &["offsets.topic.num.partitions=1"]);
+    let admin = admin(&cluster.bootstrap()).await;
+    FilledTopic::create(&cluster, "slow", 9, 1).await;
+    throttle(&admin, 1).await;
+    admin.execute_change(&Change::Decommission { broker: 3, allow_fewer_replicas: false }).await.unwrap();
+    wait_for_copy(&admin).await;
+
+    let offsets = [(TopicPartition::new("slow", 0), CommittedOffset::from(1))];
+    admin.alter_group_offsets("first", &offsets).await.unwrap().remove(0).unwrap();
+    let mut replicas = assignments(&admin, &["__consumer_offsets"]).await.remove(0);
+    replicas.sort_unstable();
+    assert_eq!(replicas, [1, 2]);
+    assert_eq!(admin.cluster_status(None).await.unwrap().brokers.len(), 3, "the decommissioning is still stalled");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

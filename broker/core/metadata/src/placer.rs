@@ -94,6 +94,10 @@ impl<'a> Placer<'a> {
         self.brokers.iter().filter(|broker| !broker.is_decommissioning).count()
     }
 
+    pub(crate) fn has_decommissioning_brokers(&self) -> bool {
+        self.brokers() < self.brokers.len()
+    }
+
     /// Starts placing a topic that already has these partitions. Later calls balance the load of
     /// this topic.
     pub fn start_topic(&mut self, partitions: &[Partition]) {

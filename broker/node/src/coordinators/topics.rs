@@ -40,8 +40,8 @@ pub fn create(
     let settings = [("cleanup.policy", "compact".to_owned())].into_iter().chain(overrides);
     let configs = settings.map(|(key, value)| (key.to_owned(), topic::check(key, &value).unwrap_or_default()));
     let assign = || {
-        let replication_factor = i16::try_from(image.brokers().count()).unwrap_or(i16::MAX).min(replication_factor);
         let mut placer = Placer::new(image, |node| writable_brokers.contains_key(&node));
+        let replication_factor = i16::try_from(placer.brokers()).unwrap_or(i16::MAX).min(replication_factor);
         let partitions = placement::assign_new_topic(&mut placer, config, partitions, replication_factor)?;
         placement::check_capacity(image, 0, partitions.len(), config.leat_max_partitions)?;
         Ok(partitions)

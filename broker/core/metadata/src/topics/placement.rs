@@ -40,8 +40,9 @@ pub fn assign_replicas(
 ) -> Result<Vec<Placement>, ApiError> {
     let factor = usize::try_from(replication_factor).unwrap_or(0);
     if factor == 0 || factor > placer.brokers() {
+        let condition = if placer.has_decommissioning_brokers() { " and not being decommissioned" } else { "" };
         let message = format!(
-            "Unable to replicate the partition {replication_factor} time(s): only {} broker(s) are registered.",
+            "Unable to replicate the partition {replication_factor} time(s): only {} broker(s) are registered{condition}.",
             placer.brokers()
         );
         return Err(ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, message));
