@@ -38,7 +38,12 @@ pub(super) fn check(context: &ShardContext, partition: &Partition, last_index: u
         _ => None,
     };
     if let Some(reason) = loss_reason {
-        tracing::warn!(partition = %partition.dir_name(), reason, "a replica may have lost acknowledged records");
+        let is_being_added = partition.placement().adding().any(|added| added.id == partition.replica_id);
+        if is_being_added && inventory_entry.is_none() {
+            tracing::info!(partition = %partition.dir_name(), "a new replica has no log yet; it catches up before it votes");
+        } else {
+            tracing::warn!(partition = %partition.dir_name(), reason, "a replica may have lost acknowledged records");
+        }
         hard_states.mark_vote_lost(group)?;
     }
     let hard_state = hard_states.get(group).unwrap_or_default();

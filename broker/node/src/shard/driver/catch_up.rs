@@ -55,8 +55,11 @@ impl ReplicaDriver {
 
 fn read_entry_frames(partition: &Partition, request: &ReadRequest) -> Option<Vec<Bytes>> {
     let read = partition.reader()?.read_entries(request.first_index, request.end_index, request.bytes_max);
-    read.inspect_err(|error| {
+    // A throttled read can outlive a replica that has moved away.
+    if let Err(error) = &read
+        && !partition.is_removed()
+    {
         tracing::warn!(partition = %partition.dir_name(), first = request.first_index, %error, "cannot read entries for a follower");
-    })
-    .ok()
+    }
+    read.ok()
 }
