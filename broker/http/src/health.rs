@@ -13,6 +13,8 @@ pub enum HealthError {
     DiskThreadExited,
     #[error("the broker is stopping")]
     Stopping,
+    #[error("the broker was removed from its cluster; stop it")]
+    Removed,
     #[error("the broker's metadata may be outdated: {reason}")]
     StaleMetadata { reason: String },
     #[error("the broker is starting: waiting for the metadata leader; brokers {alive:?} are up")]
@@ -52,6 +54,9 @@ pub(super) async fn check_readiness(server: &Server) -> Result<(), HealthError> 
     }
     if *server.stopping.borrow() {
         return Err(HealthError::Stopping);
+    }
+    if server.is_removed() {
+        return Err(HealthError::Removed);
     }
     if !server.is_serving() {
         if server.metadata.is_recovering()

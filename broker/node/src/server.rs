@@ -97,6 +97,7 @@ pub struct Server {
     warned_keys: Mutex<BTreeSet<&'static str>>,
     /// Set once the broker serves clients.
     is_serving: AtomicBool,
+    is_removed: AtomicBool,
     /// Set when shutdown starts: no more requests are accepted, and all waits end.
     pub stopping: watch::Sender<bool>,
     /// The fatal error, once one has occurred.
@@ -167,6 +168,7 @@ impl Server {
             shards: OnceLock::new(),
             warned_keys: Mutex::default(),
             is_serving: AtomicBool::new(false),
+            is_removed: AtomicBool::new(false),
             stopping: watch::Sender::new(false),
         })
     }
@@ -296,6 +298,15 @@ impl Server {
     /// Whether the metadata is loaded and the broker serves clients.
     pub fn is_serving(&self) -> bool {
         self.is_serving.load(Ordering::Acquire)
+    }
+
+    /// Whether the other brokers have confirmed that this one is no longer a member.
+    pub fn is_removed(&self) -> bool {
+        self.is_removed.load(Ordering::Acquire)
+    }
+
+    pub fn set_removed(&self) {
+        self.is_removed.store(true, Ordering::Release);
     }
 
     pub fn set_serving(&self) {

@@ -9,6 +9,7 @@ use super::members::{connect, create_topic_on, wait_for_replicas};
 use super::quorum::describe_quorum_via;
 use super::{admin, wait_until};
 use crate::harness::{Cluster, Process, skip_unless_leat};
+use crate::http::get;
 use crate::reassignments::reassign;
 
 fn unregister(cluster: &Cluster, via_node: usize, node: i32) -> (ErrorCode, String) {
@@ -50,6 +51,8 @@ async fn a_cluster_of_five_shrinks_to_one_under_load() {
         wait_until("the voter set changes", || voter_count(&cluster, via_node) == (remaining.len() - 1) / 2 * 2 + 1)
             .await;
         if remaining.len() < 4 {
+            let http = cluster.http_address(removed).parse().unwrap();
+            wait_until("the removed broker is not ready", || get(http, "/readyz").1.contains("was removed")).await;
             cluster.kill(removed);
         }
         create_and_delete_topic(&cluster, via_node as i32).await;

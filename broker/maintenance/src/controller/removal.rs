@@ -22,6 +22,7 @@ pub(super) async fn watch(server: &Server, is_decommissioned: &AtomicBool) {
             break;
         }
     }
+    server.set_removed();
     if server.peers.is_leaving() {
         tracing::info!("this broker was decommissioned; its data directory can be deleted");
         is_decommissioned.store(true, Ordering::Release);
