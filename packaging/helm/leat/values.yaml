@@ -67,7 +67,7 @@ storage:
   className: ""
 
 # A broker sizes its shards by the CPU limit and its buffers by the memory limit. The page cache
-# counts towards the memory limit.
+# counts towards the memory limit. Raise a limit together with its request.
 resources:
   requests: {cpu: 2, memory: 4Gi}
   limits: {cpu: 2, memory: 4Gi}
@@ -103,7 +103,10 @@ podDisruptionBudget:
 
 # A stopping broker transfers its leaderships and syncs its logs, usually within seconds.
 terminationGracePeriodSeconds: 60
-# The pause after a restarted broker has caught up, in which clients refresh their metadata.
+# RollingUpdate, or OnDelete to restart the brokers yourself after `leat cluster wait-safe`.
+updateStrategy: RollingUpdate
+# The pause after a restarted broker has caught up, in which clients refresh their metadata. Some
+# Kubernetes releases ignore it for pods that start in parallel.
 minReadySeconds: 10
 
 startupProbe: {periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 150}

@@ -60,6 +60,9 @@ super.users: {{ prepend .Values.sasl.superUsers (printf "User:%s" .Values.sasl.b
 {{- define "leat.validate" -}}
 {{- $tls := .Values.tls -}}
 {{- $monitor := .Values.metrics.serviceMonitor -}}
+{{- if not (regexMatch "^[a-z][-a-z0-9]*$" (include "leat.fullname" .)) -}}
+{{- fail (printf "%s is not a valid name for a Service: set fullnameOverride to lowercase letters, digits and dashes, starting with a letter" (include "leat.fullname" .)) -}}
+{{- end -}}
 {{- if not .Values.image.repository -}}
 {{- fail "image.repository is not set: build packaging/Dockerfile, push the image, and name its repository" -}}
 {{- end -}}

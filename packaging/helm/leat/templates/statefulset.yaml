@@ -21,7 +21,7 @@ spec:
   # No broker becomes ready alone, so an ordered start would never get past the first.
   podManagementPolicy: Parallel
   updateStrategy:
-    type: RollingUpdate
+    type: {{ .Values.updateStrategy }}
   minReadySeconds: {{ int .Values.minReadySeconds }}
   selector:
     matchLabels:

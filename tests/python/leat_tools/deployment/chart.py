@@ -53,6 +53,8 @@ INVALID: list[tuple[Values, str]] = [
     (IMAGE, "peerSecret.secretName"),
     (IMAGE | {"tls": {"secretName": "leat-tls", "interBroker": False}}, "peerSecret.secretName"),
     (PLAINTEXT | {"replicas": 0}, "replicas"),
+    (PLAINTEXT | {"fullnameOverride": "my.kafka"}, "fullnameOverride"),
+    (PLAINTEXT | {"updateStrategy": "Recreate"}, "updateStrategy"),
     (PLAINTEXT | {"replicaCount": 3}, "replicaCount"),
     (PLAINTEXT | {"storage": {"size": "100"}}, "size"),
     (PLAINTEXT | {"config": {"listeners": "PLAINTEXT://:1"}}, "config sets listeners"),
