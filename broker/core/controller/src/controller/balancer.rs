@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use leat_cluster_api::BalancerState;
 use leat_metadata::record::BrokerMode;
-use leat_metadata::{CLUSTER_OPERATIONS_LEVEL, Record};
+use leat_metadata::{CLUSTER_OPERATIONS_LEVEL, Image, Record};
 
 use super::moves::{self, Moves, Purpose, Slots};
 use super::stability::Stability;
@@ -48,6 +48,8 @@ struct Plan {
     has_moves: bool,
     /// The brokers whose disks were above the high mark.
     high_disks: Vec<i32>,
+    /// The brokers that get no replicas because an operator has moved all of theirs away.
+    emptied_brokers: Vec<i32>,
     /// The moves that have not started, most urgent first.
     queue: Vec<Move>,
     /// The number of moves that were left out because an operator had cancelled them.
@@ -149,6 +151,7 @@ impl Balancer {
             is_relief,
             has_moves: !queue.is_empty(),
             high_disks,
+            emptied_brokers: emptied_brokers(cluster.image),
             cooling_count: planned_count - queue.len(),
             queue,
         });
@@ -181,8 +184,11 @@ impl Balancer {
             (_, Some(node)) => format!("Broker {node} has not reported the sizes of its replicas."),
             (Some(plan), _) if plan.has_moves => return (BalancerState::Balancing, progress),
             (Some(plan), _) if plan.is_relief || plan.inputs != inputs(cluster, moves) => "A plan is due.".to_owned(),
-            (Some(Plan { cooling_count: 0, .. }), _) => {
-                return (BalancerState::Balanced, "No move would improve the balance.".to_owned());
+            (Some(Plan { cooling_count: 0, emptied_brokers, .. }), _) => {
+                let note =
+                    |node| format!(" Broker {node} was emptied, and is left alone until it has a replica again.");
+                let notes: String = emptied_brokers.iter().map(note).collect();
+                return (BalancerState::Balanced, format!("No move would improve the balance.{notes}"));
             }
             (Some(Plan { cooling_count, .. }), _) => {
                 format!("Moves that wait for up to an hour because an operator cancelled them: {cooling_count}.")
@@ -219,6 +225,12 @@ impl Plan {
 
 fn is_enabled(cluster: Cluster<'_>) -> bool {
     cluster.settings.is_balancing_enabled && cluster.image.brokers().nth(1).is_some()
+}
+
+fn emptied_brokers(image: &Image) -> Vec<i32> {
+    let partitions = || image.topics().flat_map(|topic| &topic.partitions);
+    let is_emptied = |&node: &i32| image.is_vacated(node) && partitions().all(|it| it.replica_on(node).is_none());
+    image.brokers().map(|broker| broker.node_id).filter(is_emptied).collect()
 }
 
 fn inputs(cluster: Cluster<'_>, moves: &Moves) -> PlanInputs {

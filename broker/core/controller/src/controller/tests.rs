@@ -208,6 +208,35 @@ fn a_full_disk_is_relieved_while_a_broker_is_down() {
 }
 
 #[test]
+fn a_full_disk_is_relieved_of_partitions_that_have_a_replica_on_an_absent_broker() {
+    for is_down in [false, true] {
+        let mut it = Fixture::new(4, 8, &[&[1, 2, 3]]);
+        for (node, free) in [(1, 50), (2, 50), (3, 17), (4, 90)] {
+            let disk = Disk { total_bytes: 100 * PARTITION_BYTES, free_bytes: free * PARTITION_BYTES };
+            it.observed.brokers.get_mut(&node).unwrap().disk = Some(disk);
+        }
+        match is_down {
+            true => drop(it.observed.brokers.remove(&2)),
+            false => it.set_mode(2, BrokerMode::Maintenance, false),
+        }
+        assert_eq!(it.run_after(0), 0);
+        assert_eq!(it.run_after(DELAY_MS), 2);
+        it.complete();
+        assert_eq!([1, 2, 3, 4].map(|node| it.replica_count(node)), [8, 8, 6, 2]);
+    }
+}
+
+#[test]
+fn a_broker_that_an_operator_has_emptied_is_named_and_left_alone() {
+    let mut it = Fixture::new(2, 4, &[&[1], &[1], &[1], &[2]]);
+    it.reassign(3, Some(&[1]));
+    it.complete();
+    assert_eq!(it.run_after(0) + it.run_after(DELAY_MS), 0);
+    let status = it.controller.status(Cluster { image: &it.image, observed: &it.observed, settings: &it.settings });
+    assert!(status.detail.contains("Broker 2 was emptied"), "{status:?}");
+}
+
+#[test]
 fn decommissioning_moves_pinned_partitions_past_stalled_ones() {
     let mut it = Fixture::new(6, 12, &[&[1, 2, 3], &[4, 1, 2]]);
     it.settings.is_balancing_enabled = false;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use leat_metadata::Replica;
 use leat_metadata::record::BrokerMode;
 
 use super::Move;
@@ -52,6 +53,8 @@ pub(super) struct Partition {
     pub is_pinned: bool,
     /// Balancing may change its replicas, now or after its current move.
     pub is_movable: bool,
+    /// It may leave a full disk, even if another of its brokers is down or in maintenance.
+    pub can_relieve: bool,
     pub is_moving: bool,
 }
 
@@ -153,6 +156,8 @@ impl Layout {
                     }
                 }
                 let are_brokers_balanced = replicas.iter().all(|&broker| self.brokers[broker].is_balanced);
+                let is_leaving = |it: &Replica| cluster.image.broker_mode(it.node_id) == BrokerMode::Decommissioning;
+                let is_unrestricted = !partition.is_pinned && partition.recovery.is_none();
                 self.partitions.push(Partition {
                     id: (topic.id, index),
                     topic: self.topics.len(),
@@ -162,7 +167,8 @@ impl Layout {
                     replicas,
                     lagging,
                     is_pinned: partition.is_pinned,
-                    is_movable: !partition.is_pinned && partition.recovery.is_none() && are_brokers_balanced,
+                    is_movable: is_unrestricted && are_brokers_balanced,
+                    can_relieve: is_unrestricted && !partition.replicas.iter().any(is_leaving),
                     is_moving: partition.reassignment.is_some(),
                 });
             }

@@ -16,7 +16,7 @@ const ROUNDS_MAX: usize = 16;
 
 /// `extra_margin` lowers the largest load that can move, by a fraction of the tolerance.
 pub(super) fn improve(layout: &mut Layout, shares: &Shares, extra_margin: f64) {
-    let mut search = Search { layout, shares, extra_margin, is_direct: true };
+    let mut search = Search { layout, shares, extra_margin, is_direct: true, is_relieving: false };
     search.spread_over_racks();
     search.relieve_disks();
     for _ in 0..ROUNDS_MAX {
@@ -42,6 +42,8 @@ pub(super) struct Search<'a> {
     /// Replicas move only from brokers above their share to brokers below it, and neither passes
     /// its band. Such moves copy no more than necessary, so they are exhausted first.
     pub is_direct: bool,
+    /// The search is for replicas that leave full disks.
+    pub is_relieving: bool,
 }
 
 /// A broker's position relative to its share of something.
@@ -92,6 +94,7 @@ impl Search<'_> {
             let excess = volume.map_or(-1.0, |volume| volume.excess() / volume.total);
             Standing { broker, excess, is_outside_goal: excess > 0.0 && volume.is_some_and(|it| it.is_high()) }
         };
+        self.is_relieving = true;
         self.transfer(0.0, standing, |search, source, target| {
             let (from, to) = (search.layout.brokers[source].volume?, search.layout.brokers[target].volume);
             if to.is_some_and(|to| to.resembles(&from)) {
@@ -103,6 +106,7 @@ impl Search<'_> {
             let held = &search.layout.brokers[source].partitions;
             search.least_harmful(search.candidates(held, source, target, ideal, (1.0, space), space), source, target)
         });
+        self.is_relieving = false;
     }
 
     /// Small topics come first, while the brokers' bytes still allow their moves.
