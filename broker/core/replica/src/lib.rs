@@ -550,9 +550,13 @@ impl<T> Replica<T> {
     /// Handles a message that raft must not see. If it comes from a current leader, it may prove
     /// that this log has lost entries or diverged.
     fn reject_message(&mut self, message: &Message, rejection: &InvalidMessage, effects: &mut Effects<T>) {
+        if message.term < self.node.raft.term {
+            // A deposed leader sends entries that were never committed, until it learns of the new term.
+            return tracing::debug!(from = message.from, %rejection, "rejected a message of an earlier term");
+        }
         tracing::warn!(from = message.from, %rejection, "rejected a message from a replica");
         match rejection {
-            _ if message.term < self.node.raft.term || self.is_leader() && message.term == self.node.raft.term => {}
+            _ if self.is_leader() && message.term == self.node.raft.term => {}
             InvalidMessage::CommitPastLastEntry { .. } => self.start_recovery(effects),
             InvalidMessage::ConflictsWithCommitted(_) => {
                 self.start_recovery(effects);

@@ -146,6 +146,8 @@ impl Cleaner {
                 true
             }
             Ok(None) | Err(PassError::Stopped) => false,
+            // The files of a replica that was moved or deleted vanish during the pass.
+            Err(PassError::Failed(_)) if partition.is_removed() => false,
             Err(PassError::Failed(error)) => {
                 self.server.metrics.compactions_failed.inc();
                 if matches!(error, Error::Corrupt { .. }) {

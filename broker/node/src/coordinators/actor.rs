@@ -109,7 +109,9 @@ impl<M: StateMachine> Actor<M> {
                 Ok(Some(machine)) => machine,
                 Ok(None) => return,
                 Err(reason) => {
-                    tracing::error!(partition = %self.partition.dir_name(), %reason, "could not load a coordinator");
+                    if !self.partition.is_removed() {
+                        tracing::error!(partition = %self.partition.dir_name(), %reason, "could not load a coordinator");
+                    }
                     let rejected = self
                         .reject_until(sleep(RELOAD_BACKOFF), ErrorCode::NOT_COORDINATOR, first_request.take())
                         .await;
@@ -121,6 +123,13 @@ impl<M: StateMachine> Actor<M> {
             };
             match self.serve(machine, epoch, first_request.take()).await {
                 ExitReason::Closed => return,
+                ExitReason::WriteLost
+                    if self.partition.is_removed()
+                        || !self.partition.is_local_leader()
+                        || self.partition.leader_epoch() != epoch =>
+                {
+                    tracing::info!(partition = %self.partition.dir_name(), "unloaded a coordinator: its leader changed")
+                }
                 ExitReason::WriteLost => {
                     tracing::warn!(partition = %self.partition.dir_name(), "reloading a coordinator")
                 }
