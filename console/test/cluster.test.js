@@ -26,7 +26,9 @@ test(
     const mode = async () => (await status(cluster)).brokers[1].mode;
     try {
       await brokerAction(page, 2, "Check restart");
-      await dialog.getByText("Broker 2 can be restarted now").waitFor();
+      // Other tests may have left a partition with one replica on the broker.
+      const { outages } = await cluster.api("GET", "/v1/cluster/brokers/2/restart-check");
+      await dialog.getByText(outages.length > 0 ? "causes an outage" : "Broker 2 can be restarted now").waitFor();
       await screenshot(page, "cluster-restart");
       await page.keyboard.press("Escape");
 

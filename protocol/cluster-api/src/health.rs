@@ -80,9 +80,12 @@ pub enum Severity {
 #[cfg_attr(feature = "json-schema", derive(schemars::JsonSchema))]
 pub struct RestartCheck {
     pub broker: i32,
+    /// There are neither blockers nor outages.
     pub is_safe: bool,
-    /// What to wait for; empty if the restart is safe.
+    /// What to wait for.
     pub blockers: Vec<String>,
     /// Outages that no waiting prevents, such as those of partitions with one or two replicas.
+    pub outages: Vec<String>,
+    /// Circumstances that do not make the restart unsafe, such as another broker's maintenance.
     pub warnings: Vec<String>,
 }

@@ -97,6 +97,8 @@ pub struct MoveProgress {
     /// The bytes that the new replicas have, of `total_bytes`.
     pub copied_bytes: u64,
     pub total_bytes: u64,
+    /// No replica that has the whole log has reported, so `total_bytes` is only a lower bound.
+    pub is_total_unknown: bool,
     /// The move was cancelled, and its new replicas are being removed.
     pub cancelled: bool,
     /// Why it makes no progress, if that is known.

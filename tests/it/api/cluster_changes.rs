@@ -25,6 +25,11 @@ fn only_the_execute_route_changes_the_cluster_and_checks_fail_on_request() {
         json!({ "action": "reassign", "assignments": [assignment] })
     };
 
+    let holder = partition()["replicas"][0].take();
+    let check = format!("/v1/cluster/brokers/{holder}/restart-check?fail_if_unsafe=true");
+    wait_until("only an outage", || api.get(&format!("{check}&allow_outage=true")).is_ok());
+    assert_eq!(api.get(&check), Err(CHECK_FAILED));
+
     let (before, change) = (partition()["replicas"].take(), reassign(json!([1, 2, 3])));
     let plan = api.post(PLAN, &change).expect("a plan");
     assert_eq!((&plan["executed"], &plan["has_effect"]), (&json!(false), &json!(true)));

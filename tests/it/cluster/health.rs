@@ -85,8 +85,10 @@ async fn every_broker_reports_failures_and_no_restart_is_safe_during_one() {
     write(&cluster, "single", 5).await;
     wait_for_problems(&cluster, 1, &[]).await;
     wait_until_safe(&cluster, 1, 1).await;
-    let has_warning = |check: RestartCheck| check.is_safe && check.warnings[0].starts_with("1 partition with fewer");
-    wait_until("a warning about the single replica", || has_warning(restart_check(&cluster, 3, 2))).await;
+    let has_outage = |check: RestartCheck| {
+        !check.is_safe && check.blockers.is_empty() && check.outages[0].starts_with("1 partition with fewer")
+    };
+    wait_until("an outage of the single replica", || has_outage(restart_check(&cluster, 3, 2))).await;
     let unknown = call(&cluster, 1, &Request::CheckRestart { broker: 9 });
     assert!(matches!(&unknown, Response::Error { message, .. } if message.contains("are 1, 2, 3")), "{unknown:?}");
 
@@ -104,7 +106,7 @@ async fn every_broker_reports_failures_and_no_restart_is_safe_during_one() {
     assert!(!restart_check(&cluster, 1, 1).is_safe);
     wait_for_problems(&cluster, 1, &one_down).await;
     let (down, reported_at) = (problems(&cluster, 1).remove(0), health(&cluster, 1).now);
-    assert_eq!((down.broker, down.command.as_deref()), (Some(3), Some("leat cluster decommission 3")));
+    assert_eq!((down.broker, down.command.as_deref()), (Some(3), None), "two brokers cannot hold three replicas");
     assert!(down.since >= killed_at, "the pause was another problem: {down:?}, killed at {killed_at}");
     cluster.kill(2);
     let outage = [ProblemKind::NoMetadataLeader, ProblemKind::OfflinePartitions];

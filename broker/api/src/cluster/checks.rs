@@ -28,6 +28,9 @@ pub(super) struct RestartParameters {
     /// Fails with status 503 and `error_code` 50310 unless the restart is safe.
     #[serde(default)]
     fail_if_unsafe: bool,
+    /// With `fail_if_unsafe`: fails only for blockers, not for outages that no waiting prevents.
+    #[serde(default)]
+    allow_outage: bool,
 }
 
 pub(super) async fn health(call: Call, parameters: HealthParameters, (): ()) -> Result<Json<Health>, Error> {
@@ -42,10 +45,12 @@ pub(super) async fn health(call: Call, parameters: HealthParameters, (): ()) -> 
 }
 
 pub(super) async fn restart(call: Call, parameters: RestartParameters, (): ()) -> Result<Json<RestartCheck>, Error> {
-    let RestartParameters { broker, fail_if_unsafe } = parameters;
+    let RestartParameters { broker, fail_if_unsafe, allow_outage } = parameters;
     let check = call.admin_service().check_restart(call.caller(), broker).await.map_err(rejection)?;
-    if fail_if_unsafe && !check.is_safe {
-        return Err(check_failed(format!("a restart of broker {broker} is not safe: {}", check.blockers.join(" "))));
+    let outages = check.outages.iter().filter(|_| !allow_outage);
+    let reasons: Vec<_> = check.blockers.iter().chain(outages).map(String::as_str).collect();
+    if fail_if_unsafe && !reasons.is_empty() {
+        return Err(check_failed(format!("a restart of broker {broker} is not safe: {}", reasons.join(" "))));
     }
     Ok(Json(check))
 }

@@ -1,6 +1,7 @@
 //! One broker of a local cluster, run as a separate process.
 
 use std::fs::{self, File};
+use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -22,6 +23,9 @@ const REPLICATION_DEFAULTS: [(&str, &str); 3] =
 
 /// How much of its log is shown when a node has exited.
 const NODE_LOG_TAIL_BYTES: usize = 2000;
+
+/// How much of its log is searched for a node's removal. Only its shutdown is logged after that.
+const REMOVAL_LOG_TAIL_BYTES: u64 = 64 * 1024;
 
 /// A node of a cluster.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -67,6 +71,23 @@ impl Node {
     /// The node's process, if it is running.
     pub(crate) fn process(&self, cluster_dir: &Path) -> Option<Process> {
         Process::find(self.pid?, &self.data_dir(cluster_dir))
+    }
+
+    /// Whether the node has exited after its removal from the cluster, or was refused for that reason.
+    /// Its log shows this even while no other node runs.
+    pub(crate) fn is_removed(&self, cluster_dir: &Path) -> bool {
+        let read_tail = || -> io::Result<Vec<u8>> {
+            let (mut log, mut tail) = (File::open(self.log_file(cluster_dir))?, Vec::new());
+            log.seek(SeekFrom::Start(log.metadata()?.len().saturating_sub(REMOVAL_LOG_TAIL_BYTES)))?;
+            log.read_to_end(&mut tail)?;
+            Ok(tail)
+        };
+        let messages = ["this broker was decommissioned", &format!("node {} was removed from cluster", self.id)];
+        self.process(cluster_dir).is_none()
+            && read_tail().is_ok_and(|tail| {
+                let tail = String::from_utf8_lossy(&tail);
+                messages.iter().any(|message| tail.contains(message))
+            })
     }
 
     /// The node's process, or an error if it is down.

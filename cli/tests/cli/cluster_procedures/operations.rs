@@ -23,6 +23,7 @@ fn a_cluster_is_restarted_grown_balanced_and_shrunk_without_losing_a_record() {
     start_cluster(&mut operator);
     operator.run("leat topic create orders --partitions 12").ok();
     operator.run("leat topic create events --partitions 2 --replication-factor 1").ok();
+    operator.run("leat cluster move events --replicas 3 --execute").ok();
     produce(&operator, "orders", RECORDS);
 
     restart_and_upgrade(&mut operator);
@@ -39,6 +40,8 @@ fn a_cluster_is_restarted_grown_balanced_and_shrunk_without_losing_a_record() {
 fn restart_and_upgrade(operator: &mut Operator) {
     operator.open(RESTART);
     assert!(operator.follow_through("wait-safe 2").contains("It is safe to restart broker 2."));
+    assert!(operator.run("leat cluster wait-safe 3").failed(1).contains("--allow-outage"));
+    assert!(operator.run("leat cluster wait-safe 3 --allow-outage").ok().contains("with an outage"));
     operator.stop("host-b");
     wait_for_brokers(operator, "", 2);
     let unsafe_restart = operator.run("leat cluster wait-safe 1 --wait 0");
@@ -110,7 +113,8 @@ fn move_partitions(operator: &mut Operator) {
     operator.run(THROTTLE).ok();
     assert!(operator.follow_through("--file").contains("leat cluster cancel orders --partition 0 --execute"));
     wait_for_replicas(operator, "orders", |replicas| replicas.contains(&json!(4)));
-    assert!(operator.follow_through("moves").contains("1 move left"));
+    let moves = operator.follow_through("moves");
+    assert!(moves.contains("1 move left") && moves.contains("leader.replication.throttled.rate"), "{moves}");
     operator.follow_rest();
     wait_for_replicas(operator, "orders", |replicas| !replicas.contains(&json!(4)));
 

@@ -27,7 +27,7 @@ fn a_cluster_recovers_from_a_lost_disk_and_from_lost_majorities() {
     // With two replicas, one lost broker is enough.
     operator.run("leat cluster move orders --replicas 1,2 --execute").ok();
     operator.open(LOST_PARTITION);
-    operator.run("leat cluster wait-safe 2").ok();
+    operator.run("leat cluster wait-safe 2 --allow-outage").ok();
     operator.kill("host-b");
     wait_until("health suggests a recovery", || {
         let health = operator.run("leat cluster health");

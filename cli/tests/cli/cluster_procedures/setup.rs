@@ -50,6 +50,13 @@ fn a_cluster_of_an_earlier_release_shrinks_and_is_then_upgraded() {
     operator.perform(&upgrade.next().unwrap());
     wait_until("the level is raised", || level(&operator) >= 4);
     assert_eq!(operator.json("leat cluster balance")["balancer"]["state"], "off");
+
+    // Unlike `remove`, `decommission` leaves the node in the cluster's directory.
+    operator.run("leat cluster decommission 2 --allow-fewer-replicas --execute").ok();
+    wait_until("node 2 has exited", || operator.run("leat cluster status").ok().contains("removed"));
+    operator.run("leat cluster down").ok();
+    operator.run("leat cluster up").ok();
+    assert_eq!(operator.json("leat cluster status")["node"], 1);
 }
 
 #[test]

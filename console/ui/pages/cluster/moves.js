@@ -14,13 +14,14 @@ import { replicaChange, sentence } from "./labels.js";
 /** @typedef {import("./types.js").MoveProgress} MoveProgress */
 
 /** @param {MoveProgress} move */
-const fraction = ({ copied_bytes, total_bytes }) => (total_bytes > 0 ? copied_bytes / total_bytes : 0);
+const fraction = ({ copied_bytes, total_bytes, is_total_unknown }) =>
+  total_bytes > 0 && !is_total_unknown ? copied_bytes / total_bytes : 0;
 
 /** @param {MoveProgress} move */
 function progressCell(move) {
   const { topic, partition, copied_bytes, total_bytes, cancelled, blocked_by } = move;
   const bar = meter(fraction(move), `Move of partition ${partition} of ${topic}`, blocked_by ? "warning" : undefined);
-  const copied = `${formatBytes(copied_bytes)} of ${formatBytes(total_bytes)}`;
+  const copied = `${formatBytes(copied_bytes)} of ${move.is_total_unknown ? "an unknown size" : formatBytes(total_bytes)}`;
   return [
     h("div", { class: "labeled-meter small" }, cancelled ? "Cancelled; removing the new replicas" : [copied, bar]),
     blocked_by && h("div", { class: "small toned warning move-blocker" }, sentence(blocked_by)),
@@ -30,7 +31,8 @@ function progressCell(move) {
 /** @param {import("./types.js").Status} status */
 function describeTotals({ moves, move_count, remaining_bytes }) {
   const listed = moves.length < move_count ? `, ${formatCount(moves.length)} listed` : "";
-  return `${plural(move_count, "partition")}${listed} · ${formatBytes(remaining_bytes)} left to copy`;
+  const size = moves.some((move) => move.is_total_unknown) ? "an unknown amount" : formatBytes(remaining_bytes);
+  return `${plural(move_count, "partition")}${listed} · ${size} left to copy`;
 }
 
 /**

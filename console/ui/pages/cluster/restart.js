@@ -9,18 +9,22 @@ import { poll } from "../../lib/poll.js";
 import { sentence } from "./labels.js";
 
 /** @param {import("./types.js").RestartCheck} check */
-function verdict({ broker, is_safe, blockers, warnings }) {
-  const reasons = blockers.map((blocker) => h("div", null, sentence(blocker)));
-  const effect =
-    warnings.length > 0
-      ? "Waiting would not prevent the outages below."
-      : "All partitions and the metadata stay available.";
+function verdict({ broker, is_safe, blockers, outages, warnings }) {
+  /** @type {(tone: "success" | "danger", title: string, reasons: string[]) => HTMLElement} */
+  const finding = (tone, title, reasons) =>
+    alert(
+      tone,
+      h("strong", null, title),
+      reasons.map((reason) => h("div", null, sentence(reason))),
+    );
   return h(
     "div",
     { class: "stack" },
-    is_safe
-      ? alert("success", h("strong", null, `Broker ${broker} can be restarted now`), h("div", null, effect))
-      : alert("danger", h("strong", null, `Do not restart broker ${broker} yet`), reasons),
+    is_safe &&
+      finding("success", `Broker ${broker} can be restarted now`, ["All partitions and the metadata stay available."]),
+    blockers.length > 0 && finding("danger", `Do not restart broker ${broker} yet`, blockers),
+    outages.length > 0 &&
+      finding("danger", `A restart of broker ${broker} causes an outage that no waiting prevents`, outages),
     warnings.map((warning) => alert("warning", sentence(warning))),
   );
 }

@@ -12,7 +12,7 @@
  * @property {string[]} topics
  */
 /** @typedef {{now: number, problems: Problem[]}} Health */
-/** @typedef {{broker: number, is_safe: boolean, blockers: string[], warnings: string[]}} RestartCheck */
+/** @typedef {{broker: number, is_safe: boolean, blockers: string[], outages: string[], warnings: string[]}} RestartCheck */
 /** @typedef {{total_bytes: number, free_bytes: number}} Disk */
 /**
  * @typedef {object} Broker
@@ -34,7 +34,7 @@
  */
 /** @typedef {{topic: string, partition: number, from: number[], to: number[]}} Move */
 /**
- * @typedef {Move & {copied_bytes: number, total_bytes: number, cancelled: boolean, blocked_by: string | null}} MoveProgress
+ * @typedef {Move & {copied_bytes: number, total_bytes: number, is_total_unknown: boolean, cancelled: boolean, blocked_by: string | null}} MoveProgress
  */
 /**
  * @typedef {object} Balancer

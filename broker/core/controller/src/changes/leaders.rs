@@ -44,7 +44,7 @@ pub(super) fn start_maintenance(cluster: Cluster<'_>, node: i32, force: bool) ->
         )));
     }
     let check = health::check_restart(cluster, node);
-    if !check.is_safe && !force {
+    if !check.blockers.is_empty() && !force {
         return Err(conflict(format!(
             "It is not safe to stop broker {node}. {} Wait with `leat cluster wait-safe {node}`, or use --force.",
             check.blockers.join(" ")
@@ -61,7 +61,7 @@ pub(super) fn start_maintenance(cluster: Cluster<'_>, node: i32, force: bool) ->
     let partitions = count(transfers.len(), "partition");
     let summary = format!("Put broker {node} in maintenance, and transfer its leadership of {partitions}.");
     let mut plan = effect::of_transfers(cluster, summary, &transfers);
-    plan.warnings.extend(check.blockers.into_iter().chain(check.warnings));
+    plan.warnings.extend(check.blockers.into_iter().chain(check.outages).chain(check.warnings));
     let record = BrokerModeChanged { is_exclusive: !force, ..mode_change(cluster, node, BrokerMode::Maintenance) };
     Ok(PlannedChange::new(plan, vec![Kind::BrokerModeChanged(record).into()]))
 }

@@ -43,10 +43,22 @@ fn down(cluster: Cluster<'_>, node: i32) -> Option<Problem> {
         return None;
     }
     let detail = "It sends no heartbeats: it has stopped, or the network to it has failed.";
-    let remedy = "Start the broker, or check the network to its peer port. If it is lost for good, decommission it.";
-    let command = operations_command(cluster, format!("leat cluster decommission {node}"));
+    let (if_lost, command) = match can_be_replaced(cluster.image, node) {
+        _ if mode == BrokerMode::Decommissioning => ("let its decommissioning finish", None),
+        true => ("decommission it", operations_command(cluster, format!("leat cluster decommission {node}"))),
+        false => ("start it with an empty data directory, or add a broker and then decommission it", None),
+    };
+    let remedy = format!("Start the broker, or check the network to its peer port. If it is lost for good, {if_lost}.");
     let command = command.filter(|_| cluster.image.level() >= CLUSTER_OPERATIONS_LEVEL);
     Some(Problem { command, ..problem(ProblemKind::BrokerDown, format!("Broker {node} is down"), detail, remedy) })
+}
+
+/// Whether enough brokers would remain for the replicas of a broker's partitions.
+fn can_be_replaced(image: &Image, node: i32) -> bool {
+    let others = image.brokers().map(|broker| broker.node_id).filter(|other| *other != node);
+    let remaining = others.filter(|other| image.broker_mode(*other) != BrokerMode::Decommissioning).count();
+    let mut partitions = image.topics().filter(|topic| !topic.is_internal()).flat_map(|topic| &topic.partitions);
+    partitions.all(|partition| partition.replicas.len() <= remaining || partition.replica_on(node).is_none())
 }
 
 fn unresponsive(evidence: Evidence<'_>, node: i32) -> Option<Problem> {
@@ -92,9 +104,11 @@ fn disk(cluster: Cluster<'_>, node: i32) -> Option<Problem> {
     let gib = |bytes: u64| bytes as f64 / f64::from(1 << 30);
     let space = |disk: Disk| format!("{:.1} of {:.1} GiB are free. ", gib(disk.free_bytes), gib(disk.total_bytes));
     let (kind, state, effect) = match broker.is_writable && broker.disk.is_none_or(|disk| disk.free_bytes > 0) {
-        false => {
-            (ProblemKind::DiskFull, "cannot write to its disk", "The disk is full or hangs, so writes to it fail.")
-        }
+        false => (
+            ProblemKind::DiskFull,
+            "cannot write to its disk",
+            "The disk is full or hangs, or the broker is overloaded and has stalled.",
+        ),
         true => (
             ProblemKind::LowDisk,
             broker.disk.filter(is_low).map(|_| "is low on disk space")?,
@@ -117,9 +131,10 @@ fn maintenance(cluster: Cluster<'_>, node: i32) -> Option<Problem> {
     let record =
         cluster.image.inactive_brokers().find(|it| it.node_id == node && it.mode() == BrokerMode::Maintenance)?;
     let (state, detail) = match cluster.observed.brokers.contains_key(&node) {
-        true => {
-            ("is in maintenance", "It leads only partitions that no other broker can lead, and gets no new replicas.")
-        }
+        true => (
+            "is in maintenance",
+            "It leads only partitions that no other broker can lead, and the balancer gives it no replicas.",
+        ),
         false => (
             "is down for maintenance",
             "Its partitions lack a replica, which is not replaced while it is in maintenance.",

@@ -34,6 +34,7 @@ fn progress(cluster: Cluster<'_>, topic: &Topic, index: i32, partition: &Partiti
     let leader = observed.and_then(|observed| observed.leader);
     let bytes_on = |node: i32| observed?.replica_bytes.iter().find(|(it, _)| *it == node).map(|(_, bytes)| *bytes);
     let size = leader.and_then(bytes_on).unwrap_or_else(|| observed.map_or(0, |observed| observed.bytes()));
+    let has_source = leader.and_then(bytes_on).is_some() || original.iter().any(|it| bytes_on(it.node_id).is_some());
     // With a majority, the partition is about to have a leader: many moves transfer leadership.
     let live = original.iter().filter(|replica| cluster.observed.brokers.contains_key(&replica.node_id)).count();
     let leaderless =
@@ -45,6 +46,7 @@ fn progress(cluster: Cluster<'_>, topic: &Topic, index: i32, partition: &Partiti
         to: nodes(&partition.replicas),
         copied_bytes: partition.adding().map(|replica| bytes_on(replica.node_id).unwrap_or(0).min(size)).sum(),
         total_bytes: size.saturating_mul(partition.adding().count() as u64),
+        is_total_unknown: !has_source && partition.adding().next().is_some(),
         cancelled: *original == partition.replicas && !partition.removing().is_empty(),
         blocked_by: blocking_broker(cluster, partition).map(|node| blockage(cluster, node)).or_else(leaderless),
     }
@@ -60,7 +62,7 @@ fn blocking_broker(cluster: Cluster<'_>, partition: &Partition) -> Option<i32> {
 
 fn blockage(cluster: Cluster<'_>, node: i32) -> String {
     match cluster.observed.brokers.contains_key(&node) {
-        true => format!("broker {node} cannot write to its disk"),
+        true => format!("broker {node} is stalled or cannot write to its disk"),
         false => format!("broker {node} is down"),
     }
 }
@@ -69,6 +71,7 @@ pub(super) fn stalled(evidence: Evidence<'_>, is_offline: impl Fn(PartitionId) -
     let cluster = evidence.cluster;
     let stalled_since = evidence.conditions.values().filter_map(|condition| condition.moves_stalled_since).min();
     let (mut blocked, mut unblocked, mut cause) = (AffectedPartitions::default(), AffectedPartitions::default(), None);
+    let mut leaving = None;
     for (topic, index, partition) in moving(cluster) {
         match blocking_broker(cluster, partition) {
             Some(node) if cluster.image.broker_mode(node) == BrokerMode::Maintenance => {}
@@ -76,12 +79,19 @@ pub(super) fn stalled(evidence: Evidence<'_>, is_offline: impl Fn(PartitionId) -
             node => {
                 blocked.add(evidence, topic);
                 cause = cause.or(node);
+                let mut removed = partition.removing().iter().map(|replica| replica.node_id);
+                let is_leaving = |node: &i32| cluster.image.broker_mode(*node) == BrokerMode::Decommissioning;
+                leaving = leaving.or_else(|| removed.find(is_leaving));
             }
         }
     }
     let (affected, detail, remedy) = if blocked.count > 0 {
         let cause = cause.map_or_else(|| "a partition is offline".to_owned(), |node| blockage(cluster, node));
-        (blocked, format!("A move cannot finish while {cause}."), "Fix the cause, or cancel the moves.")
+        let remedy = match leaving {
+            Some(_) => "Fix the cause, or cancel the decommissioning, which would start cancelled moves again.",
+            None => "Fix the cause, or cancel the moves.",
+        };
+        (blocked, format!("A move cannot finish while {cause}."), remedy)
     } else if unblocked.count > 0 && stalled_since.is_some() {
         let detail =
             "No new replica has come closer to its leader for minutes. The throttle may be below the write rate.";
@@ -89,9 +99,12 @@ pub(super) fn stalled(evidence: Evidence<'_>, is_offline: impl Fn(PartitionId) -
     } else {
         return None;
     };
-    // Without a topic, the command would also cancel the moves that progress.
-    let command =
-        affected.topics.first().map_or("leat cluster moves".to_owned(), |it| format!("leat cluster cancel {it}"));
+    let command = match (leaving, &affected.topics[..]) {
+        (Some(node), _) => format!("leat cluster decommission {node} --cancel"),
+        (None, [topic]) => format!("leat cluster cancel {topic}"),
+        // Without a topic, `cancel` would also cancel the moves that progress.
+        (None, _) => "leat cluster moves".to_owned(),
+    };
     let found =
         problem(ProblemKind::StalledMoves, format!("{} stalled", subject(affected.count, "move")), detail, remedy);
     Some(Problem {
@@ -119,7 +132,11 @@ impl ProgressTracker {
             // Without the leader's size, nothing would seem to remain.
             (
                 id,
-                if progress.total_bytes == 0 { least } else { least.min(progress.total_bytes - progress.copied_bytes) },
+                if progress.total_bytes == 0 || progress.is_total_unknown {
+                    least
+                } else {
+                    least.min(progress.total_bytes - progress.copied_bytes)
+                },
             )
         };
         let remaining_bytes = moving(cluster).map(remaining).collect();

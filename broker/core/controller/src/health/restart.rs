@@ -52,7 +52,7 @@ pub fn check_restart(cluster: Cluster<'_>, node: i32) -> RestartCheck {
     for other in others.filter(|other| other.mode() == BrokerMode::Maintenance) {
         check.warnings.push(format!("Broker {} is in maintenance: do not stop both at once.", other.node_id));
     }
-    check.is_safe = check.blockers.is_empty();
+    check.is_safe = check.blockers.is_empty() && check.outages.is_empty();
     check
 }
 
@@ -65,7 +65,7 @@ fn check_metadata(cluster: Cluster<'_>, node: i32, check: &mut RestartCheck) {
     };
     match effect {
         Effect::None => {}
-        Effect::Unavailable | Effect::RejectsWrites => check.warnings.push(format!(
+        Effect::Unavailable | Effect::RejectsWrites => check.outages.push(format!(
             "The metadata has fewer than three voters: topics and settings cannot change while broker {node} is down."
         )),
         Effect::Leaderless => check.blockers.push("The metadata has no leader.".to_owned()),
@@ -107,11 +107,11 @@ fn check_partitions(cluster: Cluster<'_>, node: i32, check: &mut RestartCheck) {
     }
     if tally.unavailable > 0 {
         let partitions = counted(tally.unavailable, "partition");
-        check.warnings.push(format!("{partitions} with fewer than three replicas will be offline while it is down."));
+        check.outages.push(format!("{partitions} with fewer than three replicas will be offline while it is down."));
     }
     if tally.rejects_writes > 0 {
         let partitions = counted(tally.rejects_writes, "partition");
-        check.warnings.push(format!(
+        check.outages.push(format!(
             "{partitions} will reject writes with acks=all while it is down: min.insync.replicas needs every replica."
         ));
     }
@@ -164,7 +164,7 @@ fn effect(
 fn awaited(cluster: Cluster<'_>, nodes: impl IntoIterator<Item = i32>) -> String {
     let cause = |node: i32| match cluster.observed.brokers.get(&node) {
         None => "is down",
-        Some(broker) if !broker.is_writable => "cannot write to its disk",
+        Some(broker) if !broker.is_writable => "is stalled or cannot write to its disk",
         Some(broker) if !broker.has_reported => "has not confirmed that it is in sync",
         Some(_) => "has not caught up",
     };

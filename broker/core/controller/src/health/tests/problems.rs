@@ -52,10 +52,7 @@ fn failures_are_reported_at_once_and_name_only_permitted_topics() {
     assert_eq!(fixture.kinds_after(1), [UnderMinInSyncReplicas, BrokerDown]);
     fixture.kill(2);
     assert_eq!(fixture.kinds_after(1), [NoMetadataLeader, OfflinePartitions, BrokerDown, BrokerDown]);
-    assert_eq!(
-        fixture.commands(),
-        ["leat topic recover", "leat cluster decommission 2", "leat cluster decommission 3"]
-    );
+    assert_eq!(fixture.commands(), ["leat topic recover"], "too few brokers would remain after a decommissioning");
 }
 
 #[test]
@@ -138,6 +135,32 @@ fn a_move_is_a_problem_only_if_it_is_blocked_or_gains_nothing() {
     fixture.reassign("t", None);
     assert!(moves(fixture.cluster()).next().unwrap().cancelled);
     assert_eq!(fixture.kinds_after(0), [BrokerDown]);
+}
+
+#[test]
+fn a_move_without_a_source_has_an_unknown_total() {
+    let mut fixture = Fixture::new(5);
+    fixture.create("t", &[5]);
+    fixture.reassign("t", Some(&[4]));
+    fixture.partition("t").replica_bytes = vec![(5, 100), (4, 20)];
+    assert!(!moves(fixture.cluster()).next().unwrap().is_total_unknown);
+    fixture.kill(5);
+    fixture.partition("t").replica_bytes = vec![(4, 20)];
+    let progress = moves(fixture.cluster()).next().unwrap();
+    assert_eq!((progress.copied_bytes, progress.is_total_unknown), (20, true));
+}
+
+#[test]
+fn the_command_for_stalled_moves_covers_all_of_them() {
+    let mut fixture = Fixture::new(5);
+    for topic in ["a", "b"] {
+        fixture.create(topic, &[1, 2, 4]);
+        fixture.reassign(topic, Some(&[1, 2, 5]));
+    }
+    fixture.kill(5);
+    assert_eq!(fixture.commands(), ["leat cluster decommission 5", "leat cluster moves"]);
+    fixture.set_mode(4, BrokerMode::Decommissioning);
+    assert_eq!(fixture.commands(), ["leat cluster decommission 5", "leat cluster decommission 4 --cancel"]);
 }
 
 #[test]

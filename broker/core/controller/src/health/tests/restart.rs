@@ -1,5 +1,7 @@
 //! When a broker can stop.
 
+use leat_metadata::record::BrokerMode;
+
 use super::{Fixture, led};
 use crate::health::check_restart;
 
@@ -43,20 +45,30 @@ fn min_insync_replicas_counts_above_the_majority() {
 }
 
 #[test]
-fn an_outage_that_no_waiting_prevents_is_a_warning() {
+fn an_outage_that_no_waiting_prevents_is_unsafe_but_no_blocker() {
     let mut fixture = Fixture::new(3);
     fixture.settings.min_insync_replicas = 3;
     for (topic, nodes) in [("one", &[1][..]), ("two", &[1, 2]), ("three", &[1, 2, 3])] {
         fixture.create(topic, nodes);
     }
     let check = check_restart(fixture.cluster(), 1);
-    assert!(check.is_safe && check.warnings.len() == 2, "{check:?}");
-    assert!(check.warnings[0].starts_with("2 partitions with fewer than three replicas will be offline"));
-    assert!(check.warnings[1].starts_with("1 partition will reject writes"));
+    assert!(!check.is_safe && check.blockers.is_empty() && check.outages.len() == 2, "{check:?}");
+    assert!(check.outages[0].starts_with("2 partitions with fewer than three replicas will be offline"));
+    assert!(check.outages[1].starts_with("1 partition will reject writes"));
     *fixture.partition("three") = led(&[1, 2]);
-    assert_eq!(fixture.safe_brokers(), [3], "waiting keeps the partition readable");
+    let is_blocked = |node| !check_restart(fixture.cluster(), node).blockers.is_empty();
+    assert_eq!([1, 2, 3].map(is_blocked), [true, true, false], "waiting keeps the partition readable");
     let check = check_restart(Fixture::new(1).cluster(), 1);
-    assert!(check.is_safe && check.warnings.len() == 1, "{check:?}");
+    assert!(!check.is_safe && check.blockers.is_empty() && check.outages.len() == 1, "{check:?}");
+}
+
+#[test]
+fn the_maintenance_of_another_broker_is_only_a_warning() {
+    let mut fixture = Fixture::new(3);
+    fixture.create("t", &[1, 2, 3]);
+    fixture.set_mode(2, BrokerMode::Maintenance);
+    let check = check_restart(fixture.cluster(), 3);
+    assert!(check.is_safe && check.outages.is_empty() && check.warnings.len() == 1, "{check:?}");
 }
 
 #[test]

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 
 use crate::cluster::{Cluster, DEFAULT_DIR, Node, Readiness, readiness};
 use leat_terminal::error::{Error, Result};
+use leat_terminal::report;
 
 /// How long to wait for a broker to become ready. That usually takes under a second, but recovery
 /// can take longer.
@@ -58,6 +59,17 @@ pub(super) fn run(command: Command) -> Result<()> {
         Command::Remove(args) => remove::run(&args),
         Command::Down(args) => down::run(&args),
     }
+}
+
+/// Drops the nodes that were decommissioned, and so cannot start again. Returns whether there were any.
+fn forget_removed_nodes(cluster: &mut Cluster) -> Result<bool> {
+    let removed = cluster.state.nodes.iter().filter(|node| node.is_removed(&cluster.directory));
+    let removed: Vec<_> = removed.map(|node| node.id).collect();
+    for &id in &removed {
+        cluster.remove(id)?;
+        report!("Node {id} was removed from the cluster, and is no longer listed. Its directory can be deleted");
+    }
+    Ok(!removed.is_empty())
 }
 
 /// Waits until all of `nodes` are ready.

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use leat_client::Admin;
 
-use super::{Dir, POLL_INTERVAL, READY_TIMEOUT, STOP_TIMEOUT, wait_ready};
+use super::{Dir, POLL_INTERVAL, READY_TIMEOUT, STOP_TIMEOUT, forget_removed_nodes, wait_ready};
 use crate::cluster::{Cluster, Node};
 use crate::commands::cluster::remote::{Deadline, restart_is_safe, watch};
 use crate::session;
@@ -20,8 +20,10 @@ const FIRST_NODE_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Each node is restarted only after the previous one is ready and in sync in all
-its partitions. If all nodes are running, it also waits as in
-`leat cluster wait-safe`.
+its partitions. If all nodes are running, each also waits until its restart is
+safe, but the first node waits only 5 s and is then restarted anyway, with a
+warning. Outages that no waiting prevents are only warnings. To restart a node
+only if that is safe, run `leat cluster wait-safe` first.
 
 Examples:
   leat cluster restart 2
@@ -37,6 +39,7 @@ pub(crate) struct Args {
 
 pub(super) fn run(args: &Args) -> Result<()> {
     let mut cluster = args.dir.cluster()?;
+    forget_removed_nodes(&mut cluster)?;
     let all_ids = || cluster.state.nodes.iter().map(|node| node.id).collect();
     let nodes = if args.nodes.is_empty() { all_ids() } else { args.nodes.clone() };
     let mut out = Out::stdout();
@@ -44,7 +47,7 @@ pub(super) fn run(args: &Args) -> Result<()> {
         cluster.node(*id)?;
         let timeout = if index == 0 { FIRST_NODE_TIMEOUT } else { READY_TIMEOUT };
         match session::block_on(wait_safe(&cluster, *id, timeout)) {
-            Err(error) if index == 0 => report!("Warning: {error}"),
+            Err(error) if index == 0 => report!("Warning: restarting node {id} anyway: {error}"),
             result => result?,
         }
         restart(&mut cluster, *id)?;
@@ -69,7 +72,7 @@ fn restart(cluster: &mut Cluster, id: u32) -> Result<()> {
     wait_ready(cluster, [cluster.node(id)?])
 }
 
-/// Waits until a node can stop without an outage, if the cluster has the restart check. No waiting
+/// Waits until nothing blocks the restart of a node, if the cluster has the restart check. No waiting
 /// helps while a node is down or paused.
 async fn wait_safe(cluster: &Cluster, id: u32, timeout: Duration) -> Result<()> {
     let is_running = |node: &Node| node.process(&cluster.directory).is_some_and(|process| !process.is_paused());
@@ -79,10 +82,19 @@ async fn wait_safe(cluster: &Cluster, id: u32, timeout: Duration) -> Result<()> 
     let wait = async {
         let (admin, broker) = (cluster.admin().await?, id.cast_signed());
         match admin.check_restart(broker).await {
-            Ok(check) if check.is_safe => Ok(()),
-            Err(leat_client::Error::Unsupported(_)) => Ok(()),
-            _ => watch(Deadline::After(timeout), async || Ok(restart_is_safe(&admin, broker).await?.1)).await,
+            Ok(check) if check.is_safe => return Ok(()),
+            Err(leat_client::Error::Unsupported(_)) => return Ok(()),
+            _ => {}
         }
+        let mut outages = Vec::new();
+        let result = watch(Deadline::After(timeout), async || {
+            let (check, observation) = restart_is_safe(&admin, broker).await?;
+            outages = check.outages;
+            Ok(observation)
+        })
+        .await;
+        outages.iter().for_each(|outage| report!("Warning: node {id}: {outage}"));
+        result
     };
     let no_response = |_| Error::Unavailable(format!("the restart check of node {id} got no response"));
     tokio::time::timeout(2 * timeout, wait).await.map_err(no_response)?

@@ -48,7 +48,8 @@ pub(super) fn write(out: &mut Out, cluster: &Cluster, as_json: bool, table_optio
     let mut statuses: Vec<_> =
         cluster.state.nodes.iter().map(|node| NodeStatus::probe(node, &cluster.directory)).collect();
     let serving = statuses.iter().filter(|entry| entry.state == READY).count();
-    let has_majority = 2 * serving > statuses.len();
+    let members = statuses.iter().filter(|entry| entry.state != REMOVED).count();
+    let has_majority = 2 * serving > members;
     if !has_majority {
         statuses.iter_mut().filter(|entry| entry.state == READY).for_each(NodeStatus::mark_no_majority);
     }
@@ -94,9 +95,8 @@ pub(super) fn write(out: &mut Out, cluster: &Cluster, as_json: bool, table_optio
     }
     out.flush()?;
     report!(
-        "Only {serving} of {} nodes are available, and writes need a majority. `leat cluster up` starts the \
-         nodes that are down",
-        statuses.len()
+        "Only {serving} of {members} nodes are available, and writes need a majority. `leat cluster up` starts the \
+         nodes that are down"
     );
     Ok(())
 }
@@ -110,6 +110,8 @@ fn lag(statuses: &[NodeStatus<'_>], node: &Node) -> Option<u64> {
 
 /// The state of a node that is serving.
 const READY: &str = "ready";
+/// The state of a node that was decommissioned.
+const REMOVED: &str = "removed";
 
 /// A node's current status.
 struct NodeStatus<'a> {
@@ -127,6 +129,7 @@ impl NodeStatus<'_> {
     fn probe<'a>(node: &'a Node, cluster_dir: &Path) -> NodeStatus<'a> {
         let process = node.process(cluster_dir);
         let (state, reason) = match &process {
+            None if node.is_removed(cluster_dir) => (REMOVED, None),
             None => ("down", None),
             // A paused process would not respond.
             Some(process) if process.is_paused() => ("paused", None),

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 use std::time::Instant;
 
-use super::{Dir, status, wait_ready};
+use super::{Dir, forget_removed_nodes, status, wait_ready};
 use crate::cluster::{Cluster, Node};
 use crate::console_url::console_url;
 use crate::session::{block_on, key_value};
@@ -64,6 +64,7 @@ pub(super) fn run(args: &Args) -> Result<()> {
     let nodes = args.nodes.unwrap_or(DEFAULT_NODES) as usize;
     let (mut cluster, is_new) = Cluster::open_or_create(&args.dir.dir, nodes, args.base_port, args.secure)?;
     if !is_new {
+        forget_removed_nodes(&mut cluster)?;
         check_matches_existing_cluster(args, &cluster)?;
         if args.nodes.is_some() {
             cluster.grow(nodes)?;
@@ -84,9 +85,15 @@ pub(super) fn run(args: &Args) -> Result<()> {
     let secure = cluster.state.secure.then(|| cluster.prepare_security()).transpose()?;
     cluster.save()?;
     let down = cluster.state.nodes.iter().filter(|node| node.process(&cluster.directory).is_none());
-    let down: Vec<_> = down.map(|node| node.id).collect();
+    let mut down: Vec<_> = down.map(|node| node.id).collect();
     down.iter().try_for_each(|id| cluster.start(*id))?;
-    wait_ready(&cluster, cluster.state.nodes.iter())?;
+    // A node that was down during its decommissioning learns of it only now.
+    while let Err(error) = wait_ready(&cluster, cluster.state.nodes.iter()) {
+        if !forget_removed_nodes(&mut cluster)? {
+            return Err(error);
+        }
+        down.retain(|id| cluster.node(*id).is_ok());
+    }
     if down.len() < cluster.state.nodes.len() && !args.set.is_empty() {
         report!("Nodes that were running apply --set at their next start: `leat cluster restart`");
     }

@@ -19,7 +19,8 @@ pub(crate) enum Maintenance {
     /// Move leadership off a broker, and keep its replicas on it while it is down
     #[command(after_help = "\
 With --execute, the command returns once the broker leads nothing that another
-broker could lead.
+broker could lead. Outages that no waiting prevents, as of partitions with one or
+two replicas, are only warnings.
 
 Example:
   leat cluster maintenance start 2 --execute")]
@@ -28,7 +29,7 @@ Example:
         #[arg(value_parser = non_negative())]
         broker: i32,
 
-        /// Proceed even if another broker is in maintenance, or stopping this one is not safe
+        /// Proceed even if another broker is in maintenance, or other replicas are not in sync
         #[arg(long)]
         force: bool,
 

@@ -57,6 +57,10 @@ impl ChangeOptions {
             Ok(()) | Err(Error::OutputClosed) => {}
             Err(error) => return Err(error),
         }
+        if matches!(change, Change::CancelDecommission { .. }) && !plan.has_effect {
+            // Any cancelled moves that are left may belong to other changes.
+            return Ok(());
+        }
         let Some(goal) = Goal::of(&change) else { return Ok(()) };
         if self.no_wait {
             if plan.has_effect {

@@ -110,10 +110,10 @@ impl Goal {
     }
 }
 
-/// Checks once whether a broker can be restarted.
+/// Checks once whether a broker's restart has to wait. The caller decides about the check's outages.
 pub(crate) async fn restart_is_safe(admin: &Admin, broker: i32) -> Result<(RestartCheck, Observation)> {
     let check = admin.check_restart(broker).await.map_err(convert)?;
-    let observation = match check.is_safe {
+    let observation = match check.blockers.is_empty() {
         true => Observation::Done,
         false => Observation::Pending(Pending {
             text: format!("it is not safe to restart broker {broker}"),
@@ -172,8 +172,10 @@ fn moving(status: &ClusterStatus, is_selected: impl Fn(&MoveProgress) -> bool) -
     let count = status.move_count.saturating_sub(others.len() as u64);
     let other_bytes = others.iter().map(|other| other.total_bytes.saturating_sub(other.copied_bytes));
     let bytes = other_bytes.fold(status.remaining_bytes, u64::saturating_sub);
+    let is_unknown = selected.iter().any(|progress| progress.is_total_unknown);
+    let size = if is_unknown { "an unknown amount".to_owned() } else { format_size(bytes) };
     (count > 0).then(|| Pending {
-        text: format!("{} left, {} to copy", format_count(count, "move"), format_size(bytes)),
+        text: format!("{} left, {size} to copy", format_count(count, "move")),
         remaining: Some(bytes.saturating_add(count)),
         obstacle: first_obstacle(selected),
     })

@@ -63,7 +63,16 @@ fn print(args: &Args, status: &ClusterStatus) -> Result<()> {
     } else {
         out.table(moves_table(status), args.table_options)?;
         let (count, omitted) = (format_count(*move_count, "move"), omitted_note(moves.len(), *move_count));
-        out.line(format_args!("{count} left, {} to copy{omitted}", format_size(*remaining_bytes)))?;
+        let bytes = match moves.iter().any(|progress| progress.is_total_unknown) {
+            true => "an unknown amount".to_owned(),
+            false => format_size(*remaining_bytes),
+        };
+        out.line(format_args!("{count} left, {bytes} to copy{omitted}"))?;
+        if moves.iter().any(|progress| progress.blocked_by.is_none() && !progress.cancelled) {
+            out.line(
+                "The moves share each broker's leader.replication.throttled.rate, which must exceed the write rate.",
+            )?;
+        }
     }
     out.flush()
 }
@@ -86,7 +95,7 @@ fn moves_table(status: &ClusterStatus) -> Table {
             format_ids(&progress.from).into(),
             format_ids(&progress.to).into(),
             number(format_size(progress.copied_bytes)),
-            number(format_size(progress.total_bytes)),
+            number(if progress.is_total_unknown { "unknown".to_owned() } else { format_size(progress.total_bytes) }),
             state.into(),
         ]);
     }

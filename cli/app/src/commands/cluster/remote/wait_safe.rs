@@ -15,10 +15,11 @@ const DEFAULT_WAIT: Duration = Duration::from_secs(600);
 /// Wait until a broker can stop without making anything unavailable
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Run it before each step of a rolling restart. Outages that no waiting prevents,
-such as those of partitions with one or two replicas, are only warnings.
+Run it before each step of a rolling restart. It waits until the other replicas
+are in sync. It then fails if the stop would cause an outage that no waiting
+prevents, as with one or two replicas, unless you add --allow-outage.
 
-Exit codes: 0 safe, 1 still not safe or the request was rejected, 3 no broker is
+Exit codes: 0 safe, 1 not safe or the request was rejected, 3 no broker is
 reachable.
 
 Examples:
@@ -32,6 +33,10 @@ pub(crate) struct Args {
     /// Fail after this long; 0 checks once [default: --timeout, or 600]
     #[arg(long, value_name = "SECONDS")]
     wait: Option<u32>,
+
+    /// Only warn of outages that no waiting prevents
+    #[arg(long)]
+    allow_outage: bool,
 
     /// Write one JSON object
     #[arg(long)]
@@ -58,23 +63,36 @@ pub(super) async fn run(args: Args) -> Result<()> {
     })
     .await;
     let Some(check) = latest else { return result };
-    match print(&check, args.json) {
+    match print(&check, &args) {
         // A closed pipe must not turn an unsafe restart into exit code 0.
         Ok(()) | Err(Error::OutputClosed) => {}
         Err(error) => return Err(error),
     }
+    if args.allow_outage {
+        plan::report_warnings(&check.outages);
+    }
     plan::report_warnings(&check.warnings);
-    result.map_err(|_| Error::Failed(format!("it is not safe to restart broker {}", args.broker)))
+    let refusal = format!("it is not safe to restart broker {}", args.broker);
+    match result {
+        Err(_) => Err(Error::Failed(refusal)),
+        Ok(()) if check.outages.is_empty() || args.allow_outage => Ok(()),
+        Ok(()) => Err(Error::Failed(format!(
+            "{refusal}, and waiting does not help: add replicas, or accept the outage with --allow-outage"
+        ))),
+    }
 }
 
-fn print(check: &RestartCheck, as_json: bool) -> Result<()> {
+fn print(check: &RestartCheck, args: &Args) -> Result<()> {
     let mut out = Out::stdout();
-    if as_json {
+    if args.json {
         out.json(check)?;
     } else if check.is_safe {
         out.line(format_args!("It is safe to restart broker {}.", check.broker))?;
+    } else if check.blockers.is_empty() && args.allow_outage {
+        out.line(format_args!("Broker {} can be restarted, with an outage.", check.broker))?;
     } else {
-        check.blockers.iter().try_for_each(|blocker| out.line(blocker))?;
+        let outages = check.outages.iter().filter(|_| !args.allow_outage);
+        check.blockers.iter().chain(outages).try_for_each(|reason| out.line(reason))?;
     }
     out.flush()
 }
