@@ -205,6 +205,28 @@ fn the_last_batch_of_a_producer_and_of_the_cleaned_range_are_retained_as_empty_b
 }
 
 #[test]
+fn a_segment_that_ends_with_an_empty_batch_is_readable_after_a_restart() {
+    let temp = tempfile::tempdir().unwrap();
+    let env = Env::default();
+    let mut log = create(&env, temp.path());
+    let big = "x".repeat(4000);
+    put_as(&mut log, Some((9, 0)), Compression::None, &[(NOW, Some("a"), Some(&big))]);
+    put(&mut log, &[(NOW, Some("a"), Some(&big))]);
+    put(&mut log, &[(NOW, Some("b"), Some(&big))]);
+    log.sync().unwrap();
+    log.sync_indexes().unwrap();
+    let with_producer = CompactionRequest { producers: HashMap::from([(9, 0)]), ..full_request(&log) };
+    compact(&mut log, &eager_compaction_config(), with_producer).unwrap().unwrap();
+    let (before, hint) = (fetch_all(&log), OpenHint { checkpoint: Some(checkpoint(&log)), ..same_boot() });
+    assert_eq!(BatchHeader::parse(&before).unwrap().records_count, 0);
+    drop(log);
+
+    let (log, _) = open(&env, temp.path(), hint).unwrap();
+    assert_eq!(fetch_all(&log), before);
+    assert!(!log.reader().is_corrupt());
+}
+
+#[test]
 fn a_small_offset_map_gives_the_same_result_in_more_passes() {
     let temp = tempfile::tempdir().unwrap();
     let env = Env::default();

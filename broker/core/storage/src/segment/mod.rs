@@ -420,7 +420,8 @@ impl Segment {
             Some(last) => {
                 let (position, _) = index::entry_at(&entries, last);
                 let frame = scan::header_at(&*files.log, position).map_err(|_| "its last entry is not a frame")?;
-                if !frame.is_entry() && frame.max_timestamp > max_timestamp {
+                // Compaction leaves batches without records, whose timestamps are not indexed.
+                if frame.records_count != 0 && frame.max_timestamp > max_timestamp {
                     return Err("its .timeindex ends before its records do");
                 }
                 (position as usize + frame.size(), frame.next_offset())
