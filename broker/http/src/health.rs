@@ -21,8 +21,8 @@ pub enum HealthError {
     NoMetadataLeader { alive: Vec<i32> },
     #[error("the broker is starting: its metadata is not loaded yet")]
     Loading,
-    #[error("the broker is catching up; replicas that are not in sync yet: {count}, such as {example}")]
-    CatchingUp { count: usize, example: String },
+    #[error("the broker is catching up; replicas that are not in sync yet: {count}")]
+    CatchingUp { count: usize },
     #[error("{0}")]
     Fatal(String),
     #[error(transparent)]

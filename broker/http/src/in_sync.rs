@@ -35,6 +35,7 @@ impl InSyncCheck {
     /// The broker must be serving, so that it has all its partitions.
     pub(crate) async fn check(&self, server: &Server) -> Result<(), HealthError> {
         let mut pending = self.0.lock().await;
+        let is_first_check = pending.is_none();
         let pending = pending.get_or_insert_with(|| {
             let partitions = [server.metadata.clone()].into_iter().chain(server.partitions.all());
             partitions.map(|partition| PendingReplica { partition, leaderless_since: None, is_done: false }).collect()
@@ -45,11 +46,14 @@ impl InSyncCheck {
             }
             yield_now().await;
         }
+        let previous_count = pending.len();
         pending.retain(|replica| !replica.is_done);
-        match pending.first() {
-            Some(first) => Err(HealthError::CatchingUp { count: pending.len(), example: first.partition.dir_name() }),
-            None => Ok(()),
+        let Some(first) = pending.first() else { return Ok(()) };
+        // The probe needs no authentication, so only the log names a topic.
+        if pending.len() != previous_count || is_first_check {
+            tracing::info!(count = pending.len(), example = %first.partition.dir_name(), "replicas are not in sync yet");
         }
+        Err(HealthError::CatchingUp { count: pending.len() })
     }
 }
 

@@ -14,6 +14,9 @@ use crate::Context;
 /// The API under which metrics and quotas count these requests.
 pub const ACCOUNTED_AS: ApiKey = ApiKey::DescribeCluster;
 
+/// Only a change is larger, so a larger body is parsed only for a caller who can make changes.
+const UNAUTHORIZED_BYTES_MAX: usize = 4096;
+
 #[inline]
 pub fn is_request(header: &RequestHeader) -> bool {
     (header.api_key, header.api_version) == (API_KEY, 0)
@@ -25,12 +28,9 @@ pub fn advertised_to(client_software_name: &str) -> Option<ApiVersion> {
 }
 
 pub(crate) async fn handle(context: Context, correlation_id: i32, body: Bytes) -> Result<Reply, CloseReason> {
-    let response = match Request::decode(&body) {
-        Ok(request) => run(&context, request)
-            .await
-            .unwrap_or_else(|error| Response::Error { code: error.code().0, message: error.to_string() }),
-        Err(message) => Response::Error { code: ErrorCode::INVALID_REQUEST.0, message },
-    };
+    let response = run(&context, &body).await;
+    let response =
+        response.unwrap_or_else(|error| Response::Error { code: error.code().0, message: error.to_string() });
     context.throttle.finish_request(ACCOUNTED_AS);
     let mut writer = Writer::new();
     writer.i32(0);
@@ -40,8 +40,15 @@ pub(crate) async fn handle(context: Context, correlation_id: i32, body: Bytes) -
     Ok(Reply { parts: writer.finish(), ..Reply::default() })
 }
 
-async fn run(context: &Context, request: Request) -> leat_admin::Result<Response> {
+async fn run(context: &Context, body: &[u8]) -> leat_admin::Result<Response> {
     let (admin, caller) = (context.admin(), &context.caller);
+    if body.len() > UNAUTHORIZED_BYTES_MAX {
+        admin.authorize_changes(caller)?;
+    }
+    let request = match Request::decode(body) {
+        Ok(request) => request,
+        Err(message) => return Ok(Response::Error { code: ErrorCode::INVALID_REQUEST.0, message }),
+    };
     match request {
         Request::Health => admin.cluster_health(caller).await.map(Response::Health),
         Request::Status { topic } => admin.cluster_status(caller, topic.as_deref()).await.map(Response::Status),

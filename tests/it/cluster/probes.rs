@@ -53,7 +53,7 @@ async fn a_broker_is_live_from_the_start_and_in_sync_once_it_has_caught_up() {
     cluster.wait_until_serving();
     assert_eq!(get(http, "/readyz").0, 200);
     let (status, reason) = get(http, "/readyz?in-sync");
-    assert!(status == 503 && reason.contains("such as pairs-"), "{status} {reason}");
+    assert!(status == 503 && reason.contains("not in sync yet") && !reason.contains("pairs"), "{status} {reason}");
     cluster.restart(partner);
     wait_until("it is in sync", || get(http, "/readyz?in-sync").0 == 200);
     cluster.kill_nodes(&[1, 2]);

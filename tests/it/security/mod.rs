@@ -15,6 +15,7 @@
 //! sql         statements and pipelines of users with limited permissions
 //! sql_quotas  quotas and internal topics in SQL
 //! http_access credentials, expiry and permissions on the HTTP port
+//! cluster_operations  permissions for health, status and changes, and their audit
 //! registry    permissions on subjects
 //! users       password changes and removed users
 //! fixture     a broker with users, an authorizer, HTTP and an audit log
@@ -28,6 +29,7 @@ mod authentication;
 mod batches;
 mod brokers;
 mod client;
+mod cluster_operations;
 mod encryption;
 mod entries;
 mod fixture;

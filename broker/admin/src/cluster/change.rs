@@ -14,6 +14,7 @@ use leat_metadata::{Image, Record};
 use leat_protocol::ErrorCode;
 use tokio::sync::oneshot;
 
+use super::monitor::Monitor;
 use super::observe::observe;
 use crate::audit::Changes;
 use crate::elections::ElectionType;
@@ -45,14 +46,24 @@ impl Admin<'_> {
         result
     }
 
+    /// Fails unless the caller can plan and execute changes.
+    pub fn authorize_changes(self, caller: &Caller) -> Result<()> {
+        self.authorize_cluster::<Alter>(caller).map(drop)
+    }
+
     /// Returns the plan, and the image that it is based on.
     async fn plan_change(self, _: &Authorized<Alter, Cluster>, change: &Change) -> Result<(Arc<Image>, PlannedChange)> {
         self.server.refresh_image().await?;
+        let monitor = Monitor::of(self.server).ok_or(Error::from(ErrorCode::BROKER_NOT_AVAILABLE))?;
+        let _turn = monitor.planning.lock().await;
         let observed = observe(self.server).await;
         let (image, change) = (self.server.image(), change.clone());
         let settings = Settings::new(&self.server.config(), &image);
         let (reply, result) = oneshot::channel();
         self.server.pool.compute(move || {
+            if reply.is_closed() {
+                return;
+            }
             let cluster = leat_controller::Cluster { image: &image, observed: &observed, settings: &settings };
             let planned = changes::plan(cluster, &change);
             // The caller may have dropped the receiver.

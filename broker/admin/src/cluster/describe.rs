@@ -12,6 +12,7 @@ use leat_node::clock;
 use leat_node::server::Server;
 use leat_protocol::ErrorCode;
 
+use super::monitor::Monitor;
 use super::report::ReportRequest;
 use super::status;
 use super::survey::{Survey, survey};
@@ -101,7 +102,7 @@ impl<'a> Admin<'a> {
             return Err(Error::rejected(ErrorCode::BROKER_ID_NOT_REGISTERED, message));
         }
         let request = ReportRequest { includes_replicas: true, includes_problems: false };
-        let check = survey(server, request, move |mut survey| {
+        let check = survey_in_turn(server, request, move |mut survey| {
             survey.settled.retain(|node| !silent.contains(node));
             restart_check(&survey, broker, synced.is_ok())
         });
@@ -119,7 +120,7 @@ impl<'a> Admin<'a> {
         let caller = caller.clone();
         Box::pin(async move {
             self.authorize_cluster::<Describe>(&caller)?;
-            let described = survey(self.server, request, move |survey| {
+            let described = survey_in_turn(self.server, request, move |survey| {
                 Admin::new(survey.server).with_authorizer(&caller, |authorizer| {
                     evaluate(&survey, &|topic| authorizer.permits(Operation::Describe, Resource::Topic, topic))
                 })
@@ -127,6 +128,17 @@ impl<'a> Admin<'a> {
             described.await.ok_or_else(stopping)
         })
     }
+}
+
+/// Runs a client's survey after those of earlier clients.
+async fn survey_in_turn<R: Send + 'static>(
+    server: &Server,
+    request: ReportRequest,
+    evaluate: impl FnOnce(Survey<'_>) -> R + Send + 'static,
+) -> Option<R> {
+    let monitor = Monitor::of(server)?;
+    let _turn = monitor.describing.lock().await;
+    survey(server, request, evaluate).await
 }
 
 fn stopping() -> Error {

@@ -14,6 +14,7 @@ use leat_node::server::Server;
 use leat_protocol::ErrorCode;
 use parking_lot::Mutex;
 use prost::Message as _;
+use tokio::sync::Mutex as AsyncMutex;
 
 use super::checks::Checks;
 pub use super::checks::run;
@@ -34,6 +35,13 @@ pub(super) struct Monitor {
     stopped_pipelines: StoppedPipelines,
     pub(super) usage: Arc<DiskUsage>,
     pub(super) checks: Checks,
+    /// Held while a client's request for health, status or a restart check runs. The compute pool
+    /// also serves producers and authentication, so other requests queue here and not there.
+    pub(super) describing: AsyncMutex<()>,
+    /// The same for the planning of a change, which must not delay health checks.
+    pub(super) planning: AsyncMutex<()>,
+    /// The same for this broker's reports, which all brokers request.
+    reporting: AsyncMutex<()>,
     /// The incarnation of each live broker, and when this broker first saw it.
     live_since: Mutex<BTreeMap<i32, (u64, Instant)>>,
 }
@@ -49,6 +57,9 @@ pub fn install(server: &Arc<Server>, stopped_pipelines: StoppedPipelines) {
             stopped_pipelines,
             usage: Arc::default(),
             checks: Checks::default(),
+            describing: AsyncMutex::default(),
+            planning: AsyncMutex::default(),
+            reporting: AsyncMutex::default(),
             live_since: Mutex::default(),
         })
     });
@@ -106,6 +117,7 @@ impl Monitor {
         finish: fn(BrokerReport) -> R,
     ) -> Option<R> {
         self.usage.refresh(&self.server.upgrade()?, request.includes_replicas).await;
+        let _turn = self.reporting.lock().await;
         self.compute(move |monitor, server| {
             let mut report = monitor.summary(server);
             if request.includes_problems {

@@ -1,6 +1,6 @@
 //! Builds the status of the cluster from the brokers' reports.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use leat_cluster_api::{BalancerStatus, BrokerMode, BrokerStatus, ClusterStatus, LISTED_MOVES_MAX, QuorumRole};
 use leat_controller::controller::Controller;
@@ -44,6 +44,14 @@ pub(super) fn build(survey: &Survey<'_>, topic: Option<&str>, can_describe: &dyn
         balancer: balancer(survey, cluster, controller),
         ..ClusterStatus::default()
     };
+    // An unregistered broker may be needed for a majority until it has left the metadata group.
+    let leaving: BTreeSet<i32> = survey.image.metadata().removing().iter().map(|replica| replica.node_id).collect();
+    for id in leaving.into_iter().filter(|id| survey.image.broker(*id).is_none()) {
+        let (alive, mode) = (survey.alive.contains_key(&id), BrokerMode::Decommissioning);
+        let quorum_role = if controller == Some(id) { QuorumRole::Leader } else { QuorumRole::Voter };
+        status.brokers.push(BrokerStatus { id, alive, mode, quorum_role, ..BrokerStatus::default() });
+    }
+    status.brokers.sort_by_key(|broker| broker.id);
     for progress in health::moves(cluster).filter(|progress| topic.is_none_or(|topic| progress.topic == topic)) {
         status.move_count += 1;
         status.remaining_bytes += progress.total_bytes - progress.copied_bytes;
@@ -62,9 +70,12 @@ fn loads(cluster: Cluster<'_>) -> HashMap<i32, Load> {
             let Some(observed) = cluster.observed.partitions.get(&(topic.id, index)) else { continue };
             observed.replica_bytes.iter().for_each(|(node, bytes)| loads.entry(*node).or_default().bytes += bytes);
             let has_majority = partition.has_majority(|node| cluster.observed.brokers.contains_key(&node));
-            if let Some(load) = observed.leader.filter(|_| has_majority).map(|node| loads.entry(node).or_default()) {
+            if let Some(leader) = observed.leader.filter(|_| has_majority) {
+                let can_lead =
+                    |node| node != leader && cluster.image.broker_mode(node) != record::BrokerMode::Maintenance;
+                let load = loads.entry(leader).or_default();
                 load.leaders += 1;
-                load.transferable_leaders += u64::from(partition.members().nth(1).is_some());
+                load.transferable_leaders += u64::from(partition.members().any(|replica| can_lead(replica.node_id)));
             }
         }
     }

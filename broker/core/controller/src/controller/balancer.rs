@@ -205,7 +205,7 @@ impl Plan {
         let (mut records, is_relief) = (Vec::new(), self.is_relief);
         self.queue.retain(|planned| {
             let free =
-                if moves::is_reorder(&planned.from, &planned.to) { &mut slots.reorders } else { &mut slots.moves };
+                if moves::is_reorder(&planned.from, &planned.to) { &mut slots.cheap_moves } else { &mut slots.moves };
             if *free == 0 {
                 return true;
             }

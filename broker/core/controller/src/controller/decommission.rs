@@ -13,13 +13,23 @@ use crate::{Cluster, PartitionId, PartitionObservation};
 /// The most moves in progress that one step gives another target.
 const RETARGETS_MAX: usize = 100;
 
+/// The most partitions that one step plans. It starts only a few of them.
+const CANDIDATES_MAX: usize = 1000;
+
 /// The brokers that are being decommissioned.
 pub(super) fn brokers(image: &Image) -> impl Iterator<Item = i32> {
     image.inactive_brokers().filter(|broker| broker.mode() == BrokerMode::Decommissioning).map(|broker| broker.node_id)
 }
 
-/// Returns the next records, and takes the slots that they need.
-pub(super) fn step(cluster: Cluster<'_>, moves: &Moves, stability: &Stability, slots: &mut Slots) -> Vec<Record> {
+/// Returns the next records, and takes the slots that they need. A step that starts nothing advances
+/// `cursor`, so that partitions that cannot move do not hold up the others.
+pub(super) fn step(
+    cluster: Cluster<'_>,
+    moves: &Moves,
+    stability: &Stability,
+    cursor: &mut usize,
+    slots: &mut Slots,
+) -> Vec<Record> {
     let leaving: Vec<i32> = brokers(cluster.image).collect();
     // Alone, because it invalidates the preconditions of the records after it.
     if let Some(record) = unregistration(cluster, &leaving) {
@@ -37,7 +47,7 @@ pub(super) fn step(cluster: Cluster<'_>, moves: &Moves, stability: &Stability, s
     if !stuck.is_empty() && slots.moves > 0 {
         let nodes = cluster.image.brokers().map(|broker| broker.node_id);
         let from: Vec<i32> = nodes.filter(|node| is_lost(node) || leaving.contains(node)).collect();
-        planned.extend(plan(cluster, &stuck, &from).into_iter().take(slots.moves));
+        planned.extend(plan(cluster, stability, &stuck, &from).into_iter().take(slots.moves));
         slots.moves -= planned.len();
     }
 
@@ -47,18 +57,37 @@ pub(super) fn step(cluster: Cluster<'_>, moves: &Moves, stability: &Stability, s
         let partition = moves::partition(cluster.image, id);
         moves.is_copying(id) && partition.is_some_and(|it| it.adding().any(|added| leaving.contains(&added.node_id)))
     };
-    let is_candidate = |id: &PartitionId| (slots.moves > 0 || is_retarget(*id)) && !stuck.contains(id) && can_move(id);
-    let candidates: Vec<PartitionId> = moves.to_evacuate().iter().copied().filter(is_candidate).collect();
-    let (retargets, starts): (Vec<_>, Vec<_>) =
-        plan(cluster, &candidates, &leaving).into_iter().partition(|it| is_retarget(it.partition));
-    let start_count = starts.len().min(slots.moves);
-    slots.moves -= start_count;
-    planned.extend(retargets.into_iter().take(RETARGETS_MAX).chain(starts.into_iter().take(start_count)));
+    let has_slot = |id| if moves::is_nearly_empty(cluster, id) { slots.cheap_moves > 0 } else { slots.moves > 0 };
+    let is_candidate = |id: &PartitionId| (has_slot(*id) || is_retarget(*id)) && !stuck.contains(id) && can_move(id);
+    let (before, after) = moves.to_evacuate().split_at(*cursor % moves.to_evacuate().len().max(1));
+    let (mut candidates, mut scanned_count) = (Vec::new(), 0);
+    for id in after.iter().chain(before) {
+        if candidates.len() == CANDIDATES_MAX {
+            break;
+        }
+        scanned_count += 1;
+        candidates.extend(Some(*id).filter(is_candidate));
+    }
+    let mut retargets = RETARGETS_MAX;
+    for next in plan(cluster, stability, &candidates, &leaving) {
+        let free = match next.partition {
+            id if is_retarget(id) => &mut retargets,
+            id if moves::is_nearly_empty(cluster, id) => &mut slots.cheap_moves,
+            _ => &mut slots.moves,
+        };
+        if *free > 0 {
+            *free -= 1;
+            planned.push(next);
+        }
+    }
+    if planned.is_empty() {
+        *cursor = before.len() + scanned_count;
+    }
     planned.into_iter().map(|it| moves::record(cluster.image, it.partition, Some(it.to))).collect()
 }
 
 /// The moves off `from` that can start now.
-fn plan(cluster: Cluster<'_>, partitions: &[PartitionId], from: &[i32]) -> Vec<Move> {
+fn plan(cluster: Cluster<'_>, stability: &Stability, partitions: &[PartitionId], from: &[i32]) -> Vec<Move> {
     if partitions.is_empty() {
         return Vec::new();
     }
@@ -69,10 +98,14 @@ fn plan(cluster: Cluster<'_>, partitions: &[PartitionId], from: &[i32]) -> Vec<M
     let is_drop_allowed =
         image.inactive_brokers().any(|it| it.mode() == BrokerMode::Decommissioning && it.allows_fewer_replicas);
     let remaining_count = image.brokers().count() - brokers(image).count();
+    let has_reported = |node| cluster.observed.brokers.get(&node).is_some_and(|it| it.has_reported);
+    let awaited_racks = awaited_racks(cluster, stability, from);
     let can_start = |planned: &Move| {
         (planned.to.len() >= planned.from.len() || is_drop_allowed && planned.to.len() >= remaining_count)
             && !planned.to.iter().any(|node| from.contains(node))
-            && moves::added(&planned.from, &planned.to).all(|node| moves::is_writable(cluster, node))
+            && moves::added(&planned.from, &planned.to)
+                .all(|node| moves::is_writable(cluster, node) && has_reported(node))
+            && !gives_up_rack(image, planned, &awaited_racks)
     };
     // The plan fails if one partition fits on no disk. The smaller ones can still move.
     let mut by_size = partitions.to_vec();
@@ -83,6 +116,27 @@ fn plan(cluster: Cluster<'_>, partitions: &[PartitionId], from: &[i32]) -> Vec<M
         planner::evacuate(cluster, evacuation).ok()
     };
     counts.find_map(evacuate).unwrap_or_default().into_iter().filter(can_start).collect()
+}
+
+/// The racks of the remaining brokers that cannot take a replica now, but are expected back.
+fn awaited_racks<'a>(cluster: Cluster<'a>, stability: &Stability, from: &[i32]) -> BTreeSet<Option<&'a str>> {
+    let is_awaited = |node: i32| match cluster.image.broker_mode(node) {
+        BrokerMode::Active => !cluster.observed.brokers.contains_key(&node) && !stability.is_lost(cluster, node),
+        BrokerMode::Maintenance => true,
+        BrokerMode::Decommissioning => false,
+    };
+    let awaited = cluster.image.brokers().filter(|it| !from.contains(&it.node_id) && is_awaited(it.node_id));
+    awaited.map(|broker| broker.rack.as_deref()).collect()
+}
+
+/// Whether a move leaves its partition on fewer racks, which waiting would prevent. Nothing would
+/// undo that for a pinned partition, or while balancing is off.
+fn gives_up_rack(image: &Image, planned: &Move, awaited_racks: &BTreeSet<Option<&str>>) -> bool {
+    let racks = |nodes: &[i32]| -> BTreeSet<Option<&str>> {
+        nodes.iter().filter_map(|node| image.broker(*node)).map(|broker| broker.rack.as_deref()).collect()
+    };
+    let (before, after) = (racks(&planned.from), racks(&planned.to));
+    after.len() < before.len().min(planned.to.len()) && !awaited_racks.is_subset(&after)
 }
 
 /// Unregisters one broker that holds nothing any more, once the last change of voters is complete.

@@ -32,6 +32,8 @@ pub struct Controller {
     moves: Moves,
     stability: Stability,
     balancer: Balancer,
+    /// Where among the partitions to evacuate the next step starts to plan.
+    evacuation_cursor: usize,
     /// The time of the last step; `None` if the moves or the brokers have changed since.
     stepped_at_ms: Option<i64>,
 }
@@ -58,7 +60,8 @@ impl Controller {
         self.update(cluster);
         self.stepped_at_ms = Some(cluster.observed.now_ms);
         let mut slots = self.moves.free_slots(cluster);
-        let records = decommission::step(cluster, &self.moves, &self.stability, &mut slots);
+        let records =
+            decommission::step(cluster, &self.moves, &self.stability, &mut self.evacuation_cursor, &mut slots);
         if !records.is_empty() {
             return records;
         }

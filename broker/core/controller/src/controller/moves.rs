@@ -8,9 +8,11 @@ use leat_metadata::{Image, Partition, Record, Replica};
 use super::decommission;
 use crate::{Cluster, PartitionId};
 
-/// The most partitions whose replicas are reordered at a time. That copies nothing, so it is
-/// limited only by the work of applying the records.
-const REORDERS_MAX: usize = 100;
+/// The most partitions that are reordered, or evacuated while nearly empty, at a time. That copies
+/// next to nothing, so it is limited only by the work of applying the records.
+const CHEAP_MOVES_MAX: usize = 100;
+
+const NEARLY_EMPTY_BYTES_MAX: u64 = 64 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
@@ -51,7 +53,8 @@ impl RunningMove {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slots {
     pub(super) moves: usize,
-    pub(super) reorders: usize,
+    /// See [`CHEAP_MOVES_MAX`].
+    pub(super) cheap_moves: usize,
 }
 
 /// What the controller needs to know about all partitions, as of one version of the image.
@@ -144,10 +147,12 @@ impl Moves {
     /// A stalled move takes no slot, so that it cannot block the others.
     pub(super) fn free_slots(&self, cluster: Cluster<'_>) -> Slots {
         let progressing = self.automatic().filter(|(id, running)| !running.is_stalled(cluster, *id));
-        let (reorders, moves): (Vec<_>, Vec<_>) = progressing.partition(|(_, it)| is_reorder(&it.from, &it.to));
+        let (cheap, moves): (Vec<_>, Vec<_>) = progressing.partition(|(id, it)| {
+            is_reorder(&it.from, &it.to) || it.purpose == Purpose::Evacuation && is_nearly_empty(cluster, *id)
+        });
         Slots {
             moves: cluster.settings.moves_max.saturating_sub(moves.len()),
-            reorders: REORDERS_MAX.saturating_sub(reorders.len()),
+            cheap_moves: CHEAP_MOVES_MAX.saturating_sub(cheap.len()),
         }
     }
 }
@@ -177,6 +182,13 @@ pub(super) fn is_reorder(from: &[i32], to: &[i32]) -> bool {
 
 pub(super) fn has_leader(cluster: Cluster<'_>, id: PartitionId) -> bool {
     cluster.observed.partitions.get(&id).is_some_and(|observed| observed.leader.is_some())
+}
+
+/// False unless its leader has reported its size.
+pub(super) fn is_nearly_empty(cluster: Cluster<'_>, id: PartitionId) -> bool {
+    cluster.observed.partitions.get(&id).is_some_and(|it| {
+        it.replica_bytes.iter().any(|(node, _)| it.leader == Some(*node)) && it.bytes() <= NEARLY_EMPTY_BYTES_MAX
+    })
 }
 
 pub(super) fn is_writable(cluster: Cluster<'_>, node: i32) -> bool {

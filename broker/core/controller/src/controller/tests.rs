@@ -19,6 +19,7 @@ struct Fixture {
     observed: Observations,
     settings: Settings,
     controller: Controller,
+    partition_bytes: u64,
 }
 
 impl Fixture {
@@ -35,7 +36,8 @@ impl Fixture {
         };
         let voter = |node_id| MetadataReplica { node_id, replica_id: node_id as u64 };
         let observed = Observations { initial_voters: (1..=broker_count).map(voter).collect(), ..Default::default() };
-        let mut fixture = Fixture { image: Image::default(), observed, settings, controller: Controller::default() };
+        let (image, controller) = (Image::default(), Controller::default());
+        let mut fixture = Fixture { image, observed, settings, controller, partition_bytes: PARTITION_BYTES };
         for node_id in 1..=broker_count {
             let levels = BrokerRegistered { min_supported_level: 1, max_supported_level: 4, ..Default::default() };
             fixture.apply(Kind::BrokerRegistered(BrokerRegistered { node_id, ..levels }));
@@ -56,6 +58,14 @@ impl Fixture {
         let incarnation = self.observed.now_ms as u64;
         let broker = BrokerObservation { incarnation, is_writable: true, has_reported: true, disk: None };
         self.observed.brokers.insert(node, broker);
+    }
+
+    /// Gives brokers 1, 2 and so on one rack each.
+    fn set_racks(&mut self, racks: &str) {
+        for (node_id, rack) in (1..).zip(racks.chars()) {
+            let levels = BrokerRegistered { min_supported_level: 1, max_supported_level: 4, ..Default::default() };
+            self.apply(Kind::BrokerRegistered(BrokerRegistered { node_id, rack: Some(rack.into()), ..levels }));
+        }
     }
 
     fn set_mode(&mut self, node_id: i32, mode: BrokerMode, allows_fewer_replicas: bool) {
@@ -97,7 +107,7 @@ impl Fixture {
             let in_sync: Vec<i32> =
                 holders.iter().copied().filter(|it| self.observed.brokers.contains_key(it)).collect();
             let leader = in_sync.first().copied().filter(|_| in_sync.len() * 2 > holders.len());
-            let replica_bytes = in_sync.iter().map(|node| (*node, PARTITION_BYTES)).collect();
+            let replica_bytes = in_sync.iter().map(|node| (*node, self.partition_bytes)).collect();
             self.observed.partitions.insert((TOPIC, index), PartitionObservation { leader, in_sync, replica_bytes });
         }
         let cluster = Cluster { image: &self.image, observed: &self.observed, settings: &self.settings };
@@ -252,6 +262,55 @@ fn decommissioning_moves_pinned_partitions_past_stalled_ones() {
     it.settle();
     assert_eq!((it.brokers(), it.replica_count(target[0])), (vec![2, 3, 4, 5, 6], 0));
     assert!(it.partitions().iter().all(|(index, it)| it.is_pinned == (*index == 0) && it.replicas.len() == 3));
+}
+
+#[test]
+fn decommissioning_waits_for_the_last_broker_of_a_rack_until_it_is_lost() {
+    let start = || {
+        let mut it = Fixture::new(5, 1, ON_THREE);
+        it.set_racks("abcac");
+        it.set_mode(3, BrokerMode::Decommissioning, false);
+        it
+    };
+    let mut it = start();
+    it.set_mode(5, BrokerMode::Maintenance, false);
+    assert_eq!(it.run_after(0) + it.run_after(100 * DELAY_MS), 0);
+    it.set_mode(5, BrokerMode::Active, false);
+    assert_eq!((it.run_after(0), it.moving()), (1, vec![(0, vec![5])]));
+
+    let mut it = start();
+    it.observed.brokers.remove(&5);
+    assert_eq!(it.run_after(0) + it.run_after(5 * DELAY_MS - 1), 0);
+    assert_eq!((it.run_after(1000), it.moving()), (1, vec![(0, vec![4])]));
+}
+
+#[test]
+fn decommissioning_moves_nothing_to_a_broker_whose_free_space_is_unknown() {
+    let mut it = Fixture::new(4, 1, ON_THREE);
+    it.observed.brokers.get_mut(&4).unwrap().has_reported = false;
+    it.set_mode(3, BrokerMode::Decommissioning, false);
+    assert_eq!(it.run_after(0), 0);
+    it.start(4);
+    assert_eq!(it.run_after(1000), 1);
+}
+
+#[test]
+fn decommissioning_moves_many_empty_partitions_at_a_time() {
+    let mut it = Fixture::new(4, 150, ON_THREE);
+    it.partition_bytes = 0;
+    it.set_mode(3, BrokerMode::Decommissioning, false);
+    assert_eq!(it.run_after(0) + it.run_after(1000), 100);
+    it.complete();
+    assert_eq!(it.run_after(0), 50);
+}
+
+#[test]
+fn decommissioning_gets_past_more_blocked_partitions_than_a_step_plans() {
+    let mut replicas: Vec<&[i32]> = vec![&[1, 2, 3]; 2500];
+    replicas.push(&[3]);
+    let mut it = Fixture::new(3, replicas.len(), &replicas);
+    it.set_mode(3, BrokerMode::Decommissioning, false);
+    assert_eq!(it.run_after(0) + it.run_after(1000) + it.run_after(1000), 1);
 }
 
 #[test]

@@ -169,8 +169,8 @@ impl DecommissionTracker {
             ),
             _ => (
                 format!("It still has {}, and none is moving.", counted(replicas, "replica")),
-                "Each needs a leader, and a running broker with disk space that is not in maintenance. Provide those, or \
-                 cancel the decommissioning.",
+                "Each needs a leader, and a running broker with disk space that is not in maintenance, in a rack \
+                 that it lacks if there is one. Provide those, or cancel the decommissioning.",
                 "--cancel",
             ),
         };

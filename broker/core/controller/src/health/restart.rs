@@ -103,7 +103,13 @@ fn check_partitions(cluster: Cluster<'_>, node: i32, check: &mut RestartCheck) {
         check.blockers.push(format!("{partitions} would have too few in-sync replicas: {cause}."));
     }
     if tally.moving > 0 {
-        check.blockers.push(format!("{} moving; see `leat cluster moves`.", subject(tally.moving, "partition")));
+        let remedy = match cluster.settings.is_balancing_enabled {
+            true => " `leat cluster balance off --execute` keeps the balancer from starting more.",
+            false => "",
+        };
+        check
+            .blockers
+            .push(format!("{} moving; see `leat cluster moves`.{remedy}", subject(tally.moving, "partition")));
     }
     if tally.unavailable > 0 {
         let partitions = counted(tally.unavailable, "partition");

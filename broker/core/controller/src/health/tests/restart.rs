@@ -77,6 +77,10 @@ fn a_move_needs_its_old_and_its_new_replicas() {
     fixture.create("t", &[1, 2, 3]);
     fixture.reassign("t", Some(&[1, 2, 4]));
     assert_eq!(fixture.safe_brokers(), [3, 4, 5]);
+    for is_enabled in [false, true] {
+        fixture.settings.is_balancing_enabled = is_enabled;
+        assert_eq!(check_restart(fixture.cluster(), 1).blockers[0].contains("balance off"), is_enabled);
+    }
     *fixture.partition("t") = led(&[1, 2, 3, 4]);
     assert_eq!(fixture.safe_brokers(), [1, 2, 3, 4, 5]);
     fixture.reassign("t", None);

@@ -92,8 +92,10 @@ impl Goal {
             Goal::Reverted(topic) => {
                 let status = status(admin, topic.as_deref()).await?;
                 let left = status.moves.iter().filter(|progress| progress.cancelled);
-                let obstacle = first_obstacle(left.clone());
-                Ok(count_down(left.count() as u64, "cancelled move", obstacle))
+                // Any move that the status does not list may be a cancelled one.
+                let unlisted = status.move_count.saturating_sub(status.moves.len() as u64);
+                let noun = if unlisted == 0 { "cancelled move" } else { "move" };
+                Ok(count_down(left.clone().count() as u64 + unlisted, noun, first_obstacle(left)))
             }
             Goal::Elected(change) => {
                 let plan = admin.plan_change(change).await.map_err(convert)?;
