@@ -1,7 +1,7 @@
 //! `leat cluster remove`: reassigns a node's replicas and its role as a metadata voter to the other
 //! nodes, then stops it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use leat_client::cluster_api::Change;
@@ -16,6 +16,9 @@ use leat_terminal::output::{Out, format_count};
 
 /// The feature level from which a cluster decommissions a broker by itself.
 const DECOMMISSION_LEVEL: u32 = 4;
+
+/// How often the client moves the node's replicas before it tries to unregister the node.
+const PASSES_MAX: usize = 5;
 
 /// Reassignments per request.
 const REASSIGNMENT_BATCH: usize = 100;
@@ -86,19 +89,26 @@ async fn decommission(cluster: &Cluster, node: i32, remaining_nodes: &[i32]) -> 
 async fn reassign_and_unregister(admin: &Admin, node: i32, remaining_nodes: &[i32]) -> Result<u64> {
     let brokers = admin.describe_cluster().await?.brokers;
     let racks = brokers.into_iter().filter_map(|broker| Some((broker.id, broker.rack?.to_string()))).collect();
-    let moves = plan_moves(&describe_all_topics(admin).await?, node, remaining_nodes, &racks);
-    for batch in moves.chunks(REASSIGNMENT_BATCH) {
-        for moved in admin.reassign_partitions(batch).await? {
-            moved?;
+    let mut moved = BTreeSet::new();
+    // A broker that has just started can put a replica of an internal topic back on the node.
+    for _ in 0..PASSES_MAX {
+        let moves = plan_moves(&describe_all_topics(admin).await?, node, remaining_nodes, &racks);
+        if moves.is_empty() {
+            break;
         }
-        while partitions_on(&describe_all_topics(admin).await?, node)
-            .any(|(partition, _)| batch.iter().any(|(moved, _)| *moved == partition))
-        {
-            tokio::time::sleep(POLL_INTERVAL * 10).await;
+        for batch in moves.chunks(REASSIGNMENT_BATCH) {
+            for result in admin.reassign_partitions(batch).await? {
+                result?;
+            }
+            let partitions: Vec<_> = batch.iter().map(|(partition, _)| partition.clone()).collect();
+            while !admin.list_partition_reassignments(Some(&partitions)).await?.is_empty() {
+                tokio::time::sleep(POLL_INTERVAL * 10).await;
+            }
+            moved.extend(partitions);
         }
     }
     admin.unregister_broker(node).await?;
-    Ok(moves.len() as u64)
+    Ok(moved.len() as u64)
 }
 
 async fn describe_all_topics(admin: &Admin) -> Result<Vec<TopicDescription>> {
