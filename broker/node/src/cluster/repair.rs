@@ -32,6 +32,8 @@ const CONCURRENT_REASSIGNMENTS_MAX: usize = 10;
 /// Checks for absent brokers periodically and commits the repairs, until `stop` is set.
 pub async fn run(server: Arc<Server>, mut stop: watch::Receiver<bool>) {
     let (mut absent, mut drained) = (AbsenceTracker::default(), DrainedBrokers::default());
+    // Otherwise a drain that starts before the first check would go unnoticed.
+    drained.update(&server.image());
     loop {
         tokio::select! {
             () = tokio::time::sleep(CHECK_INTERVAL) => {}
