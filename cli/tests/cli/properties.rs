@@ -43,6 +43,22 @@ const COMMANDS: &[(&str, &str, &[Client], i32)] = &[
     ("group delete", "g", &[Admin], OK),
     ("records delete", "t --before 1", &[Consumer, Admin], OK),
     ("config broker", "0", &[Admin], OK),
+    ("cluster health", "", &[Admin], OK),
+    ("cluster describe", "", &[Admin], OK),
+    ("cluster wait-safe", "0 --allow-outage", &[Admin], OK),
+    ("cluster move", "t --replicas 0", &[Admin], OK),
+    ("cluster moves", "", &[Admin], OK),
+    ("cluster cancel", "t", &[Admin], OK),
+    ("cluster pin", "t", &[Admin], OK),
+    ("cluster unpin", "t", &[Admin], OK),
+    ("cluster replication-factor", "t 1", &[Admin], OK),
+    ("cluster elect-leaders", "", &[Admin], OK),
+    ("cluster upgrade", "", &[Admin], OK),
+    ("cluster maintenance start", "0 --force", &[Admin], OK),
+    ("cluster maintenance end", "0", &[Admin], OK),
+    // The last broker cannot be removed.
+    ("cluster decommission", "0", &[Admin], FAILED),
+    ("cluster balance", "", &[Admin], OK),
     ("schema register", "s s.avsc", &[Admin], OK),
     ("schema list", "", &[Admin], OK),
     ("schema show", "s", &[Admin], OK),
@@ -129,6 +145,7 @@ fn a_command_accepts_the_properties_of_its_clients_and_no_others() {
         "super.users=User:ANONYMOUS",
         "group.initial.rebalance.delay.ms=0",
         "offsets.topic.num.partitions=1",
+        "leat.disk.low.percent=0",
     ];
     let mut args = vec!["--data-dir", data.to_str().unwrap(), "--listen", "127.0.0.1:0"];
     args.extend(settings.iter().flat_map(|setting| ["--set", setting]));

@@ -474,7 +474,7 @@ broker_keys! {
         "How long all brokers must have been up, out of maintenance and free of operators' moves before balancing starts.",
         "A minute: brokers that are added together are filled by one plan, and a rolling restart moves nothing.";
     leat_balancer_moves_max: u32 = "leat.balancer.moves.max", Kind::Int(1, 10_000), None, Some("10"), Dynamic,
-        "The most partitions that balancing and decommissioning move at a time. `leader.replication.throttled.rate` limits their bandwidth.",
+        "The most partitions that balancing and decommissioning move at a time, besides nearly empty ones. `leader.replication.throttled.rate` limits their bandwidth.",
         "Enough to use the throttled rate, and few enough that each move ends soon.";
     leat_balancer_tolerance_percent: u32 = "leat.balancer.tolerance.percent", Kind::Int(1, 100), None, Some("10"), Dynamic,
         "How far a broker's bytes, replicas or leaders can differ from its even share before balancing starts.",
