@@ -14,6 +14,8 @@ from ..process import broker_environment
 # Short sessions let groups detect dead members quickly. Each new coordinator restarts all sessions,
 # so a killed member would never expire if a session outlasted the time between broker kills.
 SETTINGS = {
+    # The sample records are years old, so retention would delete them from the scratch topics.
+    "log.retention.check.interval.ms": 86_400_000,
     "group.initial.rebalance.delay.ms": 0,
     "group.streams.session.timeout.ms": 6000,
     "group.consumer.session.timeout.ms": 6000,
