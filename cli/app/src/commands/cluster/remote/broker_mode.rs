@@ -19,8 +19,8 @@ pub(crate) enum Maintenance {
     /// Move leadership off a broker, and keep its replicas on it while it is down
     #[command(after_help = "\
 With --execute, the command returns once the broker leads nothing that another
-broker could lead. Outages that no waiting prevents, as of partitions with one or
-two replicas, are only warnings.
+broker could lead. Outages that no waiting prevents, as of partitions with one
+or two replicas, are only warnings.
 
 Example:
   leat cluster maintenance start 2 --execute")]
