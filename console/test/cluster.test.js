@@ -131,8 +131,8 @@ testWithBrokerDown(
     const problems = page.getByRole("list", { name: "Problems" }).getByRole("listitem");
     const down = problems.filter({ hasText: /^Broker 3 is down/ });
     await down.getByText(/^Since \d{4}-/).waitFor();
-    await click(down, "Copy command");
-    assert.match(await page.evaluate(() => navigator.clipboard.readText()), /^leat /);
+    await click(problems.filter({ hasText: /^1 move is stalled/ }), "Copy command");
+    assert.equal(await page.evaluate(() => navigator.clipboard.readText()), "leat cluster cancel cluster-blocked");
     const move = page.getByRole("table", { name: "Moves in progress" }).getByRole("row", { name: /cluster-blocked/ });
     await move.getByText(/broker 3/i).waitFor();
     await screenshot(page, "cluster-down");

@@ -74,8 +74,13 @@ export class Cluster {
     this.kind = kind;
     this.secured = kind === "secured";
     const options = ["--base-port", `${await freePort(PORT_OFFSETS)}`, "--json", ...(this.secured ? ["--secure"] : [])];
-    const settings = ["group.initial.rebalance.delay.ms=0", "leat.disk.low.percent=0"].flatMap((it) => ["--set", it]);
-    const output = await this.control("up", ...options, ...settings);
+    // Neither the machine's free space nor the balancer may change what a test sees.
+    const settings = [
+      "group.initial.rebalance.delay.ms=0",
+      "leat.disk.low.percent=0",
+      "leat.balancer.delay.ms=86400000",
+    ];
+    const output = await this.control("up", ...options, ...settings.flatMap((it) => ["--set", it]));
     this.nodes = output.trim().split("\n").map(JSON.parse);
     this.url = `http://${this.nodes[0].http}`;
     this.bootstrap = this.nodes[0].bootstrap;
