@@ -41,7 +41,6 @@ impl Sizing {
             memory_bytes = NonZero::new(config.leat_memory_bytes),
             request_bytes,
             leat.pipeline.memory.bytes = config.leat_pipeline_memory_bytes,
-            leat.groups.bytes.max = config.leat_groups_bytes_max,
             dedupe_buffer_bytes = config.log_cleaner_dedupe_buffer_size,
             "sized the broker"
         );

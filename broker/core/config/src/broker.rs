@@ -518,7 +518,7 @@ broker_keys! {
          applies to each pipeline or query separately, and not to operator graphs, which only the disk limits.",
         "1 GiB holds some millions of groups. Only operator graphs write snapshots without holding them in memory.";
     leat_memory_bytes: u64 = "leat.memory.bytes", long(0), Bytes, Some("0"), Start,
-        "The memory that the broker can use, or 0 for the limit of its cgroup. Below 2 GiB, it lowers the defaults of `leat.pipeline.memory.bytes`, `leat.groups.bytes.max` and `log.cleaner.dedupe.buffer.size`, and its internal buffers, in proportion.",
+        "The memory that the broker can use, or 0 for the limit of its cgroup. Below 2 GiB, it lowers the defaults of `leat.pipeline.memory.bytes` and `log.cleaner.dedupe.buffer.size`, and its internal buffers, in proportion.",
         "In a container, exceeding the cgroup's limit kills the process.";
     leat_shards: u32 = "leat.shards", Kind::Int(0, 1024), None, Some("0"), Start,
         "Threads that own connections and partitions; 0 is one per core, or per whole CPU of the cgroup's quota.",

@@ -1,8 +1,8 @@
 //! `leat.memory.bytes`: lowers the defaults of the memory budgets to fit a small broker.
 //!
-//! It never changes a value that is set, nor a limit whose value decides whether a pipeline runs
-//! (`leat.pipeline.state.bytes`) or has to be the same on all brokers (`leat.schemas.bytes.max`,
-//! `leat.group.bytes.max`).
+//! It never changes a value that is set, nor a limit at which work is rejected
+//! (`leat.pipeline.state.bytes`, `leat.groups.bytes.max`) or that has to be the same on all brokers
+//! (`leat.schemas.bytes.max`, `leat.group.bytes.max`).
 
 use super::broker;
 use super::settings::{Settings, Source};
@@ -38,10 +38,8 @@ impl Config {
         let mut settings = self.settings.clone();
         let mut lower = |name, bytes| self.lower_default(&mut settings, name, bytes);
         let pipeline_bytes = lower("leat.pipeline.memory.bytes", self.leat_pipeline_memory_bytes);
-        let groups_bytes = lower("leat.groups.bytes.max", self.leat_groups_bytes_max);
         let dedupe_bytes = lower("log.cleaner.dedupe.buffer.size", self.log_cleaner_dedupe_buffer_size as u64);
         self.leat_pipeline_memory_bytes = pipeline_bytes;
-        self.leat_groups_bytes_max = groups_bytes;
         self.log_cleaner_dedupe_buffer_size = dedupe_bytes as usize;
         self.settings = settings;
     }
@@ -93,20 +91,20 @@ mod tests {
     fn budgets_shrink_with_the_memory_and_never_grow() {
         assert_eq!(mebibytes(&fitted(&[], None)), [256, 256, 128, 64]);
         assert_eq!(mebibytes(&fitted(&[], Some(64 << 30))), [256, 256, 128, 64]);
-        assert_eq!(mebibytes(&fitted(&[], Some(512 << 20))), [64, 64, 32, 16]);
-        assert_eq!(mebibytes(&fitted(&[], Some(16 << 20))), [16, 16, 8, 4]);
-        assert_eq!(mebibytes(&fitted(&[(KEY, "1073741824")], Some(512 << 20))), [128, 128, 64, 32]);
+        assert_eq!(mebibytes(&fitted(&[], Some(512 << 20))), [64, 256, 32, 16]);
+        assert_eq!(mebibytes(&fitted(&[], Some(16 << 20))), [16, 256, 8, 4]);
+        assert_eq!(mebibytes(&fitted(&[(KEY, "1073741824")], Some(512 << 20))), [128, 256, 64, 32]);
         assert!(Config::load(None, [], &[(KEY.to_owned(), "512".to_owned())]).is_err());
     }
 
     #[test]
     fn only_defaults_are_lowered_also_after_dynamic_updates() {
-        let config = fitted(&[(KEY, "0"), ("leat.groups.bytes.max", "268435456")], Some(512 << 20));
-        assert_eq!(mebibytes(&config), [64, 256, 32, 16]);
+        let config = fitted(&[(KEY, "0"), ("log.cleaner.dedupe.buffer.size", "134217728")], Some(512 << 20));
+        assert_eq!(mebibytes(&config), [64, 256, 128, 16]);
         assert!(!config.is_set("leat.pipeline.memory.bytes"));
         let altered = config.with_dynamic([("leat.pipeline.memory.bytes", "1073741824")], []);
-        assert_eq!(mebibytes(&altered), [1024, 256, 32, 16]);
-        assert_eq!(mebibytes(&altered.with_dynamic([], [])), [64, 256, 32, 16]);
+        assert_eq!(mebibytes(&altered), [1024, 256, 128, 16]);
+        assert_eq!(mebibytes(&altered.with_dynamic([], [])), [64, 256, 128, 16]);
         let limits = |it: &Config| (it.leat_pipeline_state_bytes, it.leat_schemas_bytes_max, it.leat_group_bytes_max);
         assert_eq!(limits(&config), limits(&Config::default()));
     }
