@@ -349,6 +349,7 @@ impl Model {
     fn compact_and_crash(&mut self, calls: u8, power_loss: bool) {
         let Some(request) = self.compaction_request(!calls.is_multiple_of(4)) else { return };
         self.sync();
+        let end_offset = self.log().end_offset();
         self.fs.halt_after(calls.into());
         // The pass fails unless it finishes before the fault.
         let _ = compact(self.log(), &eager_compaction_config(), request);
@@ -363,7 +364,7 @@ impl Model {
         let (log, _) = open(&self.env, &self.directory, hint).unwrap();
         let first = log.reader().first_index();
         self.entries.retain(|index, _| *index >= first);
-        let limit = self.entries.values().next().map_or(log.end_offset(), |frame| header(frame).base_offset);
+        let limit = self.entries.values().next().map_or(end_offset, |frame| header(frame).base_offset);
         // Take the remaining records, and the contents of their batches, from the log itself.
         self.compacted.clear();
         for frame in frames(&log) {
@@ -481,6 +482,21 @@ fn split(mut bytes: Bytes) -> Vec<Bytes> {
 /// Every data batch that a consumer gets.
 fn frames(log: &Log) -> Vec<Bytes> {
     split(fetch_all(log).into())
+}
+
+/// A truncation that no append follows is not synced after a restart, so a power loss can undo it,
+/// which Raft allows. Those entries must not be taken for compacted records.
+#[test]
+fn a_power_loss_during_compaction_can_undo_a_truncation() {
+    for seed in 0..16 {
+        let temp = tempfile::tempdir().unwrap();
+        let mut model = Model::new(temp.path(), seed);
+        let empty_log = [Step::Append(vec![2], 0), Step::Checkpoint, Step::Trim(255)];
+        let truncation = [Step::Append(vec![2], 0), Step::Sync, Step::Truncate(0), Step::Kill];
+        for step in empty_log.into_iter().chain(truncation).chain([Step::CompactAndCrash(0, true)]) {
+            model.step(step);
+        }
+    }
 }
 
 proptest! {
