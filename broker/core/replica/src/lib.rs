@@ -319,6 +319,7 @@ impl<T> Replica<T> {
             membership_index: store.membership_index(),
             producers: state_machine.unwrap_or_else(|| self.producers.encode()),
             epochs: store.epochs().iter().take_while(|epoch| epoch.first_index <= applied).copied().collect(),
+            remote: leat_storage::RemoteLog::default(),
         }
     }
 

@@ -13,6 +13,7 @@ use crate::env::Env;
 use crate::error::{Error, Result};
 use crate::frame::{self, FieldReader, Kind};
 use crate::ownership;
+use crate::remote::RemoteLog;
 
 const KIND: Kind = Kind::CHECKPOINT;
 
@@ -50,6 +51,8 @@ pub struct Checkpoint {
     pub producers: Bytes,
     /// The leader epochs, in ascending order.
     pub epochs: Vec<EpochEntry>,
+    /// The chunks in the object store. Stored only if there are any, which takes feature level 4.
+    pub remote: RemoteLog,
 }
 
 impl Checkpoint {
@@ -85,10 +88,14 @@ impl Checkpoint {
             membership: Bytes::copy_from_slice(fields.bytes()?),
             producers: Bytes::copy_from_slice(fields.bytes()?),
             epochs: Vec::new(),
+            remote: RemoteLog::default(),
         };
         for _ in 0..fields.u32()? {
             let epoch = EpochEntry { term: fields.u64()?, first_index: fields.u64()?, start_offset: fields.i64()? };
             checkpoint.epochs.push(epoch);
+        }
+        if !fields.is_at_end() {
+            checkpoint.remote = RemoteLog::decode(&mut fields)?;
         }
         fields.finish()?;
         Ok(checkpoint)
@@ -121,6 +128,9 @@ impl Checkpoint {
             body.extend_from_slice(&epoch.first_index.to_be_bytes());
             body.extend_from_slice(&epoch.start_offset.to_be_bytes());
         }
+        if !self.remote.is_empty() {
+            self.remote.encode(&mut body);
+        }
         frame::encode(KIND, &body)
     }
 }
@@ -143,6 +153,7 @@ mod tests {
                 EpochEntry { term: 1, first_index: 1, start_offset: 0 },
                 EpochEntry { term: 3, first_index: 7, start_offset: 60 },
             ],
+            remote: RemoteLog::default(),
         }
     }
 

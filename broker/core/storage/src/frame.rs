@@ -200,6 +200,10 @@ impl<'a> FieldReader<'a> {
             .map_err(|_| Error::corrupt(self.path, position, "a string is not UTF-8"))
     }
 
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.position == self.bytes.len()
+    }
+
     /// Fails if any bytes follow the last field.
     pub(crate) fn finish(self) -> Result<()> {
         match self.bytes.len() - self.position {

@@ -1,0 +1,3 @@
+//! Restore points: their format, creation, verification and expiry.
+
+#![forbid(unsafe_code)]

@@ -1,0 +1,5 @@
+//! Access to an object store.
+
+#![forbid(unsafe_code)]
+
+pub mod layout;

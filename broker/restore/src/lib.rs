@@ -1,0 +1,3 @@
+//! Restores a cluster or a topic from a restore point.
+
+#![forbid(unsafe_code)]
