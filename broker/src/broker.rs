@@ -22,6 +22,7 @@ use leat_metadata::record::{BrokerRegistered, Endpoint, FeatureSet, Kind};
 use leat_metadata::{self, LEAT_FEATURE_NAME, SUPPORTED_LEVELS};
 use leat_net::AcceptedConnection;
 use leat_net::fetch_session::SessionCache;
+use leat_object_store::{Store, StoreConfig};
 use leat_protocol::Uuid;
 use leat_storage::{DataDir, Env, GroupId, Inventory, OpenFiles};
 use tokio::sync::{mpsc, watch};
@@ -54,6 +55,9 @@ use self::sizing::Sizing;
 
 /// How long shutdown waits for other brokers to take over leadership.
 const LEADERSHIP_TRANSFER_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// How long shutdown waits for file operations of a directory store, which cannot be cancelled.
+const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How often to check whether a corrupt metadata log has been replaced.
 const REPAIR_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -101,6 +105,9 @@ impl Broker {
         let env = Env::new(config.leat_open_segments.min(OpenFiles::for_file_limit(files_max).max()));
         let directory = config.log_dirs.first().cloned().unwrap_or_else(|| "leat-data".into());
         let client_listeners = listeners::load(&config)?;
+        let store = StoreConfig::from_config(&config)
+            .and_then(|store| store.as_ref().map(Store::open).transpose())
+            .map_err(|error| Error::Failed(error.to_string()))?;
         // Before any port opens: a broker can wait for its cluster indefinitely.
         let exposures = exposure::assess(&config, None);
         exposures.iter().for_each(exposure::Exposure::log);
@@ -158,6 +165,7 @@ impl Broker {
             hard_states: hard_states.clone(),
             inventory: inventory.clone(),
             pool: pool.clone(),
+            store,
             strays: strays.clone(),
             shard_count,
         });
@@ -347,6 +355,10 @@ impl Broker {
                 connections,
                 "requests did not complete within leat.stop.timeout.ms; shutting down without them"
             );
+        }
+        // Before the threads are joined, since one may be waiting for the store.
+        if let Some(store) = self.server.store() {
+            store.close(STORE_CLOSE_TIMEOUT);
         }
         if let Err(error) = block_on(async {
             for shard in self.server.shards() {

@@ -10,6 +10,7 @@ use leat_cluster_api::BalancerStatus;
 use leat_config::key::Effect;
 use leat_config::{Config, Key, Overrides};
 use leat_metadata::{Image, Outcomes, ProducerIds};
+use leat_object_store::Store;
 use leat_protocol::Uuid;
 use leat_storage::{Env, GroupId, Inventory};
 use parking_lot::Mutex;
@@ -78,6 +79,7 @@ pub struct Server {
     /// Held while the incarnations file is written.
     pub incarnations_lock: Mutex<()>,
     pub pool: Pool,
+    store: Option<Store>,
     /// Throttles the data sent to replicas that are catching up.
     pub catch_up_throttle: Arc<throttle::SharedThrottle>,
     /// `producer.id.expiration.ms`.
@@ -117,6 +119,7 @@ pub struct ServerParts {
     pub hard_states: SharedHardStateStore,
     pub inventory: Arc<Mutex<Inventory>>,
     pub pool: Pool,
+    pub store: Option<Store>,
     pub strays: Arc<Strays>,
     pub shard_count: usize,
 }
@@ -124,7 +127,7 @@ pub struct ServerParts {
 impl Server {
     pub fn new(parts: ServerParts) -> Arc<Server> {
         let ServerParts { config, cluster_id, peers, env, directory, directory_id, .. } = parts;
-        let ServerParts { listeners, metadata, hard_states, inventory, pool, strays, shard_count, .. } = parts;
+        let ServerParts { listeners, metadata, hard_states, inventory, pool, store, strays, shard_count, .. } = parts;
         Arc::new(Server {
             gateway: Gateway::default(),
             node_id: config.node_id,
@@ -160,6 +163,7 @@ impl Server {
             inventory,
             incarnations_lock: Mutex::default(),
             pool,
+            store,
             shard_count,
             metrics: Arc::default(),
             monitor: OnceLock::new(),
@@ -176,6 +180,11 @@ impl Server {
     /// The current configuration.
     pub fn config(&self) -> Arc<Config> {
         self.config.load_full()
+    }
+
+    /// The object store, if `leat.remote.url` is set.
+    pub fn store(&self) -> Option<&Store> {
+        self.store.as_ref()
     }
 
     /// The latest applied image.

@@ -1,5 +1,25 @@
-//! Access to an object store.
+//! Access to an object store: S3 and compatible servers, Google Cloud Storage, Azure Blob Storage, or
+//! a directory. Credentials never appear in an error or in `Debug` output.
+//!
+//! ```text
+//! store       the API: runs requests on its own threads, bounds and retries them
+//! backend     one attempt of a request ──► directory
+//!                                      └─► bucket (the object_store crate) ──► http
+//! config      which store, and how to reach it        layout   the names of Leat's objects
+//! ```
 
 #![forbid(unsafe_code)]
 
+mod backend;
+mod config;
+mod directory;
+mod error;
+mod executor;
 pub mod layout;
+mod metrics;
+mod store;
+
+pub use backend::{OBJECT_BYTES_MAX, Object};
+pub use config::StoreConfig;
+pub use error::{Error, Result};
+pub use store::{Store, StoreFuture};

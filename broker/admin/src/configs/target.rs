@@ -143,8 +143,11 @@ impl<'a> Target<'a> {
                 None => new_overrides.remove(key),
             };
         }
-        if let Self::Topic(_) = self {
-            return image.check_topic_configs(&new_overrides, config).map_err(|error| invalid_config(error.message));
+        if let Self::Topic(topic) = self {
+            return image
+                .check_topic_configs(&new_overrides, config)
+                .and_then(|()| image.check_tiering(&topic.name, current_overrides, &new_overrides, config))
+                .map_err(|error| invalid_config(error.message));
         }
         let is_group = matches!(self, Self::Group(_));
         if is_group && image.level() < GROUP_PROTOCOLS_LEVEL {
@@ -216,7 +219,11 @@ fn required_level(name: &str) -> u32 {
         CONSUMER_AND_LOGIN_KEYS_LEVEL
     } else if name.starts_with("leat.balancer.") {
         leat_metadata::CLUSTER_OPERATIONS_LEVEL
-    } else if broker::key(name).is_some_and(|key| key.effect == Effect::Kept) {
+    } else if ["leat.remote.", "leat.backup.", "remote."].iter().any(|prefix| name.starts_with(prefix)) {
+        leat_metadata::TIERED_STORAGE_LEVEL
+    } else if name.starts_with("log.local.retention.")
+        || broker::key(name).is_some_and(|key| key.effect == Effect::Kept)
+    {
         IGNORED_KEYS_LEVEL
     } else {
         0

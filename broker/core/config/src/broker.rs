@@ -43,19 +43,26 @@ macro_rules! broker_keys {
             $(#[doc = $doc] pub $field: $type,)*
             pub settings: Settings,
             topic_defaults: TopicConfig,
+            /// As `topic_defaults`, before one key takes its value from another.
+            pub(crate) inherited_topic_values: TopicConfig,
         }
 
         impl Config {
             /// Converts every value to its type. The error names the key whose value is invalid.
             pub fn from_settings(settings: Settings) -> Result<Self, Error> {
                 let mut rows = KEYS.iter();
+                let inherited_topic_values = TopicConfig::of(&settings);
                 let mut config = Self {
                     $($field: field::<$type>($name, rows.next(), &settings)?,)*
-                    topic_defaults: TopicConfig::of(&settings),
+                    topic_defaults: inherited_topic_values.with_local_retention(),
+                    inherited_topic_values,
                     settings,
                 };
                 // Kubernetes passes a missing label as an empty variable.
                 config.broker_rack.take_if(|rack| rack.trim().is_empty());
+                for value in [&mut config.leat_remote_url, &mut config.leat_remote_endpoint, &mut config.leat_remote_region] {
+                    value.take_if(|text| text.is_empty());
+                }
                 config.check()?;
                 Ok(config)
             }
@@ -189,6 +196,61 @@ broker_keys! {
     log_cleanup_policy: CleanupPolicy = "log.cleanup.policy", Kind::Choices(CleanupPolicy::WORDS), None, Some("delete"), Dynamic,
         "How old records are removed: `delete` by age and size, `compact` once a later record has the same key, both, or empty for never.",
         "As Kafka.";
+
+    leat_remote_url: Option<String> = "leat.remote.url", Kind::Text, None, None, Start,
+        "The object store for tiered topics and backups: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, \
+         az://CONTAINER/PREFIX, or the absolute path of an existing directory. All brokers must reach the same store.",
+        "Not set: no tiered storage and no backups.";
+    leat_remote_endpoint: Option<String> = "leat.remote.endpoint", Kind::Text, None, None, Start,
+        "The URL of the store's server, such as `https://minio.example:9000`.",
+        "Not set: the cloud provider's own.";
+    leat_remote_region: Option<String> = "leat.remote.region", Kind::Text, None, None, Start,
+        "The region of an S3 bucket.",
+        "Not set: `AWS_REGION`, or else us-east-1.";
+    leat_remote_options: Option<String> = "leat.remote.options", Kind::Password, None, None, Start,
+        "Credentials and other options of the store: NAME=VALUE,... The names are those of the provider's \
+         environment variables, such as `aws_access_key_id` and `aws_secret_access_key`. `ca_file` names a PEM \
+         file with further certificate authorities.",
+        "Not set: credentials come from the provider's environment variables, or else from the machine's or the pod's identity.";
+    leat_remote_timeout_ms: u64 = "leat.remote.timeout.ms", Kind::Long(100, 3_600_000), Ms, Some("30000"), Start,
+        "How long a request to the store may make no progress. It is then retried once.",
+        "Far above the latency of a healthy store.";
+    leat_remote_cache_bytes: u64 = "leat.remote.cache.bytes", long(1_048_576), Bytes, Some("268435456"), Start,
+        "The size of the cache for records that were read from the store.",
+        "Enough for dozens of consumers that replay at once, each with its read-ahead.";
+    leat_remote_chunk_bytes: u64 = "leat.remote.chunk.bytes", Kind::Long(1024, 67_108_864), Bytes, Some("67108864"), Dynamic,
+        "The size of the objects that a tiered partition uploads. An upload starts once this much is waiting.",
+        "16 uploads per GiB, each in one request.";
+    leat_remote_upload_interval_ms: u64 = "leat.remote.upload.interval.ms", long(1), Ms, Some("3600000"), Dynamic,
+        "The maximum time that records of a tiered topic wait for their upload. They are uploaded sooner if local retention needs it.",
+        "An hour: a slow partition creates few objects.";
+    leat_remote_delete_delay_ms: u64 = "leat.remote.delete.delay.ms", long(0), Ms, Some("600000"), Dynamic,
+        "How long an object stays in the store after retention has removed its records.",
+        "Ten minutes let reads that have already started finish.";
+    remote_log_storage_system_enable: bool = "remote.log.storage.system.enable", Kind::Bool, None, Some("false"), Start,
+        "Accepted for Kafka's configuration files if `leat.remote.url` is set, which alone enables tiered storage.",
+        "As Kafka.";
+    remote_log_manager_task_interval_ms: u64 = "remote.log.manager.task.interval.ms", long(1), Ms, Some("30000"), Start,
+        "How often a leader checks its tiered partitions for records to upload and objects to delete.",
+        "As Kafka.";
+    remote_log_manager_copy_max_bytes_per_second: u64 = "remote.log.manager.copy.max.bytes.per.second", long(1), Bytes, Some("9223372036854775807"), Dynamic,
+        "The maximum bytes per second that this broker uploads for tiered topics.",
+        "As Kafka: no limit.";
+    remote_fetch_max_wait_ms: u64 = "remote.fetch.max.wait.ms", int(1), Ms, Some("500"), Dynamic,
+        "How long a fetch waits for records from the store. The download continues for the next fetch.",
+        "As Kafka.";
+    log_local_retention_ms: i64 = "log.local.retention.ms", long(-2), Ms, Some("-2"), Dynamic,
+        "Age at which a tiered topic's uploaded segments are deleted from the brokers' disks; -1 is no limit, -2 is the topic's retention.ms.",
+        "As Kafka.";
+    log_local_retention_bytes: i64 = "log.local.retention.bytes", long(-2), Bytes, Some("-2"), Dynamic,
+        "Size above which a tiered partition's oldest uploaded segments are deleted from the brokers' disks; -1 is no limit, -2 is the topic's retention.bytes.",
+        "As Kafka.";
+    leat_backup_interval_ms: u64 = "leat.backup.interval.ms", long(0), Ms, Some("0"), Dynamic,
+        "How often the cluster takes a restore point; 0 is never. It needs `leat.remote.url`.",
+        "A backup copies every topic to the store, which is for the operator to decide.";
+    leat_backup_retention_count: u32 = "leat.backup.retention.count", Kind::Int(1, 10_000), None, Some("7"), Dynamic,
+        "How many scheduled restore points are retained. Older ones are deleted.",
+        "A week of daily restore points.";
 
     log_cleaner_enable: bool = "log.cleaner.enable", Kind::Bool, None, Some("true"), Start,
         "Compact the topics whose cleanup.policy contains `compact`. One thread does this, one partition at a time.",
@@ -518,7 +580,7 @@ broker_keys! {
          applies to each pipeline or query separately, and not to operator graphs, which only the disk limits.",
         "1 GiB holds some millions of groups. Only operator graphs write snapshots without holding them in memory.";
     leat_memory_bytes: u64 = "leat.memory.bytes", long(0), Bytes, Some("0"), Start,
-        "The memory that the broker can use, or 0 for the limit of its cgroup. Below 2 GiB, it lowers the defaults of `leat.pipeline.memory.bytes` and `log.cleaner.dedupe.buffer.size`, and its internal buffers, in proportion.",
+        "The memory that the broker can use, or 0 for the limit of its cgroup. Below 2 GiB, it lowers the defaults of `leat.pipeline.memory.bytes`, `leat.remote.cache.bytes` and `log.cleaner.dedupe.buffer.size`, and its internal buffers, in proportion.",
         "In a container, exceeding the cgroup's limit kills the process.";
     leat_shards: u32 = "leat.shards", Kind::Int(0, 1024), None, Some("0"), Start,
         "Threads that own connections and partitions; 0 is one per core, or per whole CPU of the cgroup's quota.",

@@ -21,6 +21,7 @@ impl Config {
         }
         self.check_endpoints()?;
         self.check_memory()?;
+        self.check_remote()?;
         let is_user =
             |user: &str| user.split_once(':').is_some_and(|(name, password)| !name.is_empty() && !password.is_empty());
         if self.leat_bootstrap_user.as_deref().is_some_and(|user| !is_user(user)) {

@@ -116,6 +116,24 @@ pub enum OverrideError {
          confluent.value.schema.validation=true"
     )]
     PayloadValidationAlone,
+    #[error(
+        "Tiered storage needs an object store: set leat.remote.url on every broker before remote.storage.enable=true"
+    )]
+    TieringWithoutStore,
+    #[error("A compacted topic cannot be tiered: remote.storage.enable=true needs a cleanup.policy without compact")]
+    TieringWithCompaction,
+    #[error(
+        "Turning off remote.storage.enable deletes the records that are only in the object store. Confirm it with \
+         remote.log.delete.on.disable=true, or keep them and stop uploading with remote.log.copy.disable=true"
+    )]
+    TieringDisabledWithoutDeletion,
+    #[error("local.retention.{unit}={local} must not exceed retention.{unit}={total}; -2 makes them equal")]
+    LocalRetentionAboveTotal { unit: &'static str, local: String, total: u64 },
+    #[error(
+        "With remote.log.copy.disable=true, new records stay on the brokers' disks for the whole retention: set \
+         local.retention.{unit}=-2"
+    )]
+    LocalRetentionWithoutCopy { unit: &'static str },
 }
 
 /// Returns `; did you mean ...?` for the known name closest to `name`, or an empty string if none

@@ -139,8 +139,6 @@ pub(super) const IGNORED_KAFKA_KEYS: &[Key] = &[
     define("log.flush.scheduler.interval.ms", LONG, Some("9223372036854775807")),
     define("log.flush.start.offset.checkpoint.interval.ms", int(0), Some("60000")),
     define("log.initial.task.delay.ms", long(0), Some("30000")),
-    dynamic("log.local.retention.bytes", long(-2), Some("-2")),
-    dynamic("log.local.retention.ms", long(-2), Some("-2")),
     dynamic("log.segment.delete.delay.ms", long(0), Some("60000")),
     define("metadata.log.dir", Kind::Text, None),
     define("metadata.log.max.record.bytes.between.snapshots", long(1), Some("20971520")),

@@ -9,6 +9,7 @@
 //! topic      a topic's keys and TopicConfig      policy, listener, address, field   value types
 //! settings   values by source, with precedence   load, check, endpoints   from sources to Config
 //! hostname   node.id from the host name          memory   default budgets by the available memory
+//! remote     the object store's location, and the rules for tiered topics
 //! render     `leat config`, docs/configuration.md
 //! ```
 
@@ -26,6 +27,7 @@ mod listener;
 mod load;
 mod memory;
 mod policy;
+pub mod remote;
 mod render;
 pub mod security;
 mod settings;

@@ -39,6 +39,8 @@ impl Config {
         let mut lower = |name, bytes| self.lower_default(&mut settings, name, bytes);
         let pipeline_bytes = lower("leat.pipeline.memory.bytes", self.leat_pipeline_memory_bytes);
         let dedupe_bytes = lower("log.cleaner.dedupe.buffer.size", self.log_cleaner_dedupe_buffer_size as u64);
+        let cache_bytes = lower("leat.remote.cache.bytes", self.leat_remote_cache_bytes);
+        self.leat_remote_cache_bytes = cache_bytes;
         self.leat_pipeline_memory_bytes = pipeline_bytes;
         self.log_cleaner_dedupe_buffer_size = dedupe_bytes as usize;
         self.settings = settings;

@@ -161,7 +161,7 @@ fn an_unsupported_kafka_key_is_rejected() {
         ("sasl.kerberos.service.name", "kafka", "no Kerberos"),
         ("sasl.enabled.mechanisms", "DIGEST-MD5", "must be a comma-separated list of PLAIN, SCRAM-SHA-256"),
         ("authorizer.class.name", "com.example.Authorizer", "turns on its own authorizer"),
-        ("remote.log.storage.system.enable", "true", "no tiered storage yet"),
+        ("remote.log.storage.system.enable", "true", "name it in leat.remote.url"),
         ("create.topic.policy.class.name", "Policy", "loads no Java classes"),
         ("max.connections.per.ip", "10", "does not have this safeguard yet"),
         ("controller.quorum.voters", "1@a:1,2@b:1,3@c:1", "name them in leat.cluster"),
@@ -307,7 +307,7 @@ fn topic_values_are_checked_with_the_key_named() {
         ("local.retention.ms", "-2", "-3"),
         ("follower.replication.throttled.replicas", "0:1,1:2", "0;1"),
         ("leader.replication.throttled.replicas", "*", "all"),
-        ("remote.storage.enable", "false", "true"),
+        ("remote.copy.lag.ms", "0", "1"),
     ] {
         assert_eq!(topic::check(key, valid).as_deref(), Ok(valid));
         let error = topic::check(key, invalid).unwrap_err().to_string();

@@ -45,7 +45,7 @@ macro_rules! topic_keys {
 
         impl TopicConfig {
             /// The configuration of a topic without overrides.
-            pub fn of(settings: &Settings) -> Self {
+            pub(crate) fn of(settings: &Settings) -> Self {
                 let mut rows = KEYS.iter();
                 Self { $($field: default(rows.next(), settings, $via),)* }
             }
@@ -62,6 +62,9 @@ macro_rules! topic_keys {
         }
     };
 }
+
+/// A local retention of -2, until it is resolved. No valid limit is this high.
+const SAME_AS_RETENTION: Option<u64> = Some(u64::MAX);
 
 const RATIO: Kind = Kind::Double(0.0, 1.0);
 const STRATEGY: Kind = Kind::Choice(SubjectNameStrategy::WORDS);
@@ -105,6 +108,12 @@ topic_keys! {
         "As follower.replication.throttled.replicas.";
     payload_validation: bool = plain "leat.schema.payload.validation", Kind::Bool, None, "false", &[],
         "Whether validated keys and values must also match the schema that they name.";
+    local_retention_bytes: Option<u64> = local_limit "local.retention.bytes", long(-2), Bytes, "-2", &["log.local.retention.bytes"],
+        "With remote.storage.enable: size above which a partition's oldest uploaded segments are deleted from \
+         the brokers' disks; -1 is no limit, -2 is retention.bytes.";
+    local_retention_ms: Option<u64> = local_limit "local.retention.ms", long(-2), Ms, "-2", &["log.local.retention.ms"],
+        "With remote.storage.enable: age at which an uploaded segment is deleted from the brokers' disks; -1 is \
+         no limit, -2 is retention.ms.";
     max_compaction_lag_ms: u64 = plain "max.compaction.lag.ms", long(1), Ms, "9223372036854775807", &["log.cleaner.max.compaction.lag.ms"],
         "The maximum time that a record waits for compaction, even if the uncompacted fraction is small. \
          Segments of compacted topics also roll at this age.";
@@ -125,6 +134,13 @@ topic_keys! {
          majority.";
     preallocate: bool = plain "preallocate", Kind::Bool, None, "false", &["log.preallocate"],
         "Whether a log with small syncs writes zeros ahead and overwrites them. On ext4 and XFS, its syncs then take less time.";
+    remote_log_copy_disable: bool = plain "remote.log.copy.disable", Kind::Bool, None, "false", &[],
+        "Stops the uploads of a tiered topic. Its records in the object store stay readable.";
+    remote_log_delete_on_disable: bool = plain "remote.log.delete.on.disable", Kind::Bool, None, "false", &[],
+        "Allows remote.storage.enable to be turned off, which deletes the records that are only in the object store.";
+    remote_storage_enable: bool = plain "remote.storage.enable", Kind::Bool, None, "false", &[],
+        "Whether records are uploaded to the object store (leat.remote.url), so that the brokers' disks hold \
+         only those within local.retention.ms and local.retention.bytes.";
     retention_bytes: Option<u64> = limit "retention.bytes", long(-1), Bytes, "-1", &["log.retention.bytes"],
         "Size above which a partition's oldest segments are deleted; -1 is no limit.";
     retention_ms: Option<u64> = limit "retention.ms", long(-1), Ms, "604800000", &["log.retention.ms", "log.retention.minutes", "log.retention.hours"],
@@ -142,22 +158,12 @@ topic_keys! {
     inert {
     Kept "file.delete.delay.ms", long(0), Ms, "60000", &["log.segment.delete.delay.ms"],
         "Leat deletes a file when its last reader has closed it.";
-    Kept "local.retention.bytes", long(-2), Bytes, "-2", &["log.local.retention.bytes"],
-        "Without tiered storage, only retention.bytes applies.";
-    Kept "local.retention.ms", long(-2), Ms, "-2", &["log.local.retention.ms"],
-        "Without tiered storage, only retention.ms applies.";
     Refused "max.decompressed.message.bytes", Kind::Int(1, 2_147_483_639), Bytes, "2147483639", &["max.decompressed.message.bytes"],
         "Leat does not limit the decompressed size of a record yet.";
     Refused "remote.copy.lag.bytes", long(-1), Bytes, "-1", &["log.remote.copy.lag.bytes"],
-        "Leat has no tiered storage yet.";
+        "Leat uploads by leat.remote.chunk.bytes and leat.remote.upload.interval.ms.";
     Refused "remote.copy.lag.ms", long(-1), Ms, "0", &["log.remote.copy.lag.ms"],
-        "Leat has no tiered storage yet.";
-    Refused "remote.log.copy.disable", Kind::Bool, None, "false", &[],
-        "Leat has no tiered storage yet.";
-    Refused "remote.log.delete.on.disable", Kind::Bool, None, "false", &[],
-        "Leat has no tiered storage yet.";
-    Refused "remote.storage.enable", Kind::Bool, None, "false", &[],
-        "Leat has no tiered storage yet, so all records would stay on the brokers' disks.";
+        "Leat uploads by leat.remote.chunk.bytes and leat.remote.upload.interval.ms.";
     Kept "unclean.leader.election.enable", Kind::Bool, None, "false", &["unclean.leader.election.enable"],
         "Only an operator starts an unclean election: `leat topic recover`.";
     }
@@ -180,11 +186,30 @@ impl TopicConfig {
     /// Resolves a topic's configuration: its overrides, then the broker's values, then the
     /// defaults.
     pub fn resolve(overrides: &Overrides, config: &Config) -> Self {
-        let mut resolved = *config.topic_defaults();
-        for (name, text) in overrides {
-            resolved.set(name, text);
-        }
+        let mut resolved = Self::as_configured(overrides, config);
+        // Only a change of the broker's log.cleanup.policy can combine the two.
+        resolved.cleanup_policy.compact &= !resolved.remote_storage_enable;
         resolved
+    }
+
+    /// As [`Self::resolve`], but keeps values that contradict each other.
+    pub(crate) fn as_configured(overrides: &Overrides, config: &Config) -> Self {
+        let mut configured = config.inherited_topic_values;
+        for (name, text) in overrides {
+            configured.set(name, text);
+        }
+        configured.with_local_retention()
+    }
+
+    /// Replaces a local retention of -2 by the total retention.
+    pub(crate) fn with_local_retention(mut self) -> Self {
+        if self.local_retention_ms == SAME_AS_RETENTION {
+            self.local_retention_ms = self.retention_ms;
+        }
+        if self.local_retention_bytes == SAME_AS_RETENTION {
+            self.local_retention_bytes = self.retention_bytes;
+        }
+        self
     }
 
     /// The age at which a partition's segment rolls: `segment.ms`, or for a compacted topic
@@ -305,6 +330,10 @@ fn plain<T: Field>(text: &str) -> Result<T, ValueError> {
 /// A limit; -1 means none.
 fn limit(text: &str) -> Result<Option<u64>, ValueError> {
     i64::from_text(Some(text)).map(|number| u64::try_from(number).ok())
+}
+
+fn local_limit(text: &str) -> Result<Option<u64>, ValueError> {
+    if text == "-2" { Ok(SAME_AS_RETENTION) } else { limit(text) }
 }
 
 #[expect(clippy::expect_used, reason = "a test parses every row's default; no input can reach it")]

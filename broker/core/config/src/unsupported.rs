@@ -51,7 +51,12 @@ const fn tls(name: &'static str, kind: Kind, default: Option<&'static str>) -> K
 }
 
 const fn tiered_storage(name: &'static str, kind: Kind, default: Option<&'static str>) -> Key {
-    define(name, kind, default, "Leat has no tiered storage yet, so records would not be stored as this key specifies.")
+    define(
+        name,
+        kind,
+        default,
+        "Leat's tiered storage is built in and has no such setting; see leat.remote.url and the other leat.remote.* keys.",
+    )
 }
 
 /// The keys, grouped by the missing feature.
@@ -121,12 +126,10 @@ pub(super) const UNSUPPORTED: &[Key] = &[
     tls("ssl.trustmanager.algorithm", Kind::Text, Some("PKIX")),
     tiered_storage("log.remote.copy.lag.bytes", long(-1), Some("-1")),
     tiered_storage("log.remote.copy.lag.ms", long(-1), Some("0")),
-    tiered_storage("remote.fetch.max.wait.ms", int(1), Some("500")),
     tiered_storage("remote.list.offsets.request.timeout.ms", long(1), Some("30000")),
     tiered_storage("remote.log.index.file.cache.total.size.bytes", long(1), Some("1073741824")),
     tiered_storage("remote.log.index.file.cache.ttl.ms", long(-1), Some("900000")),
     tiered_storage("remote.log.manager.copier.thread.pool.size", int(1), Some("10")),
-    tiered_storage("remote.log.manager.copy.max.bytes.per.second", long(1), Some("9223372036854775807")),
     tiered_storage("remote.log.manager.copy.quota.window.num", int(1), Some("11")),
     tiered_storage("remote.log.manager.copy.quota.window.size.seconds", int(1), Some("1")),
     tiered_storage("remote.log.manager.expiration.thread.pool.size", int(1), Some("10")),
@@ -134,7 +137,6 @@ pub(super) const UNSUPPORTED: &[Key] = &[
     tiered_storage("remote.log.manager.fetch.quota.window.num", int(1), Some("11")),
     tiered_storage("remote.log.manager.fetch.quota.window.size.seconds", int(1), Some("1")),
     tiered_storage("remote.log.manager.follower.thread.pool.size", int(1), Some("2")),
-    tiered_storage("remote.log.manager.task.interval.ms", long(1), Some("30000")),
     tiered_storage("remote.log.manager.task.retry.backoff.max.ms", long(1), Some("30000")),
     tiered_storage("remote.log.manager.task.retry.backoff.ms", long(1), Some("500")),
     tiered_storage("remote.log.manager.task.retry.jitter", Kind::Double(0.0, 0.5), Some("0.2")),
@@ -153,5 +155,4 @@ pub(super) const UNSUPPORTED: &[Key] = &[
     tiered_storage("remote.log.storage.manager.class.name", Kind::Text, None),
     tiered_storage("remote.log.storage.manager.class.path", Kind::Text, None),
     tiered_storage("remote.log.storage.manager.impl.prefix", Kind::Text, Some("rsm.config.")),
-    tiered_storage("remote.log.storage.system.enable", Kind::Bool, Some("false")),
 ];

@@ -71,6 +71,10 @@ pub const SCHEMA_REGISTRY_LEVEL: u32 = 4;
 /// Releases that support only lower levels do not know these records and keys.
 pub const CLUSTER_OPERATIONS_LEVEL: u32 = 4;
 
+/// The level from which topics can be tiered. Releases that support only lower levels would ignore
+/// the keys, and do not know the log entries.
+pub const TIERED_STORAGE_LEVEL: u32 = 4;
+
 /// The range of feature levels that a broker supports; zeros if it has not reported it yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Levels {

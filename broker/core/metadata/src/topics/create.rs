@@ -76,6 +76,7 @@ impl<'a> TopicPlanner<'a> {
         }
         let configs = new_topic.overrides()?;
         self.image.check_topic_configs(&configs, self.config)?;
+        self.image.check_tiering(new_topic.name, &Overrides::new(), &configs, self.config)?;
         let partitions = if new_topic.assignments.is_empty() {
             assign_new_topic(&mut self.placer, self.config, new_topic.partitions, new_topic.replication_factor)?
         } else {
@@ -105,6 +106,25 @@ impl Image {
             return Err(ApiError::new(ErrorCode::INVALID_CONFIG, message));
         }
         Ok(topic::check_together(configs, config)?)
+    }
+
+    /// Checks the tiering keys of a topic whose overrides change from `old` to `new`.
+    pub fn check_tiering(&self, name: &str, old: &Overrides, new: &Overrides, config: &Config) -> Result<(), ApiError> {
+        let invalid = |message: String| Err(ApiError::new(ErrorCode::INVALID_CONFIG, message));
+        // Every release accepts `false`.
+        let enabled = new.iter().find(|(key, value)| key.starts_with("remote.") && *value == "true");
+        if let Some((key, _)) = enabled.filter(|_| self.level() < crate::TIERED_STORAGE_LEVEL) {
+            return invalid(format!(
+                "Tiered storage ({key}) can be used once the cluster's {LEAT_FEATURE_NAME} is {}; see \
+                 `leat cluster upgrade`.",
+                crate::TIERED_STORAGE_LEVEL
+            ));
+        }
+        let is_internal = crate::topic::is_internal(name) || name.starts_with("__leat");
+        if is_internal && new.get("remote.storage.enable").is_some_and(|value| value == "true") {
+            return invalid(format!("{name} is an internal topic, which cannot have remote.storage.enable=true."));
+        }
+        Ok(leat_config::remote::check_tiering(old, new, config)?)
     }
 }
 

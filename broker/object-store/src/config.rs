@@ -1,0 +1,81 @@
+//! Which store to use, and how to reach it.
+
+use std::fmt;
+use std::time::Duration;
+
+use leat_config::Config;
+use leat_config::remote::{self, StoreUrl};
+
+use crate::{Error, Result};
+
+/// The default of `leat.remote.timeout.ms`.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A validated store configuration. Credentials come from its options, or else from the provider's
+/// usual environment variables.
+#[derive(Clone)]
+pub struct StoreConfig {
+    /// Has no credentials.
+    pub(crate) url: String,
+    pub(crate) location: StoreUrl,
+    pub(crate) endpoint: Option<String>,
+    pub(crate) region: Option<String>,
+    pub(crate) options: Vec<(String, String)>,
+    pub(crate) timeout: Duration,
+}
+
+impl StoreConfig {
+    /// The arguments are the values of `leat.remote.url`, `leat.remote.endpoint` and
+    /// `leat.remote.region`.
+    pub fn new(url: &str, endpoint: Option<&str>, region: Option<&str>) -> Result<Self> {
+        let location = url.parse().map_err(|problem| Error::Config(format!("the URL: {problem}")))?;
+        if let Some(endpoint) = endpoint {
+            remote::endpoint_host(endpoint).map_err(|problem| Error::Config(format!("the endpoint: {problem}")))?;
+        }
+        if region.is_some_and(|region| !region.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))) {
+            return Err(Error::Config("the region: write a name such as eu-west-1".to_owned()));
+        }
+        Ok(Self {
+            url: url.trim_end_matches('/').to_owned(),
+            location,
+            endpoint: endpoint.map(str::to_owned),
+            region: region.map(str::to_owned),
+            options: Vec::new(),
+            timeout: DEFAULT_TIMEOUT,
+        })
+    }
+
+    /// The store of a broker; `None` if `leat.remote.url` is not set.
+    pub fn from_config(config: &Config) -> Result<Option<Self>> {
+        let Some(url) = &config.leat_remote_url else { return Ok(None) };
+        let store = Self::new(url, config.leat_remote_endpoint.as_deref(), config.leat_remote_region.as_deref())?
+            .with_options(config.leat_remote_options.as_deref().unwrap_or_default())?;
+        Ok(Some(store.with_timeout(Duration::from_millis(config.leat_remote_timeout_ms))))
+    }
+
+    /// Sets the options, written as in `leat.remote.options`.
+    pub fn with_options(mut self, options: &str) -> Result<Self> {
+        self.options =
+            remote::parse_options(options).map_err(|problem| Error::Config(format!("the options: {problem}")))?;
+        Ok(self)
+    }
+
+    /// Sets how long a request may make no progress.
+    #[must_use]
+    pub fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    pub fn url(&self) -> &str {
+        &self.url
+    }
+}
+
+impl fmt::Debug for StoreConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { url, endpoint, region, .. } = self;
+        let mut output = f.debug_struct("StoreConfig");
+        output.field("url", url).field("endpoint", endpoint).field("region", region).finish_non_exhaustive()
+    }
+}
