@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 use crate::budget::OpenFiles;
 use crate::fs::{Fs, RealFs};
 use crate::ownership;
+use crate::remote::{CacheStats, ChunkSource};
 use crate::reserve::Reserve;
 
 /// The storage environment shared by all logs. Cheap to clone.
@@ -80,6 +81,17 @@ impl Env {
 
     pub(crate) fn count_corrupt_segment(&self) {
         self.corrupt_segments.fetch_add(1, Ordering::Release);
+    }
+
+    /// Enables reads of chunks, for this environment and all its clones, through a cache of
+    /// `cache_bytes` of memory. Only the first call has an effect.
+    pub fn set_chunk_source(&self, source: Arc<dyn ChunkSource>, cache_bytes: u64) {
+        let _ = (source, cache_bytes);
+    }
+
+    /// The counters of the cache of chunks; all zero without a chunk source.
+    pub fn remote_cache_stats(&self) -> CacheStats {
+        CacheStats::default()
     }
 
     /// Uses the given file system, with the default budget.

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use rustix::io::Errno;
 
+use crate::remote::Download;
+
 /// The error type of this crate.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
@@ -66,6 +68,19 @@ pub enum Error {
     /// The file system is read-only, or permission was denied.
     #[error("{} is read-only, or this user may not use it; mount it writable, or give this user read and write permission", path.display())]
     ReadOnly { path: PathBuf },
+    /// The data is only in the object store. Wait for the download, then repeat the call, which may
+    /// need another download.
+    #[error("the data is being downloaded from the object store; retry")]
+    NotCached(Download),
+    /// The object store failed, or returned other bytes than were uploaded. The local log is intact.
+    #[error("cannot read {object} from the object store: {what}")]
+    Remote { object: String, what: String },
+    /// Compaction has replaced the Raft entries that a chunk would consist of.
+    #[error(
+        "offsets below {until} were compacted and cannot be tiered; uploads start once retention has deleted them, or \
+         after deleting records below {until}"
+    )]
+    Compacted { until: i64 },
 }
 
 /// `Result` with this crate's [`Error`].
@@ -100,7 +115,9 @@ impl Error {
 
     /// Whether the same call may succeed later without a repair.
     pub fn is_retryable(&self) -> bool {
-        self.is_full() || matches!(self, Self::Io { source, .. } if is_transient(source))
+        self.is_full()
+            || matches!(self, Self::NotCached(_) | Self::Remote { .. })
+            || matches!(self, Self::Io { source, .. } if is_transient(source))
     }
 
     /// Whether the data on disk is corrupt or unreadable.

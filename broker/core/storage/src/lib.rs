@@ -64,6 +64,6 @@ pub use inventory::{Inventory, InventoryEntry};
 pub use log::{Log, LogConfig, LogIdentity, OpenHint, QuarantinedRange, RecoveryReport, Swap, SyncRound, SyncTarget};
 pub use ownership::partition::delete_directory;
 pub use reader::{FetchSlice, FileRange, LogReader, TimestampOffset};
-pub use remote::{Chunk, RemoteChange, RemoteLog};
+pub use remote::{CacheStats, Chunk, ChunkSource, Download, Pinned, RemoteChange, RemoteLog};
 pub use snapshot::{Fingerprint, Snapshot, SnapshotMeta, SnapshotPart, SnapshotReceiver, StagedSnapshot};
 pub use strays::{Stray, Strays};

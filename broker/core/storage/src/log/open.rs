@@ -17,6 +17,7 @@ use super::{Log, LogConfig, LogIdentity, RecoveryReport, Shared, View, sync};
 use crate::checkpoint::Checkpoint;
 use crate::env::Env;
 use crate::error::{Error, Result};
+use crate::hard_state::GroupId;
 use crate::ownership;
 use crate::ownership::partition::DirContents;
 use crate::segment::name::{self, FileKind, FileName};
@@ -100,8 +101,10 @@ impl Log {
     ) -> Self {
         let RecoveredLog { segments, gaps, active, epochs, log_start, first_index, previous_term, clean_end, .. } =
             recovered;
-        let view = View { segments, gaps, first_index, previous_term, clean_end };
-        let shared = Shared::new(view, epochs, log_start, recovered.end_offset, recovered.next_index);
+        let view = View { segments, gaps, first_index, previous_term, clean_end, remote: Default::default() };
+        let group = GroupId { topic_id: identity.topic_id, partition: identity.partition };
+        let shared =
+            Shared::new(env.clone(), group, view, epochs, log_start, recovered.end_offset, recovered.next_index);
         let synced_index_lengths = active.as_ref().filter(|_| recovered.indexes_durable).map(sync::index_lengths);
         let mut sync_state = sync::SyncState::from_synced(recovered.first_unsynced_index, synced_index_lengths);
         for path in recovered.unsynced_files {

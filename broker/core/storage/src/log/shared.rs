@@ -7,7 +7,10 @@ use std::sync::{Arc, OnceLock};
 use arc_swap::ArcSwap;
 
 use crate::checkpoint::{EpochEntry, term_at};
+use crate::env::Env;
 use crate::error::{Error, Result};
+use crate::hard_state::GroupId;
+use crate::remote::RemoteLog;
 use crate::segment::Segment;
 
 /// An immutable list of a log's segments, in ascending order. The first Raft entry may be in a
@@ -21,6 +24,8 @@ pub(crate) struct View {
     pub(crate) previous_term: u64,
     /// Below this offset no key has two records.
     pub(crate) clean_end: i64,
+    /// The chunks, which may overlap the segments.
+    pub(crate) remote: RemoteLog,
 }
 
 /// A range of offsets, `from..until`, that cannot be read because its files are quarantined or
@@ -51,6 +56,8 @@ impl View {
 /// last, so a reader that sees the new end also sees everything below it.
 #[derive(Debug)]
 pub(crate) struct Shared {
+    pub(crate) env: Env,
+    pub(crate) group: GroupId,
     pub(crate) view: ArcSwap<View>,
     pub(crate) epochs: ArcSwap<Vec<EpochEntry>>,
     log_start: AtomicI64,
@@ -60,8 +67,18 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(view: View, epochs: Vec<EpochEntry>, log_start: i64, end_offset: i64, next_index: u64) -> Self {
+    pub(crate) fn new(
+        env: Env,
+        group: GroupId,
+        view: View,
+        epochs: Vec<EpochEntry>,
+        log_start: i64,
+        end_offset: i64,
+        next_index: u64,
+    ) -> Self {
         Self {
+            env,
+            group,
             view: ArcSwap::from_pointee(view),
             epochs: ArcSwap::from_pointee(epochs),
             log_start: log_start.into(),

@@ -7,6 +7,7 @@
 mod entries;
 mod fetch;
 mod range;
+mod remote;
 mod retention;
 mod timestamp;
 

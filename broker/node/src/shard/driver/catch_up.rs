@@ -54,7 +54,7 @@ impl ReplicaDriver {
 }
 
 fn read_entry_frames(partition: &Partition, request: &ReadRequest) -> Option<Vec<Bytes>> {
-    let read = partition.reader()?.read_entries(request.first_index, request.end_index, request.bytes_max);
+    let read = partition.reader()?.read_local_entries(request.first_index, request.end_index, request.bytes_max);
     // A throttled read can outlive a replica that has moved away.
     if let Err(error) = &read
         && !partition.is_removed()

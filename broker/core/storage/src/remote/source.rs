@@ -1,0 +1,19 @@
+//! The interface to the object store, which this crate does not link.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::Chunk;
+use crate::hard_state::GroupId;
+
+/// Receives the result of a [`ChunkSource::read`]. The error is shown to operators and clients.
+pub type ReadCallback = Box<dyn FnOnce(Result<Bytes, String>) + Send>;
+
+/// Reads byte ranges of chunks.
+pub trait ChunkSource: Send + Sync {
+    /// Starts a read and returns without blocking. Calls `done` within a bounded time, on a thread
+    /// that may spend a few milliseconds on verifying and copying the bytes. Dropping `done` fails
+    /// the read.
+    fn read(&self, group: GroupId, chunk: &Chunk, range: Range<u64>, done: ReadCallback);
+}
