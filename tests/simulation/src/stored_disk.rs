@@ -476,7 +476,7 @@ impl Disk for StoredDisk {
     fn log_snapshot(&self) -> Result<LogSnapshot, String> {
         let checkpoint = self.stored_checkpoint()?.ok_or("no checkpoint is stored")?;
         let running = self.open_log.as_ref().ok_or("the log is not open")?;
-        let snapshot = running.log.reader().snapshot(checkpoint.applied).map_err(error_message)?;
+        let snapshot = running.log.reader().snapshot(&checkpoint).map_err(error_message)?;
         let parts =
             snapshot.parts.iter().map(|part| Ok((part.base_offset, part.read(0, part.len).map_err(error_message)?)));
         Ok(LogSnapshot::Stored { meta: snapshot.meta, parts: parts.collect::<Result<_, String>>()?, checkpoint })

@@ -67,6 +67,14 @@ pub enum Job {
         offset: i64,
         checkpoint: Box<Checkpoint>,
     },
+    /// Deletes local segments that are remote: see [`Log::trim_local`]. Does not wait for writes
+    /// that are stalled on a full disk.
+    TrimLocal {
+        slot: Slot,
+        offset: i64,
+        first_retained_index: u64,
+        done: oneshot::Sender<()>,
+    },
     /// Sets the Raft group's membership, established by the entry at `index`. It is written to
     /// segment headers.
     Membership {

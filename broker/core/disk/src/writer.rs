@@ -272,6 +272,9 @@ impl WriteLoop {
                     commands.send(Command::Trim { slot, group, offset, applied })
                 });
             }
+            Job::TrimLocal { slot, offset, first_retained_index, done } => {
+                self.lend(slot, move |log| log.trim_local(offset, first_retained_index), Some(done));
+            }
             Job::Membership { slot, index, members } => {
                 if let Some(log) = self.slot(slot).and_then(LogState::log) {
                     log.set_membership(index, members);
@@ -375,13 +378,13 @@ impl WriteLoop {
             }
             Err(error) => return self.take_offline(slot, &error),
         };
-        let directory = log.directory().to_owned();
+        let (directory, file) = (log.directory().to_owned(), log.checkpoint_file());
         let (env, metrics, commands) = (self.env.clone(), self.metrics.clone(), self.commands.clone());
         self.pool.sync(move || {
             if let Err(error) = index_sync.run() {
                 return commands.send(Command::IndexSyncFailed { slot, group, error });
             }
-            match env.with_reserve(|| saver.save(&checkpoint, &env, &directory)) {
+            match env.with_reserve(|| saver.save(&checkpoint, &file)) {
                 Ok(()) => {
                     metrics.checkpoints.inc();
                     on_saved();

@@ -76,13 +76,7 @@ impl<T> Replica<T> {
                     effects.applied.push(AppliedEntry::Records { index: entry.index, batch });
                 }
                 Kind::Data | Kind::Control(EntryKind::NoOp) => {}
-                Kind::Control(EntryKind::Trim) => {
-                    let frame = cached.data.clone().unwrap_or_default();
-                    if let Some(offset) = frame::trim_offset(&frame) {
-                        self.producers.trim(offset);
-                        effects.applied.push(AppliedEntry::Trim { offset });
-                    }
-                }
+                Kind::Control(EntryKind::Trim | EntryKind::Metadata) => self.apply_to_tiers(entry.index, effects),
                 Kind::Control(EntryKind::Membership) => self.apply_membership(entry, effects),
                 // Pipelines read these entries from the log.
                 Kind::Control(EntryKind::Tick | EntryKind::Advance | EntryKind::Pipeline | EntryKind::Base) => {}

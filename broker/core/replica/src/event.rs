@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use leat_protocol::ErrorCode;
 use leat_protocol::records::BatchHeader;
 use leat_protocol::records::entry::EntryKind;
-use leat_storage::HardState;
+use leat_storage::{HardState, RemoteChange};
 use raft::eraftpb::Message;
 
 use super::reconfiguration::TargetMembership;
@@ -39,6 +39,9 @@ pub enum Event<T> {
     },
     /// Proposes a control entry, which has no records. It is acknowledged once it is applied.
     Control { kind: EntryKind, payload: Bytes, token: T },
+    /// Proposes a change of the list of chunks, if this replica leads in `term`. It is acknowledged
+    /// once it is applied. A chunk that would not be added is rejected.
+    ChangeRemote { change: RemoteChange, term: u64, token: T },
     /// A message from another replica of the group. Validated before raft sees it.
     Message(Box<Message>),
     /// One tick has passed.
@@ -92,6 +95,9 @@ pub struct Effects<T> {
     /// The group has recovered uncleanly: it continues although a majority of its replicas may have
     /// lost acknowledged entries.
     pub is_unclean: bool,
+    /// [`Replica::remote`](crate::Replica::remote) may have changed, and should be saved in a
+    /// checkpoint.
+    pub has_remote_changed: bool,
 }
 
 impl<T> Default for Effects<T> {
@@ -105,6 +111,7 @@ impl<T> Default for Effects<T> {
             needs_snapshot: BTreeSet::new(),
             has_diverged: false,
             is_unclean: false,
+            has_remote_changed: false,
         }
     }
 }

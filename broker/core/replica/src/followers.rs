@@ -61,6 +61,14 @@ impl<T> Replica<T> {
         members.voters.iter().chain(outgoing).copied().filter(move |&id| id == own_id || self.followers.is_in_sync(id))
     }
 
+    /// The first entry that a follower still needs, among those that can catch up from the log and
+    /// lag by at most `LAG_TICKS_MAX`. `u64::MAX` if there is no such follower.
+    pub fn first_index_needed_by_followers(&self) -> u64 {
+        let followers = self.followers.0.iter().filter(|follower| follower.lag_ticks <= LAG_TICKS_MAX);
+        let next_indexes = followers.filter_map(|follower| Some(self.node.raft.prs().get(follower.id)?.matched + 1));
+        next_indexes.filter(|&index| index >= self.first_index()).min().unwrap_or(u64::MAX)
+    }
+
     /// Updates a follower's lag and in-sync status. Call this after its response was handled.
     pub(super) fn track_follower(&mut self, (id, term): (u64, u64)) {
         let raft = &self.node.raft;

@@ -38,6 +38,7 @@ mod propose;
 mod quiescence;
 mod reconfiguration;
 mod recovery;
+mod remote;
 mod replay;
 mod settings;
 mod single_voter;
@@ -80,6 +81,7 @@ use self::persist::{DiskState, UnpersistedReady};
 use self::quiescence::{FinalHeartbeat, Quiescence};
 use self::reconfiguration::VoterProbe;
 use self::recovery::{Barriers, Recovery};
+use self::remote::Tiers;
 use self::store::{Kind, Store, StoreInit};
 use self::write_acks::WriteProgress;
 use crate::producers::ProducerState;
@@ -93,6 +95,8 @@ pub struct Replica<T> {
     node: RawNode<Store>,
     settings: Settings,
     producers: ProducerState,
+    /// The log start and the chunks at the applied index.
+    tiers: Tiers,
     /// The index of the last entry that has been recorded in `producers`.
     producers_last_index: u64,
     /// The next offset to assign. `Some` only on the leader.
@@ -188,6 +192,7 @@ impl<T> Replica<T> {
             node,
             settings,
             producers: initial.producers,
+            tiers: Tiers { log_start: initial.log_start_offset, remote: initial.remote },
             producers_last_index: last_index,
             leader_next_offset: None,
             disk: DiskState::new(last_index),
@@ -314,12 +319,13 @@ impl<T> Replica<T> {
             commit: self.node.raft.raft_log.committed.min(self.disk.last_synced_index),
             term_at_applied: self.node.raft.raft_log.term(applied).unwrap_or(0),
             end_offset_at_applied: store.end_offset_at(applied),
-            log_start_offset,
+            // The caller may not have seen the last trim yet, which the list of chunks reflects.
+            log_start_offset: log_start_offset.max(self.tiers.log_start),
             membership: membership::encode(store.membership()),
             membership_index: store.membership_index(),
             producers: state_machine.unwrap_or_else(|| self.producers.encode()),
             epochs: store.epochs().iter().take_while(|epoch| epoch.first_index <= applied).copied().collect(),
-            remote: leat_storage::RemoteLog::default(),
+            remote: self.tiers.remote.clone(),
         }
     }
 
@@ -338,6 +344,10 @@ impl<T> Replica<T> {
             Event::Control { kind, payload, token } => {
                 self.wake();
                 self.propose_control(kind, &payload, token, effects);
+            }
+            Event::ChangeRemote { change, term, token } => {
+                self.wake();
+                self.propose_remote_change(change, term, token, effects);
             }
             Event::Message(message) => self.message(*message, effects),
             Event::Tick => {

@@ -127,6 +127,8 @@ impl Replay {
             applied,
             applied_end_offset: self.checkpoint.end_offset_at_applied,
             commit: self.checkpoint.commit,
+            log_start_offset: reader.log_start_offset(),
+            remote: self.checkpoint.remote,
             epochs: reader.epochs(),
             entries: self.entries,
             producers: self.producers,

@@ -7,7 +7,7 @@
 //! overlap.
 
 use leat_protocol::records::entry::EntryKind;
-use leat_storage::{EpochEntry, HardState, term_at};
+use leat_storage::{EpochEntry, HardState, RemoteLog, term_at};
 use raft::eraftpb::ConfState;
 
 use super::membership;
@@ -32,6 +32,9 @@ pub struct InitialState {
     pub applied: u64,
     pub applied_end_offset: i64,
     pub commit: u64,
+    pub log_start_offset: i64,
+    /// The chunks at `applied`.
+    pub remote: RemoteLog,
     pub epochs: Vec<EpochEntry>,
     /// Entries after `applied`, in order; all of them on stable storage.
     pub entries: Vec<CachedEntry>,

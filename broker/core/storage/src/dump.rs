@@ -12,6 +12,7 @@ use leat_protocol::records::{self, BatchHeader};
 use crate::env::Env;
 use crate::error::{Error, Result};
 use crate::fs::Mode;
+use crate::remote::{Chunk, RemoteChange};
 use crate::segment::continuity::ContinuityChecker;
 use crate::segment::header::SegmentHeader;
 use crate::segment::index::{self, ENTRY_LEN, OFFSET_INDEX_ENTRY_LEN, TIME_INDEX_ENTRY_LEN};
@@ -110,6 +111,18 @@ fn dump_frame(
     let (term, size) = (header.partition_leader_epoch, header.size());
     write!(out, "{position:>10}  entry {index} term {term} bytes {size} ")?;
     match entry::parse(bytes) {
+        Ok(Some((EntryKind::Metadata, payload))) => {
+            write!(out, "Metadata before offset {}: ", header.base_offset)?;
+            return match RemoteChange::decode(payload) {
+                Ok(RemoteChange::ChunkAdded(chunk)) => {
+                    let Chunk { first_index, next_index, base_offset, end_offset, len, .. } = chunk;
+                    let ranges = format!("entries {first_index}..{next_index} offsets {base_offset}..{end_offset}");
+                    writeln!(out, "chunk {} {ranges} bytes {len}", chunk.name())
+                }
+                Ok(RemoteChange::Cleared) => writeln!(out, "chunks cleared"),
+                Err(_) => writeln!(out, "payload {}", payload.len()),
+            };
+        }
         Ok(Some((kind, payload))) => {
             return writeln!(out, "{kind:?} before offset {} payload {}", header.base_offset, payload.len());
         }

@@ -61,7 +61,10 @@ pub use error::{Error, Result, some_of};
 pub use hard_state::{GroupId, HardState, HardStateStore};
 pub use incarnations::{Incarnation, Incarnations, Provenance};
 pub use inventory::{Inventory, InventoryEntry};
-pub use log::{Log, LogConfig, LogIdentity, OpenHint, QuarantinedRange, RecoveryReport, Swap, SyncRound, SyncTarget};
+pub use log::{
+    CheckpointFile, Log, LogConfig, LogIdentity, OpenHint, QuarantinedRange, RecoveryReport, Swap, SyncRound,
+    SyncTarget,
+};
 pub use ownership::partition::delete_directory;
 pub use reader::{FetchSlice, FileRange, LogReader, TimestampOffset};
 pub use remote::{CacheStats, Chunk, ChunkSource, Download, Pinned, RemoteChange, RemoteLog};

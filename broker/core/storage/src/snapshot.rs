@@ -15,7 +15,8 @@ use bytes::Bytes;
 use crate::checkpoint::{Checkpoint, EpochEntry};
 use crate::env::Env;
 use crate::error::{Error, Result};
-use crate::log::{Log, LogConfig, LogIdentity, OpenHint};
+use crate::log::tier::RemoteTier;
+use crate::log::{Log, LogConfig, LogIdentity, OpenHint, View};
 use crate::ownership::data::{COMPLETE_SUFFIX, STAGED_SUFFIX};
 use crate::ownership::{self, partition::delete_directory};
 use crate::reader::{FileRange, LogReader, OpenSegment};
@@ -90,17 +91,34 @@ impl SnapshotPart {
 }
 
 impl LogReader {
-    /// Takes a snapshot of the log up to entry `applied`.
+    /// Takes a snapshot of the log up to the last entry of `checkpoint`, without the segments that
+    /// this checkpoint lists as remote.
     ///
     /// # Errors
-    /// Fails if part of the log is quarantined; another replica has to send the snapshot.
-    pub fn snapshot(&self, applied: u64) -> Result<Snapshot> {
+    /// Fails if part of the log is quarantined; another replica has to send the snapshot. Fails with
+    /// [`Error::OffsetOutOfRange`] if a tiered log has since deleted segments that the checkpoint
+    /// needs; try again with a newer one.
+    pub fn snapshot(&self, checkpoint: &Checkpoint) -> Result<Snapshot> {
+        let (applied, tier) = (checkpoint.applied, RemoteTier::from_checkpoint(checkpoint));
         self.with_view(|view| {
             if let Some(gap) = view.gaps.first() {
                 return Err(Error::Quarantined { from: gap.from, until: gap.until, path: gap.path.clone() });
             }
+            let segments = &view.segments[tier.segment_count(&view.segments)..];
+            let View { mut first_index, mut previous_term, clean_end, .. } = *view;
+            let is_tiered = !checkpoint.remote.is_empty() || !view.remote.is_empty();
+            if let Some(first) = segments.first().filter(|_| is_tiered) {
+                let offset = tier.end().map_or(0, |(_, end_offset)| end_offset).max(checkpoint.log_start_offset);
+                let header = first.header()?;
+                if first.base_offset > offset || header.first_index > applied + 1 {
+                    return Err(Error::OffsetOutOfRange { offset, start: first.base_offset, end: self.end_offset() });
+                }
+                if header.first_index > first_index {
+                    (first_index, previous_term) = (header.first_index, header.previous_term);
+                }
+            }
             let mut parts: Vec<SnapshotPart> = Vec::new();
-            for segment in &view.segments {
+            for segment in segments {
                 if !parts.is_empty() && segment.header()?.first_index > applied {
                     break;
                 }
@@ -111,12 +129,7 @@ impl LogReader {
                     open_segment,
                 });
             }
-            let meta = SnapshotMeta {
-                first_index: view.first_index,
-                previous_term: view.previous_term,
-                clean_end: view.clean_end,
-            };
-            Ok(Snapshot { meta, parts })
+            Ok(Snapshot { meta: SnapshotMeta { first_index, previous_term, clean_end }, parts })
         })
     }
 }

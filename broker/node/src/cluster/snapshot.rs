@@ -35,7 +35,7 @@ impl Server {
         self.pool.spawn(move || {
             let read = || -> Result<SnapshotSource, leat_storage::Error> {
                 let checkpoint = Checkpoint::load(&Env::default(), &directory)?.unwrap_or_default();
-                let (snapshot, is_unthrottled) = (reader.snapshot(checkpoint.applied)?, group == GroupId::METADATA);
+                let (snapshot, is_unthrottled) = (reader.snapshot(&checkpoint)?, group == GroupId::METADATA);
                 Ok(SnapshotSource { checkpoint, snapshot, is_unthrottled, is_complete: must_be_complete })
             };
             // The caller may have dropped the receiver.

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use leat_protocol::Str;
-use leat_storage::{GroupId, LogReader};
+use leat_storage::{GroupId, LogReader, RemoteLog};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -94,6 +94,7 @@ pub struct Partition {
     /// Holds back transactional records until their transaction is verified.
     pub gate: TransactionGate,
     log_start: AtomicI64,
+    remote: ArcSwap<RemoteLog>,
     /// The index of the last Raft entry that is committed, applied and written locally.
     applied: AtomicU64,
     applied_changed: Notify,
@@ -136,6 +137,7 @@ impl Partition {
             aborted: ArcSwap::default(),
             gate: TransactionGate::default(),
             log_start: AtomicI64::new(0),
+            remote: ArcSwap::default(),
             applied: AtomicU64::new(0),
             applied_changed: Notify::new(),
             leadership: AtomicU64::new(pack_leadership(leader, leader_epoch)),
@@ -272,6 +274,16 @@ impl Partition {
         self.log_start.store(offset, Ordering::Release);
     }
 
+    /// The chunks in the object store, as of the applied index. Empty until the partition is open.
+    /// The log's reader has the list of the saved checkpoint, which may be older.
+    pub fn remote(&self) -> RemoteLog {
+        RemoteLog::clone(&self.remote.load())
+    }
+
+    pub(crate) fn set_remote(&self, remote: RemoteLog) {
+        self.remote.store(Arc::new(remote));
+    }
+
     /// The partition's current and target replicas.
     pub fn placement(&self) -> Arc<leat_metadata::Partition> {
         self.placement.load_full()
@@ -369,6 +381,7 @@ impl Partition {
         self.reader.store(None);
         self.high_watermark.store(0, Ordering::Release);
         self.log_start.store(0, Ordering::Release);
+        self.set_remote(RemoteLog::default());
         self.applied.store(0, Ordering::Release);
     }
 

@@ -7,7 +7,7 @@ use leat_net::Permit;
 use leat_protocol::records::BatchHeader;
 use leat_protocol::records::entry::EntryKind;
 use leat_replica::{Acks, ProposalOutcome, ReadRequest, Replica, trim_payload};
-use leat_storage::{GroupId, StagedSnapshot, Swap};
+use leat_storage::{GroupId, RemoteChange, StagedSnapshot, Swap};
 use raft::eraftpb::Message;
 use tokio::sync::{mpsc, oneshot};
 
@@ -59,6 +59,17 @@ pub enum ReplicaCommand {
         kind: EntryKind,
         payload: Bytes,
         ticket: Ticket,
+    },
+    /// See [`ShardHandle::change_remote`].
+    ChangeRemote {
+        change: RemoteChange,
+        term: u64,
+        ticket: Ticket,
+    },
+    /// See [`ShardHandle::trim_local`].
+    TrimLocal {
+        offset: i64,
+        done: oneshot::Sender<()>,
     },
     /// Completes once the partition is open; the sender is dropped if it cannot be opened.
     Open {
@@ -158,10 +169,11 @@ impl ReplicaCommand {
     /// the sender is dropped instead, and the caller checks the partition's state.
     pub(super) fn reject(self) {
         match self {
-            ReplicaCommand::Propose { ticket, .. } | ReplicaCommand::Control { ticket, .. } => {
-                ticket.respond(ProposalOutcome::NotLeader)
-            }
+            ReplicaCommand::Propose { ticket, .. }
+            | ReplicaCommand::Control { ticket, .. }
+            | ReplicaCommand::ChangeRemote { ticket, .. } => ticket.respond(ProposalOutcome::NotLeader),
             ReplicaCommand::Open { .. }
+            | ReplicaCommand::TrimLocal { .. }
             | ReplicaCommand::Inspect { .. }
             | ReplicaCommand::Checkpoint { .. }
             | ReplicaCommand::SwapSegment { .. }
@@ -214,6 +226,29 @@ impl ShardHandle {
     /// Advances the log start offset.
     pub async fn trim(&self, partition: &Arc<Partition>, offset: i64) -> ProposalOutcome {
         self.control(partition, EntryKind::Trim, trim_payload(offset)).await
+    }
+
+    /// Commits a change of the list of chunks, if this node leads in `term`. After `Appended`,
+    /// [`Partition::remote`] reflects it. After `Rejected`, the chunk is an orphan: it neither
+    /// continues the list nor has the log start. After `NotLeader`, the change may still be committed.
+    pub async fn change_remote(&self, partition: &Arc<Partition>, change: RemoteChange, term: u64) -> ProposalOutcome {
+        let (ticket, outcome) = Ticket::new();
+        self.send_to(partition, ReplicaCommand::ChangeRemote { change, term, ticket });
+        outcome.await.unwrap_or(ProposalOutcome::NotLeader)
+    }
+
+    /// Deletes this replica's segments below `offset` that its saved checkpoint lists as remote. A
+    /// leader retains what a slightly lagging follower needs, unless its disk is full. Returns false
+    /// if the log is not open.
+    pub async fn trim_local(&self, partition: &Arc<Partition>, offset: i64) -> bool {
+        // The checkpoint that follows each change is still being saved, or has failed. If this one
+        // fails too, the older list applies.
+        if partition.reader().is_some_and(|reader| reader.remote() != partition.remote()) {
+            self.save_checkpoint(partition).await;
+        }
+        let (done, receiver) = oneshot::channel();
+        self.send_to(partition, ReplicaCommand::TrimLocal { offset, done });
+        receiver.await.is_ok()
     }
 
     /// Commits an entry without records.

@@ -3,6 +3,7 @@
 
 mod catch_up;
 mod recovery;
+mod remote;
 mod snapshot_fetch;
 
 use std::collections::{BTreeSet, HashMap};
@@ -125,6 +126,7 @@ impl ReplicaDriver {
             self.partition.set_log_start(reader.log_start_offset());
             self.partition.set_reader(reader);
         }
+        self.partition.set_remote(replica.remote().clone());
         self.partition.set_recovering(replica.is_recovering());
         self.set_corruption(
             (is_start_missing && self.partition.is_replicated()).then_some(Corruption::PartlyUnreadable),
@@ -387,8 +389,13 @@ impl ReplicaDriver {
         if let Some(machine) = &mut open_replica.machine {
             machine.advance_applied(open_replica.replica.applied());
         }
-        if let Some(offset) = trim_to {
+        // A trim to the current log start saves the list of chunks, and shows it to the log's readers.
+        let has_remote_changed = std::mem::take(&mut self.effects.has_remote_changed);
+        if let Some(offset) = trim_to.or_else(|| has_remote_changed.then(|| self.partition.log_start())) {
             self.partition.set_log_start(offset.max(self.partition.log_start()));
+            if has_remote_changed {
+                self.partition.set_remote(open_replica.replica.remote().clone());
+            }
             (open_replica.checkpoint_index, open_replica.bytes_since_checkpoint) = (open_replica.replica.applied(), 0);
             let checkpoint = Box::new(open_replica.checkpoint(&self.partition));
             io.writer.send(Job::Trim { slot, offset, checkpoint });

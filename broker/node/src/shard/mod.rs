@@ -310,6 +310,8 @@ impl Shard {
             ReplicaCommand::Control { kind, payload, ticket } => {
                 driver.step(Event::Control { kind, payload, token: ticket });
             }
+            ReplicaCommand::ChangeRemote { change, term, ticket } => driver.change_remote(change, term, ticket),
+            ReplicaCommand::TrimLocal { offset, done } => driver.trim_local(slot, offset, done, &self.writer),
             ReplicaCommand::Open { reply } => {
                 let _ = reply.send(());
             }

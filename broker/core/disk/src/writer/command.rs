@@ -99,6 +99,7 @@ impl Job {
             Job::Adopt { slot, .. }
             | Job::Write { slot, .. }
             | Job::Trim { slot, .. }
+            | Job::TrimLocal { slot, .. }
             | Job::Membership { slot, .. }
             | Job::Configure { slot, .. }
             | Job::Checkpoint { slot, .. }

@@ -2,7 +2,7 @@
 
 use std::sync::mpsc::channel;
 
-use leat_storage::{Checkpoint, Env, Log};
+use leat_storage::{Checkpoint, Log};
 
 use super::WriteLoop;
 use super::command::Command;
@@ -34,9 +34,9 @@ impl WriteLoop {
         for state in self.slots.iter_mut().flatten() {
             let (checkpoint, saver) = (state.take_checkpoint(), state.saver.clone());
             let Some(log) = state.take_log() else { continue };
-            let (env, task_guard) = (self.env.clone(), task_guard.clone());
+            let task_guard = task_guard.clone();
             self.pool.sync(move || {
-                close(*log, checkpoint, &saver, &env);
+                close(*log, checkpoint, &saver);
                 drop(task_guard);
             });
         }
@@ -47,10 +47,10 @@ impl WriteLoop {
     }
 }
 
-fn close(log: Log, checkpoint: Option<Box<Checkpoint>>, saver: &CheckpointSaver, env: &Env) {
-    let directory = log.directory().to_owned();
+fn close(log: Log, checkpoint: Option<Box<Checkpoint>>, saver: &CheckpointSaver) {
+    let (directory, file) = (log.directory().to_owned(), log.checkpoint_file());
     let closed = log.close().and_then(|()| match checkpoint {
-        Some(checkpoint) => saver.save(&checkpoint, env, &directory),
+        Some(checkpoint) => saver.save(&checkpoint, &file),
         None => Ok(()),
     });
     if let Err(error) = closed {

@@ -66,7 +66,8 @@ impl LogReader {
     }
 
     /// Returns the currently cleanable segments, starting at the first. Empty while any range of
-    /// the log is quarantined, because a key's latest record may be in it.
+    /// the log is quarantined, because a key's latest record may be in it, and while the log has
+    /// chunks, which would retain the older records of a key whose tombstone is removed.
     pub(super) fn cleanable_segments(
         &self,
         view: &View,
@@ -76,7 +77,7 @@ impl LogReader {
         now_ms: i64,
     ) -> Result<Vec<SourceSegment>> {
         let (mut cleanable_segments, epochs) = (Vec::new(), Arc::new(self.epochs()));
-        if !view.gaps.is_empty() {
+        if !view.gaps.is_empty() || !view.remote.is_empty() {
             return Ok(cleanable_segments);
         }
         let max_cleanable_timestamp = now_ms.saturating_sub_unsigned(config.min_lag_ms);

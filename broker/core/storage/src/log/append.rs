@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use leat_protocol::records::BatchHeader;
 
-use super::{ActiveSegment, Log, LogConfig};
+use super::{ActiveSegment, Log, LogConfig, tier};
 use crate::checkpoint::EpochEntry;
 use crate::error::{Error, Result};
 use crate::fs::{self, File, Mode};
@@ -82,7 +82,7 @@ impl Log {
     /// disk.
     pub fn needs_roll(&self, next: &Bytes, now_ms: i64) -> bool {
         match (&self.active, BatchHeader::parse(next)) {
-            (Some(active), Ok(header)) => should_roll(&self.config, active, &header, now_ms),
+            (Some(active), Ok(header)) => should_roll(&self.config, active, &header, next, now_ms),
             (None, Ok(_)) => true,
             // The append itself reports the invalid frame.
             (_, Err(_)) => false,
@@ -108,7 +108,7 @@ impl Log {
         let first = validate_frame(&frames[0], self.end())?;
         let needs_roll = match &self.active {
             None => true,
-            Some(active) => should_roll(&self.config, active, &first, self.now_ms),
+            Some(active) => should_roll(&self.config, active, &first, &frames[0], self.now_ms),
         };
         if needs_roll {
             self.roll(changes)?;
@@ -271,7 +271,7 @@ fn index_frames(
         let header = validate_frame(frame, end)?;
         // `append_to_active_segment` has already checked the first frame against the clock, which
         // matters only for records without timestamps.
-        if n > 0 && should_roll(config, active, &header, active.created_ms) {
+        if n > 0 && should_roll(config, active, &header, frame, active.created_ms) {
             return Ok((n, end));
         }
         if u64::from(active.indexer.state.position) + frame.len() as u64 > SEGMENT_LEN_MAX {
@@ -314,10 +314,13 @@ fn validate_frame(frame: &Bytes, end: LogEnd) -> Result<BatchHeader> {
 }
 
 /// Whether a new segment must be rolled before this frame (docs/disk.md, "When a segment ends").
-fn should_roll(config: &LogConfig, active: &ActiveSegment, header: &BatchHeader, now_ms: i64) -> bool {
+fn should_roll(config: &LogConfig, active: &ActiveSegment, header: &BatchHeader, frame: &[u8], now_ms: i64) -> bool {
     let indexer_state = &active.indexer.state;
     if !indexer_state.has_records {
         return false;
+    }
+    if header.is_entry() && tier::completes_upload(frame, header.base_offset) {
+        return true;
     }
     let len = u64::from(indexer_state.position) + header.size() as u64;
     if len > u64::from(config.segment_bytes).min(SEGMENT_LEN_MAX) || active.indexer.is_full(config.segment_index_bytes)

@@ -15,6 +15,7 @@ mod rescan;
 mod shared;
 mod swap;
 mod sync;
+pub(crate) mod tier;
 mod trim;
 mod truncate;
 
@@ -28,6 +29,8 @@ mod model_tests;
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod tier_tests;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -48,6 +51,7 @@ pub use open::OpenHint;
 pub(crate) use shared::{Shared, View};
 pub use swap::Swap;
 pub use sync::{IndexSync, SyncRound, SyncTarget};
+pub use tier::CheckpointFile;
 
 /// The partition replica that a log belongs to. Written to each segment and checked when a segment
 /// is opened.

@@ -13,6 +13,7 @@ use super::append::PendingChanges;
 use super::manifest::{Manifest, SwapRange};
 use super::preallocation::Preallocation;
 use super::recover::{RecoveredLog, Recovery};
+use super::tier::RemoteTier;
 use super::{Log, LogConfig, LogIdentity, RecoveryReport, Shared, View, sync};
 use crate::checkpoint::Checkpoint;
 use crate::env::Env;
@@ -84,9 +85,12 @@ impl Log {
         let directory: Arc<Path> = directory.into();
         let listing = SegmentListing::read(env, &directory, &identity)?;
         let applied = hint.checkpoint.as_ref().map_or(u64::MAX, |checkpoint| checkpoint.applied);
+        let tier = hint.checkpoint.as_ref().map(RemoteTier::from_checkpoint).unwrap_or_default();
         let recovered = Recovery::new(env, &directory, identity, config, hint, listing).run(on_entry)?;
         let mut log = Self::assemble(env, directory, identity, config, recovered);
+        log.shared.saved_tier.store(Arc::new(tier));
         log.roll_after_quarantine()?;
+        log.finish_local_trim()?;
         log.delete_below_start(applied)?;
         log.report.duration = start.elapsed();
         Ok(log)

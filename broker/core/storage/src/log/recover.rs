@@ -15,6 +15,7 @@ use super::open::{OnEntry, OpenHint, SegmentListing};
 use super::preallocation::Preallocation;
 use super::rescan::{Rescan, ScanEnd};
 use super::shared::Gap;
+use super::tier::RemoteTier;
 use super::{ActiveSegment, LogConfig, LogIdentity, QuarantinedRange, RecoveryReport};
 use crate::checkpoint::EpochEntry;
 use crate::env::Env;
@@ -461,10 +462,12 @@ impl<'a> Recovery<'a> {
                 self.add_gap(base, until, "quarantined".to_owned());
             }
         }
+        let remote_end = self.hint.checkpoint.as_ref().and_then(|it| RemoteTier::from_checkpoint(it).end());
+        let remote_end = remote_end.map(|(_, end_offset)| end_offset);
         if let Some(checkpoint) = self.hint.checkpoint.take()
             && self.recovered.next_index <= checkpoint.applied
         {
-            let from = self.recovered.end_offset.min(checkpoint.end_offset_at_applied);
+            let from = self.recovered.end_offset.max(remote_end.unwrap_or(0)).min(checkpoint.end_offset_at_applied);
             self.add_gap(from, checkpoint.end_offset_at_applied, "files are missing".to_owned());
             self.recovered.next_index = checkpoint.applied + 1;
             self.recovered.end_offset = checkpoint.end_offset_at_applied;
@@ -478,7 +481,13 @@ impl<'a> Recovery<'a> {
         let first_base = self.recovered.segments.first().map(|segment| segment.base_offset);
         let first_gap = self.recovered.gaps.iter().map(|gap| gap.from).min();
         let first_available = [first_base, first_gap].into_iter().flatten().min().unwrap_or(self.recovered.end_offset);
-        self.recovered.log_start = self.recovered.log_start.max(first_available).min(self.recovered.end_offset);
+        match remote_end.map(|end_offset| end_offset.max(self.recovered.log_start)) {
+            // The log start lies in the chunks. Raising it would hide them.
+            Some(end) if end < first_available => self.add_gap(end, first_available, "files are missing".to_owned()),
+            Some(_) => {}
+            None => self.recovered.log_start = self.recovered.log_start.max(first_available),
+        }
+        self.recovered.log_start = self.recovered.log_start.min(self.recovered.end_offset);
         self.recovered.first_unsynced_index = if self.recovered.unsynced_files.is_empty() {
             self.recovered.next_index
         } else {

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwap;
 
+use super::tier::RemoteTier;
 use crate::checkpoint::{EpochEntry, term_at};
 use crate::env::Env;
 use crate::error::{Error, Result};
@@ -24,7 +25,7 @@ pub(crate) struct View {
     pub(crate) previous_term: u64,
     /// Below this offset no key has two records.
     pub(crate) clean_end: i64,
-    /// The chunks, which may overlap the segments.
+    /// The chunks that the saved checkpoint lists. They may overlap the segments.
     pub(crate) remote: RemoteLog,
 }
 
@@ -60,6 +61,8 @@ pub(crate) struct Shared {
     pub(crate) group: GroupId,
     pub(crate) view: ArcSwap<View>,
     pub(crate) epochs: ArcSwap<Vec<EpochEntry>>,
+    /// The remote tier in the newest durable checkpoint.
+    pub(super) saved_tier: ArcSwap<RemoteTier>,
     log_start: AtomicI64,
     end_offset: AtomicI64,
     next_index: AtomicU64,
@@ -81,6 +84,7 @@ impl Shared {
             group,
             view: ArcSwap::from_pointee(view),
             epochs: ArcSwap::from_pointee(epochs),
+            saved_tier: ArcSwap::default(),
             log_start: log_start.into(),
             end_offset: end_offset.into(),
             next_index: next_index.into(),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::append::PendingChanges;
 use super::{Log, SyncTarget};
+use crate::checkpoint::EpochEntry;
 use crate::error::{Error, Result};
 use crate::ownership::{self, partition::delete_directory};
 use crate::segment::Segment;
@@ -29,6 +30,7 @@ impl Log {
             let (start, end) = (self.shared.log_start(), self.end_offset);
             return Err(Error::OffsetOutOfRange { offset, start, end });
         }
+        self.publish_saved_tier();
         if offset > self.shared.log_start() {
             self.shared.set_log_start(offset);
         }
@@ -54,7 +56,13 @@ impl Log {
             |next: &Segment| next.header().is_ok_and(|header| header.first_index <= applied.saturating_add(1));
         let is_deletable = |pair: &&[Arc<Segment>]| pair[1].base_offset <= log_start && is_applied(&pair[1]);
         let delete_count = view.segments.windows(2).take_while(is_deletable).count();
-        let old_gaps: Vec<_> = view.gaps.iter().filter(|gap| gap.until <= log_start).cloned().collect();
+        self.delete_prefix(delete_count, log_start)
+    }
+
+    /// Deletes the first `delete_count` segments, and the quarantined files below `offset`.
+    pub(super) fn delete_prefix(&mut self, delete_count: usize, offset: i64) -> Result<()> {
+        let view = self.shared.view.load_full();
+        let old_gaps: Vec<_> = view.gaps.iter().filter(|gap| gap.until <= offset).cloned().collect();
         if delete_count == 0 && old_gaps.is_empty() {
             return Ok(());
         }
@@ -65,7 +73,7 @@ impl Log {
         // Hide the segments from readers before deleting their files.
         self.publish_view(|view| {
             view.segments.drain(..delete_count);
-            view.gaps.retain(|gap| gap.until > log_start);
+            view.gaps.retain(|gap| gap.until > offset);
             // If the first remaining segment is a cleaned one, entries begin after it.
             if first_index > view.first_index {
                 (view.first_index, view.previous_term) = (first_index, previous_term);
@@ -87,7 +95,10 @@ impl Log {
         }
         self.sync.directory_changed();
         let mut epochs = Vec::clone(&self.shared.epochs.load());
-        let retained_from = epochs.partition_point(|epoch| epoch.first_index < first_index).saturating_sub(1);
+        // Clients query the epochs of remote records too.
+        let log_start = self.shared.log_start();
+        let is_early = |epoch: &EpochEntry| epoch.first_index < first_index && epoch.start_offset <= log_start;
+        let retained_from = epochs.partition_point(is_early).saturating_sub(1);
         epochs.drain(..retained_from);
         self.shared.epochs.store(Arc::new(epochs));
         Ok(())

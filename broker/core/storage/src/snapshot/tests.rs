@@ -65,7 +65,7 @@ fn the_receiver_matches_the_sender_at_the_applied_entry() {
     let mut before = Log::create(&env, &directory, receiver_identity(), small_segments_config(), 1, 0).unwrap();
     before.append(&[control(0, 1)], 0).unwrap();
     drop(before);
-    let snapshot = log.reader().snapshot(checkpoint.applied).unwrap();
+    let snapshot = log.reader().snapshot(&checkpoint).unwrap();
     assert!(snapshot.parts.len() > 2);
     let mut receiver = SnapshotReceiver::start(&env, &directory, receiver_identity()).unwrap();
     send(&snapshot, &mut receiver);
@@ -88,7 +88,7 @@ fn a_trimmed_log_is_transferred_from_its_start() {
     log.trim_to(300).unwrap();
     checkpoint.log_start_offset = 300;
     assert!(log.reader().first_index() > 1);
-    let snapshot = log.reader().snapshot(checkpoint.applied).unwrap();
+    let snapshot = log.reader().snapshot(&checkpoint).unwrap();
     let mut receiver = SnapshotReceiver::start(&env, &directory, receiver_identity()).unwrap();
     send(&snapshot, &mut receiver);
     receiver.finish(snapshot.meta, &checkpoint, small_segments_config()).unwrap().install().unwrap();
@@ -122,7 +122,7 @@ fn a_compacted_log_is_transferred_unchanged() {
         epochs: log.reader().epochs(),
         ..Checkpoint::default()
     };
-    let snapshot = log.reader().snapshot(applied).unwrap();
+    let snapshot = log.reader().snapshot(&Checkpoint { applied, ..Checkpoint::default() }).unwrap();
     let mut receiver = SnapshotReceiver::start(&env, &directory, receiver_identity()).unwrap();
     send(&snapshot, &mut receiver);
     receiver.finish(snapshot.meta, &checkpoint, small_segments_config()).unwrap().install().unwrap();
@@ -158,7 +158,7 @@ fn only_missing_segments_are_sent() {
     let (env, directory) = (Env::default(), temp.path().join("b"));
     let (log, checkpoint) = source(&env, &temp.path().join("a"));
     let applied = checkpoint.applied;
-    let snapshot = log.reader().snapshot(applied).unwrap();
+    let snapshot = log.reader().snapshot(&Checkpoint { applied, ..Checkpoint::default() }).unwrap();
     let bases: Vec<i64> = snapshot.parts.iter().map(|part| part.base_offset).collect();
     let last = *bases.last().unwrap();
     let mut local = Log::create(&env, &directory, receiver_identity(), small_segments_config(), 1, 0).unwrap();
@@ -194,7 +194,7 @@ fn local_entries_after_a_snapshot_are_retained() {
     let applied = checkpoint.applied;
     let mut local = Log::create(&env, &directory, receiver_identity(), small_segments_config(), 1, 0).unwrap();
     local.append(&log.reader().read_entries(1, applied + 1, u64::MAX).unwrap(), 0).unwrap();
-    let snapshot = log.reader().snapshot(applied).unwrap();
+    let snapshot = log.reader().snapshot(&Checkpoint { applied, ..Checkpoint::default() }).unwrap();
     let mut receiver = SnapshotReceiver::start(&env, &directory, receiver_identity()).unwrap();
     send(&snapshot, &mut receiver);
     let staged = receiver.finish(snapshot.meta, &checkpoint, small_segments_config()).unwrap();
@@ -230,7 +230,7 @@ fn conflicting_entries_after_a_snapshot_are_dropped() {
     let temp = tempfile::tempdir().unwrap();
     let (env, directory) = (Env::default(), temp.path().join("b"));
     let (log, checkpoint) = source(&env, &temp.path().join("a"));
-    let snapshot = log.reader().snapshot(checkpoint.applied).unwrap();
+    let snapshot = log.reader().snapshot(&checkpoint).unwrap();
     let mut receiver = SnapshotReceiver::start(&env, &directory, receiver_identity()).unwrap();
     send(&snapshot, &mut receiver);
     let staged = receiver.finish(snapshot.meta, &checkpoint, small_segments_config()).unwrap();
@@ -249,7 +249,7 @@ fn an_incomplete_or_corrupt_snapshot_is_rejected() {
     let temp = tempfile::tempdir().unwrap();
     let env = Env::default();
     let (log, checkpoint) = source(&env, &temp.path().join("a"));
-    let snapshot = log.reader().snapshot(checkpoint.applied).unwrap();
+    let snapshot = log.reader().snapshot(&checkpoint).unwrap();
     let sent = |change: &dyn Fn(usize, Vec<u8>) -> Vec<u8>| -> Result<StagedSnapshot> {
         let mut receiver = SnapshotReceiver::start(&env, &temp.path().join("b"), receiver_identity())?;
         for (n, part) in snapshot.parts.iter().enumerate() {
@@ -284,7 +284,7 @@ fn startup_installs_a_complete_snapshot_and_removes_a_partial_one() {
     drop(DataDir::open(&env, &data, Some("c"), 1).unwrap());
     let directory = data.join("t-0");
     let (log, checkpoint) = source(&env, &temp.path().join("a"));
-    let snapshot = log.reader().snapshot(checkpoint.applied).unwrap();
+    let snapshot = log.reader().snapshot(&checkpoint).unwrap();
     let mut receiver = SnapshotReceiver::start(&env, &directory, receiver_identity()).unwrap();
     send(&snapshot, &mut receiver);
     drop(receiver.finish(snapshot.meta, &checkpoint, small_segments_config()).unwrap());

@@ -1,0 +1,1 @@
+//! Tests of a log whose oldest segments are remote.
