@@ -26,6 +26,7 @@ SUBCOMMANDS = {
     "openapi": ("openapi.runner", "test the HTTP API against its OpenAPI document with schemathesis"),
     "console": ("console", "lint the web console, and test it in headless Chromium"),
     "deployment": ("deployment.launcher", "validate the Helm chart and the Compose file, and run them in namespaces"),
+    "tiering": ("tiering.launcher", "restore a large tiered topic after the loss of every disk, and compare it"),
     "sim": ("simulation", "trace one simulation seed, or search for a failing one"),
     "release": ("releases", "archive the data of a release, or test an upgrade from it"),
     "semver": ("semver", "check the public crates against the APIs of all releases"),
@@ -41,6 +42,7 @@ SUBCOMMANDS = {
     "bench-queries": ("queries.launcher", "the CPU time of batch queries beside DuckDB's"),
     "bench-cluster": ("bench.cluster", "three-node clusters"),
     "bench-compare": ("bench.compare", "several builds or brokers, interleaved"),
+    "bench-tiering": ("tiering.speed", "replays from MinIO, and produce latency beside them"),
     "bench-scaling": ("bench.scaling", "many partitions and connections"),
 }
 
