@@ -1,4 +1,5 @@
-//! State shared by all logs in a process: the file system and the budget of open segments.
+//! State shared by all logs in a process: the file system, the budget of open segments, and the
+//! cache of chunks.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -7,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use crate::budget::OpenFiles;
 use crate::fs::{Fs, RealFs};
 use crate::ownership;
+use crate::remote::cache::Cache;
 use crate::remote::{CacheStats, ChunkSource};
 use crate::reserve::Reserve;
 
@@ -19,6 +21,7 @@ pub struct Env {
     corrupt_segments: Arc<AtomicU64>,
     page_cache: Arc<PageCacheState>,
     pub(crate) reserve: Arc<Reserve>,
+    remote_cache: Arc<OnceLock<Arc<Cache>>>,
 }
 
 /// Tracks whether the page cache can be trusted. After a failed sync the kernel marks the unwritten
@@ -41,6 +44,7 @@ impl Env {
             corrupt_segments: Arc::default(),
             page_cache: Arc::default(),
             reserve: Arc::default(),
+            remote_cache: Arc::default(),
         }
     }
 
@@ -86,12 +90,16 @@ impl Env {
     /// Enables reads of chunks, for this environment and all its clones, through a cache of
     /// `cache_bytes` of memory. Only the first call has an effect.
     pub fn set_chunk_source(&self, source: Arc<dyn ChunkSource>, cache_bytes: u64) {
-        let _ = (source, cache_bytes);
+        self.remote_cache.get_or_init(|| Cache::new(source, cache_bytes));
+    }
+
+    pub(crate) fn remote_cache(&self) -> Option<&Arc<Cache>> {
+        self.remote_cache.get()
     }
 
     /// The counters of the cache of chunks; all zero without a chunk source.
     pub fn remote_cache_stats(&self) -> CacheStats {
-        CacheStats::default()
+        self.remote_cache().map(|cache| cache.stats()).unwrap_or_default()
     }
 
     /// Uses the given file system, with the default budget.

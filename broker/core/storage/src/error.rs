@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use rustix::io::Errno;
 
-use crate::remote::Download;
+use crate::hard_state::GroupId;
+use crate::remote::{Chunk, Download};
 
 /// The error type of this crate.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -104,6 +105,11 @@ impl Error {
 
     pub(crate) fn corrupt(path: &Path, position: u64, what: impl Into<String>) -> Self {
         Self::Corrupt { path: path.to_owned(), position, what: what.into() }
+    }
+
+    pub(crate) fn remote(group: GroupId, chunk: &Chunk, what: impl Into<String>) -> Self {
+        let object = format!("chunk {} of partition {} of topic {}", chunk.name(), group.partition, group.topic_id);
+        Self::Remote { object, what: what.into() }
     }
 
     /// Whether the disk is full or the quota is exhausted: reject writes, keep serving reads, and

@@ -1,5 +1,5 @@
-//! A partition's on-disk log and its metadata files. No async runtime, network or clock: callers
-//! pass in the time.
+//! A partition's on-disk log and its metadata files. No async runtime or network. Callers pass in
+//! the time; only the cache of chunks reads a clock.
 //!
 //! ```text
 //!   log start                                 end offset
@@ -14,6 +14,7 @@
 //! |---|---|
 //! | [`log`] | [`Log`], the single writer: append, sync, truncate, trim, recovery |
 //! | [`reader`] | [`LogReader`], for concurrent readers: byte ranges for fetch, entries for Raft, timestamp lookups |
+//! | [`remote`] | chunks in an object store: their list, format and cache |
 //! | [`compact`] | log compaction: retains the latest record of each key |
 //! | `segment` | one segment's files and formats |
 //! | [`data_dir`], [`hard_state`], [`checkpoint`], [`inventory`], [`incarnations`] | the small metadata files |

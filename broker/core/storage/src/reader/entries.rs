@@ -1,5 +1,8 @@
 //! Reads Raft entries by index, including control frames.
 
+use std::ops::Range;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use leat_protocol::records::BatchHeader;
 
@@ -7,18 +10,42 @@ use super::range::CHUNK_BYTES;
 use super::{FileRange, LogReader, OpenSegment, segment_of_entry};
 use crate::error::{Error, Result};
 use crate::log::View;
-use crate::segment::index;
 use crate::segment::name::FileKind;
-use crate::segment::scan;
+use crate::segment::{Segment, index, scan};
 
 /// Reads a file range into memory.
 type ReadFn<'a> = &'a dyn Fn(&FileRange) -> Result<Bytes>;
 
+/// Consecutive entries of one segment.
+pub(super) struct EntryRun<'a> {
+    pub(super) segment: &'a Arc<Segment>,
+    pub(super) range: FileRange,
+    /// The segment's `.entries` file, and the run's slots in it.
+    entries: &'a [u8],
+    pub(super) slots: Range<usize>,
+}
+
+impl EntryRun<'_> {
+    pub(super) fn frame_lens(&self) -> impl Iterator<Item = usize> {
+        let start_of = |slot| index::entry_at(self.entries, slot).0 as usize;
+        let end = self.range.position as usize + self.range.len as usize;
+        let end_of = move |slot| if slot + 1 < self.slots.end { start_of(slot + 1) } else { end };
+        self.slots.clone().map(move |slot| end_of(slot) - start_of(slot))
+    }
+}
+
+type RunVisitor<'a> = &'a mut dyn FnMut(&EntryRun<'_>) -> Result<()>;
+
 impl LogReader {
     /// Reads the frames of entries `first..until`: as many as fit in `max_bytes`, but at least one.
-    /// One read per segment.
+    /// One read per segment. A read from a chunk stops at the end of a download.
     pub fn read_entries(&self, first: u64, until: u64, max_bytes: u64) -> Result<Vec<Bytes>> {
         self.with_view(|view| self.read_entries_in(view, first, until, max_bytes, &FileRange::read_once))
+    }
+
+    /// Like [`LogReader::read_entries`], for Raft: entries that are only in chunks are out of range.
+    pub fn read_local_entries(&self, first: u64, until: u64, max_bytes: u64) -> Result<Vec<Bytes>> {
+        self.with_view(|view| self.read_local_entries_in(view, first..until, max_bytes, &FileRange::read_once))
     }
 
     /// Like [`LogReader::read_entries`], for background scans of a long log: returns a small chunk
@@ -38,29 +65,58 @@ impl LogReader {
         max_bytes: u64,
         read: ReadFn<'_>,
     ) -> Result<Vec<Bytes>> {
-        let next = self.next_index();
+        match view.chunk_for_entry(first) {
+            Some(chunk) => self.read_remote_entries(view, chunk, first..until, max_bytes),
+            None => self.read_local_entries_in(view, first..until, max_bytes, read),
+        }
+    }
+
+    fn read_local_entries_in(
+        &self,
+        view: &View,
+        entries: Range<u64>,
+        max_bytes: u64,
+        read: ReadFn<'_>,
+    ) -> Result<Vec<Bytes>> {
+        let mut frames = Vec::new();
+        self.for_each_run(view, entries, max_bytes, &mut |run| {
+            let mut bytes = read(&run.range)?;
+            frames.extend(run.frame_lens().map(|len| bytes.split_to(len)));
+            Ok(())
+        })?;
+        Ok(frames)
+    }
+
+    /// Visits the first local `entries` that fit in `max_bytes`, but at least one. Reads only indexes.
+    pub(super) fn for_each_run(
+        &self,
+        view: &View,
+        entries: Range<u64>,
+        max_bytes: u64,
+        visit: RunVisitor<'_>,
+    ) -> Result<()> {
+        let (first, until, next) = (entries.start, entries.end, self.next_index());
         if first < view.first_index || first > next {
             return Err(Error::IndexOutOfRange { index: first, first: view.first_index, next });
         }
         let until = until.min(next);
-        let (mut frames, mut next_to_read, mut remaining_bytes) = (Vec::new(), first, max_bytes);
+        let (mut next_to_read, mut remaining_bytes) = (first, max_bytes);
         let mut segment_index = if next_to_read < until {
             segment_of_entry(&view.segments, next_to_read)?
         } else {
-            return Ok(frames);
+            return Ok(());
         };
         while next_to_read < until {
             let Some(segment) = view.segments.get(segment_index) else { break };
             // Some entries may be quarantined: then this segment begins after `next_to_read`, or
             // ends before it.
             let has_entry = segment.header()?.first_index <= next_to_read;
+            let is_first = next_to_read == first;
             let entries_read = match has_entry {
-                true => {
-                    self.open(segment)?.read_entries_into(next_to_read, until, remaining_bytes, read, &mut frames)?
-                }
+                true => self.open(segment)?.visit_run(next_to_read..until, remaining_bytes, is_first, visit)?,
                 false => EntriesRead { count: 0, bytes: 0, at_end: true },
             };
-            if entries_read.count == 0 && entries_read.at_end && frames.is_empty() {
+            if entries_read.count == 0 && entries_read.at_end && is_first {
                 return Err(Error::IndexOutOfRange { index: next_to_read, first: view.first_index, next });
             }
             if !entries_read.at_end || entries_read.count == 0 {
@@ -70,27 +126,63 @@ impl LogReader {
             remaining_bytes = remaining_bytes.saturating_sub(entries_read.bytes);
             segment_index += 1;
         }
-        Ok(frames)
+        Ok(())
     }
 
-    /// Raft index of the last control frame before entry `index`. Reads only index files.
+    /// Raft index of the last control frame before entry `index`. Reads only index files of segments.
+    /// In chunks it finds only the frames that pipelines recover from, and so no ticks.
     pub fn last_control_frame_before(&self, index: u64) -> Result<Option<u64>> {
-        self.with_view(|view| last_control_frame_before_in(view, index))
+        self.with_view(|view| match last_control_frame_before_in(view, index)? {
+            None => self.last_remote_pipeline_frame_before(view, index.min(view.first_index)),
+            local => Ok(local),
+        })
     }
 
     /// The header of one entry.
     pub fn entry_header(&self, index: u64) -> Result<BatchHeader> {
-        self.with_view(|view| self.entry_header_in(view, index))
+        self.with_view(|view| match view.chunk_for_entry(index) {
+            Some(chunk) => self.remote_entry_header(chunk, index),
+            None => self.entry_header_in(view, index),
+        })
     }
 
-    /// Raft index and offset of the first entry. Records before it (in compacted segments) can be
-    /// read only by offset.
+    /// Raft index and offset of the first entry in either tier. Records before it (in compacted
+    /// segments) can be read only by offset.
     pub fn first_entry(&self) -> Result<(u64, i64)> {
-        let end = self.end_offset();
+        self.with_view(|view| match view.remote_only_chunks().first() {
+            Some(chunk) => Ok((chunk.first_index, chunk.base_offset)),
+            None => Ok((view.first_index, self.first_local_entry_offset(view)?)),
+        })
+    }
+
+    pub(super) fn first_local_entry_offset(&self, view: &View) -> Result<i64> {
+        let (end, first) = (self.end_offset(), view.first_index);
+        if first < self.next_index() { Ok(self.entry_header_in(view, first)?.base_offset) } else { Ok(end) }
+    }
+
+    /// The index of the first entry after the last record before `offset`. Reading from there
+    /// includes the control frames that precede the record at `offset`. Downloads at most one part
+    /// of a chunk.
+    pub fn entry_index_of(&self, offset: i64) -> Result<u64> {
         self.with_view(|view| {
-            let first = view.first_index;
-            let offset = if first < self.next_index() { self.entry_header_in(view, first)?.base_offset } else { end };
-            Ok((first, offset))
+            if !view.remote_only_chunks().is_empty() && offset <= self.first_local_entry_offset(view)? {
+                let index = self.remote_entry_index_of(view, offset)?;
+                return Ok(index.map_or(view.first_index, |index| index.min(view.first_index)));
+            }
+            let (mut low, mut high) = (view.first_index, self.next_index());
+            while low < high {
+                let middle = low + (high - low) / 2;
+                match self.entry_header_in(view, middle) {
+                    Ok(header) if header.base_offset < offset && header.next_offset() <= offset => low = middle + 1,
+                    Ok(_) => high = middle,
+                    // The entry was truncated in the meantime.
+                    Err(_) if middle >= self.next_index() => high = middle,
+                    // The entry was compacted or deleted in the meantime.
+                    Err(_) if middle < self.first_index() => return self.entry_index_of(offset),
+                    Err(error) => return Err(error),
+                }
+            }
+            Ok(low)
         })
     }
 
@@ -137,14 +229,14 @@ struct EntriesRead {
 }
 
 impl OpenSegment {
-    fn read_entries_into(
+    fn visit_run(
         &self,
-        first: u64,
-        until: u64,
+        indexes: Range<u64>,
         max_bytes: u64,
-        read: ReadFn<'_>,
-        out: &mut Vec<Bytes>,
+        at_least_one: bool,
+        visit: RunVisitor<'_>,
     ) -> Result<EntriesRead> {
+        let (first, until) = (indexes.start, indexes.end);
         let entries = self.segment.entries(&self.files, &self.extent)?;
         let segment_first_index = self.segment.header()?.first_index;
         let count = self.extent.entries as u64;
@@ -161,7 +253,7 @@ impl OpenSegment {
         let requested_count = (to - from) as usize;
         let fits = |n: usize| u64::from(end_of(from + n as u64).saturating_sub(start)) <= max_bytes;
         let mut read_count = index::partition_point(requested_count, fits) as u64;
-        if read_count == 0 && out.is_empty() {
+        if read_count == 0 && at_least_one {
             read_count = 1;
         }
         if read_count == 0 {
@@ -178,11 +270,8 @@ impl OpenSegment {
             ));
         }
         let len = end - start;
-        let bytes = read(&FileRange::new(self, &entries, start, len))?;
-        for n in from..from + read_count {
-            let at = index::entry_at(&entries, n as usize).0;
-            out.push(bytes.slice((at - start) as usize..(end_of(n) - start) as usize));
-        }
+        let (range, slots) = (FileRange::new(self, &entries, start, len), from as usize..(from + read_count) as usize);
+        visit(&EntryRun { segment: &self.segment, range, entries: &entries, slots })?;
         Ok(EntriesRead { count: read_count, bytes: len.into(), at_end: from + read_count == count })
     }
 }

@@ -9,7 +9,7 @@ use crate::log::View;
 use crate::segment::name::FileKind;
 use crate::segment::{index, scan};
 
-/// Whole data batches of one segment.
+/// Whole data batches of one segment or chunk.
 #[derive(Debug, Clone, Default)]
 pub struct FetchSlice {
     /// The ranges to send, in order.
@@ -23,7 +23,8 @@ pub struct FetchSlice {
 impl LogReader {
     /// Finds whole data batches, starting with the one that contains `from`, below `until` (the
     /// high watermark) and within `max_bytes`. With `at_least_one`, returns the first batch even if
-    /// it is larger. Stops at the end of a segment: continue from [`FetchSlice::next_offset`].
+    /// it is larger. Stops at the end of a segment, or of a download from a chunk: continue from
+    /// [`FetchSlice::next_offset`].
     pub fn read(&self, from: i64, until: i64, max_bytes: u32, at_least_one: bool) -> Result<FetchSlice> {
         self.with_view(|view| self.read_in(view, from, until, max_bytes, at_least_one))
     }
@@ -50,12 +51,27 @@ impl LogReader {
             return out_of_range;
         }
         let until = until.min(end);
-        view.check_gap(from)?;
         let empty = FetchSlice { next_offset: from, ..FetchSlice::default() };
+        if let Some(chunk) = view.chunk_for_offset(from) {
+            return if from < until {
+                self.read_remote(view, chunk, from..until, max_bytes, at_least_one)
+            } else {
+                Ok(empty)
+            };
+        }
+        view.check_gap(from)?;
         if from >= until {
             return Ok(empty);
         }
-        let Some(segment_index) = view.segment_index_of(from) else { return out_of_range };
+        let Some(segment_index) = view.segment_index_of(from) else {
+            if view.segments.is_empty() && view.remote.is_empty() {
+                // The log was deleted.
+                return out_of_range;
+            }
+            // Clients skip ahead if the offset is out of range, so this must be another error.
+            let what = "it is below the first local segment, and no listed chunk has it".to_owned();
+            return Err(Error::Remote { object: format!("offset {from}"), what });
+        };
         // The result if compaction left a gap from `from` to `until`.
         let skipped = FetchSlice { next_offset: until, ..FetchSlice::default() };
         let Some((opened, position, first_batch)) = self.find_batch(view, segment_index, from, end)? else {

@@ -2,12 +2,15 @@
 //!
 //! Reads return file ranges that keep their files open, so deletion does not affect them. Lookups
 //! use the mapped indexes and read a few headers; they may block on the disk if those are not in
-//! the page cache.
+//! the page cache. What is no longer on the disk is read from chunks, without blocking: see
+//! [`Error::NotCached`].
 
+mod chunk;
 mod entries;
 mod fetch;
 mod range;
 mod remote;
+mod remote_timestamp;
 mod retention;
 mod timestamp;
 
@@ -26,6 +29,7 @@ use crate::segment::{Extent, Segment, SegmentFiles, map};
 pub use fetch::FetchSlice;
 pub use range::FileRange;
 pub use timestamp::TimestampOffset;
+pub(crate) use timestamp::{DECOMPRESSED_BYTES_MAX, first_in_batch};
 
 /// A read handle to a log. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -63,7 +67,7 @@ impl LogReader {
         self.shared.view.load().clean_end
     }
 
-    /// Raft index of the first entry, which may lie after the first record. Equals the next index
+    /// Raft index of the first local entry, which may lie after the first record. Equals the next index
     /// if there are no entries.
     pub fn first_index(&self) -> u64 {
         self.shared.view.load().first_index

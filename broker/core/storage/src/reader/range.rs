@@ -1,5 +1,6 @@
 //! A range of a log file, to be sent with `sendfile` or read. Its checksums are verified first, as
-//! are the offsets and terms that they do not cover.
+//! are the offsets and terms that they do not cover. A range of a chunk is in memory, and was
+//! verified when it was downloaded.
 
 use std::io;
 use std::ops::Range;
@@ -8,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use leat_protocol::records;
+use leat_protocol::records::{self, BatchError, BatchHeader};
 use nix::sys::resource::{UsageWho, getrusage};
 use rustix::fs::{Advice, fadvise};
 use rustix::io::ReadWriteFlags;
@@ -17,6 +18,7 @@ use super::OpenSegment;
 use crate::checkpoint::EpochEntry;
 use crate::error::{Error, Result, is_media_error};
 use crate::fs::{self, File};
+use crate::remote::cache::PartGuard;
 use crate::segment::continuity::ContinuityChecker;
 use crate::segment::name::FileKind;
 use crate::segment::{Segment, index, scan};
@@ -34,6 +36,19 @@ pub struct FileRange {
     pub file: Arc<dyn File>,
     pub position: u64,
     pub len: u32,
+    origin: Origin,
+}
+
+#[derive(Debug, Clone)]
+enum Origin {
+    Segment(SegmentOrigin),
+    /// The part stays in the cache, and in its budget, as long as the range exists.
+    Chunk(Arc<PartGuard>),
+}
+
+/// What it takes to verify a range of a segment.
+#[derive(Debug, Clone)]
+struct SegmentOrigin {
     segment: Arc<Segment>,
     /// Number of frames before this range in the segment, and the position of the last one.
     preceding_frames: (u64, Option<u32>),
@@ -52,14 +67,18 @@ impl FileRange {
     pub(crate) fn new(opened: &OpenSegment, entries: &[u8], position: u32, len: u32) -> Self {
         let frames = index::first_entry_at_or_after(entries, position);
         let last = frames.checked_sub(1).map(|last| index::entry_at(entries, last).0);
-        Self {
-            file: opened.files.log.clone(),
-            position: position.into(),
-            len,
+        let origin = SegmentOrigin {
             segment: opened.segment.clone(),
             preceding_frames: (frames as u64, last),
             epochs: opened.epochs.clone(),
-        }
+        };
+        Self { file: opened.files.log.clone(), position: position.into(), len, origin: Origin::Segment(origin) }
+    }
+
+    /// Creates a range of consecutive frames of a downloaded part.
+    pub(super) fn remote(part: Arc<PartGuard>, positions: Range<u32>) -> Self {
+        let (position, len) = (positions.start.into(), positions.end - positions.start);
+        Self { file: part.file.clone(), position, len, origin: Origin::Chunk(part) }
     }
 
     /// Reads the range into memory. Blocks if it is not in the page cache. Verifies each frame,
@@ -81,14 +100,27 @@ impl FileRange {
     /// # Errors
     /// Same as [`FileRange::read_to_bytes`].
     pub fn read_once(&self) -> Result<Bytes> {
+        self.without_caching(|| self.read_to_bytes())
+    }
+
+    /// Like [`FileRange::read_once`], into a buffer of the range's length. Verifies each frame, even
+    /// if this process wrote it.
+    pub(super) fn read_once_into(&self, buffer: &mut [u8]) -> Result<()> {
+        self.without_caching(|| {
+            fs::read_exact_at(&*self.file, buffer, self.position).map_err(|e| self.read_error(e))?;
+            self.verify(buffer)
+        })
+    }
+
+    fn without_caching<R>(&self, read: impl FnOnce() -> R) -> R {
         // A probe starts readahead, which a fast disk can complete before the probe returns.
         let blocks_before = blocks_read();
         let was_resident = self.is_resident();
-        let bytes = self.read_to_bytes();
+        let result = read();
         if !was_resident || blocks_read() > blocks_before {
             self.advise(Advice::DontNeed);
         }
-        bytes
+        result
     }
 
     /// Reads the range for a sequential scan and prefetches the next chunk. Data that came from the
@@ -97,8 +129,9 @@ impl FileRange {
     /// The kernel's own readahead, which is far larger, starts only when a read misses the page
     /// cache. Each chunk is therefore requested before it is read.
     pub(super) fn read_chunk(&self, before_disk_read: &dyn Fn()) -> Result<Bytes> {
+        let Origin::Segment(origin) = &self.origin else { return self.read() };
         let (end, was_cold) =
-            (self.position + u64::from(self.len), self.segment.last_read_missed_cache.load(Ordering::Relaxed));
+            (self.position + u64::from(self.len), origin.segment.last_read_missed_cache.load(Ordering::Relaxed));
         let blocks_before = blocks_read();
         for from in (self.position..end).step_by(CHUNK_BYTES as usize) {
             let to = end.min(from + CHUNK_BYTES);
@@ -117,11 +150,11 @@ impl FileRange {
         }
         self.advise_on(end..end + CHUNK_BYTES, Advice::WillNeed);
         let is_cold = blocks_read() > blocks_before;
-        self.segment.last_read_missed_cache.store(is_cold, Ordering::Relaxed);
+        origin.segment.last_read_missed_cache.store(is_cold, Ordering::Relaxed);
         if was_cold && is_cold {
             // This range stays cached until the next read, which needs its last header for
             // verification. Each chunk is advised twice, since partial pages are not dropped.
-            let previous_frame_start = self.preceding_frames.1.map_or(self.position, u64::from);
+            let previous_frame_start = origin.preceding_frames.1.map_or(self.position, u64::from);
             self.advise_on(previous_frame_start.saturating_sub(2 * CHUNK_BYTES)..self.position, Advice::DontNeed);
         }
         Ok(bytes)
@@ -133,19 +166,27 @@ impl FileRange {
     /// # Errors
     /// Same as [`FileRange::read_to_bytes`].
     pub fn load_and_verify(&self) -> Result<()> {
-        self.verify(&self.read()?)
+        match self.origin {
+            Origin::Segment(_) => self.verify(&self.read()?),
+            Origin::Chunk(_) => Ok(()),
+        }
     }
 
     fn read(&self) -> Result<Bytes> {
-        let read = fs::read_to_vec(&*self.file, self.len as usize, self.position);
-        read.map(Bytes::from).map_err(|e| {
-            let is_unreadable = is_media_error(&e);
-            let error = Error::io("read", &self.segment.path(FileKind::Log), e);
-            if is_unreadable {
-                self.segment.mark_corrupt(&error);
-            }
-            error
-        })
+        fs::read_to_vec(&*self.file, self.len as usize, self.position).map(Bytes::from).map_err(|e| self.read_error(e))
+    }
+
+    fn read_error(&self, source: io::Error) -> Error {
+        let segment = match &self.origin {
+            Origin::Segment(origin) => &origin.segment,
+            Origin::Chunk(part) => return part.error(source),
+        };
+        let is_unreadable = is_media_error(&source);
+        let error = Error::io("read", &segment.path(FileKind::Log), source);
+        if is_unreadable {
+            segment.mark_corrupt(&error);
+        }
+        error
     }
 
     /// Whether the range can be sent right away: it is verified and appears to be in the page
@@ -156,7 +197,10 @@ impl FileRange {
 
     fn is_verified(&self) -> bool {
         let (from, to) = self.bounds();
-        self.segment.verified.covers(from, to)
+        match &self.origin {
+            Origin::Segment(origin) => origin.segment.verified.covers(from, to),
+            Origin::Chunk(_) => true,
+        }
     }
 
     /// The start and end positions; log positions fit in 31 bits.
@@ -165,43 +209,29 @@ impl FileRange {
         (from, from.saturating_add(self.len))
     }
 
-    fn verify(&self, bytes: &Bytes) -> Result<()> {
+    fn verify(&self, mut bytes: &[u8]) -> Result<()> {
+        let Origin::Segment(origin) = &self.origin else { return Ok(()) };
         let (from, to) = self.bounds();
-        let (mut at, mut continuity) = (from, self.continuity()?);
-        for frame in records::split(bytes) {
-            let checked = frame.and_then(|(_, frame)| records::check(&frame));
-            let header = checked.map_err(|e| self.corruption_error(at, &e.to_string()))?;
+        let (mut at, mut continuity) = (from, origin.continuity(&*self.file)?);
+        while !bytes.is_empty() {
+            let header = check_first_frame(bytes).map_err(|e| origin.corruption_error(at, &e.to_string()))?;
             // The segment header at position 0 is not an entry.
             if at > 0 {
-                continuity.check_next(&header).map_err(|error| self.corruption_error(at, &error.to_string()))?;
+                continuity.check_next(&header).map_err(|error| origin.corruption_error(at, &error.to_string()))?;
             }
             at += header.size() as u32;
+            bytes = &bytes[header.size()..];
         }
-        if at != to {
-            return Err(self.corruption_error(at, "it ends within a batch"));
-        }
-        self.segment.verified.add(from, to);
+        origin.segment.verified.add(from, to);
         Ok(())
-    }
-
-    /// Returns a checker that expects the offset and term that the range's first frame must have.
-    fn continuity(&self) -> Result<ContinuityChecker> {
-        let continuity = ContinuityChecker::new(self.segment.header()?, self.epochs.clone());
-        let (frame_count, Some(previous_frame_start)) = self.preceding_frames else { return Ok(continuity) };
-        let header = scan::header_at(&*self.file, previous_frame_start)
-            .map_err(|e| self.corruption_error(previous_frame_start, &e.to_string()))?;
-        Ok(continuity.after(frame_count, &header))
-    }
-
-    fn corruption_error(&self, position: u32, reason: &str) -> Error {
-        let error = Error::corrupt(&self.segment.path(FileKind::Log), position.into(), reason);
-        self.segment.mark_corrupt(&error);
-        error
     }
 
     /// Whether the range seems to be in the page cache: its first and last byte are, and one in
     /// every 128 KiB between. Never blocks.
     pub fn is_resident(&self) -> bool {
+        if let Origin::Chunk(_) = self.origin {
+            return true;
+        }
         let Some(last) = (self.position + u64::from(self.len)).checked_sub(1) else {
             return true;
         };
@@ -247,6 +277,28 @@ impl FileRange {
             tracing::debug!(%error, ?advice, "fadvise failed");
         }
     }
+}
+
+impl SegmentOrigin {
+    /// Returns a checker that expects the offset and term that the range's first frame must have.
+    fn continuity(&self, file: &dyn File) -> Result<ContinuityChecker> {
+        let continuity = ContinuityChecker::new(self.segment.header()?, self.epochs.clone());
+        let (frame_count, Some(previous_frame_start)) = self.preceding_frames else { return Ok(continuity) };
+        let header = scan::header_at(file, previous_frame_start)
+            .map_err(|e| self.corruption_error(previous_frame_start, &e.to_string()))?;
+        Ok(continuity.after(frame_count, &header))
+    }
+
+    fn corruption_error(&self, position: u32, reason: &str) -> Error {
+        let error = Error::corrupt(&self.segment.path(FileKind::Log), position.into(), reason);
+        self.segment.mark_corrupt(&error);
+        error
+    }
+}
+
+fn check_first_frame(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
+    let size = BatchHeader::parse(bytes)?.size();
+    records::check(bytes.get(..size).unwrap_or(bytes))
 }
 
 /// Number of blocks this thread has requested from disks; always 0 if the kernel does not count

@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use leat_protocol::records::{BatchHeader, RecordIter, TimestampType};
+use leat_protocol::records::{BatchError, BatchHeader, RecordIter, TimestampType};
 
 use super::{LogReader, OpenSegment};
 use crate::error::{Error, Result};
@@ -17,7 +17,7 @@ use crate::segment::index::{self, TIME_INDEX_ENTRY_LEN};
 use crate::segment::name::FileKind;
 
 /// A batch that is larger once decompressed is not searched.
-const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
+pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
 /// The result of a timestamp lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,6 +34,9 @@ impl LogReader {
         let until = until.min(self.end_offset());
         self.with_view(|view| {
             let start = start.max(self.log_start_offset());
+            if let Some(hit) = self.first_remote_at_or_after(view, timestamp, start..until)? {
+                return Ok(Some(hit));
+            }
             for segment in overlapping(view, start, until) {
                 if segment.max_timestamp()? < timestamp {
                     continue;
@@ -64,6 +67,12 @@ impl LogReader {
                     best = Some((max, opened));
                 }
             }
+            let max = self.max_remote_timestamp(view, start..until, best.as_ref().map_or(-1, |(max, _)| *max))?;
+            if max >= 0
+                && let Some(hit) = self.first_remote_at_or_after(view, max, start..until)?
+            {
+                return Ok(Some(hit));
+            }
             let Some((max, opened)) = best else { return Ok(None) };
             Ok(opened.first_at_or_after(max, start)?.filter(|hit| hit.offset < until))
         })
@@ -75,6 +84,32 @@ fn overlapping(view: &View, start: i64, until: i64) -> &[Arc<Segment>] {
     let first = view.segment_index_of(start).unwrap_or(0);
     let after = view.segments.partition_point(|segment| segment.base_offset < until);
     view.segments.get(first..after).unwrap_or(&[])
+}
+
+/// The first record of a batch at or past `start` with a timestamp >= `timestamp`. The header must
+/// allow for one.
+pub(crate) fn first_in_batch(
+    header: &BatchHeader,
+    timestamp: i64,
+    start: i64,
+    decode: impl FnOnce() -> Result<RecordIter>,
+    to_error: impl Fn(BatchError) -> Error,
+) -> Result<Option<TimestampOffset>> {
+    let leader_epoch = header.partition_leader_epoch;
+    // If compaction has removed records, the first one must be searched for.
+    let has_no_offset_gaps = header.records_count == header.last_offset_delta.wrapping_add(1);
+    if header.timestamp_type() == TimestampType::LogAppendTime && has_no_offset_gaps {
+        let offset = header.base_offset.max(start);
+        return Ok(Some(TimestampOffset { offset, timestamp: header.max_timestamp, leader_epoch }));
+    }
+    let mut records = decode()?;
+    while let Some(record) = records.next_ref() {
+        let record = record.map_err(&to_error)?;
+        if record.timestamp >= timestamp && record.offset >= start {
+            return Ok(Some(TimestampOffset { offset: record.offset, timestamp: record.timestamp, leader_epoch }));
+        }
+    }
+    Ok(None)
 }
 
 impl OpenSegment {
@@ -100,7 +135,8 @@ impl OpenSegment {
             if header.records_count == 0 || header.max_timestamp < timestamp || header.last_offset() < start {
                 return None;
             }
-            match self.first_in_batch(position, header, timestamp, start) {
+            let decode = || self.records(position, header);
+            match first_in_batch(header, timestamp, start, decode, |e| self.batch_error(position, &e)) {
                 Ok(None) => None,
                 Ok(hit) => Some(hit),
                 Err(e) => {
@@ -115,37 +151,13 @@ impl OpenSegment {
         }
     }
 
-    fn first_in_batch(
-        &self,
-        position: u32,
-        header: &BatchHeader,
-        timestamp: i64,
-        start: i64,
-    ) -> Result<Option<TimestampOffset>> {
-        let leader_epoch = header.partition_leader_epoch;
-        // If compaction has removed records, the first one must be searched for.
-        let has_no_offset_gaps = header.records_count == header.last_offset_delta.wrapping_add(1);
-        if header.timestamp_type() == TimestampType::LogAppendTime && has_no_offset_gaps {
-            let offset = header.base_offset.max(start);
-            return Ok(Some(TimestampOffset { offset, timestamp: header.max_timestamp, leader_epoch }));
-        }
-        let mut records = self.records(position, header)?;
-        while let Some(record) = records.next_ref() {
-            let record = record.map_err(|e| self.batch_error(position, &e))?;
-            if record.timestamp >= timestamp && record.offset >= start {
-                return Ok(Some(TimestampOffset { offset: record.offset, timestamp: record.timestamp, leader_epoch }));
-            }
-        }
-        Ok(None)
-    }
-
     fn records(&self, position: u32, header: &BatchHeader) -> Result<RecordIter> {
         let entries = self.segment.entries(&self.files, &self.extent)?;
         let batch = FileRange::new(self, &entries, position, header.size() as u32).read_to_bytes()?;
         leat_protocol::records::records(&batch, DECOMPRESSED_BYTES_MAX).map_err(|e| self.batch_error(position, &e))
     }
 
-    fn batch_error(&self, position: u32, error: &leat_protocol::records::BatchError) -> Error {
+    fn batch_error(&self, position: u32, error: &BatchError) -> Error {
         Error::corrupt(&self.segment.path(FileKind::Log), position.into(), error.to_string())
     }
 

@@ -1,26 +1,25 @@
 //! The remote tier of a log: chunks in an object store (docs/internals/tiering.md).
+//!
+//! ```text
+//! list      the replicated list of chunks     format      a chunk's bytes: blocks and footer
+//! source    the interface to the store        part        the blocks of one ranged read, in memory
+//! cache     footers and parts of all logs     slots       its budget, queue and eviction
+//! download  waits for the cache               read_ahead  downloads ahead of sequential readers
+//! search    timestamp lookup in a block
+//! ```
 
+pub(crate) mod cache;
 mod download;
+pub(crate) mod format;
 mod list;
+pub(crate) mod part;
+mod read_ahead;
+pub(crate) mod search;
+mod slots;
 mod source;
 
+pub use self::cache::CacheStats;
 pub use self::download::{Download, Pinned};
+pub use self::format::verify_chunk;
 pub use self::list::{Chunk, RemoteChange, RemoteLog};
 pub use self::source::{ChunkSource, ReadCallback};
-
-/// Counters of the cache of remote data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct CacheStats {
-    pub hits: u64,
-    pub misses: u64,
-    pub downloads: u64,
-    pub download_errors: u64,
-    pub downloaded_bytes: u64,
-    pub used_bytes: u64,
-    pub queued: u64,
-}
-
-/// Verifies a whole chunk and returns its entries.
-pub fn verify_chunk(chunk: &Chunk, _: &bytes::Bytes) -> crate::Result<Vec<bytes::Bytes>> {
-    Err(crate::Error::Remote { object: chunk.name(), what: "unsupported format".into() })
-}

@@ -1,0 +1,147 @@
+//! Builds a chunk from local entries (docs/disk.md, "Chunks").
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use leat_protocol::records::BatchHeader;
+
+use super::LogReader;
+use crate::error::{Error, Result};
+use crate::log::{LogIdentity, View};
+use crate::remote::Chunk;
+use crate::remote::format::{BLOCK_BYTES, Footer};
+use crate::segment::header::SegmentHeader;
+use crate::segment::name::FileKind;
+
+/// A chunk is built in memory, and its positions have 32 bits.
+const CHUNK_BYTES_MAX: u64 = 1 << 30;
+
+impl LogReader {
+    /// Builds a chunk of at most `bytes_max` bytes from the first of the entries
+    /// `first_index..until_index`, which must be committed. It has at least one entry, even if that
+    /// is larger. `term` and `nonce` make its name unique.
+    ///
+    /// Blocks on the disk. Verifies every frame, and leaves none in the page cache that was not there.
+    ///
+    /// # Errors
+    /// The entries are not local, or are corrupt. [`Error::Compacted`] if compaction has replaced
+    /// entries that the chunks need: cleaned segments differ between replicas, and are not tiered.
+    pub fn build_chunk(
+        &self,
+        first_index: u64,
+        until_index: u64,
+        bytes_max: u64,
+        term: u64,
+        nonce: u64,
+    ) -> Result<(Chunk, Bytes)> {
+        let (chunk, object) = self.build_chunk_with_blocks(first_index..until_index, bytes_max, BLOCK_BYTES)?;
+        Ok((Chunk { term, nonce, ..chunk }, object))
+    }
+
+    pub(crate) fn build_chunk_with_blocks(
+        &self,
+        entries: Range<u64>,
+        bytes_max: u64,
+        block_bytes: u32,
+    ) -> Result<(Chunk, Bytes)> {
+        self.with_view(|view| self.build_chunk_in(view, entries.clone(), bytes_max.min(CHUNK_BYTES_MAX), block_bytes))
+    }
+
+    fn build_chunk_in(
+        &self,
+        view: &View,
+        entries: Range<u64>,
+        bytes_max: u64,
+        block_bytes: u32,
+    ) -> Result<(Chunk, Bytes)> {
+        let first_index = entries.start;
+        self.check_not_compacted(view, first_index)?;
+        let mut header = self.chunk_header(first_index);
+        let header_len = header.encode().len();
+        let footer_len_max = Footer::len_max(bytes_max, block_bytes);
+        let frame_bytes_max = bytes_max.saturating_sub(header_len as u64 + footer_len_max);
+
+        // The first pass reads only indexes, so that the second can read straight into the object.
+        let (mut len, mut next_index, mut last_run) = (header_len, first_index, None);
+        self.for_each_run(view, entries, frame_bytes_max, &mut |run| {
+            (len, next_index) = (len + run.range.len as usize, next_index + run.slots.len() as u64);
+            last_run = Some((run.segment.clone(), run.frame_lens().last().unwrap_or(0)));
+            Ok(())
+        })?;
+        let Some((last_segment, last_frame_len)) = last_run else {
+            return Err(Error::IndexOutOfRange {
+                index: first_index,
+                first: view.first_index,
+                next: self.next_index(),
+            });
+        };
+        let (mut object, mut position) = (vec![0; len + footer_len_max as usize], header_len);
+        object.truncate(len);
+        let corrupt = |what: String| Error::corrupt(&last_segment.path(FileKind::Log), 0, what);
+        let changed = || corrupt(format!("entries from {first_index} changed while they were read"));
+        self.for_each_run(view, first_index..next_index, u64::MAX, &mut |run| {
+            let buffer = object.get_mut(position..position + run.range.len as usize).ok_or_else(changed)?;
+            position += buffer.len();
+            run.range.read_once_into(buffer)
+        })?;
+        if position != len {
+            return Err(changed());
+        }
+
+        let parse_at =
+            |position: usize| BatchHeader::parse(&object[position..]).map_err(|error| corrupt(error.to_string()));
+        let (first, last) = (parse_at(header_len)?, parse_at(len - last_frame_len)?);
+        (header.base_offset, header.created_ms) = (first.base_offset, last_segment.modified_ms()?);
+        object[..header_len].copy_from_slice(&header.encode());
+        let footer = Footer::index(&object, header_len, first_index, block_bytes).map_err(corrupt)?;
+        if footer.blocks.last().is_none_or(|block| block.entries.end != next_index) {
+            return Err(corrupt(format!("entries {first_index} up to {next_index} do not match their index")));
+        }
+        let footer_frame = footer.encode(last.partition_leader_epoch);
+        object.extend_from_slice(&footer_frame);
+        let chunk = Chunk {
+            first_index,
+            next_index,
+            base_offset: first.base_offset,
+            end_offset: last.next_offset(),
+            max_timestamp: footer.blocks.iter().map(|block| block.max_timestamp).max().unwrap_or(-1),
+            written_ms: header.created_ms,
+            len: object.len() as u32,
+            footer_len: footer_frame.len() as u32,
+            footer_crc: crc32fast::hash(&footer_frame),
+            has_pipeline_frames: footer.blocks.iter().any(|block| block.first_pipeline_index.is_some()),
+            ..Chunk::default()
+        };
+        Ok((chunk, object.into()))
+    }
+
+    /// Fails if a chunk from `first_index` could never be listed, because records before it exist
+    /// only in cleaned segments.
+    fn check_not_compacted(&self, view: &View, first_index: u64) -> Result<()> {
+        let is_gap_before = first_index < view.first_index || first_index == view.first_index && view.remote.is_empty();
+        let Some(oldest) = view.segments.first().filter(|_| is_gap_before) else { return Ok(()) };
+        if oldest.header()?.first_index >= view.first_index {
+            return Ok(());
+        }
+        let until = self.first_local_entry_offset(view)?;
+        if until > self.log_start_offset() { Err(Error::Compacted { until }) } else { Ok(()) }
+    }
+
+    /// The header of a chunk, without its base offset and time.
+    fn chunk_header(&self, first_index: u64) -> SegmentHeader {
+        let (group, previous_index) = (self.shared.group, first_index.saturating_sub(1));
+        SegmentHeader {
+            identity: LogIdentity { topic_id: group.topic_id, partition: group.partition, replica_id: 0 },
+            base_offset: 0,
+            first_index,
+            previous_index,
+            previous_term: self.term_of(previous_index).unwrap_or(0),
+            log_start_offset: self.log_start_offset(),
+            created_ms: 0,
+            producers_checksum: 0,
+            membership_index: 0,
+            membership: Bytes::new(),
+            cleaned: None,
+        }
+    }
+}

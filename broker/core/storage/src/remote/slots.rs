@@ -1,0 +1,373 @@
+//! The cache's bookkeeping: what is cached, what is downloaded next, and what is evicted for it.
+//! No I/O and no clock.
+//!
+//! A part counts against the budget from the start of its download until it is evicted, and is not
+//! evicted while it is being read or sent. Downloads that do not fit wait in a FIFO queue.
+
+use std::collections::{HashMap, VecDeque};
+use std::ops::Range;
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+use std::time::{Duration, Instant};
+
+use super::format::{Block, Footer};
+use super::part::Part;
+use super::{CacheStats, Chunk};
+use crate::hard_state::GroupId;
+
+/// Footers and failures that are kept, in addition to the budget. A footer of a 64 MiB chunk takes
+/// about 5 KiB.
+const UNCHARGED_SLOTS_MAX: usize = 1024;
+/// A part that was not read for this long has lost its reader.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Reads return a download's error for this long. It doubles with each consecutive failure.
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// Parts that are downloaded ahead of a sequential reader. It starts at two, and doubles with each
+/// part read.
+const READ_AHEAD_PARTS_MAX: u32 = 8;
+
+/// Identifies a footer or a part.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct Key {
+    pub(super) group: GroupId,
+    pub(super) chunk: Chunk,
+    /// The part's blocks; `None` for the footer.
+    pub(super) blocks: Option<Range<usize>>,
+}
+
+#[derive(Debug, Clone)]
+pub(super) enum Content {
+    Footer(Arc<Footer>),
+    Part(Arc<Part>),
+}
+
+pub(super) enum Lookup {
+    /// A part must be returned with [`Slots::release`].
+    Hit(Content),
+    /// The id of a pin, which must be returned with [`Slots::unpin`].
+    Miss(u64),
+    Failed(String),
+}
+
+/// What to do once the lock is released.
+#[derive(Debug, Default)]
+pub(super) struct Effects {
+    pub(super) evicted: Vec<Content>,
+    pub(super) wakers: Vec<Waker>,
+    pub(super) downloads: Vec<(Key, Vec<Block>)>,
+}
+
+#[derive(Debug)]
+enum State {
+    Queued(Vec<Block>),
+    Loading,
+    Ready(Content),
+    Failed { error: String, retry_at: Instant },
+}
+
+#[derive(Debug)]
+struct Slot {
+    state: State,
+    /// Its charge against the budget; 0 for a footer.
+    cost: u64,
+    last_used: Instant,
+    failures: u32,
+    /// The tasks that wait for the download, by pin id.
+    pins: HashMap<u64, Vec<Waker>>,
+    /// Pins whose owners have not yet repeated their read.
+    unread_pins: usize,
+    readers: usize,
+    /// No reader has requested it yet.
+    is_read_ahead: bool,
+    /// The read-ahead window of the reader that it was downloaded for; 0 if there is none.
+    window: u32,
+    bytes_read: u64,
+    is_read_to_end: bool,
+}
+
+/// Why a part can be evicted, in the order of preference.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Eviction {
+    Finished,
+    ReadAhead,
+    PartlyRead,
+    /// Its pins have served their purpose. Their owners may be waiting for other downloads, so
+    /// honoring them could deadlock.
+    Pinned,
+}
+
+impl Slot {
+    fn new(now: Instant) -> Self {
+        Self {
+            state: State::Loading,
+            cost: 0,
+            last_used: now,
+            failures: 0,
+            pins: HashMap::new(),
+            unread_pins: 0,
+            readers: 0,
+            is_read_ahead: false,
+            window: 0,
+            bytes_read: 0,
+            is_read_to_end: false,
+        }
+    }
+
+    fn is_idle(&self, now: Instant) -> bool {
+        now.saturating_duration_since(self.last_used) >= IDLE_TIMEOUT
+    }
+
+    fn eviction(&self, now: Instant) -> Option<Eviction> {
+        if !matches!(self.state, State::Ready(Content::Part(_))) || self.readers > 0 {
+            None
+        } else if !self.pins.is_empty() {
+            (self.unread_pins == 0 || self.is_idle(now)).then_some(Eviction::Pinned)
+        } else if self.is_read_to_end || self.is_idle(now) {
+            Some(Eviction::Finished)
+        } else {
+            Some(if self.is_read_ahead { Eviction::ReadAhead } else { Eviction::PartlyRead })
+        }
+    }
+}
+
+/// All footers and parts that are cached, requested, or failed recently.
+#[derive(Debug)]
+pub(super) struct Slots {
+    budget_bytes: u64,
+    slots: HashMap<Key, Slot>,
+    queue: VecDeque<Key>,
+    loading_parts: usize,
+    next_pin: u64,
+    stats: CacheStats,
+    effects: Effects,
+}
+
+impl Slots {
+    pub(super) fn new(budget_bytes: u64) -> Self {
+        Self {
+            budget_bytes,
+            slots: HashMap::new(),
+            queue: VecDeque::new(),
+            loading_parts: 0,
+            next_pin: 0,
+            stats: CacheStats::default(),
+            effects: Effects::default(),
+        }
+    }
+
+    pub(super) fn stats(&self) -> CacheStats {
+        CacheStats { queued: self.queue.len() as u64, ..self.stats }
+    }
+
+    /// Looks up a footer, or the part of `blocks`, and requests it if it is missing.
+    pub(super) fn get(&mut self, key: &Key, blocks: &[Block], now: Instant) -> Lookup {
+        let cost = self.cost(blocks);
+        let is_new = !self.slots.contains_key(key);
+        let slot = self.slots.entry(key.clone()).or_insert_with(|| Slot::new(now));
+        let was_read_ahead = std::mem::take(&mut slot.is_read_ahead);
+        slot.last_used = now;
+        let needs_download = match &slot.state {
+            State::Ready(content) => {
+                slot.unread_pins = slot.unread_pins.saturating_sub(1);
+                if let Content::Part(_) = content {
+                    slot.readers += 1;
+                    self.stats.hits += 1;
+                }
+                return Lookup::Hit(content.clone());
+            }
+            // No reader has seen the failure of a read-ahead, so the first one gets a new attempt.
+            State::Failed { error, retry_at } if now < *retry_at && !was_read_ahead => {
+                return Lookup::Failed(error.clone());
+            }
+            State::Failed { .. } => true,
+            State::Queued(_) | State::Loading => is_new,
+        };
+        if needs_download && blocks.is_empty() {
+            slot.state = State::Loading;
+            self.effects.downloads.push((key.clone(), Vec::new()));
+        } else if needs_download {
+            (slot.state, slot.cost) = (State::Queued(blocks.to_vec()), cost);
+            self.queue.push_back(key.clone());
+        }
+        self.stats.misses += 1;
+        self.next_pin += 1;
+        slot.pins.insert(self.next_pin, Vec::new());
+        slot.unread_pins += 1;
+        Lookup::Miss(self.next_pin)
+    }
+
+    /// Each part takes a file descriptor. A minimum cost limits them to 512, or one for each MiB of
+    /// a larger budget.
+    fn cost(&self, blocks: &[Block]) -> u64 {
+        if blocks.is_empty() { 0 } else { Part::memory_bytes(blocks).max((self.budget_bytes / 512).min(1 << 20)) }
+    }
+
+    /// Ends a read of a part.
+    pub(super) fn release(&mut self, key: &Key) {
+        if let Some(slot) = self.slots.get_mut(key) {
+            slot.readers -= 1;
+        }
+    }
+
+    /// Removes a pin. A download that has not started is cancelled with its last pin.
+    pub(super) fn unpin(&mut self, key: &Key, pin: u64) {
+        let Some(slot) = self.slots.get_mut(key) else { return };
+        // A waker can own the task that owns another pin, so it is not dropped under the lock.
+        self.effects.wakers.extend(slot.pins.remove(&pin).into_iter().flatten());
+        slot.unread_pins = slot.unread_pins.min(slot.pins.len());
+        if slot.pins.is_empty() && matches!(slot.state, State::Queued(_)) {
+            self.slots.remove(key);
+            self.queue.retain(|queued| queued != key);
+        }
+    }
+
+    /// The result of a pin's download. If there is none yet, `waker` is woken when there is.
+    pub(super) fn poll(&mut self, key: &Key, pin: u64, waker: &Waker) -> Poll<Result<(), String>> {
+        let slot = self.slots.get_mut(key);
+        match slot.and_then(|slot| Some((&slot.state, slot.pins.get_mut(&pin)?))) {
+            // Without a slot, the download succeeded and was evicted; the next read starts another.
+            None | Some((State::Ready(_), _)) => Poll::Ready(Ok(())),
+            Some((State::Failed { error, .. }, _)) => Poll::Ready(Err(error.clone())),
+            Some((State::Queued(_) | State::Loading, wakers)) => {
+                if !wakers.iter().any(|known| known.will_wake(waker)) {
+                    wakers.push(waker.clone());
+                }
+                Poll::Pending
+            }
+        }
+    }
+
+    pub(super) fn is_queued(&self, key: &Key) -> bool {
+        self.slots.get(key).is_some_and(|slot| matches!(slot.state, State::Queued(_)))
+    }
+
+    /// Records the result of a download that received `len` bytes.
+    pub(super) fn finish(&mut self, key: &Key, result: Result<Content, String>, len: u64, now: Instant) {
+        let Some(slot) = self.slots.get_mut(key) else { return };
+        self.loading_parts -= usize::from(key.blocks.is_some());
+        self.stats.downloads += 1;
+        self.stats.downloaded_bytes += len;
+        slot.last_used = now;
+        slot.state = match result {
+            Ok(content) => State::Ready(content),
+            Err(error) => {
+                self.stats.download_errors += 1;
+                self.stats.used_bytes -= std::mem::take(&mut slot.cost);
+                let backoff = BACKOFF_MAX.min(BACKOFF_MIN * (1 << slot.failures.min(8)));
+                slot.failures = slot.failures.saturating_add(1);
+                State::Failed { error, retry_at: now + backoff }
+            }
+        };
+        self.effects.wakers.extend(slot.pins.values_mut().flat_map(std::mem::take));
+        if slot.cost == 0 {
+            self.limit_uncharged_slots();
+        }
+    }
+
+    fn limit_uncharged_slots(&mut self) {
+        if self.slots.len() <= UNCHARGED_SLOTS_MAX {
+            return;
+        }
+        let is_unused = |slot: &Slot| slot.cost == 0 && slot.pins.is_empty() && !matches!(slot.state, State::Loading);
+        let mut unused: Vec<_> = self.slots.iter().filter(|(_, slot)| is_unused(slot)).collect();
+        let excess = unused.len().saturating_sub(UNCHARGED_SLOTS_MAX);
+        unused.sort_unstable_by_key(|(_, slot)| slot.last_used);
+        let oldest: Vec<Key> = unused[..excess].iter().map(|(key, _)| (*key).clone()).collect();
+        oldest.iter().for_each(|key| self.evict(key));
+    }
+
+    /// Records that `len` bytes of a part were read in order. Returns how many of the following
+    /// parts to download; none for a reader that only samples the log.
+    pub(super) fn record_read(&mut self, key: &Key, len: u64, is_at_end: bool) -> u32 {
+        let Some(slot) = self.slots.get_mut(key) else { return 0 };
+        slot.bytes_read += len;
+        slot.is_read_to_end = is_at_end;
+        let is_sequential = slot.window > 0 || is_at_end || slot.bytes_read >= slot.cost / 4;
+        if is_sequential { (2 * slot.window).clamp(2, READ_AHEAD_PARTS_MAX) } else { 0 }
+    }
+
+    /// Returns a footer if it is cached, and otherwise starts its download.
+    pub(super) fn read_footer_ahead(&mut self, key: Key, now: Instant) -> Option<Arc<Footer>> {
+        match self.slots.get_mut(&key) {
+            Some(Slot { state: State::Ready(Content::Footer(footer)), last_used, .. }) => {
+                *last_used = now;
+                return Some(footer.clone());
+            }
+            Some(_) => {}
+            None => {
+                self.slots.insert(key.clone(), Slot { is_read_ahead: true, ..Slot::new(now) });
+                self.effects.downloads.push((key, Vec::new()));
+            }
+        }
+        None
+    }
+
+    /// Starts the download of a part that no reader needs yet. Returns false if there is no space:
+    /// read-ahead takes at most half of the budget, and nothing that another reader is using or
+    /// waiting for.
+    pub(super) fn read_part_ahead(&mut self, key: Key, blocks: &[Block], window: u32, now: Instant) -> bool {
+        if let Some(slot) = self.slots.get_mut(&key) {
+            slot.window = slot.window.max(window);
+            return true;
+        }
+        let cost = self.cost(blocks);
+        let ahead = self.slots.values().filter(|slot| slot.is_read_ahead && !slot.is_idle(now));
+        let ahead_bytes = cost + ahead.map(|slot| slot.cost).sum::<u64>();
+        if !self.queue.is_empty() || ahead_bytes > self.budget_bytes / 2 || !self.reserve(cost, Eviction::Finished, now)
+        {
+            return false;
+        }
+        self.slots.insert(key.clone(), Slot { cost, window, is_read_ahead: true, ..Slot::new(now) });
+        self.effects.downloads.push((key, blocks.to_vec()));
+        true
+    }
+
+    /// Starts the queued downloads that fit, and returns the effects of all calls so far.
+    pub(super) fn take_effects(&mut self, now: Instant) -> Effects {
+        while let Some(key) = self.queue.front().cloned() {
+            let limit = if self.loading_parts == 0 { Eviction::Pinned } else { Eviction::PartlyRead };
+            if !self.reserve(self.slots[&key].cost, limit, now) {
+                break;
+            }
+            self.queue.pop_front();
+            let state = self.slots.get_mut(&key).map(|slot| std::mem::replace(&mut slot.state, State::Loading));
+            let Some(State::Queued(blocks)) = state else { unreachable!("the queue has only queued slots") };
+            self.effects.downloads.push((key, blocks));
+        }
+        std::mem::take(&mut self.effects)
+    }
+
+    /// Charges a download to the budget if evictions up to `limit` free enough. One that is larger
+    /// than the budget needs the whole cache.
+    fn reserve(&mut self, cost: u64, limit: Eviction, now: Instant) -> bool {
+        let mut excess = self.stats.used_bytes.saturating_sub(self.budget_bytes.saturating_sub(cost));
+        if excess > 0 {
+            let mut candidates: Vec<_> = (self.slots.iter())
+                .filter_map(|(key, slot)| Some((slot.eviction(now).filter(|eviction| *eviction <= limit)?, key, slot)))
+                .collect();
+            candidates.sort_unstable_by_key(|(eviction, _, slot)| (*eviction, slot.last_used));
+            let mut victims = Vec::new();
+            for (_, key, slot) in candidates {
+                if excess > 0 {
+                    excess = excess.saturating_sub(slot.cost);
+                    victims.push(key.clone());
+                }
+            }
+            if excess > 0 {
+                return false;
+            }
+            victims.iter().for_each(|key| self.evict(key));
+        }
+        self.stats.used_bytes += cost;
+        self.loading_parts += 1;
+        true
+    }
+
+    fn evict(&mut self, key: &Key) {
+        if let Some(Slot { state: State::Ready(content), cost, .. }) = self.slots.remove(key) {
+            self.stats.used_bytes -= cost;
+            self.effects.evicted.push(content);
+        }
+    }
+}
