@@ -1,0 +1,47 @@
+//! Finds restore points in a bucket. Needs no broker.
+
+use leat_object_store::Store;
+
+use crate::piece::read_exactly;
+use crate::{Error, Manifest, PointId, Result, layout};
+
+/// A manifest has about 130 bytes per partition, and the topic's name.
+const MANIFEST_BYTES_MAX: u64 = 256 << 20;
+
+/// The ids of the clusters that have restore points in the store, in ascending order.
+///
+/// # Errors
+/// The store failed.
+pub async fn clusters(store: &Store) -> Result<Vec<String>> {
+    let mut clusters = Vec::new();
+    for cluster_id in store.list_prefixes("").await? {
+        if !list(store, &cluster_id).await?.is_empty() {
+            clusters.push(cluster_id);
+        }
+    }
+    Ok(clusters)
+}
+
+/// The restore points of a cluster, oldest first.
+///
+/// # Errors
+/// The store failed.
+pub async fn list(store: &Store, cluster_id: &str) -> Result<Vec<PointId>> {
+    let objects = store.list(&layout::manifests(cluster_id)).await?;
+    let mut ids: Vec<_> = objects.iter().filter_map(|it| layout::point_of_manifest(cluster_id, &it.name)).collect();
+    ids.sort();
+    Ok(ids)
+}
+
+/// Downloads and verifies the manifest of a restore point.
+///
+/// # Errors
+/// There is no such restore point, its manifest is damaged, or the store failed.
+pub async fn load(store: &Store, cluster_id: &str, id: PointId) -> Result<Manifest> {
+    let name = layout::manifest(cluster_id, id);
+    match store.size(&name).await? {
+        None => Err(Error::UnknownPoint { id: id.to_string() }),
+        Some(size @ 1..=MANIFEST_BYTES_MAX) => Manifest::decode(&name, &read_exactly(store, &name, size).await?),
+        Some(size) => Err(Error::damaged(&name, format!("it has {size} bytes"))),
+    }
+}

@@ -1,0 +1,38 @@
+//! The errors of this crate.
+
+pub type Result<T> = std::result::Result<T, Error>;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Store(#[from] leat_object_store::Error),
+    #[error("object {name} is missing")]
+    Missing { name: String },
+    #[error("object {name} is damaged: {reason}")]
+    Damaged { name: String, reason: String },
+    #[error("object {name} has format {version}, which a later release of Leat wrote; use that release")]
+    NewerFormat { name: String, version: u16 },
+    #[error("there is no restore point {id}; `leat backup list` shows the existing ones")]
+    UnknownPoint { id: String },
+    #[error(transparent)]
+    Log(#[from] leat_storage::Error),
+    /// A backup could not be completed, for the reason given.
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl Error {
+    pub(crate) fn damaged(name: &str, reason: impl ToString) -> Error {
+        Error::Damaged { name: name.to_owned(), reason: reason.to_string() }
+    }
+
+    /// The error of a read of the object `name`.
+    pub(crate) fn reading(name: &str, error: leat_object_store::Error) -> Error {
+        if error.is_not_found() { Error::Missing { name: name.to_owned() } } else { error.into() }
+    }
+
+    /// Whether an object is missing or has the wrong content, so that a retry cannot succeed.
+    pub fn is_damage(&self) -> bool {
+        matches!(self, Error::Missing { .. } | Error::Damaged { .. })
+    }
+}
