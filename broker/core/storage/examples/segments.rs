@@ -1,4 +1,4 @@
-//! Writes segments of every shape to a directory for other tools to read. Kafka's DumpLogSegments
+//! Writes segments of every shape, and chunks, for other tools to read. Kafka's DumpLogSegments
 //! must report no errors, both with deep iteration and with the index sanity check.
 //!
 //! `cargo run -p leat-storage --example segments -- DIRECTORY`
@@ -36,11 +36,26 @@ fn main() -> Result<(), Box<dyn Error>> {
         if partition == 1 {
             compact(&mut log)?;
         }
+        if partition == 0 {
+            write_chunks(&log, &directory.with_file_name("chunks-0"))?;
+        }
         log.close()?;
         let problems = leat_storage::dump::verify(&env, &directory)?.problems;
         if !problems.is_empty() {
             return Err(format!("{problems:?}").into());
         }
+    }
+    Ok(())
+}
+
+/// Writes the log as chunks, named like segments so that DumpLogSegments accepts them.
+fn write_chunks(log: &Log, directory: &Path) -> Result<(), Box<dyn Error>> {
+    std::fs::create_dir_all(directory)?;
+    let (reader, mut index) = (log.reader(), log.reader().first_index());
+    while index < reader.next_index() {
+        let (chunk, object) = reader.build_chunk(index, reader.next_index(), 3 << 19, 1, 0)?;
+        std::fs::write(directory.join(format!("{:020}.log", chunk.base_offset)), object)?;
+        index = chunk.next_index;
     }
     Ok(())
 }

@@ -18,6 +18,15 @@ pub(crate) mod search;
 mod slots;
 mod source;
 
+#[cfg(test)]
+mod cache_tests;
+#[cfg(test)]
+mod format_tests;
+#[cfg(test)]
+mod model_tests;
+#[cfg(test)]
+mod testing;
+
 pub use self::cache::CacheStats;
 pub use self::download::{Download, Pinned};
 pub use self::format::verify_chunk;
