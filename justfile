@@ -98,6 +98,11 @@ operator COUNT="200" SEED=`date +%s` JOBS="6": _release
 soak MINUTES="30" *ARGS: _release-member
     {{ tools }} soak "$@"
 
+# Restore 50 GB from the object store after the loss of every disk, and compare every record
+[group('long tests')]
+tiering *ARGS: _release
+    {{ tools }} tiering "$@"
+
 # Run one fuzz target (needs a nightly toolchain and cargo-fuzz)
 [group('long tests')]
 fuzz TARGET SECONDS="60":
@@ -188,6 +193,11 @@ bench-peers *ARGS:
 [group('benchmarks')]
 bench-groups *ARGS: _release-bench
     {{ tools }} bench-groups "$@"
+
+# Measure replays from MinIO, and produce latency beside them
+[group('benchmarks')]
+bench-tiering *ARGS: _release
+    {{ tools }} bench-tiering "$@"
 
 # Measure windows in Leat, Kafka Streams and Flink SQL
 [group('benchmarks')]
