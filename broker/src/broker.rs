@@ -22,7 +22,7 @@ use leat_metadata::record::{BrokerRegistered, Endpoint, FeatureSet, Kind};
 use leat_metadata::{self, LEAT_FEATURE_NAME, SUPPORTED_LEVELS};
 use leat_net::AcceptedConnection;
 use leat_net::fetch_session::SessionCache;
-use leat_object_store::{Store, StoreConfig};
+use leat_object_store::{ChunkReader, Store, StoreConfig};
 use leat_protocol::Uuid;
 use leat_storage::{DataDir, Env, GroupId, Inventory, OpenFiles};
 use tokio::sync::{mpsc, watch};
@@ -131,6 +131,13 @@ impl Broker {
             true => DataDir::open_as_replacement(&env, &directory, &cluster_id, config.node_id)?,
             false => DataDir::open(&env, &directory, Some(&cluster_id), config.node_id)?,
         };
+        if let Some(store) = &store {
+            env.set_chunk_source(
+                Arc::new(ChunkReader::new(store.clone(), &cluster_id)),
+                config.leat_remote_cache_bytes,
+            );
+            store.log_reachability(&cluster_id);
+        }
         let strays = Arc::new(Strays::open(&env, &data_dir)?);
         let hard_states = Arc::new(parking_lot::Mutex::new(leat_storage::HardStateStore::open(
             &env,

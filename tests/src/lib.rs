@@ -9,6 +9,7 @@
 //! clock.
 //!
 //! The tests of all crates also use [`tier`] to scale long tests and [`skip`] to report skips.
+//! [`object_store`] has an S3 server for them.
 
 #![forbid(unsafe_code)]
 
@@ -17,6 +18,7 @@ mod check;
 pub mod history;
 #[cfg(test)]
 mod model;
+pub mod object_store;
 pub mod operator;
 pub mod skip;
 #[cfg(test)]

@@ -2,24 +2,31 @@
 //! a directory. Credentials never appear in an error or in `Debug` output.
 //!
 //! ```text
-//! store       the API: runs requests on its own threads, bounds and retries them
+//! store       the API                                 chunk_source   reads for logs
+//! executor    runs requests on its own threads, bounds and retries them
 //! backend     one attempt of a request ──► directory
-//!                                      └─► bucket (the object_store crate) ──► http
-//! config      which store, and how to reach it        layout   the names of Leat's objects
+//!                                      └─► bucket ──► the object_store crate (provider, redaction) ──► http
+//! config      which store, and how to reach it        layout         the names of Leat's objects
 //! ```
 
 #![forbid(unsafe_code)]
 
 mod backend;
+mod bucket;
+mod chunk_source;
 mod config;
 mod directory;
 mod error;
 mod executor;
+mod http;
 pub mod layout;
 mod metrics;
+mod provider;
+mod redaction;
 mod store;
 
 pub use backend::{OBJECT_BYTES_MAX, Object};
+pub use chunk_source::ChunkReader;
 pub use config::StoreConfig;
 pub use error::{Error, Result};
 pub use store::{Store, StoreFuture};

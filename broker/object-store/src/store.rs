@@ -12,11 +12,13 @@ use leat_config::remote::{StoreUrl, is_object_name};
 use prometheus::proto::MetricFamily;
 
 use crate::backend::{Attempt, Backend, OBJECT_BYTES_MAX, Object, too_large};
+use crate::bucket::Bucket;
 use crate::directory::Directory;
 use crate::error::Failure;
 use crate::executor::Executor;
 use crate::metrics::{Metrics, Operation};
-use crate::{Error, Result, StoreConfig};
+use crate::redaction::Redactor;
+use crate::{Error, Result, StoreConfig, http, provider};
 
 /// Concurrent reads. At 100 ms for 1 MiB, they deliver 640 MiB/s.
 const READS_MAX: usize = 64;
@@ -51,16 +53,11 @@ impl Store {
     /// Validates the configuration and starts the threads. It does not contact the store.
     pub fn open(config: &StoreConfig) -> Result<Store> {
         let metrics = Metrics::new().map_err(|error| Error::Config(error.to_string()))?;
-        let backend = || -> Result<Arc<dyn Backend>> {
-            Ok(match &config.location {
-                StoreUrl::Directory(root) => Arc::new(Directory::new(root, config.timeout)),
-                StoreUrl::Bucket { .. } => return Err(Error::Config("buckets are not supported yet".to_owned())),
-            })
-        };
+        let [for_reads, for_writes] = backends(config)?;
         // One thread decrypts about 1 GB/s.
         let read_threads = std::thread::available_parallelism().map_or(1, |cpus| (cpus.get() / 4).clamp(1, 4));
-        let reads = Executor::start("leat-store-get", read_threads, READS_MAX, backend()?, config.timeout, &metrics)?;
-        let writes = Executor::start("leat-store-put", 1, WRITES_MAX, backend()?, config.timeout, &metrics)?;
+        let reads = Executor::start("leat-store-get", read_threads, READS_MAX, for_reads, config.timeout, &metrics)?;
+        let writes = Executor::start("leat-store-put", 1, WRITES_MAX, for_writes, config.timeout, &metrics)?;
         Ok(Store(Arc::new(Shared { url: config.url.clone(), reads, writes, metrics })))
     }
 
@@ -186,6 +183,25 @@ impl Store {
         })
     }
 
+    /// Lists `prefix` in the background and logs the outcome, so that a wrong setting shows at startup.
+    pub fn log_reachability(&self, prefix: &str) {
+        let (listing, url) = (self.list_prefixes(prefix), self.0.url.clone());
+        self.spawn(async move {
+            match listing.await {
+                Ok(_) => tracing::info!(url, "reached the object store"),
+                Err(Error::Closed) => {}
+                Err(error) => {
+                    tracing::warn!(%error, "cannot reach the object store; uploads wait until it is available")
+                }
+            }
+        });
+    }
+
+    /// Runs a task on the threads for reads. After [`Self::close`], the task is dropped.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.0.reads.handle.spawn(task);
+    }
+
     pub fn metrics(&self) -> Vec<MetricFamily> {
         self.0.metrics.gather()
     }
@@ -224,6 +240,21 @@ impl Store {
             })
         })
     }
+}
+
+/// Two backends that share no connection.
+fn backends(config: &StoreConfig) -> Result<[Arc<dyn Backend>; 2]> {
+    let (provider, bucket, prefix) = match &config.location {
+        StoreUrl::Directory(root) => return Ok([(); 2].map(|()| Arc::new(Directory::new(root, config.timeout)) as _)),
+        StoreUrl::Bucket { provider, bucket, prefix } => (*provider, bucket, prefix),
+    };
+    let ca_file = config.options.iter().find(|(name, _)| name == provider::CA_FILE);
+    let tls = http::tls_config(ca_file.map(|(_, path)| path.as_str()))?;
+    let backend = || -> Result<Arc<dyn Backend>> {
+        let client = provider::build(config, provider, bucket, http::Client::new(tls.clone(), config.timeout))?;
+        Ok(Arc::new(Bucket { client, prefix: prefix.clone(), redactor: Redactor::new(config) }))
+    };
+    Ok([backend()?, backend()?])
 }
 
 impl fmt::Debug for Store {

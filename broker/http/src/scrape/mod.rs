@@ -51,7 +51,9 @@ pub(super) async fn handle(ApiRequest { services, session, .. }: ApiRequest) -> 
 async fn render(services: &Services) -> String {
     let server = &services.server;
     let mut recorded = String::new();
-    if let Err(error) = TextEncoder::new().encode_utf8(&server.metrics.gather(), &mut recorded) {
+    let mut families = server.metrics.gather();
+    families.extend(server.store().into_iter().flat_map(|store| store.metrics()));
+    if let Err(error) = TextEncoder::new().encode_utf8(&families, &mut recorded) {
         tracing::warn!(%error, "could not write the recorded metrics");
     }
     let mut writer = MetricsWriter::appending_to(recorded);

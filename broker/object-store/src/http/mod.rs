@@ -1,0 +1,140 @@
+//! The HTTP/1.1 client under the `object_store` crate, for the store and its credential services.
+//!
+//! It reads each response to its end, and turns failures into a [`Failure`]. So the per-byte work is
+//! done here, in optimized code, and no error body, which can echo credentials, gets any further.
+
+mod connection;
+mod status;
+mod upload;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use http_body_util::BodyExt;
+use hyper::body::{Body, Incoming};
+use hyper::header::{CONTENT_LENGTH, HOST, HeaderValue, USER_AGENT};
+use hyper::{Method, Request, Response, StatusCode, Uri};
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+};
+use parking_lot::Mutex;
+use rustls::ClientConfig;
+use tokio::time::Instant;
+
+pub(crate) use self::connection::tls_config;
+use self::connection::{Origin, Pool};
+use self::upload::Upload;
+use crate::backend::{self, Attempt, OBJECT_BYTES_MAX};
+use crate::error::Failure;
+
+/// The most that is allocated for a declared length. A larger body grows as it arrives.
+const PREALLOCATION_BYTES_MAX: u64 = 72 << 20;
+
+/// Clones share their connections.
+#[derive(Clone, Debug)]
+pub(crate) struct Client {
+    pool: Arc<Pool>,
+    /// How long a request may make no progress.
+    timeout: Duration,
+}
+
+impl Client {
+    pub(crate) fn new(tls: Arc<ClientConfig>, timeout: Duration) -> Self {
+        Self { pool: Arc::new(Pool::new(tls)), timeout }
+    }
+
+    async fn execute(&self, request: HttpRequest) -> Attempt<Response<Bytes>> {
+        let origin = Origin::of(request.uri())?;
+        let response = self.exchange(&origin, request).await.inspect_err(|_| self.pool.discard(&origin))?;
+        match status::failure(&origin, &response) {
+            Some(failure) => Err(failure),
+            None if response.status() == StatusCode::NOT_FOUND => Ok(response.map(|_| Bytes::new())),
+            None => Ok(response),
+        }
+    }
+
+    async fn exchange(&self, origin: &Origin, request: HttpRequest) -> Attempt<Response<Bytes>> {
+        let mut connection = self.pool.take(origin, self.timeout).await?;
+        let progress_at = Arc::new(Mutex::new(Instant::now()));
+        let mut response = Box::pin(connection.sender.send_request(prepare(request, progress_at.clone())));
+        // An upload may take any time, as long as it advances.
+        let deadline = || *progress_at.lock() + self.timeout;
+        let response = loop {
+            match tokio::time::timeout_at(deadline(), &mut response).await {
+                Ok(response) => break response.map_err(|error| interrupted(origin, &error))?,
+                Err(_) if deadline() <= Instant::now() => return Err(self.timed_out(origin)),
+                Err(_) => {}
+            }
+        };
+        let (head, body) = response.into_parts();
+        let body = self.read_body(origin, body).await?;
+        self.pool.put_back(origin, connection);
+        Ok(Response::from_parts(head, body))
+    }
+
+    /// Copies each byte once, from the connection's buffer to the result.
+    async fn read_body(&self, origin: &Origin, mut body: Incoming) -> Attempt<Bytes> {
+        let declared_bytes = body.size_hint().lower();
+        if declared_bytes > OBJECT_BYTES_MAX {
+            return Err(backend::too_large(declared_bytes));
+        }
+        let mut data = Vec::with_capacity(declared_bytes.min(PREALLOCATION_BYTES_MAX) as usize);
+        while let Some(frame) =
+            tokio::time::timeout(self.timeout, body.frame()).await.map_err(|_| self.timed_out(origin))?
+        {
+            if let Some(bytes) = frame.map_err(|error| interrupted(origin, &error))?.data_ref() {
+                let size = (data.len() + bytes.len()) as u64;
+                if size > OBJECT_BYTES_MAX {
+                    return Err(backend::too_large(size));
+                }
+                data.extend_from_slice(bytes);
+            }
+        }
+        Ok(data.into())
+    }
+
+    fn timed_out(&self, origin: &Origin) -> Failure {
+        Failure::Transient(format!(
+            "{origin} did not respond within {} ms; check the store and the network, or raise leat.remote.timeout.ms",
+            self.timeout.as_millis()
+        ))
+    }
+}
+
+/// Converts a request with an absolute URI to what is sent on a connection.
+fn prepare(request: HttpRequest, progress_at: Arc<Mutex<Instant>>) -> Request<Upload> {
+    let (mut head, body) = request.into_parts();
+    if let Some(host) = head.uri.authority().and_then(|authority| HeaderValue::from_str(authority.as_str()).ok()) {
+        head.headers.entry(HOST).or_insert(host);
+    }
+    if head.method == Method::PUT || head.method == Method::POST {
+        head.headers.entry(CONTENT_LENGTH).or_insert(body.content_length().into());
+    }
+    head.headers.entry(USER_AGENT).or_insert(HeaderValue::from_static(concat!("leat/", env!("CARGO_PKG_VERSION"))));
+    head.uri = head.uri.path_and_query().cloned().map_or_else(Uri::default, Uri::from);
+    Request::from_parts(head, Upload::new(body, progress_at))
+}
+
+fn interrupted(origin: &Origin, error: &hyper::Error) -> Failure {
+    let cause = std::error::Error::source(error).map_or_else(String::new, |cause| format!(": {cause}"));
+    Failure::Transient(format!("the connection to {origin} failed: {error}{cause}"))
+}
+
+#[async_trait]
+impl HttpService for Client {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        match self.execute(request).await {
+            Ok(response) => Ok(response.map(Into::into)),
+            Err(failure) => Err(HttpError::new(HttpErrorKind::Unknown, failure)),
+        }
+    }
+}
+
+impl HttpConnector for Client {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}

@@ -1,0 +1,109 @@
+//! Builds the `object_store` client of a provider from the environment and the configuration, which
+//! takes precedence.
+
+use std::str::FromStr;
+use std::sync::Arc;
+
+use leat_config::remote::Provider;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as S3Key, Checksum};
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
+use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
+use object_store::{ObjectStore, RetryConfig};
+
+use crate::http::Client;
+use crate::redaction::Redactor;
+use crate::{Error, Result, StoreConfig};
+
+/// The one option that is Leat's own.
+pub(crate) const CA_FILE: &str = "ca_file";
+
+pub(crate) fn build(
+    config: &StoreConfig,
+    provider: Provider,
+    bucket: &str,
+    http: Client,
+) -> Result<Arc<dyn ObjectStore>> {
+    // The executor retries, so that every attempt is counted and signed anew.
+    let retry = RetryConfig { max_retries: 0, ..RetryConfig::default() };
+    let endpoint = config.endpoint.as_deref().map(|endpoint| endpoint.trim_end_matches('/'));
+    let store: object_store::Result<Arc<dyn ObjectStore>> = match provider {
+        Provider::S3 => {
+            let builder = s3(config, endpoint)?.with_bucket_name(bucket);
+            builder.with_retry(retry).with_http_connector(http).build().map(|store| Arc::new(store) as _)
+        }
+        Provider::Gcs => {
+            let mut options = options(config, |key| matches!(key, GoogleConfigKey::Client(_)))?;
+            options.extend(endpoint.map(|endpoint| (GoogleConfigKey::BaseUrl, endpoint)));
+            let builder = options
+                .into_iter()
+                .fold(GoogleCloudStorageBuilder::from_env(), |it, (key, value)| it.with_config(key, value));
+            let builder = builder.with_bucket_name(bucket);
+            builder.with_retry(retry).with_http_connector(http).build().map(|store| Arc::new(store) as _)
+        }
+        Provider::Azure => {
+            let mut options = options(config, |key| matches!(key, AzureConfigKey::Client(_)))?;
+            options.extend(endpoint.map(|endpoint| (AzureConfigKey::Endpoint, endpoint)));
+            let builder = options
+                .into_iter()
+                .fold(MicrosoftAzureBuilder::from_env(), |it, (key, value)| it.with_config(key, value));
+            let builder = builder.with_container_name(bucket);
+            builder.with_retry(retry).with_http_connector(http).build().map(|store| Arc::new(store) as _)
+        }
+    };
+    store.map_err(|error| Error::Config(Redactor::new(config).redact(&error.to_string())))
+}
+
+fn s3(config: &StoreConfig, endpoint: Option<&str>) -> Result<AmazonS3Builder> {
+    let options = options(config, |key| matches!(key, S3Key::Client(_)))?;
+    let has_own_key = options.iter().any(|(key, _)| *key == S3Key::AccessKeyId);
+    let mut builder = AmazonS3Builder::new();
+    for (name, value) in
+        crate::config::environment().filter(|(name, value)| name.starts_with("aws_") && !value.is_empty())
+    {
+        match name.parse() {
+            // They belong to the environment's key.
+            Ok(S3Key::Token | S3Key::SecretAccessKey) if has_own_key => {}
+            Ok(key) => builder = builder.with_config(key, value),
+            Err(_) => {}
+        }
+    }
+    for (key, value) in options {
+        builder = builder.with_config(if key == S3Key::Endpoint { S3Key::S3Endpoint } else { key }, value);
+    }
+    if let Some(endpoint) = endpoint {
+        builder = builder.with_config(S3Key::S3Endpoint, endpoint);
+    }
+    if let Some(region) = &config.region {
+        builder = builder.with_region(region);
+    }
+    // Every server verifies the SHA-256 of an upload, which is part of its signature. Buckets with
+    // Object Lock also need it in a checksum header, which some compatible servers reject.
+    let is_unset = |key| builder.get_config_value(&key).is_none();
+    if [S3Key::S3Endpoint, S3Key::Endpoint, S3Key::Checksum].into_iter().all(is_unset) {
+        builder = builder.with_checksum_algorithm(Checksum::SHA256);
+    }
+    Ok(builder)
+}
+
+/// Parses the names of the options. Those that configure the crate's own HTTP client are rejected,
+/// since they would have no effect.
+fn options<K: FromStr>(config: &StoreConfig, is_http_option: fn(&K) -> bool) -> Result<Vec<(K, &str)>> {
+    let mut options = Vec::new();
+    for (index, (name, value)) in config.options.iter().enumerate().filter(|(_, (name, _))| name != CA_FILE) {
+        let problem = match name.parse() {
+            Ok(key) if !is_http_option(&key) => {
+                options.push((key, value.as_str()));
+                continue;
+            }
+            Ok(_) => format!("the option {name} is not supported; remove it"),
+            // Not by name: in a malformed list, that can be a part of a secret.
+            Err(_) => format!(
+                "option {} has an unknown name; use the name of one of the provider's environment variables, such \
+                 as aws_access_key_id, google_service_account or azure_storage_account_key",
+                index + 1
+            ),
+        };
+        return Err(Error::Config(problem));
+    }
+    Ok(options)
+}

@@ -1,0 +1,131 @@
+//! A MinIO process with one empty bucket, in a temporary directory.
+
+use std::fs::{self, File};
+use std::hash::{BuildHasher, RandomState};
+use std::io::{ErrorKind, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+use std::{env, thread};
+
+use crate::skip;
+
+pub const BUCKET: &str = "bucket";
+pub const ACCESS_KEY: &str = "testkey";
+pub const SECRET_KEY: &str = "testsecret";
+
+/// The credentials, as a value of `leat.remote.options`. Without any, a client would contact the
+/// cloud's instance metadata service.
+pub const OPTIONS: &str = "aws_access_key_id=testkey,aws_secret_access_key=testsecret";
+
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Killed, and its data removed, when it is dropped.
+#[derive(Debug)]
+pub struct Minio {
+    process: Child,
+    address: SocketAddr,
+    directory: PathBuf,
+}
+
+impl Minio {
+    /// Starts `minio` from `PATH`. Reports a skip and returns `None` if there is none.
+    ///
+    /// # Panics
+    ///
+    /// If the server does not start.
+    pub fn start() -> Option<Minio> {
+        let mut log = String::new();
+        // Another process can take the port first.
+        for _ in 0..5 {
+            let mut minio = Minio::spawn()?;
+            if minio.wait_until_ready() {
+                return Some(minio);
+            }
+            log = fs::read_to_string(minio.directory.join("log")).unwrap_or_default();
+        }
+        panic!("MinIO did not start:\n{log}");
+    }
+
+    pub fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// The value of `leat.remote.endpoint`.
+    pub fn endpoint(&self) -> String {
+        format!("http://{}", self.address)
+    }
+
+    fn spawn() -> Option<Minio> {
+        let address = free_address();
+        let directory = env::temp_dir().join(format!("leat-minio-{}-{}", std::process::id(), address.port()));
+        // On a single drive, MinIO takes a directory for a bucket.
+        fs::create_dir_all(directory.join("data").join(BUCKET)).expect("a directory for MinIO");
+        match command(&directory, address).spawn() {
+            Ok(process) => Some(Minio { process, address, directory }),
+            Err(error) => {
+                let _ = fs::remove_dir_all(&directory);
+                assert_eq!(error.kind(), ErrorKind::NotFound, "cannot run minio: {error}");
+                skip::unsupported("needs `minio` on PATH (conda-forge's minio-server)");
+                None
+            }
+        }
+    }
+
+    /// Returns false if the process has exited.
+    fn wait_until_ready(&mut self) -> bool {
+        let started = Instant::now();
+        while self.process.try_wait().expect("the status of MinIO").is_none() {
+            // The banner proves that the port is this process's.
+            let is_listening = fs::read_to_string(self.directory.join("log")).is_ok_and(|log| log.contains("API: "));
+            if is_listening && self.is_healthy().unwrap_or(false) {
+                return true;
+            }
+            assert!(started.elapsed() < START_TIMEOUT, "MinIO is not ready after {START_TIMEOUT:?}");
+            thread::sleep(Duration::from_millis(20));
+        }
+        false
+    }
+
+    fn is_healthy(&self) -> std::io::Result<bool> {
+        let mut stream = TcpStream::connect(self.address)?;
+        stream.set_read_timeout(Some(Duration::from_secs(5)))?;
+        stream.write_all(b"GET /minio/health/cluster HTTP/1.0\r\n\r\n")?;
+        let mut status = [0; 12];
+        stream.read_exact(&mut status)?;
+        Ok(status.ends_with(b" 200"))
+    }
+}
+
+impl Drop for Minio {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+        let _ = fs::remove_dir_all(&self.directory);
+    }
+}
+
+fn command(directory: &Path, address: SocketAddr) -> Command {
+    let log = File::create(directory.join("log")).expect("a log file");
+    let mut command = Command::new("minio");
+    command.arg("server").arg(directory.join("data")).arg("--address").arg(address.to_string());
+    command.arg("--certs-dir").arg(directory.join("certs"));
+    command.env_clear().env("PATH", env::var_os("PATH").unwrap_or_default()).env("HOME", directory);
+    // Without the update check, it contacts no other host.
+    command.envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
+    command.envs([("MINIO_ROOT_USER", ACCESS_KEY), ("MINIO_ROOT_PASSWORD", SECRET_KEY)]);
+    command.stdin(Stdio::null()).stdout(log.try_clone().expect("a log file")).stderr(log);
+    command
+}
+
+/// Below the ephemeral range, and above the ports that tests give to brokers.
+fn free_address() -> SocketAddr {
+    loop {
+        let port = 30_500 + (RandomState::new().hash_one(0) % 2000) as u16;
+        let address = SocketAddr::from(([127, 0, 0, 1], port));
+        if TcpListener::bind(address).is_ok() {
+            return address;
+        }
+    }
+}
