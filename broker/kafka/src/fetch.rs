@@ -4,8 +4,9 @@
 //! There is no polling: a fetch that finds too little data watches its partitions, and the next
 //! append wakes it. Records are sent as file ranges, or from memory if they were just written. The
 //! disk pool first loads ranges that are not in the page cache, so that a shard never blocks on the
-//! disk.
+//! disk. Records in the object store are downloaded meanwhile: see [`Downloads`].
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,14 +22,16 @@ use leat_protocol::messages::fetch::{
 use leat_protocol::wire::{Part, Reader};
 use leat_protocol::{ApiKey, ErrorCode, Message as _, Records, Str};
 use leat_replica::producers::AbortedTxn;
-use leat_storage::{Error, FileRange};
+use leat_storage::{Error, FetchSlice, FileRange, LogReader};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use super::context::{Context, TopicRef, check_epoch};
+use super::downloads::Downloads;
 use super::encode;
 use leat_node::clock::now_ms;
 use leat_node::partition::{NO_LEADER, Partition, State};
+use leat_node::remote_read;
 use leat_node::view::Node;
 
 /// Ranges up to this size are copied into the response, because a read is cheaper than a separate
@@ -81,6 +84,7 @@ struct FetchTarget<'a> {
 pub(super) struct Fetch<'a> {
     context: &'a Context,
     targets: Vec<FetchTarget<'a>>,
+    started_at: Instant,
     deadline: Instant,
     bytes_min: u64,
     bytes_max: u64,
@@ -103,6 +107,8 @@ struct ReadPass {
     has_more: bool,
     /// An error or a redirect must be returned immediately.
     must_respond_now: bool,
+    /// The positions in `data` of the partitions that wait for the object store, or that it failed.
+    cold: Vec<usize>,
 }
 
 impl<'a> Fetch<'a> {
@@ -114,7 +120,7 @@ impl<'a> Fetch<'a> {
     ) -> Fetch<'a> {
         let max_wait = Duration::from_millis(u64::try_from(request.max_wait_ms).unwrap_or(0)).min(LONG_POLL_MAX);
         context.set_request_timeout(max_wait);
-        let deadline = Instant::now() + max_wait;
+        let started_at = Instant::now();
         // A fetch with a replica id comes from a Kafka broker. It is served like a consumer's, but
         // needs ClusterAction on the cluster instead of Read on the topic.
         let is_from_broker = request.replica_id >= 0 || request.replica_state.replica_id >= 0;
@@ -146,7 +152,8 @@ impl<'a> Fetch<'a> {
         Fetch {
             context,
             targets,
-            deadline,
+            started_at,
+            deadline: started_at + max_wait,
             bytes_min: u64::try_from(request.min_bytes).unwrap_or(0).min(bytes_max),
             bytes_max,
             supports_follower_fetch: version >= FOLLOWER_FETCH_VERSION,
@@ -167,7 +174,7 @@ impl<'a> Fetch<'a> {
 
     /// Waits for data, and prepares it for sending.
     async fn wait_and_read(&self) -> (Vec<PartitionData>, Vec<FileRange>) {
-        let ReadPass { mut data, record_counts, files, .. } = self.wait().await;
+        let (ReadPass { mut data, record_counts, files, .. }, _pins) = self.wait().await;
         let unreadable_range_ids = load_ranges(self.context, &files).await;
         self.fail_unreadable(&mut data, &unreadable_range_ids);
         self.record_metrics(&data, &record_counts);
@@ -176,30 +183,36 @@ impl<'a> Fetch<'a> {
     }
 
     /// Waits for data, for a caller that reads the records itself. Returns each partition's offsets
-    /// or error, and the partition if its fetch offset is below the high watermark.
-    pub(super) async fn wait_for_positions(self) -> Vec<(Option<Arc<Partition>>, PartitionData)> {
-        let data = self.wait().await.data;
-        let to_position = |(target, data): (FetchTarget<'_>, PartitionData)| {
-            let is_readable = !data.error_code.is_err() && target.read.fetch_offset < data.high_watermark;
+    /// or error, and the partition if its fetch offset is below the high watermark. The downloads
+    /// keep remote records in the cache until they are dropped.
+    pub(super) async fn wait_for_positions(self) -> (Vec<(Option<Arc<Partition>>, PartitionData)>, Downloads<usize>) {
+        let (ReadPass { data, cold, .. }, downloads) = self.wait().await;
+        let to_position = |(position, (target, data)): (usize, (FetchTarget<'_>, PartitionData))| {
+            let has_records = !data.error_code.is_err() && target.read.fetch_offset < data.high_watermark;
+            let is_readable = has_records && cold.binary_search(&position).is_err();
             (target.partition.ok().filter(|_| is_readable), PartitionData { records: None, ..data })
         };
-        self.targets.into_iter().zip(data).map(to_position).collect()
+        (self.targets.into_iter().zip(data).enumerate().map(to_position).collect(), downloads)
     }
 
     /// Reads until there is enough data, an error or redirect to return, or the deadline passes.
-    async fn wait(&self) -> ReadPass {
+    async fn wait(&self) -> (ReadPass, Downloads<usize>) {
+        let mut downloads = Downloads::new(self.started_at, self.bytes_max);
         let wakeup = Arc::new(Notify::new());
         let (mut watches, mut timer) = (Vec::new(), None);
         let mut stopping = self.context.server.stopping.subscribe();
         loop {
             self.open_cold_segments().await;
-            let pass = self.read_pass();
-            let is_expired = *stopping.borrow() || Instant::now() >= self.deadline;
+            let pass = self.read_pass(&mut downloads);
+            let remote_deadline = downloads.deadline(&self.context.server, self.deadline).filter(|_| pass.bytes == 0);
+            let deadline = remote_deadline.unwrap_or(self.deadline);
+            let is_expired = *stopping.borrow() || Instant::now() >= deadline;
+            let has_enough = pass.bytes >= self.bytes_min && remote_deadline.is_none();
             // Respond immediately if waiting cannot yield more: the client lags, or it fetches no
             // partitions, as when it closes its session.
             let is_wait_useless = (pass.has_more && pass.bytes > 0) || self.targets.is_empty();
-            if pass.must_respond_now || pass.bytes >= self.bytes_min || is_wait_useless || is_expired {
-                return pass;
+            if pass.must_respond_now || has_enough || is_wait_useless || is_expired {
+                return (pass, downloads);
             }
             if watches.is_empty() {
                 // Register the watches, then read again, so that no append is missed.
@@ -208,6 +221,16 @@ impl<'a> Fetch<'a> {
                 if !watches.is_empty() {
                     continue;
                 }
+            }
+            if downloads.is_used() {
+                self.context.set_request_timeout(deadline.saturating_duration_since(Instant::now()));
+                tokio::select! {
+                    () = wakeup.notified() => {}
+                    () = downloads.next() => {}
+                    () = Box::pin(tokio::time::sleep_until(deadline)) => {}
+                    _ = stopping.wait_for(|stopping| *stopping) => {}
+                }
+                continue;
             }
             let timer = timer.get_or_insert_with(|| self.context.timer.set(self.deadline));
             tokio::select! {
@@ -241,17 +264,25 @@ impl<'a> Fetch<'a> {
         let _ = opened.await;
     }
 
-    fn read_pass(&self) -> ReadPass {
+    fn read_pass(&self, downloads: &mut Downloads<usize>) -> ReadPass {
         let (data, record_counts) = (Vec::with_capacity(self.targets.len()), Vec::with_capacity(self.targets.len()));
-        let mut pass =
-            ReadPass { data, record_counts, files: Vec::new(), bytes: 0, has_more: false, must_respond_now: false };
+        let mut pass = ReadPass {
+            data,
+            record_counts,
+            files: Vec::new(),
+            bytes: 0,
+            has_more: false,
+            must_respond_now: false,
+            cold: Vec::new(),
+        };
         for target in &self.targets {
             let read = match &target.partition {
-                Ok(partition) => self.read_partition(target.read, partition, &mut pass),
+                Ok(partition) => self.read_partition(target.read, partition, &mut pass, downloads),
                 Err(error_code) => Err(*error_code),
             };
             let (data, record_counts) = read.unwrap_or_else(|error_code| {
-                pass.must_respond_now = true;
+                // `Downloads` decides when a failure of the object store is returned.
+                pass.must_respond_now |= pass.cold.last() != Some(&pass.data.len());
                 (self.partition_error(target, error_code), 0)
             });
             pass.data.push(data);
@@ -298,6 +329,7 @@ impl<'a> Fetch<'a> {
         read: &Read,
         partition: &Partition,
         pass: &mut ReadPass,
+        downloads: &mut Downloads<usize>,
     ) -> Result<(PartitionData, u64), ErrorCode> {
         if partition.state() != State::Open {
             partition.check_open()?;
@@ -339,10 +371,9 @@ impl<'a> Fetch<'a> {
             // possibly their markers. Load it before reading the log, because compaction can
             // advance it concurrently.
             let clean_end = reader.clean_end();
-            let slice = reader
-                .read(read.fetch_offset, max_offset, bytes_limit, is_response_empty)
-                .map_err(|error| to_error_code(partition, &error))?;
-            if self.read_committed {
+            let offsets = read.fetch_offset..max_offset;
+            let slice = read_log(partition, &reader, offsets, bytes_limit, pass, downloads)?;
+            if self.read_committed && slice.next_offset > read.fetch_offset {
                 aborted = partition.aborted().between(read.fetch_offset, slice.next_offset);
                 aborted.retain(|transaction| transaction.last_offset >= clean_end);
             }
@@ -388,6 +419,32 @@ impl<'a> Fetch<'a> {
     }
 }
 
+/// Reads the next partition of a pass. The slice is empty while the records are being downloaded.
+fn read_log(
+    partition: &Partition,
+    reader: &LogReader,
+    offsets: Range<i64>,
+    bytes_limit: u32,
+    pass: &mut ReadPass,
+    downloads: &mut Downloads<usize>,
+) -> Result<FetchSlice, ErrorCode> {
+    let position = pass.data.len();
+    let is_deferred = downloads.is_used()
+        && reader.is_remote(offsets.start)
+        && (downloads.failure(position).is_some() || !downloads.can_read(position));
+    if !is_deferred {
+        match reader.read(offsets.start, offsets.end, bytes_limit, pass.bytes == 0) {
+            Err(error) if remote_read::is_remote(&error) => downloads.add(position, error),
+            result => return result.map_err(|error| to_error_code(partition, &error)),
+        }
+    }
+    pass.cold.push(position);
+    match downloads.failure(position) {
+        Some(error) => Err(to_error_code(partition, error)),
+        None => Ok(FetchSlice { next_offset: offsets.start, ..FetchSlice::default() }),
+    }
+}
+
 fn to_aborted_transaction(aborted: &AbortedTxn) -> AbortedTransaction {
     AbortedTransaction { producer_id: aborted.producer_id, first_offset: aborted.first_offset }
 }
@@ -396,6 +453,10 @@ fn to_aborted_transaction(aborted: &AbortedTxn) -> AbortedTransaction {
 pub(super) fn to_error_code(partition: &Partition, error: &Error) -> ErrorCode {
     match error {
         Error::OffsetOutOfRange { .. } => ErrorCode::OFFSET_OUT_OF_RANGE,
+        error if remote_read::is_remote(error) => {
+            remote_read::log_failure(partition, error);
+            ErrorCode::KAFKA_STORAGE_ERROR
+        }
         error => {
             tracing::warn!(partition = %partition.dir_name(), %error, "failed to serve a fetch");
             ErrorCode::KAFKA_STORAGE_ERROR

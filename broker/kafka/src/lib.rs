@@ -14,6 +14,7 @@ mod audit;
 mod authorization;
 mod connections;
 mod context;
+mod downloads;
 mod fetch;
 mod find_coordinator;
 mod groups;

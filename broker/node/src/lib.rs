@@ -21,6 +21,7 @@ pub mod metrics;
 pub mod partition;
 pub mod peers;
 pub mod quotas;
+pub mod remote_read;
 mod replicas;
 pub mod schema_validation;
 pub mod schemas;

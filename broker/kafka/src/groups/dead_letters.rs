@@ -17,18 +17,23 @@ use leat_metadata::topics::NewTopic;
 use leat_node::peers::AppendOutcome;
 use leat_protocol::records::{self, BatchHeader, Builder, Compression, Header, Record};
 use leat_protocol::{ErrorCode, Str};
-use leat_storage::{GroupId, LogReader};
-use tokio::sync::oneshot;
+use leat_storage::{FetchSlice, GroupId};
+use tokio::time::Instant;
 
 use leat_node::append::deliver;
 use leat_node::clock::now_ms;
 use leat_node::coordinators::{Coordinators, SharePartitionHandle};
+use leat_node::remote_read::{self, ReadError};
 use leat_node::server::Server;
 
 /// Limits on one read of original records from the source partition: the number of records, and of
 /// bytes.
 const READ_RECORDS_MAX: i64 = 500;
 const READ_BYTES_MAX: u32 = 512 << 10;
+
+/// How long to wait for original records in the object store, and the pause after it has failed.
+const REMOTE_READ_TIMEOUT: Duration = Duration::from_secs(2);
+const REMOTE_READ_BACKOFF: Duration = Duration::from_millis(250);
 
 /// The config that a topic must enable to serve as a DLQ.
 const DLQ_ENABLE_KEY: &str = "errors.deadletterqueue.group.enable";
@@ -57,6 +62,13 @@ pub(super) async fn write_dead_letters(
         }
         for dead in dead {
             if let Err(reason) = write_range(server, share_partition, dead).await {
+                if matches!(reason, Error::StoreUnavailable(_)) {
+                    // The records stay pending, and the next fetch tries again. Some of them may
+                    // then be written twice, but none without its key and value.
+                    remote_read::log_failure(&share_partition.partition, &reason);
+                    tokio::time::sleep(REMOTE_READ_BACKOFF).await;
+                    return coordinators.save(share_partition).await;
+                }
                 let (group, partition) = (&share_partition.key.0, share_partition.partition.dir_name());
                 tracing::warn!(%group, %partition, first = dead.first_offset, last = dead.last_offset, %reason, "failed to write records to the dead-letter queue");
             }
@@ -83,8 +95,8 @@ enum Error {
     NotEnabled(String),
     #[error("the partition is closed")]
     Closed,
-    #[error("the broker is shutting down")]
-    Stopping,
+    #[error(transparent)]
+    StoreUnavailable(ReadError),
     #[error(transparent)]
     Read(BoxedError),
     #[error(transparent)]
@@ -170,7 +182,7 @@ async fn write_range(
         if copy_records && offset >= read_until {
             (read_until, originals) =
                 read_originals(server, share_partition, (offset, range.last_offset.min(offset + READ_RECORDS_MAX - 1)))
-                    .await;
+                    .await?;
         }
         let headers = [
             header("__dlq.errors.topic", source_name.to_string()),
@@ -197,33 +209,33 @@ async fn read_originals(
     server: &Arc<Server>,
     share_partition: &SharePartitionHandle,
     (first_offset, last_offset): (i64, i64),
-) -> (i64, BTreeMap<i64, Record>) {
-    let (reply, receiver) = oneshot::channel();
+) -> Result<(i64, BTreeMap<i64, Record>), Error> {
     let (reader, high_watermark) = (share_partition.partition.reader(), share_partition.partition.high_watermark());
-    server.pool.spawn(move || {
-        let closed = || Err(Error::Closed);
-        drop(reply.send(
-            reader.map_or_else(closed, |reader| read_records(&reader, (first_offset, last_offset), high_watermark)),
-        ));
-    });
-    match receiver.await.unwrap_or(Err(Error::Stopping)) {
+    let read = move || {
+        let Some(reader) = &reader else { return Ok(Err(Error::Closed)) };
+        let slice = reader.read(first_offset, high_watermark, READ_BYTES_MAX, true)?;
+        Ok(decode_records(&slice, (first_offset, last_offset)))
+    };
+    let read = match remote_read::on_pool(&server.pool, Instant::now() + REMOTE_READ_TIMEOUT, read).await {
+        Ok(read) => read,
+        Err(ReadError::Storage(error)) if !remote_read::is_remote(&error) => Err(Error::read(error)),
+        Err(error) => return Err(Error::StoreUnavailable(error)),
+    };
+    Ok(match read {
         Ok((next, originals)) => (next.clamp(first_offset + 1, last_offset + 1), originals),
         Err(reason) => {
             let (group, partition) = (&share_partition.key.0, share_partition.partition.dir_name());
             tracing::warn!(%group, %partition, first_offset, last_offset, %reason, "failed to read the original records; dead letters will have no key or value");
             (last_offset + 1, BTreeMap::new())
         }
-    }
+    })
 }
 
-/// Reads the records in this offset range that fit in one read, and returns the offset at which to
-/// continue.
-fn read_records(
-    reader: &LogReader,
+/// Reads a slice's records in this offset range, and returns the offset at which to continue.
+fn decode_records(
+    slice: &FetchSlice,
     (first_offset, last_offset): (i64, i64),
-    high_watermark: i64,
 ) -> Result<(i64, BTreeMap<i64, Record>), Error> {
-    let slice = reader.read(first_offset, high_watermark, READ_BYTES_MAX, true).map_err(Error::read)?;
     let mut originals = BTreeMap::new();
     for range in &slice.ranges {
         let bytes = range.read_to_bytes().map_err(Error::read)?;

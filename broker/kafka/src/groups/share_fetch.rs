@@ -19,9 +19,12 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep_until};
 
 use super::super::context::{Context, TopicRef};
+use super::super::downloads::Downloads;
+use super::super::fetch::to_error_code;
 use super::dead_letters::write_dead_letters;
 use super::share_acknowledge::{SessionMember, default_message};
 use leat_node::partition::{Partition, Registration};
+use leat_node::remote_read;
 use leat_node::view::Node;
 
 /// Maximum duration of a long poll, regardless of the request's `max_wait_ms`.
@@ -128,11 +131,14 @@ impl Fetch<'_> {
     async fn wait_and_read(&self, responses: &mut PartitionResponses) {
         let max_wait = Duration::from_millis(u64::try_from(self.request.max_wait_ms).unwrap_or(0)).min(LONG_POLL_MAX);
         self.context.set_request_timeout(max_wait);
-        let (started_ms, deadline) = (self.context.coordinators.shares.up_ms(), Instant::now() + max_wait);
+        let (started_ms, started_at) = (self.context.coordinators.shares.up_ms(), Instant::now());
+        let mut downloads = Downloads::new(started_at, u64::try_from(self.request.max_bytes).unwrap_or(0));
         let (wakeup, mut watches) = (Arc::new(Notify::new()), Vec::<Registration>::new());
         let mut stopping = self.context.server.stopping.subscribe();
         loop {
-            let pass = self.read_pass(responses).await;
+            let pass = self.read_pass(responses, &mut downloads).await;
+            let deadline = started_at + max_wait;
+            let deadline = downloads.deadline(&self.context.server, deadline).unwrap_or(deadline);
             let is_expired = *stopping.borrow() || Instant::now() >= deadline;
             let can_acquire = self.request.max_records > 0 && self.request.max_bytes > 0;
             if pass.must_respond_now || is_expired || self.member.session.partitions.is_empty() || !can_acquire {
@@ -144,18 +150,18 @@ impl Fetch<'_> {
                 watches.extend(pass.partitions.iter().map(|partition| partition.watch(&wakeup)));
                 continue;
             }
-            let retry_at = pass
-                .retry_at_ms
-                .map(|ms| deadline - max_wait + Duration::from_millis(ms.saturating_sub(started_ms) + 1));
+            let retry_at =
+                pass.retry_at_ms.map(|ms| started_at + Duration::from_millis(ms.saturating_sub(started_ms) + 1));
             tokio::select! {
                 () = wakeup.notified() => {}
+                () = downloads.next() => {}
                 () = sleep_until(retry_at.map_or(deadline, |retry_at| retry_at.min(deadline))) => {}
                 _ = stopping.wait_for(|stopping| *stopping) => {}
             }
         }
     }
 
-    async fn read_pass(&self, responses: &mut PartitionResponses) -> ReadPass {
+    async fn read_pass(&self, responses: &mut PartitionResponses, downloads: &mut Downloads<(Uuid, i32)>) -> ReadPass {
         let mut pass = ReadPass::default();
         let partitions = &self.member.session.partitions;
         // Rotate the starting partition with each request.
@@ -177,7 +183,9 @@ impl Fetch<'_> {
             order.swap(0, position);
         }
         for topic_partition in order {
-            if let Err(error_code) = self.acquire_from_partition(*topic_partition, &mut pass, responses).await {
+            if let Err(error_code) =
+                self.acquire_from_partition(*topic_partition, &mut pass, responses, downloads).await
+            {
                 let (leader_id, leader_epoch) = match error_code {
                     ErrorCode::NOT_LEADER_OR_FOLLOWER => {
                         self.context.current_leader(&TopicRef::Id(topic_partition.0), topic_partition.1)
@@ -187,7 +195,8 @@ impl Fetch<'_> {
                 let data = responses.entry(*topic_partition).or_insert_with(|| empty_response(topic_partition.1));
                 (data.error_code, data.error_message) = (error_code, default_message(error_code));
                 data.current_leader = ShareFetchLeader { leader_id, leader_epoch };
-                pass.must_respond_now = true;
+                // `Downloads` decides when a failure of the object store is returned.
+                pass.must_respond_now |= downloads.failure(*topic_partition).is_none();
             }
         }
         pass
@@ -199,6 +208,7 @@ impl Fetch<'_> {
         topic_partition: (Uuid, i32),
         pass: &mut ReadPass,
         responses: &mut PartitionResponses,
+        downloads: &mut Downloads<(Uuid, i32)>,
     ) -> Result<(), ErrorCode> {
         let Fetch { context, member: SessionMember { key: (group, member_id), config, .. }, request } = self;
         let shares = &context.coordinators.shares;
@@ -222,6 +232,9 @@ impl Fetch<'_> {
         };
         share_partition.last_fetch_ms.store(shares.up_ms(), Ordering::Relaxed);
         pass.partitions.push(partition.clone());
+        if let Some(error) = downloads.failure(topic_partition) {
+            return Err(to_error_code(&partition, error));
+        }
         let records_max = i64::from(request.max_records) - pass.record_count;
         let bytes_max =
             u64::try_from(request.max_bytes).unwrap_or(0).min(context.server.config().fetch_max_bytes.into());
@@ -244,6 +257,10 @@ impl Fetch<'_> {
             else {
                 break;
             };
+            // Records are acquired only once they are read, so waiting costs no delivery attempt.
+            if downloads.is_used() && reader.is_remote(fetch_offset) && !downloads.can_read(topic_partition) {
+                break;
+            }
             let clean_end = reader.clean_end();
             let (reply, candidates) = oneshot::channel();
             let bytes_left = u32::try_from(bytes_left).unwrap_or(u32::MAX);
@@ -251,10 +268,20 @@ impl Fetch<'_> {
                 .server
                 .pool
                 .spawn(move || drop(reply.send(read_log(&reader, fetch_offset, max_offset, records_max, bytes_left))));
-            let candidates = candidates.await.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)?.map_err(|error| {
-                tracing::warn!(partition = %partition.dir_name(), %error, "failed to serve a share fetch");
-                ErrorCode::KAFKA_STORAGE_ERROR
-            })?;
+            let candidates = match candidates.await.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)? {
+                Ok(candidates) => candidates,
+                Err(error) if remote_read::is_remote(&error) => {
+                    downloads.add(topic_partition, error);
+                    match downloads.failure(topic_partition) {
+                        Some(error) => return Err(to_error_code(&partition, error)),
+                        None => break,
+                    }
+                }
+                Err(error) => {
+                    tracing::warn!(partition = %partition.dir_name(), %error, "failed to serve a share fetch");
+                    return Err(ErrorCode::KAFKA_STORAGE_ERROR);
+                }
+            };
             let aborted = partition.aborted();
             // `clean_end` is the offset below which compaction has removed all aborted records and
             // possibly their markers.

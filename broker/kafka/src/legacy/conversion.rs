@@ -34,7 +34,11 @@ pub(super) async fn convert(
         let (reply, converted) = oneshot::channel();
         let (compute_pool, partition, reader) = (pool.clone(), partition.clone(), reader.clone());
         pool.spawn(move || {
-            let chunk = Chunk::read(&reader, offset, end_offset).map_err(|error| to_error_code(&partition, &error));
+            let chunk = match Chunk::read(&reader, offset, end_offset) {
+                // The next fetch waits for the download.
+                Err(leat_storage::Error::NotCached(_)) => Ok(Chunk { ranges: Vec::new(), next_offset: offset }),
+                chunk => chunk.map_err(|error| to_error_code(&partition, &error)),
+            };
             compute_pool.compute(move || {
                 let result = chunk.and_then(|chunk| {
                     chunk.convert(&mut converter, &partition.config()).map_err(|error| conversion_error(&error))

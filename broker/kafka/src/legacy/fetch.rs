@@ -76,7 +76,7 @@ async fn wait_and_convert(
     loop {
         let fetch = Fetch::open(context, &request, version.current(), &reads).await;
         let (deadline, bytes_max) = (fetch.deadline(), fetch.bytes_max());
-        let positions = fetch.wait_for_positions().await;
+        let (positions, _pins) = fetch.wait_for_positions().await;
         let mut targets: Vec<Target<'_>> =
             reads.iter_mut().zip(positions).map(|(read, (partition, data))| Target { read, partition, data }).collect();
         let has_skipped = convert_all(context, version, &mut targets, bytes_max, deadline).await;

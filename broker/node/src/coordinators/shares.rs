@@ -20,6 +20,11 @@ use super::Coordinators;
 use crate::clock::now_ms;
 use crate::partition::{NO_LEADER, Partition};
 use crate::peers::{PeerRequest, PeerResponse, ShareState};
+use crate::remote_read;
+
+/// How long the search for a start offset waits for the object store. It is short, because the
+/// other partitions of the fetch wait too; the download continues, and the fetch tries again.
+const START_LOOKUP_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// How long to search for the coordinator, and the backoff between attempts.
 const FIND_COORDINATOR_TIMEOUT: Duration = Duration::from_secs(5);
@@ -176,12 +181,12 @@ impl Coordinators {
             (Reset::Age(age_ms), Some(reader)) => (age_ms, reader),
             (Reset::Latest | Reset::Age(_), _) => return Ok(end),
         };
-        let (reply, lookup) = oneshot::channel();
         let start_timestamp = now_ms().saturating_sub_unsigned(age_ms);
-        self.server.pool.spawn(move || drop(reply.send(reader.offset_for_timestamp(start_timestamp, start, end))));
-        match lookup.await {
-            Ok(Ok(lookup)) => Ok(lookup.map_or(end, |lookup| lookup.offset)),
-            _ => Err(ErrorCode::KAFKA_STORAGE_ERROR),
+        let search = move || reader.offset_for_timestamp(start_timestamp, start, end);
+        let deadline = tokio::time::Instant::now() + START_LOOKUP_TIMEOUT;
+        match remote_read::on_pool(&self.server.pool, deadline, search).await {
+            Ok(lookup) => Ok(lookup.map_or(end, |lookup| lookup.offset)),
+            Err(_) => Err(ErrorCode::KAFKA_STORAGE_ERROR),
         }
     }
 
