@@ -34,12 +34,22 @@ pub enum Error {
 }
 
 impl Error {
+    /// Whether the read needs data that is being downloaded from the object store.
+    pub(crate) fn is_not_cached(&self) -> bool {
+        matches!(self, Self::Storage(leat_storage::Error::NotCached(_)))
+    }
+
+    /// Whether the read failed only because of the object store.
+    pub(crate) fn is_remote(&self) -> bool {
+        matches!(self, Self::Storage(error) if leat_node::remote_read::is_remote(error))
+    }
+
     /// The category of the error, such as retriable or not found.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Api(error) => error.kind(),
             Self::Stopping | Self::ReplicaBehind { .. } => ErrorKind::Retriable,
-            Self::Storage(error) if error.is_retryable() => ErrorKind::Retriable,
+            Self::Storage(error) if error.is_retryable() || self.is_remote() => ErrorKind::Retriable,
             Self::SavepointTopicDeleted => ErrorKind::NotFound,
             Self::SavepointIncomplete
             | Self::SnapshotIncomplete

@@ -1,5 +1,10 @@
 //! A pipeline's view of a partition's log: every committed entry in order, including control
 //! frames.
+//!
+//! These functions wait for the object store only on a thread that can block, such as that of
+//! [`finish_remotely`]. On any other they fail with `NotCached`.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 use leat_disk::Pool;
@@ -8,13 +13,39 @@ use leat_pipeline::operator::{Control, Entry, Pipeline, RecoveryPoint, SnapshotP
 use leat_pipeline::plan::StartPosition;
 use leat_protocol::records::BatchHeader;
 use leat_storage::LogReader;
+use tokio::sync::oneshot;
 
 use leat_node::partition::Partition;
+use leat_node::remote_read::{self, step};
 
 use crate::Error;
 
 /// The maximum number of bytes in one read of the log.
 const READ_BYTES_MAX: u64 = 1 << 20;
+
+/// Runs `read` on the disk pool, or on a thread of its own if it turns out to need a download.
+pub async fn on_pool<T: Send + 'static>(
+    pool: &Pool,
+    read: impl Fn() -> Result<T, Error> + Send + Sync + 'static,
+) -> Result<T, Error> {
+    let read = Arc::new(read);
+    let ((reply, result), attempt) = (oneshot::channel(), read.clone());
+    // The caller may have stopped waiting.
+    pool.spawn(move || drop(reply.send(attempt())));
+    finish_remotely(result.await.map_err(|_| Error::Stopping)?, move || read()).await
+}
+
+/// Returns the result of a first attempt, unless that needed a download. Then `read` repeats it on
+/// a thread that waits for the object store.
+pub async fn finish_remotely<T: Send + 'static>(
+    attempt: Result<T, Error>,
+    read: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    match attempt {
+        Err(error) if error.is_not_cached() => remote_read::on_own_thread(read).await?,
+        result => result,
+    }
+}
 
 /// Reads the next committed entries, starting at `first_index`. Stops before the first open
 /// transaction, whose outcome is not known yet.
@@ -24,7 +55,9 @@ pub fn read(partition: &Partition, first_index: u64) -> Result<Vec<Entry>, Error
 
 /// Whether one [`read`] can return the whole log.
 pub(crate) fn fits_one_read(partition: &Partition) -> bool {
-    partition.reader().is_none_or(|reader| reader.size_bytes().is_ok_and(|bytes| bytes <= READ_BYTES_MAX))
+    partition.reader().is_none_or(|reader| {
+        !reader.is_remote(reader.log_start_offset()) && reader.size_bytes().is_ok_and(|bytes| bytes <= READ_BYTES_MAX)
+    })
 }
 
 /// Like [`read`], for a stage that is far behind. A chunk fits in the CPU cache and occupies the
@@ -38,7 +71,7 @@ pub(crate) fn read_chunk(partition: &Partition, first_index: u64, pool: &Pool) -
 fn read_stable(
     partition: &Partition,
     first_index: u64,
-    read: impl FnOnce(&LogReader, u64) -> leat_storage::Result<Vec<Bytes>>,
+    read: impl Fn(&LogReader, u64) -> leat_storage::Result<Vec<Bytes>>,
 ) -> Result<Vec<Entry>, Error> {
     let Some(reader) = partition.reader() else { return Ok(Vec::new()) };
     let end_index = partition.applied() + 1;
@@ -47,7 +80,7 @@ fn read_stable(
     }
     // Loaded after the end index, so that it covers every open transaction before that end.
     let first_unstable_offset = partition.first_unstable_offset();
-    let frames = read(&reader, end_index)?;
+    let frames = step(|| read(&reader, end_index))?;
     let is_stable = |frame: &Bytes| {
         let header = BatchHeader::parse(frame);
         header.is_ok_and(|header| header.is_entry() || header.base_offset < first_unstable_offset)
@@ -107,7 +140,7 @@ pub(crate) fn batches_up_to(
     if start_offset >= end_offset {
         return Ok(None);
     }
-    let slice = reader.read(start_offset, end_offset, bytes_max, true)?;
+    let slice = step(|| reader.read(start_offset, end_offset, bytes_max, true))?;
     let mut batches = Vec::new();
     for range in slice.ranges {
         batches.extend(split(range.read_to_bytes()?)?);
@@ -135,7 +168,7 @@ pub fn start(partition: &Partition, start: &StartPosition) -> Result<i64, Error>
         StartPosition::Timestamp(timestamp) => {
             let record = partition
                 .reader()
-                .map(|reader| reader.offset_for_timestamp(*timestamp, log_start, high_watermark))
+                .map(|reader| step(|| reader.offset_for_timestamp(*timestamp, log_start, high_watermark)))
                 .transpose();
             record?.flatten().map_or(high_watermark, |record| record.offset)
         }
@@ -149,24 +182,12 @@ pub fn start(partition: &Partition, start: &StartPosition) -> Result<i64, Error>
 /// The index of the first entry after the last record before `offset`. Reading from there includes
 /// the control frames that precede the record at `offset`.
 pub fn entry_index_of(reader: &LogReader, offset: i64) -> Result<u64, Error> {
-    let (mut low, mut high) = (reader.first_index(), reader.next_index());
-    while low < high {
-        let middle = low + (high - low) / 2;
-        let is_before = match reader.entry_header(middle) {
-            Ok(header) if header.is_entry() => header.base_offset < offset,
-            Ok(header) => header.next_offset() <= offset,
-            // The entry has been compacted in the meantime.
-            Err(_) if middle < reader.first_index() => true,
-            Err(error) => return Err(error.into()),
-        };
-        if is_before { low = middle + 1 } else { high = middle }
-    }
-    Ok(low)
+    Ok(step(|| reader.entry_index_of(offset))?)
 }
 
 /// The offset of the first record at or after an entry.
 pub(crate) fn offset_of_entry(reader: &LogReader, index: u64) -> Result<i64, Error> {
-    reader.entry_header(index).map(|header| header.base_offset).map_err(Error::Storage)
+    step(|| reader.entry_header(index)).map(|header| header.base_offset).map_err(Error::Storage)
 }
 
 /// The highest watermark committed for a pipeline before its `Start` entry; `None` unless that
@@ -178,15 +199,15 @@ pub(crate) fn watermark_before_start(
     next_index: u64,
 ) -> Result<Option<i64>, Error> {
     let Some(reader) = partition.reader() else { return Ok(None) };
-    let Some(Ok((start_index, Control::Start(start)))) = control_entries_before(partition, next_index + 1).next()
+    let Some((_, Control::Start(start))) = control_entries(partition, next_index, next_index + 1).next().transpose()?
     else {
         return Ok(None);
     };
-    if (start_index, start.pipeline, start.scan) != (next_index, pipeline.number, stage.scan_index()) {
+    if (start.pipeline, start.scan) != (pipeline.number, stage.scan_index()) {
         return Ok(None);
     }
     let mut max_watermark = None;
-    for control in control_entries_before(partition, next_index) {
+    for control in control_entries(partition, 0, next_index) {
         let (index, control) = control?;
         if offset_of_entry(&reader, index)? < start.offset {
             break;
@@ -200,15 +221,19 @@ pub(crate) fn watermark_before_start(
     Ok(max_watermark)
 }
 
-/// The pipeline control frames before the entry index `before`, each with its index, newest first.
-fn control_entries_before(partition: &Partition, before: u64) -> impl Iterator<Item = Result<(u64, Control), Error>> {
+/// The pipeline control frames among the entries `first_index..before`, each with its index, newest
+/// first.
+fn control_entries(
+    partition: &Partition,
+    first_index: u64,
+    before: u64,
+) -> impl Iterator<Item = Result<(u64, Control), Error>> {
     let (reader, mut index) = (partition.reader(), before);
     let mut before = move || {
         let Some(reader) = &reader else { return Ok(None) };
-        while let Some(control_index) = reader.last_control_frame_before(index)? {
+        while let Some(control_index) = step(|| last_control_frame(reader, first_index, index))? {
             index = control_index;
-            let frame = reader.read_entries(control_index, control_index + 1, READ_BYTES_MAX)?.into_iter().next();
-            if let Some(frame) = frame {
+            if let Some(frame) = step(|| reader.read_entries(index, index + 1, READ_BYTES_MAX))?.pop() {
                 return Ok(Some((control_index, frame)));
             }
         }
@@ -222,9 +247,21 @@ fn control_entries_before(partition: &Partition, before: u64) -> impl Iterator<I
     })
 }
 
+/// The index of the last control frame among the entries `first_index..before`. If these are local,
+/// the result does not depend on the object store.
+fn last_control_frame(reader: &LogReader, first_index: u64, before: u64) -> leat_storage::Result<Option<u64>> {
+    if first_index >= before {
+        return Ok(None);
+    }
+    match reader.last_control_frame_before(before) {
+        Err(error) if remote_read::is_remote(&error) && first_index >= reader.first_index() => Ok(None),
+        result => Ok(result?.filter(|index| *index >= first_index)),
+    }
+}
+
 /// Scans backwards from the end for a stage's `Start` entry and its latest snapshot.
 pub fn find_recovery_point(partition: &Partition, pipeline: u64, stage: Stage) -> Result<RecoveryPoint, Error> {
-    RecoveryPoint::scan(control_entries_before(partition, partition.applied() + 1), pipeline, stage)
+    RecoveryPoint::scan(control_entries(partition, 0, partition.applied() + 1), pipeline, stage)
 }
 
 /// The last entry whose emissions the leader of an exchange stage has confirmed as delivered,
@@ -234,9 +271,8 @@ pub(crate) fn last_delivered_index(
     pipeline: u64,
     first_index: u64,
 ) -> Result<Option<u64>, Error> {
-    for control in control_entries_before(partition, partition.applied() + 1) {
+    for control in control_entries(partition, first_index, partition.applied() + 1) {
         match control? {
-            (index, _) if index < first_index => break,
             (_, Control::Delivered(delivered)) if delivered.pipeline == pipeline => {
                 return Ok(Some(delivered.last_index));
             }
@@ -255,9 +291,8 @@ pub(crate) fn first_schema_decision(
     offset: i64,
 ) -> Result<Option<VisibleSchemas>, Error> {
     let mut first = None;
-    for control in control_entries_before(partition, partition.applied() + 1) {
+    for control in control_entries(partition, first_index, partition.applied() + 1) {
         match control? {
-            (index, _) if index < first_index => break,
             (_, Control::Schemas(decision))
                 if decision.pipeline == pipeline && decision.visible.end_offset > offset =>
             {
@@ -269,10 +304,10 @@ pub(crate) fn first_schema_decision(
     Ok(first)
 }
 
-/// Reads the parts of a snapshot in order, one at a time.
+/// The locations of a snapshot's parts.
 #[derive(Debug)]
 pub(crate) struct SnapshotParts {
-    /// The indexes of the unread control frames from the first part to the last, newest first.
+    /// The indexes of the control frames from the first part to the last.
     frames: Vec<u64>,
     last: SnapshotPart,
 }
@@ -285,26 +320,24 @@ impl SnapshotParts {
         // Part n follows at least n frames of its snapshot. Other frames may lie between them.
         while earlier_frames > 0 {
             for _ in 0..earlier_frames {
-                index = reader.last_control_frame_before(index)?.ok_or(Error::SnapshotIncomplete)?;
+                index = step(|| reader.last_control_frame_before(index))?.ok_or(Error::SnapshotIncomplete)?;
                 parts.frames.push(index);
             }
             earlier_frames = parts.part_at(reader, index)?.map_or(1, |part| part.index);
         }
+        parts.frames.reverse();
         Ok(parts)
     }
 
-    /// The next part. Fails after the last one.
-    pub(crate) fn read_next(&mut self, reader: &LogReader) -> Result<StatePart, Error> {
-        loop {
-            let index = self.frames.pop().ok_or(Error::SnapshotIncomplete)?;
-            if let Some(part) = self.part_at(reader, index)? {
-                return Ok(part);
-            }
-        }
+    /// The parts among `count` frames, after the first `skipped`. Fails after the last frame.
+    pub(crate) fn read(&self, reader: &LogReader, skipped: usize, count: usize) -> Result<Vec<StatePart>, Error> {
+        let frames = self.frames.get(skipped..).filter(|frames| !frames.is_empty()).ok_or(Error::SnapshotIncomplete)?;
+        frames.iter().take(count).filter_map(|index| self.part_at(reader, *index).transpose()).collect()
     }
 
     fn part_at(&self, reader: &LogReader, index: u64) -> Result<Option<StatePart>, Error> {
-        let frame = reader.read_entries(index, index + 1, READ_BYTES_MAX)?.pop().ok_or(Error::SnapshotIncomplete)?;
+        let frame =
+            step(|| reader.read_entries(index, index + 1, READ_BYTES_MAX))?.pop().ok_or(Error::SnapshotIncomplete)?;
         Ok(match parse(frame)? {
             Entry::Control(Control::Snapshot(part)) if part.is_same_snapshot(&self.last) => Some(part.to_state_part()),
             _ => None,
@@ -322,9 +355,8 @@ pub fn next_offset(
     cached_offset: Option<i64>,
 ) -> Result<Option<i64>, Error> {
     let mut start_offset = None;
-    for control in control_entries_before(partition, partition.applied() + 1) {
+    for control in control_entries(partition, last_scanned_index + 1, partition.applied() + 1) {
         match control? {
-            (index, _) if index <= last_scanned_index => break,
             // A leader writes the last part of a snapshot only after all the other parts are
             // committed.
             (_, Control::Snapshot(snapshot))

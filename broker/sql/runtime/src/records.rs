@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use leat_protocol::ErrorCode;
 use leat_storage::GroupId;
-use tokio::sync::oneshot;
 
 use super::log;
 use super::sample::{self, PartitionSample};
@@ -116,13 +115,8 @@ async fn read_local(
 async fn on_disk_pool<T: Send + 'static>(
     server: &Server,
     partition: Arc<Partition>,
-    read: impl FnOnce(&Partition) -> Result<T, Error> + Send + 'static,
+    read: impl Fn(&Partition) -> Result<T, Error> + Send + Sync + 'static,
 ) -> Result<T, Error> {
     server.shard(&partition).open(&partition).await;
-    let (reply, result) = oneshot::channel();
-    server.pool.spawn(move || {
-        // The caller may have stopped waiting.
-        let _ = reply.send(read(&partition));
-    });
-    result.await.map_err(|_| Error::Stopping)?
+    log::on_pool(&server.pool, move || read(&partition)).await
 }

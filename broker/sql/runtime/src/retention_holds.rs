@@ -4,8 +4,9 @@
 //!
 //! The result depends only on the log and the metadata, so it is the same on every replica.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use leat_metadata::Image;
 use leat_pipeline::operator::{Stage, min_retained_offset};
@@ -19,10 +20,28 @@ use futures_util::future::BoxFuture;
 use leat_disk::Pool;
 use leat_node::holds::RetentionHold;
 use leat_node::partition::Partition;
+use leat_node::remote_read;
 
-/// Caches the results of earlier scans, so that the next scan reads only newer entries.
+/// How long the caller waits for a scan that needs the object store. The scan then continues, and
+/// the whole log is retained until it ends.
+const REMOTE_SCAN_TIMEOUT: Duration = Duration::from_secs(1);
+
 #[derive(Debug, Default)]
-pub(crate) struct RetentionHolds(Mutex<HashMap<GroupId, Vec<StageHold>>>);
+pub(crate) struct RetentionHolds {
+    /// The results of earlier scans, so that the next scan reads only newer entries.
+    scanned: Mutex<HashMap<GroupId, Vec<StageHold>>>,
+    /// The partitions with a scan that waits for the object store.
+    remote_scans: Mutex<HashSet<GroupId>>,
+}
+
+/// Keeps a partition in `remote_scans`.
+struct RemoteScan(Arc<RetentionHolds>, Arc<Partition>);
+
+impl Drop for RemoteScan {
+    fn drop(&mut self) {
+        self.0.remote_scans.lock().remove(&self.1.group);
+    }
+}
 
 /// The cached scan result for one stage.
 #[derive(Debug, Clone, Copy)]
@@ -52,23 +71,44 @@ async fn first_held_offset(holds: Arc<RetentionHolds>, image: &Image, pool: &Poo
     let (stages, savepoint_offset) =
         (reading_stages(image, partition.group), first_savepoint_offset(image, partition.group));
     if stages.is_empty() {
-        holds.0.lock().remove(&partition.group);
+        holds.scanned.lock().remove(&partition.group);
         return savepoint_offset;
     }
-    let scanned_partition = partition.clone();
-    let (reply, result) = oneshot::channel();
-    pool.spawn(move || {
-        // The caller may have stopped waiting.
-        let _ = reply.send(holds.scan(&scanned_partition, &stages));
-    });
-    match result.await {
-        Ok(Ok(offset)) => offset.min(savepoint_offset),
-        Ok(Err(reason)) => {
-            tracing::warn!(partition = %partition.dir_name(), %reason, "could not compute the pipelines' retention hold; retaining the whole log");
-            0
-        }
-        Err(_) => 0,
+    if holds.remote_scans.lock().contains(&partition.group) {
+        return 0;
     }
+    let (reply, result) = oneshot::channel();
+    let local = (holds.clone(), partition.clone(), stages.clone());
+    // The caller may have stopped waiting.
+    pool.spawn(move || drop(reply.send(local.0.scan(&local.1, &local.2))));
+    let result = match result.await {
+        Ok(Err(reason)) if reason.is_not_cached() => scan_remotely(holds, partition, stages).await,
+        result => result.ok(),
+    };
+    match result {
+        Some(Ok(offset)) => return offset.min(savepoint_offset),
+        Some(Err(reason)) if reason.is_remote() => remote_read::log_failure(partition, &reason),
+        Some(Err(reason)) => {
+            tracing::warn!(partition = %partition.dir_name(), %reason, "could not compute the pipelines' retention hold; retaining the whole log");
+        }
+        None => {}
+    }
+    0
+}
+
+/// Scans on a thread that can wait for the object store; `None` if there is no result yet.
+async fn scan_remotely(
+    holds: Arc<RetentionHolds>,
+    partition: &Arc<Partition>,
+    stages: Vec<(u64, Stage)>,
+) -> Option<Result<i64, Error>> {
+    let is_first = holds.remote_scans.lock().insert(partition.group);
+    let remote_scan = is_first.then(|| RemoteScan(holds, partition.clone()))?;
+    let scan = remote_read::on_own_thread(move || {
+        let RemoteScan(holds, partition) = &remote_scan;
+        holds.scan(partition, &stages)
+    });
+    tokio::time::timeout(REMOTE_SCAN_TIMEOUT, scan).await.ok()?.ok()
 }
 
 /// The pipeline number and stage of every stage that reads a partition.
@@ -95,7 +135,7 @@ fn first_savepoint_offset(image: &Image, group: GroupId) -> i64 {
 
 impl RetentionHolds {
     fn scan(&self, partition: &Partition, stages: &[(u64, Stage)]) -> Result<i64, Error> {
-        let previous = self.0.lock().get(&partition.group).cloned().unwrap_or_default();
+        let previous = self.scanned.lock().get(&partition.group).cloned().unwrap_or_default();
         let mut holds = Vec::with_capacity(stages.len());
         for &(pipeline, stage) in stages {
             let cached = previous.iter().find(|cached| (cached.pipeline, cached.stage) == (pipeline, stage));
@@ -106,7 +146,7 @@ impl RetentionHolds {
             holds.push(StageHold { pipeline, stage, last_scanned_index, next_offset });
         }
         let min_offset = holds.iter().map(|holds| holds.next_offset.map_or(0, min_retained_offset)).min();
-        self.0.lock().insert(partition.group, holds);
+        self.scanned.lock().insert(partition.group, holds);
         Ok(min_offset.unwrap_or(i64::MAX))
     }
 }

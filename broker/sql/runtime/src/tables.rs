@@ -11,11 +11,11 @@ use leat_protocol::records;
 use leat_schema::framing::{KEY_HEADER, VALUE_HEADER};
 use leat_storage::{GroupId, LogReader};
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
 
 use super::{Pipelines, log};
 use crate::Error;
 use leat_node::partition::Partition;
+use leat_node::remote_read;
 use leat_node::server::Server;
 
 /// The newest record of each key. A tombstone is included, because it also deletes an older row of
@@ -55,14 +55,13 @@ pub async fn newest_records(pipelines: &Pipelines, group: GroupId, prefix: &[u8]
         (_, Some(partition)) => partition,
         (end_offset, None) => return read_from_leader(server, group, end_offset, prefix).await,
     };
-    let (reply, read) = oneshot::channel();
     let (tables, prefix) = (pipelines.tables.clone(), prefix.to_vec());
     let index_bytes_max = server.config().memory_budget(INDEX_BYTES_MAX) as usize;
-    server.pool.spawn(move || {
-        // The caller may have stopped waiting.
-        let _ = reply.send(tables.newest_records(&partition, &prefix, index_bytes_max));
-    });
-    read.await.map_err(|_| Error::Stopping)?
+    // A scan locks the partition's index while it waits for the object store, so the disk pool must
+    // not even try.
+    let is_tiered = partition.reader().is_some_and(|reader| !reader.remote().is_empty());
+    let read = move || tables.newest_records(&partition, &prefix, index_bytes_max);
+    if is_tiered { remote_read::on_own_thread(read).await? } else { log::on_pool(&server.pool, read).await }
 }
 
 /// The offset after everything that was acknowledged before the call, and this node's replica, if it

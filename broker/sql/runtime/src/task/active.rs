@@ -50,7 +50,7 @@ impl ActiveTask<'_> {
             self.follow_writers().await?;
             self.abort_stale_alignment().await?;
             let entries = self.read().await?;
-            if entries.len() == 0 {
+            if entries.as_ref().is_some_and(|entries| entries.len() == 0) {
                 self.channels.values().for_each(|channel| channel.set_linger(false));
                 self.spill();
                 self.report_status();
@@ -60,7 +60,7 @@ impl ActiveTask<'_> {
                 }
                 continue;
             }
-            self.apply_all(entries, leader_epoch).await?;
+            self.apply_all(entries.unwrap_or_default(), leader_epoch).await?;
             // Needed even if the task is behind: records that arrive now must follow a tick (a
             // control entry) with the current wall-clock time.
             if self.operator.ms_until_wall_clock_tick(&self.clocks()).is_some_and(|ms| ms <= 0) {
@@ -70,8 +70,9 @@ impl ActiveTask<'_> {
         }
     }
 
-    /// Reads the next entries, and sets the pace by how many more there are.
-    async fn read(&mut self) -> Result<IntoIter<Entry>, TaskExit> {
+    /// Reads the next entries, and sets the pace by how many more there are. `None` after a wait
+    /// for the object store.
+    async fn read(&mut self) -> Result<Option<IntoIter<Entry>>, TaskExit> {
         let (log, applied_index) = (self.task.partition.clone(), self.task.partition.applied());
         let pool = (self.pace == Pace::Behind).then(|| self.task.server.pool.clone());
         let read = move |operator: &mut Operator| match &pool {
@@ -79,14 +80,31 @@ impl ActiveTask<'_> {
             None => log::read(&log, operator.next_index()),
         };
         let pace = self.work_pace();
-        let entries = self.task.work(&mut self.operator, pace, read).await?.map_err(TaskExit::stopped)?;
-        let pace = self.pace.after_read(self.operator.next_index() + entries.len() as u64 <= applied_index);
+        let entries = match self.task.work(&mut self.operator, pace, read).await? {
+            Err(error) if error.is_remote() => Err(error),
+            entries => Ok(entries.map_err(TaskExit::stopped)?),
+        };
+        // A stage that waits for the store is behind, so the others do not take it for idle.
+        let pace = entries.as_ref().map_or(Pace::Behind, |entries| {
+            self.pace.after_read(self.operator.next_index() + entries.len() as u64 <= applied_index)
+        });
         let previous_pace = std::mem::replace(&mut self.pace, pace);
         if pace != previous_pace {
             self.task.work(&mut self.operator, previous_pace, Operator::finish_replay).await.flatten()?;
             self.report_status();
         }
-        Ok(entries.into_iter())
+        match entries {
+            Ok(entries) => {
+                if self.store_wait.finish() {
+                    self.report_status();
+                }
+                Ok(Some(entries.into_iter()))
+            }
+            Err(error) => {
+                self.wait_for_store(error).await;
+                Ok(None)
+            }
+        }
     }
 
     /// Applies the rest of a partly applied entry, and then `entries`.
@@ -198,7 +216,7 @@ impl ActiveTask<'_> {
             is_behind: self.pace == Pace::Behind,
             generation: (self.task.server.image().level() >= leat_metadata::SQL_SEMANTICS_V3_LEVEL)
                 .then(|| self.operator.generation()),
-            stop_reason: self.stall_reason.clone(),
+            stop_reason: self.stall_reason.clone().or_else(|| self.store_wait.failure.clone()),
         };
         let StageStatus { watermark, is_behind, output_watermark, last_data_at: last_record_at, .. } = status;
         self.publish_progress(Some(SourceProgress { watermark, last_record_at, is_behind, output_watermark }));

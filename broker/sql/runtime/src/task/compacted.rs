@@ -22,7 +22,7 @@ impl ActiveTask<'_> {
         else {
             return Ok(());
         };
-        let end_offset = log::offset_of_entry(&reader, self.operator.next_index()).map_err(TaskExit::stopped)?;
+        let end_offset = self.task.offset_of_entry(&reader, self.operator.next_index()).await?;
         self.provide_compacted_schemas(end_offset, leader_epoch).await?;
         let mut missed_watermark = self.find_missed_watermark().await?;
         let (mut deferred, mut deferred_bytes) = (Vec::new(), 0);
@@ -35,7 +35,8 @@ impl ActiveTask<'_> {
                 tokio::time::sleep(IDLE_CHECK_INTERVAL).await;
                 continue;
             }
-            let read = log::batches(&reader, self.operator.next_offset(), end_offset).map_err(TaskExit::stopped)?;
+            let (reader, offset) = (reader.clone(), self.operator.next_offset());
+            let read = self.task.read_log(Pace::CaughtUp, move || log::batches(&reader, offset, end_offset)).await?;
             let (mut batches, next_offset) = read.unwrap_or_else(|| (Vec::new(), end_offset));
             // A batch that cannot be parsed is kept, so that applying it reports the error.
             batches.retain(|batch| {
@@ -77,11 +78,8 @@ impl ActiveTask<'_> {
         let (next_index, stage_watermark) = (self.operator.next_index(), self.operator.watermark());
         let log_watermark = self
             .task
-            .run_at_pace(Pace::Recovering, move || {
-                log::watermark_before_start(&partition, (&pipeline, stage), next_index)
-            })
-            .await;
-        let log_watermark = log_watermark.map_err(TaskExit::stopped)?.map_err(TaskExit::stopped)?;
+            .read_log(Pace::Recovering, move || log::watermark_before_start(&partition, (&pipeline, stage), next_index))
+            .await?;
         Ok(log_watermark.filter(|&candidate| candidate > stage_watermark))
     }
 }

@@ -2,6 +2,7 @@
 //! pipeline.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Instant;
 
 use leat_pipeline::operator::{Control, Operator, PipelineStart, RestoredOperator, SnapshotPart, Stage, StateReader};
@@ -10,6 +11,7 @@ use leat_pipeline::time::MIN_TIMESTAMP;
 
 use super::delivered::Deliveries;
 use super::memory::StateAccount;
+use super::remote::StoreWait;
 use super::{ActiveTask, Pace, Task, TaskExit};
 use crate::log::{self, SnapshotParts};
 use crate::spill::SpillFile;
@@ -50,9 +52,8 @@ impl Task {
     /// thread, because a large state takes a while to load.
     pub(super) async fn restore(&self, pace: Pace) -> Result<Option<RestoredOperator>, TaskExit> {
         let (partition, id) = (self.partition.clone(), self.id());
-        let recovery_point = self.load_step(pace, move || {
-            log::find_recovery_point(&partition, id.pipeline, id.stage).map_err(TaskExit::stopped)
-        });
+        let recovery_point =
+            self.read_log(self.load_pace(pace), move || log::find_recovery_point(&partition, id.pipeline, id.stage));
         let recovery_point = recovery_point.await?;
         if let Some((index, last_part)) = recovery_point.snapshot {
             return self.restore_snapshot(pace, index, last_part).await.map(Some);
@@ -61,10 +62,7 @@ impl Task {
         let reader = self.partition.reader().ok_or(TaskExit::LeadershipLost)?;
         let next_index = match start.compacted {
             true => index,
-            false => {
-                self.load_step(pace, move || log::entry_index_of(&reader, start.offset).map_err(TaskExit::stopped))
-                    .await?
-            }
+            false => self.read_log(self.load_pace(pace), move || log::entry_index_of(&reader, start.offset)).await?,
         };
         self.initial_state(next_index, start.offset, start.wall_ms).map(Some)
     }
@@ -78,34 +76,40 @@ impl Task {
     ) -> Result<RestoredOperator, TaskExit> {
         let open = || self.partition.reader().ok_or(TaskExit::LeadershipLost);
         let (reader, position) = (open()?, last_part.position());
-        let find = move || SnapshotParts::find(&reader, index, last_part).map_err(TaskExit::stopped);
-        let mut parts = self.load_step(pace, find).await?;
-        let mut state = StateReader::new(self.role.pipeline.backend.clone());
+        let find = move || SnapshotParts::find(&reader, index, last_part.clone());
+        let locations = Arc::new(self.read_log(self.load_pace(pace), find).await?);
+        let (mut state, mut skipped) = (StateReader::new(self.role.pipeline.backend.clone()), 0);
         while !state.is_complete() {
-            let reader = open()?;
-            let read = move || {
-                for _ in 0..PARTS_PER_STEP {
+            let (reader, locations) = (open()?, locations.clone());
+            let read = move || locations.read(&reader, skipped, PARTS_PER_STEP);
+            let parts = self.read_log(self.load_pace(pace), read).await?;
+            skipped += PARTS_PER_STEP;
+            let push = move || {
+                for part in &parts {
                     if !state.is_complete() {
-                        state.push(&parts.read_next(&reader).map_err(TaskExit::stopped)?)?;
+                        state.push(part)?;
                     }
                 }
-                Ok((parts, state))
+                Ok(state)
             };
-            (parts, state) = self.load_step(pace, read).await?;
+            state = self.load_step(pace, push).await?;
         }
         let role = self.role.clone();
         let restored = self.load_step(pace, move || Ok(Operator::from_snapshot(role, position, state)?)).await?;
         Ok(self.with_spill_store(restored.ok_or(TaskExit::LeadershipLost)?))
     }
 
-    /// Runs a step of loading at `pace`, but at normal priority once results wait for this node.
+    /// `pace`, but normal priority once results wait for this node.
+    fn load_pace(&self, pace: Pace) -> Pace {
+        if self.partition.is_ready_leader() { Pace::Recovering } else { pace }
+    }
+
     async fn load_step<R: Send + 'static>(
         &self,
         pace: Pace,
         work: impl FnOnce() -> Result<R, TaskExit> + Send + 'static,
     ) -> Result<R, TaskExit> {
-        let pace = if self.partition.is_ready_leader() { Pace::Recovering } else { pace };
-        self.run_at_pace(pace, work).await.map_err(TaskExit::stopped)?
+        self.run_at_pace(self.load_pace(pace), work).await.map_err(TaskExit::stopped)?
     }
 
     fn initial_state(&self, next_index: u64, next_offset: i64, wall_ms: i64) -> Result<RestoredOperator, TaskExit> {
@@ -134,7 +138,8 @@ impl Task {
             // A table is read from its beginning.
             _ => &StartPosition::Earliest,
         };
-        let offset = log::start(&self.partition, start).map_err(TaskExit::stopped)?;
+        let (partition, start) = (self.partition.clone(), start.clone());
+        let offset = self.read_log(Pace::CaughtUp, move || log::start(&partition, &start)).await?;
         let compacts = self.partition.config().cleanup_policy.compact;
         // The topic may have been compacted earlier.
         let compacted = compacts || self.partition.reader().is_some_and(|reader| reader.clean_end() > offset);
@@ -170,6 +175,7 @@ impl Task {
             admitted_bytes: account.bytes(),
             account,
             stall_reason: None,
+            store_wait: StoreWait::default(),
             reported_at: Instant::now(),
         };
         for channel in channel {

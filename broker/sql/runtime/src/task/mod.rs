@@ -9,6 +9,7 @@ mod forward;
 mod idle;
 mod load;
 mod memory;
+mod remote;
 mod savepoint;
 mod scheduling;
 mod schemas;
@@ -32,6 +33,7 @@ use tokio::task::JoinHandle;
 
 use self::delivered::Deliveries;
 use self::memory::StateAccount;
+use self::remote::{STORE_BACKOFF, StoreWait};
 use self::savepoint::Alignment;
 use super::output_channel::OutputChannel;
 use super::status::StatusBoard;
@@ -96,6 +98,7 @@ struct ActiveTask<'a> {
     admitted_bytes: u64,
     /// Why the stage applies no records for now.
     stall_reason: Option<String>,
+    store_wait: StoreWait,
     reported_at: Instant,
 }
 
@@ -136,6 +139,8 @@ enum TaskExit {
     LeadershipLost,
     /// A spilled part of the state cannot be written or read back.
     SpillUnreadable(String),
+    /// The object store failed a read. The state is loaded again.
+    StoreUnavailable(String),
     /// Continuing would give wrong results.
     Stopped(String),
     /// The log has reached the entry at which the pipeline's next generation (plan version) starts.
@@ -213,6 +218,11 @@ impl Task {
                     self.status_board.stop(self.id(), reason);
                     tokio::time::sleep(rebuild_backoff).await;
                     rebuild_backoff = (rebuild_backoff * 2).min(REBUILD_BACKOFF_MAX);
+                    self.status_board.remove(self.id());
+                }
+                TaskExit::StoreUnavailable(reason) => {
+                    self.status_board.stop(self.id(), reason);
+                    tokio::time::sleep(STORE_BACKOFF).await;
                     self.status_board.remove(self.id());
                 }
                 TaskExit::LeadershipLost => {

@@ -27,7 +27,7 @@ impl Task {
     ) -> Result<Option<VisibleSchemas>, TaskExit> {
         let (partition, pipeline) = (self.partition.clone(), self.role.pipeline.number);
         let find = move || log::first_schema_decision(&partition, pipeline, next_index.saturating_sub(1), offset);
-        self.run_at_pace(Pace::Recovering, find).await.map_err(TaskExit::stopped)?.map_err(TaskExit::stopped)
+        self.read_log(Pace::Recovering, find).await
     }
 }
 

@@ -12,6 +12,7 @@ use leat_pipeline::operator::{Entry, Operator, RestoredOperator, Stage, Standby,
 use tokio::sync::Notify;
 
 use super::memory::StateAccount;
+use super::remote::StoreWait;
 use super::scheduling::run_time_slice;
 use super::{Pace, Task, TaskExit};
 use crate::budget::StateLimit;
@@ -127,6 +128,7 @@ impl Task {
     /// the state after the standby has stopped.
     async fn catch_up(&self, running: &mut RunningStandby, leader: i32) -> Result<(), StandbyState> {
         let (mut entries, mut is_behind) = (IntoIter::default(), false);
+        let mut store_wait = StoreWait::default();
         while self.partition.leader().0 == leader {
             self.limit_standby_state(running)?;
             if let Some(offset) = running.standby.operator().awaiting_offset() {
@@ -141,8 +143,15 @@ impl Task {
             if can_apply && entries.len() == 0 && !standby.is_paused() {
                 let applied_index = self.partition.applied();
                 // The standby's next entry may have been deleted from the start of the log.
-                let read = log::read(&self.partition, standby.next_index());
-                entries = read.map_err(|_| StandbyState::retry_after(POLL_INTERVAL))?.into_iter();
+                entries = match log::read(&self.partition, standby.next_index()) {
+                    Ok(entries) => entries.into_iter(),
+                    Err(error) if error.is_remote() => {
+                        store_wait.wait(&self.partition, error).await;
+                        continue;
+                    }
+                    Err(_) => return Err(StandbyState::retry_after(POLL_INTERVAL)),
+                };
+                store_wait.finish();
                 is_behind = standby.next_index() + entries.len() as u64 <= applied_index;
             }
             let can_apply = can_apply && (entries.len() > 0 || standby.is_paused());
@@ -251,8 +260,8 @@ impl Task {
         };
         // Compacted records differ between replicas, so a standby needs a snapshot that includes
         // them.
-        let offset =
-            self.partition.reader().and_then(|reader| log::offset_of_entry(&reader, state.0.next_index()).ok());
+        let Some(reader) = self.partition.reader() else { return Ok(None) };
+        let offset = self.offset_of_entry(&reader, state.0.next_index()).await.ok();
         Ok(offset.is_some_and(|offset| offset <= state.0.next_offset()).then(|| RunningStandby {
             account: StateAccount::new(self, &self.usage.standby_state, &state.0),
             standby: Lendable::new(Standby::new(state)),

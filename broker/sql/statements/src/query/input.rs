@@ -196,5 +196,5 @@ async fn open_log(
         server.shard(&replica).open(&replica).await;
         replica
     };
-    Ok(Box::new(LocalLog::new(replica, source, is_bounded, offsets, *range.timestamps.start())?))
+    Ok(Box::new(LocalLog::new(replica, source, is_bounded, offsets, *range.timestamps.start()).await?))
 }

@@ -37,7 +37,7 @@ pub(super) struct LocalLog {
 
 impl LocalLog {
     /// Opens a log, of which only records within `offsets` and from `min_timestamp` on are needed.
-    pub(super) fn new(
+    pub(super) async fn new(
         partition: Arc<Partition>,
         source: &Source,
         is_bounded: bool,
@@ -47,12 +47,9 @@ impl LocalLog {
         if partition.state() != State::Open {
             return Err(Failure::new(ErrorKind::Retriable, format!("partition {} is not open", partition.dir_name())));
         }
-        let mut from_offset = log::start(&partition, &source.start)?.max(offsets.start);
-        // The time index has only timestamps from 0 on.
-        if min_timestamp > 0 {
-            from_offset = from_offset.max(log::start(&partition, &StartPosition::Timestamp(min_timestamp))?);
-        }
-        let next_index = partition.reader().map_or(Ok(1), |reader| log::entry_index_of(&reader, from_offset))?;
+        let (searched, start, first_offset) = (partition.clone(), source.start.clone(), offsets.start);
+        let search = move || find_start(&searched, &start, first_offset, min_timestamp);
+        let (from_offset, next_index) = log::finish_remotely(search(), search).await?;
         let end_index = partition.applied() + 1;
         let high_watermark = partition.high_watermark();
         let unstable_offset = partition.first_unstable_offset();
@@ -105,6 +102,21 @@ impl LocalLog {
         self.from_offset = header.next_offset();
         Ok((header.max_timestamp >= self.min_timestamp).then_some(ScanInput::Batch { batch, first_offset }))
     }
+}
+
+/// The first offset that a query needs, and the index of the entry from which to read it.
+fn find_start(
+    partition: &Partition,
+    start: &StartPosition,
+    first_offset: i64,
+    min_timestamp: i64,
+) -> Result<(i64, u64), leat_sql_runtime::Error> {
+    let mut offset = log::start(partition, start)?.max(first_offset);
+    // The time index has only timestamps from 0 on.
+    if min_timestamp > 0 {
+        offset = offset.max(log::start(partition, &StartPosition::Timestamp(min_timestamp))?);
+    }
+    Ok((offset, partition.reader().map_or(Ok(1), |reader| log::entry_index_of(&reader, offset))?))
 }
 
 impl Log for LocalLog {

@@ -148,6 +148,8 @@ fn watermark_delay_ms<'a>(pipelines: &Pipelines, sources: impl Iterator<Item = &
 fn spawn(mut driver: Driver, mut results: Results) -> Result<oneshot::Receiver<Result<(), ScriptError>>, Failure> {
     let (sender, outcome) = oneshot::channel();
     let worker = std::thread::Builder::new().name("leat-query".into()).spawn(move || {
+        // A cold partition must not look empty, or the query would take it for idle.
+        leat_node::remote_read::allow_blocking();
         let outcome = match driver.run(&mut results) {
             // A query that has reached its limit reports its dropped rows too.
             Ok(()) | Err(ScriptError::Disconnected) => results.finish(),
