@@ -6,6 +6,7 @@ use leat_client::{
 use serde_json::{Value, json};
 
 use super::lag::LagsByFollower;
+use super::tiers::{self, Tiers};
 use crate::commands::config::entries;
 use crate::lost_quorum;
 use crate::session::{Connection, WithConsumer};
@@ -22,7 +23,10 @@ Examples:
   leat topic describe flights --json | jq '.partitions[].leader'
 
 LAG is the number of records that each follower is missing, by broker: 2:0,3:15.
-A broker that does not respond is omitted.")]
+A broker that does not respond is omitted.
+
+A tiered topic has a second table: the offsets in the object store (REMOTE), on
+the leader's disk (LOCAL), and how many are not uploaded yet (UPLOAD LAG).")]
 pub(crate) struct Args {
     /// The topics to describe
     #[arg(required = true)]
@@ -49,6 +53,8 @@ struct TopicDetails {
     /// Start and end offset of each partition; `None` if no leader reported them.
     offsets: Vec<Option<(i64, i64)>>,
     lags: Vec<LagsByFollower>,
+    /// Empty unless the topic is tiered.
+    tiers: Vec<Option<Tiers>>,
     config: Vec<ConfigEntry>,
 }
 
@@ -94,6 +100,7 @@ async fn fetch_details(
     for entries in admin.describe_configs(&[resource]).await? {
         config.extend(entries?);
     }
+    let is_tiered = tiers::is_enabled(&config);
     config.retain(|entry| all_config || entry.source != ConfigSource::Default);
     config.sort_by(|a, b| a.name.cmp(&b.name));
 
@@ -103,11 +110,13 @@ async fn fetch_details(
         online.map(|description| TopicPartition::new(topic.name.clone(), description.partition)).collect();
     let starts = consumer.beginning_offsets(&online).await?;
     let ends = consumer.end_offsets(&online).await?;
-    let offsets = topic.partitions.iter().map(|description| {
-        let partition = TopicPartition::new(topic.name.clone(), description.partition);
-        Some((*starts.get(&partition)?, *ends.get(&partition)?))
-    });
-    Ok(TopicDetails { offsets: offsets.collect(), lags: super::lag::collect(admin, &topic).await, topic, config })
+    let partitions = || topic.partitions.iter().map(|it| TopicPartition::new(topic.name.clone(), it.partition));
+    let offsets: Vec<_> = partitions().map(|it| Some((*starts.get(&it)?, *ends.get(&it)?))).collect();
+    let tiers = match is_tiered {
+        true => tiers::collect(admin, partitions().zip(offsets.clone()).collect()).await?,
+        false => Vec::new(),
+    };
+    Ok(TopicDetails { offsets, lags: super::lag::collect(admin, &topic).await, tiers, topic, config })
 }
 
 impl TopicDetails {
@@ -131,12 +140,16 @@ impl TopicDetails {
                 "latest": offsets.map(|(_, end)| end),
             })
         });
+        let mut partitions: Vec<Value> = partitions.collect();
+        for (partition, tiers) in partitions.iter_mut().zip(&self.tiers) {
+            partition["tiers"] = tiers.as_ref().map_or(Value::Null, Tiers::to_json);
+        }
         let config = self.config.iter().map(entries::json);
         json!({
             "name": &*self.topic.name,
             "id": self.topic.id.to_string(),
             "internal": self.topic.internal,
-            "partitions": partitions.collect::<Vec<_>>(),
+            "partitions": partitions,
             "config": config.collect::<Vec<_>>(),
         })
     }
@@ -160,6 +173,14 @@ impl TopicDetails {
             ]);
         }
         out.table(table, table_options)?;
+        if !self.tiers.is_empty() {
+            let mut table = Table::list(&tiers::HEADER);
+            for (description, tiers) in self.topic.partitions.iter().zip(&self.tiers) {
+                table.add_row(tiers::row(description.partition, tiers.as_ref()));
+            }
+            out.line("")?;
+            out.table(table, table_options)?;
+        }
         if self.config.is_empty() {
             return Ok(());
         }

@@ -9,6 +9,7 @@ mod lag;
 mod list;
 mod readers;
 mod recover;
+mod tiers;
 
 use crate::logging;
 use crate::session;
