@@ -7,6 +7,7 @@
 //!              what a client sees on the wire, one file per subject
 //! legacy       the versions and message formats that Kafka 4 removed
 //! schema_validation   topics that require registered schemas
+//! tiering      uploads to an object store, retention over both tiers, and reads of remote records
 //! tools        requests from Kafka's tools and operators
 //! bad_input    untrusted input: frames, lengths, batches, data directories, configuration
 //! http         metrics and health; http_connections: keep-alive, errors and limits
@@ -73,6 +74,7 @@ mod retention;
 mod schema_validation;
 mod security;
 mod strays;
+mod tiering;
 mod tools;
 mod topics;
 mod transactions;

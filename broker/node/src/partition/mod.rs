@@ -4,6 +4,7 @@
 
 mod gate;
 mod registry;
+mod uploads;
 mod waiters;
 
 use std::collections::BTreeMap;
@@ -19,6 +20,7 @@ use tokio::sync::Notify;
 
 pub use self::gate::VerificationCallback;
 pub use self::registry::{LocalPartitions, Registry};
+pub use self::uploads::UploadProgress;
 pub use self::waiters::{Registration, Wakeup};
 
 use leat_config::TopicConfig;
@@ -112,6 +114,7 @@ pub struct Partition {
     generation: AtomicU64,
     offline_reason: ArcSwapOption<String>,
     pub traffic: Traffic,
+    upload_progress: ArcSwapOption<UploadProgress>,
     waiters: Waiters,
 }
 
@@ -150,6 +153,7 @@ impl Partition {
             generation: AtomicU64::new(0),
             offline_reason: ArcSwapOption::empty(),
             traffic: Traffic::default(),
+            upload_progress: ArcSwapOption::empty(),
             waiters: Waiters::default(),
         }
     }
