@@ -272,6 +272,7 @@ impl Broker {
             let stop = broker.server.stopping.subscribe();
             broker.threads.push(compaction::start(broker.server.clone(), stop)?);
         }
+        broker.threads.extend(leat_tiering::start(&broker.server)?);
         let stop = broker.server.stopping.subscribe();
         broker.threads.push(pipelines::start(&broker.services.pipelines, stop)?);
         if broker.server.peers.is_clustered() {

@@ -1,5 +1,5 @@
 //! Retention: periodically, each partition's leader proposes to advance its log start offset past
-//! segments that exceed the time or size limit.
+//! segments and chunks that exceed the time or size limit.
 //!
 //! The leader only makes the decision. Each replica deletes its segments once that entry is
 //! applied.
@@ -7,7 +7,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use leat_protocol::records::PIPELINE_IDS;
 use leat_storage::{Checkpoint, Env, LogReader};
 use tokio::sync::{oneshot, watch};
 
@@ -56,12 +55,7 @@ async fn check(server: &Arc<Server>, partition: &Arc<Partition>) {
     }
     let Some(reader) = partition.reader().filter(|_| partition.is_ready_leader()) else { return };
     let high_watermark = partition.high_watermark();
-    // Find where the pipelines' results end. A pipeline's producer state never expires, even after
-    // the pipeline is dropped.
-    let last_offsets = server.shard(partition).inspect(partition, |replica| replica.producers().last_offsets()).await;
-    let Some(last_offsets) = last_offsets else { return };
-    let pipeline_offsets = last_offsets.into_iter().filter(|(id, _)| *id >= PIPELINE_IDS);
-    let pipeline_results_end = pipeline_offsets.map(|(_, last)| last + 1).max().unwrap_or(0);
+    let Some(pipeline_results_end) = server.shard(partition).pipeline_results_end(partition).await else { return };
     let (reply, new_start) = oneshot::channel();
     let checked_partition = partition.clone();
     server.pool.spawn(move || {

@@ -48,6 +48,11 @@ pub struct Metrics {
     pub compactions_failed: IntCounter,
     pub compaction_bytes_in: IntCounter,
     pub compaction_bytes_out: IntCounter,
+    pub remote_uploads: IntCounter,
+    pub remote_uploads_failed: IntCounter,
+    pub remote_upload_bytes: IntCounter,
+    pub remote_deletions: IntCounter,
+    pub remote_sweeps_failed: IntCounter,
 }
 
 impl Default for Metrics {
@@ -127,6 +132,14 @@ impl Default for Metrics {
             compactions_failed: counter("leat_compactions_failed_total", "Compaction passes that failed."),
             compaction_bytes_in: counter("leat_compaction_bytes_in_total", "Log bytes processed by compaction."),
             compaction_bytes_out: counter("leat_compaction_bytes_out_total", "Log bytes retained by compaction."),
+            remote_uploads: counter("leat_remote_uploads_total", "Chunks uploaded and committed."),
+            remote_uploads_failed: counter("leat_remote_uploads_failed_total", "Attempts to upload a chunk that failed."),
+            remote_upload_bytes: counter("leat_remote_upload_bytes_total", "Bytes of uploaded and committed chunks."),
+            remote_deletions: counter("leat_remote_deletions_total", "Chunks deleted from the object store."),
+            remote_sweeps_failed: counter(
+                "leat_remote_sweeps_failed_total",
+                "Attempts to list and delete unreferenced chunks that failed.",
+            ),
             registry,
         }
     }

@@ -2,6 +2,10 @@
 
 use leat_node::clock::now_ms;
 use leat_node::partition::Partition;
+use leat_node::server::Server;
+
+/// Fewer consecutive failures are normal for an object store.
+const FAILURES_MIN: u32 = 3;
 
 /// The two tiers of a partition, as this node sees them. Only the leader knows the fields from
 /// `lag_bytes` on, and updates them at least every `remote.log.manager.task.interval.ms`.
@@ -42,4 +46,13 @@ pub fn status(partition: &Partition) -> TierStatus {
         lag_ms: pending_since_ms.map_or(0, |since_ms| u64::try_from(now_ms() - since_ms).unwrap_or(0)),
         last_error: progress.error.clone(),
     }
+}
+
+/// The number of partitions that this node leads, and whose last uploads all failed.
+pub fn failing_partitions(server: &Server) -> usize {
+    if server.store().is_none() {
+        return 0;
+    }
+    let progress = server.partitions.all().into_iter().filter_map(|partition| partition.upload_progress());
+    progress.filter(|progress| progress.failures >= FAILURES_MIN).count()
 }

@@ -50,6 +50,7 @@ pub enum ProblemKind {
     StalledMoves,
     StalledDecommission,
     StoppedPipelines,
+    FailingUploads,
     BrokerNotResponding,
     RackViolations,
     BrokerInMaintenance,

@@ -53,6 +53,9 @@ pub(super) struct BrokerReport {
     /// When a move last progressed, if none has for minutes. Only the metadata leader knows.
     #[prost(int64, optional, tag = "15")]
     pub(super) moves_stalled_since: Option<i64>,
+    /// The number of partitions whose uploads to the object store fail repeatedly.
+    #[prost(uint64, tag = "16")]
+    pub(super) failing_uploads: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]

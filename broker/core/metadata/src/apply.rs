@@ -145,6 +145,7 @@ impl Image {
             Some(Kind::TopicCreated(record)) => self.create_topic(record)?,
             Some(Kind::PartitionsAdded(record)) => self.add_partitions(record)?,
             Some(Kind::TopicDeleted(record)) => self.delete_topic(record)?,
+            Some(Kind::TopicPurged(record)) => self.purge_topic(record)?,
             Some(Kind::TopicConfigChanged(record)) => self.change_topic_config(record)?,
             Some(Kind::PartitionReassigned(record)) => self.reassign_partition(record)?,
             Some(Kind::ReassignmentCompleted(record)) => self.complete_reassignment(record)?,
@@ -203,6 +204,7 @@ impl Image {
         let name = Str::from(record.name.as_str());
         let mut configs = Overrides::new();
         apply_config_changes(&mut configs, &record.configs);
+        self.track_tiering(id, &configs);
         self.partition_count += partitions.len() as u64;
         self.topic_names.insert(id, name.clone());
         self.topics.insert(name.clone(), Arc::new(Topic { name, id, partitions, configs }));
@@ -236,6 +238,7 @@ impl Image {
     fn change_topic_config(&mut self, record: &TopicConfigChanged) -> Result<Outcome, RecordError> {
         let mut topic = self.clone_topic_by_id(&record.topic_id)?;
         apply_config_changes(&mut topic.configs, &record.changes);
+        self.track_tiering(topic.id, &topic.configs);
         self.replace_topic(topic);
         Ok(Outcome::Done)
     }

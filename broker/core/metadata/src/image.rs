@@ -48,6 +48,8 @@ pub struct Image {
     pub(super) version: u64,
     pub(super) topics: OrdMap<Str, Arc<Topic>>,
     pub(super) topic_names: OrdMap<Uuid, Str>,
+    /// The topics that have ever been tiered, including deleted ones that may still have chunks.
+    pub(super) tiered_topics: OrdSet<Uuid>,
     pub(super) brokers: OrdMap<i32, Arc<Broker>>,
     pub(super) cluster_configs: Arc<Overrides>,
     pub(super) broker_configs: OrdMap<i32, Arc<Overrides>>,
@@ -83,6 +85,7 @@ impl Default for Image {
             version: 0,
             topics: OrdMap::new(),
             topic_names: OrdMap::new(),
+            tiered_topics: OrdSet::new(),
             brokers: OrdMap::new(),
             cluster_configs: Arc::default(),
             broker_configs: OrdMap::new(),

@@ -6,6 +6,7 @@
 //! record      the log's records (prost), in batches of one Raft entry each
 //! image       the state, in persistent maps: a change costs O(log n), a published image is immutable
 //! topic       one topic in the image
+//! tiered      the topics that may have chunks in the object store
 //! partition   the replicas of a partition
 //! placer      chooses the brokers of replicas
 //! operations  modes of brokers, and pinned partitions
@@ -50,6 +51,7 @@ mod statement;
 mod survivor;
 #[cfg(test)]
 mod tests;
+mod tiered;
 mod token;
 mod topic;
 pub mod topics;

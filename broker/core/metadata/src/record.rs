@@ -28,7 +28,7 @@ pub use self::schema::{
 pub use self::statement::{PipelinePaused, PipelineTopics, StatementDropped, StatementStored};
 pub use self::topic::{
     PartitionReassigned, PartitionRecovered, PartitionsAdded, PartitionsPinned, Placement, ReassignmentCompleted,
-    TopicConfigChanged, TopicCreated, TopicDeleted,
+    TopicConfigChanged, TopicCreated, TopicDeleted, TopicPurged,
 };
 pub use self::user::{CredentialRemoved, CredentialSet, TokenRemoved, TokenSet};
 
@@ -49,7 +49,7 @@ pub struct Record {
     /// What changes; `None` is a kind that this release does not know.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 16, 17, 24, 25, 26, 27, 28, 29, 32, 33, 34, 35, 36, 37, 38, 40, 41, 42, 43, 44, 45, 48, 49, 50, 51, 52"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 16, 17, 24, 25, 26, 27, 28, 29, 32, 33, 34, 35, 36, 37, 38, 40, 41, 42, 43, 44, 45, 48, 49, 50, 51, 52"
     )]
     pub kind: Option<Kind>,
     /// If set, the record is rejected unless the image matches it. Set from level 4 on.
@@ -104,6 +104,9 @@ pub enum Kind {
     /// Partitions are excluded from balancing, or included again.
     #[prost(message, tag = "8")]
     PartitionsPinned(PartitionsPinned),
+    /// The object store has no more chunks of a deleted topic.
+    #[prost(message, tag = "9")]
+    TopicPurged(TopicPurged),
     /// The dynamic configuration of one broker or of all is altered.
     #[prost(message, tag = "16")]
     BrokerConfigChanged(BrokerConfigChanged),

@@ -100,6 +100,8 @@ struct Body {
     vacated_brokers: Vec<i32>,
     #[prost(bool, tag = "28")]
     balances_by_default: bool,
+    #[prost(bytes = "vec", repeated, tag = "29")]
+    tiered_topics: Vec<Vec<u8>>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -246,6 +248,7 @@ impl Image {
             broker_modes: self.inactive_brokers().copied().collect(),
             vacated_brokers: self.vacated_brokers.iter().copied().collect(),
             balances_by_default: self.balances_by_default,
+            tiered_topics: self.tiered_topics.iter().map(|id| id.as_bytes().to_vec()).collect(),
         }
         .encode_to_vec();
         let mut framed = Vec::with_capacity(HEADER_LEN + body.len());
@@ -280,6 +283,10 @@ impl Image {
             image.partition_count += topic.partitions.len() as u64;
             image.topic_names.insert(topic.id, topic.name.clone());
             image.topics.insert(topic.name.clone(), Arc::new(topic));
+        }
+        for id in &body.tiered_topics {
+            let id = Uuid::from_slice(id).map_err(|_| Error::Malformed("the id of a tiered topic".to_owned()))?;
+            image.tiered_topics.insert(id);
         }
         image.brokers =
             body.brokers.into_iter().map(|broker| (broker.node_id, Arc::new(Broker::from(broker)))).collect();

@@ -6,6 +6,7 @@
 //! | `topics` | client traffic, by topic |
 //! | `partitions` | sizes and offsets of each partition |
 //! | `replication` | the metadata leader, and follower lag |
+//! | `tiering` | what is in the object store, the upload lag, and the cache of chunks |
 //! | `groups` | consumer groups and their lag |
 //! | `pipelines` | rows, watermarks, lag and state of each stage |
 
@@ -15,6 +16,7 @@ mod metrics_writer;
 mod partitions;
 mod pipelines;
 mod replication;
+mod tiering;
 mod topics;
 
 use hyper::StatusCode;
@@ -64,6 +66,7 @@ async fn render(services: &Services) -> String {
         partitions::write(server, &mut writer);
     }
     replication::write(server, &mut writer).await;
+    tiering::write(server, &mut writer);
     groups::write(services, &mut writer).await;
     pipelines::write(&services.pipelines, &mut writer);
     writer.into_text()

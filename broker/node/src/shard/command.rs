@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use leat_net::Permit;
-use leat_protocol::records::BatchHeader;
+use leat_protocol::records::{BatchHeader, PIPELINE_IDS};
 use leat_protocol::records::entry::EntryKind;
 use leat_replica::{Acks, ProposalOutcome, ReadRequest, Replica, trim_payload};
 use leat_storage::{GroupId, RemoteChange, StagedSnapshot, Swap};
@@ -297,6 +297,14 @@ impl ShardHandle {
         });
         self.send_to(partition, ReplicaCommand::Inspect { inspector });
         receiver.await.ok()
+    }
+
+    /// The offset after the last result that a pipeline wrote to the partition, or 0. A pipeline's
+    /// producer state never expires, even after the pipeline is dropped.
+    pub async fn pipeline_results_end(&self, partition: &Arc<Partition>) -> Option<i64> {
+        let last_offsets = self.inspect(partition, |replica| replica.producers().last_offsets()).await?;
+        let pipeline_offsets = last_offsets.into_iter().filter(|(id, _)| *id >= PIPELINE_IDS);
+        Some(pipeline_offsets.map(|(_, last)| last + 1).max().unwrap_or(0))
     }
 
     /// The follower lag of the shard's partitions; empty once the shard has stopped.

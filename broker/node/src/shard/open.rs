@@ -259,8 +259,11 @@ pub(super) fn settings(context: &ShardContext, partition: &Partition, applies_re
 
 /// The settings of a log.
 pub fn log_config(config: &TopicConfig, partition: i32) -> LogConfig {
+    // Local retention deletes whole segments, so they must be small compared with its limit.
+    let local_bytes = config.local_retention_bytes.filter(|_| config.remote_storage_enable);
+    let tiered_bytes = local_bytes.and_then(|bytes| u32::try_from(bytes / 4).ok()).unwrap_or(u32::MAX);
     LogConfig {
-        segment_bytes: config.segment_bytes,
+        segment_bytes: config.segment_bytes.min(tiered_bytes.max(TIERED_SEGMENT_BYTES_MIN)),
         // The partition index seeds the jitter, so that a topic's segments do not all roll at the
         // same time.
         segment_ms: config.roll_ms(u64::from(partition.unsigned_abs()).wrapping_mul(0x9E37_79B9_7F4A_7C15)),
@@ -275,6 +278,9 @@ pub(super) fn flush_policy(config: &TopicConfig) -> FlushPolicy {
     let messages = if config.is_durable() { 1 } else { config.flush_messages };
     FlushPolicy { messages, interval: Duration::from_millis(config.flush_ms.min(SYNC_INTERVAL_MS_MAX)) }
 }
+
+/// `local.retention.bytes` does not reduce the segment size below this.
+const TIERED_SEGMENT_BYTES_MIN: u32 = 16 << 20;
 
 /// Writes are synced after this time even if no setting requires it, because pipelines and other
 /// readers of committed entries wait for the sync.

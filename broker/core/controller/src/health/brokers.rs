@@ -29,7 +29,7 @@ pub(super) fn problems(evidence: Evidence<'_>) -> Vec<Problem> {
     let (cluster, mut problems) = (evidence.cluster, Vec::new());
     for node in cluster.image.brokers().map(|broker| broker.node_id) {
         let found = [down(cluster, node), unresponsive(evidence, node), failed_replicas(evidence, node)];
-        let found = found.into_iter().chain([disk(cluster, node), maintenance(cluster, node)]);
+        let found = found.into_iter().chain([disk(cluster, node), failing_uploads(evidence, node), maintenance(cluster, node)]);
         problems.extend(found.flatten().map(|problem| Problem { broker: Some(node), ..problem }));
     }
     problems.extend(stopped_pipelines(evidence));
@@ -95,6 +95,14 @@ fn failed_replicas(evidence: Evidence<'_>, node: i32) -> Option<Problem> {
     let has_other_brokers = evidence.cluster.image.brokers().nth(1).is_some();
     let command = has_other_brokers.then(|| format!("leat cluster move --from {node}"));
     Some(Problem { command, ..problem(ProblemKind::FailedReplicas, summary, detail, remedy) })
+}
+
+fn failing_uploads(evidence: Evidence<'_>, node: i32) -> Option<Problem> {
+    let count = evidence.conditions.get(&node).map(|condition| condition.failing_uploads).filter(|count| *count > 0)?;
+    let summary = format!("{} not being uploaded by broker {node}", subject(count, "partition"));
+    let detail = "Records stay on the brokers' disks until they are in the object store, so the disks fill up.";
+    let remedy = "The broker's log has the cause. Check `leat.remote.url`, the credentials and the store.";
+    Some(problem(ProblemKind::FailingUploads, summary, detail, remedy))
 }
 
 fn disk(cluster: Cluster<'_>, node: i32) -> Option<Problem> {

@@ -23,6 +23,8 @@ pub struct BrokerCondition {
     /// False while it starts or stops.
     pub is_serving: bool,
     pub failed_replicas: usize,
+    /// The number of partitions whose uploads to the object store fail repeatedly.
+    pub failing_uploads: usize,
     pub stopped_pipelines: Vec<u64>,
     /// See [`Tracker::stalled_since`].
     pub moves_stalled_since: Option<i64>,

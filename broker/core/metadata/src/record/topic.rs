@@ -82,6 +82,14 @@ pub struct TopicDeleted {
     pub topic_id: Vec<u8>,
 }
 
+/// The object store has no more chunks of a deleted topic.
+#[derive(Clone, PartialEq, Message)]
+pub struct TopicPurged {
+    /// The topic's id.
+    #[prost(bytes = "vec", tag = "1")]
+    pub topic_id: Vec<u8>,
+}
+
 /// A topic's configuration overrides are altered.
 #[derive(Clone, PartialEq, Message)]
 pub struct TopicConfigChanged {

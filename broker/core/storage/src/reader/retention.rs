@@ -1,9 +1,14 @@
 //! Time- and size-based retention: computes the new log start offset. The log start advances only
 //! when a Raft entry from the leader says so.
 
+use std::sync::Arc;
+
 use super::LogReader;
+use super::backlog::position_of_entry;
 use crate::error::Result;
 use crate::log::View;
+use crate::remote::Chunk;
+use crate::segment::Segment;
 
 impl LogReader {
     /// Bytes of all `.log` files.
@@ -14,7 +19,8 @@ impl LogReader {
     /// The log start offset required by `retention.ms` and `retention.bytes` at `now_ms`: a segment
     /// boundary at or below `until`, or `None` if it is unchanged. Follows Kafka's rules: a segment
     /// is as old as its latest record, or as its file if the records have no timestamps. The size
-    /// limit deletes a segment only if at least `retention_bytes` remain.
+    /// limit deletes a segment only if at least `retention_bytes` remain. In a tiered log, chunks
+    /// take the place of the segments that they cover.
     pub fn retention_start(
         &self,
         now_ms: i64,
@@ -36,7 +42,8 @@ impl LogReader {
         until: i64,
         results_end: i64,
     ) -> Result<Option<i64>> {
-        self.with_view(|view| self.retention_start_in(view, now_ms, retention_ms, retention_bytes, until, results_end))
+        let limits = Limits { now_ms, retention_ms, retention_bytes, until, results_end };
+        self.with_view(|view| self.retention_start_in(view, limits))
     }
 
     /// The future timestamp that keeps the oldest segment from expiring: it lies after `now_ms`,
@@ -51,49 +58,118 @@ impl LogReader {
         })
     }
 
-    fn retention_start_in(
+    /// What `local.retention.ms` and `local.retention.bytes` would delete if it were uploaded: the
+    /// entry index and the offset at which the local log would then start. The rules are those of
+    /// [`LogReader::retention_start_with_results`], for the segments only.
+    pub fn local_retention_start(
         &self,
-        view: &View,
         now_ms: i64,
         retention_ms: Option<u64>,
         retention_bytes: Option<u64>,
         until: i64,
         results_end: i64,
-    ) -> Result<Option<i64>> {
-        let end = self.end_offset();
-        let until = until.min(end);
-        let mut excess_bytes = match retention_bytes {
-            Some(bytes) => total_log_bytes(view)?.saturating_sub(bytes),
-            None => 0,
+    ) -> Result<Option<(u64, i64)>> {
+        let limits = Limits { now_ms, retention_ms, retention_bytes, until, results_end };
+        self.with_view(|view| {
+            let (next_index, end) = (self.next_index(), self.end_offset());
+            let Some(first) = view.segments.first() else { return Ok(None) };
+            let parts = segment_parts(view, (0, 0), end)?;
+            let (count, offset) = limits.expired_prefix(&parts, first.base_offset)?;
+            let index = view.segments.get(count).map_or(Ok(next_index), |it| it.header().map(|it| it.first_index))?;
+            Ok((offset > first.base_offset).then_some((index, offset)))
+        })
+    }
+
+    fn retention_start_in(&self, view: &View, limits: Limits) -> Result<Option<i64>> {
+        // Only listed chunks count, and of the segments only the part that no chunk has.
+        let chunks = view.remote.chunks();
+        let first_local = chunks.last().map_or(Ok((0, 0)), |last| position_of_entry(view, last.next_index))?;
+        let mut parts: Vec<Part<'_>> = chunks.iter().map(Part::of_chunk).collect();
+        parts.extend(segment_parts(view, first_local, self.end_offset())?);
+        let log_start = self.log_start_offset();
+        let (_, new_log_start) = limits.expired_prefix(&parts, log_start)?;
+        Ok((new_log_start > log_start).then_some(new_log_start))
+    }
+}
+
+/// The unit of deletion: a chunk or a segment.
+struct Part<'a> {
+    end_offset: i64,
+    bytes: u64,
+    source: PartSource<'a>,
+}
+
+enum PartSource<'a> {
+    Chunk(&'a Chunk),
+    Segment(&'a Arc<Segment>),
+}
+
+impl Part<'_> {
+    fn of_chunk(chunk: &Chunk) -> Part<'_> {
+        Part { end_offset: chunk.end_offset, bytes: chunk.len.into(), source: PartSource::Chunk(chunk) }
+    }
+
+    /// The time from which its age counts. May open the segment.
+    fn timestamp(&self, has_results: bool) -> Result<i64> {
+        let written_ms = || match self.source {
+            PartSource::Chunk(chunk) => Ok(chunk.written_ms),
+            PartSource::Segment(segment) => segment.modified_ms(),
         };
-        let mut new_log_start = self.log_start_offset();
-        for (n, segment) in view.segments.iter().enumerate() {
-            let segment_end = view.segments.get(n + 1).map_or(end, |next| next.base_offset);
-            if segment_end > until || segment_end == segment.base_offset {
-                break;
+        let max_timestamp = match self.source {
+            PartSource::Chunk(chunk) => chunk.max_timestamp,
+            PartSource::Segment(segment) => segment.max_timestamp()?,
+        };
+        Ok(if max_timestamp < 0 || has_results { max_timestamp.max(written_ms()?) } else { max_timestamp })
+    }
+}
+
+/// The segments from the given one on, without the given number of bytes at its start.
+fn segment_parts(view: &View, (first, skipped_bytes): (usize, u64), end: i64) -> Result<Vec<Part<'_>>> {
+    let segments = view.segments.iter().enumerate().skip(first);
+    segments
+        .map(|(n, segment)| {
+            let end_offset = view.segments.get(n + 1).map_or(end, |next| next.base_offset);
+            let bytes = segment.log_len()?.saturating_sub(if n == first { skipped_bytes } else { 0 });
+            Ok(Part { end_offset, bytes, source: PartSource::Segment(segment) })
+        })
+        .collect()
+}
+
+/// The arguments of [`LogReader::retention_start_with_results`].
+#[derive(Clone, Copy)]
+struct Limits {
+    now_ms: i64,
+    retention_ms: Option<u64>,
+    retention_bytes: Option<u64>,
+    until: i64,
+    results_end: i64,
+}
+
+impl Limits {
+    /// How many of the first parts exceed a limit, and the offset after them, at least `start`.
+    fn expired_prefix(self, parts: &[Part<'_>], mut start: i64) -> Result<(usize, i64)> {
+        let total_bytes: u64 = parts.iter().map(|part| part.bytes).sum();
+        let mut excess_bytes = self.retention_bytes.map_or(0, |bytes| total_bytes.saturating_sub(bytes));
+        for (n, part) in parts.iter().enumerate() {
+            let is_empty_segment = matches!(part.source, PartSource::Segment(it) if it.base_offset == part.end_offset);
+            if part.end_offset > self.until || is_empty_segment {
+                return Ok((n, start));
             }
-            let len = segment.log_len()?;
-            let over_size = retention_bytes.is_some() && excess_bytes >= len;
-            let too_old = match retention_ms {
-                // Look up the timestamp only if size does not decide, since that may open the
-                // segment.
-                Some(ms) if !over_size => {
-                    let largest_timestamp = match segment.max_timestamp()? {
-                        ..0 => segment.modified_ms()?,
-                        timestamp if new_log_start < results_end => timestamp.max(segment.modified_ms()?),
-                        timestamp => timestamp,
-                    };
-                    u64::try_from(now_ms.saturating_sub(largest_timestamp)).is_ok_and(|age| age > ms)
-                }
-                _ => false,
+            let is_too_old = |ms| {
+                let age = self.now_ms.saturating_sub(part.timestamp(start < self.results_end)?);
+                Ok(u64::try_from(age).is_ok_and(|age| age > ms))
             };
-            if !over_size && !too_old {
-                break;
+            // A part without further records, such as a chunk of control frames, retains nothing.
+            let is_expired = part.end_offset <= start
+                || (self.retention_bytes.is_some() && excess_bytes >= part.bytes)
+                || self.retention_ms.map_or(Ok(false), is_too_old)?;
+            if !is_expired {
+                return Ok((n, start));
             }
-            excess_bytes = excess_bytes.saturating_sub(len);
-            new_log_start = new_log_start.max(segment_end);
+            excess_bytes = excess_bytes.saturating_sub(part.bytes);
+            start = start.max(part.end_offset);
         }
-        Ok((new_log_start > self.log_start_offset()).then_some(new_log_start))
+        Ok((parts.len(), start))
     }
 }
 

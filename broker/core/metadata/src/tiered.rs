@@ -1,0 +1,74 @@
+//! The topics that may have chunks in the object store. A deleted one is remembered until its
+//! chunks are gone, since brokers delete nothing under a topic id that they do not know.
+
+use leat_config::Overrides;
+use leat_protocol::Uuid;
+
+use super::apply::{Outcome, RecordError, topic_id};
+use super::image::Image;
+use super::level::TIERED_STORAGE_LEVEL;
+use super::record::TopicPurged;
+
+impl Image {
+    /// The topics that have ever had `remote.storage.enable=true`, except the purged ones.
+    pub fn tiered_topics(&self) -> impl Iterator<Item = Uuid> {
+        self.tiered_topics.iter().copied()
+    }
+
+    /// Whether a topic is one of [`Image::tiered_topics`].
+    pub fn was_ever_tiered(&self, topic: Uuid) -> bool {
+        self.tiered_topics.contains(&topic)
+    }
+
+    /// The deleted topics whose chunks are still to be deleted.
+    pub fn topics_to_purge(&self) -> impl Iterator<Item = Uuid> {
+        self.tiered_topics().filter(|id| !self.topic_names.contains_key(id))
+    }
+
+    pub(super) fn track_tiering(&mut self, topic: Uuid, configs: &Overrides) {
+        let is_enabled = configs.get("remote.storage.enable").is_some_and(|value| value == "true");
+        if is_enabled && self.level() >= TIERED_STORAGE_LEVEL {
+            self.tiered_topics.insert(topic);
+        }
+    }
+
+    pub(super) fn purge_topic(&mut self, record: &TopicPurged) -> Result<Outcome, RecordError> {
+        let id = topic_id(&record.topic_id)?;
+        if self.topic_names.contains_key(&id) {
+            return Err(RecordError::Invalid("the topic is not deleted"));
+        }
+        self.tiered_topics.remove(&id);
+        Ok(Outcome::Done)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::LEAT_FEATURE_NAME;
+    use crate::record::{ConfigEntry, FeatureSet, Kind, Placement, TopicConfigChanged, TopicCreated, TopicDeleted};
+
+    #[test]
+    fn a_topic_that_was_once_tiered_is_remembered_until_it_is_purged() {
+        let (mut image, id) = (Image::default(), Uuid::from_u128(7));
+        let topic_id = id.as_bytes().to_vec();
+        let enable = |value| vec![ConfigEntry::set("remote.storage.enable", value)];
+        let partitions = vec![Placement::new(vec![1])];
+        for kind in [
+            Kind::FeatureSet(FeatureSet { name: LEAT_FEATURE_NAME.to_owned(), level: TIERED_STORAGE_LEVEL }),
+            Kind::TopicCreated(TopicCreated { name: "t".into(), id: topic_id.clone(), partitions, configs: enable("true") }),
+            Kind::TopicConfigChanged(TopicConfigChanged { topic_id: topic_id.clone(), changes: enable("false") }),
+        ] {
+            image.apply(&kind.into()).expect("a valid record");
+        }
+        let purged = Kind::TopicPurged(TopicPurged { topic_id: topic_id.clone() }).into();
+        assert!(image.apply(&purged).is_err(), "the topic exists");
+        assert_eq!(image.topics_to_purge().count(), 0);
+
+        image.apply(&Kind::TopicDeleted(TopicDeleted { topic_id }).into()).expect("a deletion");
+        let mut image = Image::from_snapshot(&image.to_snapshot()).expect("a snapshot");
+        assert_eq!(image.topics_to_purge().collect::<Vec<_>>(), [id]);
+        image.apply(&purged).expect("a deleted topic");
+        assert_eq!(image.tiered_topics().count(), 0);
+    }
+}

@@ -1,0 +1,22 @@
+//! Why an upload or a sweep failed. All of them are retried.
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error(transparent)]
+    Store(#[from] leat_object_store::Error),
+    #[error(transparent)]
+    Log(#[from] leat_storage::Error),
+    #[error(
+        "the records below offset {0} are compacted or unreadable, and cannot be uploaded; uploads start once \
+         retention or DeleteRecords has removed them"
+    )]
+    NoEntriesAtLogStart(i64),
+    #[error("a pipeline still needs offset {0}, so the remote records are not deleted yet; resume or drop it")]
+    NeededByPipeline(i64),
+    #[error("the change was not committed: {0}")]
+    NotCommitted(String),
+    #[error("{0} is not a list of chunks, so no chunk next to it is deleted; delete it unless a restore point needs it")]
+    UnreadablePin(String),
+}
+
+pub(crate) type Result<T> = std::result::Result<T, Error>;

@@ -1,0 +1,157 @@
+//! When to upload and what to delete. Nothing here reads a clock, a disk or the store.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use leat_storage::{Chunk, RemoteLog, UploadBacklog};
+
+/// The bounds of the time between two sweeps of a prefix.
+const SWEEP_INTERVAL_MS_MIN: u64 = 100;
+const SWEEP_INTERVAL_MS_MAX: u64 = 24 * 3_600_000;
+
+/// The longest time between sweeps while chunks are pinned, in multiples of the delay.
+const PINNED_SWEEP_DELAYS: u64 = 6;
+
+const BACKOFF_MS_MIN: u64 = 100;
+const BACKOFF_MS_MAX: u64 = 30_000;
+
+/// What can make an upload due.
+#[derive(Debug, Clone, Copy)]
+pub struct UploadTriggers {
+    pub chunk_bytes: u64,
+    /// Whether records or a pipeline's snapshot have waited for `leat.remote.upload.interval.ms`.
+    /// Other control frames do not count: each upload appends one, so uploads would never end.
+    pub is_overdue: bool,
+    /// Local retention would delete the entries before this index.
+    pub local_start_index: u64,
+}
+
+pub fn is_upload_due(backlog: &UploadBacklog, triggers: UploadTriggers) -> bool {
+    backlog.bytes >= triggers.chunk_bytes || triggers.is_overdue || backlog.entries.start < triggers.local_start_index
+}
+
+/// The wait after consecutive failures. `random` spreads it over its upper half.
+pub fn backoff_ms(failures: u32, random: u64) -> u64 {
+    let half = (BACKOFF_MS_MIN << failures.saturating_sub(1).min(16)).min(BACKOFF_MS_MAX) / 2;
+    half + random % (half + 1)
+}
+
+/// The names that are chunks, are not in `remote`, and were uploaded in `term` or before.
+///
+/// The caller must lead in `term`, have applied all entries of earlier terms, and have no upload or
+/// proposal in progress. Then no such chunk can be added to the list any more. A chunk of a later
+/// term belongs to a leader that the caller has not heard of yet.
+pub fn unreferenced<'a>(names: impl Iterator<Item = &'a str>, remote: &RemoteLog, term: u64) -> BTreeSet<String> {
+    let listed: BTreeSet<String> = remote.chunks().iter().map(Chunk::name).collect();
+    let is_resolved = |name: &&str| Chunk::term_of_name(name).is_some_and(|uploaded_in| uploaded_in <= term);
+    names.filter(is_resolved).filter(|name| !listed.contains(*name)).map(str::to_owned).collect()
+}
+
+/// The chunk names in a pin; `None` if it has anything else.
+pub fn parse_pin(pin: &[u8]) -> Option<Vec<&str>> {
+    let lines = str::from_utf8(pin).ok()?.lines().filter(|line| !line.is_empty());
+    lines.map(|line| Chunk::term_of_name(line).map(|_| line)).collect()
+}
+
+/// Times the sweeps of one prefix. After anything that can leave an object behind, the interval
+/// starts at the deletion delay and doubles up to a day, which also finds a PUT that completes
+/// long after its timeout. Times are milliseconds of a monotonic clock.
+#[derive(Debug, Default)]
+pub struct SweepSchedule {
+    /// The unreferenced chunks, and when each was first seen to be so.
+    candidates: BTreeMap<String, u64>,
+    interval_ms: u64,
+    next_ms: u64,
+}
+
+impl SweepSchedule {
+    pub fn is_due(&self, now_ms: u64) -> bool {
+        now_ms >= self.next_ms
+    }
+
+    /// Notes a chunk that was trimmed, or whose upload failed.
+    pub fn add_candidate(&mut self, name: String, now_ms: u64, delay_ms: u64) {
+        // Bounds the candidates while the store is down. The next listing finds any that is missing.
+        const CANDIDATES_MAX: usize = 4096;
+        if self.candidates.len() < CANDIDATES_MAX {
+            self.candidates.entry(name).or_insert(now_ms);
+        }
+        self.interval_ms = 0;
+        self.next_ms = self.next_ms.min(now_ms.saturating_add(delay_ms));
+    }
+
+    /// Records the result of a listing that ran from `started_ms` to `now_ms`. Returns the chunks
+    /// that had been unreferenced for `delay_ms` when it started: a restore point that has one of
+    /// them has written its pin by then.
+    pub fn on_listing(&mut self, unreferenced: BTreeSet<String>, started_ms: u64, now_ms: u64, delay_ms: u64) -> BTreeSet<String> {
+        let known = std::mem::take(&mut self.candidates);
+        let mut expired = BTreeSet::new();
+        for name in unreferenced {
+            let since_ms = known.get(&name).copied();
+            if since_ms.is_some_and(|since_ms| since_ms.saturating_add(delay_ms) <= started_ms) {
+                expired.insert(name.clone());
+            }
+            self.candidates.insert(name, since_ms.unwrap_or(now_ms));
+        }
+        let interval_ms_min = delay_ms.max(SWEEP_INTERVAL_MS_MIN);
+        let is_any_waiting = self.candidates.len() > expired.len();
+        let doubled = self.interval_ms.saturating_mul(2).min(SWEEP_INTERVAL_MS_MAX);
+        self.interval_ms = if is_any_waiting { interval_ms_min } else { doubled.max(interval_ms_min) };
+        self.next_ms = now_ms.saturating_add(self.interval_ms);
+        expired
+    }
+
+    /// Schedules another sweep soon, because this one failed or found pinned chunks.
+    pub fn on_incomplete(&mut self, now_ms: u64, delay_ms: u64) {
+        let interval_ms_min = delay_ms.max(SWEEP_INTERVAL_MS_MIN);
+        self.interval_ms = self.interval_ms.clamp(interval_ms_min, interval_ms_min.saturating_mul(PINNED_SWEEP_DELAYS));
+        self.next_ms = now_ms.saturating_add(self.interval_ms);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chunk(term: u64, nonce: u64) -> Chunk {
+        Chunk { first_index: 1, next_index: 2, end_offset: 1, term, nonce, ..Chunk::default() }
+    }
+
+    #[test]
+    fn only_unlisted_chunks_up_to_the_own_term_are_unreferenced() {
+        let mut remote = RemoteLog::default();
+        assert!(remote.add(chunk(2, 1), 0));
+        let names = [chunk(2, 1), chunk(2, 2), chunk(3, 3), chunk(4, 4)].map(|chunk| chunk.name());
+        let all = names.iter().map(String::as_str).chain(["notes.txt", "0-1-2.chunk", "a.pin"]);
+        assert_eq!(unreferenced(all, &remote, 3), BTreeSet::from([names[1].clone(), names[2].clone()]));
+    }
+
+    #[test]
+    fn a_chunk_expires_only_in_a_listing_that_starts_after_the_delay() {
+        let (mut schedule, names) = (SweepSchedule::default(), BTreeSet::from([chunk(1, 1).name()]));
+        assert!(schedule.on_listing(names.clone(), 0, 50, 1000).is_empty());
+        assert!(!schedule.is_due(1049) && schedule.is_due(1050));
+        assert!(schedule.on_listing(names.clone(), 1049, 2000, 1000).is_empty());
+        assert_eq!(schedule.on_listing(names.clone(), 3000, 3001, 1000), names);
+    }
+
+    #[test]
+    fn an_idle_prefix_is_listed_once_a_day() {
+        let (mut schedule, day) = (SweepSchedule::default(), SWEEP_INTERVAL_MS_MAX);
+        let mut listings = Vec::new();
+        for now in (0..10 * day).step_by(60_000) {
+            if schedule.is_due(now) {
+                schedule.on_listing(BTreeSet::new(), now, now, 600_000);
+                listings.push(now);
+            }
+        }
+        assert_eq!(listings.iter().filter(|at| **at < day).count(), 8);
+        assert_eq!(listings.iter().filter(|at| **at >= 5 * day).count(), 5);
+    }
+
+    #[test]
+    fn a_pin_with_a_truncated_name_is_unreadable() {
+        let name = chunk(1, 1).name();
+        assert_eq!(parse_pin(format!("{name}\n").as_bytes()), Some(vec![name.as_str()]));
+        assert_eq!(parse_pin(&name.as_bytes()[..30]), None);
+    }
+}

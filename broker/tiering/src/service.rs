@@ -1,0 +1,107 @@
+//! The tiering thread. It reads logs for uploads itself, so that no shard and no thread of the disk
+//! pool waits for it.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use leat_disk::throttle::Throttle;
+use leat_node::server::Server;
+use leat_object_store::Store;
+use leat_protocol::Uuid;
+use leat_storage::GroupId;
+use tokio::sync::Semaphore;
+use tokio::task::{JoinHandle, LocalSet, spawn_local};
+
+use crate::upload::UPLOAD_PERMITS;
+use crate::{purge, replica};
+
+/// Gives the threads that serve clients priority.
+const NICE_VALUE: i32 = 5;
+
+/// The number of prefixes that are swept at a time.
+const SWEEPS_MAX: usize = 4;
+
+/// The longest time between two looks at the state that is in memory.
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+/// What the tasks share.
+pub(crate) struct Service {
+    pub(crate) server: Arc<Server>,
+    pub(crate) store: Store,
+    /// Bounds the memory of uploads. Its queue is FIFO, so partitions take turns chunk by chunk.
+    pub(crate) uploads: Semaphore,
+    pub(crate) sweeps: Semaphore,
+    pub(crate) throttle: RefCell<Throttle>,
+    started: Instant,
+}
+
+/// Starts the thread if the broker has an object store. It exits when the broker stops.
+pub fn start(server: &Arc<Server>) -> std::io::Result<Option<thread::JoinHandle<()>>> {
+    let Some(store) = server.store().cloned() else { return Ok(None) };
+    let service = Service {
+        server: server.clone(),
+        store,
+        uploads: Semaphore::new(UPLOAD_PERMITS as usize),
+        sweeps: Semaphore::new(SWEEPS_MAX),
+        throttle: RefCell::new(Throttle::new(Instant::now())),
+        started: Instant::now(),
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    let run = move || {
+        // On Linux, this affects only the calling thread.
+        if let Err(error) = rustix::process::setpriority_process(None, NICE_VALUE) {
+            tracing::debug!(%error, "could not lower the priority of uploads");
+        }
+        LocalSet::new().block_on(&runtime, supervise(Rc::new(service)));
+    };
+    thread::Builder::new().name("leat-tiering".into()).spawn(run).map(Some)
+}
+
+/// Keeps a task running for each replica of a tiered topic, and on the metadata leader for each
+/// deleted one.
+async fn supervise(service: Rc<Service>) {
+    let (server, mut stopping) = (&service.server, service.server.stopping.subscribe());
+    let mut replicas: HashMap<GroupId, JoinHandle<()>> = HashMap::new();
+    let mut purges: HashMap<Uuid, JoinHandle<()>> = HashMap::new();
+    loop {
+        replicas.retain(|_, task| !task.is_finished());
+        purges.retain(|_, task| !task.is_finished());
+        let image = server.image();
+        for topic in image.tiered_topics().filter_map(|id| image.topic_by_id(id)) {
+            let partitions = (0..topic.partition_count()).filter_map(|index| server.partitions.get(topic.id, index));
+            for partition in partitions.filter(|partition| !partition.is_removed()) {
+                replicas.entry(partition.group).or_insert_with(|| spawn_local(replica::run(service.clone(), partition)));
+            }
+        }
+        for id in image.topics_to_purge().filter(|_| server.metadata.is_ready_leader()) {
+            purges.entry(id).or_insert_with(|| spawn_local(purge::run(service.clone(), id)));
+        }
+        if tokio::time::timeout(service.poll_interval(), stopping.wait_for(|stop| *stop)).await.is_ok() {
+            return;
+        }
+    }
+}
+
+impl Service {
+    /// Milliseconds of a monotonic clock.
+    pub(crate) fn elapsed_ms(&self) -> u64 {
+        u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
+    }
+
+    /// The time between two checks of an idle partition's log.
+    pub(crate) fn check_interval(&self) -> Duration {
+        Duration::from_millis(self.server.config().remote_log_manager_task_interval_ms)
+    }
+
+    pub(crate) fn poll_interval(&self) -> Duration {
+        self.check_interval().min(POLL_INTERVAL_MAX)
+    }
+
+    pub(crate) fn delete_delay_ms(&self) -> u64 {
+        self.server.config().leat_remote_delete_delay_ms
+    }
+}

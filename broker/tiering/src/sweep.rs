@@ -1,0 +1,73 @@
+//! Deletes unreferenced chunks under one partition's prefix. An object with any other name, or in a
+//! deeper directory, is never touched.
+
+use std::collections::BTreeSet;
+
+use leat_object_store::layout::PIN_SUFFIX;
+
+use crate::error::{Error, Result};
+use crate::policy::{self, SweepSchedule};
+use crate::service::Service;
+
+/// A larger object is no pin: this is more than a million chunks.
+const PIN_BYTES_MAX: u64 = 64 << 20;
+
+impl Service {
+    /// Lists `prefix`, lets `select` choose the unreferenced chunks among the names, and deletes those
+    /// whose delay has passed and that no pin names. `select` cancels the sweep with `None`. Returns
+    /// whether no unreferenced chunk is left.
+    pub(crate) async fn sweep(
+        &self,
+        prefix: &str,
+        schedule: &mut SweepSchedule,
+        select: impl FnOnce(Vec<&str>) -> Option<BTreeSet<String>>,
+    ) -> bool {
+        let _permit = self.sweeps.acquire().await;
+        self.try_sweep(prefix, schedule, select).await.unwrap_or_else(|error| {
+            self.server.metrics.remote_sweeps_failed.inc();
+            tracing::warn!(prefix, %error, "could not delete unreferenced chunks; retrying later");
+            schedule.on_incomplete(self.elapsed_ms(), self.delete_delay_ms());
+            false
+        })
+    }
+
+    async fn try_sweep(
+        &self,
+        prefix: &str,
+        schedule: &mut SweepSchedule,
+        select: impl FnOnce(Vec<&str>) -> Option<BTreeSet<String>>,
+    ) -> Result<bool> {
+        let (started_ms, delay_ms) = (self.elapsed_ms(), self.delete_delay_ms());
+        let objects = self.store.list(prefix).await?;
+        let names = objects.iter().filter_map(|object| object.name.strip_prefix(prefix)?.strip_prefix('/'));
+        let Some(unreferenced) = select(names.collect()) else { return Ok(false) };
+        let unreferenced_count = unreferenced.len();
+        let mut expired = schedule.on_listing(unreferenced, started_ms, self.elapsed_ms(), delay_ms);
+        let expired_count = expired.len();
+        for pin in objects.iter().filter(|object| object.name.ends_with(PIN_SUFFIX)) {
+            if expired.is_empty() {
+                break;
+            }
+            if pin.size > PIN_BYTES_MAX {
+                return Err(Error::UnreadablePin(pin.name.clone()));
+            }
+            let text = match self.store.get(&pin.name).await {
+                // Its restore point has just been deleted.
+                Err(error) if error.is_not_found() => continue,
+                text => text?,
+            };
+            for name in policy::parse_pin(&text).ok_or_else(|| Error::UnreadablePin(pin.name.clone()))? {
+                expired.remove(name);
+            }
+        }
+        if expired.len() < expired_count {
+            schedule.on_incomplete(self.elapsed_ms(), delay_ms);
+        }
+        if !expired.is_empty() {
+            self.store.delete(expired.iter().map(|name| format!("{prefix}/{name}")).collect()).await?;
+            self.server.metrics.remote_deletions.inc_by(expired.len() as u64);
+            tracing::info!(prefix, chunks = expired.len(), "deleted unreferenced chunks");
+        }
+        Ok(expired.len() == unreferenced_count)
+    }
+}

@@ -1,0 +1,209 @@
+//! A leader's uploads in one term. A chunk counts only once its entry is committed; until then the
+//! object is an orphan, which a sweep deletes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use leat_node::clock::now_ms;
+use leat_node::partition::{Partition, State, UploadProgress};
+use leat_object_store::layout;
+use leat_protocol::records::entry::{self, EntryKind};
+use leat_replica::ProposalOutcome;
+use leat_storage::{Chunk, LogReader, RemoteChange, RemoteLog, UploadBacklog};
+
+use crate::error::{Error, Result};
+use crate::policy::{self, SweepSchedule, UploadTriggers};
+use crate::replica::is_leading;
+use crate::service::Service;
+
+/// A full chunk takes `FULL_CHUNK_PERMITS`, and a smaller one its share. So a broker has at most
+/// three full chunks in memory, and at most twelve uploads in progress.
+pub(crate) const UPLOAD_PERMITS: u32 = 12;
+const FULL_CHUNK_PERMITS: u32 = 4;
+
+/// Bytes of control frames that one check searches for a pipeline's snapshot.
+const SNAPSHOT_SEARCH_BYTES: u64 = 256 << 10;
+
+pub(crate) struct Uploader<'a> {
+    service: &'a Service,
+    partition: &'a Arc<Partition>,
+    term: u64,
+    progress: UploadProgress,
+    /// The entries before this index are uploaded, or are no snapshot of a pipeline.
+    searched_until: u64,
+}
+
+impl<'a> Uploader<'a> {
+    pub(crate) fn new(service: &'a Service, partition: &'a Arc<Partition>, term: u64) -> Self {
+        Uploader { service, partition, term, progress: UploadProgress::default(), searched_until: 0 }
+    }
+
+    /// Changes the list once, if a change is due. Returns the wait before the next call; `None` if
+    /// nothing was due.
+    pub(crate) async fn step(&mut self, local_start_index: u64, schedule: &mut SweepSchedule) -> Option<Duration> {
+        let result = self.change_list(local_start_index, schedule).await;
+        let partition = self.partition;
+        let wait = match result {
+            Ok(has_changed) => {
+                if self.progress.error.take().is_some() {
+                    tracing::info!(partition = %partition.dir_name(), "uploads have recovered");
+                }
+                self.progress.failures = 0;
+                has_changed.then_some(Duration::ZERO)
+            }
+            Err(_) if !is_leading(partition, self.term) => None,
+            Err(error) => {
+                let failures = self.progress.failures.saturating_add(1);
+                self.service.server.metrics.remote_uploads_failed.inc();
+                if failures.is_power_of_two() {
+                    tracing::warn!(partition = %partition.dir_name(), %error, failures, "could not upload a chunk; retrying");
+                }
+                (self.progress.failures, self.progress.error) = (failures, Some(error.to_string()));
+                Some(Duration::from_millis(policy::backoff_ms(failures, rand::random())))
+            }
+        };
+        partition.set_upload_progress(Some(self.progress.clone()));
+        wait
+    }
+
+    async fn change_list(&mut self, local_start_index: u64, schedule: &mut SweepSchedule) -> Result<bool> {
+        let (config, remote) = (self.partition.config(), self.partition.remote());
+        let is_uploading = config.remote_storage_enable && !config.remote_log_copy_disable;
+        let is_discarded = !config.remote_storage_enable && config.remote_log_delete_on_disable;
+        // Retention leaves a chunk of control frames at the log start. Only pipelines could need it.
+        let is_useless = |chunk: &Chunk| chunk.base_offset == chunk.end_offset && !chunk.has_pipeline_frames;
+        let has_no_records = self.partition.log_start() == self.partition.high_watermark();
+        if !remote.is_empty() && (is_discarded || (has_no_records && remote.chunks().iter().all(is_useless))) {
+            return self.clear(&remote).await.map(|()| true);
+        }
+        let reader = self.partition.reader().filter(|_| is_uploading && !has_no_records);
+        let backlog = reader.as_ref().map(|reader| self.backlog(reader)).transpose()?.flatten();
+        let (Some(reader), Some(backlog)) = (reader, backlog) else {
+            (self.progress.pending_bytes, self.progress.pending_since_ms) = (0, None);
+            return Ok(false);
+        };
+        self.progress.pending_bytes = backlog.bytes;
+        if self.progress.pending_since_ms.is_none() && (!backlog.offsets.is_empty() || self.has_snapshot(&reader, &backlog)?) {
+            self.progress.pending_since_ms = Some(backlog.written_ms.min(now_ms()));
+        }
+        self.partition.set_upload_progress(Some(self.progress.clone()));
+
+        let broker = self.service.server.config();
+        let age_ms = self.progress.pending_since_ms.map(|since_ms| u64::try_from(now_ms() - since_ms).unwrap_or(0));
+        let is_overdue = age_ms.is_some_and(|age_ms| age_ms >= broker.leat_remote_upload_interval_ms);
+        let chunk_bytes = broker.leat_remote_chunk_bytes;
+        if !policy::is_upload_due(&backlog, UploadTriggers { chunk_bytes, is_overdue, local_start_index }) {
+            return Ok(false);
+        }
+        if remote.is_empty() && backlog.offsets.start > self.partition.log_start() {
+            return Err(Error::NoEntriesAtLogStart(backlog.offsets.start));
+        }
+        self.upload(&reader, &backlog, chunk_bytes, schedule).await.map(|()| true)
+    }
+
+    fn backlog(&self, reader: &LogReader) -> Result<Option<UploadBacklog>> {
+        let partition = self.partition;
+        // Open transactions are published before their entries count as applied.
+        let applied = partition.applied();
+        Ok(reader.upload_backlog(&partition.remote(), partition.log_start(), applied, partition.first_unstable_offset())?)
+    }
+
+    /// Whether a backlog of control frames has a snapshot of a pipeline.
+    fn has_snapshot(&mut self, reader: &LogReader, backlog: &UploadBacklog) -> Result<bool> {
+        let first = self.searched_until.clamp(backlog.entries.start, backlog.entries.end);
+        let frames = reader.read_entries(first, backlog.entries.end, SNAPSHOT_SEARCH_BYTES)?;
+        let found = frames.iter().position(|frame| matches!(entry::parse(frame), Ok(Some((EntryKind::Base, _)))));
+        self.searched_until = first + found.unwrap_or(frames.len()) as u64;
+        Ok(found.is_some())
+    }
+
+    async fn upload(
+        &mut self,
+        reader: &LogReader,
+        backlog: &UploadBacklog,
+        chunk_bytes: u64,
+        schedule: &mut SweepSchedule,
+    ) -> Result<()> {
+        let (service, partition) = (self.service, self.partition);
+        let share = (backlog.bytes.min(chunk_bytes) * u64::from(FULL_CHUNK_PERMITS)).div_ceil(chunk_bytes.max(1));
+        let permit = service.uploads.acquire_many(u32::try_from(share).unwrap_or(FULL_CHUNK_PERMITS).max(1)).await;
+        service.wait_for_throttle().await;
+        if !is_leading(partition, self.term) {
+            return Err(not_leader());
+        }
+        let entries = &backlog.entries;
+        let (chunk, bytes) = match reader.build_chunk(entries.start, entries.end, chunk_bytes, self.term, rand::random()) {
+            // Retention has passed the entries meanwhile.
+            Err(_) if reader.first_index() > entries.start && partition.log_start() > backlog.offsets.start => return Ok(()),
+            built => built?,
+        };
+        service.throttle.borrow_mut().record(chunk.len.into());
+        let name = layout::chunk(&service.server.cluster_id, partition.group, &chunk);
+        let stored = service.store.put(&name, bytes).await;
+        drop(permit);
+        if partition.state() == State::Deleted {
+            // The metadata leader may have purged the topic already.
+            service.store.delete(vec![name]).await?;
+            return Err(not_leader());
+        }
+        let outcome = match stored {
+            Ok(()) => Ok(service.server.shard(partition).change_remote(partition, RemoteChange::ChunkAdded(chunk), self.term).await),
+            Err(error) => Err(Error::Store(error)),
+        };
+        if let Ok(ProposalOutcome::Appended { .. }) = outcome {
+            service.server.metrics.remote_uploads.inc();
+            service.server.metrics.remote_upload_bytes.inc_by(chunk.len.into());
+            self.progress.pending_bytes = backlog.bytes.saturating_sub(chunk.len.into());
+            self.progress.pending_since_ms = None;
+        }
+        // Retention can also remove the chunk before the task has seen it in the list.
+        if partition.remote().chunks().last() != Some(&chunk) {
+            schedule.add_candidate(chunk.name(), service.elapsed_ms(), service.delete_delay_ms());
+        }
+        match outcome? {
+            // The log start has moved, so the next chunk starts elsewhere.
+            ProposalOutcome::Rejected(..) if partition.log_start() >= chunk.end_offset => Ok(()),
+            outcome => committed(outcome),
+        }
+    }
+
+    /// Empties the list, which moves the log start to its end.
+    async fn clear(&self, remote: &RemoteLog) -> Result<()> {
+        let server = &self.service.server;
+        let end_offset = remote.chunks().last().map_or(0, |chunk| chunk.end_offset);
+        if end_offset > self.partition.log_start() {
+            let held_offset = server.first_held_offset(self.partition).await;
+            if held_offset < end_offset {
+                return Err(Error::NeededByPipeline(held_offset));
+            }
+            tracing::info!(partition = %self.partition.dir_name(), end_offset, "tiering is disabled; deleting the remote records");
+        }
+        committed(server.shard(self.partition).change_remote(self.partition, RemoteChange::Cleared, self.term).await)
+    }
+}
+
+fn committed(outcome: ProposalOutcome) -> Result<()> {
+    match outcome {
+        ProposalOutcome::Appended { .. } | ProposalOutcome::Duplicate { .. } => Ok(()),
+        ProposalOutcome::NotLeader => Err(not_leader()),
+        ProposalOutcome::Rejected(_, reason) => Err(Error::NotCommitted(reason)),
+    }
+}
+
+fn not_leader() -> Error {
+    Error::NotCommitted("this replica does not lead, or awaits repair".to_owned())
+}
+
+impl Service {
+    /// Waits until `remote.log.manager.copy.max.bytes.per.second` allows another chunk.
+    async fn wait_for_throttle(&self) {
+        loop {
+            let rate = self.server.config().remote_log_manager_copy_max_bytes_per_second as f64;
+            let wait = self.throttle.borrow_mut().wait_time(std::time::Instant::now(), rate);
+            if wait.is_zero() {
+                return;
+            }
+            tokio::time::sleep(wait).await;
+        }
+    }
+}
