@@ -16,6 +16,7 @@ use crate::harness::{
     Cluster, FAST_GROUP_SETTINGS, Member, Partition, Target, batch, skip_unless_leat, start, wait_until,
 };
 use crate::security::SecuredBroker;
+use crate::tiering::fixture::{TieredBroker, fill};
 
 /// Sends a raw request on its own connection and returns the status and the full response.
 pub(crate) fn send_request(address: SocketAddr, request: &str) -> (u16, String) {
@@ -219,7 +220,10 @@ fn documented_metrics_match_the_exported_ones() {
     // Only listeners with TLS have certificates.
     let secured = SecuredBroker::start("SSL", &[("leat.http.listen", "127.0.0.1:0")]);
     let (_, tls_metrics) = get(secured.broker.http_addresses()[0], "/metrics");
-    let text = [text, scrape_node(1), scrape_node(2), tls_metrics].concat();
+    // Only a broker with an object store has the metrics of tiering.
+    let tiered = TieredBroker::start(&[]);
+    fill(&mut tiered.topic("tiered", &[]), 1);
+    let text = [text, scrape_node(1), scrape_node(2), tls_metrics, tiered.get("/metrics")].concat();
     let exported: BTreeSet<&str> = text.lines().filter_map(|line| line.split(['{', ' ']).next()).collect();
     for document in ["grafana.json", "metrics.md"] {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(document);

@@ -133,7 +133,10 @@ impl Default for Metrics {
             compaction_bytes_in: counter("leat_compaction_bytes_in_total", "Log bytes processed by compaction."),
             compaction_bytes_out: counter("leat_compaction_bytes_out_total", "Log bytes retained by compaction."),
             remote_uploads: counter("leat_remote_uploads_total", "Chunks uploaded and committed."),
-            remote_uploads_failed: counter("leat_remote_uploads_failed_total", "Attempts to upload a chunk that failed."),
+            remote_uploads_failed: counter(
+                "leat_remote_uploads_failed_total",
+                "Attempts to upload a chunk that failed.",
+            ),
             remote_upload_bytes: counter("leat_remote_upload_bytes_total", "Bytes of uploaded and committed chunks."),
             remote_deletions: counter("leat_remote_deletions_total", "Chunks deleted from the object store."),
             remote_sweeps_failed: counter(

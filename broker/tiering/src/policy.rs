@@ -82,7 +82,13 @@ impl SweepSchedule {
     /// Records the result of a listing that ran from `started_ms` to `now_ms`. Returns the chunks
     /// that had been unreferenced for `delay_ms` when it started: a restore point that has one of
     /// them has written its pin by then.
-    pub fn on_listing(&mut self, unreferenced: BTreeSet<String>, started_ms: u64, now_ms: u64, delay_ms: u64) -> BTreeSet<String> {
+    pub fn on_listing(
+        &mut self,
+        unreferenced: BTreeSet<String>,
+        started_ms: u64,
+        now_ms: u64,
+        delay_ms: u64,
+    ) -> BTreeSet<String> {
         let known = std::mem::take(&mut self.candidates);
         let mut expired = BTreeSet::new();
         for name in unreferenced {

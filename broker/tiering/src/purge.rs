@@ -24,7 +24,9 @@ pub(crate) async fn run(service: Rc<Service>, topic_id: Uuid) {
             let purged = Kind::TopicPurged(TopicPurged { topic_id: topic_id.as_bytes().to_vec() });
             match server.commit_records(vec![purged.into()]).await {
                 Ok(_) => return tracing::info!(%topic_id, "deleted the last chunk of a deleted topic"),
-                Err(error) => tracing::warn!(%topic_id, error = %error.message, "could not record that a topic is purged"),
+                Err(error) => {
+                    tracing::warn!(%topic_id, error = %error.message, "could not record that a topic is purged")
+                }
             }
         }
         tokio::time::sleep(Duration::from_millis(service.delete_delay_ms()).max(service.poll_interval())).await;

@@ -36,7 +36,8 @@ pub(crate) async fn run(service: Rc<Service>, partition: Arc<Partition>) {
 fn established_term(partition: &Partition) -> Option<u64> {
     let reader = partition.reader().filter(|_| partition.state() == State::Open)?;
     let epoch = partition.leader_epoch();
-    let term = u64::try_from(epoch).ok().filter(|_| partition.is_ready_leader() && partition.leader_epoch() == epoch)?;
+    let term =
+        u64::try_from(epoch).ok().filter(|_| partition.is_ready_leader() && partition.leader_epoch() == epoch)?;
     let applied = partition.applied();
     // A single voter starts its term only with its first write.
     let is_idle_single_voter = !partition.is_replicated() && applied + 1 == reader.next_index();
@@ -134,7 +135,9 @@ async fn lead(service: &Service, partition: &Arc<Partition>, term: u64, local_st
 }
 
 pub(crate) fn is_leading(partition: &Partition, term: u64) -> bool {
-    partition.state() == State::Open && partition.is_ready_leader() && u64::try_from(partition.leader_epoch()) == Ok(term)
+    partition.state() == State::Open
+        && partition.is_ready_leader()
+        && u64::try_from(partition.leader_epoch()) == Ok(term)
 }
 
 /// Starts the deletion delay of the chunks that are in `before`, but not in `after`.

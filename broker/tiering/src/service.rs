@@ -74,7 +74,9 @@ async fn supervise(service: Rc<Service>) {
         for topic in image.tiered_topics().filter_map(|id| image.topic_by_id(id)) {
             let partitions = (0..topic.partition_count()).filter_map(|index| server.partitions.get(topic.id, index));
             for partition in partitions.filter(|partition| !partition.is_removed()) {
-                replicas.entry(partition.group).or_insert_with(|| spawn_local(replica::run(service.clone(), partition)));
+                replicas
+                    .entry(partition.group)
+                    .or_insert_with(|| spawn_local(replica::run(service.clone(), partition)));
             }
         }
         for id in image.topics_to_purge().filter(|_| server.metadata.is_ready_leader()) {

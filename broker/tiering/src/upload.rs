@@ -83,7 +83,9 @@ impl<'a> Uploader<'a> {
             return Ok(false);
         };
         self.progress.pending_bytes = backlog.bytes;
-        if self.progress.pending_since_ms.is_none() && (!backlog.offsets.is_empty() || self.has_snapshot(&reader, &backlog)?) {
+        if self.progress.pending_since_ms.is_none()
+            && (!backlog.offsets.is_empty() || self.has_snapshot(&reader, &backlog)?)
+        {
             self.progress.pending_since_ms = Some(backlog.written_ms.min(now_ms()));
         }
         self.partition.set_upload_progress(Some(self.progress.clone()));
@@ -105,7 +107,12 @@ impl<'a> Uploader<'a> {
         let partition = self.partition;
         // Open transactions are published before their entries count as applied.
         let applied = partition.applied();
-        Ok(reader.upload_backlog(&partition.remote(), partition.log_start(), applied, partition.first_unstable_offset())?)
+        Ok(reader.upload_backlog(
+            &partition.remote(),
+            partition.log_start(),
+            applied,
+            partition.first_unstable_offset(),
+        )?)
     }
 
     /// Whether a backlog of control frames has a snapshot of a pipeline.
@@ -132,11 +139,14 @@ impl<'a> Uploader<'a> {
             return Err(not_leader());
         }
         let entries = &backlog.entries;
-        let (chunk, bytes) = match reader.build_chunk(entries.start, entries.end, chunk_bytes, self.term, rand::random()) {
-            // Retention has passed the entries meanwhile.
-            Err(_) if reader.first_index() > entries.start && partition.log_start() > backlog.offsets.start => return Ok(()),
-            built => built?,
-        };
+        let (chunk, bytes) =
+            match reader.build_chunk(entries.start, entries.end, chunk_bytes, self.term, rand::random()) {
+                // Retention has passed the entries meanwhile.
+                Err(_) if reader.first_index() > entries.start && partition.log_start() > backlog.offsets.start => {
+                    return Ok(());
+                }
+                built => built?,
+            };
         service.throttle.borrow_mut().record(chunk.len.into());
         let name = layout::chunk(&service.server.cluster_id, partition.group, &chunk);
         let stored = service.store.put(&name, bytes).await;
@@ -147,7 +157,11 @@ impl<'a> Uploader<'a> {
             return Err(not_leader());
         }
         let outcome = match stored {
-            Ok(()) => Ok(service.server.shard(partition).change_remote(partition, RemoteChange::ChunkAdded(chunk), self.term).await),
+            Ok(()) => Ok(service
+                .server
+                .shard(partition)
+                .change_remote(partition, RemoteChange::ChunkAdded(chunk), self.term)
+                .await),
             Err(error) => Err(Error::Store(error)),
         };
         if let Ok(ProposalOutcome::Appended { .. }) = outcome {

@@ -24,7 +24,8 @@ pub(crate) const LATEST_TIERED: i64 = -5;
 /// The size of [`value`].
 pub(crate) const VALUE_BYTES: usize = 4096;
 
-/// A topic whose closed segments, of about 15 [`value`]s, are deleted locally once uploaded.
+/// A topic whose closed segments, of up to 15 [`value`]s, are deleted locally once uploaded. A segment
+/// is also closed when the uploads catch up.
 pub(crate) const TIERED: &[(&str, &str)] =
     &[("remote.storage.enable", "true"), ("segment.bytes", "65536"), ("local.retention.bytes", "1")];
 
@@ -39,15 +40,30 @@ pub(crate) const FAST_SETTINGS: &[&str] = &[
 
 /// A temporary directory that serves as the object store.
 #[derive(Debug)]
-pub(crate) struct Bucket(TempDir);
+pub(crate) struct Bucket {
+    parent: TempDir,
+    path: PathBuf,
+}
 
 impl Bucket {
     pub(crate) fn new() -> Bucket {
-        Bucket(tempfile::tempdir().expect("a directory"))
+        let parent = tempfile::tempdir().expect("a directory");
+        let path = parent.path().join("bucket");
+        fs::create_dir(&path).expect("a directory");
+        Bucket { parent, path }
     }
 
     pub(crate) fn path(&self) -> &Path {
-        self.0.path()
+        &self.path
+    }
+
+    /// Makes every request fail, as if the directory were unmounted.
+    pub(crate) fn take_down(&self) {
+        fs::rename(&self.path, self.parent.path().join("down")).expect("a bucket that is up");
+    }
+
+    pub(crate) fn bring_up(&self) {
+        fs::rename(self.parent.path().join("down"), &self.path).expect("a bucket that is down");
     }
 
     /// The bucket's URL and [`FAST_SETTINGS`], followed by `overrides`, which take precedence.
@@ -88,6 +104,7 @@ pub(crate) fn files_with(directory: &Path, extension: &str) -> Vec<PathBuf> {
 pub(crate) struct TieredBroker {
     process: Option<Process>,
     address: String,
+    http_address: String,
     directory: TempDir,
     /// Applied at the next start.
     pub(crate) settings: Vec<String>,
@@ -97,8 +114,10 @@ pub(crate) struct TieredBroker {
 impl TieredBroker {
     pub(crate) fn start(overrides: &[&str]) -> TieredBroker {
         let (bucket, directory) = (Bucket::new(), tempfile::tempdir().expect("a directory"));
-        let (address, settings) = (format!("127.0.0.1:{}", free_port()), bucket.settings(overrides));
-        let mut broker = TieredBroker { process: None, address, directory, settings, bucket };
+        let [address, http_address] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
+        let mut settings = bucket.settings(overrides);
+        settings.push(format!("leat.http.listen={http_address}"));
+        let mut broker = TieredBroker { process: None, address, http_address, directory, settings, bucket };
         broker.restart();
         broker
     }
@@ -117,6 +136,18 @@ impl TieredBroker {
 
     pub(crate) fn target(&self) -> &Target {
         &self.process.as_ref().expect("a running broker").target
+    }
+
+    /// The body of the response to a GET request.
+    pub(crate) fn get(&self, path: &str) -> String {
+        crate::http::get(self.http_address.parse().expect("an address"), path).1
+    }
+
+    /// The value of a metric without labels.
+    pub(crate) fn metric(&self, name: &str) -> f64 {
+        let metrics = self.get("/metrics");
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
+        value.unwrap_or_else(|| panic!("there is no metric {name}"))
     }
 
     pub(crate) fn data_dir(&self) -> PathBuf {

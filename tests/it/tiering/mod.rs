@@ -1,3 +1,7 @@
 //! Tiered storage, with a directory as the object store unless a test needs S3.
 
+mod deletion;
 pub(crate) mod fixture;
+mod replicas;
+mod retention;
+mod uploads;

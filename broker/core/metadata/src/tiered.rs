@@ -56,7 +56,12 @@ mod tests {
         let partitions = vec![Placement::new(vec![1])];
         for kind in [
             Kind::FeatureSet(FeatureSet { name: LEAT_FEATURE_NAME.to_owned(), level: TIERED_STORAGE_LEVEL }),
-            Kind::TopicCreated(TopicCreated { name: "t".into(), id: topic_id.clone(), partitions, configs: enable("true") }),
+            Kind::TopicCreated(TopicCreated {
+                name: "t".into(),
+                id: topic_id.clone(),
+                partitions,
+                configs: enable("true"),
+            }),
             Kind::TopicConfigChanged(TopicConfigChanged { topic_id: topic_id.clone(), changes: enable("false") }),
         ] {
             image.apply(&kind.into()).expect("a valid record");

@@ -27,7 +27,8 @@ pub(super) fn write(server: &Server, writer: &mut MetricsWriter) {
     }
     write_partitions(server, writer);
     let help = "Partitions that this node leads, and whose last three uploads failed.";
-    writer.scalar(("leat_remote_failing_partitions", MetricType::Gauge, help), leat_tiering::failing_partitions(server));
+    writer
+        .scalar(("leat_remote_failing_partitions", MetricType::Gauge, help), leat_tiering::failing_partitions(server));
     let cache = server.env.remote_cache_stats();
     writer.scalar(("leat_remote_cache_bytes", MetricType::Gauge, "Bytes in the cache of chunks."), cache.used_bytes);
     for (name, help, value) in [
@@ -47,11 +48,13 @@ fn write_partitions(server: &Server, writer: &mut MetricsWriter) {
     led.retain(|it| it.state() == State::Open && it.is_local_leader() && image.was_ever_tiered(it.group.topic_id));
     led.sort_by(|a, b| (&a.topic, a.index()).cmp(&(&b.topic, b.index())));
     let statuses: Vec<TierStatus> = led.iter().map(|partition| leat_tiering::status(partition)).collect();
-    let family = ("leat_remote_bytes", MetricType::Gauge, "Bytes of the chunks of the partitions that this node leads.");
+    let family =
+        ("leat_remote_bytes", MetricType::Gauge, "Bytes of the chunks of the partitions that this node leads.");
     writer.scalar(family, statuses.iter().map(|status| status.remote_bytes).sum::<u64>());
     let family = ("leat_remote_upload_lag_bytes", MetricType::Gauge, "Bytes that this node has yet to upload.");
     writer.scalar(family, statuses.iter().map(|status| status.lag_bytes).sum::<u64>());
-    let family = ("leat_remote_upload_lag_seconds_max", MetricType::Gauge, "The longest wait of a record for its upload.");
+    let family =
+        ("leat_remote_upload_lag_seconds_max", MetricType::Gauge, "The longest wait of a record for its upload.");
     writer.scalar(family, statuses.iter().map(lag_seconds).fold(0.0, f64::max));
     if !server.config().leat_metrics_partitions {
         return;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use leat_net::Permit;
-use leat_protocol::records::{BatchHeader, PIPELINE_IDS};
 use leat_protocol::records::entry::EntryKind;
+use leat_protocol::records::{BatchHeader, PIPELINE_IDS};
 use leat_replica::{Acks, ProposalOutcome, ReadRequest, Replica, trim_payload};
 use leat_storage::{GroupId, RemoteChange, StagedSnapshot, Swap};
 use raft::eraftpb::Message;

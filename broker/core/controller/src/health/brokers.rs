@@ -29,7 +29,8 @@ pub(super) fn problems(evidence: Evidence<'_>) -> Vec<Problem> {
     let (cluster, mut problems) = (evidence.cluster, Vec::new());
     for node in cluster.image.brokers().map(|broker| broker.node_id) {
         let found = [down(cluster, node), unresponsive(evidence, node), failed_replicas(evidence, node)];
-        let found = found.into_iter().chain([disk(cluster, node), failing_uploads(evidence, node), maintenance(cluster, node)]);
+        let found =
+            found.into_iter().chain([disk(cluster, node), failing_uploads(evidence, node), maintenance(cluster, node)]);
         problems.extend(found.flatten().map(|problem| Problem { broker: Some(node), ..problem }));
     }
     problems.extend(stopped_pipelines(evidence));

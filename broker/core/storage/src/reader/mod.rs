@@ -5,6 +5,7 @@
 //! the page cache. What is no longer on the disk is read from chunks, without blocking: see
 //! [`Error::NotCached`].
 
+mod backlog;
 mod chunk;
 mod entries;
 mod fetch;
@@ -26,6 +27,7 @@ use crate::segment::name::{self, FileKind, FileName};
 use crate::segment::scan::HeaderScanner;
 use crate::segment::{Extent, Segment, SegmentFiles, map};
 
+pub use backlog::UploadBacklog;
 pub use fetch::FetchSlice;
 pub use range::FileRange;
 pub use timestamp::TimestampOffset;

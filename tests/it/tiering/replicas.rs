@@ -1,0 +1,88 @@
+//! Tiering across leader changes and reassignments.
+
+use std::thread;
+
+use leat_protocol::ErrorCode;
+use leat_storage::Chunk;
+
+use super::deletion::plant_orphan;
+use super::fixture::{
+    Bucket, EARLIEST, LATEST, alter, assert_values, at_leader, files_with, fill, replicated_topic,
+    wait_until_only_remote, wait_until_uploaded,
+};
+use super::uploads::SETTLE;
+use crate::harness::{Cluster, Partition, wait_until};
+use crate::reassignments::reassign;
+
+/// Kills the leader, and returns the partition at the next one.
+fn fail_over(cluster: &mut Cluster, leader: usize, partition: &Partition) -> Partition {
+    cluster.kill(leader);
+    at_leader(cluster, &partition.topic, &cluster.serving_nodes()).1
+}
+
+fn local_bytes(cluster: &Cluster, node: usize, topic: &str) -> u64 {
+    let segments = files_with(&cluster.directory(node).join(format!("{topic}-0")), "log");
+    segments.iter().filter_map(|path| path.metadata().ok()).map(|metadata| metadata.len()).sum()
+}
+
+/// Kafka 22737. Every record is in both tiers, and the limit is 1.2 times their size.
+#[test]
+fn a_new_leader_counts_each_byte_once_towards_retention_by_size() {
+    let bucket = Bucket::new();
+    let mut cluster = bucket.cluster(3, &[]);
+    let configs = [("local.retention.bytes", "-2"), ("retention.bytes", "300000")];
+    let (leader, mut partition) = replicated_topic(&cluster, "counted", &configs);
+    let end = fill(&mut partition, 60);
+    wait_until_uploaded(&mut partition, end);
+    let mut partition = fail_over(&mut cluster, leader, &partition);
+    thread::sleep(SETTLE);
+    assert_eq!(partition.list_offset(EARLIEST).offset, 0);
+    let end = fill(&mut partition, 40);
+    wait_until("retention applies", || partition.list_offset(EARLIEST).offset > 0);
+    assert_values(&mut partition, end - 60..end);
+}
+
+/// Redpanda 9072 and Kafka 15817.
+#[test]
+fn a_new_leader_deletes_the_orphans_and_the_expired_chunks_of_its_predecessor() {
+    let bucket = Bucket::new();
+    let mut cluster = bucket.cluster(3, &[]);
+    let (leader, mut partition) = replicated_topic(&cluster, "deposed", &[]);
+    let end = fill(&mut partition, 40);
+    wait_until_only_remote(&mut partition, end - 1);
+    for node in 1..=3 {
+        wait_until("each replica deletes its segments", || local_bytes(&cluster, node, &partition.topic) < 4096);
+    }
+    let prefix = bucket.prefix(&mut partition);
+    let first = files_with(&prefix, "chunk").remove(0);
+    let term = first.file_name().and_then(|name| Chunk::term_of_name(name.to_str()?)).expect("a chunk");
+    cluster.pause(leader);
+    let (orphan, of_later_leader) = (plant_orphan(&prefix, term), plant_orphan(&prefix, term + 1000));
+    let mut partition = fail_over(&mut cluster, leader, &partition);
+    wait_until("the orphan is deleted", || !orphan.exists());
+    let end = fill(&mut partition, 20);
+    wait_until_only_remote(&mut partition, end - 1);
+    assert_values(&mut partition, 0..end);
+
+    assert_eq!(alter(&mut partition, &[("retention.ms", "1")]).0, ErrorCode::NONE);
+    wait_until("all chunks are deleted", || files_with(&prefix, "chunk") == [of_later_leader.clone()]);
+    assert_eq!(partition.list_offset(EARLIEST).offset, partition.list_offset(LATEST).offset);
+}
+
+#[test]
+fn a_new_replica_copies_only_the_tail() {
+    let bucket = Bucket::new();
+    let cluster = bucket.cluster(2, &["default.replication.factor=1", "min.insync.replicas=1"]);
+    let (old, mut partition) = replicated_topic(&cluster, "moved", &[]);
+    let uploaded = fill(&mut partition, 100);
+    wait_until_only_remote(&mut partition, uploaded - 1);
+    // From now on, a replica keeps whatever it gets.
+    let paused = [("remote.log.copy.disable", "true"), ("local.retention.bytes", "-2")];
+    assert_eq!(alter(&mut partition, &paused).0, ErrorCode::NONE);
+    let (end, new) = (fill(&mut partition, 5), 3 - old);
+    let target = vec![i32::try_from(new).expect("a node id")];
+    assert_eq!(reassign(&mut partition.connection, &partition.topic, 0, Some(target)), ErrorCode::NONE);
+    let (_, mut partition) = at_leader(&cluster, &partition.topic, &[new]);
+    assert!((5 * 4096..10 * 4096).contains(&local_bytes(&cluster, new, &partition.topic)));
+    assert_values(&mut partition, 0..end);
+}
