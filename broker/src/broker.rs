@@ -279,6 +279,7 @@ impl Broker {
             let stop = broker.server.stopping.subscribe();
             broker.threads.push(controller::start(&broker.server, broker.is_decommissioned.clone(), stop)?);
         }
+        broker.threads.extend(leat_backup::start(&broker.server)?);
         broker.threads.push(broker.services.start_views()?);
         broker.threads.push(broker.services.start_history()?);
         broker.threads.extend(audit_writer::start(&broker.server, broker.server.stopping.subscribe())?);

@@ -33,6 +33,18 @@ pub async fn list(store: &Store, cluster_id: &str) -> Result<Vec<PointId>> {
     Ok(ids)
 }
 
+/// The restore point with this id, or else the newest one.
+///
+/// # Errors
+/// There is no such restore point, or the store failed.
+pub async fn find(store: &Store, cluster_id: &str, id: Option<&str>) -> Result<PointId> {
+    let mut ids = list(store, cluster_id).await?;
+    match id {
+        Some(id) => ids.into_iter().find(|it| it.to_string() == id).ok_or(Error::UnknownPoint { id: id.to_owned() }),
+        None => ids.pop().ok_or(Error::NoPoints),
+    }
+}
+
 /// Downloads and verifies the manifest of a restore point.
 ///
 /// # Errors

@@ -1,5 +1,8 @@
 //! The errors of this crate.
 
+use leat_metadata::ApiError;
+use leat_protocol::ErrorCode;
+
 pub type Result<T> = std::result::Result<T, Error>;
 
 #[derive(Debug, thiserror::Error)]
@@ -14,6 +17,10 @@ pub enum Error {
     NewerFormat { name: String, version: u16 },
     #[error("there is no restore point {id}; `leat backup list` shows the existing ones")]
     UnknownPoint { id: String },
+    #[error("there are no restore points; `leat backup` takes one")]
+    NoPoints,
+    #[error("broker {node} is unreachable")]
+    Unreachable { node: i32 },
     #[error(transparent)]
     Log(#[from] leat_storage::Error),
     /// A backup could not be completed, for the reason given.
@@ -34,5 +41,16 @@ impl Error {
     /// Whether an object is missing or has the wrong content, so that a retry cannot succeed.
     pub fn is_damage(&self) -> bool {
         matches!(self, Error::Missing { .. } | Error::Damaged { .. })
+    }
+}
+
+/// No code is retryable, so that a client reports the cause instead of a timeout.
+impl From<Error> for ApiError {
+    fn from(error: Error) -> ApiError {
+        let code = match error {
+            Error::UnknownPoint { .. } | Error::NoPoints => ErrorCode::RESOURCE_NOT_FOUND,
+            _ => ErrorCode::UNKNOWN_SERVER_ERROR,
+        };
+        ApiError::new(code, error.to_string())
     }
 }

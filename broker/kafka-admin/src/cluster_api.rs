@@ -53,6 +53,7 @@ async fn run(context: &Context, body: &[u8]) -> leat_admin::Result<Response> {
         Request::Health => admin.cluster_health(caller).await.map(Response::Health),
         Request::Status { topic } => admin.cluster_status(caller, topic.as_deref()).await.map(Response::Status),
         Request::CheckRestart { broker } => admin.check_restart(caller, broker).await.map(Response::CheckRestart),
+        Request::Backup(request) => admin.backup(caller, request).await.map(Response::Backup),
         Request::Change { change, execute } => {
             admin.change_cluster(caller, &change, execute).await.map(Response::Change)
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use leat_protocol::{ApiKey, ErrorCode, Message};
 use prometheus::core::Collector;
-use prometheus::{Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry};
+use prometheus::{Gauge, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry};
 
 /// Histogram buckets for request latency, from in-memory responses to client-requested waits.
 const REQUEST_LATENCY_BUCKETS: &[f64] =
@@ -44,6 +44,10 @@ pub struct Metrics {
     pub(crate) broker_mode: IntGauge,
     pub controller_moves_started: IntCounter,
     pub controller_moves_pending: IntGauge,
+    pub backup_last_success: IntGauge,
+    pub backup_duration: Gauge,
+    pub backup_failures: IntCounter,
+    pub backup_uploaded_bytes: IntCounter,
     pub compactions: IntCounter,
     pub compactions_failed: IntCounter,
     pub compaction_bytes_in: IntCounter,
@@ -128,6 +132,19 @@ impl Default for Metrics {
                      metadata.",
                 ),
             ),
+            backup_last_success: register(
+                &registry,
+                IntGauge::new(
+                    "leat_backup_last_success_timestamp_seconds",
+                    "Time of the newest restore point that this broker has seen as metadata leader; else 0.",
+                ),
+            ),
+            backup_duration: register(
+                &registry,
+                Gauge::new("leat_backup_duration_seconds", "Duration of the last backup that this broker coordinated."),
+            ),
+            backup_failures: counter("leat_backup_failures_total", "Failed backups that this broker coordinated."),
+            backup_uploaded_bytes: counter("leat_backup_uploaded_bytes_total", "Bytes uploaded for restore points."),
             compactions: counter("leat_compactions_total", "Compaction passes completed."),
             compactions_failed: counter("leat_compactions_failed_total", "Compaction passes that failed."),
             compaction_bytes_in: counter("leat_compaction_bytes_in_total", "Log bytes processed by compaction."),

@@ -91,6 +91,8 @@ pub struct Server {
     pub quotas: QuotaManager,
     /// The state behind this broker's reports, whose type belongs to the admin service above.
     pub monitor: OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
+    /// The queue of the backup thread, whose type belongs to the backup crate above.
+    pub backups: OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
     pub retention_holds: Mutex<Vec<Arc<dyn RetentionHold>>>,
     pub view_requests: ViewRequests,
     balancer_status: Mutex<Option<BalancerStatus>>,
@@ -167,6 +169,7 @@ impl Server {
             shard_count,
             metrics: Arc::default(),
             monitor: OnceLock::new(),
+            backups: OnceLock::new(),
             retention_holds: Mutex::default(),
             balancer_status: Mutex::default(),
             shards: OnceLock::new(),

@@ -38,6 +38,7 @@ async fn handle(server: &Arc<Server>, coordinators: &Arc<Coordinators>, pipeline
         PeerRequest::Join(join) => server.handle_join(join).await,
         PeerRequest::Report(group) => server.encoded_report((*group).into()).await,
         PeerRequest::DescribeQuorum(_) => server.encoded_quorum().await,
+        PeerRequest::Backup(request) => leat_backup::handle_peer_request(server, request.clone()).await,
         PeerRequest::BrokerReport(request) => {
             leat_admin::cluster::monitor::handle_report_request(server, request).await
         }

@@ -3,8 +3,8 @@
 use clap::{Parser, Subcommand};
 
 use crate::commands::{
-    acl, bench, broker, cluster, completions, config, consume, demo, doctor, group, load, log, man, offsets, produce,
-    quota, records, schema, sql, strays, token, topic, user, version,
+    acl, backup, bench, broker, cluster, completions, config, consume, demo, doctor, group, load, log, man, offsets,
+    produce, quota, records, schema, sql, strays, token, topic, user, version,
 };
 use leat_terminal::error::{EXIT_CODES, Result};
 
@@ -61,6 +61,7 @@ pub(crate) enum Command {
     Acl(acl::Command),
     #[command(subcommand)]
     Quota(quota::Command),
+    Backup(backup::Args),
     Doctor(doctor::Args),
     #[command(subcommand)]
     Log(log::Command),
@@ -95,6 +96,7 @@ impl Command {
             Command::Token(command) => token::run(command),
             Command::Acl(command) => acl::run(command),
             Command::Quota(command) => quota::run(command),
+            Command::Backup(args) => backup::run(args),
             Command::Doctor(args) => doctor::run(&args),
             Command::Log(command) => log::run(command),
             Command::Strays(command) => strays::run(command),

@@ -59,6 +59,12 @@ const COMMANDS: &[(&str, &str, &[Client], i32)] = &[
     // The last broker cannot be removed.
     ("cluster decommission", "0", &[Admin], FAILED),
     ("cluster balance", "", &[Admin], OK),
+    // The broker has no object store.
+    ("backup", "", &[Admin], FAILED),
+    ("backup list", "", &[Admin], FAILED),
+    ("backup describe", "", &[Admin], FAILED),
+    ("backup verify", "", &[Admin], FAILED),
+    ("backup delete", "id", &[Admin], FAILED),
     ("schema register", "s s.avsc", &[Admin], OK),
     ("schema list", "", &[Admin], OK),
     ("schema show", "s", &[Admin], OK),

@@ -4,6 +4,7 @@
 //! one result per item, in input order.
 
 mod acls;
+mod backups;
 mod cluster;
 mod configs;
 mod elections;

@@ -71,7 +71,7 @@ impl Admin {
         }
     }
 
-    async fn operate(&self, request: Request) -> Result<Response, Error> {
+    pub(super) async fn operate(&self, request: Request) -> Result<Response, Error> {
         let body = Bytes::from(request.encode());
         if body.len() > REQUEST_BYTES_MAX {
             let bytes = body.len();
@@ -113,6 +113,6 @@ fn rejection(code: ErrorCode, message: String) -> Error {
     Error::broker(code, Some(&message), API_NAME)
 }
 
-fn unexpected_response() -> Error {
+pub(super) fn unexpected_response() -> Error {
     Error::Unsupported(format!("{API_NAME}: the response does not match the request"))
 }

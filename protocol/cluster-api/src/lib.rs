@@ -5,6 +5,7 @@
 //! health   what is wrong, and whether a broker can be restarted
 //! status   brokers, the metadata quorum, moves in progress, the balancer
 //! change   what an operator can change, and the plan that shows its effect
+//! backup   restore points, and the jobs that create and verify them
 //! wire     requests and responses on a Kafka connection
 //! ```
 //!
@@ -12,11 +13,16 @@
 
 #![forbid(unsafe_code)]
 
+mod backup;
 mod change;
 mod health;
 mod status;
 pub mod wire;
 
+pub use backup::{
+    BackupJob, BackupRequest, BackupResponse, DamagedObject, JobState, LISTED_DAMAGE_MAX, RestorePoint, TopicBackup,
+    Verification,
+};
 pub use change::{Assignment, BrokerPlan, Change, Move, Plan};
 pub use health::{Health, Problem, ProblemKind, RestartCheck, Severity};
 pub use status::{

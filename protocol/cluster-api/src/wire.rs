@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Change, ClusterStatus, Health, Plan, RestartCheck};
+use crate::{BackupRequest, BackupResponse, Change, ClusterStatus, Health, Plan, RestartCheck};
 
 /// The API key, far above Kafka's. It has version 0 only, and the headers of a version that is not
 /// flexible.
@@ -27,6 +27,7 @@ pub enum Request {
         change: Change,
         execute: bool,
     },
+    Backup(BackupRequest),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +37,7 @@ pub enum Response {
     Status(ClusterStatus),
     CheckRestart(RestartCheck),
     Change(Plan),
+    Backup(BackupResponse),
     /// `code` is one of Kafka's error codes.
     Error {
         code: i16,

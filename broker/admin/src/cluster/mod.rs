@@ -1,6 +1,7 @@
 //! Operations on the cluster as a whole: health, status and changes. They need the Describe
 //! permission on the cluster; planning or executing a change needs Alter.
 
+mod backup;
 mod change;
 mod checks;
 mod describe;

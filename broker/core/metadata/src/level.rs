@@ -71,6 +71,9 @@ pub const SCHEMA_REGISTRY_LEVEL: u32 = 4;
 /// Releases that support only lower levels do not know these records and keys.
 pub const CLUSTER_OPERATIONS_LEVEL: u32 = 4;
 
+/// From this level, every broker takes part in the cut of a backup.
+pub const BACKUP_LEVEL: u32 = 4;
+
 /// The level from which topics can be tiered. Releases that support only lower levels would ignore
 /// the keys, and do not know the log entries.
 pub const TIERED_STORAGE_LEVEL: u32 = 4;

@@ -49,6 +49,11 @@ impl<T> Replica<T> {
         }
     }
 
+    /// Whether batches wait to be proposed.
+    pub fn has_backlog(&self) -> bool {
+        !self.backlog.0.is_empty()
+    }
+
     /// Proposes waiting batches while there is capacity.
     pub(super) fn drain_backlog(&mut self, effects: &mut Effects<T>) {
         while self.has_capacity()

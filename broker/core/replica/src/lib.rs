@@ -290,6 +290,11 @@ impl<T> Replica<T> {
         self.applied().min(self.last_written_index(self.node.raft.id))
     }
 
+    /// Whether every entry of the log is applied and in the file.
+    pub fn is_log_applied(&self) -> bool {
+        self.last_readable_index() == self.node.raft.raft_log.last_index()
+    }
+
     /// The leader as far as this replica knows, or 0. A single voter counts as the leader even
     /// before it has campaigned, since no other replica can lead.
     pub fn leader(&self) -> u64 {

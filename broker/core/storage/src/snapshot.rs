@@ -6,6 +6,7 @@
 //! them. The staging directory replaces the partition directory only once it is fully durable.
 //! Local entries after the applied one are appended to the received log.
 
+mod identity;
 mod receiver;
 
 use std::path::{Path, PathBuf};

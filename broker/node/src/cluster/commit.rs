@@ -172,6 +172,7 @@ impl Server {
             | PeerRequest::VerifyTransaction(_)
             | PeerRequest::ShareState(_)
             | PeerRequest::Api(_)
+            | PeerRequest::Backup(_)
             | PeerRequest::BrokerReport(_)
             | PeerRequest::DescribeQuorum(_) => Err(not_committed()),
             PeerRequest::CommitIndex(_) => {

@@ -112,6 +112,7 @@ pub struct Partition {
     /// The number of times the log has been replaced since startup. Commands for an earlier log are
     /// ignored.
     generation: AtomicU64,
+    segment_swaps: AtomicU64,
     offline_reason: ArcSwapOption<String>,
     pub traffic: Traffic,
     upload_progress: ArcSwapOption<UploadProgress>,
@@ -151,6 +152,7 @@ impl Partition {
             reader: ArcSwapOption::empty(),
             was_truncated: AtomicBool::new(false),
             generation: AtomicU64::new(0),
+            segment_swaps: AtomicU64::new(0),
             offline_reason: ArcSwapOption::empty(),
             traffic: Traffic::default(),
             upload_progress: ArcSwapOption::empty(),
@@ -415,6 +417,15 @@ impl Partition {
     /// The number of times the log has been replaced since startup.
     pub fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
+    }
+
+    /// How often compaction has started to replace segments since startup.
+    pub(crate) fn segment_swaps(&self) -> u64 {
+        self.segment_swaps.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn count_segment_swap(&self) {
+        self.segment_swaps.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Closes the partition because its log is about to be replaced.

@@ -11,6 +11,7 @@ use leat_storage::{GroupId, RemoteChange, StagedSnapshot, Swap};
 use raft::eraftpb::Message;
 use tokio::sync::{mpsc, oneshot};
 
+use super::hold::HoldCommand;
 use super::lag::Lag;
 use super::open::{OpenError, OpenedPartition};
 use crate::partition::{Partition, State};
@@ -157,6 +158,8 @@ pub enum Command {
         result: Box<Result<OpenedPartition, OpenError>>,
     },
     Disk(WriterEvent),
+    /// A step of the cut of a backup.
+    Hold(HoldCommand),
     /// Runs a function on the shard's thread.
     Run(Box<dyn FnOnce() + Send>),
     Stop {
@@ -165,6 +168,11 @@ pub enum Command {
 }
 
 impl ReplicaCommand {
+    /// Whether the command appends to the log.
+    pub(super) fn is_proposal(&self) -> bool {
+        matches!(self, Self::Propose { .. } | Self::Control { .. } | Self::ChangeRemote { .. })
+    }
+
     /// Responds that this shard does not serve the partition. For commands without such a response,
     /// the sender is dropped instead, and the caller checks the partition's state.
     pub(super) fn reject(self) {

@@ -580,7 +580,7 @@ impl OpenReplica {
         changed
     }
 
-    fn checkpoint(&self, partition: &Partition) -> Checkpoint {
+    pub(super) fn checkpoint(&self, partition: &Partition) -> Checkpoint {
         let machine = self.machine.as_ref().map(|machine| machine.save());
         self.replica.checkpoint(partition.log_start(), machine)
     }

@@ -10,6 +10,7 @@
 
 mod command;
 mod driver;
+mod hold;
 mod lag;
 mod leaders;
 mod log_inventory;
@@ -30,6 +31,7 @@ use tokio::task::LocalSet;
 
 pub use self::command::{Command, ReplicaCommand, ShardHandle, Ticket};
 pub use self::driver::METADATA_DIVERGED;
+pub use self::hold::{Capture, HoldCommand, ShardCut};
 pub use self::lag::Lag;
 pub use self::machine::{ApplyError, MachineFactory, MembershipReporter, StateMachine};
 pub use self::open::log_config;
@@ -99,6 +101,8 @@ pub struct Shard {
     last_shed: Instant,
     /// The number of corrupt segments at the last scan for affected partitions.
     corrupt_segments: u64,
+    /// Set during the cut of a backup.
+    hold: Option<Box<hold::Hold>>,
     /// During shutdown, the shard's partitions and the index of the last applied entry of each.
     closing_partitions: Vec<(Arc<Partition>, u64)>,
 }
@@ -126,6 +130,7 @@ impl Shard {
             last_balance: (Instant::now(), context.peers.alive()),
             last_shed: Instant::now(),
             corrupt_segments: 0,
+            hold: None,
             closing_partitions: Vec::new(),
             context,
             writer,
@@ -170,6 +175,7 @@ impl Shard {
                 match command {
                     Command::Stop { reply } => {
                         stop_reply = Some(reply);
+                        self.end_hold();
                         let checkpoints = self.final_checkpoints();
                         self.writer.send(Job::Stop { checkpoints });
                     }
@@ -215,6 +221,7 @@ impl Shard {
             Command::Delete { partition } => self.delete(&partition),
             Command::Opened { slot, result } => self.on_opened(slot, *result),
             Command::Disk(event) => self.on_disk_event(event),
+            Command::Hold(command) => self.on_hold_command(command),
             Command::Run(run) => run(),
             Command::Stop { .. } => {}
         }
@@ -298,6 +305,9 @@ impl Shard {
     }
 
     fn execute_on_open_replica(&mut self, slot: Slot, command: ReplicaCommand) {
+        let Some(command) = (if self.hold.is_some() { self.hold_back(slot, command) } else { Some(command) }) else {
+            return;
+        };
         let Some(driver) = self.slots[slot].as_mut() else { return command.reject() };
         if let Phase::Opening { pending } = &mut driver.phase {
             // An earlier command has closed the log again.
@@ -319,6 +329,7 @@ impl Shard {
             ReplicaCommand::SwapSegment { swap, generation, done, .. }
                 if generation == driver.partition.generation() =>
             {
+                driver.partition.count_segment_swap();
                 self.writer.send(Job::Swap { slot, swap, done });
             }
             ReplicaCommand::SnapshotNeeded { leader, first_index } => {
@@ -357,7 +368,8 @@ impl Shard {
 
     fn flush(&mut self) {
         let now = now_ms();
-        for slot in std::mem::take(&mut self.dirty_slots) {
+        let dirty_slots = std::mem::take(&mut self.dirty_slots);
+        for &slot in &dirty_slots {
             if let Some(driver) = self.slots[slot].as_mut() {
                 driver.dirty = false;
                 driver.flush(
@@ -374,6 +386,9 @@ impl Shard {
                     self.ticking_slots.push(slot);
                 }
             }
+        }
+        if self.hold.is_some() {
+            self.advance_hold(&dirty_slots);
         }
     }
 

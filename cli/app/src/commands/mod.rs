@@ -1,6 +1,7 @@
 //! The commands, one file each: arguments, logic and output.
 
 pub(crate) mod acl;
+pub(crate) mod backup;
 pub(crate) mod bench;
 pub(crate) mod broker;
 pub(crate) mod cluster;

@@ -10,7 +10,7 @@ use super::Group;
 pub struct Call {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    #[prost(oneof = "PeerRequest", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18")]
+    #[prost(oneof = "PeerRequest", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19")]
     pub request: Option<PeerRequest>,
 }
 
@@ -77,6 +77,10 @@ pub enum PeerRequest {
     /// service defines the encoding. An older release does not respond.
     #[prost(bytes = "bytes", tag = "18")]
     BrokerReport(Bytes),
+    /// A step of a backup, or a client's request about one; from feature level 4. The backup crate
+    /// defines the encoding.
+    #[prost(bytes = "bytes", tag = "19")]
+    Backup(Bytes),
 }
 
 /// A share group's state of a partition.

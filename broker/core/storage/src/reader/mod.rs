@@ -132,8 +132,8 @@ impl LogReader {
         self.shared.view.load().segments.last().map(|segment| segment.base_offset)
     }
 
-    #[cfg(test)]
-    pub(crate) fn segment_count(&self) -> usize {
+    /// The number of local segments.
+    pub fn segment_count(&self) -> usize {
         self.shared.view.load().segments.len()
     }
 

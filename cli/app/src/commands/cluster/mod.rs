@@ -42,7 +42,7 @@ pub(crate) fn run(command: Command) -> Result<()> {
     }
 }
 
-fn format_size(bytes: u64) -> String {
+pub(crate) fn format_size(bytes: u64) -> String {
     let (shift, name) = match bytes >> 10 {
         0..1024 => (10, "KiB"),
         1024..1_048_576 => (20, "MiB"),

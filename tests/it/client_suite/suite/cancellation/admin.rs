@@ -49,6 +49,12 @@ cases! {
     Admin::check_restart => check_restart,
     Admin::plan_change => plan_change,
     Admin::execute_change => execute_change,
+    Admin::start_backup => start_backup,
+    Admin::start_backup_verification => start_backup_verification,
+    Admin::backup_job => backup_job,
+    Admin::list_backups => list_backups,
+    Admin::describe_backup => describe_backup,
+    Admin::delete_backup => delete_backup,
     Admin::list_transactions => list_transactions,
     Admin::describe_transactions => describe_transactions,
     Admin::abort_transaction => abort_transaction,
@@ -248,6 +254,37 @@ async fn check_restart(bootstrap: String) {
     let broker = admin(&bootstrap).await.describe_cluster().await.unwrap().brokers[0].id;
     let check = if_supported(check_query(&bootstrap, async |admin| admin.check_restart(broker).await).await);
     assert!(check.is_none_or(|check| check.broker == broker));
+}
+
+/// The suite's brokers have no object store, so every request about backups is rejected.
+fn assert_no_store<T: std::fmt::Debug>(result: Result<T, leat_client::Error>) {
+    if !result.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::INVALID_CONFIG)) {
+        assert!(if_supported(result).is_none());
+    }
+}
+
+async fn start_backup(bootstrap: String) {
+    assert_no_store(check_query(&bootstrap, async |admin| admin.start_backup(false).await).await);
+}
+
+async fn start_backup_verification(bootstrap: String) {
+    assert_no_store(check_query(&bootstrap, async |admin| admin.start_backup_verification(None).await).await);
+}
+
+async fn backup_job(bootstrap: String) {
+    assert_no_store(check_query(&bootstrap, async |admin| admin.backup_job("job").await).await);
+}
+
+async fn list_backups(bootstrap: String) {
+    assert_no_store(check_query(&bootstrap, async |admin| admin.list_backups().await).await);
+}
+
+async fn describe_backup(bootstrap: String) {
+    assert_no_store(check_query(&bootstrap, async |admin| admin.describe_backup(None).await).await);
+}
+
+async fn delete_backup(bootstrap: String) {
+    assert_no_store(check_query(&bootstrap, async |admin| admin.delete_backup("id").await).await);
 }
 
 async fn plan_change(bootstrap: String) {

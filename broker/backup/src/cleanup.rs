@@ -1,0 +1,95 @@
+//! Deletes the pieces and pins that belong to no restore point: those of deleted points and of
+//! failed backups. It never runs at the same time as a backup of this broker.
+
+use std::collections::{BTreeSet, HashSet};
+
+use futures_util::stream::{self, StreamExt as _};
+use leat_object_store::Store;
+
+use crate::service::Service;
+use crate::upload::SMALL_REQUESTS_IN_FLIGHT;
+use crate::{Error, PartitionEntry, Piece, PointId, Result, layout};
+
+/// Deletes the manifests of the oldest scheduled points beyond `retained`.
+pub(crate) async fn expire(store: &Store, cluster_id: &str, retained: usize) -> Result<()> {
+    let mut scheduled = Vec::new();
+    for id in crate::list(store, cluster_id).await?.into_iter().rev() {
+        match crate::load(store, cluster_id, id).await {
+            Ok(manifest) => scheduled.extend(manifest.is_scheduled.then(|| manifest.name())),
+            Err(error @ Error::Store(_)) => return Err(error),
+            // An unreadable point is left to the operator, and does not count.
+            Err(_) => {}
+        }
+    }
+    let expired = scheduled.split_off(retained.min(scheduled.len()));
+    expired.iter().for_each(|name| tracing::info!(name, "deleting an expired restore point"));
+    Ok(store.delete(expired).await?)
+}
+
+/// The order of the steps fences a deposed leader. Its leadership is confirmed after all reads, so
+/// they found no object of a later leader, and every point that a later one can share pieces with.
+pub(crate) async fn sweep(service: &Service, term: u64) -> Result<()> {
+    let (store, cluster_id) = (&service.store, &*service.server.cluster_id);
+    let pieces = store.list(&layout::pieces(cluster_id)).await?;
+    if pieces.is_empty() {
+        // Every backup has a piece with the metadata, so this cluster has none.
+        return Ok(());
+    }
+    let mut pins = Vec::new();
+    // One topic at a time, since the listing includes all chunks.
+    for topic in store.list_prefixes(&layout::topics(cluster_id)).await? {
+        let names = store.list(&topic).await?.into_iter().map(|object| object.name);
+        pins.extend(names.filter_map(|name| Some((layout::point_of_pin(cluster_id, &name)?, name))));
+    }
+    let points: BTreeSet<PointId> = crate::list(store, cluster_id).await?.into_iter().collect();
+    let mut references = References::default();
+    for id in &points {
+        match references.add(store, cluster_id, *id).await {
+            Ok(()) | Err(Error::UnknownPoint { .. }) => {}
+            Err(error @ Error::Store(_)) => return Err(error),
+            Err(error) => {
+                tracing::warn!(%id, %error, "keeping all pieces that an unreadable restore point may use; delete it");
+                references.newest_unreadable = Some(*id);
+            }
+        }
+    }
+    service.confirm_leader(term).await?;
+    let is_unused = |name: &String| {
+        let origin = layout::origin_of_piece(cluster_id, name);
+        origin.is_some_and(|origin| references.newest_unreadable.is_none_or(|newest| origin > newest))
+            && !references.names.contains(name)
+    };
+    let pins: Vec<String> = pins.into_iter().filter(|(id, _)| !points.contains(id)).map(|(_, name)| name).collect();
+    let pieces: Vec<String> = pieces.into_iter().map(|object| object.name).filter(is_unused).collect();
+    if !pins.is_empty() || !pieces.is_empty() {
+        tracing::info!(pins = pins.len(), pieces = pieces.len(), "deleting objects that no restore point uses");
+    }
+    store.delete(pins).await?;
+    Ok(store.delete(pieces).await?)
+}
+
+#[derive(Default)]
+struct References {
+    names: HashSet<String>,
+    /// The encoded snapshots that were read. Points share those of idle partitions.
+    snapshots: HashSet<Vec<Piece>>,
+    /// A point uses no piece of a later one.
+    newest_unreadable: Option<PointId>,
+}
+
+impl References {
+    async fn add(&mut self, store: &Store, cluster_id: &str, id: PointId) -> Result<()> {
+        let manifest = crate::load(store, cluster_id, id).await?;
+        let direct = manifest.image.iter().chain(manifest.partitions.iter().flat_map(|entry| &entry.snapshot));
+        self.names.extend(direct.map(|piece| piece.name(cluster_id)));
+        let unread: Vec<&PartitionEntry> =
+            manifest.partitions.iter().filter(|entry| !self.snapshots.contains(&entry.snapshot)).collect();
+        let reads = stream::iter(unread).map(async |entry| (entry, manifest.read_snapshot(store, entry).await));
+        let mut reads = reads.buffer_unordered(SMALL_REQUESTS_IN_FLIGHT);
+        while let Some((entry, snapshot)) = reads.next().await {
+            self.names.extend(snapshot?.iter().flat_map(|it| it.pieces()).map(|piece| piece.name(cluster_id)));
+            self.snapshots.insert(entry.snapshot.clone());
+        }
+        Ok(())
+    }
+}

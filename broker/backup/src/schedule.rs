@@ -1,0 +1,125 @@
+//! The metadata leader's background work: scheduled backups, their expiry, and cleanups.
+
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use leat_metadata::BACKUP_LEVEL;
+use leat_node::clock::now_ms;
+
+use crate::participant::SESSION_TIMEOUT;
+use crate::service::Service;
+use crate::{Error, Result, cleanup};
+
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The backoff after a failure, unless the backup interval is shorter.
+const RETRY_BACKOFF: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(crate) struct Schedule {
+    is_cleanup_due: Cell<bool>,
+    /// A broker can still write objects of a failed attempt, until it notices the failure.
+    second_cleanup_at: Cell<Option<Instant>>,
+}
+
+impl Schedule {
+    pub(crate) fn request_cleanup(&self) {
+        self.is_cleanup_due.set(true);
+    }
+
+    pub(crate) fn on_failed_attempt(&self) {
+        self.request_cleanup();
+        self.second_cleanup_at.set(Some(Instant::now() + SESSION_TIMEOUT * 4));
+    }
+
+    fn take_cleanup(&self) -> bool {
+        if self.second_cleanup_at.get().is_some_and(|at| at <= Instant::now()) {
+            self.second_cleanup_at.set(None);
+            self.request_cleanup();
+        }
+        self.is_cleanup_due.take()
+    }
+}
+
+pub(crate) async fn run(service: &Service) {
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        let Some(term) = service.leader_term().filter(|_| service.server.image().level() >= BACKUP_LEVEL) else {
+            continue;
+        };
+        // The previous leader may have failed during a backup.
+        service.schedule.on_failed_attempt();
+        let mut leadership = Leadership { service, term, last_scheduled_ms: None };
+        let mut failed_at: Option<Instant> = None;
+        while service.check_leader(term).is_ok() {
+            let interval = leadership.interval().unwrap_or(Duration::MAX);
+            if failed_at.is_none_or(|at| at.elapsed() >= RETRY_BACKOFF.min(interval)) {
+                let result = leadership.step().await;
+                let result = result.inspect_err(|error| tracing::warn!(%error, "backup maintenance failed; retrying"));
+                failed_at = result.is_err().then(Instant::now);
+            }
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+    }
+}
+
+struct Leadership<'a> {
+    service: &'a Service,
+    term: u64,
+    /// The cut of the newest scheduled point, or 0. `None` until it is read from the store.
+    last_scheduled_ms: Option<i64>,
+}
+
+impl Leadership<'_> {
+    fn interval(&self) -> Option<Duration> {
+        Some(self.service.server.config().leat_backup_interval_ms).filter(|ms| *ms > 0).map(Duration::from_millis)
+    }
+
+    /// A failing backup does not prevent the cleanup, nor the reverse.
+    async fn step(&mut self) -> Result<()> {
+        let backup = self.back_up_if_due().await;
+        if self.service.schedule.take_cleanup() {
+            self.clean_up().await.inspect_err(|_| self.service.schedule.request_cleanup())?;
+        }
+        backup
+    }
+
+    async fn back_up_if_due(&mut self) -> Result<()> {
+        let last_ms = match self.last_scheduled_ms {
+            Some(last_ms) => last_ms,
+            None => self.read_last_scheduled_ms().await?,
+        };
+        self.last_scheduled_ms = Some(last_ms);
+        let elapsed = Duration::from_millis(u64::try_from(now_ms().saturating_sub(last_ms)).unwrap_or(0));
+        if self.interval().is_some_and(|interval| elapsed >= interval) {
+            self.last_scheduled_ms = Some(self.service.create(self.term, false, true, &|_, _| {}).await?.created_ms);
+            self.service.schedule.request_cleanup();
+        }
+        Ok(())
+    }
+
+    async fn read_last_scheduled_ms(&self) -> Result<i64> {
+        let Service { server, store, .. } = self.service;
+        let last_success = &server.metrics.backup_last_success;
+        for id in crate::list(store, &server.cluster_id).await?.into_iter().rev() {
+            match crate::load(store, &server.cluster_id, id).await {
+                Ok(manifest) => {
+                    last_success.set(last_success.get().max(manifest.created_ms / 1000));
+                    if manifest.is_scheduled {
+                        return Ok(manifest.created_ms);
+                    }
+                }
+                Err(error @ Error::Store(_)) => return Err(error),
+                Err(error) => tracing::warn!(%id, %error, "cannot read a restore point"),
+            }
+        }
+        Ok(0)
+    }
+
+    async fn clean_up(&self) -> Result<()> {
+        let Service { server, store, write_lock, .. } = self.service;
+        let _turn = write_lock.lock().await;
+        cleanup::expire(store, &server.cluster_id, server.config().leat_backup_retention_count as usize).await?;
+        cleanup::sweep(self.service, self.term).await
+    }
+}

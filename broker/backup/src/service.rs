@@ -1,0 +1,227 @@
+//! The state of the backup thread, and the requests that it serves. The metadata leader runs jobs
+//! and deletions; any broker lists and describes restore points.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use leat_cluster_api::{BackupJob, BackupRequest, BackupResponse, JobState, RestorePoint};
+use leat_metadata::ApiError;
+use leat_node::clock::now_ms;
+use leat_node::peers::PeerRequest;
+use leat_node::server::Server;
+use leat_object_store::Store;
+use leat_protocol::ErrorCode;
+use leat_storage::GroupId;
+use prost::Message as _;
+use tokio::sync::Mutex;
+
+use crate::coordinator::Coordinator;
+use crate::jobs::Jobs;
+use crate::participant::Participant;
+use crate::retention::PendingLogs;
+use crate::schedule::Schedule;
+use crate::wire::{self, Step};
+use crate::{Error, Manifest, PointId, Result, layout};
+
+/// How long a leader tries to reach a majority.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(10);
+const CONFIRM_BACKOFF: Duration = Duration::from_millis(100);
+
+type ApiResult<T> = std::result::Result<T, ApiError>;
+
+pub(crate) struct Service {
+    pub(crate) server: Arc<Server>,
+    pub(crate) store: Store,
+    pub(crate) participant: Participant,
+    pub(crate) schedule: Schedule,
+    /// Held during a backup and during a cleanup.
+    pub(crate) write_lock: Mutex<()>,
+    verify_lock: Mutex<()>,
+    jobs: Jobs,
+    /// The time in the last id that this broker assigned.
+    last_started_ms: Cell<i64>,
+}
+
+impl Service {
+    pub(crate) fn new(server: Arc<Server>, store: Store, pending_logs: Arc<PendingLogs>) -> Service {
+        Service {
+            participant: Participant::new(server.clone(), store.clone(), pending_logs),
+            server,
+            store,
+            schedule: Schedule::default(),
+            write_lock: Mutex::default(),
+            verify_lock: Mutex::default(),
+            jobs: Jobs::default(),
+            last_started_ms: Cell::new(0),
+        }
+    }
+
+    pub(crate) async fn handle_peer_request(self: &Rc<Self>, request: Bytes) -> ApiResult<Bytes> {
+        let invalid = |reason: String| ApiError::new(ErrorCode::INVALID_REQUEST, reason);
+        let wire::Request { term, cut, step } = wire::Request::decode(request).map_err(|it| invalid(it.to_string()))?;
+        match step.ok_or_else(|| invalid("unknown backup request".to_owned()))? {
+            Step::Forwarded(json) => {
+                let request = serde_json::from_slice(&json).map_err(|error| invalid(error.to_string()))?;
+                Ok(serde_json::to_vec(&self.handle_locally(request).await?).unwrap_or_default().into())
+            }
+            step => Ok(self.participant.handle(term, cut, step).await?),
+        }
+    }
+
+    pub(crate) async fn handle_client_request(self: &Rc<Self>, request: BackupRequest) -> ApiResult<BackupResponse> {
+        let leader = self.server.metadata.leader().0;
+        let is_local = match &request {
+            BackupRequest::List | BackupRequest::Describe { .. } => true,
+            BackupRequest::Job { job } if self.jobs.get(job).is_some() => true,
+            _ => leader == self.server.node_id,
+        };
+        if is_local {
+            return self.handle_locally(request).await;
+        }
+        let step = Step::Forwarded(serde_json::to_vec(&request).unwrap_or_default().into());
+        let request = wire::Request { step: Some(step), ..wire::Request::default() }.encode_to_vec();
+        let response = self.server.peers.request(leader, PeerRequest::Backup(request.into())).await?;
+        serde_json::from_slice(&response.body).map_err(|error| Error::Failed(error.to_string()).into())
+    }
+
+    async fn handle_locally(self: &Rc<Self>, request: BackupRequest) -> ApiResult<BackupResponse> {
+        let (store, cluster_id) = (&self.store, &*self.server.cluster_id);
+        let job = match request {
+            BackupRequest::List => return Ok(BackupResponse::List(crate::summaries(store, cluster_id).await?)),
+            BackupRequest::Describe { point } => {
+                let id = crate::find(store, cluster_id, point.as_deref()).await?;
+                return Ok(BackupResponse::Describe(crate::load(store, cluster_id, id).await?.description()));
+            }
+            BackupRequest::Delete { point } => {
+                self.require_leader()?;
+                let id = crate::find(store, cluster_id, Some(&point)).await?;
+                let deleted = store.delete(vec![layout::manifest(cluster_id, id)]).await;
+                // The cleanup waits for a running backup, which may share the point's pieces.
+                self.schedule.request_cleanup();
+                deleted.map_err(Error::from)?;
+                tracing::info!(%id, "deleted a restore point");
+                return Ok(BackupResponse::Deleted);
+            }
+            BackupRequest::Create { job, full } => {
+                let term = self.require_leader()?;
+                self.spawn_job(job, async move |service, on_progress| {
+                    Ok(JobState::Created(service.create(term, full, false, on_progress).await?))
+                })?
+            }
+            BackupRequest::Verify { job, point } => {
+                self.require_leader()?;
+                let id = crate::find(store, cluster_id, point.as_deref()).await?;
+                self.spawn_job(job, async move |service, on_progress| {
+                    let _turn = service.verify_lock.lock().await;
+                    on_progress(0, 0);
+                    crate::verify(&service.store, &service.server.cluster_id, id, on_progress)
+                        .await
+                        .map(JobState::Verified)
+                })?
+            }
+            BackupRequest::Job { job } => job,
+        };
+        let unknown = || {
+            let reason = "the metadata leader changed or restarted, and does not know the job; \
+                          `leat backup list` shows whether a backup was completed";
+            self.require_leader()
+                .map(|_| BackupJob { id: job.clone(), state: JobState::Failed { reason: reason.into() } })
+        };
+        self.jobs.get(&job).map_or_else(unknown, Ok).map(BackupResponse::Job)
+    }
+
+    /// Starts a job, unless it exists. Returns its id.
+    fn spawn_job(
+        self: &Rc<Self>,
+        id: String,
+        run: impl AsyncFnOnce(&Service, &dyn Fn(u64, u64)) -> Result<JobState> + 'static,
+    ) -> Result<String> {
+        if self.jobs.add(&id)? {
+            let (service, id) = (self.clone(), id.clone());
+            tokio::task::spawn_local(async move {
+                let on_progress =
+                    |bytes_done, bytes_total| service.jobs.set(&id, JobState::Running { bytes_done, bytes_total });
+                let result = run(&service, &on_progress).await;
+                service.jobs.set(&id, result.unwrap_or_else(|error| JobState::Failed { reason: error.to_string() }));
+            });
+        }
+        Ok(id)
+    }
+
+    /// Takes a restore point, after any backup that is running.
+    pub(crate) async fn create(
+        &self,
+        term: u64,
+        is_full: bool,
+        is_scheduled: bool,
+        on_progress: &dyn Fn(u64, u64),
+    ) -> Result<RestorePoint> {
+        let _turn = self.write_lock.lock().await;
+        on_progress(0, 0);
+        let (metrics, started_at) = (&self.server.metrics, Instant::now());
+        match self.coordinate(term, is_full, is_scheduled, on_progress).await {
+            Ok(manifest) => {
+                let (point, took) = (manifest.summary(), started_at.elapsed());
+                metrics.backup_last_success.set(point.created_ms / 1000);
+                metrics.backup_duration.set(took.as_secs_f64());
+                let RestorePoint { id, bytes, uploaded_bytes, .. } = &point;
+                tracing::info!(id, bytes, uploaded_bytes, took_ms = took.as_millis(), "created a restore point");
+                Ok(point)
+            }
+            Err(error) => {
+                metrics.backup_failures.inc();
+                tracing::error!(%error, "a backup failed");
+                self.schedule.on_failed_attempt();
+                Err(error)
+            }
+        }
+    }
+
+    async fn coordinate(
+        &self,
+        term: u64,
+        is_full: bool,
+        is_scheduled: bool,
+        on_progress: &dyn Fn(u64, u64),
+    ) -> Result<Manifest> {
+        let newest = crate::list(&self.store, &self.server.cluster_id).await?.pop();
+        // Ids must ascend even if this broker's clock is behind the previous leader's.
+        let previous_ms = newest.map_or(0, |id| id.started_ms).max(self.last_started_ms.get());
+        let id = PointId { started_ms: now_ms().max(previous_ms + 1), term };
+        self.last_started_ms.set(id.started_ms);
+        Coordinator { service: self, id, base: newest.filter(|_| !is_full), is_scheduled, on_progress }.run().await
+    }
+
+    /// This broker's term, if it leads the metadata.
+    pub(crate) fn leader_term(&self) -> Option<u64> {
+        let (leader, epoch) = self.server.metadata.leader();
+        (leader == self.server.node_id && self.server.metadata.is_ready_leader()).then(|| epoch.unsigned_abs().into())
+    }
+
+    fn require_leader(&self) -> ApiResult<u64> {
+        self.leader_term().ok_or_else(|| ApiError::new(ErrorCode::NOT_CONTROLLER, "the metadata has no leader"))
+    }
+
+    pub(crate) fn check_leader(&self, term: u64) -> Result<()> {
+        match self.leader_term() == Some(term) {
+            true => Ok(()),
+            false => Err(Error::Failed("the metadata leader changed; try again".to_owned())),
+        }
+    }
+
+    /// Succeeds only if no later leader existed when it was called.
+    pub(crate) async fn confirm_leader(&self, term: u64) -> Result<()> {
+        let deadline = Instant::now() + CONFIRM_TIMEOUT;
+        while self.server.peers.is_clustered() && self.server.local_read_index(GroupId::METADATA).await.is_err() {
+            self.check_leader(term)?;
+            if Instant::now() >= deadline {
+                return Err(Error::Failed("no majority of brokers confirms the metadata leader".to_owned()));
+            }
+            tokio::time::sleep(CONFIRM_BACKOFF).await;
+        }
+        self.check_leader(term)
+    }
+}

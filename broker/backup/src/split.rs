@@ -1,0 +1,119 @@
+//! Splits a segment into pieces, and skips those that the previous restore point has. Blocks on the
+//! disk.
+//!
+//! Pieces are matched by their Raft entries, which are the same on every replica, so neither a new
+//! leader nor different segment boundaries cause a second upload.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use leat_protocol::records::BatchHeader;
+use leat_storage::SnapshotPart;
+use sha2::{Digest as _, Sha256};
+
+use crate::{Error, Part, Piece, Result};
+
+/// The size of a piece, unless a single frame is larger.
+pub(crate) const PIECE_BYTES: u32 = 8 << 20;
+
+/// A partition's pieces in the previous restore point that still exist.
+#[derive(Debug, Default)]
+pub(crate) struct Reusable {
+    by_first_index: BTreeMap<u64, Piece>,
+    /// Segments written by compaction, by base offset.
+    compacted: BTreeMap<i64, Part>,
+}
+
+impl Reusable {
+    pub(crate) fn new(parts: &[Part], exists: impl Fn(&Piece) -> bool) -> Reusable {
+        let with_entries = parts.iter().flat_map(|part| &part.pieces).filter(|piece| piece.first_index > 0);
+        let is_compacted = |part: &&Part| part.pieces.iter().all(|piece| piece.first_index == 0 && exists(piece));
+        Reusable {
+            by_first_index: with_entries.filter(|it| exists(it)).map(|it| (it.first_index, it.clone())).collect(),
+            compacted: parts.iter().filter(is_compacted).map(|part| (part.base_offset, part.clone())).collect(),
+        }
+    }
+}
+
+/// The next piece of a segment.
+pub(crate) enum Split {
+    Reused(Piece),
+    /// The piece has no origin yet.
+    Read(Piece, Bytes),
+}
+
+pub(crate) struct Splitter {
+    part: SnapshotPart,
+    pub(crate) header: Bytes,
+    position: u32,
+    /// The Raft index at `position`; `None` in a segment written by compaction.
+    index: Option<u64>,
+}
+
+impl Splitter {
+    pub(crate) fn new(part: SnapshotPart) -> Result<Splitter> {
+        let (header, index) = part.header()?;
+        Ok(Splitter { part, position: header.len() as u32, header, index })
+    }
+
+    /// The pieces of a segment written by compaction, if it is unchanged. Its header names the
+    /// replica and the entries that it replaces, and a later pass changes it only by removing records.
+    pub(crate) fn unchanged_pieces(&self, reusable: &Reusable) -> Option<Vec<Piece>> {
+        let earlier = reusable.compacted.get(&self.part.base_offset).filter(|_| self.index.is_none())?;
+        let len: u64 = earlier.pieces.iter().map(|piece| u64::from(piece.len)).sum();
+        let is_same = earlier.header == self.header && len + u64::from(self.position) == u64::from(self.part.len);
+        is_same.then(|| earlier.pieces.clone())
+    }
+
+    pub(crate) fn next(&mut self, reusable: &Reusable) -> Result<Option<Split>> {
+        if self.position >= self.part.len {
+            return Ok(None);
+        }
+        let split = match self.index.and_then(|index| reusable.by_first_index.get(&index)) {
+            Some(piece) if self.continues_with(piece)? => Split::Reused(piece.clone()),
+            _ => self.read(reusable)?,
+        };
+        let (Split::Reused(piece) | Split::Read(piece, _)) = &split;
+        self.position += piece.len;
+        self.index = self.index.map(|_| piece.last_index + 1);
+        Ok(Some(split))
+    }
+
+    /// Raft logs are equal up to an entry with the same index and term. The size and the CRC also
+    /// distinguish a log that was rolled back with its disk and then written again.
+    fn continues_with(&self, piece: &Piece) -> Result<bool> {
+        let Some((position, last)) = self.part.entry(piece.last_index)? else { return Ok(false) };
+        let has_same_end = u64::from(position) + last.size() as u64 == u64::from(self.position) + u64::from(piece.len);
+        Ok(has_same_end
+            && piece.len > 0
+            && (last.partition_leader_epoch, last.crc) == (piece.last_term, piece.last_crc))
+    }
+
+    fn read(&self, reusable: &Reusable) -> Result<Split> {
+        // Stop where a reusable piece starts.
+        let next_reusable = self.index.and_then(|index| reusable.by_first_index.range(index + 1..).next());
+        let stop = next_reusable.map(|(index, _)| self.part.entry(*index)).transpose()?.flatten();
+        let bytes_max = stop.map_or(PIECE_BYTES, |(stop, _)| stop.saturating_sub(self.position).min(PIECE_BYTES));
+        let bytes = self.part.read(self.position, bytes_max)?;
+        let unreadable =
+            || Error::Failed(format!("segment {} has no frame at {}", self.part.base_offset, self.position));
+        let (mut rest, mut frames, mut last) = (&bytes[..], 0, None);
+        while !rest.is_empty() {
+            let header = BatchHeader::parse(rest).map_err(|_| unreadable())?;
+            rest = rest.get(header.size()..).ok_or_else(unreadable)?;
+            (frames, last) = (frames + 1, Some(header));
+        }
+        let last = last.ok_or_else(unreadable)?;
+        let mut piece = describe(&bytes);
+        if let Some(index) = self.index {
+            (piece.first_index, piece.last_index) = (index, index + frames - 1);
+            (piece.last_term, piece.last_crc) = (last.partition_leader_epoch, last.crc);
+        }
+        Ok(Split::Read(piece, bytes))
+    }
+}
+
+/// The piece with this content, without an origin.
+pub(crate) fn describe(bytes: &[u8]) -> Piece {
+    Piece { sha256: Sha256::digest(bytes).to_vec(), len: bytes.len() as u32, ..Piece::default() }
+}

@@ -1,0 +1,44 @@
+//! `leat backup` without a subcommand.
+
+use leat_client::cluster_api::JobState;
+
+use super::job;
+use crate::commands::cluster::format_size;
+use crate::session::Connection;
+use leat_terminal::error::Result;
+use leat_terminal::output::{Out, format_count};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct CreateArgs {
+    /// Upload all local records again, instead of sharing them with earlier restore points
+    #[arg(long)]
+    full: bool,
+
+    /// Write the restore point as a JSON object
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+pub(super) async fn run(args: CreateArgs) -> Result<()> {
+    let admin = args.connection.admin().await?;
+    let point = match job::wait(&admin, admin.start_backup(args.full).await?, "backup").await? {
+        JobState::Created(point) => point,
+        state => return Err(job::failure(state, "backup")),
+    };
+    let mut out = Out::stdout();
+    if args.json {
+        out.json(&point)?;
+    } else {
+        out.line(format_args!(
+            "Created restore point {}: {}, {}, {} uploaded.",
+            point.id,
+            format_count(point.topic_count, "topic"),
+            format_size(point.bytes),
+            format_size(point.uploaded_bytes)
+        ))?;
+    }
+    out.flush()
+}

@@ -1,0 +1,62 @@
+//! `leat backup describe`.
+
+use super::source::{Source, SourceArgs, convert, convert_response, single};
+use crate::commands::cluster::format_size;
+use leat_terminal::error::Result;
+use leat_terminal::instant::format_iso;
+use leat_terminal::output::{Out, format_thousands};
+use leat_terminal::table::{Cell, Table, TableOptions, number};
+
+/// Show a restore point and its topics
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  leat backup describe\n  leat backup describe 20261227T194701.123Z-2 --json")]
+pub(super) struct Args {
+    /// The restore point [default: the newest]
+    id: Option<String>,
+
+    /// Write a JSON object, which includes the offsets of each partition
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    table_options: TableOptions,
+
+    #[command(flatten)]
+    source: SourceArgs,
+}
+
+pub(super) async fn run(args: Args) -> Result<()> {
+    let point = match args.source.open().await? {
+        Source::Cluster(admin) => admin.describe_backup(args.id.as_deref()).await.map_err(convert_response)?,
+        Source::Bucket(store, clusters) => {
+            let cluster_id = single(&store, &clusters)?;
+            let id = leat_backup::find(&store, cluster_id, args.id.as_deref()).await.map_err(convert)?;
+            leat_backup::load(&store, cluster_id, id).await.map_err(convert)?.description()
+        }
+    };
+    let mut out = Out::stdout();
+    if args.json {
+        out.json(&point)?;
+        return out.flush();
+    }
+    out.line(format_args!("Restore point {} of cluster {}", point.id, point.cluster_id))?;
+    out.line(format_args!(
+        "Taken at {}: {}, {} uploaded.\n",
+        format_iso(point.created_ms),
+        format_size(point.bytes),
+        format_size(point.uploaded_bytes)
+    ))?;
+    let mut table = Table::list(&["topic", "partitions", "offsets", "size", "tiered"]);
+    for topic in &point.topics {
+        let offsets: i128 = topic.offsets.iter().map(|(start, end)| i128::from(*end) - i128::from(*start)).sum();
+        table.add_row([
+            Cell::new(&topic.name),
+            number(topic.offsets.len()),
+            number(format_thousands(offsets)),
+            number(format_size(topic.bytes)),
+            number(format_size(topic.tiered_bytes)),
+        ]);
+    }
+    out.table(table, args.table_options)?;
+    out.flush()
+}

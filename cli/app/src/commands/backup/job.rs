@@ -1,0 +1,43 @@
+//! Follows a backup or a verification that the cluster runs.
+
+use std::time::Duration;
+
+use leat_client::Admin;
+use leat_client::cluster_api::{BackupJob, JobState};
+
+use crate::commands::cluster::format_size;
+use leat_terminal::error::{Context as _, Error, Result};
+use leat_terminal::progress::TaskProgress;
+
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
+
+/// Shows the job's progress, and returns its final state.
+pub(super) async fn wait(admin: &Admin, mut job: BackupJob, noun: &str) -> Result<JobState> {
+    let (mut progress, mut interval) = (TaskProgress::default(), POLL_INTERVAL_MIN);
+    loop {
+        match job.state {
+            JobState::Queued => progress.show(None, &format!("waiting for an earlier {noun}"), None),
+            JobState::Running { bytes_done, bytes_total } => show(&mut progress, bytes_done, bytes_total),
+            state => return Ok(state),
+        }
+        tokio::time::sleep(interval).await;
+        interval = (interval * 2).min(POLL_INTERVAL_MAX);
+        job = admin.backup_job(&job.id).await.context(format_args!("cannot follow the {noun}, which may continue"))?;
+    }
+}
+
+pub(super) fn show(progress: &mut TaskProgress, done: u64, total: u64) {
+    match total {
+        0 => progress.show(None, "starting", None),
+        _ => progress.show(Some((done, total)), &format!("{} of {}", format_size(done), format_size(total)), None),
+    }
+}
+
+/// The error for a final state other than the expected one.
+pub(super) fn failure(state: JobState, noun: &str) -> Error {
+    match state {
+        JobState::Failed { reason } => Error::Failed(format!("the {noun} failed: {reason}")),
+        state => Error::Failed(format!("the {noun} ended in an unexpected state: {state:?}")),
+    }
+}

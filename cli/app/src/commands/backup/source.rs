@@ -1,0 +1,77 @@
+//! Where restore points are read: through a running cluster, or directly from its bucket.
+
+use leat_client::Admin;
+use leat_object_store::{Store, StoreConfig};
+use leat_protocol::ErrorCode;
+
+use crate::session::Connection;
+use leat_terminal::error::{Error, Result};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct SourceArgs {
+    /// Read this store instead of asking a cluster: the brokers' leat.remote.url. Credentials come
+    /// from the provider's environment variables
+    #[arg(long, value_name = "URL")]
+    from: Option<String>,
+
+    /// The URL of the store's server, if it is not the cloud provider's own
+    #[arg(long, value_name = "URL", requires = "from")]
+    endpoint: Option<String>,
+
+    /// The region of an S3 bucket
+    #[arg(long, requires = "from")]
+    region: Option<String>,
+
+    /// The id of the cluster, if the store has restore points of several
+    #[arg(long, value_name = "ID", requires = "from")]
+    cluster_id: Option<String>,
+
+    #[command(flatten)]
+    connection: Connection,
+}
+
+pub(super) enum Source {
+    Cluster(Admin),
+    /// With the ids of the selected clusters.
+    Bucket(Store, Vec<String>),
+}
+
+impl SourceArgs {
+    pub(super) async fn open(self) -> Result<Source> {
+        let Some(url) = &self.from else { return Ok(Source::Cluster(self.connection.admin().await?)) };
+        let config = StoreConfig::new(url, self.endpoint.as_deref(), self.region.as_deref());
+        let store = config.and_then(|config| Store::open(&config)).map_err(|error| Error::Usage(error.to_string()))?;
+        let clusters = match self.cluster_id {
+            Some(cluster_id) => vec![cluster_id],
+            None => leat_backup::clusters(&store).await.map_err(convert)?,
+        };
+        Ok(Source::Bucket(store, clusters))
+    }
+}
+
+/// The only cluster among `clusters`.
+pub(super) fn single<'a>(store: &Store, clusters: &'a [String]) -> Result<&'a str> {
+    match clusters {
+        [cluster_id] => Ok(cluster_id),
+        [] => Err(Error::NotFound(format!("{} has no restore points", store.url()))),
+        _ => Err(Error::Usage(format!(
+            "{} has restore points of several clusters: {}. Select one with --cluster-id",
+            store.url(),
+            clusters.join(", ")
+        ))),
+    }
+}
+
+pub(super) fn convert(error: leat_backup::Error) -> Error {
+    match error {
+        leat_backup::Error::UnknownPoint { .. } | leat_backup::Error::NoPoints => Error::NotFound(error.to_string()),
+        _ => Error::Failed(error.to_string()),
+    }
+}
+
+pub(super) fn convert_response(error: leat_client::Error) -> Error {
+    match error.code() {
+        Some(ErrorCode::RESOURCE_NOT_FOUND) => Error::NotFound(error.to_string()),
+        _ => error.into(),
+    }
+}
