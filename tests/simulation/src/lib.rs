@@ -5,7 +5,8 @@
 //! ```text
 //!   cluster   nodes with several groups: metadata, partitions, a coordinator; trims, compaction, snapshots, node loss
 //!   group     the replicas of one Raft group, with extra options: relaxed topics, quiescence, a single voter
-//!   --------- shared by both
+//!   tiering   the replicas of one tiered log, and an object store that fails
+//!   --------- shared by all
 //!   client    idempotent producers that retry until they get a response
 //!   ledger    records what a group has committed and acknowledged, and checks that it survives
 //!   log_matching  checks Raft's log matching property
@@ -25,6 +26,7 @@ mod log_matching;
 mod model;
 mod random;
 mod stored_disk;
+mod tiering;
 
 /// The allocator that the broker uses: simulations allocate at every step.
 #[global_allocator]
@@ -124,6 +126,8 @@ enum InjectedBug {
     NondeterministicEmissionOrder,
     /// A state snapshot is saved before all emissions have been delivered.
     StateSnapshotEarly,
+    /// A leader proposes a chunk although its upload has failed.
+    FailedUploadListed,
 }
 
 /// Parses an environment variable as a number.

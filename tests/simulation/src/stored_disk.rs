@@ -15,7 +15,7 @@ use leat_storage::compact::{CompactionRequest, Config, Limit, Step};
 use leat_storage::fs::fault::{Call, FaultFs};
 use leat_storage::fs::{Fs, Mode};
 use leat_storage::{
-    Checkpoint, Compaction, DataDir, Env, GroupId, HardStateStore, Log, LogConfig, LogIdentity, OpenHint,
+    Checkpoint, Compaction, DataDir, Env, GroupId, HardStateStore, Log, LogConfig, LogIdentity, LogReader, OpenHint,
     SnapshotReceiver, SyncRound,
 };
 use tempfile::TempDir;
@@ -115,6 +115,23 @@ impl StoredDisk {
         }
     }
 
+    /// The environment of the running process, or of the next one.
+    pub(super) fn env(&self) -> &Env {
+        &self.env
+    }
+
+    pub(super) fn reader(&self) -> Option<LogReader> {
+        self.open_log.as_ref().map(|running| running.log.reader())
+    }
+
+    /// Deletes segments that are remote, and returns whether there were any.
+    pub(super) fn trim_local(&mut self, offset: i64, first_retained_index: u64) -> Result<bool, String> {
+        let Some(OpenLog { log, .. }) = &mut self.open_log else { return Ok(false) };
+        let first_index = log.reader().first_index();
+        log.trim_local(offset, first_retained_index).map_err(error_message)?;
+        Ok(log.reader().first_index() > first_index)
+    }
+
     /// Converts a storage result. If a file is unreadable, marks the log as failed and returns
     /// `None`.
     fn check_result<T>(&mut self, result: leat_storage::Result<T>) -> Result<Option<T>, String> {
@@ -148,14 +165,13 @@ impl StoredDisk {
         if self.next_index() == 1 {
             return Ok(());
         }
-        let directory = self.log_dir();
         let Some(running) = &mut self.open_log else { return Ok(()) };
         let synced = running.log.sync_indexes();
         if self.check_result(synced)?.is_none() {
             return Ok(());
         }
         let Some(running) = &mut self.open_log else { return Ok(()) };
-        match checkpoint.save(&self.env, &directory) {
+        match running.log.checkpoint_file().save(&checkpoint) {
             // The save is retried after the next sync.
             Err(error) if error.is_full() => {
                 self.next_checkpoint = Some((ready_number, checkpoint));
@@ -429,7 +445,7 @@ impl Disk for StoredDisk {
         if first >= until {
             return Vec::new();
         }
-        running.log.reader().read_entries(first, until, u64::MAX).unwrap_or_default()
+        running.log.reader().read_local_entries(first, until, u64::MAX).unwrap_or_default()
     }
 
     fn read_batches(&self, from: i64, until: i64) -> Result<(Vec<Bytes>, i64), String> {

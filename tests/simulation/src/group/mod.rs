@@ -10,7 +10,7 @@
 //!
 //! `LEAT_SIM_SEEDS=5000` runs more seeds than the default; `LEAT_SIM_SEED=42` runs only that seed.
 
-mod network;
+pub(super) mod network;
 mod placement;
 mod summary;
 mod world;

@@ -11,38 +11,38 @@ use super::super::random::Random;
 const IN_FLIGHT_MAX: usize = 500;
 
 #[derive(Debug, Default)]
-pub(super) struct Network {
+pub(crate) struct Network {
     in_flight: VecDeque<Message>,
     isolated: BTreeSet<u64>,
-    pub(super) is_lossless: bool,
+    pub(crate) is_lossless: bool,
 }
 
 impl Network {
-    pub(super) fn send(&mut self, message: Message) {
+    pub(crate) fn send(&mut self, message: Message) {
         if self.in_flight.len() >= IN_FLIGHT_MAX {
             self.in_flight.pop_front();
         }
         self.in_flight.push_back(message);
     }
 
-    pub(super) fn isolate(&mut self, node: u64) {
+    pub(crate) fn isolate(&mut self, node: u64) {
         self.isolated.insert(node);
     }
 
-    pub(super) fn is_isolated(&self, node: u64) -> bool {
+    pub(crate) fn is_isolated(&self, node: u64) -> bool {
         self.isolated.contains(&node)
     }
 
-    pub(super) fn heal(&mut self) {
+    pub(crate) fn heal(&mut self) {
         self.isolated.clear();
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.in_flight.is_empty()
     }
 
     /// Returns the next message to arrive, if any.
-    pub(super) fn next_arrival(&mut self, random: &mut Random) -> Option<Message> {
+    pub(crate) fn next_arrival(&mut self, random: &mut Random) -> Option<Message> {
         if self.in_flight.is_empty() {
             return None;
         }
