@@ -12,6 +12,7 @@ use leat_node::server::Server;
 use leat_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
+use super::tiers::PartitionTiers;
 use crate::cluster::query::{self, Query};
 use crate::services::Services;
 
@@ -24,13 +25,15 @@ const PARTITION_TIMEOUT: Duration = Duration::from_millis(1500);
 /// A topic id and a partition index.
 pub(super) type PartitionId = ([u8; 16], i32);
 
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct LogSummary {
     pub(super) start_offset: i64,
     pub(super) end_offset: i64,
     pub(super) size_bytes: u64,
     /// Whether compaction or transactions are known to leave offsets without a readable record.
     pub(super) has_gaps: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) tiers: Option<PartitionTiers>,
 }
 
 /// Summarizes the partitions that a broker leads.
@@ -77,7 +80,7 @@ async fn summarize(server: &Server, partition: &Arc<Partition>) -> Option<LogSum
     if partition.state() == State::Closed {
         // A partition that was never written to has no directory, and can stay closed.
         if !partition.is_replicated() && !server.directory.join(partition.dir_name()).try_exists().ok()? {
-            return Some(LogSummary::default());
+            return Some(LogSummary { tiers: PartitionTiers::of(partition), ..LogSummary::default() });
         }
         server.open_all([partition.clone()]).await;
     }
@@ -88,7 +91,7 @@ async fn summarize(server: &Server, partition: &Arc<Partition>) -> Option<LogSum
     let size_bytes = partition.reader().map_or(Some(0), |reader| reader.size_bytes().ok())?;
     let has_gaps = end_offset > start_offset
         && (partition.config().cleanup_policy.compact || has_transactions(server, partition).await?);
-    Some(LogSummary { start_offset, end_offset, size_bytes, has_gaps })
+    Some(LogSummary { start_offset, end_offset, size_bytes, has_gaps, tiers: PartitionTiers::of(partition) })
 }
 
 /// Committed transactions are known only until their producer's state expires.

@@ -10,6 +10,7 @@ mod logs;
 mod partitions;
 mod pipelines;
 mod summary;
+mod tiers;
 
 use std::sync::Arc;
 

@@ -11,6 +11,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::logs::{self, LogSummary};
+use super::tiers::PartitionTiers;
 use crate::call::Call;
 
 /// In order of severity.
@@ -71,6 +72,9 @@ pub(super) struct TopicPartition {
     records: Option<i64>,
     /// As for the topic.
     records_estimated: bool,
+    /// Present only for a tiered topic, whose `size_bytes` counts the local part.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tiers: Option<PartitionTiers>,
 }
 
 impl TopicPartition {
@@ -98,6 +102,7 @@ impl TopicPartition {
             size_bytes: None,
             records: None,
             records_estimated: false,
+            tiers: None,
         }
     }
 
@@ -105,6 +110,7 @@ impl TopicPartition {
         (self.start_offset, self.end_offset) = (Some(log.start_offset), Some(log.end_offset));
         (self.size_bytes, self.records_estimated) = (Some(log.size_bytes), log.has_gaps);
         self.records = Some((log.end_offset - log.start_offset).max(0));
+        self.tiers = log.tiers;
     }
 }
 
@@ -125,7 +131,7 @@ pub(super) async fn describe_partitions(call: &Call, topics: &[Arc<Topic>]) -> V
     for (topic, partitions) in topics.iter().zip(&mut described) {
         for partition in partitions {
             if let Some(log) = logs.get(&(topic.id.into_bytes(), partition.partition)) {
-                partition.set_log(*log);
+                partition.set_log(log.clone());
             }
         }
     }

@@ -22,9 +22,11 @@ await loadStyles(new URL("topics.css", import.meta.url));
 /** @param {Topic} topic */
 function summary(topic) {
   const recordsHint = topic.records_estimated ? "Estimated from offsets" : "Counted from offsets";
+  const remoteBytes = topic.partitions.reduce((sum, it) => sum + (it.tiers?.remote_bytes ?? 0), 0);
+  const sizeHint = remoteBytes > 0 ? `Of one replica; ${formatBytes(remoteBytes)} remote` : "Of one replica";
   return stats(
     stat({ label: "Records", value: recordCount(topic), hint: topic.records === null ? UNREPORTED : recordsHint }),
-    stat({ label: "Size", value: formatBytes(topic.size_bytes), hint: "Of one replica" }),
+    stat({ label: "Size", value: formatBytes(topic.size_bytes), hint: sizeHint }),
     stat({ label: "Partitions", value: formatCount(topic.partition_count) }),
     stat({ label: "Replication factor", value: topic.replication_factor }),
     stat({ label: "Cleanup policy", value: cleanupPolicy(topic) }),

@@ -8,6 +8,7 @@ import { formatBytes } from "../../lib/format.js";
 import { can } from "../../lib/session.js";
 import { addPartitions, deleteRecords } from "./actions.js";
 import { changeReplicationFactor, movePartition, pin, topicMoves } from "./placement.js";
+import { tiersTable } from "./tiers.js";
 import { healthBadge, recordCount } from "./topic.js";
 
 /** @typedef {import("./topic.js").Partition} Partition */
@@ -79,7 +80,8 @@ export function partitionsTab(topic, refresh) {
       actions,
     ],
   });
-  const element = h("div", { class: "stack" }, list.element);
+  const tiers = tiersTable();
+  const element = h("div", { class: "stack" }, list.element, tiers.element);
   let tab = AbortSignal.abort();
   /** @type {AbortController | null} */
   let following = null;
@@ -90,7 +92,7 @@ export function partitionsTab(topic, refresh) {
     if (isNeeded === (following !== null)) return;
     following?.abort();
     following = isNeeded ? new AbortController() : null;
-    replace(element, following && topicMoves(name, following.signal, refresh), list.element);
+    replace(element, following && topicMoves(name, following.signal, refresh), list.element, tiers.element);
   }
 
   return {
@@ -106,6 +108,7 @@ export function partitionsTab(topic, refresh) {
       pinAll.hidden = partitions.every((it) => it.pinned);
       unpinAll.hidden = !partitions.some((it) => it.pinned);
       list.update(partitions);
+      tiers.update(partitions);
       followMoves();
     },
   };

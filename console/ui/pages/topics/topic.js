@@ -18,7 +18,9 @@ import { formatCount, MISSING } from "../../lib/format.js";
  *   replication_factor: number, cleanup_policy: string | null}} TopicSummary
  * @typedef {Status & {partition: number, leader: number | null, leader_epoch: number | null, replicas: number[],
  *   in_sync: number[], offline: number[], moving: boolean, pinned: boolean, start_offset: Numeric | null,
- *   end_offset: Numeric | null}} Partition
+ *   end_offset: Numeric | null, tiers?: Tiers}} Partition
+ * @typedef {{local_start_offset: Numeric, remote_end_offset: Numeric, remote_bytes: number, upload_lag_records: Numeric,
+ *   upload_lag_bytes: number, upload_lag_ms: number, upload_error: string | null}} Tiers
  * @typedef {TopicSummary & {operations: string[], read_by: string[], written_by: string | null,
  *   partitions: Partition[]}} Topic
  */
