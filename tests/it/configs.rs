@@ -280,6 +280,33 @@ fn tiered_storage_is_rejected_when_unavailable() {
 }
 
 #[test]
+fn tiering_is_validated_even_while_the_store_is_unreachable() {
+    if skip_unless_leat("tiering_is_validated_even_while_the_store_is_unreachable") {
+        return;
+    }
+    const TIERED: &str = "remote.storage.enable";
+    let directory = tempfile::tempdir().unwrap();
+    let unmounted = directory.path().join("unmounted");
+    let broker = start(&directory.path().join("data"), &[("leat.remote.url", unmounted.to_str().unwrap())]).unwrap();
+    let mut connection = Target::of(&broker).connect();
+    assert_eq!(create_topic(&mut connection, "tiered", 1, &[(TIERED, "true")]).error_code, ErrorCode::NONE);
+    assert_eq!(create_topic(&mut connection, "table", 1, &[("cleanup.policy", "compact")]).error_code, ErrorCode::NONE);
+    for (kind, name, key, value, expected) in [
+        (TOPIC, "table", TIERED, "true", ErrorCode::INVALID_CONFIG),
+        (TOPIC, "tiered", "cleanup.policy", "compact,delete", ErrorCode::INVALID_CONFIG),
+        (BROKER, "", "log.cleanup.policy", "compact", ErrorCode::INVALID_CONFIG),
+        (TOPIC, "tiered", "local.retention.ms", "-1", ErrorCode::INVALID_CONFIG),
+        (TOPIC, "table", "local.retention.ms", "-1", ErrorCode::NONE),
+        (TOPIC, "tiered", TIERED, "false", ErrorCode::INVALID_CONFIG),
+        (TOPIC, "tiered", "remote.log.delete.on.disable", "true", ErrorCode::NONE),
+        (TOPIC, "tiered", TIERED, "false", ErrorCode::NONE),
+    ] {
+        let outcome = alter_resource(&mut connection, kind, name, SET, key, Some(value));
+        assert_eq!(outcome, expected, "{name}: {key}={value}");
+    }
+}
+
+#[test]
 fn kafka_broker_settings_are_altered_cluster_wide() {
     let mut connection = target().connect();
     for (key, valid, invalid) in [
@@ -423,11 +450,12 @@ fn setting_without_effect_is_logged_once() {
     let broker = Process::start(&data, "127.0.0.1:0", &["num.io.threads=16", "num.network.threads=3"]);
     let mut connection = broker.target.connect();
     for _ in 0..3 {
-        let configs = [("local.retention.ms", "1000"), ("file.delete.delay.ms", "60000")];
+        let configs = [("unclean.leader.election.enable", "true"), ("file.delete.delay.ms", "60000")];
         assert_eq!(create_topic(&mut connection, &unique("told"), 1, &configs).error_code, ErrorCode::NONE);
     }
     let log = log_of(&data);
     let count = |key| log.lines().filter(|line| line.contains("no effect") && line.contains(key)).count();
-    let counts = ["num.io.threads", "local.retention.ms", "file.delete.delay.ms", "num.network.threads"].map(count);
+    let counts =
+        ["num.io.threads", "unclean.leader.election.enable", "file.delete.delay.ms", "num.network.threads"].map(count);
     assert_eq!(counts, [1, 1, 0, 0], "defaults are not logged: {log}");
 }

@@ -164,6 +164,7 @@ impl<'a> Target<'a> {
         if is_group {
             return group::check_together(&new_overrides, config).map_err(invalid_config);
         }
+        check_default_cleanup_policy(image, changes)?;
         let values = new_overrides.iter().map(|(key, value)| (key.as_str(), value.as_str()));
         config.check_dynamic(values).map_err(|error| Error::invalid(error.to_string()))
     }
@@ -180,6 +181,22 @@ impl<'a> Target<'a> {
                 Kind::BrokerConfigChanged(BrokerConfigChanged { node_id: Some(*node_id), changes })
             }
         }
+    }
+}
+
+/// Rejects compaction as the brokers' default while a tiered topic would inherit it.
+fn check_default_cleanup_policy(image: &Image, changes: &[ConfigEntry]) -> Result<()> {
+    let policy = changes.iter().find(|change| change.key == "log.cleanup.policy");
+    if !policy.and_then(|change| change.value.as_deref()).is_some_and(|value| value.contains("compact")) {
+        return Ok(());
+    }
+    let is_tiered = |topic: &Topic| topic.configs.get("remote.storage.enable").is_some_and(|value| value == "true");
+    match image.topics().find(|topic| is_tiered(topic) && !topic.configs.contains_key("cleanup.policy")) {
+        Some(_) => Err(invalid_config(
+            "A tiered topic cannot be compacted: set cleanup.policy=delete on every topic with \
+             remote.storage.enable=true before log.cleanup.policy includes compact.",
+        )),
+        None => Ok(()),
     }
 }
 

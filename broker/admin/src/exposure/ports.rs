@@ -24,6 +24,7 @@ pub(super) fn assess(config: &Config) -> Vec<Exposure> {
     }
     exposures.extend(peer_port(config));
     exposures.extend(http(config));
+    exposures.extend(unencrypted_store(config));
     exposures.extend(weak_secrets(config));
     exposures
 }
@@ -110,6 +111,15 @@ fn unverified_issuer(config: &Config, listener: &Listener) -> Option<Exposure> {
     (has_mechanism(config, listener, "OAUTHBEARER") && url.starts_with("http://")).then(|| {
         let problem = format!("anyone who can tamper with the traffic to the issuer can use {listener} as any user");
         Kind::UnverifiedIssuer.at(effective_key(config, listener, KEY), problem, "use an https:// or file:// URL")
+    })
+}
+
+fn unencrypted_store(config: &Config) -> Option<Exposure> {
+    let endpoint = config.leat_remote_endpoint.as_deref().filter(|_| config.leat_remote_url.is_some())?;
+    let host = leat_config::remote::endpoint_host(endpoint).ok()?;
+    (endpoint.starts_with("http://") && !is_loopback(host)).then(|| {
+        let problem = "anyone on the network can read the records and backups that go to the object store";
+        Kind::UnencryptedStore.at("leat.remote.endpoint", problem, "use an https:// URL")
     })
 }
 

@@ -81,6 +81,18 @@ fn a_port_that_is_weaker_than_the_others_is_reported_even_on_loopback() {
 }
 
 #[test]
+fn an_object_store_without_tls_is_reported_unless_it_is_local() {
+    check(
+        &["leat.remote.url=s3://bucket"],
+        &[
+            (&["leat.remote.endpoint=http://store.example:9000"], &["unencrypted-store leat.remote.endpoint"]),
+            (&["leat.remote.endpoint=https://store.example"], &[]),
+            (&["leat.remote.endpoint=http://[::1]:9000"], &[]),
+        ],
+    );
+}
+
+#[test]
 fn credentials_that_can_be_read_or_forged_are_reported() {
     let (local, oauth) = ("listeners=SASL_PLAINTEXT://127.0.0.1:9092", "sasl.enabled.mechanisms=OAUTHBEARER");
     check(

@@ -60,7 +60,7 @@ fn a_topic_is_created_with_counts_and_every_config_in_the_response() {
     let (retention, flush) = (config("retention.ms"), config("flush.messages"));
     assert_eq!((retention.value.as_deref(), retention.source.code(), retention.read_only), (Some("5"), 1, false));
     assert_eq!((flush.value.as_deref(), flush.source.code()), (Some("1"), 5));
-    assert_eq!((config("preallocate").read_only, config("remote.storage.enable").read_only), (false, true));
+    assert_eq!((config("preallocate").read_only, config("remote.copy.lag.ms").read_only), (false, true));
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn a_bad_config_is_rejected_by_its_key() {
     );
     let (code, message) = rejection(with_config(topic("q", 1, 1), "remote.storage.enable", Some("true")));
     assert_eq!(code, ErrorCode::INVALID_CONFIG);
-    assert!(message.contains("remote.storage.enable") && message.contains("its default: false"), "{message}");
+    assert!(message.contains("remote.storage.enable") && message.contains("Tiered storage"), "{message}");
     assert_eq!(
         status(&create_one(
             &mut Cluster::with_brokers(1),

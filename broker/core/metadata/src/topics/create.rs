@@ -120,8 +120,7 @@ impl Image {
                 crate::TIERED_STORAGE_LEVEL
             ));
         }
-        let is_internal = crate::topic::is_internal(name) || name.starts_with("__leat");
-        if is_internal && new.get("remote.storage.enable").is_some_and(|value| value == "true") {
+        if crate::is_internal(name) && new.get("remote.storage.enable").is_some_and(|value| value == "true") {
             return invalid(format!("{name} is an internal topic, which cannot have remote.storage.enable=true."));
         }
         Ok(leat_config::remote::check_tiering(old, new, config)?)
