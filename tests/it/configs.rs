@@ -289,14 +289,15 @@ fn tiering_is_validated_even_while_the_store_is_unreachable() {
     let unmounted = directory.path().join("unmounted");
     let broker = start(&directory.path().join("data"), &[("leat.remote.url", unmounted.to_str().unwrap())]).unwrap();
     let mut connection = Target::of(&broker).connect();
-    assert_eq!(create_topic(&mut connection, "tiered", 1, &[(TIERED, "true")]).error_code, ErrorCode::NONE);
+    let tiered = [(TIERED, "true"), ("retention.ms", "3600000")];
+    assert_eq!(create_topic(&mut connection, "tiered", 1, &tiered).error_code, ErrorCode::NONE);
     assert_eq!(create_topic(&mut connection, "table", 1, &[("cleanup.policy", "compact")]).error_code, ErrorCode::NONE);
     for (kind, name, key, value, expected) in [
         (TOPIC, "table", TIERED, "true", ErrorCode::INVALID_CONFIG),
         (TOPIC, "tiered", "cleanup.policy", "compact,delete", ErrorCode::INVALID_CONFIG),
         (BROKER, "", "log.cleanup.policy", "compact", ErrorCode::INVALID_CONFIG),
         (TOPIC, "tiered", "local.retention.ms", "-1", ErrorCode::INVALID_CONFIG),
-        (TOPIC, "table", "local.retention.ms", "-1", ErrorCode::NONE),
+        (TOPIC, "table", "local.retention.ms", "1000", ErrorCode::NONE),
         (TOPIC, "tiered", TIERED, "false", ErrorCode::INVALID_CONFIG),
         (TOPIC, "tiered", "remote.log.delete.on.disable", "true", ErrorCode::NONE),
         (TOPIC, "tiered", TIERED, "false", ErrorCode::NONE),

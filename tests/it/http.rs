@@ -218,10 +218,7 @@ fn documented_metrics_match_the_exported_ones() {
     let cluster = Cluster::start(2, &[]);
     let scrape_node = |node| get(cluster.http_address(node).parse().expect("an address"), "/metrics").1;
     // Only listeners with TLS have certificates.
-    // This broker also has the metrics of an object store.
-    let store = tempfile::tempdir().expect("a directory");
-    let store_url = ("leat.remote.url", store.path().to_str().expect("a UTF-8 path"));
-    let secured = SecuredBroker::start("SSL", &[("leat.http.listen", "127.0.0.1:0"), store_url]);
+    let secured = SecuredBroker::start("SSL", &[("leat.http.listen", "127.0.0.1:0")]);
     let (_, tls_metrics) = get(secured.broker.http_addresses()[0], "/metrics");
     // Only a broker with an object store has the metrics of tiering.
     let tiered = TieredBroker::start(&[]);
