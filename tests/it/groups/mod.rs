@@ -10,7 +10,7 @@ mod migration;
 mod offsets;
 mod restoring;
 mod share_delivery;
-mod shares;
+pub(crate) mod shares;
 mod static_members;
 mod streams;
 mod workers;

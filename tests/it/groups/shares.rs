@@ -21,15 +21,15 @@ use crate::harness::{
 };
 
 const GAP: i8 = 0;
-pub(super) const ACCEPT: i8 = 1;
+pub(crate) const ACCEPT: i8 = 1;
 pub(super) const RELEASE: i8 = 2;
-pub(super) const REJECT: i8 = 3;
+pub(crate) const REJECT: i8 = 3;
 const RENEW: i8 = 4;
 
 const GROUP_RESOURCE_TYPE: i8 = 32;
 
 /// A member that fetches from partition 0 of one topic.
-pub(super) struct ShareMember {
+pub(crate) struct ShareMember {
     /// The connection to the coordinator, which is also the partition's leader.
     pub(super) connection: Connection,
     pub(super) group: Str,
@@ -58,11 +58,12 @@ pub(super) fn set_group_configs(connection: &mut Connection, group: &str, config
 
 impl ShareMember {
     /// A member of a new group that starts at the earliest offset. Waits for its assignment.
-    pub(super) fn new(target: &Target, topic: &Partition, configs: &[(&str, &str)]) -> ShareMember {
+    pub(crate) fn new(target: &Target, topic: &Partition, configs: &[(&str, &str)]) -> ShareMember {
         let group = unique("share");
         let mut connection = Member::of(target, &group).connection;
-        let default_configs = [("share.auto.offset.reset", "earliest")];
-        set_group_configs(&mut connection, &group, &default_configs.iter().chain(configs).copied().collect::<Vec<_>>());
+        let reset = Some(("share.auto.offset.reset", "earliest"));
+        let reset = reset.filter(|(key, _)| configs.iter().all(|(other, _)| other != key));
+        set_group_configs(&mut connection, &group, &reset.iter().chain(configs).copied().collect::<Vec<_>>());
         ShareMember::of(target, &group, &topic.topic)
     }
 
@@ -145,7 +146,7 @@ impl ShareMember {
     }
 
     /// Acquires records and returns the value and delivery count of each.
-    pub(super) fn acquire(&mut self, max_records: i32) -> Vec<(String, i16)> {
+    pub(crate) fn acquire(&mut self, max_records: i32) -> Vec<(String, i16)> {
         let mut acquired = Vec::new();
         wait_until("records", || {
             acquired = self.try_acquire(max_records);
@@ -182,7 +183,7 @@ impl ShareMember {
     }
 
     /// Acknowledges consecutive records, starting at `first_offset`.
-    pub(super) fn acknowledge(&mut self, first_offset: i64, types: &[i8]) -> ErrorCode {
+    pub(crate) fn acknowledge(&mut self, first_offset: i64, types: &[i8]) -> ErrorCode {
         let request = self.acknowledge_request(first_offset, types);
         let response = self.connection.call(2, &request);
         assert_eq!(response.error_code, ErrorCode::NONE, "{response:?}");

@@ -136,10 +136,10 @@ pub(super) fn fetch_request(version: i16, max_wait_ms: i32, max_bytes: i32, topi
 }
 
 #[derive(Debug)]
-pub(super) struct FetchResult {
+pub(crate) struct FetchResult {
     pub(super) error_code: ErrorCode,
     pub(super) high_watermark: i64,
-    pub(super) set: Bytes,
+    pub(crate) set: Bytes,
 }
 
 pub(super) fn parse_fetch_response(version: i16, body: Bytes) -> Vec<FetchResult> {
@@ -159,7 +159,7 @@ pub(super) fn parse_fetch_response(version: i16, body: Bytes) -> Vec<FetchResult
     results
 }
 
-pub(super) fn fetch(partition: &mut Partition, version: i16, offset: i64, limit: i32) -> FetchResult {
+pub(crate) fn fetch(partition: &mut Partition, version: i16, offset: i64, limit: i32) -> FetchResult {
     let request = fetch_request(version, 0, i32::MAX, &[(&partition.topic, offset, limit)]);
     parse_fetch_response(version, call(&mut partition.connection, ApiKey::Fetch, version, request)).remove(0)
 }
@@ -210,6 +210,6 @@ pub(super) fn messages(set: &Bytes) -> Vec<Message> {
     all
 }
 
-pub(super) fn offsets(set: &Bytes) -> Vec<i64> {
+pub(crate) fn offsets(set: &Bytes) -> Vec<i64> {
     messages(set).iter().map(|message| message.offset).collect()
 }

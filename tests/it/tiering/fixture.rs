@@ -104,7 +104,7 @@ pub(crate) fn files_with(directory: &Path, extension: &str) -> Vec<PathBuf> {
 pub(crate) struct TieredBroker {
     process: Option<Process>,
     address: String,
-    http_address: String,
+    pub(crate) http_address: String,
     directory: TempDir,
     /// Applied at the next start.
     pub(crate) settings: Vec<String>,

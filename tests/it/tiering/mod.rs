@@ -2,6 +2,8 @@
 
 mod deletion;
 pub(crate) mod fixture;
+mod pipelines;
+mod reads;
 mod replicas;
 mod retention;
 mod uploads;
