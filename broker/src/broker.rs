@@ -183,6 +183,7 @@ impl Broker {
         server.warn_ineffective_keys(ineffective.map(|key| (key, config.value(key).0.unwrap_or_default())));
         let services = Services::new(server.clone(), in_flight_request_bytes);
         monitor::install(&server, pipelines::stopped_pipelines(&services.pipelines));
+        leat_restore::topic::install(&server);
         let topic_observer: Arc<dyn TopicObserver> = services.coordinators.clone();
         let context = ShardContext {
             env: env.clone(),
@@ -230,6 +231,7 @@ impl Broker {
         broker.open_metadata()?;
         broker.catch_up()?;
         recovery::inventory::resolve_lost_state(&broker.server)?;
+        leat_restore::cluster::check_first_start(&broker.server).map_err(|error| Error::Failed(error.to_string()))?;
         broker.server.set_caught_up();
         if let Some(data_dir) = &broker.data_dir {
             block_on(recovery::strays::reconcile(&broker.server, &env, data_dir))??;

@@ -36,6 +36,7 @@
 mod api;
 mod api_versions;
 mod architecture;
+mod backup;
 mod bad_input;
 mod client_suite;
 mod cluster;

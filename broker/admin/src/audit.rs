@@ -80,6 +80,13 @@ pub(crate) fn describe(image: &Image, record: &Record) -> Value {
             "replication_factor": created.partitions.first().map(|first| first.nodes.len()),
             "set": keys(&created.configs, true),
         }),
+        Kind::TopicRestoreStarted(started) => json!({
+            "action": "restore_topic",
+            "topic": started.created.name,
+            "source_cluster": started.source.cluster_id,
+            "source_topic": started.source.topic,
+            "restore_point": started.source.point,
+        }),
         Kind::PartitionsAdded(added) => {
             json!({ "action": "create_partitions", "topic": topic(&added.topic_id), "added": added.partitions.len() })
         }

@@ -93,6 +93,8 @@ pub struct Server {
     pub monitor: OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
     /// The queue of the backup thread, whose type belongs to the backup crate above.
     pub backups: OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
+    /// The partitions that this broker restores, whose type belongs to `leat-restore` above.
+    pub restores: OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
     pub retention_holds: Mutex<Vec<Arc<dyn RetentionHold>>>,
     pub view_requests: ViewRequests,
     balancer_status: Mutex<Option<BalancerStatus>>,
@@ -170,6 +172,7 @@ impl Server {
             metrics: Arc::default(),
             monitor: OnceLock::new(),
             backups: OnceLock::new(),
+            restores: OnceLock::new(),
             retention_holds: Mutex::default(),
             balancer_status: Mutex::default(),
             shards: OnceLock::new(),

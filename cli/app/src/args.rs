@@ -4,7 +4,7 @@ use clap::{Parser, Subcommand};
 
 use crate::commands::{
     acl, backup, bench, broker, cluster, completions, config, consume, demo, doctor, group, load, log, man, offsets,
-    produce, quota, records, schema, sql, strays, token, topic, user, version,
+    produce, quota, records, restore, schema, sql, strays, token, topic, user, version,
 };
 use leat_terminal::error::{EXIT_CODES, Result};
 
@@ -62,6 +62,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Quota(quota::Command),
     Backup(backup::Args),
+    Restore(restore::Args),
     Doctor(doctor::Args),
     #[command(subcommand)]
     Log(log::Command),
@@ -97,6 +98,7 @@ impl Command {
             Command::Acl(command) => acl::run(command),
             Command::Quota(command) => quota::run(command),
             Command::Backup(args) => backup::run(args),
+            Command::Restore(args) => restore::run(&args),
             Command::Doctor(args) => doctor::run(&args),
             Command::Log(command) => log::run(command),
             Command::Strays(command) => strays::run(command),

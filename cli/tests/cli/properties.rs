@@ -82,6 +82,8 @@ const COMMANDS: &[(&str, &str, &[Client], i32)] = &[
     ("quota add", "--user ann producer_byte_rate=1e6", &[Admin], OK),
     ("quota list", "", &[Admin], OK),
     ("quota remove", "--user ann", &[Admin], OK),
+    // The broker has no object store.
+    ("restore", "--topic absent", &[Admin], FAILED),
     ("doctor", "", &[Admin], FAILED),
     ("token add", "", &[Admin], FAILED),
     ("token list", "", &[Admin], FAILED),

@@ -17,6 +17,7 @@ mod quorum;
 mod quotas;
 mod reassign;
 mod records;
+mod restore;
 mod scram;
 mod shares;
 mod tokens;

@@ -6,6 +6,7 @@
 //! status   brokers, the metadata quorum, moves in progress, the balancer
 //! change   what an operator can change, and the plan that shows its effect
 //! backup   restore points, and the jobs that create and verify them
+//! restore  the restore of one topic
 //! wire     requests and responses on a Kafka connection
 //! ```
 //!
@@ -16,6 +17,7 @@
 mod backup;
 mod change;
 mod health;
+mod restore;
 mod status;
 pub mod wire;
 
@@ -25,6 +27,7 @@ pub use backup::{
 };
 pub use change::{Assignment, BrokerPlan, Change, Move, Plan};
 pub use health::{Health, Problem, ProblemKind, RestartCheck, Severity};
+pub use restore::{RestoreProgress, RestoreTopic, TopicRestore};
 pub use status::{
     BalancerState, BalancerStatus, BrokerMode, BrokerStatus, ClusterStatus, Disk, MoveProgress, QuorumRole,
 };

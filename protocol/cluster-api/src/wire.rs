@@ -20,6 +20,10 @@ pub enum Request {
     Status {
         topic: Option<String>,
     },
+    RestoreTopic(crate::RestoreTopic),
+    PollRestore {
+        topic_id: String,
+    },
     CheckRestart {
         broker: i32,
     },
@@ -35,6 +39,8 @@ pub enum Request {
 pub enum Response {
     Health(Health),
     Status(ClusterStatus),
+    RestoreTopic(crate::TopicRestore),
+    PollRestore(crate::RestoreProgress),
     CheckRestart(RestartCheck),
     Change(Plan),
     Backup(BackupResponse),

@@ -1,6 +1,6 @@
 //! The cluster operations need permissions on the cluster, hide topics, and are audited.
 
-use leat_client::cluster_api::{Assignment, Change};
+use leat_client::cluster_api::{Assignment, Change, RestoreTopic, TopicRestore};
 use leat_client::{Acl, AclOperation, AclResource, Error, NewTopic};
 use leat_protocol::ErrorCode;
 use serde_json::json;
@@ -42,6 +42,8 @@ async fn cluster_operations_are_authorized_and_audited() {
     let pin = Change::Pin { topic: Some("public".into()), partitions: Vec::new(), pinned: true };
     assert!(is_denied(ann.plan_change(&pin).await));
     assert!(is_denied(ann.execute_change(&pin).await));
+    assert!(is_denied(ann.restore_topic(&RestoreTopic { topic: "secret".into(), ..Default::default() }).await));
+    assert!(is_denied(ann.poll_restore(&TopicRestore::default()).await));
     assert!(is_denied(ann.cluster_status(Some(&"t".repeat(5000))).await), "a large request is not parsed");
     assert_eq!(ann.cluster_status(None).await.expect("a status").balancer.pinned_partitions, 0);
 
@@ -51,6 +53,7 @@ async fn cluster_operations_are_authorized_and_audited() {
     assert!(!ann.plan_change(&pin).await.expect("a plan").executed);
     assert!(ann.execute_change(&pin).await.expect("a change").executed);
     let events = fixture.audit_until(|event| event["request"] == "ChangeCluster" && event["changes"][0].is_object());
+    assert!(events.iter().any(|event| event["request"] == "RestoreTopic" && event["names"] == json!(["secret"])));
     let changes: Vec<_> = events.iter().filter(|event| event["request"] == "ChangeCluster").collect();
     let [denied, executed] = changes[..] else { panic!("plans are not audited: {changes:?}") };
     assert!(denied.to_string().contains("CLUSTER_AUTHORIZATION_FAILED"), "{denied}");

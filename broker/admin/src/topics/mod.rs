@@ -4,6 +4,7 @@
 //! create      topics that a caller specifies
 //! auto_create topics that are created on first use
 //! partitions  additional partitions
+//! restore     a topic from a restore point
 //! delete      by name or by id
 //! ```
 
@@ -11,6 +12,7 @@ pub(crate) mod auto_create;
 pub(crate) mod create;
 pub(crate) mod delete;
 pub(crate) mod partitions;
+mod restore;
 
 pub use leat_metadata::topics::NewTopic;
 

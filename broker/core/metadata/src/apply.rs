@@ -151,6 +151,8 @@ impl Image {
             Some(Kind::ReassignmentCompleted(record)) => self.complete_reassignment(record)?,
             Some(Kind::PartitionRecovered(record)) => self.recover_partition(record)?,
             Some(Kind::PartitionsPinned(record)) => self.pin_partitions(record)?,
+            Some(Kind::TopicRestoreStarted(record)) => self.start_topic_restore(record)?,
+            Some(Kind::TopicRestoreCompleted(record)) => self.complete_topic_restore(record)?,
             Some(Kind::BrokerModeChanged(record)) => self.change_broker_mode(record)?,
             Some(Kind::BrokerConfigChanged(record)) => self.change_broker_config(record),
             Some(Kind::FeatureSet(record)) => self.set_feature(record)?,
@@ -188,7 +190,7 @@ impl Image {
         batch.records.iter().map(|record| self.apply(record)).collect()
     }
 
-    fn create_topic(&mut self, record: &TopicCreated) -> Result<Outcome, RecordError> {
+    pub(super) fn create_topic(&mut self, record: &TopicCreated) -> Result<Outcome, RecordError> {
         let id = topic_id(&record.id)?;
         if let Some(topic) = self.topics.get(record.name.as_str()) {
             if topic.id == id {
@@ -231,6 +233,7 @@ impl Image {
         }
         self.partition_count -= topic.partitions.len() as u64;
         self.topic_names.remove(&topic.id);
+        self.restore_sources.remove(&topic.id);
         self.topics.remove(&topic.name);
         Ok(Outcome::Done)
     }

@@ -11,7 +11,7 @@ use super::acl::Acls;
 use super::level::Levels;
 use super::partition::Partition;
 use super::quota::Quotas;
-use super::record::{BrokerModeChanged, CredentialSet, Endpoint, TokenSet};
+use super::record::{BrokerModeChanged, CredentialSet, Endpoint, RestoreSource, TokenSet};
 use super::savepoint::Savepoint;
 use super::schemas::Schemas;
 use super::statement::Statement;
@@ -77,6 +77,8 @@ pub struct Image {
     pub(super) quotas: Quotas,
     pub(super) group_configs: OrdMap<String, Arc<Overrides>>,
     pub(super) schemas: Schemas,
+    /// The sources of the topics that are being restored, by topic id.
+    pub(super) restore_sources: OrdMap<Uuid, RestoreSource>,
 }
 
 impl Default for Image {
@@ -108,6 +110,7 @@ impl Default for Image {
             quotas: Quotas::default(),
             group_configs: OrdMap::new(),
             schemas: Schemas::default(),
+            restore_sources: OrdMap::new(),
         }
     }
 }

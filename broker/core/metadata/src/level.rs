@@ -78,6 +78,10 @@ pub const BACKUP_LEVEL: u32 = 4;
 /// the keys, and do not know the log entries.
 pub const TIERED_STORAGE_LEVEL: u32 = 4;
 
+/// The level from which a topic can be restored into a running cluster. Releases that support only
+/// lower levels do not know its records.
+pub const TOPIC_RESTORE_LEVEL: u32 = 4;
+
 /// The range of feature levels that a broker supports; zeros if it has not reported it yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Levels {

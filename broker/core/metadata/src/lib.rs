@@ -19,6 +19,7 @@
 //! level       feature levels: the messages and formats that every broker supports
 //! survivor    one broker continues after all others are lost
 //! recovery    forced recovery of a partition that has lost its majority
+//! restore     the image of a restored cluster; topics that are being restored
 //! users       SCRAM credentials
 //! token       delegation tokens
 //! topics      validation and records for creating, growing and deleting topics
@@ -44,6 +45,7 @@ mod producer_ids;
 pub mod quota;
 pub mod record;
 mod recovery;
+mod restore;
 mod savepoint;
 pub mod schemas;
 mod snapshot;
@@ -64,7 +66,7 @@ pub use level::{
     ACLS_AND_QUOTAS_LEVEL, BACKUP_LEVEL, BUMPED_MARKERS_LEVEL, CLUSTER_OPERATIONS_LEVEL, CONSUMER_AND_LOGIN_KEYS_LEVEL,
     FORCED_RECOVERY_LEVEL, GROUP_PROTOCOLS_LEVEL, IGNORED_KEYS_LEVEL, LEAT_FEATURE_NAME, SCHEMA_REGISTRY_LEVEL,
     SHARE_PARTITION_COUNTS_LEVEL, SQL_SEMANTICS_V2_LEVEL, SQL_SEMANTICS_V3_LEVEL, SUPPORTED_LEVELS,
-    TIERED_STORAGE_LEVEL,
+    TIERED_STORAGE_LEVEL, TOPIC_RESTORE_LEVEL,
 };
 pub use level::{LevelError, Levels};
 pub use partition::{Partition, Reassignment, Recovery, Replica};

@@ -7,6 +7,7 @@
 mod access;
 mod broker;
 mod group;
+mod restore;
 mod savepoint;
 mod schema;
 mod statement;
@@ -21,6 +22,7 @@ pub use self::broker::{
     FeatureSet, MetadataReplica, OthersLost, ProducerIdsAllocated, SurvivingReplica,
 };
 pub use self::group::GroupConfigChanged;
+pub use self::restore::{RestoreSource, TopicRestoreCompleted, TopicRestoreStarted};
 pub use self::savepoint::{SavepointDropped, SavepointRestored, SavepointSaved, SavepointStarted};
 pub use self::schema::{
     SchemaDefinition, SchemaReference, SchemaRegistered, SchemaVersionsDeleted, SubjectSettings, SubjectSettingsChanged,
@@ -49,7 +51,7 @@ pub struct Record {
     /// What changes; `None` is a kind that this release does not know.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 16, 17, 24, 25, 26, 27, 28, 29, 32, 33, 34, 35, 36, 37, 38, 40, 41, 42, 43, 44, 45, 48, 49, 50, 51, 52"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 16, 17, 24, 25, 26, 27, 28, 29, 32, 33, 34, 35, 36, 37, 38, 40, 41, 42, 43, 44, 45, 48, 49, 50, 51, 52"
     )]
     pub kind: Option<Kind>,
     /// If set, the record is rejected unless the image matches it. Set from level 4 on.
@@ -107,6 +109,12 @@ pub enum Kind {
     /// The object store has no more chunks of a deleted topic.
     #[prost(message, tag = "9")]
     TopicPurged(TopicPurged),
+    /// A topic is created, to be filled from a restore point.
+    #[prost(message, boxed, tag = "11")]
+    TopicRestoreStarted(Box<TopicRestoreStarted>),
+    /// A restored topic has all its records, and accepts producers.
+    #[prost(message, tag = "12")]
+    TopicRestoreCompleted(TopicRestoreCompleted),
     /// The dynamic configuration of one broker or of all is altered.
     #[prost(message, tag = "16")]
     BrokerConfigChanged(BrokerConfigChanged),

@@ -14,7 +14,7 @@ use super::level::Levels;
 use super::partition::{Partition, Reassignment, Recovery, Replica};
 use super::record::{
     AclRule, BrokerModeChanged, BrokerRegistered, ConfigEntry, CredentialSet, FeatureSet, GroupConfigChanged,
-    QuotaChanged, SavepointRestored, SavepointSaved, StatementStored, TokenSet,
+    QuotaChanged, RestoreSource, SavepointRestored, SavepointSaved, StatementStored, TokenSet,
 };
 use super::savepoint::{Savepoint, SavepointPart};
 use super::schemas::{Schemas, SchemasBody};
@@ -102,6 +102,16 @@ struct Body {
     balances_by_default: bool,
     #[prost(bytes = "vec", repeated, tag = "29")]
     tiered_topics: Vec<Vec<u8>>,
+    #[prost(message, repeated, tag = "30")]
+    topic_restores: Vec<TopicRestoreBody>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct TopicRestoreBody {
+    #[prost(bytes = "vec", tag = "1")]
+    topic_id: Vec<u8>,
+    #[prost(message, required, tag = "2")]
+    source: RestoreSource,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -245,6 +255,9 @@ impl Image {
                 .collect(),
             tokens: self.tokens().map(|token| TokenSet::clone(token)).collect(),
             schemas: self.schemas.to_body(),
+            topic_restores: (self.restore_sources.iter())
+                .map(|(id, source)| TopicRestoreBody { topic_id: id.as_bytes().to_vec(), source: source.clone() })
+                .collect(),
             broker_modes: self.inactive_brokers().copied().collect(),
             vacated_brokers: self.vacated_brokers.iter().copied().collect(),
             balances_by_default: self.balances_by_default,
@@ -304,6 +317,10 @@ impl Image {
         }
         for credential in &body.credentials {
             image.set_credential(credential);
+        }
+        for TopicRestoreBody { topic_id, source } in body.topic_restores {
+            let id = Uuid::from_slice(&topic_id).map_err(|_| Error::Malformed("a topic restore".to_owned()))?;
+            image.restore_sources.insert(id, source);
         }
         for token in &body.tokens {
             image.set_token(token);

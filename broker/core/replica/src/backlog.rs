@@ -18,6 +18,8 @@ pub(super) struct Proposal<T> {
     pub(super) header: BatchHeader,
     pub(super) first_sequence_max: Option<i32>,
     pub(super) is_epoch_bumped: bool,
+    /// Whether the batch must get the base offset that it already has.
+    pub(super) keeps_offset: bool,
     pub(super) acks: Acks,
     pub(super) token: T,
 }

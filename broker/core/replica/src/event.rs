@@ -37,6 +37,8 @@ pub enum Event<T> {
         acks: Acks,
         token: T,
     },
+    /// Like `Propose` with `Acks::All`, but rejected unless the log ends at the batch's base offset.
+    ProposeAtOffset { batch: BytesMut, header: BatchHeader, token: T },
     /// Proposes a control entry, which has no records. It is acknowledged once it is applied.
     Control { kind: EntryKind, payload: Bytes, token: T },
     /// Proposes a change of the list of chunks, if this replica leads in `term`. It is acknowledged

@@ -342,7 +342,15 @@ impl<T> Replica<T> {
             Event::Propose { batch, header, first_sequence_max, is_epoch_bumped, acks, token } => {
                 self.wake();
                 self.propose_or_queue(
-                    Proposal { batch, header, first_sequence_max, is_epoch_bumped, acks, token },
+                    Proposal { batch, header, first_sequence_max, is_epoch_bumped, keeps_offset: false, acks, token },
+                    effects,
+                );
+            }
+            Event::ProposeAtOffset { batch, header, token } => {
+                self.wake();
+                let (first_sequence_max, is_epoch_bumped, acks) = (None, false, Acks::All);
+                self.propose_or_queue(
+                    Proposal { batch, header, first_sequence_max, is_epoch_bumped, keeps_offset: true, acks, token },
                     effects,
                 );
             }

@@ -13,7 +13,7 @@ use crate::producers::Verdict;
 
 impl<T> Replica<T> {
     pub(super) fn propose(&mut self, proposal: Proposal<T>, effects: &mut Effects<T>) {
-        let Proposal { mut batch, header, first_sequence_max, is_epoch_bumped, acks, token } = proposal;
+        let Proposal { mut batch, header, first_sequence_max, is_epoch_bumped, keeps_offset, acks, token } = proposal;
         let Some(base_offset) = self.ensure_leading(effects) else {
             effects.responses.push((token, ProposalOutcome::NotLeader));
             return;
@@ -21,6 +21,11 @@ impl<T> Replica<T> {
         if let Some((required, in_sync)) = self.isr_shortfall().filter(|_| acks == Acks::All) {
             let reason = format!("{required} in-sync replicas are required, there are {in_sync}");
             effects.responses.push((token, ProposalOutcome::Rejected(ErrorCode::NOT_ENOUGH_REPLICAS, reason)));
+            return;
+        }
+        if keeps_offset && header.base_offset != base_offset {
+            let reason = format!("the batch is at offset {}, but the log ends at {base_offset}", header.base_offset);
+            effects.responses.push((token, ProposalOutcome::Rejected(ErrorCode::OFFSET_OUT_OF_RANGE, reason)));
             return;
         }
         let marker = Marker::parse(&header, &batch);

@@ -290,6 +290,15 @@ fn load_boot(fs: &dyn fs::Fs, path: &Path) -> Result<Option<(String, bool)>> {
     Ok(Some(boot))
 }
 
+/// Writes the `boot` file of a directory that no broker has used yet. Without one, the first startup
+/// would assume a failed sync.
+pub(crate) fn save_first_boot(env: &Env, directory: &Path) -> Result<()> {
+    let mut body = Vec::new();
+    frame::put_string(&mut body, "");
+    body.push(true.into());
+    ownership::replace(&*env.fs, &directory.join("boot"), &frame::encode(BOOT, &body))
+}
+
 fn load_meta(env: &Env, directory: &Path) -> Result<Option<(String, i32)>> {
     let path = directory.join("meta");
     let Some(body) = frame::load(&*env.fs, &path, META)? else {
@@ -301,7 +310,7 @@ fn load_meta(env: &Env, directory: &Path) -> Result<Option<(String, i32)>> {
     Ok(Some(meta))
 }
 
-fn save_meta(env: &Env, directory: &Path, cluster_id: &str, node_id: i32) -> Result<()> {
+pub(crate) fn save_meta(env: &Env, directory: &Path, cluster_id: &str, node_id: i32) -> Result<()> {
     let mut body = Vec::new();
     frame::put_string(&mut body, cluster_id);
     body.extend_from_slice(&node_id.to_be_bytes());

@@ -61,6 +61,9 @@ pub enum Error {
         path.display()
     )]
     NotOurs { path: PathBuf, found: String },
+    /// A restore has started to fill the data directory, and has not completed.
+    #[error("the restore into {} has not completed; run the same `leat restore` command again", path.display())]
+    RestoreIncomplete { path: PathBuf },
     /// The file was written by a later release: its format version is `found`, and this release
     /// supports up to `known`.
     #[error("{} has format version {found}, this release supports up to {known}; start the release that wrote it, or \

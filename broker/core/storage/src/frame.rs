@@ -26,8 +26,9 @@ impl Kind {
     pub(crate) const MANIFEST: Self = Self(*b"MNFT");
     pub(crate) const INVENTORY: Self = Self(*b"INVT");
     pub(crate) const INCARNATIONS: Self = Self(*b"INCA");
+    pub(crate) const RESTORING: Self = Self(*b"RSTR");
 
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::META,
         Self::CLUSTER,
         Self::BOOT,
@@ -38,6 +39,7 @@ impl Kind {
         Self::MANIFEST,
         Self::INVENTORY,
         Self::INCARNATIONS,
+        Self::RESTORING,
     ];
 }
 

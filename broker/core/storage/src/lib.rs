@@ -22,6 +22,7 @@
 //! | [`dump`] | prints a log as text and verifies it |
 //! | [`log_tail`] | reads the tail of a log that no process has open |
 //! | `ownership` | decides which files in a data directory are Leat's; the only code that removes, renames or replaces them |
+//! | [`restore_target`] | a data directory that a restore fills |
 //! | [`strays`] | quarantined partition directories |
 //!
 //! This crate never modifies a record, copies a record to serve a fetch, retries a failed sync, or
@@ -48,6 +49,7 @@ mod ownership;
 pub mod reader;
 pub mod remote;
 mod reserve;
+pub mod restore_target;
 mod segment;
 pub mod snapshot;
 pub mod strays;

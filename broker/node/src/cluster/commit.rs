@@ -165,6 +165,7 @@ impl Server {
             | PeerRequest::Punctuate(_)
             | PeerRequest::Records(_)
             | PeerRequest::Stages(_)
+            | PeerRequest::RestorePartition(_)
             | PeerRequest::ReadIndex(_)
             | PeerRequest::Term(_)
             | PeerRequest::Report(_)

@@ -123,6 +123,7 @@ impl MetadataMachine {
     fn affected_topic(&self, kind: &Kind) -> Option<Arc<Topic>> {
         let id = match kind {
             Kind::PartitionsAdded(record) => &record.topic_id,
+            Kind::TopicRestoreCompleted(record) => &record.topic_id,
             Kind::TopicDeleted(record) => &record.topic_id,
             Kind::TopicConfigChanged(record) => &record.topic_id,
             Kind::PartitionRecovered(record) => &record.topic_id,
@@ -168,7 +169,12 @@ impl MetadataMachine {
                     self.reconcile_topic(&topic);
                 }
             }
-            (Kind::PartitionsAdded(_) | Kind::PartitionRecovered(_), Some(topic)) => {
+            (Kind::TopicRestoreStarted(record), _) => {
+                if let Some(topic) = current_topic(&record.created.name) {
+                    self.reconcile_topic(&topic);
+                }
+            }
+            (Kind::PartitionsAdded(_) | Kind::PartitionRecovered(_) | Kind::TopicRestoreCompleted(_), Some(topic)) => {
                 if let Some(topic) = current_topic(&topic.name) {
                     self.reconcile_topic(&topic);
                 }
@@ -247,6 +253,8 @@ impl MetadataMachine {
             }));
         }
         removed_replicas.iter().for_each(|(partition, removal_state)| self.remove_replica(partition, *removal_state));
+        let is_restoring = self.image.restore_source(topic.id).is_some();
+        local_partitions.iter().flatten().for_each(|partition| partition.set_restoring(is_restoring));
         let partitions: partition::LocalPartitions = local_partitions.into();
         server.partitions.insert(topic.id, partitions.clone());
         if server.is_caught_up() {

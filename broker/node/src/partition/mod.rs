@@ -106,6 +106,7 @@ pub struct Partition {
     disk_full: AtomicBool,
     recovering: AtomicBool,
     rolled_back: AtomicBool,
+    restoring: AtomicBool,
     reader: ArcSwapOption<LogReader>,
     /// Whether records may have been missing from the log when it was opened.
     was_truncated: AtomicBool,
@@ -149,6 +150,7 @@ impl Partition {
             disk_full: AtomicBool::new(false),
             recovering: AtomicBool::new(false),
             rolled_back: AtomicBool::new(false),
+            restoring: AtomicBool::new(false),
             reader: ArcSwapOption::empty(),
             was_truncated: AtomicBool::new(false),
             generation: AtomicU64::new(0),
@@ -167,6 +169,15 @@ impl Partition {
     /// The name of its directory, as in Kafka.
     pub fn dir_name(&self) -> String {
         format!("{}-{}", self.topic, self.group.partition)
+    }
+
+    /// Whether the topic is being filled from a restore point, and so rejects all other writers.
+    pub(crate) fn is_restoring(&self) -> bool {
+        self.restoring.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_restoring(&self, is_restoring: bool) {
+        self.restoring.store(is_restoring, Ordering::Release);
     }
 
     pub fn config(&self) -> Arc<TopicConfig> {

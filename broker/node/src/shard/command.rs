@@ -23,12 +23,14 @@ use leat_disk::{Slot, WriterEvent};
 pub struct Ticket {
     reply: oneshot::Sender<ProposalOutcome>,
     pub permit: Option<Arc<Permit>>,
+    /// Set for a restored batch, which is appended only at the base offset that it has.
+    pub keeps_offset: bool,
 }
 
 impl Ticket {
     pub fn new() -> (Ticket, oneshot::Receiver<ProposalOutcome>) {
         let (reply, outcome) = oneshot::channel();
-        (Ticket { reply, permit: None }, outcome)
+        (Ticket { reply, permit: None, keeps_offset: false }, outcome)
     }
 
     pub fn respond(self, outcome: ProposalOutcome) {

@@ -314,6 +314,17 @@ impl Shard {
             return pending.push(command);
         }
         match command {
+            ReplicaCommand::Propose { batch, header, ticket, .. } if ticket.keeps_offset => {
+                driver.step(Event::ProposeAtOffset { batch, header, token: ticket });
+            }
+            // Every writer retries this error, and knows that nothing was appended.
+            ReplicaCommand::Propose { ticket, .. } if driver.partition.is_restoring() => {
+                let reason = "the topic is being restored; it accepts records once `leat restore` has completed";
+                ticket.respond(leat_replica::ProposalOutcome::Rejected(
+                    leat_protocol::ErrorCode::NOT_ENOUGH_REPLICAS,
+                    reason.to_owned(),
+                ));
+            }
             ReplicaCommand::Propose { batch, header, first_sequence_max, is_epoch_bumped, acks, ticket } => {
                 driver.step(Event::Propose { batch, header, first_sequence_max, is_epoch_bumped, acks, token: ticket });
             }

@@ -18,6 +18,7 @@ pub(crate) mod offsets;
 pub(crate) mod produce;
 pub(crate) mod quota;
 pub(crate) mod records;
+pub(crate) mod restore;
 pub(crate) mod schema;
 pub(crate) mod sql;
 pub(crate) mod strays;

@@ -151,7 +151,7 @@ impl SecureDir {
 }
 
 /// Quotes a word for the shell.
-fn shell_quote(word: &str) -> String {
+pub(crate) fn shell_quote(word: &str) -> String {
     let is_plain = |char: char| char.is_alphanumeric() || "/._-+:@%".contains(char);
     if word.chars().all(is_plain) { word.to_owned() } else { format!("'{}'", word.replace('\'', "'\\''")) }
 }

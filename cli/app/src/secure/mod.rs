@@ -28,7 +28,7 @@ use leat_security::authority::{CertificateAuthority, Validity};
 use leat_storage::fs::permissions::create_private_dir;
 use sha2::{Digest as _, Sha256};
 
-pub(crate) use self::access::Access;
+pub(crate) use self::access::{Access, shell_quote};
 use self::credentials::password;
 pub(crate) use self::credentials::{ClientTemplate, StagedFile};
 pub(crate) use self::settings::BrokerSettings;

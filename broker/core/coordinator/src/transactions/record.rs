@@ -80,7 +80,8 @@ impl Transaction {
         Ok(())
     }
 
-    pub(super) fn decode(value: &Bytes) -> Result<Transaction, Error> {
+    /// Decodes the value of a record of the state topic.
+    pub fn decode(value: &Bytes) -> Result<Transaction, Error> {
         let mut reader = Reader::new(value.clone());
         let version = reader.i16()?;
         if !(0..=VERSION).contains(&version) {

@@ -10,7 +10,7 @@ use super::Group;
 pub struct Call {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    #[prost(oneof = "PeerRequest", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19")]
+    #[prost(oneof = "PeerRequest", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 23")]
     pub request: Option<PeerRequest>,
 }
 
@@ -81,6 +81,10 @@ pub enum PeerRequest {
     /// defines the encoding.
     #[prost(bytes = "bytes", tag = "19")]
     Backup(Bytes),
+    /// Starts or continues the restore of a partition that the receiver leads. The reply's `index`
+    /// is its end offset, and its `body` is not empty once the partition is complete.
+    #[prost(message, tag = "23")]
+    RestorePartition(Group),
 }
 
 /// A share group's state of a partition.

@@ -19,8 +19,21 @@ pub(crate) const COMPLETE_SUFFIX: &str = ".seeded";
 pub(crate) const STRAY_SUFFIX: &str = ".stray";
 
 const LOCK_FILE: &str = "lock";
-const METADATA_FILE_NAMES: [&str; 10] =
-    [LOCK_FILE, "meta", "cluster", "boot", "ballots", "lost-votes", "strays", "reserve", "inventory", "incarnations"];
+/// Exists while `leat restore` fills the directory.
+pub(crate) const RESTORING_FILE: &str = "restoring";
+const METADATA_FILE_NAMES: [&str; 11] = [
+    LOCK_FILE,
+    "meta",
+    "cluster",
+    "boot",
+    "ballots",
+    "lost-votes",
+    "strays",
+    "reserve",
+    "inventory",
+    "incarnations",
+    RESTORING_FILE,
+];
 
 /// A file that starts with this many zeros was never written. The value exceeds the length of a
 /// metadata file's header.
@@ -107,6 +120,9 @@ pub(crate) fn check(env: &Env, directory: &Path) -> Result<()> {
         Err(e) if e.kind() == ErrorKind::NotFound => return Ok(()),
         listed => listed.map_err(|e| Error::io("list", directory, e))?,
     };
+    if frame::kind_of(fs, &directory.join(RESTORING_FILE))? == Some(Kind::RESTORING) {
+        return Err(Error::RestoreIncomplete { path: directory.to_owned() });
+    }
     // A new directory gets its `ballots` file before `meta`, so any of these files proves that it
     // is Leat's.
     let marker_files = [("meta", Kind::META), ("cluster", Kind::CLUSTER), ("ballots", Kind::HARD_STATES)];

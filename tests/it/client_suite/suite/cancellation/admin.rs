@@ -55,6 +55,8 @@ cases! {
     Admin::list_backups => list_backups,
     Admin::describe_backup => describe_backup,
     Admin::delete_backup => delete_backup,
+    Admin::restore_topic => restore_topic,
+    Admin::poll_restore => poll_restore,
     Admin::list_transactions => list_transactions,
     Admin::describe_transactions => describe_transactions,
     Admin::abort_transaction => abort_transaction,
@@ -248,6 +250,20 @@ async fn cluster_health(bootstrap: String) {
 async fn cluster_status(bootstrap: String) {
     let status = if_supported(check_query(&bootstrap, async |admin| admin.cluster_status(None).await).await);
     assert!(status.is_none_or(|status| !status.brokers.is_empty()));
+}
+
+/// The broker has no object store, and Apache Kafka does not have the request.
+async fn restore_topic(bootstrap: String) {
+    let request = leat_client::cluster_api::RestoreTopic { topic: "absent".to_owned(), ..Default::default() };
+    let error = check_query(&bootstrap, async |admin| admin.restore_topic(&request).await).await.unwrap_err();
+    assert!(matches!(error, Error::Unsupported(_)) || error.to_string().contains("leat.remote.url"), "{error}");
+}
+
+async fn poll_restore(bootstrap: String) {
+    let topic_id = leat_client::Uuid::max().to_string();
+    let restore = leat_client::cluster_api::TopicRestore { topic_id, ..Default::default() };
+    let error = check_query(&bootstrap, async |admin| admin.poll_restore(&restore).await).await.unwrap_err();
+    assert!(matches!(error, Error::Unsupported(_)) || error.to_string().contains("was deleted"), "{error}");
 }
 
 async fn check_restart(bootstrap: String) {

@@ -1,0 +1,34 @@
+//! Records about topics that are restored into a running cluster. Written from feature level 4 on.
+
+use prost::Message;
+
+use super::TopicCreated;
+
+/// A topic is created, and rejects producers until [`TopicRestoreCompleted`].
+#[derive(Clone, PartialEq, Message)]
+pub struct TopicRestoreStarted {
+    #[prost(message, required, tag = "1")]
+    pub created: TopicCreated,
+    #[prost(message, required, tag = "2")]
+    pub source: RestoreSource,
+}
+
+/// A topic in a restore point of the cluster's object store.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct RestoreSource {
+    /// The cluster that took the restore point.
+    #[prost(string, tag = "1")]
+    pub cluster_id: String,
+    #[prost(string, tag = "2")]
+    pub point: String,
+    /// The topic's name in the restore point.
+    #[prost(string, tag = "3")]
+    pub topic: String,
+}
+
+/// Every partition of a restored topic has all its records.
+#[derive(Clone, PartialEq, Message)]
+pub struct TopicRestoreCompleted {
+    #[prost(bytes = "vec", tag = "1")]
+    pub topic_id: Vec<u8>,
+}

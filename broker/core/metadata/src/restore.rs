@@ -1,0 +1,98 @@
+//! Restores from a restore point: the image of a new cluster, and the topics that are being
+//! restored into a running one (docs/internals/backup.md).
+
+use std::sync::Arc;
+
+use leat_protocol::Uuid;
+
+use super::apply::{Outcome, RecordError, topic_id};
+use super::image::{Broker, Image};
+use super::level::Levels;
+use super::partition::Partition;
+use super::placer::Placer;
+use super::record::{RestoreSource, TopicRestoreCompleted, TopicRestoreStarted};
+use super::topic::Topic;
+
+impl Image {
+    /// The image of a new cluster with this one's contents. `brokers` has the node id and peer
+    /// address of each of its brokers, at least one. Partitions keep their number of replicas,
+    /// unless `replication_factor` replaces it, as far as there are enough brokers.
+    ///
+    /// The result depends only on the arguments, so that each broker can be restored separately.
+    /// `seed` makes two restores of one image skip different producer ids.
+    pub fn for_new_cluster(&self, brokers: &[(i32, String)], replication_factor: Option<usize>, seed: u32) -> Image {
+        let broker = |(node_id, peer): &(i32, String)| {
+            // A broker registers the other fields when it starts.
+            let (listeners, directory_id, levels) = (Vec::new(), Vec::new(), Levels::default());
+            let broker = Broker { node_id: *node_id, listeners, rack: None, peer: peer.clone(), directory_id, levels };
+            (*node_id, Arc::new(broker))
+        };
+        // Any field that is not listed describes the old brokers, and starts empty.
+        let empty = Image { brokers: brokers.iter().map(broker).collect(), ..Image::default() };
+        let mut image = Image {
+            version: self.version,
+            topic_names: self.topic_names.clone(),
+            // The chunks of deleted topics are not copied.
+            tiered_topics: self.tiered_topics.iter().copied().filter(|id| self.topic_by_id(*id).is_some()).collect(),
+            cluster_configs: self.cluster_configs.clone(),
+            features: self.features.clone(),
+            partition_count: self.partition_count,
+            // Producers of the old cluster may still use ids that it allocated after this image.
+            next_producer_id: self.next_producer_id.saturating_add(i64::from(seed | 1 << 31)),
+            next_replica_id: self.next_replica_id,
+            statements: self.statements.clone(),
+            next_statement_number: self.next_statement_number,
+            savepoints: self.savepoints.clone(),
+            balances_by_default: self.balances_by_default,
+            credentials: self.credentials.clone(),
+            tokens: self.tokens.clone(),
+            acls: self.acls.clone(),
+            quotas: self.quotas.clone(),
+            group_configs: self.group_configs.clone(),
+            schemas: self.schemas.clone(),
+            restore_sources: self.restore_sources.clone(),
+            ..empty.clone()
+        };
+        let mut placer = Placer::new(&empty, |_| true);
+        for topic in self.topics() {
+            placer.start_topic(&[]);
+            let place = |partition: &Partition| {
+                let nodes =
+                    placer.place(replication_factor.unwrap_or_else(|| partition.intended_replica_count()).max(1));
+                Partition::new(nodes.into_iter().map(|node_id| image.allocate_replica(node_id)).collect())
+            };
+            let partitions = topic.partitions.iter().map(place).collect();
+            image.replace_topic(Topic { partitions, ..Topic::clone(topic) });
+        }
+        image
+    }
+
+    /// Where a topic is being restored from; `None` once it is complete, and for any other topic.
+    pub fn restore_source(&self, topic_id: Uuid) -> Option<&RestoreSource> {
+        self.restore_sources.get(&topic_id)
+    }
+
+    pub(super) fn start_topic_restore(&mut self, record: &TopicRestoreStarted) -> Result<Outcome, RecordError> {
+        let id = topic_id(&record.created.id)?;
+        let is_repeated = self.topic_by_id(id).is_some();
+        self.create_topic(&record.created)?;
+        if !is_repeated {
+            self.restore_sources.insert(id, record.source.clone());
+        }
+        Ok(Outcome::Done)
+    }
+
+    pub(super) fn complete_topic_restore(&mut self, record: &TopicRestoreCompleted) -> Result<Outcome, RecordError> {
+        let id = topic_id(&record.topic_id)?;
+        self.topic_by_id(id).ok_or(RecordError::UnknownTopic(id))?;
+        self.restore_sources.remove(&id);
+        Ok(Outcome::Done)
+    }
+}
+
+impl Partition {
+    /// The number of replicas once a reassignment or a forced recovery has ended.
+    pub fn intended_replica_count(&self) -> usize {
+        self.recovery.as_ref().map_or(0, |recovery| recovery.nodes.len()).max(self.replicas.len())
+    }
+}

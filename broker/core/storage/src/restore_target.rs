@@ -1,0 +1,159 @@
+//! A data directory that a restore fills. Its `restoring` file keeps brokers from starting, from
+//! before the first log is written until everything is durable (docs/disk.md, "`restoring`").
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use uuid::Uuid;
+
+use crate::bootstrap::BootstrapInfo;
+use crate::data_dir::{self, DataDir};
+use crate::env::Env;
+use crate::error::{Error, Result};
+use crate::frame::{self, FieldReader, Kind};
+use crate::fs::File;
+use crate::hard_state::{GroupId, HardState, HardStateStore};
+use crate::log::LogIdentity;
+use crate::ownership::data::{self, DataDirEntry, RESTORING_FILE};
+use crate::ownership::{self, partition};
+use crate::segment::header::SegmentHeader;
+
+/// The contents of the `restoring` file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RestoreMarker {
+    /// The new cluster.
+    pub cluster_id: String,
+    pub node_id: i32,
+    pub directory_id: Uuid,
+    /// Everything else that determines the directory's contents. Opaque to this crate.
+    pub request: Vec<u8>,
+}
+
+/// A locked data directory that is being restored.
+#[derive(Debug)]
+pub struct RestoreTarget {
+    env: Env,
+    path: PathBuf,
+    marker: RestoreMarker,
+    _lock: Arc<dyn File>,
+}
+
+impl RestoreMarker {
+    /// Returns `None` unless a restore into `directory` is running or was interrupted.
+    pub fn load(env: &Env, directory: &Path) -> Result<Option<RestoreMarker>> {
+        let path = directory.join(RESTORING_FILE);
+        let Some(body) = frame::load(&*env.fs, &path, Kind::RESTORING)? else { return Ok(None) };
+        let mut fields = FieldReader::new(&path, &body);
+        let (cluster_id, node_id, directory_id) = (fields.string()?, fields.i32()?, Uuid::from_bytes(fields.array()?));
+        let request = fields.bytes()?.to_vec();
+        fields.finish().map(|()| Some(RestoreMarker { cluster_id, node_id, directory_id, request }))
+    }
+
+    fn save(&self, env: &Env, directory: &Path) -> Result<()> {
+        let mut body = Vec::new();
+        frame::put_string(&mut body, &self.cluster_id);
+        body.extend_from_slice(&self.node_id.to_be_bytes());
+        body.extend_from_slice(self.directory_id.as_bytes());
+        frame::put_bytes(&mut body, &self.request);
+        ownership::replace(&*env.fs, &directory.join(RESTORING_FILE), &frame::encode(Kind::RESTORING, &body))
+    }
+}
+
+impl RestoreTarget {
+    /// Whether a directory is missing or empty, apart from hidden files and what a process that
+    /// was killed before its first write leaves. Fails if it has files that Leat did not write.
+    pub fn is_unused(env: &Env, path: &Path) -> Result<bool> {
+        data::check(env, path)?;
+        let entries = match env.fs.list(path) {
+            Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(true),
+            listed => listed.map_err(|e| Error::io("list", path, e))?,
+        };
+        let is_ignored =
+            |name: &str| data::is_hidden(name) || name == "lock" || data::parse(name) == DataDirEntry::TempFile;
+        Ok(entries.iter().all(|entry| is_ignored(&entry.name)))
+    }
+
+    /// Locks and marks a directory that is unused or has an interrupted restore. The complete logs
+    /// of that restore are kept if it has the same marker, and deleted otherwise.
+    pub fn open(env: &Env, path: &Path, marker: RestoreMarker) -> Result<RestoreTarget> {
+        env.fs.create_private_dir(path).map_err(|e| Error::io("create", path, e))?;
+        let lock = DataDir::lock(env, path)?;
+        let previous = RestoreMarker::load(env, path)?;
+        if previous.is_none() && !Self::is_unused(env, path)? {
+            return Err(Error::io("restore into", path, std::io::ErrorKind::DirectoryNotEmpty.into()));
+        }
+        let keeps_logs = previous.as_ref() == Some(&marker);
+        if !keeps_logs && let Some(previous) = previous {
+            // Half-deleted logs must not count as complete if the earlier request is repeated.
+            RestoreMarker { request: Vec::new(), ..previous }.save(env, path)?;
+        }
+        for entry in env.fs.list(path).map_err(|e| Error::io("list", path, e))? {
+            let is_obsolete = match data::parse(&entry.name) {
+                DataDirEntry::Partition { .. } => !keeps_logs,
+                DataDirEntry::StagedSnapshot | DataDirEntry::CompleteSnapshot(_) | DataDirEntry::Deleted => true,
+                _ => false,
+            };
+            if is_obsolete && entry.is_dir {
+                partition::clear(env, &path.join(&entry.name))?;
+            }
+        }
+        env.fs.sync_dir(path).map_err(|e| Error::io("sync", path, e))?;
+        marker.save(env, path)?;
+        Ok(RestoreTarget { env: env.clone(), path: path.to_owned(), marker, _lock: lock })
+    }
+
+    pub fn marker(&self) -> &RestoreMarker {
+        &self.marker
+    }
+
+    /// The path of a partition's directory. It exists only once its log is complete.
+    pub fn partition_path(&self, topic: &str, partition: i32) -> PathBuf {
+        self.path.join(format!("{topic}-{partition}"))
+    }
+
+    /// Writes the files that identify the node, and the first term of each of its Raft groups.
+    pub fn initialize(&self, bootstrap: &BootstrapInfo, terms: &[(GroupId, u64)]) -> Result<()> {
+        bootstrap.save(&self.env, &self.path)?;
+        HardStateStore::create(&self.env, &self.path, false)?;
+        let mut hard_states = HardStateStore::open(&self.env, &self.path, true)?;
+        for &(group, term) in terms {
+            hard_states.record(group, HardState { term, vote: 0 });
+        }
+        hard_states.sync()?;
+        data_dir::save_meta(&self.env, &self.path, &self.marker.cluster_id, self.marker.node_id)?;
+        data_dir::save_first_boot(&self.env, &self.path)
+    }
+
+    /// Lets a broker start from the directory.
+    pub fn complete(self) -> Result<()> {
+        let path = self.path.join(RESTORING_FILE);
+        ownership::remove(&*self.env.fs, &path)?;
+        ownership::sync_parent(&*self.env.fs, &path)
+    }
+}
+
+/// Returns the segment header `frame` with `membership` as the group's initial one. `path` is used
+/// only in errors.
+pub fn header_with_membership(path: &Path, frame: &[u8], membership: Bytes) -> Result<Bytes> {
+    Ok(SegmentHeader { membership, membership_index: 0, ..SegmentHeader::decode(path, frame)? }.encode())
+}
+
+/// The header of a segment at offset 0, whose first entry follows the one with the index and term
+/// `previous`.
+pub fn first_header(identity: LogIdentity, previous: (u64, u64), membership: Bytes, now_ms: i64) -> Bytes {
+    let header = SegmentHeader {
+        identity,
+        base_offset: 0,
+        first_index: previous.0 + 1,
+        previous_index: previous.0,
+        previous_term: previous.1,
+        log_start_offset: 0,
+        created_ms: now_ms,
+        producers_checksum: 0,
+        membership_index: 0,
+        membership,
+        cleaned: None,
+    };
+    header.encode()
+}

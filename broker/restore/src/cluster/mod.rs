@@ -1,0 +1,281 @@
+//! Builds the data directories of a new cluster from a restore point, without any broker.
+//!
+//! ```text
+//!   mark the directories -> claim the cluster id -> each partition: copy chunks, write logs
+//!                        -> metadata log, hard state, identity -> remove the marks
+//! ```
+//!
+//! What is written depends only on the [`Request`] and the restore point, so the nodes of one
+//! cluster can be restored by separate processes.
+
+mod chunks;
+mod claim;
+mod log;
+mod partitions;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use leat_backup::Manifest;
+use leat_metadata::{Broker, Image, Topic};
+use leat_node::server::Server;
+use leat_object_store::Store;
+use leat_protocol::Uuid;
+use leat_storage::restore_target::{RestoreMarker, RestoreTarget};
+use leat_storage::{BootstrapInfo, DataDir, Env, GroupId, InitialVoter};
+use tokio::runtime::{Builder, Runtime};
+
+use self::claim::Claim;
+use crate::{Error, Result, point};
+
+const CLUSTER_ID_BYTES_MAX: usize = 64;
+
+/// The most brokers that a data directory can list as initial voters.
+const BROKERS_MAX: usize = 1024;
+
+/// What to restore, and where.
+#[derive(Debug, Clone, Default)]
+pub struct Request {
+    /// The cluster that took the restore point; needed only if that is ambiguous.
+    pub source: Option<String>,
+    /// By default, the point of an interrupted restore into these directories, or else the latest.
+    pub point: Option<String>,
+    /// The id of the new cluster. It can be generated only if all its brokers are in `directories`.
+    pub cluster_id: Option<String>,
+    /// The node id and peer address of every broker. A standalone broker's address may be empty.
+    pub brokers: Vec<(i32, String)>,
+    /// Replaces the replication factor of every topic.
+    pub replication_factor: Option<usize>,
+    /// The nodes to restore here, with their data directories.
+    pub directories: Vec<(i32, PathBuf)>,
+}
+
+/// A completed restore.
+#[derive(Debug)]
+pub struct Summary {
+    pub cluster_id: String,
+    pub source: String,
+    pub point: String,
+    /// The time of the restore point, in Unix milliseconds.
+    pub created_ms: i64,
+    pub topics: usize,
+    pub partitions: u64,
+}
+
+/// A data directory that this process fills.
+#[derive(Debug)]
+struct Node {
+    id: i32,
+    target: RestoreTarget,
+}
+
+/// What the steps of a restore share.
+#[derive(Debug)]
+struct Context<'a> {
+    env: Env,
+    store: &'a Store,
+    manifest: Manifest,
+    cluster_id: String,
+    /// The metadata of the new cluster.
+    image: Image,
+    nodes: Vec<Node>,
+}
+
+/// Restores the nodes in `request.directories`. `on_progress` receives the bytes that are done and
+/// their total. Blocks, so call it outside of a runtime.
+///
+/// # Errors
+/// The request is invalid, a directory or the cluster id is in use, an object is missing or damaged,
+/// or the store or a disk failed. Repeating the call continues where it stopped.
+pub fn restore(store: &Store, mut request: Request, on_progress: &(dyn Fn(u64, u64) + Sync)) -> Result<Summary> {
+    request.brokers.sort();
+    request.validate()?;
+    let (env, runtime) = (Env::default(), runtime()?);
+    let interrupted = request.inspect_directories(&env)?;
+    let manifest = runtime.block_on(request.find_point(store, interrupted.first()))?;
+    let source_image = runtime.block_on(manifest.read_image(store))?;
+    let plan = request.plan(&manifest);
+    let is_resumable = |marker: &&RestoreMarker| marker.request == plan.as_bytes();
+    let resumed_id = interrupted.iter().find(is_resumable).map(|marker| marker.cluster_id.clone());
+    let cluster_id = request.cluster_id.clone().or(resumed_id).unwrap_or_else(leat_node::peers::new_cluster_id);
+    if cluster_id == manifest.cluster_id {
+        return Err(Error::InUse(format!(
+            "{cluster_id} is the id of the cluster that took the restore point; choose a new --cluster-id"
+        )));
+    }
+    let claim = Claim { store, cluster_id: &cluster_id, plan: &plan };
+    let markers = request.markers(&env, &cluster_id, &plan)?;
+    let directory_ids: Vec<_> = markers.iter().map(|(id, _, marker)| (*id, marker.directory_id)).collect();
+    runtime.block_on(claim.check(&directory_ids))?;
+    let open =
+        |(id, path, marker): (i32, PathBuf, _)| Ok(Node { id, target: RestoreTarget::open(&env, &path, marker)? });
+    let nodes = markers.into_iter().map(open).collect::<Result<Vec<Node>>>()?;
+    runtime.block_on(claim.acquire(&directory_ids))?;
+
+    let seed = cluster_id.bytes().fold(0u32, |hash, byte| hash.wrapping_mul(0x0100_0193) ^ u32::from(byte));
+    let image = source_image.for_new_cluster(&request.brokers, request.replication_factor, seed);
+    let context = Context { env, store, manifest, cluster_id: cluster_id.clone(), image, nodes };
+    let terms = partitions::restore_all(&context, on_progress)?;
+    for node in &context.nodes {
+        context.initialize(node, &request.brokers, &terms)?;
+    }
+    runtime.block_on(claim.complete(&directory_ids))?;
+    let Context { manifest, image, nodes, .. } = context;
+    nodes.into_iter().try_for_each(|node| node.target.complete())?;
+    Ok(Summary {
+        cluster_id,
+        point: manifest.id.to_string(),
+        source: manifest.cluster_id,
+        created_ms: manifest.created_ms,
+        topics: image.topic_count(),
+        partitions: image.partition_count(),
+    })
+}
+
+/// Fails if a restored broker starts for the first time, has replicas of a tiered topic, and has no
+/// store. It would otherwise look healthy until a consumer reads old records.
+pub fn check_first_start(server: &Server) -> Result<()> {
+    let image = server.image();
+    let is_unregistered = |broker: &Arc<Broker>| broker.directory_id.is_empty() && broker.listeners.is_empty();
+    if server.store().is_some() || !image.broker(server.node_id).is_some_and(is_unregistered) {
+        return Ok(());
+    }
+    let is_local = |topic: &&Arc<Topic>| topic.partitions.iter().any(|it| it.replica_on(server.node_id).is_some());
+    match image.tiered_topics().filter_map(|id| image.topic_by_id(id)).find(is_local) {
+        Some(topic) => Err(Error::Invalid(format!(
+            "the restored topic {} has records in the object store; set leat.remote.url to the URL that it was restored from",
+            topic.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+fn runtime() -> Result<Runtime> {
+    Ok(Builder::new_current_thread().build()?)
+}
+
+impl Request {
+    fn validate(&self) -> Result<()> {
+        let invalid = |message: String| Err(Error::Invalid(message));
+        let is_id = |id: &String| {
+            let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+            (1..=CLUSTER_ID_BYTES_MAX).contains(&id.len()) && id.bytes().all(is_allowed)
+        };
+        if let Some(id) = self.cluster_id.as_ref().filter(|id| !is_id(id)) {
+            return invalid(format!("--cluster-id {id:?}: use 1 to {CLUSTER_ID_BYTES_MAX} letters, digits, - and _"));
+        }
+        let count = self.brokers.len();
+        if !(1..=BROKERS_MAX).contains(&count) {
+            return invalid(format!("a restored cluster has 1 to {BROKERS_MAX} brokers, not {count}"));
+        }
+        for (position, (id, address)) in self.brokers.iter().enumerate() {
+            if self.brokers[..position].iter().any(|other| other.0 == *id || other.1 == *address) {
+                return invalid(format!("--voters: {id}@{address} repeats a node id or an address"));
+            }
+        }
+        if let Some((id, _)) = self.directories.iter().find(|(id, _)| self.brokers.iter().all(|it| it.0 != *id)) {
+            return invalid(format!("--voters does not list node {id}; give this machine's id with --node-id"));
+        }
+        if self.directories.len() < count && self.cluster_id.is_none() {
+            return invalid("--voters needs --cluster-id: a new id, the same on every machine".to_owned());
+        }
+        match self.replication_factor {
+            Some(factor) if !(1..=count).contains(&factor) => {
+                invalid(format!("--replication-factor {factor}: it must be 1 to {count}, the number of brokers"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the markers of interrupted restores. Fails if a directory has other data.
+    fn inspect_directories(&self, env: &Env) -> Result<Vec<RestoreMarker>> {
+        let (mut markers, mut used) = (Vec::new(), Vec::new());
+        for (_, path) in &self.directories {
+            match RestoreMarker::load(env, path)? {
+                Some(marker) => markers.push(marker),
+                None if RestoreTarget::is_unused(env, path)? => {}
+                None => used.push((path, DataDir::cluster_id_of(env, path)?)),
+            }
+        }
+        // A restore may have been interrupted between the removal of two markers.
+        let is_restored = |owner: &Option<String>| markers.iter().any(|it| Some(&it.cluster_id) == owner.as_ref());
+        match used.iter().find(|(_, owner)| !is_restored(owner)) {
+            Some((path, _)) => Err(not_empty(path)),
+            None => Ok(markers),
+        }
+    }
+
+    async fn find_point(&self, store: &Store, interrupted: Option<&RestoreMarker>) -> Result<Manifest> {
+        let (source, point) = (self.source.as_deref(), self.point.as_deref());
+        // A later backup must not discard the work of an interrupted restore.
+        if let Some(marker) = interrupted.filter(|_| point.is_none()) {
+            let plan = String::from_utf8_lossy(&marker.request);
+            let field = |name| plan.lines().find_map(|line| line.strip_prefix(name));
+            match point::find(store, source.or(field("source ")), field("point "), None).await {
+                Err(Error::NotFound(_)) => {}
+                found => return found,
+            }
+        }
+        point::find(store, source, point, None).await
+    }
+
+    /// Everything on which the nodes of one restore must agree.
+    fn plan(&self, manifest: &Manifest) -> String {
+        let voters: Vec<_> = self.brokers.iter().map(|(id, address)| format!("{id}@{address}")).collect();
+        let factor = self.replication_factor.map_or("unchanged".to_owned(), |factor| factor.to_string());
+        let (source, point, voters) = (&manifest.cluster_id, manifest.id, voters.join(","));
+        let cluster_id = self.cluster_id.as_deref().unwrap_or("(generated)");
+        format!(
+            "source {source}\npoint {point}\nvoters {voters}\nreplication-factor {factor}\ncluster-id {cluster_id}\n"
+        )
+    }
+
+    /// The node id, directory and marker of each node that remains to be restored.
+    fn markers(&self, env: &Env, cluster_id: &str, plan: &str) -> Result<Vec<(i32, PathBuf, RestoreMarker)>> {
+        let mut markers = Vec::new();
+        for (id, path) in &self.directories {
+            let request = plan.as_bytes().to_vec();
+            let new = RestoreMarker {
+                cluster_id: cluster_id.to_owned(),
+                node_id: *id,
+                directory_id: Uuid::new_v4(),
+                request,
+            };
+            let marker = match (RestoreMarker::load(env, path)?, DataDir::owner_of(env, path)?) {
+                (Some(old), _) if RestoreMarker { directory_id: new.directory_id, ..old.clone() } == new => old,
+                (None, Some(owner)) if owner == (cluster_id.to_owned(), *id) => continue,
+                (None, Some(_)) => return Err(not_empty(path)),
+                _ => new,
+            };
+            markers.push((*id, path.clone(), marker));
+        }
+        Ok(markers)
+    }
+}
+
+fn not_empty(path: &std::path::Path) -> Error {
+    Error::InUse(format!("{} already has a broker's data; restore into an empty directory", path.display()))
+}
+
+impl Context<'_> {
+    /// Writes a node's metadata log, hard state and identity. `terms` has the first term of each
+    /// partition that this process has restored.
+    fn initialize(&self, node: &Node, brokers: &[(i32, String)], terms: &[(GroupId, u64)]) -> Result<()> {
+        let voter = |((node_id, address), replica_id): (&(i32, String), u64)| InitialVoter {
+            node_id: *node_id,
+            replica_id,
+            address: address.clone(),
+        };
+        let initial_voters: Vec<InitialVoter> = brokers.iter().zip(1..).map(voter).collect();
+        let replica_id = initial_voters.iter().find(|voter| voter.node_id == node.id).map_or(0, |it| it.replica_id);
+        let bootstrap = BootstrapInfo { directory_id: node.target.marker().directory_id, replica_id, initial_voters };
+        let metadata_term = log::write_metadata(self, &node.target, &bootstrap)?;
+        let is_local = |(group, _): &(GroupId, u64)| {
+            let partition = self.image.topic_by_id(group.topic_id).and_then(|topic| topic.partition(group.partition));
+            partition.is_some_and(|partition| partition.replica_on(node.id).is_some())
+        };
+        let terms: Vec<_> =
+            terms.iter().copied().filter(is_local).chain([(GroupId::METADATA, metadata_term)]).collect();
+        Ok(node.target.initialize(&bootstrap, &terms)?)
+    }
+}

@@ -1,0 +1,163 @@
+//! Restores one topic into a running cluster, at the offsets that it had.
+//!
+//! ```text
+//!   start: a metadata record creates the topic, which rejects producers
+//!   poll:  each leader starts or continues its partition; once all are complete, a record opens the topic
+//! ```
+//!
+//! The only progress is each partition's end offset, and a batch is appended only at its own offset.
+//! So any leader can continue at any time, and an attempt that is repeated or late has no effect.
+
+mod batch;
+mod partition;
+mod source;
+mod transactions;
+mod workers;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, StreamExt as _};
+use leat_cluster_api::{RestoreProgress, RestoreTopic, TopicRestore};
+use leat_config::Overrides;
+use leat_metadata::record::{RestoreSource, TopicRestoreCompleted};
+use leat_metadata::{ApiError, Kind, Topic, is_internal};
+use leat_node::partition::NO_LEADER;
+use leat_node::peers::{PeerRequest, PeerResponse};
+use leat_node::server::Server;
+use leat_object_store::Store;
+use leat_protocol::{ErrorCode, Uuid};
+use leat_storage::GroupId;
+
+use self::source::Source;
+pub use self::workers::{handle_request, install};
+use crate::{Error, Result, point};
+
+/// The number of leaders that a poll queries at a time.
+const CONCURRENT_CALLS: usize = 64;
+
+/// The code of a failure that ends the restore until it is requested again. Clients do not retry it.
+const FAILED: ErrorCode = ErrorCode::UNKNOWN_SERVER_ERROR;
+
+/// The topic that a request restores.
+#[derive(Debug)]
+pub struct Plan {
+    pub source: RestoreSource,
+    pub replication_factor: i16,
+    pub configs: Overrides,
+    /// Its `topic_id` is empty unless the request continues an earlier one.
+    pub description: TopicRestore,
+}
+
+/// Finds the topic of `request` in the store. Changes nothing.
+pub fn plan<'a>(server: &'a Server, request: &'a RestoreTopic) -> BoxFuture<'a, Result<Plan>> {
+    Box::pin(async move {
+        let (store, image) = (store_of(server)?, server.image());
+        let name = request.name.as_ref().unwrap_or(&request.topic);
+        if is_internal(name) {
+            return Err(Error::Invalid(format!(
+                "{name} is an internal topic; restore it under another name, with --as"
+            )));
+        }
+        let existing = image.topic(name);
+        let manifest = match existing.map(|topic| image.restore_source(topic.id)) {
+            None => {
+                let (source, point) = (request.source.as_deref(), request.point.as_deref());
+                point::find(store, source, point, Some(&server.cluster_id)).await?
+            }
+            Some(Some(source)) if continues(request, source) => source::load_manifest(store, source).await?,
+            Some(Some(RestoreSource { topic, point, .. })) => {
+                return Err(Error::InUse(format!(
+                    "topic {name} is being restored from {topic} in restore point {point}; delete it to start again"
+                )));
+            }
+            Some(None) => {
+                return Err(Error::InUse(format!(
+                    "topic {name} already exists; delete it, or restore under another name with --as"
+                )));
+            }
+        };
+        let source = Source::new(store, manifest, &request.topic).await?;
+        let (cluster_id, point) = (source.manifest.cluster_id.clone(), source.manifest.id.to_string());
+        let replicas = source.topic.partitions.first().map_or(1, |first| first.intended_replica_count());
+        let brokers = leat_metadata::Placer::new(&image, |_| true).brokers();
+        let mut configs = source.topic.configs.clone();
+        configs.extend(request.configs.clone());
+        let description = TopicRestore {
+            topic: name.clone(),
+            topic_id: existing.map(|topic| topic.id.to_string()).unwrap_or_default(),
+            source: cluster_id.clone(),
+            point: point.clone(),
+            partitions: source.topic.partition_count(),
+            offsets: source.entries.iter().map(|entry| entry.end_offset.unsigned_abs()).fold(0, u64::saturating_add),
+        };
+        Ok(Plan {
+            source: RestoreSource { cluster_id, point, topic: request.topic.clone() },
+            replication_factor: (request.replication_factor)
+                .unwrap_or_else(|| i16::try_from(replicas.min(brokers)).unwrap_or(i16::MAX)),
+            configs,
+            description,
+        })
+    })
+}
+
+fn continues(request: &RestoreTopic, source: &RestoreSource) -> bool {
+    request.topic == source.topic
+        && request.source.as_ref().is_none_or(|cluster_id| *cluster_id == source.cluster_id)
+        && request.point.as_ref().is_none_or(|point| *point == source.point)
+}
+
+fn store_of(server: &Server) -> Result<&Store> {
+    let message = || format!("broker {} has no object store; start it with leat.remote.url", server.node_id);
+    server.store().ok_or_else(|| Error::Invalid(message()))
+}
+
+/// Lets the leader of each partition of a topic continue, and opens the topic to producers if all
+/// are complete.
+pub fn poll(server: &Server, topic_id: Uuid) -> BoxFuture<'_, std::result::Result<RestoreProgress, ApiError>> {
+    Box::pin(async move {
+        server.refresh_image().await?;
+        let image = server.image();
+        let deleted =
+            || ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the topic was deleted during its restore");
+        let topic = image.topic_by_id(topic_id).ok_or_else(deleted)?;
+        if image.restore_source(topic_id).is_none() {
+            let completed_partitions = topic.partition_count();
+            return Ok(RestoreProgress { is_complete: true, completed_partitions, ..RestoreProgress::default() });
+        }
+        let mut progress = poll_leaders(server, topic).await?;
+        if progress.completed_partitions == topic.partition_count() {
+            let completed =
+                Kind::TopicRestoreCompleted(TopicRestoreCompleted { topic_id: topic_id.as_bytes().to_vec() });
+            let outcomes = server.commit_records(vec![completed.into()]).await?;
+            progress.is_complete = matches!(outcomes[..], [Ok(_)]);
+        }
+        Ok(progress)
+    })
+}
+
+async fn poll_leaders(server: &Server, topic: &Topic) -> std::result::Result<RestoreProgress, ApiError> {
+    let groups = (0..topic.partition_count()).map(|partition| GroupId { topic_id: topic.id, partition });
+    let calls: Vec<_> = groups.map(|group| poll_leader(server, group)).collect();
+    let mut responses = stream::iter(calls).buffered(CONCURRENT_CALLS).enumerate();
+    let mut progress = RestoreProgress::default();
+    while let Some((partition, response)) = responses.next().await {
+        match response {
+            Ok(PeerResponse { index, body }) => {
+                progress.offsets = progress.offsets.saturating_add(index);
+                progress.completed_partitions += i32::from(!body.is_empty());
+            }
+            Err(ApiError { code: FAILED, message }) => {
+                return Err(ApiError::new(FAILED, format!("cannot restore partition {partition}: {message}")));
+            }
+            Err(ApiError { message, .. }) => progress.waiting_for = Some(format!("partition {partition}: {message}")),
+        }
+    }
+    Ok(progress)
+}
+
+async fn poll_leader(server: &Server, group: GroupId) -> std::result::Result<PeerResponse, ApiError> {
+    match server.leader_of(group).map_or(NO_LEADER, |observed| observed.leader) {
+        NO_LEADER => Err(ApiError::new(ErrorCode::LEADER_NOT_AVAILABLE, "it has no leader")),
+        leader if leader == server.node_id => handle_request(server, group),
+        leader => server.peers.request(leader, PeerRequest::RestorePartition(group.into())).await,
+    }
+}

@@ -1,0 +1,93 @@
+//! Reads a topic's batches from a restore point: first from its chunks, then from its pieces.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::stream::{self, Stream, StreamExt as _};
+use leat_backup::{Manifest, PartitionEntry, PartitionSnapshot, read_piece};
+use leat_metadata::Topic;
+use leat_metadata::record::RestoreSource;
+use leat_object_store::{Store, layout};
+use leat_protocol::records::{self, BatchHeader};
+use leat_storage::{Chunk, GroupId};
+use tokio::sync::OnceCell;
+
+use crate::{Error, Result};
+
+/// With chunks of 64 MiB, a partition's restore holds at most 192 MiB.
+const READ_AHEAD_OBJECTS: usize = 2;
+
+/// A topic in a restore point.
+#[derive(Debug)]
+pub(super) struct Source {
+    pub(super) store: Store,
+    pub(super) manifest: Manifest,
+    pub(super) topic: Arc<Topic>,
+    /// Its partitions, by index.
+    pub(super) entries: Vec<PartitionEntry>,
+    /// See [`super::transactions::committing`]. Loaded only if a transaction was open.
+    pub(super) committing: OnceCell<HashSet<(i32, i64)>>,
+}
+
+pub(super) async fn load_manifest(store: &Store, source: &RestoreSource) -> Result<Manifest> {
+    Ok(leat_backup::load(store, &source.cluster_id, source.point.parse()?).await?)
+}
+
+impl Source {
+    pub(super) async fn new(store: &Store, manifest: Manifest, name: &str) -> Result<Source> {
+        let (image, point) = (manifest.read_image(store).await?, manifest.id);
+        let Some(topic) = image.topic(name).filter(|topic| image.restore_source(topic.id).is_none()).cloned() else {
+            return Err(Error::NotFound(format!(
+                "restore point {point} has no topic {name}; choose another with --point"
+            )));
+        };
+        let entries: Vec<_> = manifest.partitions.iter().filter(|it| it.group.topic_id == topic.id).cloned().collect();
+        if !entries.iter().map(|entry| entry.group.partition).eq(0..topic.partition_count()) {
+            return Err(Error::Inconsistent(format!("it lacks partitions of topic {name}")));
+        }
+        Ok(Source { store: store.clone(), manifest, topic, entries, committing: OnceCell::new() })
+    }
+
+    /// The batches of a partition, one list per object, without control frames. They include all
+    /// from `offset` on. They may start earlier, and overlap where the chunks end.
+    pub(super) fn batches<'a>(
+        &'a self,
+        group: GroupId,
+        snapshot: &'a PartitionSnapshot,
+        offset: i64,
+    ) -> impl Stream<Item = Result<Vec<(BatchHeader, Bytes)>>> + 'a {
+        let local_start = snapshot.parts.first().map_or(i64::MAX, |part| part.base_offset);
+        let is_needed = move |chunk: &&Chunk| chunk.base_offset.max(offset) < chunk.end_offset.min(local_start);
+        let chunks = snapshot.checkpoint.remote.chunks().iter().filter(is_needed);
+        let chunks = stream::iter(chunks).map(move |chunk| self.read_chunk(group, chunk));
+        let first_part = snapshot.parts.partition_point(|part| part.base_offset <= offset).saturating_sub(1);
+        let pieces = snapshot.parts[first_part..].iter().flat_map(|part| &part.pieces);
+        let pieces = stream::iter(pieces).map(move |piece| async move {
+            let frames = read_piece(&self.store, &self.manifest.cluster_id, piece).await?;
+            records::split(&frames).map(|frame| Ok(frame?.1)).collect::<Result<Vec<Bytes>>>()
+        });
+        chunks
+            .buffered(READ_AHEAD_OBJECTS)
+            .chain(pieces.buffered(READ_AHEAD_OBJECTS))
+            .map(|frames| data_batches(frames?))
+    }
+
+    async fn read_chunk(&self, group: GroupId, chunk: &Chunk) -> Result<Vec<Bytes>> {
+        let name = layout::chunk(&self.manifest.cluster_id, group, chunk);
+        let bytes = self.store.get_range(&name, 0..chunk.len.into()).await?;
+        let frames = leat_storage::remote::verify_chunk(chunk, &bytes);
+        Ok(frames.map_err(|error| leat_backup::Error::Damaged { name, reason: error.to_string() })?)
+    }
+}
+
+fn data_batches(frames: Vec<Bytes>) -> Result<Vec<(BatchHeader, Bytes)>> {
+    let mut batches = Vec::with_capacity(frames.len());
+    for frame in frames {
+        let header = records::check(&frame)?;
+        if !header.is_entry() {
+            batches.push((header, frame));
+        }
+    }
+    Ok(batches)
+}

@@ -1,0 +1,159 @@
+//! The partitions that this broker restores, and their threads. The state is in memory only: the
+//! next poll starts whatever a restart or an election has interrupted.
+
+use std::collections::{HashMap, VecDeque};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use leat_metadata::ApiError;
+use leat_metadata::record::RestoreSource;
+use leat_node::partition::Partition;
+use leat_node::peers::PeerResponse;
+use leat_node::server::Server;
+use leat_protocol::{ErrorCode, Uuid};
+use leat_storage::GroupId;
+use parking_lot::Mutex;
+use tokio::sync::OnceCell;
+
+use super::source::{Source, load_manifest};
+use super::{FAILED, partition, store_of};
+use crate::{Error, Result};
+
+/// The most partitions that a broker restores at a time. Each has a thread, because verifying a
+/// chunk would stall a shard.
+const THREADS_MAX: usize = 2;
+
+/// An older failure is not reported, but retried: whoever was polling has given up since.
+const FAILURE_LIFETIME: Duration = Duration::from_secs(5);
+
+struct Workers {
+    server: Weak<Server>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    topics: HashMap<Uuid, TopicState>,
+    queue: VecDeque<Job>,
+    threads: usize,
+}
+
+#[derive(Default)]
+struct TopicState {
+    /// Shared by the topic's jobs, and freed with the last one.
+    source: Weak<OnceCell<Source>>,
+    partitions: HashMap<i32, Status>,
+}
+
+enum Status {
+    /// Queued or running.
+    Pending,
+    Complete {
+        end_offset: i64,
+    },
+    Failed {
+        error: ApiError,
+        at: Instant,
+    },
+}
+
+struct Job {
+    partition: Arc<Partition>,
+    origin: RestoreSource,
+    source: Arc<OnceCell<Source>>,
+}
+
+/// Lets the broker restore partitions. No thread runs until it does.
+pub fn install(server: &Arc<Server>) {
+    server.restores.get_or_init(|| Arc::new(Workers { server: Arc::downgrade(server), state: Mutex::default() }));
+}
+
+/// Handles `PeerRequest::RestorePartition`. Does not block.
+pub fn handle_request(server: &Server, group: GroupId) -> std::result::Result<PeerResponse, ApiError> {
+    let (image, not_leader) =
+        (server.image(), || ApiError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, "its leader is not ready"));
+    let workers = server.restores.get().and_then(|workers| workers.clone().downcast::<Workers>().ok());
+    let partition = server.partition_of(group).filter(|partition| partition.is_ready_leader());
+    let (Some(workers), Some(partition), Some(origin)) = (workers, partition, image.restore_source(group.topic_id))
+    else {
+        return Err(not_leader());
+    };
+    let high_watermark = partition.high_watermark();
+    let response = |body| Ok(PeerResponse { index: high_watermark.unsigned_abs(), body: Bytes::from_static(body) });
+    let mut state = workers.state.lock();
+    state.topics.retain(|topic_id, _| image.restore_source(*topic_id).is_some());
+    let topic = state.topics.entry(group.topic_id).or_default();
+    match topic.partitions.get(&group.partition) {
+        Some(Status::Pending) => return response(&[]),
+        Some(Status::Complete { end_offset }) if *end_offset <= high_watermark => return response(&[1]),
+        Some(Status::Failed { error, at }) if at.elapsed() < FAILURE_LIFETIME => {
+            let error = error.clone();
+            topic.partitions.remove(&group.partition);
+            return Err(error);
+        }
+        _ => {}
+    }
+    let source = topic.source.upgrade().unwrap_or_default();
+    topic.source = Arc::downgrade(&source);
+    if state.threads < THREADS_MAX {
+        workers.spawn().map_err(|error| ApiError::new(FAILED, error.to_string()))?;
+        state.threads += 1;
+    }
+    state.topics.entry(group.topic_id).or_default().partitions.insert(group.partition, Status::Pending);
+    state.queue.push_back(Job { partition, origin: origin.clone(), source });
+    response(&[])
+}
+
+impl Workers {
+    /// Starts a thread that ends when the queue is empty or the broker stops.
+    fn spawn(self: &Arc<Self>) -> Result<()> {
+        let (workers, runtime) = (self.clone(), tokio::runtime::Builder::new_current_thread().build()?);
+        let run = move || {
+            let Some(server) = workers.server.upgrade() else { return };
+            let mut stop = server.stopping.subscribe();
+            runtime.block_on(async {
+                tokio::select! {
+                    () = workers.drain_queue(&server) => {}
+                    _ = stop.wait_for(|stop| *stop) => {}
+                }
+            });
+        };
+        Ok(std::thread::Builder::new().name("leat-restore".to_owned()).spawn(run).map(drop)?)
+    }
+
+    async fn drain_queue(&self, server: &Server) {
+        while let Some(job) = self.next_job() {
+            let status = match job.run(server).await {
+                Ok(end_offset) => Status::Complete { end_offset },
+                Err(error) => {
+                    tracing::warn!(partition = %job.partition.dir_name(), %error, "the restore of a partition has stopped");
+                    let code =
+                        if matches!(error, Error::Interrupted(_)) { ErrorCode::LEADER_NOT_AVAILABLE } else { FAILED };
+                    Status::Failed { error: ApiError::new(code, error.to_string()), at: Instant::now() }
+                }
+            };
+            if let Some(topic) = self.state.lock().topics.get_mut(&job.partition.group.topic_id) {
+                topic.partitions.insert(job.partition.index(), status);
+            }
+        }
+    }
+
+    /// If there is none, the calling thread no longer counts.
+    fn next_job(&self) -> Option<Job> {
+        let mut state = self.state.lock();
+        let job = state.queue.pop_front();
+        state.threads -= usize::from(job.is_none());
+        job
+    }
+}
+
+impl Job {
+    async fn run(&self, server: &Server) -> Result<i64> {
+        let load = async || {
+            let store = store_of(server)?;
+            Source::new(store, load_manifest(store, &self.origin).await?, &self.origin.topic).await
+        };
+        partition::restore(server, self.source.get_or_try_init(|| load()).await?, &self.partition).await
+    }
+}

@@ -1,0 +1,230 @@
+//! `leat restore --from`.
+
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use leat_broker::Config;
+use leat_config::Address;
+use leat_object_store::{Store, StoreConfig};
+use leat_restore::cluster::{Request, Summary};
+
+use super::Args;
+use crate::cluster::{Cluster, DEFAULT_DIR};
+use crate::commands::config::BrokerConfigSources;
+use crate::logging;
+use crate::secure::shell_quote;
+use crate::session::key_value;
+use leat_terminal::error::{Error, Result};
+use leat_terminal::output::{Out, format_count};
+use leat_terminal::progress::TaskProgress;
+use leat_terminal::{instant, report};
+
+const URL_KEY: &str = "leat.remote.url";
+
+#[derive(Debug, clap::Args)]
+#[group(skip)]
+#[command(next_help_heading = "A new cluster")]
+pub(super) struct Options {
+    /// The object store: the leat.remote.url of the cluster that took the backup
+    #[arg(long, value_name = "URL")]
+    from: Option<String>,
+
+    /// The URL of the store's server, if it is not the cloud provider's own (leat.remote.endpoint)
+    #[arg(long, value_name = "URL", conflicts_with = "topic")]
+    endpoint: Option<String>,
+
+    /// The region of an S3 bucket (leat.remote.region)
+    #[arg(long, conflicts_with = "topic")]
+    region: Option<String>,
+
+    /// The data directory of the broker to restore [default: that of `leat broker`]
+    #[arg(short, long, value_name = "DIR", conflicts_with_all = ["topic", "brokers"])]
+    data_dir: Option<PathBuf>,
+
+    /// Restore a cluster of this many brokers on this machine, for `leat cluster up`
+    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=99), conflicts_with = "topic")]
+    brokers: Option<u32>,
+
+    /// With --brokers: the cluster directory [default: leat-cluster]
+    #[arg(long, value_name = "DIR", requires = "brokers", conflicts_with_all = ["topic", "data_dir", "voters"])]
+    dir: Option<PathBuf>,
+
+    /// With --brokers: the first client port [default: free ports]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..), requires = "brokers")]
+    base_port: Option<u16>,
+
+    /// For separate machines: the node id and peer address of every broker
+    #[arg(long, value_name = "ID@HOST:PORT,...", value_parser = voter, value_delimiter = ',', conflicts_with_all = ["topic", "brokers"])]
+    voters: Vec<(i32, String)>,
+
+    /// The id of the broker to restore (node.id)
+    #[arg(long, value_name = "N", conflicts_with_all = ["topic", "brokers"])]
+    node_id: Option<i32>,
+
+    /// The id of the new cluster, which the store must not know yet [default: a random one]
+    #[arg(long, value_name = "ID", allow_hyphen_values = true, conflicts_with = "topic")]
+    cluster_id: Option<String>,
+
+    /// The broker's configuration file, as for `leat broker --config` [env: LEAT_CONFIG]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["topic", "brokers"])]
+    broker_config: Option<PathBuf>,
+
+    /// Set a broker config, such as leat.remote.options. Can be repeated
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = key_value, conflicts_with = "topic")]
+    set: Vec<(String, String)>,
+}
+
+fn voter(text: &str) -> Result<(i32, String), String> {
+    let (id, address) = text.split_once('@').ok_or("write ID@HOST:PORT, such as 1@host-a:9093")?;
+    let id = id.parse().ok().filter(|id| *id >= 0).ok_or("a node id is a number from 0")?;
+    Ok((id, address.parse::<Address>().map_err(|error| error.to_string())?.to_string()))
+}
+
+pub(super) fn run(args: &Args) -> Result<()> {
+    logging::start("warn", logging::Format::Text)?;
+    let options = &args.cluster;
+    let mut sets = options.set.clone();
+    sets.extend(options.from.iter().map(|url| (URL_KEY.to_owned(), absolute_if_path(url))));
+    let store_options = [("leat.remote.endpoint", &options.endpoint), ("leat.remote.region", &options.region)];
+    sets.extend(store_options.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value.clone()?))));
+    let from_environment = std::env::var_os("LEAT_CONFIG").map(PathBuf::from).filter(|_| options.brokers.is_none());
+    let sources = BrokerConfigSources {
+        config: options.broker_config.clone().or(from_environment),
+        data_dir: options.data_dir.clone(),
+        node_id: options.node_id,
+        set: sets.clone(),
+        ..BrokerConfigSources::default()
+    };
+    let mut config = sources.load()?;
+    config.derive_node_id().map_err(|error| Error::Usage(error.to_string()))?;
+    let store = open_store(&config)?;
+    let request = Request {
+        source: args.source.clone(),
+        point: args.point.clone(),
+        cluster_id: options.cluster_id.clone(),
+        replication_factor: args.replication_factor.map(|factor| factor.unsigned_abs().into()),
+        ..Request::default()
+    };
+    let (summary, mut command) = match options.brokers {
+        Some(count) => restore_local_cluster(&store, request, options, count, &sets)?,
+        None => restore_broker(&store, request, options, &config, sources.config.as_deref())?,
+    };
+    for (key, value) in &sets {
+        let is_sensitive = leat_config::broker::key(key).is_some_and(|key| key.is_sensitive());
+        command.extend(["--set".to_owned(), format!("{key}={}", if is_sensitive { "..." } else { value })]);
+    }
+    print(&summary, &command, options.voters.len() > 1)
+}
+
+/// A broker accepts only absolute paths, since it may be started from anywhere.
+fn absolute_if_path(url: &str) -> String {
+    let absolute = std::path::absolute(url).ok().filter(|_| !url.contains("://") && Path::new(url).is_dir());
+    absolute.map_or_else(|| url.to_owned(), |path| path.display().to_string())
+}
+
+fn open_store(config: &Config) -> Result<Store> {
+    let usage = |error: leat_object_store::Error| Error::Usage(error.to_string());
+    let config = StoreConfig::from_config(config).map_err(usage)?;
+    Store::open(&config.ok_or_else(|| Error::Usage("--from: the URL is empty".to_owned()))?).map_err(usage)
+}
+
+/// Restores one data directory. Also returns the command that starts its broker.
+fn restore_broker(
+    store: &Store,
+    request: Request,
+    options: &Options,
+    config: &Config,
+    config_file: Option<&Path>,
+) -> Result<(Summary, Vec<String>)> {
+    let (node_id, directory) = (config.node_id, config.log_dirs.first().cloned().unwrap_or_else(|| "leat-data".into()));
+    if options.voters.is_empty() && config.leat_cluster.len() > 1 {
+        return Err(Error::Usage("leat.cluster lists several brokers; give their node ids with --voters".to_owned()));
+    }
+    let standalone = || vec![(node_id, config.peer_address().map(|address| address.to_string()).unwrap_or_default())];
+    let brokers = if options.voters.is_empty() { standalone() } else { options.voters.clone() };
+    let mut command: Vec<String> = vec!["leat".into(), "broker".into()];
+    let mut add = |option: &str, value: String| command.extend([option.to_owned(), value]);
+    config_file.iter().for_each(|file| add("--config", file.display().to_string()));
+    add("--data-dir", directory.display().to_string());
+    options.node_id.iter().for_each(|id| add("--node-id", id.to_string()));
+    if let Some((_, address)) = options.voters.iter().find(|(id, _)| *id == node_id) {
+        if config.leat_peer_listen.is_none() {
+            add("--peer-listen", address.clone());
+        }
+        add("--cluster", options.voters.iter().map(|(_, address)| address.as_str()).collect::<Vec<_>>().join(","));
+    }
+    Ok((restore(store, Request { brokers, directories: vec![(node_id, directory)], ..request })?, command))
+}
+
+/// Restores all nodes of a local cluster. Also returns the command that starts them.
+fn restore_local_cluster(
+    store: &Store,
+    mut request: Request,
+    options: &Options,
+    count: u32,
+    sets: &[(String, String)],
+) -> Result<(Summary, Vec<String>)> {
+    let directory = options.dir.clone().unwrap_or_else(|| DEFAULT_DIR.into());
+    let (mut cluster, is_new) = Cluster::open_or_create(&directory, count as usize, options.base_port, false)?;
+    if cluster.state.nodes.len() != count as usize
+        || cluster
+            .state
+            .nodes
+            .iter()
+            .any(|node| node.pid.is_some() && !is_restoring(&node.data_dir(&cluster.directory)))
+    {
+        let message = format!("{} has another cluster; give an empty directory with --dir", directory.display());
+        return Err(Error::Failed(message));
+    }
+    for node in &cluster.state.nodes {
+        let id = node.id.cast_signed();
+        request.brokers.push((id, if count > 1 { format!("127.0.0.1:{}", node.ports.peers) } else { String::new() }));
+        request.directories.push((id, node.data_dir(&cluster.directory)));
+    }
+    let directories = request.directories.clone();
+    let restored = restore(store, request);
+    // `leat cluster up` would start an empty cluster from a directory that only lists nodes.
+    if restored.is_err() && is_new && directories.iter().all(|(_, path)| !path.exists()) {
+        cluster.discard()?;
+    } else if restored.is_ok() {
+        cluster.state.sets = sets.to_vec();
+        cluster.save()?;
+    }
+    Ok((restored?, ["leat", "cluster", "up", "--dir", &directory.display().to_string()].map(str::to_owned).to_vec()))
+}
+
+fn is_restoring(data_dir: &Path) -> bool {
+    let marker = leat_storage::restore_target::RestoreMarker::load(&leat_storage::Env::default(), data_dir);
+    marker.is_ok_and(|marker| marker.is_some())
+}
+
+fn restore(store: &Store, request: Request) -> Result<Summary> {
+    let bar = Mutex::new(TaskProgress::default());
+    let show = |done, total| {
+        if let Ok(mut bar) = bar.lock() {
+            bar.show(Some((done, total)), &format!("{} of {} MiB", done >> 20, total >> 20), None);
+        }
+    };
+    leat_restore::cluster::restore(store, request, &show).map_err(|error| match error {
+        leat_restore::Error::Invalid(message) => Error::Usage(message),
+        leat_restore::Error::NotFound(message) => Error::NotFound(message),
+        error => Error::Failed(error.to_string()),
+    })
+}
+
+fn print(summary: &Summary, command: &[String], has_other_machines: bool) -> Result<()> {
+    let Summary { cluster_id, source, point, created_ms, topics, partitions } = summary;
+    let (topics, partitions) = (format_count(*topics as u64, "topic"), format_count(*partitions, "partition"));
+    let created = instant::format_iso(*created_ms);
+    report!("Restored point {point} of cluster {source}, taken at {created}: {topics}, {partitions}.");
+    match has_other_machines {
+        true => report!(
+            "The new cluster is {cluster_id}. Once all its nodes are restored, start each with your listeners and \
+             leat.peer.secret:"
+        ),
+        false => report!("The new cluster is {cluster_id}. Start it with:"),
+    }
+    let mut out = Out::stdout();
+    out.line(command.iter().map(|word| shell_quote(word)).collect::<Vec<_>>().join(" "))?;
+    out.flush()
+}

@@ -1,0 +1,73 @@
+//! `leat restore --topic`.
+
+use std::time::{Duration, Instant};
+
+use leat_client::Admin;
+use leat_client::cluster_api::{RestoreTopic, TopicRestore};
+
+use super::Args;
+use crate::session::key_value;
+use leat_terminal::error::{Error, Result};
+use leat_terminal::output::{Out, format_count};
+use leat_terminal::progress::TaskProgress;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a partition may be unable to append while no other one progresses either.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Debug, clap::Args)]
+#[group(skip)]
+#[command(next_help_heading = "One topic")]
+pub(super) struct Options {
+    /// Restore this topic into a running cluster
+    #[arg(long, value_name = "TOPIC")]
+    pub(super) topic: Option<String>,
+
+    /// The name of the restored topic [default: the one that it had]
+    #[arg(long = "as", value_name = "NAME", conflicts_with = "from")]
+    name: Option<String>,
+
+    /// Replace a config that the topic had. Can be repeated
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = key_value, conflicts_with = "from")]
+    config: Vec<(String, String)>,
+}
+
+pub(super) async fn run(args: &Args, topic: &str) -> Result<()> {
+    let admin = args.connection.admin().await?;
+    let request = RestoreTopic {
+        topic: topic.to_owned(),
+        name: args.single_topic.name.clone(),
+        source: args.source.clone(),
+        point: args.point.clone(),
+        replication_factor: args.replication_factor,
+        configs: args.single_topic.config.iter().cloned().collect(),
+    };
+    let restore = admin.restore_topic(&request).await?;
+    let TopicRestore { topic: name, source, point, partitions, .. } = &restore;
+    wait_until_complete(&admin, &restore).await.map_err(|error| {
+        error.context(format!("{name} is incomplete and rejects producers; run this command again, or delete it"))
+    })?;
+    let (mut out, partitions) = (Out::stdout(), format_count(partitions.unsigned_abs().into(), "partition"));
+    out.line(format_args!("Restored {name} ({partitions}) from restore point {point} of cluster {source}"))?;
+    out.flush()
+}
+
+async fn wait_until_complete(admin: &Admin, restore: &TopicRestore) -> Result<()> {
+    let (mut bar, mut furthest, mut progressed_at) = (TaskProgress::default(), 0, Instant::now());
+    loop {
+        let progress = admin.poll_restore(restore).await?;
+        if progress.is_complete {
+            return Ok(());
+        }
+        if progress.offsets > furthest {
+            (furthest, progressed_at) = (progress.offsets, Instant::now());
+        }
+        if let Some(reason) = progress.waiting_for.as_ref().filter(|_| progressed_at.elapsed() > STALL_TIMEOUT) {
+            return Err(Error::Unavailable(format!("no progress for {} s: {reason}", STALL_TIMEOUT.as_secs())));
+        }
+        let text = format!("{} of {} partitions", progress.completed_partitions, restore.partitions);
+        bar.show(Some((furthest, restore.offsets)), &text, progress.waiting_for.as_deref());
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,36 @@
+//! The restore of a topic from a restore point, which only Leat has.
+
+use leat_cluster_api::wire::{Request, Response};
+use leat_cluster_api::{RestoreProgress, RestoreTopic, TopicRestore};
+
+use super::Admin;
+use super::operations::unexpected_response;
+use crate::Error;
+
+impl Admin {
+    /// Creates a topic that is to be filled from a restore point, or returns the one that an equal
+    /// request has created. Call [`Admin::poll_restore`] until it is complete; meanwhile it rejects
+    /// producers. Deleting the topic cancels the restore.
+    ///
+    /// # Errors
+    /// The topic exists, the restore point does not or lacks the topic, the caller lacks Alter on
+    /// the cluster, or as [`Admin::cluster_health`].
+    pub async fn restore_topic(&self, request: &RestoreTopic) -> Result<TopicRestore, Error> {
+        match self.operate(Request::RestoreTopic(request.clone())).await? {
+            Response::RestoreTopic(restore) => Ok(restore),
+            _ => Err(unexpected_response()),
+        }
+    }
+
+    /// Starts or continues the restore of each partition, and returns the progress.
+    ///
+    /// # Errors
+    /// An object is missing or damaged, the store failed, or the topic was deleted. The restore
+    /// continues with the next call.
+    pub async fn poll_restore(&self, restore: &TopicRestore) -> Result<RestoreProgress, Error> {
+        match self.operate(Request::PollRestore { topic_id: restore.topic_id.clone() }).await? {
+            Response::PollRestore(progress) => Ok(progress),
+            _ => Err(unexpected_response()),
+        }
+    }
+}

@@ -1,0 +1,3 @@
+//! Restore points, and restores from them.
+
+mod restore;
