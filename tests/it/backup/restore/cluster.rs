@@ -101,7 +101,7 @@ fn populate(cluster: &Cluster) {
     for round in ["a:1\nb:1\nc:1\n", "a:2\nc:2\n", "d:3\n"] {
         ok_with_input(bootstrap, "produce compacted --input keyed --key-delimiter : --timeout 30", round);
     }
-    ok(bootstrap, "topic create moved --partitions 1 --replication-factor 1");
+    ok(bootstrap, "topic create moved --partitions 1 --replication-factor 1 --config min.insync.replicas=1");
     ok_with_input(bootstrap, "produce moved --timeout 30", "x\ny\nz\n");
     ok(bootstrap, "cluster replication-factor moved 3 --execute");
     ok(bootstrap, "consume moved --group readers --count 2");

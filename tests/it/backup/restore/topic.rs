@@ -1,13 +1,12 @@
 //! One topic is restored into a running cluster, at the same offsets.
 
 use std::fs;
+use std::path::Path;
 
 use leat_protocol::ErrorCode;
 use leat_protocol::records::Compression;
 
-use super::{
-    TIERED, assert_same, back_up, fails, file_name, fill, largest, ok, records, settings, strs, wait_until_tiered,
-};
+use super::{TIERED, assert_same, back_up, fails, file_name, files, fill, ok, records, settings, strs};
 use crate::harness::{
     Cluster, Partition, Process, TransactionalProducer, batch, describe_topic, keyed_batch, now_ms, wait_until,
 };
@@ -76,15 +75,22 @@ fn a_failed_restore_rejects_producers_and_continues_under_another_leader() {
     let bootstrap = &cluster.bootstrap();
     ok(bootstrap, &format!("topic create tiered --partitions 2 {TIERED}"));
     fill(bootstrap, "tiered");
-    wait_until_tiered(&[1, 2, 3].map(|node| cluster.directory(node)), "tiered");
+    // The names of chunks and of segments start with their base offset.
+    let nth = |directory: &Path, extension: &str, n: usize| {
+        files(directory).into_keys().filter(|path| path.extension().is_some_and(|it| it == extension)).nth(n)
+    };
+    wait_until("a second chunk", || nth(store.path(), "chunk", 1).is_some());
+    let chunk = nth(store.path(), "chunk", 1).unwrap();
+    wait_until("its first record is only in the store", || {
+        let first_segment = |node| nth(&cluster.directory(node).join("tiered-0"), "log", 0);
+        (1..=3).all(|node| first_segment(node).is_some_and(|it| file_name(&it)[..20] > file_name(&chunk)[..20]))
+    });
     back_up(bootstrap);
     let expected = records(bootstrap, "tiered");
 
-    // The last piece follows at least one chunk.
-    let piece = largest(store.path(), "piece");
-    let bytes = fs::read(&piece).unwrap();
-    fs::write(&piece, vec![0; bytes.len()]).unwrap();
-    fails(bootstrap, "restore --topic tiered --as copy", 1, file_name(&piece));
+    let bytes = fs::read(&chunk).unwrap();
+    fs::write(&chunk, vec![0; bytes.len()]).unwrap();
+    fails(bootstrap, "restore --topic tiered --as copy", 1, file_name(&chunk));
     let mut leader = 0;
     wait_until("a part is restored, and producers are rejected", || {
         leader = describe_topic(&mut cluster.connect(1), "copy").partitions[0].leader_id.clamp(1, 3) as usize;
@@ -96,7 +102,7 @@ fn a_failed_restore_rejects_producers_and_continues_under_another_leader() {
     fails(bootstrap, "restore --topic other --as copy", 1, "is being restored from tiered");
 
     cluster.kill(leader);
-    fs::write(&piece, bytes).unwrap();
+    fs::write(&chunk, bytes).unwrap();
     ok(bootstrap, "restore --topic tiered --as copy");
     assert_same(&records(bootstrap, "copy"), &expected);
 }
