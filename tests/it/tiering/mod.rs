@@ -6,4 +6,5 @@ mod pipelines;
 mod reads;
 mod replicas;
 mod retention;
+mod s3;
 mod uploads;

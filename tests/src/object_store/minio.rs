@@ -57,6 +57,17 @@ impl Minio {
         format!("http://{}", self.address)
     }
 
+    /// The number of objects in the bucket. MinIO keeps each in a directory with a file `xl.meta`.
+    pub fn object_count(&self) -> usize {
+        let (mut pending, mut count) = (vec![self.directory.join("data").join(BUCKET)], 0);
+        while let Some(directory) = pending.pop() {
+            count += usize::from(directory.join("xl.meta").exists());
+            let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+            pending.extend(entries.map(|entry| entry.path()).filter(|path| path.is_dir()));
+        }
+        count
+    }
+
     fn spawn() -> Option<Minio> {
         let address = free_address();
         let directory = env::temp_dir().join(format!("leat-minio-{}-{}", std::process::id(), address.port()));

@@ -1,0 +1,47 @@
+//! The whole path on MinIO, behind a proxy that injects faults.
+
+use std::time::Duration;
+
+use leat_protocol::ErrorCode;
+use leat_tests::object_store::{self, Fault, Minio, Proxy};
+
+use super::fixture::{
+    EARLIEST_LOCAL, FAST_SETTINGS, alter, assert_values, at_leader, fill, replicated_topic, wait_until_only_remote,
+};
+use crate::harness::{Cluster, wait_until};
+
+/// Includes Redpanda 9072: the leader dies in an upload that completes later.
+#[test]
+fn every_record_and_no_orphan_survives_faults_and_a_killed_leader() {
+    let Some(minio) = Minio::start() else { return };
+    let proxy = Proxy::start(&minio);
+    let store: Vec<String> =
+        object_store::settings(&proxy.endpoint()).iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let settings: Vec<&str> = store.iter().map(String::as_str).chain(FAST_SETTINGS.iter().copied()).collect();
+    let mut cluster = Cluster::start(3, &settings);
+    let (leader, mut partition) = replicated_topic(&cluster, "s3", &[]);
+
+    proxy.fail("", Fault::BlackHole);
+    fill(&mut partition, 40);
+    wait_until("an upload hangs", || proxy.requests("PUT") > 0);
+    let end = fill(&mut partition, 10);
+    assert_values(&mut partition, 0..end);
+    assert_eq!(partition.list_offset(EARLIEST_LOCAL).offset, 0);
+    proxy.clear();
+    proxy.fail_next(3, "PUT", Fault::LoseResponse);
+    proxy.fail_next(3, "PUT", Fault::Unavailable);
+    wait_until_only_remote(&mut partition, end - 1);
+
+    let puts = proxy.requests("PUT");
+    proxy.fail_next(1, "PUT", Fault::Delay(Duration::from_secs(1)));
+    let end = fill(&mut partition, 20);
+    wait_until("an upload is in progress", || proxy.requests("PUT") > puts);
+    cluster.kill(leader);
+    let (_, mut partition) = at_leader(&cluster, &partition.topic, &cluster.serving_nodes());
+    wait_until_only_remote(&mut partition, end - 1);
+    assert_values(&mut partition, 0..end);
+
+    assert!(minio.object_count() > 0);
+    assert_eq!(alter(&mut partition, &[("retention.ms", "1")]).0, ErrorCode::NONE);
+    wait_until("the bucket is empty", || minio.object_count() == 0);
+}
