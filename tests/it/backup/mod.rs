@@ -1,3 +1,5 @@
-//! Restore points, and restores from them.
+//! Restore points, and restoring from them.
 
+mod points;
 mod restore;
+mod transactions;

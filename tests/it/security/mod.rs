@@ -26,6 +26,7 @@ mod acls;
 mod api_permissions;
 mod audit;
 mod authentication;
+mod backups;
 mod batches;
 mod brokers;
 mod client;

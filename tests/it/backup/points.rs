@@ -1,0 +1,257 @@
+//! Taking, listing, verifying and deleting restore points, through `leat backup`.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use leat_client::cluster_api::{RestorePoint, Verification};
+use leat_protocol::ErrorCode;
+
+use crate::harness::{Partition, batch, delete_topic, leat_command, skip_unless_leat, wait_until};
+use crate::tiering::fixture::{
+    Bucket, TieredBroker, VALUE_BYTES, at_leader, delete_records, files_in, files_with, fill, replicated_topic,
+    wait_until_only_remote, wait_until_uploaded,
+};
+
+const LOCAL: &[(&str, &str)] = &[("remote.storage.enable", "false"), ("local.retention.bytes", "-2")];
+
+/// Runs `leat backup`, and returns its exit code, standard output and standard error.
+fn run(bootstrap: &str, args: &[&str]) -> (i32, String, String) {
+    let mut command = leat_command();
+    let output = command.arg("backup").args(args).env("LEAT_BOOTSTRAP_SERVER", bootstrap).output().expect("a process");
+    let text = |bytes| String::from_utf8(bytes).expect("UTF-8");
+    (output.status.code().expect("an exit code"), text(output.stdout), text(output.stderr))
+}
+
+fn points(bootstrap: &str, args: &[&str]) -> Vec<RestorePoint> {
+    let (code, out, err) = run(bootstrap, &[args, &["--json"]].concat());
+    assert_eq!(code, 0, "{err}");
+    out.lines().map(|line| serde_json::from_str(line).expect("a restore point")).collect()
+}
+
+fn back_up(bootstrap: &str) -> RestorePoint {
+    points(bootstrap, &[]).remove(0)
+}
+
+fn verify(bootstrap: &str, args: &[&str]) -> Verification {
+    let (code, out, err) = run(bootstrap, &[&["verify", "--json"], args].concat());
+    let result: Verification = serde_json::from_str(&out).expect(&err);
+    assert_eq!(code, i32::from(result.damaged_count > 0), "{err}");
+    result
+}
+
+fn assert_intact(bootstrap: &str, id: &str) {
+    assert_eq!(verify(bootstrap, &[id]).damaged, []);
+}
+
+/// All files at any depth that have this extension.
+fn objects(directory: &Path, extension: &str) -> BTreeSet<PathBuf> {
+    let nested = files_in(directory).into_iter().flat_map(|path| objects(&path, extension));
+    nested.chain(files_with(directory, extension)).collect()
+}
+
+fn largest(paths: BTreeSet<PathBuf>) -> PathBuf {
+    paths.into_iter().max_by_key(|path| path.metadata().expect("a file").len()).expect("an object")
+}
+
+fn records(count: u64) -> u64 {
+    count * VALUE_BYTES as u64
+}
+
+#[test]
+fn a_backup_uploads_only_what_is_new_and_can_be_read_without_a_broker() {
+    if skip_unless_leat("a_backup_uploads_only_what_is_new_and_can_be_read_without_a_broker") {
+        return;
+    }
+    let mut broker = TieredBroker::start(&[]);
+    let bootstrap = broker.target().bootstrap();
+    assert_eq!(run(&bootstrap, &["describe"]).0, 4, "there is no restore point yet");
+    let (mut log, empty) = (broker.topic("log", LOCAL), broker.topic("empty", LOCAL));
+    fill(&mut log, 40);
+    let first = back_up(&bootstrap);
+    assert!(first.uploaded_bytes > records(40) && first.bytes > records(40), "{first:?}");
+    assert_eq!(back_up(&bootstrap).uploaded_bytes, 0);
+    fill(&mut log, 2);
+    // The restart closes the partitions.
+    broker.restart();
+    let grown = back_up(&bootstrap);
+    assert!((records(2)..records(4)).contains(&grown.uploaded_bytes), "{grown:?}");
+    assert!(points(&bootstrap, &["--full"])[0].uploaded_bytes > records(42));
+    assert!(broker.metric("leat_backup_last_success_timestamp_seconds") >= (grown.created_ms / 1000) as f64);
+
+    let (listed, described) = (points(&bootstrap, &["list"]), points(&bootstrap, &["describe", &grown.id]));
+    assert_eq!((listed.len(), &listed[0], &listed[2]), (4, &first, &grown));
+    let offsets = |name: &str| &described[0].topics.iter().find(|topic| topic.name == name).expect("a topic").offsets;
+    assert_eq!((offsets(&log.topic), offsets(&empty.topic)), (&vec![(0, 42)], &vec![(0, 0)]));
+    broker.kill();
+    let url = broker.bucket.path().to_str().expect("UTF-8");
+    assert_eq!(points(&bootstrap, &["list", "--from", url]), listed);
+    assert_eq!(points(&bootstrap, &["describe", &grown.id, "--from", url]), described);
+    let verified = verify(&bootstrap, &[&grown.id, "--from", url]);
+    assert!(verified.damaged.is_empty() && verified.bytes > grown.bytes, "{verified:?}");
+    assert_eq!(run(&bootstrap, &["verify", "../other", "--from", url]).0, 4);
+}
+
+#[test]
+fn verify_names_damaged_and_missing_objects_and_a_later_backup_avoids_them() {
+    if skip_unless_leat("verify_names_damaged_and_missing_objects_and_a_later_backup_avoids_them") {
+        return;
+    }
+    let broker = TieredBroker::start(&[]);
+    let (bootstrap, bucket) = (broker.target().bootstrap(), broker.bucket.path());
+    let (mut local, mut tiered) = (broker.topic("local", LOCAL), broker.topic("tiered", &[]));
+    fill(&mut tiered, 20);
+    wait_until_uploaded(&mut tiered, 20);
+    wait_until_only_remote(&mut tiered, 19);
+    fill(&mut local, 10);
+    let point = back_up(&bootstrap);
+    assert_intact(&bootstrap, &point.id);
+    let (piece, chunk) = (largest(objects(bucket, "piece")), largest(objects(bucket, "chunk")));
+    let manifest = largest(objects(bucket, "manifest"));
+    let owners = [format!("{}-0", local.topic), format!("{}-0", tiered.topic), "manifest".to_owned()];
+    for (path, owner) in [&piece, &chunk, &manifest].into_iter().zip(owners) {
+        let intact = fs::read(path).expect("an object");
+        let mut flipped = intact.clone();
+        flipped[intact.len() / 2] ^= 1;
+        for damaged in [&flipped[..], &intact[..intact.len() - 1]] {
+            fs::write(path, damaged).expect("a write");
+            let found = verify(&bootstrap, &[]).damaged;
+            assert!(matches!(&found[..], [it] if it.owner == owner && path.ends_with(&it.name)), "{found:?}");
+        }
+        fs::write(path, intact).expect("a write");
+    }
+
+    fs::remove_file(&piece).expect("a piece");
+    assert_eq!(verify(&bootstrap, &[]).damaged[0].problem, "it is missing");
+    assert_intact(&bootstrap, &back_up(&bootstrap).id);
+    fs::remove_file(&chunk).expect("a chunk");
+    let (code, _, err) = run(&bootstrap, &[]);
+    assert!(code == 1 && err.contains(&tiered.topic) && err.contains("is missing"), "{err}");
+    assert_eq!((broker.metric("leat_backup_failures_total"), points(&bootstrap, &["list"]).len()), (1.0, 2));
+}
+
+#[test]
+fn a_restore_point_keeps_its_chunks_until_it_is_deleted() {
+    if skip_unless_leat("a_restore_point_keeps_its_chunks_until_it_is_deleted") {
+        return;
+    }
+    let broker = TieredBroker::start(&[]);
+    let (bootstrap, bucket) = (broker.target().bootstrap(), broker.bucket.path());
+    let mut tiered = broker.topic("tiered", &[]);
+    fill(&mut tiered, 20);
+    wait_until_uploaded(&mut tiered, 20);
+    let (point, pinned) = (back_up(&bootstrap), objects(bucket, "chunk"));
+    fill(&mut tiered, 20);
+    wait_until_uploaded(&mut tiered, 40);
+    delete_records(&mut tiered, 40);
+    wait_until("only the chunks after the restore point are deleted", || objects(bucket, "chunk") == pinned);
+    assert_eq!(delete_topic(&mut tiered.connection, &tiered.topic), ErrorCode::NONE);
+    assert_intact(&bootstrap, &point.id);
+
+    assert_eq!(run(&bootstrap, &["delete", &point.id]).0, 0);
+    assert_eq!(run(&bootstrap, &["delete", &point.id]).0, 4);
+    let is_empty = || ["manifest", "piece", "pin", "chunk"].iter().all(|kind| objects(bucket, kind).is_empty());
+    wait_until("the restore point's objects are deleted", is_empty);
+}
+
+#[test]
+fn scheduled_points_expire_and_leave_only_what_others_use() {
+    if skip_unless_leat("scheduled_points_expire_and_leave_only_what_others_use") {
+        return;
+    }
+    let mut broker = TieredBroker::start(&["leat.backup.retention.count=2", "leat.backup.interval.ms=100"]);
+    let (bootstrap, bucket) = (broker.target().bootstrap(), broker.bucket.path().to_owned());
+    let mut log = broker.topic("log", LOCAL);
+    fill(&mut log, 20);
+    let manual = back_up(&bootstrap);
+    let backups = bucket.join(&manual.cluster_id).join("backups");
+    let foreign =
+        ["points/notes.txt".to_owned(), format!("pieces/{}/notes.piece", manual.id)].map(|it| backups.join(it));
+    for path in &foreign {
+        fs::create_dir_all(path.parent().expect("a parent")).and_then(|()| fs::write(path, "mine")).expect("a write");
+    }
+    let mut manifests = BTreeSet::new();
+    wait_until("several points were taken", || {
+        fill(&mut log, 1);
+        manifests.extend(objects(&bucket, "manifest"));
+        manifests.len() > 5
+    });
+    broker.settings.retain(|setting| !setting.starts_with("leat.backup.interval.ms"));
+    broker.restart();
+    wait_until("two scheduled points remain", || objects(&bucket, "manifest").len() == 3);
+    for point in points(&bootstrap, &["list"]) {
+        assert_eq!(point.scheduled, point.id != manual.id);
+        assert_intact(&bootstrap, &point.id);
+        if point.scheduled {
+            assert_eq!(run(&bootstrap, &["delete", &point.id]).0, 0);
+        }
+    }
+    let used = verify(&bootstrap, &[&manual.id]).objects;
+    wait_until("no unused piece remains", || objects(&bucket, "piece").len() as u64 == used + 1);
+    assert_intact(&bootstrap, &manual.id);
+    assert!(foreign.iter().all(|path| path.exists()));
+}
+
+#[test]
+fn a_backup_that_is_killed_leaves_no_restore_point_and_no_objects() {
+    if skip_unless_leat("a_backup_that_is_killed_leaves_no_restore_point_and_no_objects") {
+        return;
+    }
+    // At this rate the backup stops after its first piece.
+    let mut broker = TieredBroker::start(&["remote.log.manager.copy.max.bytes.per.second=1"]);
+    let (bootstrap, bucket) = (broker.target().bootstrap(), broker.bucket.path().to_owned());
+    fill(&mut broker.topic("log", LOCAL), 40);
+    std::thread::scope(|scope| {
+        let client = scope.spawn(|| run(&bootstrap, &["--timeout", "60"]));
+        wait_until("the backup has started", || !objects(&bucket, "piece").is_empty());
+        broker.settings.retain(|setting| !setting.contains("copy.max.bytes"));
+        broker.restart();
+        let (code, _, err) = client.join().expect("a client");
+        assert!(code == 1 && err.contains("restarted"), "{err}");
+    });
+    wait_until("the pieces are deleted", || objects(&bucket, "piece").is_empty());
+    assert_eq!(points(&bootstrap, &["list"]), []);
+    assert_intact(&bootstrap, &back_up(&bootstrap).id);
+}
+
+/// One client writes to the partitions in turn, so a consistent cut has a prefix of its writes.
+#[test]
+fn a_cut_is_consistent_under_load_and_survives_the_loss_of_a_leader() {
+    if skip_unless_leat("a_cut_is_consistent_under_load_and_survives_the_loss_of_a_leader") {
+        return;
+    }
+    let bucket = Bucket::new();
+    let mut cluster = bucket.cluster(3, &["auto.leader.rebalance.enable=false"]);
+    let relaxed = [LOCAL, &[("flush.messages", "1000000")]].concat();
+    let (leader, mut large) = replicated_topic(&cluster, "large", LOCAL);
+    fill(&mut large, 60);
+    let mut partitions: Vec<Partition> =
+        [LOCAL, &relaxed, &[], LOCAL].iter().map(|configs| replicated_topic(&cluster, "turn", configs).1).collect();
+    let topics: Vec<String> = partitions.iter().map(|partition| partition.topic.clone()).collect();
+    let bootstrap = cluster.bootstrap();
+    let cuts = std::thread::scope(|scope| {
+        let backups = scope.spawn(|| Vec::from_iter((0..5).map(|_| back_up(&bootstrap).id)));
+        for partition in (0..topics.len()).cycle().take_while(|_| !backups.is_finished()) {
+            // An election on an overloaded machine ends the load early.
+            if partitions[partition].produce(batch(&["x"])).error_code != ErrorCode::NONE {
+                break;
+            }
+        }
+        backups.join().expect("backups")
+    });
+    for id in cuts {
+        let described = points(&bootstrap, &["describe", &id]).remove(0).topics;
+        let end_offset = |name| described.iter().find(|topic| topic.name == *name).expect("a topic").offsets[0].1;
+        let ends: Vec<i64> = topics.iter().map(end_offset).collect();
+        assert!(ends.is_sorted_by(|left, right| left >= right) && ends[0] - ends[3] <= 1, "{ends:?}");
+    }
+
+    // This point has whatever the load wrote last.
+    back_up(&bootstrap);
+    cluster.kill(leader);
+    let (survivor, mut large) = at_leader(&cluster, &large.topic, &cluster.serving_nodes());
+    fill(&mut large, 1);
+    let point = points(&cluster.address(survivor), &["--timeout", "60"]).remove(0);
+    assert!(point.uploaded_bytes < records(30), "the new leader shares the old one's pieces: {point:?}");
+    assert_intact(&cluster.address(survivor), &point.id);
+}
