@@ -23,7 +23,7 @@ pub(super) struct SourceArgs {
     region: Option<String>,
 
     /// The id of the cluster, if the store has restore points of several
-    #[arg(long, value_name = "ID", requires = "from")]
+    #[arg(long = "source", value_name = "ID", requires = "from")]
     cluster_id: Option<String>,
 
     #[command(flatten)]
@@ -55,7 +55,7 @@ pub(super) fn single<'a>(store: &Store, clusters: &'a [String]) -> Result<&'a st
         [cluster_id] => Ok(cluster_id),
         [] => Err(Error::NotFound(format!("{} has no restore points", store.url()))),
         _ => Err(Error::Usage(format!(
-            "{} has restore points of several clusters: {}. Select one with --cluster-id",
+            "{} has restore points of several clusters: {}. Select one with --source",
             store.url(),
             clusters.join(", ")
         ))),
