@@ -46,6 +46,13 @@ pub fn unreferenced<'a>(names: impl Iterator<Item = &'a str>, remote: &RemoteLog
     names.filter(is_resolved).filter(|name| !listed.contains(*name)).map(str::to_owned).collect()
 }
 
+/// Whether one of these chunks starts after `high_watermark`. Only committed entries are uploaded, so
+/// the partition has then lost its log, and the chunks may be the only copy of its records.
+pub fn is_any_beyond(chunk_names: &BTreeSet<String>, high_watermark: i64) -> bool {
+    let base_offset = |name: &String| name.split_once('-')?.0.parse::<i64>().ok();
+    chunk_names.iter().filter_map(base_offset).any(|base_offset| base_offset > high_watermark)
+}
+
 /// The chunk names in a pin; `None` if it has anything else.
 pub fn parse_pin(pin: &[u8]) -> Option<Vec<&str>> {
     let lines = str::from_utf8(pin).ok()?.lines().filter(|line| !line.is_empty());
@@ -129,6 +136,12 @@ mod tests {
         let names = [chunk(2, 1), chunk(2, 2), chunk(3, 3), chunk(4, 4)].map(|chunk| chunk.name());
         let all = names.iter().map(String::as_str).chain(["notes.txt", "0-1-2.chunk", "a.pin"]);
         assert_eq!(unreferenced(all, &remote, 3), BTreeSet::from([names[1].clone(), names[2].clone()]));
+    }
+
+    #[test]
+    fn a_chunk_after_the_high_watermark_reveals_a_lost_log() {
+        let names = BTreeSet::from([0, 70].map(|base_offset| Chunk { base_offset, ..chunk(1, 1) }.name()));
+        assert!(is_any_beyond(&names, 69) && !is_any_beyond(&names, 70));
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! that it continues while a request to the store hangs.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -125,6 +126,14 @@ async fn lead(service: &Service, partition: &Arc<Partition>, term: u64, local_st
             let prefix = layout::partition(&service.server.cluster_id, partition.group);
             let select = |names: Vec<&str>| {
                 let unreferenced = policy::unreferenced(names.into_iter(), &partition.remote(), term);
+                if policy::is_any_beyond(&unreferenced, partition.high_watermark()) {
+                    tracing::error!(
+                        partition = %partition.dir_name(), prefix,
+                        "the object store has chunks after the end of this log, so the log was lost; they are not \
+                         deleted until the log grows past them: copy them, or restore the topic from a restore point"
+                    );
+                    return is_leading(partition, term).then(BTreeSet::new);
+                }
                 // Checked last: a log that is being replaced publishes an empty list.
                 is_leading(partition, term).then_some(unreferenced)
             };
