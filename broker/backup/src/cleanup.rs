@@ -10,18 +10,23 @@ use crate::service::Service;
 use crate::upload::SMALL_REQUESTS_IN_FLIGHT;
 use crate::{Error, PartitionEntry, Piece, PointId, Result, layout};
 
-/// Deletes the manifests of the oldest scheduled points beyond `retained`.
-pub(crate) async fn expire(store: &Store, cluster_id: &str, retained: usize) -> Result<()> {
+/// Deletes the manifests of the oldest scheduled points beyond `leat.backup.retention.count`, except
+/// those that a topic is being restored from.
+pub(crate) async fn expire(service: &Service) -> Result<()> {
+    let (store, cluster_id) = (&service.store, &*service.server.cluster_id);
     let mut scheduled = Vec::new();
     for id in crate::list(store, cluster_id).await?.into_iter().rev() {
         match crate::load(store, cluster_id, id).await {
-            Ok(manifest) => scheduled.extend(manifest.is_scheduled.then(|| manifest.name())),
+            Ok(manifest) => scheduled.extend(manifest.is_scheduled.then_some(id)),
             Err(error @ Error::Store(_)) => return Err(error),
             // An unreadable point is left to the operator, and does not count.
             Err(_) => {}
         }
     }
-    let expired = scheduled.split_off(retained.min(scheduled.len()));
+    let (retained, image) = (service.server.config().leat_backup_retention_count as usize, service.server.image());
+    let is_unused = |id: &PointId| image.topic_restored_from(cluster_id, &id.to_string()).is_none();
+    let expired = scheduled.into_iter().skip(retained).filter(is_unused);
+    let expired: Vec<String> = expired.map(|id| layout::manifest(cluster_id, id)).collect();
     expired.iter().for_each(|name| tracing::info!(name, "deleting an expired restore point"));
     Ok(store.delete(expired).await?)
 }

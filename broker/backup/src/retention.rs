@@ -29,6 +29,10 @@ impl PendingLogs {
         *self.0.lock() = Arc::downgrade(&offsets);
         PendingLogsGuard(offsets)
     }
+
+    fn offset(&self, partition: &Partition) -> Option<i64> {
+        self.0.lock().upgrade().and_then(|offsets| offsets.lock().get(&partition.group).copied())
+    }
 }
 
 impl PendingLogsGuard {
@@ -44,7 +48,10 @@ impl RetentionHold for PendingLogs {
         _: &'a Pool,
         partition: &'a Arc<Partition>,
     ) -> BoxFuture<'a, i64> {
-        let offset = self.0.lock().upgrade().and_then(|offsets| offsets.lock().get(&partition.group).copied());
-        Box::pin(future::ready(offset.unwrap_or(i64::MAX)))
+        Box::pin(future::ready(self.offset(partition).unwrap_or(i64::MAX)))
+    }
+
+    fn needs_local_segments(&self, partition: &Partition) -> bool {
+        self.offset(partition).is_some()
     }
 }

@@ -117,9 +117,8 @@ impl Leadership<'_> {
     }
 
     async fn clean_up(&self) -> Result<()> {
-        let Service { server, store, write_lock, .. } = self.service;
-        let _turn = write_lock.lock().await;
-        cleanup::expire(store, &server.cluster_id, server.config().leat_backup_retention_count as usize).await?;
+        let _turn = self.service.write_lock.lock().await;
+        cleanup::expire(self.service).await?;
         cleanup::sweep(self.service, self.term).await
     }
 }

@@ -98,6 +98,11 @@ impl Service {
             BackupRequest::Delete { point } => {
                 self.require_leader()?;
                 let id = crate::find(store, cluster_id, Some(&point)).await?;
+                if let Some(topic) = self.server.image().topic_restored_from(cluster_id, &id.to_string()) {
+                    let reason =
+                        format!("topic {topic} is being restored from {id}; complete that, or delete the topic");
+                    return Err(Error::Failed(reason).into());
+                }
                 let deleted = store.delete(vec![layout::manifest(cluster_id, id)]).await;
                 // The cleanup waits for a running backup, which may share the point's pieces.
                 self.schedule.request_cleanup();

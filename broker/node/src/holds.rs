@@ -20,4 +20,9 @@ pub trait RetentionHold: Debug + Send + Sync {
         pool: &'a Pool,
         partition: &'a Arc<Partition>,
     ) -> BoxFuture<'a, i64>;
+
+    /// Whether the reader needs the partition's local segments, even those that are uploaded.
+    fn needs_local_segments(&self, _partition: &Partition) -> bool {
+        false
+    }
 }

@@ -387,6 +387,11 @@ impl Server {
         self.retention_holds.lock().push(hold);
     }
 
+    /// Whether a retention hold suspends the local retention of a tiered partition.
+    pub fn holds_local_segments(&self, partition: &Partition) -> bool {
+        self.retention_holds.lock().iter().any(|hold| hold.needs_local_segments(partition))
+    }
+
     /// The lowest offset of the partition that any retention hold needs; `i64::MAX` if there is
     /// none.
     pub async fn first_held_offset(&self, partition: &Arc<Partition>) -> i64 {

@@ -99,7 +99,7 @@ async fn trim_local(service: &Service, partition: &Arc<Partition>) -> Result<u64
     }
     let start = reader.local_retention_start(now_ms(), ms, bytes, partition.high_watermark(), results_end)?;
     let Some((index, offset)) = start else { return Ok(0) };
-    if !partition.remote().is_empty() {
+    if !partition.remote().is_empty() && !server.holds_local_segments(partition) {
         shard.trim_local(partition, offset).await;
     }
     Ok(index)
@@ -122,7 +122,9 @@ async fn lead(service: &Service, partition: &Arc<Partition>, term: u64, local_st
         add_trimmed(service, &std::mem::replace(&mut listed, remote.clone()), &remote, &mut schedule);
         // A corrupt log may have lost part of its list.
         let is_intact = partition.reader().is_some_and(|reader| !reader.is_corrupt());
-        if schedule.is_due(service.elapsed_ms()) && is_intact {
+        // Uploads must not wait for the listings of other partitions.
+        let can_sweep = service.sweeps.available_permits() > 0;
+        if schedule.is_due(service.elapsed_ms()) && is_intact && can_sweep {
             let prefix = layout::partition(&service.server.cluster_id, partition.group);
             let select = |names: Vec<&str>| {
                 let unreferenced = policy::unreferenced(names.into_iter(), &partition.remote(), term);

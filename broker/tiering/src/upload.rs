@@ -73,7 +73,14 @@ impl<'a> Uploader<'a> {
         // Retention leaves a chunk of control frames at the log start. Only pipelines could need it.
         let is_useless = |chunk: &Chunk| chunk.base_offset == chunk.end_offset && !chunk.has_pipeline_frames;
         let has_no_records = self.partition.log_start() == self.partition.high_watermark();
-        if !remote.is_empty() && (is_discarded || (has_no_records && remote.chunks().iter().all(is_useless))) {
+        // A trim to the end of such a list can delete the entries that would continue it.
+        let is_detached = |last: &Chunk| {
+            last.end_offset <= self.partition.log_start()
+                && self.partition.reader().is_some_and(|reader| last.next_index < reader.first_index())
+        };
+        let is_obsolete = (has_no_records && remote.chunks().iter().all(is_useless))
+            || remote.chunks().last().is_some_and(is_detached);
+        if !remote.is_empty() && (is_discarded || is_obsolete) {
             return self.clear(&remote).await.map(|()| true);
         }
         let reader = self.partition.reader().filter(|_| is_uploading && !has_no_records);

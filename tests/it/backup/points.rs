@@ -241,7 +241,8 @@ fn a_cut_is_consistent_under_load_and_survives_the_loss_of_a_leader() {
     });
     for id in cuts {
         let described = points(&bootstrap, &["describe", &id]).remove(0).topics;
-        let end_offset = |name: &&str| described.iter().find(|topic| topic.name == *name).expect("a topic").offsets[0].1;
+        let end_offset =
+            |name: &String| described.iter().find(|topic| topic.name == *name).expect("a topic").offsets[0].1;
         let ends: Vec<i64> = topics.iter().map(end_offset).collect();
         assert!(ends.is_sorted_by(|left, right| left >= right) && ends[0] - ends[3] <= 1, "{ends:?}");
     }

@@ -5,12 +5,13 @@ use std::thread;
 use std::time::Duration;
 
 use leat_protocol::ErrorCode;
+use leat_protocol::records::Compression;
 
 use super::fixture::{
     EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, TieredBroker, alter, assert_values, delete_records, files_with, fill,
     value, wait_until_only_remote, wait_until_uploaded,
 };
-use crate::harness::{TransactionalProducer, batch, wait_until};
+use crate::harness::{TransactionalProducer, batch, keyed_batch, now_ms, wait_until};
 
 /// Several times the fixture's intervals: what has not happened by then is assumed not to happen.
 pub(super) const SETTLE: Duration = Duration::from_millis(600);
@@ -51,6 +52,20 @@ fn the_last_segment_of_an_idle_partition_is_uploaded_and_then_uploads_stop() {
     thread::sleep(SETTLE);
     assert_eq!(files_with(&prefix, "chunk"), chunks);
     assert_values(&mut partition, 0..end);
+}
+
+#[test]
+fn old_timestamps_cause_no_early_upload_and_future_ones_do_not_stay_local() {
+    let broker = TieredBroker::start(&[NO_UPLOAD_BY_AGE]);
+    let at = |timestamp| keyed_batch(Compression::None, timestamp, &[(None, Some("value"))]);
+    let (no_bytes, day_ms) = (("local.retention.bytes", "-2"), 86_400_000);
+    let mut old = broker.topic("old", &[no_bytes, ("local.retention.ms", "3600000")]);
+    let mut future = broker.topic("future", &[no_bytes, ("local.retention.ms", "200")]);
+    old.append(at(now_ms() - day_ms));
+    future.append(at(now_ms() + 60_000));
+    wait_until_only_remote(&mut future, 0);
+    thread::sleep(SETTLE);
+    assert_eq!(old.list_offset(LATEST_TIERED).offset, -1);
 }
 
 /// Redpanda 8959. No client touches the partition after the restart.

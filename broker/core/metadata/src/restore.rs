@@ -72,6 +72,12 @@ impl Image {
         self.restore_sources.get(&topic_id)
     }
 
+    /// The topic that is being restored from this restore point, if any.
+    pub fn topic_restored_from(&self, cluster_id: &str, point: &str) -> Option<&str> {
+        let (id, _) = self.restore_sources.iter().find(|(_, it)| it.cluster_id == cluster_id && it.point == point)?;
+        self.topic_by_id(*id).map(|topic| &*topic.name)
+    }
+
     pub(super) fn start_topic_restore(&mut self, record: &TopicRestoreStarted) -> Result<Outcome, RecordError> {
         let id = topic_id(&record.created.id)?;
         let is_repeated = self.topic_by_id(id).is_some();

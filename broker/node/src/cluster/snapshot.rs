@@ -20,8 +20,8 @@ impl Server {
         }
         if must_be_complete {
             // Commit a no-op trim after all existing entries. That requires a majority that knows
-            // of no later leader.
-            let outcome = self.shard(&partition).trim(&partition, partition.log_start()).await;
+            // of no later leader. This replica's log start may be higher than the others', after damage.
+            let outcome = self.shard(&partition).trim(&partition, 0).await;
             if !matches!(outcome, ProposalOutcome::Appended { .. }) {
                 return Err(SnapshotError::NoCommit { response: outcome });
             }

@@ -226,7 +226,12 @@ impl Shard {
         if hold.reply.is_none() || open_replica.replica.has_backlog() {
             return;
         }
-        if open_replica.replica.is_log_applied() {
+        if driver.is_corrupt() {
+            hold.result.failures.push((held.partition.group, "its leader's log is corrupt"));
+            if let Some(held) = hold.partitions.remove(&slot) {
+                self.release(slot, held);
+            }
+        } else if open_replica.replica.is_log_applied() {
             let partition = held.partition.clone();
             let mut checkpoint = open_replica.checkpoint(&partition);
             checkpoint.commit = checkpoint.applied;
@@ -238,7 +243,7 @@ impl Shard {
         } else if !held.partition.config().is_durable() && !std::mem::replace(&mut held.is_sync_forced, true) {
             // A relaxed topic defers the sync of records for seconds, but not that of a control
             // frame. This trim has no other effect.
-            let (payload, (token, _)) = (trim_payload(held.partition.log_start()), Ticket::new());
+            let (payload, (token, _)) = (trim_payload(0), Ticket::new());
             driver.step(Event::Control { kind: EntryKind::Trim, payload, token });
             self.mark_dirty(slot);
         }

@@ -100,6 +100,9 @@ fn a_failed_restore_rejects_producers_and_continues_under_another_leader() {
         code == ErrorCode::NOT_ENOUGH_REPLICAS && copy.list_offset(-1).offset > 0
     });
     fails(bootstrap, "restore --topic other --as copy", 1, "is being restored from tiered");
+    let point = nth(store.path(), "manifest", 0).unwrap();
+    let point = point.file_stem().unwrap().display();
+    fails(bootstrap, &format!("backup delete {point}"), 1, "topic copy is being restored");
 
     cluster.kill(leader);
     fs::write(&chunk, bytes).unwrap();

@@ -79,12 +79,11 @@ impl World {
                 return Ok(());
             }
             _ if matches!(corruption, Corruption::Unreadable) => {
-                let log_start = self.nodes[leader_index].replicas.get(&group).map_or(0, |hosted| hosted.log_start);
                 if let Some(hosted) = self.nodes[node_index].replicas.get_mut(&group) {
                     hosted.repair_barrier = Some(RepairBarrier::Requested(now));
                 }
                 let token = Token::RepairBarrier { at: node_index, start_count: self.nodes[node_index].start_count };
-                let (kind, payload): (_, Bytes) = (EntryKind::Trim, trim_payload(log_start));
+                let (kind, payload): (_, Bytes) = (EntryKind::Trim, trim_payload(0));
                 return self.event(leader_index, group, Event::Control { kind, payload, token });
             }
             _ => 0,

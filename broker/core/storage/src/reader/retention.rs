@@ -42,7 +42,7 @@ impl LogReader {
         until: i64,
         results_end: i64,
     ) -> Result<Option<i64>> {
-        let limits = Limits { now_ms, retention_ms, retention_bytes, until, results_end };
+        let limits = Limits { now_ms, retention_ms, retention_bytes, until, results_end, is_local: false };
         self.with_view(|view| self.retention_start_in(view, limits))
     }
 
@@ -69,7 +69,7 @@ impl LogReader {
         until: i64,
         results_end: i64,
     ) -> Result<Option<(u64, i64)>> {
-        let limits = Limits { now_ms, retention_ms, retention_bytes, until, results_end };
+        let limits = Limits { now_ms, retention_ms, retention_bytes, until, results_end, is_local: true };
         self.with_view(|view| {
             let (next_index, end) = (self.next_index(), self.end_offset());
             let Some(first) = view.segments.first() else { return Ok(None) };
@@ -109,17 +109,20 @@ impl Part<'_> {
         Part { end_offset: chunk.end_offset, bytes: chunk.len.into(), source: PartSource::Chunk(chunk) }
     }
 
-    /// The time from which its age counts. May open the segment.
-    fn timestamp(&self, has_results: bool) -> Result<i64> {
-        let written_ms = || match self.source {
+    fn written_ms(&self) -> Result<i64> {
+        match self.source {
             PartSource::Chunk(chunk) => Ok(chunk.written_ms),
             PartSource::Segment(segment) => segment.modified_ms(),
-        };
+        }
+    }
+
+    /// The time from which its age counts. May open the segment.
+    fn timestamp(&self, has_results: bool) -> Result<i64> {
         let max_timestamp = match self.source {
             PartSource::Chunk(chunk) => chunk.max_timestamp,
             PartSource::Segment(segment) => segment.max_timestamp()?,
         };
-        Ok(if max_timestamp < 0 || has_results { max_timestamp.max(written_ms()?) } else { max_timestamp })
+        Ok(if max_timestamp < 0 || has_results { max_timestamp.max(self.written_ms()?) } else { max_timestamp })
     }
 }
 
@@ -143,6 +146,8 @@ struct Limits {
     retention_bytes: Option<u64>,
     until: i64,
     results_end: i64,
+    /// Whether these are the limits of the local tier.
+    is_local: bool,
 }
 
 impl Limits {
@@ -156,7 +161,13 @@ impl Limits {
                 return Ok((n, start));
             }
             let is_too_old = |ms| {
-                let age = self.now_ms.saturating_sub(part.timestamp(start < self.results_end)?);
+                let mut timestamp = part.timestamp(start < self.results_end)?;
+                // Old timestamps in the active segment would cause a tiny upload at every check, and
+                // future ones would keep a segment on the disk.
+                if self.is_local && (n + 1 == parts.len() || timestamp > self.now_ms) {
+                    timestamp = part.written_ms()?;
+                }
+                let age = self.now_ms.saturating_sub(timestamp);
                 Ok(u64::try_from(age).is_ok_and(|age| age > ms))
             };
             // A part without further records, such as a chunk of control frames, retains nothing.

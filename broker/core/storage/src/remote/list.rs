@@ -143,7 +143,8 @@ impl RemoteLog {
         let is_valid = chunk.first_index < chunk.next_index && chunk.base_offset <= chunk.end_offset;
         let continues = match self.chunks.last() {
             Some(last) => (last.next_index, last.end_offset) == (chunk.first_index, chunk.base_offset),
-            None => chunk.base_offset <= log_start && log_start <= chunk.end_offset,
+            // A chunk that a trim has passed is refused: the entries after it may be gone.
+            None => chunk.base_offset == log_start || (chunk.base_offset..chunk.end_offset).contains(&log_start),
         };
         if is_valid && continues {
             Arc::make_mut(&mut self.chunks).push(chunk);
@@ -180,5 +181,18 @@ impl RemoteLog {
     pub(crate) fn decode(fields: &mut FieldReader<'_>) -> Result<Self> {
         let chunks: Result<Vec<Chunk>> = (0..fields.u32()?).map(|_| Chunk::decode(fields)).collect();
         Ok(Self { chunks: Arc::new(chunks?) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_starts_only_with_a_chunk_that_no_trim_has_passed() {
+        let chunk = |base_offset, end_offset| Chunk { next_index: 1, base_offset, end_offset, ..Chunk::default() };
+        let starts = |chunk, log_start| RemoteLog::default().add(chunk, log_start);
+        assert!(starts(chunk(5, 9), 5) && starts(chunk(5, 9), 8) && starts(chunk(9, 9), 9));
+        assert!(!starts(chunk(5, 9), 9) && !starts(chunk(5, 9), 4));
     }
 }

@@ -9,10 +9,14 @@ use super::{Phase, ReplicaDriver};
 use crate::shard::Ticket;
 
 impl ReplicaDriver {
+    pub(in crate::shard) fn is_corrupt(&self) -> bool {
+        self.corruption.is_some()
+    }
+
     pub(in crate::shard) fn change_remote(&mut self, change: RemoteChange, term: u64, ticket: Ticket) {
         // A replica that awaits repair may have lost its oldest segments. A list that it started
         // would omit records that the other replicas have.
-        if self.corruption.is_some() && self.partition.remote().is_empty() {
+        if self.is_corrupt() && self.partition.remote().is_empty() {
             return ticket.respond(ProposalOutcome::NotLeader);
         }
         self.step(Event::ChangeRemote { change, term, token: ticket });
