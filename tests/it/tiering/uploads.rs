@@ -11,6 +11,7 @@ use super::fixture::{
     EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, TieredBroker, alter, assert_values, delete_records, files_with, fill,
     value, wait_until_only_remote, wait_until_uploaded,
 };
+use crate::api::Api;
 use crate::harness::{TransactionalProducer, batch, keyed_batch, now_ms, wait_until};
 
 /// Several times the fixture's intervals: what has not happened by then is assumed not to happen.
@@ -26,7 +27,10 @@ fn enabling_tiering_on_a_topic_with_data_deletes_nothing_before_its_upload() {
     fill(&mut partition, 50);
     broker.bucket.take_down();
     assert_eq!(alter(&mut partition, &[("remote.storage.enable", "true")]).0, ErrorCode::NONE);
-    wait_until("the health check reports it", || broker.get("/v1/cluster/health").contains("failing_uploads"));
+    wait_until("the health check reports it", || {
+        let health = Api::at(&broker.http_address).get("/v1/cluster/health").expect("the health");
+        health["problems"][0]["kind"] == "failing_uploads"
+    });
     assert!(broker.log().contains("could not upload a chunk"));
     let end = fill(&mut partition, 50);
     assert_eq!(partition.list_offset(EARLIEST_LOCAL).offset, 0);
@@ -72,7 +76,8 @@ fn old_timestamps_cause_no_early_upload_and_future_ones_do_not_stay_local() {
 #[test]
 fn records_that_a_crash_left_behind_are_uploaded_although_the_partition_is_idle() {
     let mut broker = TieredBroker::start(&[NO_UPLOAD_BY_AGE]);
-    let mut partition = broker.topic("crashed", &[]);
+    // Local retention would also upload the entry of the first chunk, to delete its segment.
+    let mut partition = broker.topic("crashed", &[("local.retention.bytes", "-2")]);
     let end = fill(&mut partition, 3);
     assert_eq!(partition.list_offset(LATEST_TIERED).offset, -1);
     broker.settings.push("leat.remote.upload.interval.ms=100".to_owned());
