@@ -38,7 +38,7 @@ jobs:
       - name: Run .ci/run
         run: |
           git config --global --add safe.directory '*'
-          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash .ci/run
+          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash .ci/run --full
       - name: Make the caches readable
         if: always()
         run: sudo chown -R "$USER" ~/.cache
