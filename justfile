@@ -25,10 +25,10 @@ check:
     cargo deny --locked check bans licenses sources
     cargo test --locked --workspace
 
-# The full tier: everything that CI runs
+# The full tier: every check before a release
 [group('check')]
 ci:
-    bash .ci/run
+    bash .ci/run --full
 
 # Run tests with small counts: `just test --test it fetch::`
 [group('check')]

@@ -1,5 +1,5 @@
 //! The two test tiers. By default, long tests run with few seeds, cases or rounds. With
-//! `LEAT_TEST_FULL=1`, which `.ci/run` sets, they run with their full counts.
+//! `LEAT_TEST_FULL=1`, which `.ci/run --full` sets, they run with their full counts.
 
 use std::env;
 

@@ -74,7 +74,15 @@ impl Backend for Bucket {
     }
 
     async fn size(&self, name: &str) -> Attempt<u64> {
-        self.client.head(&self.path(name)?).await.map(|object| object.size).map_err(|error| self.failure(&error))
+        let path = self.path(name)?;
+        match self.client.head(&path).await {
+            // The response to a HEAD has no error code, so only a GET tells what is missing.
+            Err(object_store::Error::NotFound { .. }) => match self.client.get_range(&path, 0..1).await {
+                Ok(_) => Err(Failure::Transient("a HEAD request did not find an object that exists".to_owned())),
+                Err(error) => Err(self.failure(&error)),
+            },
+            found => found.map(|object| object.size).map_err(|error| self.failure(&error)),
+        }
     }
 
     async fn list(&self, prefix: &str) -> Attempt<Vec<Object>> {

@@ -180,7 +180,9 @@ fn write(path: &Path, data: &[u8]) -> io::Result<()> {
 /// Objects are never changed in place, so two names can share a file.
 fn link(from: &Path, to: &Path) -> io::Result<()> {
     if fs::hard_link(from, to).is_err() {
-        fs::copy(from, to)?;
+        // On NFS, the link may exist despite the error. Truncating it would empty the source.
+        let mut source = File::open(from)?;
+        io::copy(&mut source, &mut OpenOptions::new().write(true).create_new(true).mode(0o640).open(to)?)?;
     }
     let file = File::open(to)?;
     // The age of an object decides whether it is an orphan. Only the file's owner can set it.

@@ -19,7 +19,9 @@ impl Redactor {
         let environment = crate::config::environment().filter(|(name, _)| is_providers(name));
         let is_secret = |name: &str| ["key", "secret", "token"].iter().any(|word| name.contains(word));
         let values = config.options.iter().cloned().chain(environment);
-        let secrets = values.filter(|(name, value)| is_secret(name) && value.len() >= SECRET_BYTES_MIN);
+        // A key file's JSON may be given where its path belongs.
+        let secrets = values
+            .filter(|(name, value)| (is_secret(name) || value.starts_with('{')) && value.len() >= SECRET_BYTES_MIN);
         Self { secrets: secrets.map(|(_, value)| value).collect() }
     }
 

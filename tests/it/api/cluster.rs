@@ -29,7 +29,11 @@ fn any_broker_reports_the_traffic_of_all_and_marks_what_dead_brokers_take_with_t
     assert!(list(&description["brokers"]).iter().all(|broker| broker["disk"]["total_bytes"].as_i64() > Some(0)));
 
     // The traffic is read from a broker that has had none.
-    let leader = 1 + list(&description["brokers"]).iter().position(|broker| broker["leaders"] == 1).expect("a leader");
+    let mut leader = 0;
+    wait_until("a leader is reported", || {
+        leader = list(&describe()["brokers"]).iter().position(|broker| broker["leaders"] == 1).map_or(0, |n| n + 1);
+        leader > 0
+    });
     let mut partition = Partition { topic: "orders".to_owned(), connection: cluster.connect(leader) };
     let other = Api::at(cluster.http_address(leader % 3 + 1));
     wait_until("a sample with the traffic", || {

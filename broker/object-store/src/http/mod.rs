@@ -48,8 +48,9 @@ impl Client {
 
     async fn execute(&self, request: HttpRequest) -> Attempt<Response<Bytes>> {
         let origin = Origin::of(request.uri())?;
+        let kind = status::RequestKind::of(request.method(), request.uri());
         let response = self.exchange(&origin, request).await.inspect_err(|_| self.pool.discard(&origin))?;
-        match status::failure(&origin, &response) {
+        match status::failure(&origin, kind, &response) {
             Some(failure) => Err(failure),
             None if response.status() == StatusCode::NOT_FOUND => Ok(response.map(|_| Bytes::new())),
             None => Ok(response),

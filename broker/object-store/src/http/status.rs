@@ -2,16 +2,44 @@
 //! access key, the session token and the signature in it.
 
 use bytes::Bytes;
-use hyper::Response;
+use hyper::{Method, Response, Uri};
 
 use super::connection::Origin;
 use crate::error::Failure;
 
+/// The requests whose responses are judged differently.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RequestKind {
+    Head,
+    ListObjectsV2,
+    Other,
+}
+
+impl RequestKind {
+    pub(super) fn of(method: &Method, uri: &Uri) -> Self {
+        match *method {
+            Method::HEAD => Self::Head,
+            _ if uri.query().is_some_and(|query| query.split('&').any(|it| it == "list-type=2")) => Self::ListObjectsV2,
+            _ => Self::Other,
+        }
+    }
+}
+
+/// The `object_store` crate reads any XML as a complete listing, and a sweep would then delete what
+/// the missing objects refer to.
+fn is_listing(body: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(body);
+    text.contains("<ListBucketResult")
+        && (!text.contains("<IsTruncated>true<") || text.contains("<NextContinuationToken>"))
+}
+
 /// Returns `None` for a success and for a missing object.
-pub(super) fn failure(origin: &Origin, response: &Response<Bytes>) -> Option<Failure> {
+pub(super) fn failure(origin: &Origin, kind: RequestKind, response: &Response<Bytes>) -> Option<Failure> {
     let status = response.status();
     if status.is_success() {
-        return None;
+        let is_valid = kind != RequestKind::ListObjectsV2 || is_listing(response.body());
+        return (!is_valid)
+            .then(|| Failure::Transient(format!("{origin} sent no ListObjectsV2 result; check the endpoint")));
     }
     let code = error_code(response);
     let cause = format!("{origin} responded with {status}{}", code.map_or_else(String::new, |it| format!(" ({it})")));
@@ -25,7 +53,9 @@ pub(super) fn failure(origin: &Origin, response: &Response<Bytes>) -> Option<Fai
         }
         _ if origin.is_metadata_service() => return Some(origin.missing_credentials(status)),
         (_, "NoSuchBucket" | "ContainerNotFound") => "create the bucket, or correct the URL",
-        (404, _) => return None,
+        // A 404 without such a code may come from a proxy, and says nothing about the object.
+        (404, "NoSuchKey" | "BlobNotFound" | "CannotVerifyCopySource") => return None,
+        (404, _) if kind == RequestKind::Head => return None,
         (300..=399, _) | (_, "AuthorizationHeaderMalformed") => {
             let cause = match header(response, "x-amz-bucket-region") {
                 Some(region) => format!("{cause}; the bucket is in the region {region}"),
@@ -60,4 +90,23 @@ fn header<'a>(response: &'a Response<Bytes>, name: &str) -> Option<&'a str> {
 
 fn is_identifier(text: &str) -> bool {
     text.len() <= 64 && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proxys_response_is_neither_a_missing_object_nor_a_listing() {
+        let origin = Origin::of(&Uri::from_static("http://127.0.0.1:1/bucket")).ok().unwrap();
+        let fails = |kind, status: u16, body: &'static str| {
+            failure(&origin, kind, &Response::builder().status(status).body(Bytes::from(body)).unwrap()).is_some()
+        };
+        assert!(
+            fails(RequestKind::Other, 404, "no route") && !fails(RequestKind::Other, 404, "<Code>NoSuchKey</Code>")
+        );
+        let list = RequestKind::of(&Method::GET, &Uri::from_static("/bucket?list-type=2&prefix=a"));
+        assert!(fails(list, 200, "<html/>") && fails(list, 200, "<ListBucketResult><IsTruncated>true</IsTruncated>"));
+        assert!(!fails(list, 200, "<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>"));
+    }
 }

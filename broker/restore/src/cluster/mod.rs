@@ -132,6 +132,18 @@ pub fn restore(store: &Store, mut request: Request, on_progress: &(dyn Fn(u64, u
     })
 }
 
+/// Checks the options and the restore point of a restore to `count` brokers on this machine, before
+/// their addresses and directories are chosen. Blocks.
+///
+/// # Errors
+/// The request is invalid, or the restore point is missing or unreadable.
+pub fn check(store: &Store, request: &Request, count: u32) -> Result<()> {
+    let ids = (1..).take((count as usize).min(BROKERS_MAX + 1));
+    let brokers = ids.clone().map(|id: i32| (id, id.to_string())).collect();
+    Request { brokers, directories: ids.map(|id| (id, PathBuf::new())).collect(), ..request.clone() }.validate()?;
+    runtime()?.block_on(request.find_point(store, None)).map(drop)
+}
+
 /// Fails if a restored broker starts for the first time, has replicas of a tiered topic, and has no
 /// store. It would otherwise look healthy until a consumer reads old records.
 pub fn check_first_start(server: &Server) -> Result<()> {

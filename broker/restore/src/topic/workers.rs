@@ -154,6 +154,6 @@ impl Job {
             let store = store_of(server)?;
             Source::new(store, load_manifest(store, &self.origin).await?, &self.origin.topic).await
         };
-        partition::restore(server, self.source.get_or_try_init(|| load()).await?, &self.partition).await
+        partition::restore(server, self.source.get_or_try_init(load).await?, &self.partition).await
     }
 }

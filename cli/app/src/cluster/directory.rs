@@ -195,12 +195,6 @@ impl Cluster {
         Ok((secure, access))
     }
 
-    /// Removes the files of a cluster whose nodes have no data yet.
-    pub(crate) fn discard(&self) -> Result<()> {
-        let path = self.directory.join(CLUSTER_STATE_FILE);
-        fs::remove_file(&path).map_err(|error| Error::file(path.display(), &error))
-    }
-
     pub(crate) fn save(&self) -> Result<()> {
         let path = self.directory.join(CLUSTER_STATE_FILE);
         let write = || -> std::io::Result<()> {

@@ -165,7 +165,11 @@ fn restore_local_cluster(
     sets: &[(String, String)],
 ) -> Result<(Summary, Vec<String>)> {
     let directory = options.dir.clone().unwrap_or_else(|| DEFAULT_DIR.into());
-    let (mut cluster, is_new) = Cluster::open_or_create(&directory, count as usize, options.base_port, false)?;
+    // Before the nodes are listed, since `leat cluster up` would start them as an empty cluster.
+    if !std::fs::read_dir(&directory).is_ok_and(|mut entries| entries.next().is_some()) {
+        leat_restore::cluster::check(store, &request, count)?;
+    }
+    let (mut cluster, _) = Cluster::open_or_create(&directory, count as usize, options.base_port, false)?;
     if cluster.state.nodes.len() != count as usize
         || cluster
             .state
@@ -181,16 +185,10 @@ fn restore_local_cluster(
         request.brokers.push((id, if count > 1 { format!("127.0.0.1:{}", node.ports.peers) } else { String::new() }));
         request.directories.push((id, node.data_dir(&cluster.directory)));
     }
-    let directories = request.directories.clone();
-    let restored = restore(store, request);
-    // `leat cluster up` would start an empty cluster from a directory that only lists nodes.
-    if restored.is_err() && is_new && directories.iter().all(|(_, path)| !path.exists()) {
-        cluster.discard()?;
-    } else if restored.is_ok() {
-        cluster.state.sets = sets.to_vec();
-        cluster.save()?;
-    }
-    Ok((restored?, ["leat", "cluster", "up", "--dir", &directory.display().to_string()].map(str::to_owned).to_vec()))
+    let restored = restore(store, request)?;
+    cluster.state.sets = sets.to_vec();
+    cluster.save()?;
+    Ok((restored, ["leat", "cluster", "up", "--dir", &directory.display().to_string()].map(str::to_owned).to_vec()))
 }
 
 fn is_restoring(data_dir: &Path) -> bool {
