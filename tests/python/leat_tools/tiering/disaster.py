@@ -5,6 +5,7 @@ import argparse
 import json
 import os
 import random
+import select
 import shutil
 import signal
 import subprocess
@@ -36,6 +37,14 @@ def leat(*arguments: object) -> str:
     return subprocess.run(command, env=broker_environment() | minio.CREDENTIALS, check=True, stdout=subprocess.PIPE, text=True).stdout
 
 
+def kill(pid: int) -> None:
+    """Waits for the exit, since a broker keeps its ports until its last sync has returned."""
+    descriptor = os.pidfd_open(pid)
+    os.kill(pid, signal.SIGKILL)
+    select.select([descriptor], [], [], STALL_TIMEOUT_S)
+    os.close(descriptor)
+
+
 class Cluster:
     def __init__(self, directory: Path, *flags: object) -> None:
         self.directory = directory
@@ -46,8 +55,7 @@ class Cluster:
         self.bootstrap = ",".join(node["bootstrap"] for node in self.nodes)
 
     def kill_and_restart(self, index: int) -> None:
-        os.kill(self.nodes[index % len(self.nodes)]["pid"], signal.SIGKILL)
-        time.sleep(1)
+        kill(self.nodes[index % len(self.nodes)]["pid"])
         self.up()
 
     def largest_directory_bytes(self) -> int:
@@ -143,7 +151,7 @@ def main() -> int:
         leat("backup", "-b", cluster.bootstrap)
         report("took a restore point")
         for node in cluster.nodes:
-            os.kill(node["pid"], signal.SIGKILL)
+            kill(node["pid"])
         stop(root / "lost")
         shutil.rmtree(root / "lost")
         endpoint = ["--endpoint", store["endpoint"]] if options.minio else []

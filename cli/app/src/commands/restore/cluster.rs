@@ -167,7 +167,7 @@ fn restore_local_cluster(
     let directory = options.dir.clone().unwrap_or_else(|| DEFAULT_DIR.into());
     // Before the nodes are listed, since `leat cluster up` would start them as an empty cluster.
     if !std::fs::read_dir(&directory).is_ok_and(|mut entries| entries.next().is_some()) {
-        leat_restore::cluster::check(store, &request, count)?;
+        leat_restore::cluster::check(store, &request, count).map_err(restore_error)?;
     }
     let (mut cluster, _) = Cluster::open_or_create(&directory, count as usize, options.base_port, false)?;
     if cluster.state.nodes.len() != count as usize
@@ -203,11 +203,15 @@ fn restore(store: &Store, request: Request) -> Result<Summary> {
             bar.show(Some((done, total)), &format!("{} of {} MiB", done >> 20, total >> 20), None);
         }
     };
-    leat_restore::cluster::restore(store, request, &show).map_err(|error| match error {
+    leat_restore::cluster::restore(store, request, &show).map_err(restore_error)
+}
+
+fn restore_error(error: leat_restore::Error) -> Error {
+    match error {
         leat_restore::Error::Invalid(message) => Error::Usage(message),
         leat_restore::Error::NotFound(message) => Error::NotFound(message),
         error => Error::Failed(error.to_string()),
-    })
+    }
 }
 
 fn print(summary: &Summary, command: &[String], has_other_machines: bool) -> Result<()> {
