@@ -33,7 +33,6 @@ pub(crate) struct Cli {
 }
 
 #[derive(Debug, Subcommand)]
-#[expect(clippy::large_enum_variant, reason = "a process has one command")]
 pub(crate) enum Command {
     Broker(broker::Args),
     #[command(subcommand)]
