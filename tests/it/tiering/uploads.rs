@@ -29,7 +29,7 @@ fn enabling_tiering_on_a_topic_with_data_deletes_nothing_before_its_upload() {
     assert_eq!(alter(&mut partition, &[("remote.storage.enable", "true")]).0, ErrorCode::NONE);
     wait_until("the health check reports it", || {
         let health = Api::at(&broker.http_address).get("/v1/cluster/health").expect("the health");
-        health["problems"][0]["kind"] == "failing_uploads"
+        health["problems"].as_array().expect("a list").iter().any(|problem| problem["kind"] == "failing_uploads")
     });
     assert!(broker.log().contains("could not upload a chunk"));
     let end = fill(&mut partition, 50);
