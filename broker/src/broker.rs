@@ -443,21 +443,23 @@ impl Broker {
         let mut was_corrupt = true;
         loop {
             block_on(self.server.shard(&metadata).open(&metadata))?;
-            let is_corrupt = self.server.peers.is_corrupt(self.server.node_id, metadata.group);
-            // Reopen the log if a snapshot has replaced it since the last attempt.
-            if metadata.state() != State::Offline || !(is_corrupt || was_corrupt) || self.failure().is_some() {
-                break;
+            if let Some(reason) = self.failure() {
+                return Err(Error::Failed(reason));
+            }
+            // Read once, because a snapshot closes and reopens the log at any time.
+            let state = metadata.state();
+            let is_corrupt =
+                state == State::Closed || self.server.peers.is_corrupt(self.server.node_id, metadata.group);
+            match state {
+                State::Open => return Ok(()),
+                State::Closed | State::Offline if is_corrupt || was_corrupt => {}
+                _ => {
+                    let reason = metadata.offline_reason().map_or_else(String::new, |reason| reason.to_string());
+                    return Err(Error::Failed(format!("cannot open the metadata log: {reason}")));
+                }
             }
             was_corrupt = is_corrupt;
             thread::sleep(REPAIR_CHECK_INTERVAL);
-        }
-        match (self.failure(), metadata.state()) {
-            (Some(reason), _) => Err(Error::Failed(reason)),
-            (None, State::Open) => Ok(()),
-            (None, _) => {
-                let reason = metadata.offline_reason().map_or_else(String::new, |reason| reason.to_string());
-                Err(Error::Failed(format!("cannot open the metadata log: {reason}")))
-            }
         }
     }
 
