@@ -13,9 +13,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use tokio::sync::Semaphore;
 
 use crate::backend::{self, Attempt, Backend, LISTED_OBJECTS_MAX, OBJECT_BYTES_MAX, Object};
 use crate::error::Failure;
+use crate::executor::BLOCKING_THREADS_MAX;
 
 /// A file is written under this prefix and a random number, next to its destination.
 const TEMPORARY_PREFIX: &str = ".leat-upload-";
@@ -33,11 +35,14 @@ const DIRECTORY_ATTEMPTS_MAX: usize = 16;
 pub(crate) struct Directory {
     root: Arc<Path>,
     timeout: Duration,
+    /// Held until the work ends, even after its timeout. Work that waits for a thread is cancelled by
+    /// its timeout, so a hung mount does not accumulate uploads in memory.
+    threads: Arc<Semaphore>,
 }
 
 impl Directory {
     pub(crate) fn new(root: &Path, timeout: Duration) -> Self {
-        Self { root: root.into(), timeout }
+        Self { root: root.into(), timeout, threads: Arc::new(Semaphore::new(BLOCKING_THREADS_MAX)) }
     }
 
     /// Runs `work` on a blocking thread. A file system reports no progress, so the timeout is extended
@@ -48,7 +53,7 @@ impl Directory {
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> Attempt<T> {
         let root = self.root.clone();
-        let task = tokio::task::spawn_blocking(move || {
+        let checked_work = move || {
             let outcome = work(&root);
             // Afterwards, so that an empty result is known not to be due to the root.
             if let Err(error) = fs::metadata(root.join(".")) {
@@ -64,7 +69,15 @@ impl Directory {
                 }
                 _ => Failure::Permanent(error.to_string()),
             })
-        });
+        };
+        let task = async {
+            let thread = self.threads.clone().acquire_owned().await;
+            tokio::task::spawn_blocking(move || {
+                let _thread = thread;
+                checked_work()
+            })
+            .await
+        };
         let timeout = self.timeout.saturating_add(Duration::from_secs(steps));
         match tokio::time::timeout(timeout, task).await {
             Ok(Ok(outcome)) => outcome,
@@ -276,4 +289,27 @@ fn remove_empty(parents: &[PathBuf]) -> usize {
     let is_gone =
         |directory: &&PathBuf| fs::remove_dir(directory).err().is_none_or(|it| it.kind() == ErrorKind::NotFound);
     parents.iter().take_while(is_gone).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn work_that_waits_for_a_hung_mount_is_dropped_with_its_timeout() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = Directory::new(root.path(), Duration::from_millis(1));
+        let mount = Arc::new(tokio::sync::RwLock::new(()));
+        let hang = mount.write().await;
+        for _ in 0..3 * BLOCKING_THREADS_MAX {
+            let mount = mount.clone();
+            let work = move |_: &Path| {
+                drop(mount.blocking_read());
+                Ok(())
+            };
+            assert!(directory.run(0, work).await.is_err());
+        }
+        assert_eq!(Arc::strong_count(&mount), 1 + BLOCKING_THREADS_MAX);
+        drop(hang);
+    }
 }

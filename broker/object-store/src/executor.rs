@@ -19,6 +19,14 @@ use crate::{Error, Result};
 const ATTEMPTS_MAX: u32 = 6;
 const FIRST_BACKOFF: Duration = Duration::from_millis(50);
 
+/// The threads for file systems and name resolution.
+pub(crate) const BLOCKING_THREADS_MAX: usize = 16;
+
+tokio::task_local! {
+    /// When the task's current attempt started. An attempt can consist of several HTTP requests.
+    pub(crate) static ATTEMPT_STARTED_AT: Instant;
+}
+
 pub(crate) struct Executor {
     runtime: Mutex<Option<Runtime>>,
     pub(crate) handle: Handle,
@@ -28,7 +36,7 @@ pub(crate) struct Executor {
 struct Context {
     backend: Arc<dyn Backend>,
     permits: Semaphore,
-    /// No attempt but the first starts later than this after the request. It allows one retry after
+    /// No attempt but the first starts later than this after the first. It allows one retry after
     /// a timeout.
     retry_period: Duration,
     metrics: Metrics,
@@ -46,7 +54,7 @@ impl Executor {
         let runtime = Builder::new_multi_thread()
             .thread_name(name)
             .worker_threads(threads)
-            .max_blocking_threads(requests_max.min(16))
+            .max_blocking_threads(BLOCKING_THREADS_MAX)
             .enable_all()
             .build()
             .map_err(|error| Error::Config(format!("cannot start a thread: {error}")))?;
@@ -64,17 +72,16 @@ impl Executor {
     ) -> Result<Attempt<T>> {
         let context = self.context.clone();
         let mut task = AbortOnDrop(self.handle.spawn(async move {
-            let requested_at = Instant::now();
             // Held during the backoff too, so that a store that throttles gets fewer requests.
             let _permit = context.permits.acquire().await;
-            let mut attempts = 0;
+            let (first_started_at, mut attempts) = (Instant::now(), 0);
             loop {
                 let started_at = Instant::now();
-                let outcome = attempt(&*context.backend, &name).await;
+                let outcome = ATTEMPT_STARTED_AT.scope(started_at, attempt(&*context.backend, &name)).await;
                 let has_failed = matches!(outcome, Err(Failure::Transient(_) | Failure::Permanent(_)));
                 context.metrics.record(operation, started_at.elapsed(), has_failed);
                 attempts += 1;
-                let can_retry = attempts < ATTEMPTS_MAX && requested_at.elapsed() < context.retry_period;
+                let can_retry = attempts < ATTEMPTS_MAX && first_started_at.elapsed() < context.retry_period;
                 match &outcome {
                     Err(Failure::Transient(cause)) if can_retry => {
                         tracing::debug!(?operation, name, attempts, cause, "retrying a request to the object store");

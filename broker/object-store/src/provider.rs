@@ -54,7 +54,7 @@ pub(crate) fn build(
 }
 
 fn s3(config: &StoreConfig, endpoint: Option<&str>) -> Result<AmazonS3Builder> {
-    let options = options(config, |key| matches!(key, S3Key::Client(_)))?;
+    let options = options(config, |key| matches!(key, S3Key::Client(_) | S3Key::ImdsV1Fallback))?;
     let has_own_key = options.iter().any(|(key, _)| *key == S3Key::AccessKeyId);
     let mut builder = AmazonS3Builder::new();
     for (name, value) in

@@ -7,6 +7,7 @@ mod connection;
 mod status;
 mod upload;
 
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,32 +30,59 @@ use self::connection::{Origin, Pool};
 use self::upload::Upload;
 use crate::backend::{self, Attempt, OBJECT_BYTES_MAX};
 use crate::error::Failure;
+use crate::executor::ATTEMPT_STARTED_AT;
 
 /// The most that is allocated for a declared length. A larger body grows as it arrives.
 const PREALLOCATION_BYTES_MAX: u64 = 72 << 20;
 
 /// Clones share their connections.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Client {
     pool: Arc<Pool>,
     /// How long a request may make no progress.
     timeout: Duration,
+    last_failure: Arc<Mutex<Option<FailedExchange>>>,
+}
+
+/// A request that got no response.
+struct FailedExchange {
+    method: Method,
+    uri: Uri,
+    ended_at: std::time::Instant,
+    failure: Failure,
 }
 
 impl Client {
     pub(crate) fn new(tls: Arc<ClientConfig>, timeout: Duration) -> Self {
-        Self { pool: Arc::new(Pool::new(tls)), timeout }
+        Self { pool: Arc::new(Pool::new(tls)), timeout, last_failure: Arc::default() }
     }
 
     async fn execute(&self, request: HttpRequest) -> Attempt<Response<Bytes>> {
         let origin = Origin::of(request.uri())?;
         let kind = status::RequestKind::of(request.method(), request.uri());
-        let response = self.exchange(&origin, request).await.inspect_err(|_| self.pool.discard(&origin))?;
+        if let Some(failure) = self.concurrent_failure(&request) {
+            return Err(failure);
+        }
+        let (method, uri) = (request.method().clone(), request.uri().clone());
+        let response = self.exchange(&origin, request).await.inspect_err(|failure| {
+            self.pool.discard(&origin);
+            let ended_at = std::time::Instant::now();
+            *self.last_failure.lock() = Some(FailedExchange { method, uri, ended_at, failure: failure.clone() });
+        })?;
         match status::failure(&origin, kind, &response) {
             Some(failure) => Err(failure),
             None if response.status() == StatusCode::NOT_FOUND => Ok(response.map(|_| Bytes::new())),
             None => Ok(response),
         }
+    }
+
+    /// The failure of the same request since the current attempt started. Attempts ask for credentials
+    /// one at a time, so each would otherwise wait for the timeouts of all that are before it.
+    fn concurrent_failure(&self, request: &HttpRequest) -> Option<Failure> {
+        let started_at = ATTEMPT_STARTED_AT.try_with(|at| *at).ok()?;
+        let last = self.last_failure.lock();
+        let last = last.as_ref().filter(|last| last.ended_at > started_at)?;
+        (last.method == request.method() && last.uri == *request.uri()).then(|| last.failure.clone())
     }
 
     async fn exchange(&self, origin: &Origin, request: HttpRequest) -> Attempt<Response<Bytes>> {
@@ -102,6 +130,13 @@ impl Client {
             "{origin} did not respond within {} ms; check the store and the network, or raise leat.remote.timeout.ms",
             self.timeout.as_millis()
         ))
+    }
+}
+
+/// Omits the last failure, whose URI can contain a token.
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client").finish_non_exhaustive()
     }
 }
 

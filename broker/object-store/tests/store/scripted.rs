@@ -4,6 +4,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver};
+use std::time::Duration;
 
 use leat_object_store::{Store, StoreConfig};
 use leat_tests::object_store::OPTIONS;
@@ -64,6 +65,23 @@ async fn gcs_and_azure_requests_reach_the_endpoint_with_their_credentials() {
 }
 
 #[tokio::test]
+async fn requests_share_the_timeout_of_a_credential_service() {
+    const REQUESTS: usize = 48;
+    let service = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = format!("http://{}", service.local_addr().unwrap());
+    let options = format!("azure_storage_account_name=a,azure_msi_endpoint={endpoint}/token");
+    let config = StoreConfig::new("az://b", Some(&endpoint), None).unwrap().with_options(&options).unwrap();
+    let store = Store::open(&config.with_timeout(Duration::from_millis(300))).unwrap();
+    for outcome in futures_util::future::join_all((0..REQUESTS).map(|_| store.get("x"))).await {
+        let error = outcome.unwrap_err().to_string();
+        assert!(error.contains("did not respond"), "{error}");
+    }
+    service.set_nonblocking(true).unwrap();
+    let connections = service.incoming().take_while(Result::is_ok).count();
+    assert!((1..REQUESTS / 2).contains(&connections), "{connections}");
+}
+
+#[tokio::test]
 async fn errors_contain_neither_the_query_nor_what_the_server_echoes() {
     let body = "<Error><Code>AuthenticationFailed</Code><Detail>Signature: derived</Detail></Error>";
     let (endpoint, _) = serve(response("403 Forbidden", "", body), None);
@@ -74,7 +92,7 @@ async fn errors_contain_neither_the_query_nor_what_the_server_echoes() {
         "{error}"
     );
 
-    for options in ["hunter2=", "proxy_url=hunter2", "ca_file=/no/such/file"] {
+    for options in ["hunter2=", "proxy_url=hunter2", "ca_file=/no/such/file", "aws_imdsv1_fallback=true"] {
         let error = open("s3://b", &endpoint, &format!("{OPTIONS},{options}")).unwrap_err().to_string();
         assert!(error.contains("option") && !error.contains("hunter2"), "{error}");
     }
