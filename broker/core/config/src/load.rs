@@ -106,16 +106,24 @@ fn read_file(settings: &mut Settings, path: &Path, text: &str) -> Result<(), Err
         Ok(table) => flatten("", &table, &mut entries),
         Err(_) if is_properties => entries = properties::read(text),
         Err(error) => {
-            let mut message = error.to_string();
+            let mut message = describe_syntax_error(text, &error);
             if properties::is_likely(text) {
-                message += "\nThis is Kafka's properties format: name the file *.properties, or write text in quotes, as in \
-                            log.dirs = \"/data\"";
+                message += "\nWrite text in quotes, as in log.dirs = \"/data\". For Kafka's properties format, name the \
+                            file *.properties";
             }
             return Err(Error::Toml { path: path.to_owned(), message });
         }
     }
     let origin = path.display().to_string();
     entries.into_iter().try_for_each(|(name, value)| put(settings, Source::File, &origin, &name, &value))
+}
+
+/// Omits the parser's excerpt of the file, which can contain a secret.
+fn describe_syntax_error(text: &str, error: &toml::de::Error) -> String {
+    let Some(before) = error.span().and_then(|span| text.get(..span.start)) else { return error.message().to_owned() };
+    let line = before.matches('\n').count() + 1;
+    let column = before.chars().rev().take_while(|char| *char != '\n').count() + 1;
+    format!("line {line}, column {column}: {}", error.message())
 }
 
 /// Converts nested tables to dotted names, and arrays to lists with commas. toml limits how deep a

@@ -241,6 +241,9 @@ fn a_file_that_is_missing_or_not_toml_is_rejected_by_name() {
     std::fs::write(&file, "num.partitions = ").expect("write");
     let broken = Config::load(Some(&file), [], &[]).expect_err("must be rejected").to_string();
     assert!(broken.contains("not a TOML file"), "{broken}");
+    std::fs::write(&file, "# é\nleat.peer.secret = \"hunter2\n").expect("write");
+    let unclosed = Config::load(Some(&file), [], &[]).expect_err("must be rejected").to_string();
+    assert!(unclosed.contains("line 2, column 28") && !unclosed.contains("hunter2"), "{unclosed}");
 }
 
 #[test]
