@@ -110,20 +110,26 @@ impl Node {
             }
         }
         command.args(self.arguments(cluster_dir, state));
-        let mut overrides: Vec<_> = state.overrides_for(self.id).map(|(key, value)| format!("{key}={value}")).collect();
+        let mut overrides: Vec<_> =
+            state.overrides_for(self.id).map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         if state.secure {
             let secure = SecureDir::load(&secure_dir(cluster_dir))?;
             secure.issue_broker_certificate(&self.name(), &["127.0.0.1", "localhost"])?;
             let settings = state.secure_settings(&secure, self)?;
-            overrides.extend(settings.overrides.iter().map(|(key, value)| format!("{key}={value}")));
+            overrides.extend(settings.overrides.iter().cloned());
             command.env("LEAT_BOOTSTRAP_USER", secure.bootstrap_user());
             command.env("LEAT_DELEGATION_TOKEN_SECRET_KEY", secure.token_secret());
         }
-        // The last value wins.
-        command.args(overrides.into_iter().flat_map(|set| ["--set".to_owned(), set]));
+        // Secrets are passed in the environment: every user of the machine can see the arguments.
         if state.has_peers() {
-            // Pass the secret in the environment: every user of the machine can see the arguments.
             command.env("LEAT_PEER_SECRET", &state.secret);
+        }
+        // The last value wins.
+        for (name, value) in overrides {
+            match leat_config::broker::key(name.trim()).filter(|key| key.is_sensitive()) {
+                Some(key) => command.env(key.environment(), value),
+                None => command.args(["--set", &format!("{name}={value}")]),
+            };
         }
         command.stdin(Stdio::null()).stdout(log.try_clone().map_err(failed)?).stderr(log);
         let child = command.process_group(0).spawn().map_err(failed)?;
