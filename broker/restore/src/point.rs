@@ -5,6 +5,9 @@ use leat_object_store::Store;
 
 use crate::{Error, Result};
 
+/// Selects the same restore point as no id.
+pub(crate) const LATEST: &str = "latest";
+
 /// Loads restore point `point` of cluster `source`; by default the latest. Without `source`, it
 /// looks in the cluster that has `point`, else in `own_cluster`, else in the store's only one.
 pub(crate) async fn find(
@@ -13,6 +16,7 @@ pub(crate) async fn find(
     point: Option<&str>,
     own_cluster: Option<&str>,
 ) -> Result<Manifest> {
+    let point = point.filter(|point| *point != LATEST);
     let (url, mut candidates) = (store.url(), Vec::new());
     // `source` only selects among the listed ids, so it cannot name another prefix.
     let clusters = leat_backup::clusters(store).await?;
@@ -27,7 +31,8 @@ pub(crate) async fn find(
     match (&candidates[..], source, point) {
         ([(cluster, id)], ..) => Ok(leat_backup::load(store, cluster, *id).await?),
         ([], ..) if clusters.is_empty() => Err(Error::NotFound(format!(
-            "{url} has no restore points; it must be the leat.remote.url of a cluster that has taken a backup"
+            "{url} has no restore points; it must be the leat.remote.url of a cluster that has taken a backup, \
+             without the cluster's id"
         ))),
         ([], Some(source), _) if !clusters.iter().any(|cluster| cluster == source) => Err(Error::NotFound(format!(
             "{url} has no restore points of cluster {source}, only of {}",

@@ -24,6 +24,7 @@ mod commands;
 mod console_url;
 mod logging;
 mod lost_quorum;
+mod operation_error;
 mod partitions;
 mod position;
 mod probe;

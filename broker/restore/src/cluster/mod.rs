@@ -26,7 +26,8 @@ use leat_storage::{BootstrapInfo, DataDir, Env, GroupId, InitialVoter};
 use tokio::runtime::{Builder, Runtime};
 
 use self::claim::Claim;
-use crate::{Error, Result, point};
+use crate::point::{self, LATEST};
+use crate::{Error, Result};
 
 const CLUSTER_ID_BYTES_MAX: usize = 64;
 
@@ -220,7 +221,7 @@ impl Request {
     async fn find_point(&self, store: &Store, interrupted: Option<&RestoreMarker>) -> Result<Manifest> {
         let (source, point) = (self.source.as_deref(), self.point.as_deref());
         // A later backup must not discard the work of an interrupted restore.
-        if let Some(marker) = interrupted.filter(|_| point.is_none()) {
+        if let Some(marker) = interrupted.filter(|_| point.is_none_or(|point| point == LATEST)) {
             let plan = String::from_utf8_lossy(&marker.request);
             let field = |name| plan.lines().find_map(|line| line.strip_prefix(name));
             match point::find(store, source.or(field("source ")), field("point "), None).await {

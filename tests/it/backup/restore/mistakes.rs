@@ -63,7 +63,7 @@ fn mistakes_and_damage_are_named_and_a_repeated_restore_completes() {
         fs::remove_file(&object).unwrap();
         fs::write(&object, bytes).unwrap();
     }
-    ok_with_input("", &restore("new", "--cluster-id second"), "");
+    ok_with_input("", &restore("new", "--cluster-id second --point latest"), "");
     fails("", &restore("again", "--cluster-id second"), 1, "already restored into another directory");
     fails(
         "",

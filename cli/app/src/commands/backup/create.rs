@@ -4,6 +4,7 @@ use leat_client::cluster_api::JobState;
 
 use super::job;
 use crate::commands::cluster::format_size;
+use crate::operation_error;
 use crate::session::Connection;
 use leat_terminal::error::Result;
 use leat_terminal::output::{Out, format_count};
@@ -24,7 +25,8 @@ pub(super) struct CreateArgs {
 
 pub(super) async fn run(args: CreateArgs) -> Result<()> {
     let admin = args.connection.admin().await?;
-    let point = match job::wait(&admin, admin.start_backup(args.full).await?, "backup").await? {
+    let started = admin.start_backup(args.full).await.map_err(operation_error::convert)?;
+    let point = match job::wait(&admin, started, "backup").await? {
         JobState::Created(point) => point,
         state => return Err(job::failure(state, "backup")),
     };

@@ -1,6 +1,6 @@
 //! `leat backup delete`.
 
-use super::source::convert_response;
+use crate::operation_error;
 use crate::session::Connection;
 use leat_terminal::error::Result;
 use leat_terminal::output::Out;
@@ -17,7 +17,7 @@ pub(super) struct Args {
 }
 
 pub(super) async fn run(args: Args) -> Result<()> {
-    args.connection.admin().await?.delete_backup(&args.id).await.map_err(convert_response)?;
+    args.connection.admin().await?.delete_backup(&args.id).await.map_err(operation_error::convert)?;
     let mut out = Out::stdout();
     out.line(format_args!("Deleted restore point {}. The cluster removes its data in the background.", args.id))?;
     out.flush()

@@ -1,7 +1,8 @@
 //! `leat backup describe`.
 
-use super::source::{Source, SourceArgs, convert, convert_response, single};
+use super::source::{Source, SourceArgs, convert, single};
 use crate::commands::cluster::format_size;
+use crate::operation_error;
 use leat_terminal::error::Result;
 use leat_terminal::instant::format_iso;
 use leat_terminal::output::{Out, format_thousands};
@@ -27,7 +28,7 @@ pub(super) struct Args {
 
 pub(super) async fn run(args: Args) -> Result<()> {
     let point = match args.source.open().await? {
-        Source::Cluster(admin) => admin.describe_backup(args.id.as_deref()).await.map_err(convert_response)?,
+        Source::Cluster(admin) => admin.describe_backup(args.id.as_deref()).await.map_err(operation_error::convert)?,
         Source::Bucket(store, clusters) => {
             let cluster_id = single(&store, &clusters)?;
             let id = leat_backup::find(&store, cluster_id, args.id.as_deref()).await.map_err(convert)?;

@@ -2,6 +2,7 @@
 
 use super::source::{Source, SourceArgs, convert};
 use crate::commands::cluster::format_size;
+use crate::operation_error;
 use leat_terminal::error::Result;
 use leat_terminal::output::Out;
 use leat_terminal::report;
@@ -24,8 +25,11 @@ pub(super) struct Args {
 
 pub(super) async fn run(args: Args) -> Result<()> {
     let points = match args.source.open().await? {
-        Source::Cluster(admin) => admin.list_backups().await?,
+        Source::Cluster(admin) => admin.list_backups().await.map_err(operation_error::convert)?,
         Source::Bucket(store, clusters) => {
+            if clusters.is_empty() {
+                report!("{} has no restore points. --from takes the brokers' leat.remote.url", store.url());
+            }
             let mut points = Vec::new();
             for cluster_id in clusters {
                 points.extend(leat_backup::summaries(&store, &cluster_id).await.map_err(convert)?);

@@ -2,7 +2,6 @@
 
 use leat_client::Admin;
 use leat_object_store::{Store, StoreConfig};
-use leat_protocol::ErrorCode;
 
 use crate::session::Connection;
 use leat_terminal::error::{Error, Result};
@@ -66,12 +65,5 @@ pub(super) fn convert(error: leat_backup::Error) -> Error {
     match error {
         leat_backup::Error::UnknownPoint { .. } | leat_backup::Error::NoPoints => Error::NotFound(error.to_string()),
         _ => Error::Failed(error.to_string()),
-    }
-}
-
-pub(super) fn convert_response(error: leat_client::Error) -> Error {
-    match error.code() {
-        Some(ErrorCode::RESOURCE_NOT_FOUND) => Error::NotFound(error.to_string()),
-        _ => error.into(),
     }
 }

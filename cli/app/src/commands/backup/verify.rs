@@ -5,8 +5,9 @@ use std::cell::RefCell;
 use leat_client::cluster_api::{JobState, Verification};
 
 use super::job;
-use super::source::{Source, SourceArgs, convert, convert_response, single};
+use super::source::{Source, SourceArgs, convert, single};
 use crate::commands::cluster::format_size;
+use crate::operation_error;
 use leat_terminal::error::{Error, Result};
 use leat_terminal::output::{Out, format_count};
 use leat_terminal::progress::TaskProgress;
@@ -49,7 +50,7 @@ async fn verify(source: Source, id: Option<&str>) -> Result<Verification> {
         Source::Cluster(admin) => {
             match job::wait(
                 &admin,
-                admin.start_backup_verification(id).await.map_err(convert_response)?,
+                admin.start_backup_verification(id).await.map_err(operation_error::convert)?,
                 "verification",
             )
             .await?

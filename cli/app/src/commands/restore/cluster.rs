@@ -13,10 +13,11 @@ use crate::cluster::{Cluster, DEFAULT_DIR};
 use crate::commands::config::BrokerConfigSources;
 use crate::logging;
 use crate::secure::shell_quote;
-use crate::session::key_value;
+use crate::session::{block_on, blocking, key_value};
 use leat_terminal::error::{Error, Result};
 use leat_terminal::output::{Out, format_count};
 use leat_terminal::progress::TaskProgress;
+use leat_terminal::signals::Signals;
 use leat_terminal::{instant, report};
 
 const URL_KEY: &str = "leat.remote.url";
@@ -197,6 +198,20 @@ fn is_restoring(data_dir: &Path) -> bool {
 }
 
 fn restore(store: &Store, request: Request) -> Result<Summary> {
+    let store = store.clone();
+    block_on(async {
+        let mut signals = Signals::catch()?;
+        tokio::select! {
+            result = blocking(move || restore_with_progress(&store, request)) => result?,
+            _ = signals.next() => {
+                report!("The restore is incomplete. Run the same command again to continue.");
+                Err(Error::Interrupted)
+            }
+        }
+    })
+}
+
+fn restore_with_progress(store: &Store, request: Request) -> Result<Summary> {
     let bar = Mutex::new(TaskProgress::default());
     let show = |done, total| {
         if let Ok(mut bar) = bar.lock() {

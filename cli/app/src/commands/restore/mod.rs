@@ -26,7 +26,7 @@ Examples:
   leat restore --topic orders --as orders-restored --config retention.ms=-1"
 )]
 pub(crate) struct Args {
-    /// The restore point, as `leat backup list` shows it [default: the latest]
+    /// The restore point, as `leat backup list` shows it [default: latest]
     #[arg(long, value_name = "ID")]
     point: Option<String>,
 

@@ -6,10 +6,13 @@ use leat_client::Admin;
 use leat_client::cluster_api::{RestoreTopic, TopicRestore};
 
 use super::Args;
+use crate::operation_error;
 use crate::session::key_value;
 use leat_terminal::error::{Error, Result};
 use leat_terminal::output::{Out, format_count};
 use leat_terminal::progress::TaskProgress;
+use leat_terminal::report;
+use leat_terminal::signals::Signals;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -43,11 +46,18 @@ pub(super) async fn run(args: &Args, topic: &str) -> Result<()> {
         replication_factor: args.replication_factor,
         configs: args.single_topic.config.iter().cloned().collect(),
     };
-    let restore = admin.restore_topic(&request).await?;
+    // A signal during the request is handled after it, when its outcome is known.
+    let mut signals = Signals::catch()?;
+    let restore = admin.restore_topic(&request).await.map_err(operation_error::convert)?;
     let TopicRestore { topic: name, source, point, partitions, .. } = &restore;
-    wait_until_complete(&admin, &restore).await.map_err(|error| {
-        error.context(format!("{name} is incomplete and rejects producers; run this command again, or delete it"))
-    })?;
+    let remedy = format!("{name} is incomplete and rejects producers; run this command again, or delete it");
+    tokio::select! {
+        result = wait_until_complete(&admin, &restore) => result.map_err(|error| error.context(&remedy))?,
+        _ = signals.next() => {
+            report!("{remedy}");
+            return Err(Error::Interrupted);
+        }
+    }
     let (mut out, partitions) = (Out::stdout(), format_count(partitions.unsigned_abs().into(), "partition"));
     out.line(format_args!("Restored {name} ({partitions}) from restore point {point} of cluster {source}"))?;
     out.flush()
@@ -56,7 +66,7 @@ pub(super) async fn run(args: &Args, topic: &str) -> Result<()> {
 async fn wait_until_complete(admin: &Admin, restore: &TopicRestore) -> Result<()> {
     let (mut bar, mut furthest, mut progressed_at) = (TaskProgress::default(), 0, Instant::now());
     loop {
-        let progress = admin.poll_restore(restore).await?;
+        let progress = admin.poll_restore(restore).await.map_err(operation_error::convert)?;
         if progress.is_complete {
             return Ok(());
         }

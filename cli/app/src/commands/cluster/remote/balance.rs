@@ -4,9 +4,9 @@ use leat_client::cluster_api::{BalancerState, BalancerStatus, Change, Plan};
 use serde_json::json;
 
 use super::change::{ChangeOptions, follow};
-use super::error::convert;
 use super::goal::Goal;
 use super::plan;
+use crate::operation_error::convert;
 use leat_terminal::error::{Error, Result};
 use leat_terminal::output::{Out, format_count};
 use leat_terminal::report;

@@ -3,10 +3,10 @@
 use leat_client::Admin;
 use leat_client::cluster_api::{Change, Plan};
 
-use super::error::convert;
 use super::goal::Goal;
 use super::plan;
 use super::target::{Target, TargetOptions, quote};
+use crate::operation_error::convert;
 use leat_terminal::error::{Error, Result};
 use leat_terminal::output::Out;
 use leat_terminal::report;

@@ -7,9 +7,9 @@ use leat_client::cluster_api::{BrokerMode, BrokerStatus, ClusterStatus, Disk, Qu
 use serde_json::json;
 
 use super::balance::describe_balancer;
-use super::error::convert;
 use super::target::TargetOptions;
 use crate::commands::cluster::format_size;
+use crate::operation_error::convert;
 use leat_terminal::error::Result;
 use leat_terminal::output::{Out, format_count, format_thousands};
 use leat_terminal::report;

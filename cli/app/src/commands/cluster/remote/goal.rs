@@ -10,9 +10,9 @@ use leat_client::cluster_api::{
 use leat_client::{Admin, AdminConfig, Node};
 use tokio::time::timeout;
 
-use super::error::convert;
 use super::watch::{Deadline, Observation, Pending, watch};
 use crate::commands::cluster::format_size;
+use crate::operation_error::convert;
 use leat_terminal::error::{Error, Result};
 use leat_terminal::output::format_count;
 

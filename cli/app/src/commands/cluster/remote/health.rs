@@ -5,10 +5,10 @@ use std::time::Duration;
 use leat_client::cluster_api::{Health, Problem, Severity};
 use serde_json::json;
 
-use super::error::convert;
 use super::target::{Target, TargetOptions};
 use super::watch::{Deadline, Observation, Pending, watch};
 use crate::commands::cluster::format_since;
+use crate::operation_error::convert;
 use leat_terminal::error::{Error, Result};
 use leat_terminal::output::{Out, format_count};
 use leat_terminal::table::TableOptions;

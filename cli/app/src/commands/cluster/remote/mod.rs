@@ -17,7 +17,6 @@ mod balance;
 mod broker_mode;
 mod change;
 mod describe;
-mod error;
 mod goal;
 mod health;
 mod moves;

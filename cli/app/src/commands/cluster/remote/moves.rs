@@ -4,11 +4,11 @@ use leat_client::cluster_api::ClusterStatus;
 use serde_json::json;
 
 use super::change::follow;
-use super::error::convert;
 use super::goal::Goal;
 use super::plan::{MOVE_ROWS_MAX, format_ids, omitted_note};
 use super::target::TargetOptions;
 use crate::commands::cluster::format_size;
+use crate::operation_error::convert;
 use leat_terminal::error::{Error, Result};
 use leat_terminal::output::{Out, format_count};
 use leat_terminal::table::{Table, TableOptions, number};
