@@ -8,7 +8,7 @@ use std::io::{self, IoSlice};
 
 use bytes::{Buf, Bytes};
 use leat_protocol::wire::Part;
-use leat_storage::FileRange;
+use leat_storage::{FileRange, RangeSource};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -27,7 +27,7 @@ thread_local! {
 }
 
 /// The maximum bytes in memory that may wait to be sent to a client. File ranges are not counted:
-/// they take almost no memory.
+/// they take almost no memory, or that of the cache of remote data.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
 
 /// An encoded response. The id of each `Part::External` in `parts` is an index into `files`.
@@ -162,7 +162,10 @@ impl Outbox {
                 }
                 Chunk::File(range) => {
                     let to_read = spare.len().min(range.len as usize);
-                    let count = rustix::io::pread(range.file.as_fd(), &mut spare[..to_read], range.position)?;
+                    let count = match range.source() {
+                        RangeSource::File(file) => rustix::io::pread(file, &mut spare[..to_read], range.position)?,
+                        RangeSource::Memory(mut bytes) => io::Read::read(&mut bytes, spare)?,
+                    };
                     if count == 0 && to_read > 0 {
                         // The segment file ends before the range does. The response's size is
                         // already fixed, so the connection must close.
@@ -209,19 +212,24 @@ impl Outbox {
     }
 }
 
-/// Sends from the page cache to the socket, and advances the range past the bytes that were sent.
+/// Sends from the page cache or the cache of remote data, and advances the range past the bytes that
+/// were sent.
 fn send_file(stream: &TcpStream, range: &mut FileRange) -> io::Result<usize> {
-    let mut position = range.position;
-    let file = range.file.as_fd();
     let max_len = BYTES_BEFORE_YIELD.min(range.len as usize);
-    let send = || Ok(rustix::fs::sendfile(stream, file, Some(&mut position), max_len)?);
-    let count = stream.try_io(Interest::WRITABLE, send)?;
+    let count = match range.source() {
+        RangeSource::File(file) => {
+            let mut position = range.position;
+            let send = || Ok(rustix::fs::sendfile(stream, file, Some(&mut position), max_len)?);
+            stream.try_io(Interest::WRITABLE, send)?
+        }
+        RangeSource::Memory(bytes) => stream.try_write(&bytes[..max_len])?,
+    };
     if count == 0 {
         // The segment file ends before the range does. The response's size is already fixed, so the
         // connection must close.
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    range.position = position;
+    range.position += count as u64;
     range.len -= u32::try_from(count).unwrap_or(range.len);
     Ok(count)
 }

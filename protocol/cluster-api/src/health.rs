@@ -44,6 +44,7 @@ pub enum ProblemKind {
     UnderMinInSyncReplicas,
     FailedReplicas,
     DiskFull,
+    FailingDownloads,
     BrokerDown,
     UnderReplicatedPartitions,
     LowDisk,

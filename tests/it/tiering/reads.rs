@@ -164,6 +164,10 @@ fn a_damaged_or_missing_object_is_an_error_until_it_is_restored() {
         return;
     }
     let broker = TieredBroker::start(&[]);
+    let is_reported = || {
+        let health = Api::at(&broker.http_address).get("/v1/cluster/health").expect("the health");
+        health["problems"].as_array().expect("a list").iter().any(|problem| problem["kind"] == "failing_downloads")
+    };
     for is_missing in [true, false] {
         let mut partition = cold_topic(&broker, "damaged");
         let path = first_chunk(&broker, &mut partition);
@@ -179,9 +183,11 @@ fn a_damaged_or_missing_object_is_an_error_until_it_is_restored() {
             data.error_code.is_err()
         });
         assert_eq!(partition.list_offset(1).error_code, ErrorCode::KAFKA_STORAGE_ERROR);
+        wait_until("the health check reports it", || fetched_batches(&partition.fetch(0)).is_empty() && is_reported());
         fs::write(&path, intact).expect("a chunk");
         wait_until("the object is read", || !fetched_batches(&partition.fetch(0)).is_empty());
         assert_values(&mut partition, 0..40);
+        wait_until("the problem is gone", || !is_reported());
     }
 }
 

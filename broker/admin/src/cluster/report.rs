@@ -56,6 +56,9 @@ pub(super) struct BrokerReport {
     /// The number of partitions whose uploads to the object store fail repeatedly.
     #[prost(uint64, tag = "16")]
     pub(super) failing_uploads: u64,
+    /// Whether reads of remote records fail repeatedly.
+    #[prost(bool, tag = "17")]
+    pub(super) has_failing_downloads: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]

@@ -69,7 +69,7 @@ pub use log::{
     SyncTarget,
 };
 pub use ownership::partition::delete_directory;
-pub use reader::{FetchSlice, FileRange, LogReader, TimestampOffset, UploadBacklog};
+pub use reader::{FetchSlice, FileRange, LogReader, RangeSource, TimestampOffset, UploadBacklog};
 pub use remote::{CacheStats, Chunk, ChunkSource, Download, Pinned, RemoteChange, RemoteLog};
 pub use snapshot::{Fingerprint, Snapshot, SnapshotMeta, SnapshotPart, SnapshotReceiver, StagedSnapshot};
 pub use strays::{Stray, Strays};

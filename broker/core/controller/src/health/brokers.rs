@@ -28,10 +28,16 @@ pub fn runs_older_release(image: &Image, node: i32) -> bool {
 pub(super) fn problems(evidence: Evidence<'_>) -> Vec<Problem> {
     let (cluster, mut problems) = (evidence.cluster, Vec::new());
     for node in cluster.image.brokers().map(|broker| broker.node_id) {
-        let found = [down(cluster, node), unresponsive(evidence, node), failed_replicas(evidence, node)];
-        let found =
-            found.into_iter().chain([disk(cluster, node), failing_uploads(evidence, node), maintenance(cluster, node)]);
-        problems.extend(found.flatten().map(|problem| Problem { broker: Some(node), ..problem }));
+        let found = [
+            down(cluster, node),
+            unresponsive(evidence, node),
+            failed_replicas(evidence, node),
+            disk(cluster, node),
+            failing_downloads(evidence, node),
+            failing_uploads(evidence, node),
+            maintenance(cluster, node),
+        ];
+        problems.extend(found.into_iter().flatten().map(|problem| Problem { broker: Some(node), ..problem }));
     }
     problems.extend(stopped_pipelines(evidence));
     problems.extend(upgrade(cluster.image));
@@ -96,6 +102,15 @@ fn failed_replicas(evidence: Evidence<'_>, node: i32) -> Option<Problem> {
     let has_other_brokers = evidence.cluster.image.brokers().nth(1).is_some();
     let command = has_other_brokers.then(|| format!("leat cluster move --from {node}"));
     Some(Problem { command, ..problem(ProblemKind::FailedReplicas, summary, detail, remedy) })
+}
+
+fn failing_downloads(evidence: Evidence<'_>, node: i32) -> Option<Problem> {
+    evidence.conditions.get(&node).filter(|condition| condition.has_failing_downloads)?;
+    let summary = format!("Broker {node} cannot read records from the object store");
+    let detail = "Consumers and pipelines that need these records wait for them.";
+    let remedy =
+        "The broker's log names the object and the cause. Check `leat.remote.url`, the credentials and the store.";
+    Some(problem(ProblemKind::FailingDownloads, summary, detail, remedy))
 }
 
 fn failing_uploads(evidence: Evidence<'_>, node: i32) -> Option<Problem> {

@@ -40,7 +40,8 @@ pub(super) fn problem(
         | ProblemKind::OfflinePartitions
         | ProblemKind::UnderMinInSyncReplicas
         | ProblemKind::FailedReplicas
-        | ProblemKind::DiskFull => Severity::Critical,
+        | ProblemKind::DiskFull
+        | ProblemKind::FailingDownloads => Severity::Critical,
         ProblemKind::BrokerInMaintenance | ProblemKind::Imbalance | ProblemKind::UpgradeNotFinalized => {
             Severity::Notice
         }

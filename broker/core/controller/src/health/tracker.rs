@@ -25,6 +25,8 @@ pub struct BrokerCondition {
     pub failed_replicas: usize,
     /// The number of partitions whose uploads to the object store fail repeatedly.
     pub failing_uploads: usize,
+    /// Whether reads of remote records fail repeatedly.
+    pub has_failing_downloads: bool,
     pub stopped_pipelines: Vec<u64>,
     /// See [`Tracker::stalled_since`].
     pub moves_stalled_since: Option<i64>,

@@ -29,7 +29,7 @@ use crate::segment::{Extent, Segment, SegmentFiles, map};
 
 pub use backlog::UploadBacklog;
 pub use fetch::FetchSlice;
-pub use range::FileRange;
+pub use range::{FileRange, RangeSource};
 pub use timestamp::TimestampOffset;
 pub(crate) use timestamp::{DECOMPRESSED_BYTES_MAX, first_in_batch};
 

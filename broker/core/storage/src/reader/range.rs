@@ -4,7 +4,7 @@
 
 use std::io;
 use std::ops::Range;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -30,10 +30,9 @@ const PROBE_STRIDE_BYTES: u64 = 128 << 10;
 /// Maximum size of one disk read for a background scan. A sync that arrives meanwhile waits for it.
 pub(super) const CHUNK_BYTES: u64 = 256 << 10;
 
-/// Whole batches in a file that is held open.
+/// Whole batches in a file that is held open, or in the cache of remote data.
 #[derive(Debug, Clone)]
 pub struct FileRange {
-    pub file: Arc<dyn File>,
     pub position: u64,
     pub len: u32,
     origin: Origin,
@@ -46,19 +45,23 @@ enum Origin {
     Chunk(Arc<PartGuard>),
 }
 
-/// What it takes to verify a range of a segment.
+/// What it takes to read and verify a range of a segment.
 #[derive(Debug, Clone)]
 struct SegmentOrigin {
+    file: Arc<dyn File>,
     segment: Arc<Segment>,
     /// Number of frames before this range in the segment, and the position of the last one.
     preceding_frames: (u64, Option<u32>),
     epochs: Arc<Vec<EpochEntry>>,
 }
 
-impl AsFd for FileRange {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        self.file.as_fd()
-    }
+/// Where the bytes of a [`FileRange`] are.
+#[derive(Debug, Clone, Copy)]
+pub enum RangeSource<'a> {
+    /// The file that has them at [`FileRange::position`].
+    File(BorrowedFd<'a>),
+    /// Exactly the range's bytes.
+    Memory(&'a [u8]),
 }
 
 impl FileRange {
@@ -68,17 +71,25 @@ impl FileRange {
         let frames = index::first_entry_at_or_after(entries, position);
         let last = frames.checked_sub(1).map(|last| index::entry_at(entries, last).0);
         let origin = SegmentOrigin {
+            file: opened.files.log.clone(),
             segment: opened.segment.clone(),
             preceding_frames: (frames as u64, last),
             epochs: opened.epochs.clone(),
         };
-        Self { file: opened.files.log.clone(), position: position.into(), len, origin: Origin::Segment(origin) }
+        Self { position: position.into(), len, origin: Origin::Segment(origin) }
     }
 
     /// Creates a range of consecutive frames of a downloaded part.
     pub(super) fn remote(part: Arc<PartGuard>, positions: Range<u32>) -> Self {
         let (position, len) = (positions.start.into(), positions.end - positions.start);
-        Self { file: part.file.clone(), position, len, origin: Origin::Chunk(part) }
+        Self { position, len, origin: Origin::Chunk(part) }
+    }
+
+    pub fn source(&self) -> RangeSource<'_> {
+        match &self.origin {
+            Origin::Segment(origin) => RangeSource::File(origin.file.as_fd()),
+            Origin::Chunk(part) => RangeSource::Memory(part.bytes(self.positions())),
+        }
     }
 
     /// Reads the range into memory. Blocks if it is not in the page cache. Verifies each frame,
@@ -107,7 +118,12 @@ impl FileRange {
     /// if this process wrote it.
     pub(super) fn read_once_into(&self, buffer: &mut [u8]) -> Result<()> {
         self.without_caching(|| {
-            fs::read_exact_at(&*self.file, buffer, self.position).map_err(|e| self.read_error(e))?;
+            match &self.origin {
+                Origin::Segment(origin) => {
+                    fs::read_exact_at(&*origin.file, buffer, self.position).map_err(|e| origin.read_error(e))?;
+                }
+                Origin::Chunk(part) => buffer.copy_from_slice(part.bytes(self.positions())),
+            }
             self.verify(buffer)
         })
     }
@@ -141,7 +157,7 @@ impl FileRange {
             self.advise_on(from..to, Advice::WillNeed);
             if to < end {
                 // This waits for the chunk. Any error is reported by the read of the whole range.
-                let _ = self.file.read_at(&mut [0], to - 1);
+                let _ = origin.file.read_at(&mut [0], to - 1);
             }
         }
         let bytes = self.read_to_bytes()?;
@@ -173,20 +189,12 @@ impl FileRange {
     }
 
     fn read(&self) -> Result<Bytes> {
-        fs::read_to_vec(&*self.file, self.len as usize, self.position).map(Bytes::from).map_err(|e| self.read_error(e))
-    }
-
-    fn read_error(&self, source: io::Error) -> Error {
-        let segment = match &self.origin {
-            Origin::Segment(origin) => &origin.segment,
-            Origin::Chunk(part) => return part.error(source),
-        };
-        let is_unreadable = is_media_error(&source);
-        let error = Error::io("read", &segment.path(FileKind::Log), source);
-        if is_unreadable {
-            segment.mark_corrupt(&error);
+        match &self.origin {
+            Origin::Segment(origin) => fs::read_to_vec(&*origin.file, self.len as usize, self.position)
+                .map(Bytes::from)
+                .map_err(|e| origin.read_error(e)),
+            Origin::Chunk(part) => Ok(part.read(self.positions())),
         }
-        error
     }
 
     /// Whether the range can be sent right away: it is verified and appears to be in the page
@@ -196,7 +204,7 @@ impl FileRange {
     }
 
     fn is_verified(&self) -> bool {
-        let (from, to) = self.bounds();
+        let Range { start: from, end: to } = self.positions();
         match &self.origin {
             Origin::Segment(origin) => origin.segment.verified.covers(from, to),
             Origin::Chunk(_) => true,
@@ -204,15 +212,15 @@ impl FileRange {
     }
 
     /// The start and end positions; log positions fit in 31 bits.
-    fn bounds(&self) -> (u32, u32) {
+    fn positions(&self) -> Range<u32> {
         let from = u32::try_from(self.position).unwrap_or(u32::MAX);
-        (from, from.saturating_add(self.len))
+        from..from.saturating_add(self.len)
     }
 
     fn verify(&self, mut bytes: &[u8]) -> Result<()> {
         let Origin::Segment(origin) = &self.origin else { return Ok(()) };
-        let (from, to) = self.bounds();
-        let (mut at, mut continuity) = (from, origin.continuity(&*self.file)?);
+        let Range { start: from, end: to } = self.positions();
+        let (mut at, mut continuity) = (from, origin.continuity()?);
         while !bytes.is_empty() {
             let header = check_first_frame(bytes).map_err(|e| origin.corruption_error(at, &e.to_string()))?;
             // The segment header at position 0 is not an entry.
@@ -229,22 +237,39 @@ impl FileRange {
     /// Whether the range seems to be in the page cache: its first and last byte are, and one in
     /// every 128 KiB between. Never blocks.
     pub fn is_resident(&self) -> bool {
-        if let Origin::Chunk(_) = self.origin {
-            return true;
-        }
+        let Origin::Segment(origin) = &self.origin else { return true };
         let Some(last) = (self.position + u64::from(self.len)).checked_sub(1) else {
             return true;
         };
         let mut position = self.position;
         while position < last {
-            if !self.byte_is_resident(position) {
+            if !origin.byte_is_resident(position) {
                 return false;
             }
             position += PROBE_STRIDE_BYTES;
         }
-        self.byte_is_resident(last)
+        origin.byte_is_resident(last)
     }
 
+    /// Starts reading the range into the page cache, and returns immediately.
+    pub fn read_ahead(&self) {
+        self.advise(Advice::WillNeed);
+    }
+
+    fn advise(&self, advice: Advice) {
+        self.advise_on(self.position..self.position + u64::from(self.len), advice);
+    }
+
+    fn advise_on(&self, bytes: Range<u64>, advice: Advice) {
+        let Some(len) = std::num::NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) else { return };
+        let RangeSource::File(file) = self.source() else { return };
+        if let Err(error) = fadvise(file, bytes.start, Some(len), advice) {
+            tracing::debug!(%error, ?advice, "fadvise failed");
+        }
+    }
+}
+
+impl SegmentOrigin {
     fn byte_is_resident(&self, position: u64) -> bool {
         let mut byte = [0];
         let read = rustix::io::preadv2(
@@ -262,29 +287,20 @@ impl FileRange {
         }
     }
 
-    /// Starts reading the range into the page cache, and returns immediately.
-    pub fn read_ahead(&self) {
-        self.advise(Advice::WillNeed);
-    }
-
-    fn advise(&self, advice: Advice) {
-        self.advise_on(self.position..self.position + u64::from(self.len), advice);
-    }
-
-    fn advise_on(&self, bytes: Range<u64>, advice: Advice) {
-        let Some(len) = std::num::NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) else { return };
-        if let Err(error) = fadvise(self.file.as_fd(), bytes.start, Some(len), advice) {
-            tracing::debug!(%error, ?advice, "fadvise failed");
+    fn read_error(&self, source: io::Error) -> Error {
+        let is_unreadable = is_media_error(&source);
+        let error = Error::io("read", &self.segment.path(FileKind::Log), source);
+        if is_unreadable {
+            self.segment.mark_corrupt(&error);
         }
+        error
     }
-}
 
-impl SegmentOrigin {
     /// Returns a checker that expects the offset and term that the range's first frame must have.
-    fn continuity(&self, file: &dyn File) -> Result<ContinuityChecker> {
+    fn continuity(&self) -> Result<ContinuityChecker> {
         let continuity = ContinuityChecker::new(self.segment.header()?, self.epochs.clone());
         let (frame_count, Some(previous_frame_start)) = self.preceding_frames else { return Ok(continuity) };
-        let header = scan::header_at(file, previous_frame_start)
+        let header = scan::header_at(&*self.file, previous_frame_start)
             .map_err(|e| self.corruption_error(previous_frame_start, &e.to_string()))?;
         Ok(continuity.after(frame_count, &header))
     }
@@ -314,6 +330,11 @@ mod tests {
     use crate::log::testing::{NOW, create, identity, sized_batch};
     use crate::log::{Log, LogConfig};
 
+    fn drop_page_cache(range: &FileRange) {
+        let Origin::Segment(origin) = &range.origin else { panic!("a remote range") };
+        origin.file.drop_page_cache().unwrap();
+    }
+
     #[test]
     fn read_once_does_not_pollute_the_page_cache() {
         let temp = tempfile::tempdir().unwrap();
@@ -329,13 +350,13 @@ mod tests {
             range.read_to_bytes().unwrap();
             blocks_read() > blocks
         };
-        range.file.drop_page_cache().unwrap();
+        drop_page_cache(&range);
         if !is_cold() {
             leat_tests::skip::unsupported("needs a disk-backed temporary directory and block I/O accounting");
             return;
         }
         assert!(range.is_resident());
-        range.file.drop_page_cache().unwrap();
+        drop_page_cache(&range);
         range.read_once().unwrap();
         assert!(is_cold(), "it was not cached before");
     }
@@ -365,7 +386,7 @@ mod tests {
         let range = reader.read(0, i64::MAX, u32::MAX, true).unwrap().ranges.remove(0);
         assert!(!read_all(), "the disk has nothing to do");
         assert!(range.is_resident(), "it was cached before");
-        range.file.drop_page_cache().unwrap();
+        drop_page_cache(&range);
         let blocks = blocks_read();
         range.file.read_at(&mut [0], range.position + u64::from(range.len) - 1).unwrap();
         if blocks_read() == blocks {

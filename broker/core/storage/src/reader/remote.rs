@@ -130,7 +130,7 @@ impl LogReader {
         let part = self.part(chunk, |block| block.entries.end <= entries.start)?;
         let (first, limit) = (part.slot_of_entry(entries.start), part.slot_of_entry(entries.end.min(part.entries.end)));
         let end = part.end_within(first..limit, max_bytes).max(first + 1);
-        let mut bytes = part.read(part.positions(first..end)).map_err(|error| part.error(error))?;
+        let mut bytes = part.read(part.positions(first..end));
         // Single entries are requested by backward scans.
         if entries.end - entries.start > 1 {
             let next_chunk =
@@ -144,7 +144,7 @@ impl LogReader {
     pub(super) fn remote_entry_header(&self, chunk: &Chunk, index: u64) -> Result<BatchHeader> {
         let part = self.part(chunk, |block| block.entries.end <= index)?;
         let position = part.frames[part.slot_of_entry(index)].position;
-        let bytes = part.read(position..position + HEADER_LEN as u32).map_err(|error| part.error(error))?;
+        let bytes = part.read(position..position + HEADER_LEN as u32);
         BatchHeader::parse(&bytes).map_err(|error| part.error(error))
     }
 

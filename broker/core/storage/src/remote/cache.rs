@@ -38,6 +38,8 @@ pub struct CacheStats {
     pub used_bytes: u64,
     /// Downloads that are waiting for space now.
     pub queued: u64,
+    /// Ranged reads that have failed several times in a row, and that a reader needed recently.
+    pub failing: u64,
 }
 
 pub(crate) struct Cache {
@@ -66,7 +68,7 @@ impl Cache {
     }
 
     pub(crate) fn stats(&self) -> CacheStats {
-        self.slots.lock().stats()
+        self.slots.lock().stats(Instant::now())
     }
 
     pub(crate) fn footer(self: &Arc<Self>, group: GroupId, chunk: &Chunk) -> Result<Arc<Footer>> {
@@ -125,7 +127,7 @@ impl Cache {
             Ok(Range { start, end }) => {
                 let done = move |bytes: Result<Bytes, String>| {
                     let len = bytes.as_ref().map_or(0, Bytes::len) as u64;
-                    request.finish(bytes.and_then(|bytes| decode(&chunk, &blocks, start..end, &bytes)), len);
+                    request.finish(bytes.and_then(|bytes| decode(&chunk, &blocks, start..end, bytes)), len);
                 };
                 self.source.read(group, &chunk, start.into()..end.into(), Box::new(done));
             }
@@ -134,11 +136,11 @@ impl Cache {
     }
 }
 
-fn decode(chunk: &Chunk, blocks: &[Block], range: Range<u32>, bytes: &[u8]) -> Result<Content, String> {
+fn decode(chunk: &Chunk, blocks: &[Block], range: Range<u32>, bytes: Bytes) -> Result<Content, String> {
     if bytes.len() != range.len() {
         Err(format!("received {} bytes from position {}, expected {}", bytes.len(), range.start, range.len()))
     } else if blocks.is_empty() {
-        Ok(Content::Footer(Arc::new(Footer::decode(chunk, bytes)?)))
+        Ok(Content::Footer(Arc::new(Footer::decode(chunk, &bytes)?)))
     } else {
         Ok(Content::Part(Arc::new(Part::new(blocks, bytes)?)))
     }

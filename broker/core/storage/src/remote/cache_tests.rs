@@ -56,15 +56,11 @@ fn readers_of_one_block_share_its_download() {
 }
 
 #[test]
-fn a_range_of_a_chunk_is_sent_with_sendfile() {
+fn a_range_of_a_chunk_is_sent_from_memory() {
     let frames = batches(30);
     let fixture = tiered(&frames, LARGE);
     let range = fixture.load(|reader| read_one(reader, 4)).unwrap().ranges.remove(0);
-    let (sender, mut receiver) = std::os::unix::net::UnixStream::pair().unwrap();
-    let (mut position, mut received) = (range.position, vec![0; range.len as usize]);
-    rustix::fs::sendfile(&sender, &range, Some(&mut position), received.len()).unwrap();
-    std::io::Read::read_exact(&mut receiver, &mut received).unwrap();
-    assert_eq!(received, frames[4]);
+    assert!(matches!(range.source(), crate::RangeSource::Memory(bytes) if bytes == frames[4]));
 }
 
 #[test]

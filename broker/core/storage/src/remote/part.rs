@@ -1,15 +1,12 @@
-//! The blocks of one ranged read, verified and held in an anonymous memory file. A file, so that
-//! `sendfile` works as for segments; in memory, so that a full disk does not stop reads.
+//! The blocks of one ranged read, verified. They stay in the buffer that the download filled, so a
+//! full disk does not stop reads.
 
-use std::io::{self, Write};
+use std::fmt;
 use std::ops::Range;
-use std::sync::Arc;
 
 use bytes::Bytes;
-use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::format::{Block, is_pipeline_frame};
-use crate::fs::{self, File};
 
 /// What a frame contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,16 +19,15 @@ pub(crate) enum FrameKind {
 /// An entry of a part.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Frame {
-    /// In the part's file.
+    /// In the part's bytes.
     pub(crate) position: u32,
     pub(crate) base_offset: i64,
     pub(crate) kind: FrameKind,
 }
 
 /// Consecutive blocks of a chunk.
-#[derive(Debug)]
 pub(crate) struct Part {
-    pub(crate) file: Arc<dyn File>,
+    bytes: Bytes,
     pub(crate) entries: Range<u64>,
     /// One for each entry, and a last one with the end position and the end offset.
     pub(crate) frames: Vec<Frame>,
@@ -44,8 +40,8 @@ impl Part {
             + (frame_count(blocks) * size_of::<Frame>()) as u64
     }
 
-    /// Verifies `bytes`, which must be as long as the blocks, and copies them.
-    pub(crate) fn new(blocks: &[Block], bytes: &[u8]) -> Result<Self, String> {
+    /// Verifies `bytes`, which must be as long as the blocks.
+    pub(crate) fn new(blocks: &[Block], bytes: Bytes) -> Result<Self, String> {
         let (first, last) = (&blocks[0], &blocks[blocks.len() - 1]);
         let (mut frames, mut position) = (Vec::with_capacity(frame_count(blocks)), 0);
         for block in blocks {
@@ -60,8 +56,7 @@ impl Part {
             })?;
         }
         frames.push(Frame { position, base_offset: last.offsets.end, kind: FrameKind::OtherControl });
-        let file = memory_file(bytes).map_err(|error| format!("cannot keep it in memory: {error}"))?;
-        Ok(Self { file: Arc::new(file), entries: first.entries.start..last.entries.end, frames })
+        Ok(Self { bytes, entries: first.entries.start..last.entries.end, frames })
     }
 
     /// The frame that follows the last entry.
@@ -87,23 +82,27 @@ impl Part {
         slots.start + ends.partition_point(|end| u64::from(end.position - start) <= max_bytes)
     }
 
-    /// The positions of consecutive frames in the file.
+    /// The positions of consecutive frames in the bytes.
     pub(crate) fn positions(&self, slots: Range<usize>) -> Range<u32> {
         self.frames[slots.start].position..self.frames[slots.end].position
     }
 
-    /// Copies bytes out of the file, so that they do not keep the part in the cache.
-    pub(crate) fn read(&self, positions: Range<u32>) -> io::Result<Bytes> {
-        fs::read_to_vec(&*self.file, positions.len(), positions.start.into()).map(Bytes::from)
+    pub(crate) fn bytes(&self, positions: Range<u32>) -> &[u8] {
+        &self.bytes[positions.start as usize..positions.end as usize]
+    }
+
+    /// Copies bytes, so that they do not keep the part's memory after its eviction.
+    pub(crate) fn read(&self, positions: Range<u32>) -> Bytes {
+        Bytes::copy_from_slice(self.bytes(positions))
+    }
+}
+
+impl fmt::Debug for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Part").field("entries", &self.entries).finish_non_exhaustive()
     }
 }
 
 fn frame_count(blocks: &[Block]) -> usize {
     blocks.iter().map(|block| (block.entries.end - block.entries.start) as usize).sum::<usize>() + 1
-}
-
-fn memory_file(bytes: &[u8]) -> io::Result<std::fs::File> {
-    let mut file = std::fs::File::from(memfd_create("leat-chunk", MemfdFlags::CLOEXEC)?);
-    file.write_all(bytes)?;
-    Ok(file)
 }

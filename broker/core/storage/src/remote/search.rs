@@ -68,7 +68,7 @@ impl Search {
         let Range { start, end } = self.offsets;
         let positions = part.positions(part.slot_of_offset(start)..part.slot_of_offset(end - 1) + 1);
         let mut best: Option<TimestampOffset> = None;
-        for frame in records::split(&part.read(positions).map_err(|error| part.error(error))?) {
+        for frame in records::split(&part.read(positions)) {
             let (header, batch) = frame.map_err(|error| part.error(error))?;
             let decode = || records::records(&batch, DECOMPRESSED_BYTES_MAX).map_err(|error| part.error(error));
             match self.target {

@@ -23,6 +23,10 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Reads return a download's error for this long. It doubles with each consecutive failure.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
+/// Fewer consecutive failures are normal for an object store.
+const FAILURES_MIN: u32 = 3;
+/// How long a failing download is reported after the last attempt to read it.
+const FAILURE_MEMORY: Duration = Duration::from_secs(60);
 /// Parts that are downloaded ahead of a sequential reader. It starts at two, and doubles with each
 /// part read.
 const READ_AHEAD_PARTS_MAX: u32 = 8;
@@ -118,6 +122,12 @@ impl Slot {
         now.saturating_duration_since(self.last_used) >= IDLE_TIMEOUT
     }
 
+    fn is_failing(&self, now: Instant) -> bool {
+        self.failures >= FAILURES_MIN
+            && !matches!(self.state, State::Ready(_))
+            && now.saturating_duration_since(self.last_used) < FAILURE_MEMORY
+    }
+
     fn eviction(&self, now: Instant) -> Option<Eviction> {
         if !matches!(self.state, State::Ready(Content::Part(_))) || self.readers > 0 {
             None
@@ -156,8 +166,9 @@ impl Slots {
         }
     }
 
-    pub(super) fn stats(&self) -> CacheStats {
-        CacheStats { queued: self.queue.len() as u64, ..self.stats }
+    pub(super) fn stats(&self, now: Instant) -> CacheStats {
+        let failing = self.slots.values().filter(|slot| slot.is_failing(now)).count() as u64;
+        CacheStats { queued: self.queue.len() as u64, failing, ..self.stats }
     }
 
     /// Looks up a footer, or the part of `blocks`, and requests it if it is missing.
@@ -197,8 +208,8 @@ impl Slots {
         Lookup::Miss(self.next_pin)
     }
 
-    /// Each part takes a file descriptor. A minimum cost limits them to 512, or one for each MiB of
-    /// a larger budget.
+    /// Eviction scans all parts. A minimum cost limits them to 512, or one for each MiB of a larger
+    /// budget.
     fn cost(&self, blocks: &[Block]) -> u64 {
         if blocks.is_empty() { 0 } else { Part::memory_bytes(blocks).max((self.budget_bytes / 512).min(1 << 20)) }
     }
