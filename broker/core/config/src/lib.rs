@@ -42,7 +42,7 @@ pub use broker::RACK_AWARE_SELECTOR;
 pub use error::{AddressError, Error, OverrideError, ValueError};
 pub use key::Key;
 pub use listener::{Listener, Protocol, Protocols};
-pub use load::ALIASES;
+pub use load::{ALIASES, secret_variable};
 pub use policy::{CleanupPolicy, CompressionType, SubjectNameStrategy, TimestampType};
 pub use render::{Entry, document};
 pub use settings::{Settings, Source, Synonym};

@@ -182,6 +182,17 @@ fn is_kubernetes_service_variable(variable: &str) -> bool {
 const LISTENER_PREFIX: &str = "listener.name.";
 const LISTENER_VARIABLE_PREFIX: &str = "LEAT_LISTENER_NAME_";
 
+/// The environment variable for a setting whose value is a secret; `None` for any other name.
+pub fn secret_variable(name: &str) -> Option<String> {
+    let name = name.trim();
+    let Some(suffix) = name.strip_prefix(LISTENER_PREFIX) else {
+        return broker::key(name).filter(|key| key.is_sensitive()).map(super::Key::environment);
+    };
+    let (listener, key) = security::parse_listener_key(suffix).filter(|(_, key)| key.is_sensitive())?;
+    let prefix = format!("{LISTENER_VARIABLE_PREFIX}{}_", listener.to_uppercase());
+    Some(key.environment().replacen("LEAT_", &prefix, 1))
+}
+
 fn put_listener_override(
     settings: &mut Settings,
     source: Source,

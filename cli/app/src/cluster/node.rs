@@ -126,8 +126,8 @@ impl Node {
         }
         // The last value wins.
         for (name, value) in overrides {
-            match leat_config::broker::key(name.trim()).filter(|key| key.is_sensitive()) {
-                Some(key) => command.env(key.environment(), value),
+            match leat_config::secret_variable(&name) {
+                Some(variable) => command.env(variable, value),
                 None => command.args(["--set", &format!("{name}={value}")]),
             };
         }

@@ -111,7 +111,7 @@ pub(super) fn run(args: &Args) -> Result<()> {
         None => restore_broker(&store, request, options, &config, sources.config.as_deref())?,
     };
     for (key, value) in &sets {
-        let is_sensitive = leat_config::broker::key(key).is_some_and(|key| key.is_sensitive());
+        let is_sensitive = leat_config::secret_variable(key).is_some();
         command.extend(["--set".to_owned(), format!("{key}={}", if is_sensitive { "..." } else { value })]);
     }
     print(&summary, &command, options.voters.len() > 1)
