@@ -84,7 +84,7 @@ impl ShareMember {
         member
     }
 
-    pub(super) fn sibling(&self, target: &Target) -> ShareMember {
+    pub(crate) fn sibling(&self, target: &Target) -> ShareMember {
         ShareMember::of(target, &self.group, &self.topic)
     }
 
@@ -191,7 +191,7 @@ impl ShareMember {
         response.responses[0].partitions[0].error_code
     }
 
-    pub(super) fn leave(&mut self) {
+    pub(crate) fn leave(&mut self) {
         if self.session_epoch > 0 {
             let request = ShareAcknowledgeRequest {
                 group_id: Some(self.group.clone()),

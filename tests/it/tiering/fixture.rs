@@ -150,6 +150,11 @@ impl TieredBroker {
         value.unwrap_or_else(|| panic!("there is no metric {name}"))
     }
 
+    pub(crate) fn has_problem(&self, kind: &str) -> bool {
+        let health = crate::api::Api::at(&self.http_address).get("/v1/cluster/health").expect("the health");
+        health["problems"].as_array().expect("a list").iter().any(|problem| problem["kind"] == kind)
+    }
+
     pub(crate) fn data_dir(&self) -> PathBuf {
         self.directory.path().join("data")
     }

@@ -47,6 +47,7 @@ fn fetch_request(offsets: &[(&Partition, i64)]) -> FetchRequest {
     FetchRequest { topics, ..offsets[0].0.fetch_request(0) }
 }
 
+/// Redpanda 7819.
 #[test]
 fn read_committed_learns_of_aborted_records_on_both_sides_of_the_local_start() {
     if skip_unless_leat("read_committed_learns_of_aborted_records_on_both_sides_of_the_local_start") {
@@ -87,6 +88,7 @@ fn read_committed_learns_of_aborted_records_on_both_sides_of_the_local_start() {
     assert_eq!(visible, [3, 4].map(|offset| (offset, "committed".to_owned())));
 }
 
+/// Redpanda 18097 and 28642.
 #[test]
 fn offsets_are_found_by_time_after_a_trim_and_without_a_local_record() {
     if skip_unless_leat("offsets_are_found_by_time_after_a_trim_and_without_a_local_record") {
@@ -116,6 +118,7 @@ fn offsets_are_found_by_time_after_a_trim_and_without_a_local_record() {
     assert_eq!([start_ms, start_ms + 300, start_ms + 1000, MAX_TIMESTAMP].map(&mut find), [27, 30, -1, 39]);
 }
 
+/// Kafka 20045, 20706, 20654 and 14483.
 #[test]
 fn many_cold_partitions_are_all_served_within_the_limit_through_a_tiny_cache() {
     const BYTES_MAX: usize = 10 * VALUE_BYTES;
@@ -164,10 +167,7 @@ fn a_damaged_or_missing_object_is_an_error_until_it_is_restored() {
         return;
     }
     let broker = TieredBroker::start(&[]);
-    let is_reported = || {
-        let health = Api::at(&broker.http_address).get("/v1/cluster/health").expect("the health");
-        health["problems"].as_array().expect("a list").iter().any(|problem| problem["kind"] == "failing_downloads")
-    };
+    let is_reported = || broker.has_problem("failing_downloads");
     for is_missing in [true, false] {
         let mut partition = cold_topic(&broker, "damaged");
         let path = first_chunk(&broker, &mut partition);
@@ -269,6 +269,30 @@ fn a_share_group_delivers_remote_records_once_and_copies_them_to_its_dead_letter
         }
     }
     assert!(queue.read(0) == [(0, value(3))]);
+}
+
+#[test]
+fn a_share_group_with_state_reads_the_tail_while_the_store_is_down() {
+    if skip_unless_leat("a_share_group_with_state_reads_the_tail_while_the_store_is_down") {
+        return;
+    }
+    let settings: Vec<String> = FAST_GROUP_SETTINGS.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let mut broker = TieredBroker::start(&settings.iter().map(String::as_str).collect::<Vec<_>>());
+    let partition = cold_topic(&broker, "resumed");
+    let mut member = ShareMember::new(broker.target(), &partition, &[("share.auto.offset.reset", "by_duration:PT1H")]);
+    let mut next_offset = 0;
+    while next_offset < 40 {
+        let count = member.acquire(40).len();
+        assert_eq!(member.acknowledge(next_offset, &vec![ACCEPT; count]), ErrorCode::NONE);
+        next_offset += count as i64;
+    }
+    member.leave();
+    // The restart empties the cache.
+    broker.kill();
+    broker.bucket.take_down();
+    broker.restart();
+    fill(&mut partition.reconnect(broker.target()), 1);
+    assert!(member.sibling(broker.target()).acquire(1) == [(value(40), 1)]);
 }
 
 #[test]

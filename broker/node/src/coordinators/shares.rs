@@ -140,9 +140,7 @@ impl Coordinators {
         {
             return Ok(entry.clone());
         }
-        let start_offset = self.initial_start_offset(partition, config).await?;
-        let state = Snapshot { start_offset, leader_epoch, ..Snapshot::default() };
-        let state = self.call_coordinator(&key, true, &state).await?;
+        let state = self.load_state(&key, partition, leader_epoch, config).await?;
         // Another request may have loaded it in the meantime.
         let mut cache = self.shares.partitions.lock();
         if let Some(entry) = cache.get(&key).filter(is_current) {
@@ -172,6 +170,27 @@ impl Coordinators {
         Ok(entry)
     }
 
+    /// Returns the group's persisted state, which the coordinator creates if there is none.
+    async fn load_state(
+        &self,
+        key: &SharePartitionKey,
+        partition: &Arc<Partition>,
+        leader_epoch: i32,
+        config: &ShareConfig,
+    ) -> Result<Snapshot, ErrorCode> {
+        let initial = |start_offset| Snapshot { start_offset, leader_epoch, ..Snapshot::default() };
+        // A group that has state must not depend on the object store for a start offset. Chunks imply
+        // feature level 4, so the coordinator understands this request.
+        if matches!(config.reset, Reset::Age(_)) && !partition.remote().is_empty() {
+            match self.call_coordinator(key, true, &initial(Snapshot::NO_START_OFFSET)).await {
+                Err(ErrorCode::RESOURCE_NOT_FOUND) => {}
+                loaded => return loaded,
+            }
+        }
+        let start_offset = self.initial_start_offset(partition, config).await?;
+        self.call_coordinator(key, true, &initial(start_offset)).await
+    }
+
     /// The start offset for a group that has not read the partition yet.
     async fn initial_start_offset(&self, partition: &Arc<Partition>, config: &ShareConfig) -> Result<i64, ErrorCode> {
         let end = if config.committed_only { partition.last_stable_offset() } else { partition.high_watermark() };
@@ -186,7 +205,12 @@ impl Coordinators {
         let deadline = tokio::time::Instant::now() + START_LOOKUP_TIMEOUT;
         match remote_read::on_pool(&self.server.pool, deadline, search).await {
             Ok(lookup) => Ok(lookup.map_or(end, |lookup| lookup.offset)),
-            Err(_) => Err(ErrorCode::KAFKA_STORAGE_ERROR),
+            Err(error) => {
+                if !partition.remote().is_empty() {
+                    remote_read::log_failure(partition, &error);
+                }
+                Err(ErrorCode::KAFKA_STORAGE_ERROR)
+            }
         }
     }
 

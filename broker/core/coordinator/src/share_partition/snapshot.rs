@@ -47,6 +47,9 @@ pub struct StateBatch {
 }
 
 impl Snapshot {
+    /// The start offset of an initialization that only loads existing state.
+    pub const NO_START_OFFSET: i64 = -1;
+
     /// Whether this is the successor of `other`, or a retry of it. Any other snapshot was built
     /// without knowledge of `other` and would undo it.
     pub fn is_successor_or_retry_of(&self, other: &Snapshot) -> bool {

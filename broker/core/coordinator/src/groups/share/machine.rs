@@ -21,7 +21,7 @@ pub struct ShareStateRequest {
     pub topic_id: Uuid,
     pub partition: i32,
     /// Set if the leader is initializing. `state` is then used only if the group has not read the
-    /// partition yet.
+    /// partition yet. With [`Snapshot::NO_START_OFFSET`], that is `RESOURCE_NOT_FOUND` instead.
     pub is_initialization: bool,
     pub state: Snapshot,
 }
@@ -130,6 +130,7 @@ impl Groups {
             Some(_) if is_initialization => None,
             Some(stored) if !state.is_successor_or_retry_of(stored) => Some(ErrorCode::FENCED_STATE_EPOCH),
             None if !is_initialization => Some(ErrorCode::FENCED_STATE_EPOCH),
+            None if state.start_offset == Snapshot::NO_START_OFFSET => Some(ErrorCode::RESOURCE_NOT_FOUND),
             None if !has_capacity => Some(ErrorCode::COORDINATOR_NOT_AVAILABLE),
             _ => None,
         };
