@@ -9,8 +9,8 @@ use leat_protocol::ErrorCode;
 
 use crate::harness::{Partition, batch, delete_topic, leat_command, skip_unless_leat, wait_until};
 use crate::tiering::fixture::{
-    Bucket, TieredBroker, VALUE_BYTES, at_leader, delete_records, files_in, files_with, fill, replicated_topic,
-    wait_until_only_remote, wait_until_uploaded,
+    Bucket, TieredBroker, VALUE_BYTES, assert_values, at_leader, delete_records, files_in, files_with, fill,
+    replicated_topic, wait_until_only_remote, wait_until_uploaded,
 };
 
 const LOCAL: &[(&str, &str)] = &[("remote.storage.enable", "false"), ("local.retention.bytes", "-2")];
@@ -130,6 +130,7 @@ fn verify_names_damaged_and_missing_objects_and_a_later_backup_avoids_them() {
     assert_eq!((broker.metric("leat_backup_failures_total"), points(&bootstrap, &["list"]).len()), (1.0, 2));
 }
 
+/// Redpanda 10099.
 #[test]
 fn a_restore_point_keeps_its_chunks_until_it_is_deleted() {
     if skip_unless_leat("a_restore_point_keeps_its_chunks_until_it_is_deleted") {
@@ -147,6 +148,10 @@ fn a_restore_point_keeps_its_chunks_until_it_is_deleted() {
     wait_until("only the chunks after the restore point are deleted", || objects(bucket, "chunk") == pinned);
     assert_eq!(delete_topic(&mut tiered.connection, &tiered.topic), ErrorCode::NONE);
     assert_intact(&bootstrap, &point.id);
+    let restored = leat_command().args(["restore", "--topic", &tiered.topic, "-b", &bootstrap]).output().expect("leat");
+    assert!(restored.status.success(), "{restored:?}");
+    assert_values(&mut tiered, 0..20);
+    assert_eq!(delete_topic(&mut tiered.connection, &tiered.topic), ErrorCode::NONE);
 
     assert_eq!(run(&bootstrap, &["delete", &point.id]).0, 0);
     assert_eq!(run(&bootstrap, &["delete", &point.id]).0, 4);

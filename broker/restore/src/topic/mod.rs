@@ -102,7 +102,7 @@ pub fn plan<'a>(server: &'a Server, request: &'a RestoreTopic) -> BoxFuture<'a, 
 fn continues(request: &RestoreTopic, source: &RestoreSource) -> bool {
     request.topic == source.topic
         && request.source.as_ref().is_none_or(|cluster_id| *cluster_id == source.cluster_id)
-        && request.point.as_ref().is_none_or(|point| *point == source.point)
+        && request.point.as_ref().is_none_or(|id| id == point::LATEST || *id == source.point)
 }
 
 fn store_of(server: &Server) -> Result<&Store> {

@@ -106,6 +106,6 @@ fn a_failed_restore_rejects_producers_and_continues_under_another_leader() {
 
     cluster.kill(leader);
     fs::write(&chunk, bytes).unwrap();
-    ok(bootstrap, "restore --topic tiered --as copy");
+    ok(bootstrap, "restore --topic tiered --as copy --point latest");
     assert_same(&records(bootstrap, "copy"), &expected);
 }
