@@ -75,7 +75,7 @@ impl Admin<'_> {
             return Ok(partition.log_start());
         }
         // A SQL pipeline still needs these records, as its input or its state.
-        if offset > server.first_held_offset(&partition).await {
+        if offset > server.first_held_offset(&partition).await.ok_or(ErrorCode::KAFKA_STORAGE_ERROR)? {
             return Err(ErrorCode::POLICY_VIOLATION.into());
         }
         match server.shard(&partition).trim(&partition, offset).await {

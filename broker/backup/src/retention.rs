@@ -47,8 +47,8 @@ impl RetentionHold for PendingLogs {
         _: &'a Image,
         _: &'a Pool,
         partition: &'a Arc<Partition>,
-    ) -> BoxFuture<'a, i64> {
-        Box::pin(future::ready(self.offset(partition).unwrap_or(i64::MAX)))
+    ) -> BoxFuture<'a, Option<i64>> {
+        Box::pin(future::ready(Some(self.offset(partition).unwrap_or(i64::MAX))))
     }
 
     fn needs_local_segments(&self, partition: &Partition) -> bool {

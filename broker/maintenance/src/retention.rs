@@ -72,7 +72,7 @@ async fn check(server: &Arc<Server>, partition: &Arc<Partition>) {
     match new_start {
         Ok(Some(offset)) => {
             // Retain records that a pipeline still needs. A later check deletes them.
-            let offset = offset.min(server.first_held_offset(partition).await);
+            let offset = offset.min(server.first_held_offset(partition).await.unwrap_or(0));
             if offset > partition.log_start() {
                 tracing::info!(partition = %partition.dir_name(), offset, "retention is advancing the log start offset");
                 server.shard(partition).trim(partition, offset).await;

@@ -12,14 +12,14 @@ use crate::partition::Partition;
 
 /// A reader of logs, such as the pipelines, that still needs old records.
 pub trait RetentionHold: Debug + Send + Sync {
-    /// The first offset that must be retained in the partition; `i64::MAX` if there is none.
-    /// Reads of the log run on `pool`.
+    /// The first offset that must be retained in the partition; `i64::MAX` if there is none, and
+    /// `None` if it cannot be determined now. Reads of the log run on `pool`.
     fn first_offset<'a>(
         self: Arc<Self>,
         image: &'a Image,
         pool: &'a Pool,
         partition: &'a Arc<Partition>,
-    ) -> BoxFuture<'a, i64>;
+    ) -> BoxFuture<'a, Option<i64>>;
 
     /// Whether the reader needs the partition's local segments, even those that are uploaded.
     fn needs_local_segments(&self, _partition: &Partition) -> bool {

@@ -394,12 +394,13 @@ impl Server {
 
     /// The lowest offset of the partition that any retention hold needs; `i64::MAX` if there is
     /// none.
-    pub async fn first_held_offset(&self, partition: &Arc<Partition>) -> i64 {
+    /// `None` if that cannot be determined now; then nothing may be deleted.
+    pub async fn first_held_offset(&self, partition: &Arc<Partition>) -> Option<i64> {
         let (holds, image) = (self.retention_holds.lock().clone(), self.image());
         let mut first = i64::MAX;
         for hold in holds {
-            first = first.min(hold.first_offset(&image, &self.pool, partition).await);
+            first = first.min(hold.first_offset(&image, &self.pool, partition).await?);
         }
-        first
+        Some(first)
     }
 }

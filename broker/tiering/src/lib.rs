@@ -23,4 +23,4 @@ mod sweep;
 mod upload;
 
 pub use self::service::start;
-pub use self::status::{TierStatus, failing_partitions, status};
+pub use self::status::{TierStatus, failing_partitions, has_failing_downloads, status};

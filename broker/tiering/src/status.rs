@@ -56,3 +56,12 @@ pub fn failing_partitions(server: &Server) -> usize {
     let progress = server.partitions.all().into_iter().filter_map(|partition| partition.upload_progress());
     progress.filter(|progress| progress.failures >= FAILURES_MIN).count()
 }
+
+/// Whether reads of remote records fail repeatedly, or must fail because this node has no store.
+pub fn has_failing_downloads(server: &Server) -> bool {
+    if server.store().is_some() {
+        return server.env.remote_cache_stats().failing > 0;
+    }
+    server.image().tiered_topics().next().is_some()
+        && server.partitions.all().iter().any(|partition| !partition.remote().is_empty())
+}

@@ -193,7 +193,7 @@ impl<'a> Uploader<'a> {
         let server = &self.service.server;
         let end_offset = remote.chunks().last().map_or(0, |chunk| chunk.end_offset);
         if end_offset > self.partition.log_start() {
-            let held_offset = server.first_held_offset(self.partition).await;
+            let held_offset = server.first_held_offset(self.partition).await.unwrap_or(0);
             if held_offset < end_offset {
                 return Err(Error::NeededByPipeline(held_offset));
             }

@@ -11,7 +11,6 @@ use super::fixture::{
     EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, TieredBroker, alter, assert_values, delete_records, files_with, fill,
     value, wait_until_only_remote, wait_until_uploaded,
 };
-use crate::api::Api;
 use crate::harness::{TransactionalProducer, batch, keyed_batch, now_ms, wait_until};
 
 /// Several times the fixture's intervals: what has not happened by then is assumed not to happen.
@@ -27,10 +26,7 @@ fn enabling_tiering_on_a_topic_with_data_deletes_nothing_before_its_upload() {
     fill(&mut partition, 50);
     broker.bucket.take_down();
     assert_eq!(alter(&mut partition, &[("remote.storage.enable", "true")]).0, ErrorCode::NONE);
-    wait_until("the health check reports it", || {
-        let health = Api::at(&broker.http_address).get("/v1/cluster/health").expect("the health");
-        health["problems"].as_array().expect("a list").iter().any(|problem| problem["kind"] == "failing_uploads")
-    });
+    wait_until("the health check reports it", || broker.has_problem("failing_uploads"));
     assert!(broker.log().contains("could not upload a chunk"));
     let end = fill(&mut partition, 50);
     assert_eq!(partition.list_offset(EARLIEST_LOCAL).offset, 0);
@@ -148,6 +144,7 @@ fn uploads_resume_after_the_store_was_rolled_out_of_the_configuration() {
     let mut partition = partition.reconnect(broker.target());
     let end = fill(&mut partition, 20);
     assert_eq!(partition.fetch(0).error_code, ErrorCode::KAFKA_STORAGE_ERROR);
+    wait_until("the health check reports it", || broker.has_problem("failing_downloads"));
     broker.settings.push(url);
     broker.restart();
     let mut partition = partition.reconnect(broker.target());

@@ -125,7 +125,7 @@ impl Cleaner {
     /// covers.
     async fn cleanable_end_offset(&self, partition: &Arc<Partition>) -> i64 {
         let last_stable_offset = partition.last_stable_offset();
-        last_stable_offset.min(self.server.first_held_offset(partition).await)
+        last_stable_offset.min(self.server.first_held_offset(partition).await.unwrap_or(0))
     }
 
     /// Runs one pass over a partition. Returns false if the thread should back off before the next

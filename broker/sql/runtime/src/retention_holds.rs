@@ -61,21 +61,26 @@ impl RetentionHold for RetentionHolds {
         image: &'a Image,
         pool: &'a Pool,
         partition: &'a Arc<Partition>,
-    ) -> BoxFuture<'a, i64> {
+    ) -> BoxFuture<'a, Option<i64>> {
         Box::pin(first_held_offset(self, image, pool, partition))
     }
 }
 
 /// The first offset of a partition that pipelines still need; `i64::MAX` if none reads it.
-async fn first_held_offset(holds: Arc<RetentionHolds>, image: &Image, pool: &Pool, partition: &Arc<Partition>) -> i64 {
+async fn first_held_offset(
+    holds: Arc<RetentionHolds>,
+    image: &Image,
+    pool: &Pool,
+    partition: &Arc<Partition>,
+) -> Option<i64> {
     let (stages, savepoint_offset) =
         (reading_stages(image, partition.group), first_savepoint_offset(image, partition.group));
     if stages.is_empty() {
         holds.scanned.lock().remove(&partition.group);
-        return savepoint_offset;
+        return Some(savepoint_offset);
     }
     if holds.remote_scans.lock().contains(&partition.group) {
-        return 0;
+        return None;
     }
     let (reply, result) = oneshot::channel();
     let local = (holds.clone(), partition.clone(), stages.clone());
@@ -86,14 +91,14 @@ async fn first_held_offset(holds: Arc<RetentionHolds>, image: &Image, pool: &Poo
         result => result.ok(),
     };
     match result {
-        Some(Ok(offset)) => return offset.min(savepoint_offset),
+        Some(Ok(offset)) => return Some(offset.min(savepoint_offset)),
         Some(Err(reason)) if reason.is_remote() => remote_read::log_failure(partition, &reason),
         Some(Err(reason)) => {
             tracing::warn!(partition = %partition.dir_name(), %reason, "could not compute the pipelines' retention hold; retaining the whole log");
         }
         None => {}
     }
-    0
+    None
 }
 
 /// Scans on a thread that can wait for the object store; `None` if there is no result yet.

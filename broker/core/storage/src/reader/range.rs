@@ -330,9 +330,9 @@ mod tests {
     use crate::log::testing::{NOW, create, identity, sized_batch};
     use crate::log::{Log, LogConfig};
 
-    fn drop_page_cache(range: &FileRange) {
+    fn file_of(range: &FileRange) -> &dyn File {
         let Origin::Segment(origin) = &range.origin else { panic!("a remote range") };
-        origin.file.drop_page_cache().unwrap();
+        &*origin.file
     }
 
     #[test]
@@ -350,13 +350,13 @@ mod tests {
             range.read_to_bytes().unwrap();
             blocks_read() > blocks
         };
-        drop_page_cache(&range);
+        file_of(&range).drop_page_cache().unwrap();
         if !is_cold() {
             leat_tests::skip::unsupported("needs a disk-backed temporary directory and block I/O accounting");
             return;
         }
         assert!(range.is_resident());
-        drop_page_cache(&range);
+        file_of(&range).drop_page_cache().unwrap();
         range.read_once().unwrap();
         assert!(is_cold(), "it was not cached before");
     }
@@ -386,16 +386,16 @@ mod tests {
         let range = reader.read(0, i64::MAX, u32::MAX, true).unwrap().ranges.remove(0);
         assert!(!read_all(), "the disk has nothing to do");
         assert!(range.is_resident(), "it was cached before");
-        drop_page_cache(&range);
+        file_of(&range).drop_page_cache().unwrap();
         let blocks = blocks_read();
-        range.file.read_at(&mut [0], range.position + u64::from(range.len) - 1).unwrap();
+        file_of(&range).read_at(&mut [0], range.position + u64::from(range.len) - 1).unwrap();
         if blocks_read() == blocks {
             leat_tests::skip::unsupported("needs a disk-backed temporary directory and block I/O accounting");
             return;
         }
         assert!(read_all(), "the caller is notified before disk reads");
         let blocks = blocks_read();
-        range.file.read_at(&mut [0], u64::from(range.len) / 2).unwrap();
+        file_of(&range).read_at(&mut [0], u64::from(range.len) / 2).unwrap();
         assert!(blocks_read() > blocks, "it was not cached before");
     }
 }
