@@ -61,6 +61,10 @@ pub struct Summary {
     pub created_ms: i64,
     pub topics: usize,
     pub partitions: u64,
+    /// Whether it has users or ACLs, which only the brokers' configuration can enforce.
+    pub has_access_control: bool,
+    /// Whether chunks were copied, whose contents were not read.
+    pub has_chunks: bool,
 }
 
 /// A data directory that this process fills.
@@ -125,6 +129,8 @@ pub fn restore(store: &Store, mut request: Request, on_progress: &(dyn Fn(u64, u
     nodes.into_iter().try_for_each(|node| node.target.complete())?;
     Ok(Summary {
         cluster_id,
+        has_access_control: image.has_users() || image.acls().iter().next().is_some(),
+        has_chunks: manifest.partitions.iter().any(|entry| entry.chunk_bytes > 0),
         point: manifest.id.to_string(),
         source: manifest.cluster_id,
         created_ms: manifest.created_ms,

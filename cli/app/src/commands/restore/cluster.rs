@@ -54,6 +54,10 @@ pub(super) struct Options {
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..), requires = "brokers")]
     base_port: Option<u16>,
 
+    /// With --brokers: require TLS and passwords, as `leat cluster up --secure` does
+    #[arg(long, requires = "brokers")]
+    secure: bool,
+
     /// For separate machines: the node id and peer address of every broker
     #[arg(long, value_name = "ID@HOST:PORT,...", value_parser = voter, value_delimiter = ',', conflicts_with_all = ["topic", "brokers"])]
     voters: Vec<(i32, String)>,
@@ -114,7 +118,7 @@ pub(super) fn run(args: &Args) -> Result<()> {
         let is_sensitive = leat_config::secret_variable(key).is_some();
         command.extend(["--set".to_owned(), format!("{key}={}", if is_sensitive { "..." } else { value })]);
     }
-    print(&summary, &command, options.voters.len() > 1)
+    print(&summary, &command, options)
 }
 
 /// A broker accepts only absolute paths, since it may be started from anywhere.
@@ -170,8 +174,9 @@ fn restore_local_cluster(
     if !std::fs::read_dir(&directory).is_ok_and(|mut entries| entries.next().is_some()) {
         leat_restore::cluster::check(store, &request, count).map_err(restore_error)?;
     }
-    let (mut cluster, _) = Cluster::open_or_create(&directory, count as usize, options.base_port, false)?;
+    let (mut cluster, _) = Cluster::open_or_create(&directory, count as usize, options.base_port, options.secure)?;
     if cluster.state.nodes.len() != count as usize
+        || cluster.state.secure != options.secure
         || cluster
             .state
             .nodes
@@ -229,12 +234,22 @@ fn restore_error(error: leat_restore::Error) -> Error {
     }
 }
 
-fn print(summary: &Summary, command: &[String], has_other_machines: bool) -> Result<()> {
-    let Summary { cluster_id, source, point, created_ms, topics, partitions } = summary;
+fn print(summary: &Summary, command: &[String], options: &Options) -> Result<()> {
+    let Summary { cluster_id, source, point, created_ms, topics, partitions, has_access_control, has_chunks } = summary;
     let (topics, partitions) = (format_count(*topics as u64, "topic"), format_count(*partitions, "partition"));
     let created = instant::format_iso(*created_ms);
     report!("Restored point {point} of cluster {source}, taken at {created}: {topics}, {partitions}.");
-    match has_other_machines {
+    if *has_chunks {
+        report!("Of tiered records, only the objects' sizes were checked. `leat backup verify --from` reads them all.");
+    }
+    if *has_access_control && !options.secure {
+        let remedy = match options.brokers {
+            Some(_) => "restore with --secure instead",
+            None => "start each broker with its former security settings",
+        };
+        report!("Warning: the cluster has users or ACLs, but a broker admits everyone by default; {remedy}.");
+    }
+    match options.voters.len() > 1 {
         true => report!(
             "The new cluster is {cluster_id}. Once all its nodes are restored, start each with your listeners and \
              leat.peer.secret:"
