@@ -360,7 +360,8 @@ fn unreachable_seeds(config: &DiscoveryConfig<'_>, round: &[io::Result<HelloResp
 /// Generates a cluster id in Kafka's format: 22 characters of URL-safe Base64.
 pub fn new_cluster_id() -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let mut bits = Uuid::new_v4().as_u128();
+    // The first character is one of the first 32, so it is never the `-` of a command-line option.
+    let mut bits = Uuid::new_v4().as_u128() & (u128::MAX >> 1);
     (0..22)
         .map(|_| {
             bits = bits.rotate_left(6);

@@ -22,7 +22,7 @@ pub(super) struct SourceArgs {
     region: Option<String>,
 
     /// The id of the cluster, if the store has restore points of several
-    #[arg(long = "source", value_name = "ID", requires = "from")]
+    #[arg(long = "source", value_name = "ID", allow_hyphen_values = true, requires = "from")]
     cluster_id: Option<String>,
 
     #[command(flatten)]
