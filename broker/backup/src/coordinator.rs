@@ -228,8 +228,9 @@ impl Coordinator<'_> {
                 match sizes.get(&*name) == Some(&chunk.len.into()) {
                     true => Ok(()),
                     false => Err(Error::Failed(format!(
-                        "partition {}-{}: its chunk {name} is missing or has the wrong size",
-                        entry.topic, entry.group.partition
+                        "partition {}-{}: its chunk {name} is missing or has the wrong size. Put the object back, \
+                         or give up its records: `leat records delete {} --partition {} --before {}`",
+                        entry.topic, entry.group.partition, entry.topic, entry.group.partition, chunk.end_offset
                     ))),
                 }
             })

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use leat_metadata::BACKUP_LEVEL;
 use leat_node::clock::now_ms;
+use leat_node::server::Server;
 
 use crate::participant::SESSION_TIMEOUT;
 use crate::service::Service;
@@ -41,6 +42,12 @@ impl Schedule {
     }
 }
 
+/// Whether this broker leads the metadata, and its scheduled backup has failed again. A single failure
+/// is normal when a broker restarts.
+pub fn is_schedule_failing(server: &Server) -> bool {
+    server.metrics.backup_schedule_failures.get() >= 2
+}
+
 pub(crate) async fn run(service: &Service) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
@@ -60,6 +67,7 @@ pub(crate) async fn run(service: &Service) {
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
         }
+        service.server.metrics.backup_schedule_failures.set(0);
     }
 }
 
@@ -78,6 +86,8 @@ impl Leadership<'_> {
     /// A failing backup does not prevent the cleanup, nor the reverse.
     async fn step(&mut self) -> Result<()> {
         let backup = self.back_up_if_due().await;
+        let failures = &self.service.server.metrics.backup_schedule_failures;
+        failures.set(if backup.is_err() && self.interval().is_some() { failures.get() + 1 } else { 0 });
         if self.service.schedule.take_cleanup() {
             self.clean_up().await.inspect_err(|_| self.service.schedule.request_cleanup())?;
         }

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use leat_node::server::Server;
 use leat_node::shard::Capture;
-use leat_object_store::Store;
-use leat_storage::{GroupId, Snapshot, SnapshotPart};
+use leat_object_store::{Store, pin};
+use leat_storage::{Chunk, GroupId, Snapshot, SnapshotPart};
 
 use crate::retention::PendingLogs;
 use crate::split::{Reusable, Split, Splitter};
@@ -91,10 +91,10 @@ impl Upload<'_> {
     }
 
     async fn write_pin(&self, capture: &Capture) -> Result<()> {
-        let names: String = capture.checkpoint.remote.chunks().iter().map(|chunk| chunk.name() + "\n").collect();
-        if !names.is_empty() {
+        let chunks = capture.checkpoint.remote.chunks();
+        if !chunks.is_empty() {
             let name = layout::pin(&self.server.cluster_id, capture.partition.group, self.point, self.cut);
-            self.store.put(&name, Bytes::from(names)).await?;
+            self.store.put(&name, Bytes::from(pin::encode(chunks.iter().map(Chunk::name)))).await?;
         }
         Ok(())
     }

@@ -1,15 +1,16 @@
 //! Reads every object of a restore point and checks it. Needs no broker.
 
 use std::cell::RefCell;
+use std::collections::HashSet;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use leat_cluster_api::{DamagedObject, LISTED_DAMAGE_MAX, Verification};
-use leat_object_store::{Store, layout as store_layout};
+use leat_object_store::{Object, Store, layout as store_layout, pin};
 use leat_storage::remote::verify_chunk;
 use leat_storage::{Chunk, GroupId};
 
 use crate::piece::read_exactly;
-use crate::{Error, Manifest, PartitionEntry, Piece, PointId, Result, read_piece};
+use crate::{Error, Manifest, PartitionEntry, Piece, PointId, Result, layout, read_piece};
 
 /// Partitions that are read at a time, and objects of each. A chunk has up to 64 MiB.
 const PARTITIONS_IN_FLIGHT: usize = 2;
@@ -68,8 +69,16 @@ impl Verifier<'_> {
         };
         entry.snapshot.iter().try_for_each(|piece| self.record(&owner, Ok(piece.len.into())).map(drop))?;
         self.check_pieces(&owner, snapshot.pieces()).await?;
-        let chunks = stream::iter(snapshot.checkpoint.remote.chunks()).map(|chunk| self.read_chunk(entry.group, chunk));
-        chunks
+        let chunks = snapshot.checkpoint.remote.chunks();
+        if chunks.is_empty() {
+            return Ok(());
+        }
+        let objects = self.store.list(&store_layout::partition(&self.manifest.cluster_id, entry.group)).await?;
+        if let Err(error) = self.check_pin(entry.group, chunks, &objects).await {
+            record_damage(&mut self.report.borrow_mut(), &owner, error)?;
+        }
+        stream::iter(chunks)
+            .map(|chunk| self.read_chunk(entry.group, chunk, &objects))
             .buffer_unordered(OBJECTS_IN_FLIGHT)
             .map(|result| self.record(&owner, result).map(drop))
             .try_collect()
@@ -86,8 +95,31 @@ impl Verifier<'_> {
         Ok(is_intact)
     }
 
-    async fn read_chunk(&self, group: GroupId, chunk: &Chunk) -> Result<u64> {
+    /// Fails unless a pin of this point has all `chunks`. The others are those of failed attempts.
+    async fn check_pin(&self, group: GroupId, chunks: &[Chunk], objects: &[Object]) -> Result<()> {
+        let Manifest { cluster_id, id, .. } = self.manifest;
+        let mut error = Error::Missing { name: store_layout::pin(cluster_id, group, &format!("{id}-*")) };
+        for object in objects.iter().filter(|object| layout::point_of_pin(cluster_id, &object.name) == Some(*id)) {
+            let bytes = read_exactly(self.store, &object.name, object.size.min(pin::BYTES_MAX)).await?;
+            let Some(names) = pin::decode(&bytes) else {
+                error = Error::damaged(&object.name, "its checksum does not match");
+                continue;
+            };
+            let names: HashSet<&str> = names.collect();
+            if chunks.iter().all(|chunk| names.contains(&*chunk.name())) {
+                return Ok(());
+            }
+        }
+        Err(error)
+    }
+
+    /// `objects` is the partition's listing, sorted by name.
+    async fn read_chunk(&self, group: GroupId, chunk: &Chunk, objects: &[Object]) -> Result<u64> {
         let name = store_layout::chunk(&self.manifest.cluster_id, group, chunk);
+        let size = objects.binary_search_by(|object| object.name.cmp(&name)).map(|position| objects[position].size);
+        if let Some(size) = size.ok().filter(|size| *size != u64::from(chunk.len)) {
+            return Err(Error::damaged(&name, format!("it has {size} bytes instead of {}", chunk.len)));
+        }
         let bytes = read_exactly(self.store, &name, chunk.len.into()).await?;
         verify_chunk(chunk, &bytes).map_err(|error| Error::damaged(&name, error))?;
         Ok(chunk.len.into())

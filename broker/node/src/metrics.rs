@@ -47,6 +47,7 @@ pub struct Metrics {
     pub backup_last_success: IntGauge,
     pub backup_duration: Gauge,
     pub backup_failures: IntCounter,
+    pub backup_schedule_failures: IntGauge,
     pub backup_uploaded_bytes: IntCounter,
     pub compactions: IntCounter,
     pub compactions_failed: IntCounter,
@@ -144,6 +145,13 @@ impl Default for Metrics {
                 Gauge::new("leat_backup_duration_seconds", "Duration of the last backup that this broker coordinated."),
             ),
             backup_failures: counter("leat_backup_failures_total", "Failed backups that this broker coordinated."),
+            backup_schedule_failures: register(
+                &registry,
+                IntGauge::new(
+                    "leat_backup_schedule_failures",
+                    "Consecutive failures of the scheduled backup, on the metadata leader; else 0.",
+                ),
+            ),
             backup_uploaded_bytes: counter("leat_backup_uploaded_bytes_total", "Bytes uploaded for restore points."),
             compactions: counter("leat_compactions_total", "Compaction passes completed."),
             compactions_failed: counter("leat_compactions_failed_total", "Compaction passes that failed."),

@@ -19,8 +19,7 @@ pub fn chunk(cluster_id: &str, group: GroupId, chunk: &leat_storage::Chunk) -> S
 /// The suffix of a pin.
 pub const PIN_SUFFIX: &str = ".pin";
 
-/// A pin keeps the chunks of a restore point from being deleted. It contains their names, one per
-/// line.
+/// A [pin](crate::pin) keeps the chunks of a restore point from being deleted.
 pub fn pin(cluster_id: &str, group: GroupId, restore_point: &str) -> String {
     format!("{}/{restore_point}{PIN_SUFFIX}", partition(cluster_id, group))
 }

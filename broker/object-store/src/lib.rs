@@ -21,6 +21,7 @@ mod executor;
 mod http;
 pub mod layout;
 mod metrics;
+pub mod pin;
 mod provider;
 mod redaction;
 mod store;

@@ -15,9 +15,7 @@ pub(crate) enum Error {
     NeededByPipeline(i64),
     #[error("the change was not committed: {0}")]
     NotCommitted(String),
-    #[error(
-        "{0} is not a list of chunks, so no chunk next to it is deleted; delete it unless a restore point needs it"
-    )]
+    #[error("{0} is damaged, so no chunk next to it is deleted; delete it unless a restore point needs it")]
     UnreadablePin(String),
 }
 

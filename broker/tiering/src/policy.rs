@@ -53,12 +53,6 @@ pub fn is_any_beyond(chunk_names: &BTreeSet<String>, high_watermark: i64) -> boo
     chunk_names.iter().filter_map(base_offset).any(|base_offset| base_offset > high_watermark)
 }
 
-/// The chunk names in a pin; `None` if it has anything else.
-pub fn parse_pin(pin: &[u8]) -> Option<Vec<&str>> {
-    let lines = str::from_utf8(pin).ok()?.lines().filter(|line| !line.is_empty());
-    lines.map(|line| Chunk::term_of_name(line).map(|_| line)).collect()
-}
-
 /// Times the sweeps of one prefix. After anything that can leave an object behind, the interval
 /// starts at the deletion delay and doubles up to a day, which also finds a PUT that completes
 /// long after its timeout. Times are milliseconds of a monotonic clock.
@@ -165,12 +159,5 @@ mod tests {
         }
         assert_eq!(listings.iter().filter(|at| **at < day).count(), 8);
         assert_eq!(listings.iter().filter(|at| **at >= 5 * day).count(), 5);
-    }
-
-    #[test]
-    fn a_pin_with_a_truncated_name_is_unreadable() {
-        let name = chunk(1, 1).name();
-        assert_eq!(parse_pin(format!("{name}\n").as_bytes()), Some(vec![name.as_str()]));
-        assert_eq!(parse_pin(&name.as_bytes()[..30]), None);
     }
 }

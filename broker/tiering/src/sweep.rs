@@ -4,13 +4,11 @@
 use std::collections::BTreeSet;
 
 use leat_object_store::layout::PIN_SUFFIX;
+use leat_object_store::pin;
 
 use crate::error::{Error, Result};
-use crate::policy::{self, SweepSchedule};
+use crate::policy::SweepSchedule;
 use crate::service::Service;
-
-/// A larger object is no pin: this is more than a million chunks.
-const PIN_BYTES_MAX: u64 = 64 << 20;
 
 impl Service {
     /// Lists `prefix`, lets `select` choose the unreferenced chunks among the names, and deletes those
@@ -48,7 +46,7 @@ impl Service {
             if expired.is_empty() {
                 break;
             }
-            if pin.size > PIN_BYTES_MAX {
+            if pin.size > pin::BYTES_MAX {
                 return Err(Error::UnreadablePin(pin.name.clone()));
             }
             let text = match self.store.get(&pin.name).await {
@@ -56,7 +54,7 @@ impl Service {
                 Err(error) if error.is_not_found() => continue,
                 text => text?,
             };
-            for name in policy::parse_pin(&text).ok_or_else(|| Error::UnreadablePin(pin.name.clone()))? {
+            for name in pin::decode(&text).ok_or_else(|| Error::UnreadablePin(pin.name.clone()))? {
                 expired.remove(name);
             }
         }

@@ -52,6 +52,7 @@ pub enum ProblemKind {
     StalledDecommission,
     StoppedPipelines,
     FailingUploads,
+    FailingBackups,
     BrokerNotResponding,
     RackViolations,
     BrokerInMaintenance,

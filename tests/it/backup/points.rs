@@ -97,7 +97,7 @@ fn verify_names_damaged_and_missing_objects_and_a_later_backup_avoids_them() {
     if skip_unless_leat("verify_names_damaged_and_missing_objects_and_a_later_backup_avoids_them") {
         return;
     }
-    let broker = TieredBroker::start(&[]);
+    let mut broker = TieredBroker::start(&[]);
     let (bootstrap, bucket) = (broker.target().bootstrap(), broker.bucket.path());
     let (mut local, mut tiered) = (broker.topic("local", LOCAL), broker.topic("tiered", &[]));
     fill(&mut tiered, 20);
@@ -108,8 +108,11 @@ fn verify_names_damaged_and_missing_objects_and_a_later_backup_avoids_them() {
     assert_intact(&bootstrap, &point.id);
     let (piece, chunk) = (largest(objects(bucket, "piece")), largest(objects(bucket, "chunk")));
     let manifest = largest(objects(bucket, "manifest"));
-    let owners = [format!("{}-0", local.topic), format!("{}-0", tiered.topic), "manifest".to_owned()];
-    for (path, owner) in [&piece, &chunk, &manifest].into_iter().zip(owners) {
+    let pin = largest(objects(bucket, "pin"));
+    let (local_owner, tiered_owner) = (format!("{}-0", local.topic), format!("{}-0", tiered.topic));
+    for (path, owner) in
+        [(&piece, &*local_owner), (&chunk, &tiered_owner), (&pin, &tiered_owner), (&manifest, "manifest")]
+    {
         let intact = fs::read(path).expect("an object");
         let mut flipped = intact.clone();
         flipped[intact.len() / 2] ^= 1;
@@ -121,13 +124,22 @@ fn verify_names_damaged_and_missing_objects_and_a_later_backup_avoids_them() {
         fs::write(path, intact).expect("a write");
     }
 
-    fs::remove_file(&piece).expect("a piece");
-    assert_eq!(verify(&bootstrap, &[]).damaged[0].problem, "it is missing");
+    fs::remove_file(&piece).and_then(|()| fs::remove_file(&pin)).expect("two objects");
+    let problems: Vec<String> = verify(&bootstrap, &[]).damaged.into_iter().map(|it| it.problem).collect();
+    assert_eq!(problems, ["it is missing"; 2]);
     assert_intact(&bootstrap, &back_up(&bootstrap).id);
     fs::remove_file(&chunk).expect("a chunk");
     let (code, _, err) = run(&bootstrap, &[]);
     assert!(code == 1 && err.contains(&tiered.topic) && err.contains("is missing"), "{err}");
     assert_eq!((broker.metric("leat_backup_failures_total"), points(&bootstrap, &["list"]).len()), (1.0, 2));
+
+    broker.settings.push("leat.backup.interval.ms=100".to_owned());
+    broker.restart();
+    wait_until("the health check reports it", || broker.has_problem("failing_backups"));
+    let remedy = err.split('`').nth(1).expect("a command").split(' ').skip(1);
+    let deleted = leat_command().args(remedy).args(["-b", &bootstrap]).output().expect("leat");
+    assert!(deleted.status.success(), "{deleted:?}");
+    wait_until("a scheduled backup succeeds", || !broker.has_problem("failing_backups"));
 }
 
 /// Redpanda 10099.

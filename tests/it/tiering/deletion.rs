@@ -22,6 +22,10 @@ fn name(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).expect("a name")
 }
 
+fn pin_of(chunk: &Path) -> String {
+    leat_object_store::pin::encode([name(chunk).to_owned()])
+}
+
 /// Redpanda 9618. The second copy appears late, as after a PUT that timed out.
 #[test]
 fn a_second_upload_of_a_range_is_deleted_but_neither_the_first_nor_foreign_objects() {
@@ -65,14 +69,14 @@ fn a_trimmed_chunk_is_deleted_after_the_delay_unless_it_is_pinned() {
     thread::sleep(SETTLE);
     assert!(chunks.iter().all(|path| path.exists()), "the delay has not passed");
 
-    fs::write(&pin, &name(&chunks[0])[..30]).expect("a file");
+    fs::write(&pin, format!("{}\n", name(&chunks[1]))).expect("a file");
     broker.settings.push("leat.remote.delete.delay.ms=100".to_owned());
     broker.restart();
-    wait_until("the pin is reported", || broker.log().contains("point.pin is not a list of chunks"));
+    wait_until("the pin is reported", || broker.log().contains("point.pin is damaged"));
     assert!(chunks.iter().all(|path| path.exists()), "the pin is unreadable");
 
     let replacement = prefix.join("replacement");
-    fs::write(&replacement, format!("{}\n", name(&chunks[0]))).expect("a file");
+    fs::write(&replacement, pin_of(&chunks[0])).expect("a file");
     fs::rename(replacement, &pin).expect("a file");
     wait_until("only the pinned chunk is left", || files_with(&prefix, "chunk") == chunks[..1]);
     fs::remove_file(pin).expect("a file");
@@ -88,7 +92,7 @@ fn a_topic_that_is_deleted_while_the_store_is_down_is_purged_after_a_restart() {
     wait_until_only_remote(&mut partition, end - 1);
     let prefix = broker.bucket.prefix(&mut partition);
     let (chunks, pin) = (files_with(&prefix, "chunk"), prefix.join("point.pin"));
-    fs::write(&pin, name(&chunks[0])).expect("a file");
+    fs::write(&pin, pin_of(&chunks[0])).expect("a file");
     broker.bucket.take_down();
     assert_eq!(delete_topic(&mut partition.connection, &partition.topic), ErrorCode::NONE);
     wait_until("the purge fails", || broker.log().contains("could not list the chunks of a deleted topic"));

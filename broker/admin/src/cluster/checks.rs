@@ -176,6 +176,7 @@ fn condition(report: &BrokerReport) -> BrokerCondition {
         is_serving: report.is_serving,
         failed_replicas: usize::try_from(report.failed_replicas).unwrap_or(usize::MAX),
         has_failing_downloads: report.has_failing_downloads,
+        has_failing_backups: report.has_failing_backups,
         failing_uploads: usize::try_from(report.failing_uploads).unwrap_or(usize::MAX),
         stopped_pipelines: report.stopped_pipelines.clone(),
         moves_stalled_since: report.moves_stalled_since,

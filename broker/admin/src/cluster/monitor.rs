@@ -143,6 +143,7 @@ impl Monitor {
             disk_free_bytes: disk.free_bytes,
             failed_replicas: server.partitions.all().iter().filter(|partition| has_failed(partition)).count() as u64,
             has_failing_downloads: leat_tiering::has_failing_downloads(server),
+            has_failing_backups: leat_backup::is_schedule_failing(server),
             failing_uploads: leat_tiering::failing_partitions(server) as u64,
             stopped_pipelines: (self.stopped_pipelines)(),
             min_insync_replicas: u32::try_from(server.config().min_insync_replicas).unwrap_or(1),

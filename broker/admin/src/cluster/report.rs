@@ -59,6 +59,9 @@ pub(super) struct BrokerReport {
     /// Whether reads of remote records fail repeatedly.
     #[prost(bool, tag = "17")]
     pub(super) has_failing_downloads: bool,
+    /// Whether the scheduled backup fails repeatedly. Only the metadata leader knows.
+    #[prost(bool, tag = "18")]
+    pub(super) has_failing_backups: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]

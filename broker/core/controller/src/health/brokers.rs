@@ -35,6 +35,7 @@ pub(super) fn problems(evidence: Evidence<'_>) -> Vec<Problem> {
             disk(cluster, node),
             failing_downloads(evidence, node),
             failing_uploads(evidence, node),
+            failing_backups(evidence, node),
             maintenance(cluster, node),
         ];
         problems.extend(found.into_iter().flatten().map(|problem| Problem { broker: Some(node), ..problem }));
@@ -119,6 +120,14 @@ fn failing_uploads(evidence: Evidence<'_>, node: i32) -> Option<Problem> {
     let detail = "Records stay on the brokers' disks until they are in the object store, so the disks fill up.";
     let remedy = "The broker's log has the cause. Check `leat.remote.url`, the credentials and the store.";
     Some(problem(ProblemKind::FailingUploads, summary, detail, remedy))
+}
+
+fn failing_backups(evidence: Evidence<'_>, node: i32) -> Option<Problem> {
+    evidence.conditions.get(&node).filter(|condition| condition.has_failing_backups)?;
+    let summary = format!("Scheduled backups fail on broker {node}");
+    let detail = "The newest restore point gets older, so a restore would lose more records.";
+    let remedy = "The broker's log has the cause, and `leat backup` shows it too.";
+    Some(problem(ProblemKind::FailingBackups, summary, detail, remedy))
 }
 
 fn disk(cluster: Cluster<'_>, node: i32) -> Option<Problem> {

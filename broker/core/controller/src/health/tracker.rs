@@ -27,6 +27,8 @@ pub struct BrokerCondition {
     pub failing_uploads: usize,
     /// Whether reads of remote records fail repeatedly.
     pub has_failing_downloads: bool,
+    /// Whether the scheduled backup fails repeatedly.
+    pub has_failing_backups: bool,
     pub stopped_pipelines: Vec<u64>,
     /// See [`Tracker::stalled_since`].
     pub moves_stalled_since: Option<i64>,

@@ -38,7 +38,8 @@ pub(super) async fn run(args: Args) -> Result<()> {
     match result.damaged_count {
         0 => printed,
         count => Err(Error::Failed(format!(
-            "restore point {} has {}. `leat backup --full` takes one that shares no piece with it",
+            "restore point {} has {}. `leat backup --full` takes one that shares no piece or pin with it; a chunk \
+             has no other copy",
             result.id,
             format_count(count, "missing or damaged object")
         ))),
