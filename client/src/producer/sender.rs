@@ -421,7 +421,9 @@ impl Sender {
 
     /// Whether batches are sent without lingering.
     fn should_skip_linger(&self) -> bool {
-        self.flushes_in_progress.load(Ordering::Acquire) > 0 || self.memory.is_exhausted() || self.is_closing()
+        // A forced close fails the batches instead. It sets `closed` first, so that is read last.
+        (self.flushes_in_progress.load(Ordering::Acquire) > 0 || self.memory.is_exhausted() || self.is_closing())
+            && !self.is_closed()
     }
 
     /// Waits until all queued records have an outcome. Batches do not linger in the meantime.
@@ -468,8 +470,8 @@ impl Sender {
 
     /// Shuts down immediately. Undelivered records fail.
     pub(super) fn force_close(&self) {
-        self.begin_close();
         self.closed.store(true, Ordering::Release);
+        self.begin_close();
         self.memory.close();
         self.cluster.close();
         for partition in self.topics.partitions() {
