@@ -248,17 +248,17 @@ fn a_file_that_is_missing_or_not_toml_is_rejected_by_name() {
 
 #[test]
 fn a_secret_can_be_passed_in_its_environment_variable() {
-    for name in ["leat.remote.options", "ssl.key.password", "listener.name.my_net.ssl.key.password"] {
+    for name in ["leat.remote.options", "ssl.key.password", "listener.name.plaintext.ssl.key.password"] {
         let (variable, value) = (crate::secret_variable(name).expect("a secret"), "key=value".to_owned());
         let config = Config::load(None, [(variable, value.clone())], &[]).expect("a configuration");
         let listener_key = crate::security::SECURITY.iter().find(|key| key.name == "ssl.key.password").expect("a key");
         let loaded = match broker::key(name) {
             Some(key) => config.settings.get(key).0,
-            None => config.settings.own("my_net", listener_key),
+            None => config.settings.own("plaintext", listener_key),
         };
         assert_eq!(loaded, Some(&*value), "{name}");
     }
-    assert_eq!(crate::secret_variable("listener.name.my_net.ssl.keystore.location"), None);
+    assert_eq!(crate::secret_variable("listener.name.plaintext.ssl.keystore.location"), None);
 }
 
 #[test]
