@@ -134,6 +134,16 @@ fn three_brokers_become_one_and_then_three_with_all_state_and_exact_results() {
 
     let (first_prefix, data_dir) = (only_prefix(store.path()), directory.path().join("single"));
     let first_objects = files(&first_prefix);
+    let warns_of_open_access = |name: &str, options: &str| {
+        let path = directory.path().join(name);
+        let output =
+            super::run("", &format!("restore --from {url} --brokers 1 --dir {} {options}", path.display()), "");
+        assert!(output.status.success(), "{output:?}");
+        let prefixes = fs::read_dir(store.path()).unwrap().map(|entry| entry.unwrap().path());
+        prefixes.filter(|prefix| *prefix != first_prefix).for_each(|prefix| fs::remove_dir_all(prefix).unwrap());
+        String::from_utf8_lossy(&output.stderr).contains("admits everyone")
+    };
+    assert!(warns_of_open_access("open", "") && !warns_of_open_access("secured", "--secure"));
     let command = ok_with_input("", &format!("restore --from {url} --data-dir {}", data_dir.display()), "");
     assert_eq!(command, format!("leat broker --data-dir {} --set 'leat.remote.url={url}'\n", data_dir.display()));
     let http = format!("leat.http.listen=127.0.0.1:{}", crate::harness::free_port());
