@@ -229,7 +229,7 @@ impl Coordinator<'_> {
                     true => Ok(()),
                     false => Err(Error::Failed(format!(
                         "partition {}-{}: its chunk {name} is missing or has the wrong size. Put the object back, \
-                         or give up its records: `leat records delete {} --partition {} --before {}`",
+                         or delete its records and all earlier ones: `leat records delete {} --partition {} --before {}`",
                         entry.topic, entry.group.partition, entry.topic, entry.group.partition, chunk.end_offset
                     ))),
                 }
