@@ -37,8 +37,9 @@ def run_quietly(*command: object, cwd: Path | None = None, env: dict[str, object
     environment = os.environ | {name: str(value) for name, value in (env or {}).items()}
     result = subprocess.run(argv, cwd=cwd, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
     if result.returncode != 0:
-        print(*result.stdout.decode(errors="replace").splitlines()[-30:], sep="\n", file=sys.stderr)
-        raise subprocess.CalledProcessError(result.returncode, argv)
+        output = result.stdout.decode(errors="replace")
+        print(*output.splitlines()[-30:], sep="\n", file=sys.stderr)
+        raise subprocess.CalledProcessError(result.returncode, argv, output)
 
 
 def checksum(content: bytes) -> str:

@@ -11,6 +11,7 @@ import sys
 import tempfile
 import time
 from collections import Counter
+from collections.abc import Iterable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -28,10 +29,12 @@ JOBS = int(os.environ.get("LEAT_COMPAT_JOBS", 4))
 class Summary:
     counts: Counter[str] = field(default_factory=Counter)
     lines: list[str] = field(default_factory=list)
+    # Printed after `lines`, so that the end of the output says what failed.
+    failures: list[str] = field(default_factory=list)
 
-    def add(self, outcome: str, name: str, detail: str) -> None:
+    def add(self, outcome: str, name: str, detail: str, causes: Iterable[str] = ()) -> None:
         self.counts[outcome] += 1
-        self.lines.append(f"{name:16} {detail}")
+        (self.failures if outcome == "failed" else self.lines).extend([f"{name:16} {detail}", *(f"    {line}" for line in causes)])
 
 
 class Job:
@@ -81,9 +84,12 @@ class Job:
         if self.timed_out:
             detail = f"{detail}, timed out" if totals else "timed out"
         has_failed = self.timed_out or self.status != 0
+        causes: list[str] = []
         if has_failed:
-            print(*self.stderr.read_text(errors="replace").splitlines()[-20:], sep="\n", file=sys.stderr)
-        summary.add("failed" if has_failed else "passed", self.name, f"{detail} ({time.monotonic() - self.started:.0f} s)")
+            errors = self.stderr.read_text(errors="replace").splitlines()
+            print(*errors[-20:], sep="\n", file=sys.stderr)
+            causes = re.findall(r"(?m)^FAIL .*", output)[:8] or output.splitlines()[-2:] + errors[-6:]
+        summary.add("failed" if has_failed else "passed", self.name, f"{detail} ({time.monotonic() - self.started:.0f} s)", causes)
 
 
 def install(names: list[str], summary: Summary) -> dict[str, list[Program]]:
@@ -95,8 +101,8 @@ def install(names: list[str], summary: Summary) -> dict[str, list[Program]]:
         except Unavailable as error:
             print(f"SKIPPED: {name}: {error}", flush=True)
             summary.add("failed" if "LEAT_TEST_NO_SKIP" in os.environ else "skipped", name, f"skipped: {error}")
-        except subprocess.CalledProcessError:
-            summary.add("failed", name, "could not be installed")
+        except subprocess.CalledProcessError as error:
+            summary.add("failed", name, "could not be installed", [str(error), *(error.output or "").splitlines()[-6:]])
     return installed
 
 
@@ -150,7 +156,7 @@ def main() -> int:
         return 0
     if args.install:
         install(args.clients, summary)
-        print(*summary.lines, sep="\n")
+        print(*summary.lines, *summary.failures, sep="\n")
         return int(summary.counts["failed"] > 0)
 
     with ExitStack() as cleanup:
@@ -184,7 +190,7 @@ def main() -> int:
         elif killer:
             summary.lines.append(f"brokers were killed and restarted {killer.restarts} times")
 
-    print("\n== summary", *summary.lines, sep="\n")
+    print("\n== summary", *summary.lines, *summary.failures, sep="\n")
     print("{passed} passed, {failed} failed, {skipped} skipped".format_map(summary.counts))
     # A run in which every client was skipped proves nothing.
     return int(summary.counts["failed"] > 0 or summary.counts["passed"] == 0)
