@@ -10,8 +10,8 @@ from contextlib import contextmanager
 from sample import KILLS
 
 
-# While brokers are being killed, one is down part of the time.
-TIMEOUT_S = 60 if KILLS else 15
+# Allows for a broker that was killed, and for the start of a JVM on a busy machine.
+TIMEOUT_S = 60
 
 
 class Checks:

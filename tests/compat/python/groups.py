@@ -451,11 +451,15 @@ class Lifecycle:
             settled(self.admin, group, self.strategy, again, two)
         with check("a second member of the same instance id fences the first: FENCED_INSTANCE_ID"):
             mark = len(again.changes)
-            join_as("one", twin)
             if self.client.rejoins_when_fenced:
-                eventually(lambda: f"it had {had}, the twin got {twin.changes}", lambda: ("assigned", had) in twin.changes)
+                # Otherwise the first could rejoin between the twin's JoinGroup and SyncGroup, and fence the twin.
+                with again.paused():
+                    join_as("one", twin)
+                    eventually(lambda: f"it had {had}, the twin got {twin.changes} and reported {twin.errors}",
+                               lambda: ("assigned", had) in twin.changes)
                 eventually(lambda: "nothing happened to the first", lambda: again.changes[mark:] or self.is_rejected(again))
                 return
+            join_as("one", twin)
             eventually(lambda: f"it had {had}, the twin has {twin.assigned}", lambda: twin.assigned == had)
             if self.client.reports_fencing:
                 # Some clients also report a lost broker.

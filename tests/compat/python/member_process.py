@@ -7,6 +7,8 @@ import signal
 import subprocess
 import threading
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from sample import KILLS
 
@@ -77,6 +79,15 @@ class Member:
     def query_offsets(self, *command):
         """Sends a command, and parses the response as {partition: offset}."""
         return offsets_of(self.send_command(*command))
+
+    @contextmanager
+    def paused(self) -> Iterator[None]:
+        """Stops the process for the duration of the block."""
+        os.killpg(self.process.pid, signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            os.killpg(self.process.pid, signal.SIGCONT)
 
     def kill(self):
         os.killpg(self.process.pid, signal.SIGKILL)
