@@ -18,6 +18,7 @@ SETTINGS = {
     "log.retention.check.interval.ms": 86_400_000,
     "group.initial.rebalance.delay.ms": 0,
     "group.streams.session.timeout.ms": 6000,
+    "group.streams.heartbeat.interval.ms": 1000,
     "group.consumer.session.timeout.ms": 6000,
     "group.consumer.heartbeat.interval.ms": 1000,
 }

@@ -20,7 +20,8 @@ from ..cache import Unavailable
 from . import brokers, clients, systems
 from .clients import Program
 
-TIMEOUT_S = int(os.environ.get("LEAT_COMPAT_LIMIT_S", 300))
+# Stops a client that hangs. Each check has its own, shorter timeout.
+TIMEOUT_S = int(os.environ.get("LEAT_COMPAT_LIMIT_S", 600))
 # Clients mostly wait, so more of them run at once than there are cores.
 JOBS = int(os.environ.get("LEAT_COMPAT_JOBS", 4))
 
