@@ -355,6 +355,7 @@ impl Broker {
         let timeout = Duration::from_millis(self.server.config().leat_stop_timeout_ms);
         let started = std::time::Instant::now();
         monitor::announce_shutdown(&self.server);
+        self.server.peers.announce_shutdown();
         self.transfer_leadership(timeout);
         self.server.stopping.send_replace(true);
         while Arc::strong_count(&self.connection_refcount) > 1 && started.elapsed() < timeout {

@@ -24,12 +24,13 @@ mod survivor;
 use std::time::{Duration, Instant};
 
 use leat_client::{Admin, Consumer, NewTopic, PartitionDescription, Producer, ProducerRecord, TopicPartition};
-use leat_protocol::Uuid;
 use leat_protocol::messages::{MetadataRequest, MetadataRequestTopic};
+use leat_protocol::{ErrorCode, Uuid};
 
 use self::history::Load;
-use crate::harness::{Cluster, Connection, Process, TIMEOUT, skip_unless_leat};
+use crate::harness::{Cluster, Connection, Partition, Process, TIMEOUT, batch, skip_unless_leat};
 use crate::http::{get, sample};
+use crate::reassignments::elect;
 
 /// The number of fault rounds to run: `full_rounds`, or a quarter of it in the quick test tier.
 /// `LEAT_TEST_KILL_ROUNDS` overrides it.
@@ -305,6 +306,34 @@ async fn a_controlled_shutdown_takes_one_election() {
         let after = partition_description(&cluster.address(3), "moved", partition).await;
         assert_eq!(after.leader_epoch, before.leader_epoch + 1, "partition {partition}");
     }
+}
+
+/// A client that does not read its responses delays the shutdown.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leadership_does_not_return_to_a_stopping_broker() {
+    if skip_unless_leat("leadership_does_not_return_to_a_stopping_broker") {
+        return;
+    }
+    let cluster = Cluster::start(3, &["leat.stop.timeout.ms=600000"]);
+    create(&cluster, "stopping", 1).await;
+    let preferred = partition_description(&cluster.bootstrap(), "stopping", 0).await.replicas[0] as usize;
+    let other_node = preferred % 3 + 1;
+    let mut non_reader = Partition { topic: "stopping".to_owned(), connection: cluster.connect(preferred) };
+    non_reader.follow_leader();
+    non_reader.append_at(0, batch(&[&"x".repeat(900_000)]));
+    wait_in_sync(&cluster.address(other_node), "stopping", 0).await;
+    wait_for_leader(&cluster.address(other_node), "stopping", 0, preferred).await;
+    non_reader.connection = cluster.connect(preferred);
+    let request = non_reader.fetch_request(0);
+    (0..50).for_each(|_| non_reader.connection.send(12, &request));
+    crate::harness::wait_until("the broker is responding", || non_reader.connection.has_response());
+
+    cluster.begin_shutdown(preferred);
+    leader(&cluster.address(other_node), "stopping", 0, Some(preferred)).await;
+    wait_in_sync(&cluster.address(other_node), "stopping", 0).await;
+    let codes = elect(&mut cluster.connect(other_node), 0, "stopping", &[0]);
+    assert_eq!(codes, [ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE]);
+    assert_ne!(leader(&cluster.address(other_node), "stopping", 0, None).await, preferred);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

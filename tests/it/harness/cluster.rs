@@ -316,6 +316,11 @@ impl Cluster {
         assert!(status.success(), "node {node} ended with {status}; its log: {}", log_of(&self.directory(node)));
     }
 
+    /// Sends SIGTERM without waiting for the exit.
+    pub(crate) fn begin_shutdown(&self, node: usize) {
+        self.brokers[node - 1].as_ref().expect("a running broker").signal(Signal::TERM);
+    }
+
     /// Waits until a broker exits by itself.
     pub(crate) fn wait_for_exit(&mut self, node: usize) -> std::process::ExitStatus {
         let mut broker = self.brokers[node - 1].take().expect("a running broker");

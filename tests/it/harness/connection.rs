@@ -29,6 +29,11 @@ impl Connection {
         Self::from_stream(TcpStream::connect(address).expect("the broker accepts connections"))
     }
 
+    /// Like `open`, for a broker that may be down.
+    pub(crate) fn try_open(address: SocketAddr) -> Option<Self> {
+        TcpStream::connect(address).ok().map(Self::from_stream)
+    }
+
     fn from_stream(stream: TcpStream) -> Self {
         stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         stream.set_write_timeout(Some(TIMEOUT)).expect("a timeout");

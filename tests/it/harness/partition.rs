@@ -1,7 +1,7 @@
 //! Topic helpers, and the single-partition topic that most tests use.
 
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{process, thread};
 
 use leat_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
@@ -13,11 +13,11 @@ use leat_protocol::messages::produce::{
 };
 use leat_protocol::messages::{
     CreatableTopic, CreatableTopicConfig, CreatableTopicResult, CreateTopicsRequest, DeleteTopicsRequest,
-    MetadataRequest, MetadataRequestTopic, MetadataResponseTopic,
+    MetadataRequest, MetadataRequestTopic, MetadataResponse, MetadataResponseTopic,
 };
 use leat_protocol::{Bytes, ErrorCode, Records, Str, Uuid};
 
-use super::{Connection, Target, target};
+use super::{Connection, TIMEOUT, Target, target, wait_until};
 
 /// A name that no other test uses.
 pub(crate) fn unique(prefix: &str) -> String {
@@ -56,10 +56,14 @@ pub(crate) fn delete_topic(connection: &mut Connection, name: &str) -> ErrorCode
 
 /// Describes a topic with Metadata, without auto-creating it.
 pub(crate) fn describe_topic(connection: &mut Connection, name: &str) -> MetadataResponseTopic {
+    topic_metadata(connection, name).topics.remove(0)
+}
+
+fn topic_metadata(connection: &mut Connection, name: &str) -> MetadataResponse {
     let topic = MetadataRequestTopic { name: Some(name.into()), topic_id: Uuid::nil() };
     let request =
         MetadataRequest { topics: Some(vec![topic]), allow_auto_topic_creation: false, ..MetadataRequest::default() };
-    connection.call(12, &request).topics.remove(0)
+    connection.call(12, &request)
 }
 
 pub(crate) fn topic_id(connection: &mut Connection, name: &str) -> Uuid {
@@ -105,6 +109,64 @@ impl Partition {
     /// The same partition, on a new connection to `target`.
     pub(crate) fn reconnect(&self, target: &Target) -> Self {
         Self { topic: self.topic.clone(), connection: target.connect() }
+    }
+
+    /// Waits until the partition has a leader that serves it, connects to that broker, and returns
+    /// its node id. The current connection must be open.
+    ///
+    /// Leadership can move at any time in a cluster: back to the preferred replica, or away from a
+    /// broker that a busy machine has stalled.
+    pub(crate) fn follow_leader(&mut self) -> usize {
+        let mut leader = None;
+        wait_until("the partition has a leader", || {
+            leader = self.connect_to_leader().filter(|_| self.list_offset(-1).error_code == ErrorCode::NONE);
+            leader.is_some()
+        });
+        leader.expect("a leader")
+    }
+
+    fn connect_to_leader(&mut self) -> Option<usize> {
+        let metadata = topic_metadata(&mut self.connection, &self.topic);
+        let leader_id = metadata.topics[0].partitions.first()?.leader_id;
+        let broker = metadata.brokers.iter().find(|broker| broker.node_id == leader_id)?;
+        self.connection = Connection::try_open(format!("{}:{}", broker.host, broker.port).parse().ok()?)?;
+        usize::try_from(leader_id).ok()
+    }
+
+    /// Sends an idempotent request, and repeats it at the next leader if leadership has moved.
+    pub(crate) fn retry_at_leader<T>(&mut self, mut call: impl FnMut(&mut Self) -> (ErrorCode, T)) -> T {
+        let started = Instant::now();
+        loop {
+            let (code, result) = call(self);
+            if !is_leader_change(code) || started.elapsed() > TIMEOUT {
+                assert_eq!(code, ErrorCode::NONE);
+                return result;
+            }
+            self.follow_leader();
+        }
+    }
+
+    /// The offset that the current leader returns for a timestamp.
+    pub(crate) fn offset_at_leader(&mut self, timestamp: i64) -> i64 {
+        self.retry_at_leader(|partition| {
+            let response = partition.list_offset(timestamp);
+            (response.error_code, response.offset)
+        })
+    }
+
+    /// Appends a batch exactly once at `offset`, the log end, even if leadership moves. Requires
+    /// that nothing else writes to the partition.
+    pub(crate) fn append_at(&mut self, offset: i64, records: impl Into<Bytes>) {
+        let (records, mut is_retry) = (records.into(), false);
+        let base_offset = self.retry_at_leader(|partition| {
+            // The next leader may have committed the attempt that failed.
+            if std::mem::replace(&mut is_retry, true) && partition.offset_at_leader(-1) > offset {
+                return (ErrorCode::NONE, offset);
+            }
+            let response = partition.produce(records.clone());
+            (response.error_code, response.base_offset)
+        });
+        assert_eq!(base_offset, offset);
     }
 
     /// Produces with acks=all.
@@ -170,6 +232,11 @@ impl Partition {
             ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics: vec![topic], timeout_ms: 10_000 };
         self.connection.call(version, &request).topics.remove(0).partitions.remove(0)
     }
+}
+
+fn is_leader_change(code: ErrorCode) -> bool {
+    [ErrorCode::NOT_LEADER_OR_FOLLOWER, ErrorCode::LEADER_NOT_AVAILABLE, ErrorCode::OFFSET_NOT_AVAILABLE]
+        .contains(&code)
 }
 
 /// The encoded record batches in a partition's fetch response.

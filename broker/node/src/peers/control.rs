@@ -104,6 +104,7 @@ async fn serve(
     let is_replaced = peers.watch_incarnation(node_id);
     let mut heartbeats = interval(PEER_HEARTBEAT_INTERVAL);
     heartbeats.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut heartbeat_trigger = peers.heartbeat_trigger.subscribe();
     let (mut sent_version, mut last_request_id) = (0, 0);
     let mut pending: HashMap<u64, oneshot::Sender<Reply>> = HashMap::new();
     // Read responses in a separate task: a read that is cancelled midway would lose the bytes
@@ -137,6 +138,7 @@ async fn serve(
                     send(&mut writer, Body::Watermarks(watermarks)).await?;
                 }
             }
+            _ = heartbeat_trigger.changed() => heartbeats.reset_immediately(),
             () = &mut changed => {}
             call = calls.recv() => {
                 let Some(OutgoingCall { request, reply }) = call else { return Ok(()) };

@@ -97,6 +97,10 @@ pub struct Peers {
     corrupt_logs: Mutex<BTreeMap<i32, HashSet<GroupId>>>,
     /// The brokers that are not active, according to the metadata.
     broker_modes: ArcSwap<BTreeMap<i32, BrokerMode>>,
+    /// The nodes that are shutting down, according to their last report.
+    stopping_nodes: Mutex<HashSet<i32>>,
+    /// Makes every control connection send a heartbeat at once.
+    heartbeat_trigger: watch::Sender<()>,
     /// How far each node's clock is ahead of this one's, in milliseconds; `None` if the node's
     /// release does not report it.
     clock_offsets: Mutex<BTreeMap<i32, Option<i64>>>,
@@ -151,6 +155,8 @@ impl Peers {
             disk_stalls: Mutex::default(),
             corrupt_logs: Mutex::default(),
             broker_modes: ArcSwap::default(),
+            stopping_nodes: Mutex::default(),
+            heartbeat_trigger: watch::Sender::new(()),
             clock_offsets: Mutex::default(),
             leader_cache: LeaderCache::default(),
             source_watermarks: SourceWatermarks::default(),
@@ -265,9 +271,32 @@ impl Peers {
         self.broker_modes.load().get(&self.local.node_id) == Some(&BrokerMode::Decommissioning)
     }
 
-    /// Orders nodes as leaders by their mode, the best first. A broker in maintenance is last,
-    /// because it may stop at any moment.
+    /// Reports to the other brokers that this one is shutting down, so that they do not return
+    /// leadership to it.
+    pub fn announce_shutdown(&self) {
+        self.set_stopping(self.local.node_id, true);
+        self.heartbeat_trigger.send_replace(());
+    }
+
+    fn set_stopping(&self, node: i32, is_stopping: bool) {
+        let mut stopping_nodes = self.stopping_nodes.lock();
+        if is_stopping {
+            stopping_nodes.insert(node);
+        } else {
+            stopping_nodes.remove(&node);
+        }
+    }
+
+    fn is_stopping(&self, node: i32) -> bool {
+        self.stopping_nodes.lock().contains(&node)
+    }
+
+    /// Orders nodes as leaders, the best first. A broker in maintenance may stop at any moment, so
+    /// only one that is already stopping is worse.
     pub(crate) fn leader_rank(&self, node: i32) -> u8 {
+        if self.is_stopping(node) {
+            return 3;
+        }
         match self.broker_modes.load().get(&node) {
             None | Some(BrokerMode::Active) => 0,
             Some(BrokerMode::Decommissioning) => 1,
@@ -275,7 +304,7 @@ impl Peers {
         }
     }
 
-    /// Whether a node is neither in maintenance nor being decommissioned.
+    /// Whether a node is not in maintenance, being decommissioned or shutting down.
     pub(crate) fn is_active(&self, node: i32) -> bool {
         self.leader_rank(node) == 0
     }
@@ -326,11 +355,13 @@ impl Peers {
             corrupt_groups,
             wall_clock_ms: clock::local_ms(),
             incarnation,
+            is_stopping: self.is_stopping(self.local.node_id),
         }
     }
 
     /// Handles another node's heartbeat.
     fn handle_heartbeat(&self, node: i32, incarnation: u64, ping: Ping) {
+        self.set_stopping(node, ping.is_stopping);
         self.mark_alive(node, incarnation);
         if let Some(stored_incarnation) = ping.incarnation {
             self.local.incarnation_tracker.observe(node, stored_incarnation);

@@ -10,7 +10,7 @@ use crate::peers::LiveNodes;
 /// long before it leads.
 const BALANCE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How often a broker that is in maintenance or being decommissioned hands over what it leads.
+/// How often a broker that is not active hands over what it leads.
 const SHED_INTERVAL: Duration = Duration::from_millis(300);
 
 impl Shard {

@@ -337,6 +337,9 @@ pub struct Ping {
     /// The sender's own incarnation, as far as it is on stable storage.
     #[prost(message, optional, tag = "4")]
     pub incarnation: Option<NodeIncarnation>,
+    /// The sender is shutting down, so leadership should not return to it.
+    #[prost(bool, tag = "5")]
+    pub is_stopping: bool,
 }
 
 /// A message of a partition's Raft group.
