@@ -11,7 +11,8 @@ use leat_protocol::messages::{
 use tempfile::TempDir;
 
 use crate::harness::{
-    Cluster, Partition, Process, Target, batch, describe_topic, free_port, log_of, topic_id, unique, wait_until,
+    Cluster, Partition, Process, Target, batch, describe_topic, fetched_batches, free_port, log_of, topic_id, unique,
+    values, wait_until,
 };
 
 /// The timestamps with which ListOffsets returns the log end, the log start, the local start, and
@@ -216,28 +217,32 @@ pub(crate) fn value(offset: i64) -> String {
 
 /// Appends `count` batches of one [`value`] each, and returns the log end.
 pub(crate) fn fill(partition: &mut Partition, count: i64) -> i64 {
-    let first = partition.list_offset(LATEST).offset;
+    let first = partition.offset_at_leader(LATEST);
     for offset in first..first + count {
-        assert_eq!(partition.append(batch(&[&value(offset)])), offset);
+        partition.append_at(offset, batch(&[&value(offset)]));
     }
     first + count
 }
 
 /// Waits until the record at `offset` is no longer on the leader's disk.
 pub(crate) fn wait_until_only_remote(partition: &mut Partition, offset: i64) {
-    wait_until("the record is only remote", || partition.list_offset(EARLIEST_LOCAL).offset > offset);
+    wait_until("the record is only remote", || partition.offset_at_leader(EARLIEST_LOCAL) > offset);
 }
 
 /// Waits until all records before `end` are uploaded.
 pub(crate) fn wait_until_uploaded(partition: &mut Partition, end: i64) {
-    wait_until("the records are uploaded", || partition.list_offset(LATEST_TIERED).offset >= end - 1);
+    wait_until("the records are uploaded", || partition.offset_at_leader(LATEST_TIERED) >= end - 1);
 }
 
 /// Checks that the offsets have the values that [`fill`] wrote.
 pub(crate) fn assert_values(partition: &mut Partition, offsets: std::ops::Range<i64>) {
     let mut next = offsets.start;
     wait_until("all records are read", || {
-        for (offset, found) in partition.read(next) {
+        let data = partition.retry_at_leader(|partition| {
+            let data = partition.fetch(next);
+            (data.error_code, data)
+        });
+        for (offset, found) in values(&fetched_batches(&data)) {
             assert_eq!(offset, next);
             assert!(offset >= offsets.end || found == value(offset), "the record at {offset} differs");
             next += 1;

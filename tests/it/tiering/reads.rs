@@ -240,7 +240,9 @@ fn a_follower_and_a_legacy_fetch_serve_remote_records() {
     wait_until("the follower has deleted its first segment", || {
         files_with(&directory, "log").first().is_some_and(|path| !path.ends_with(format!("{:020}.log", 0)))
     });
-    assert_values(&mut Partition { topic: partition.topic, connection: cluster.connect(follower) }, 0..40);
+    let mut at_follower = Partition { topic: partition.topic, connection: cluster.connect(follower) };
+    assert_eq!(at_follower.read(0)[0], (0, value(0)));
+    assert_values(&mut at_follower, 0..40);
 }
 
 #[test]

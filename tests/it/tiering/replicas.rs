@@ -31,14 +31,15 @@ fn a_new_leader_counts_each_byte_once_towards_retention_by_size() {
     let bucket = Bucket::new();
     let mut cluster = bucket.cluster(3, &[]);
     let configs = [("local.retention.bytes", "-2"), ("retention.bytes", "300000")];
-    let (leader, mut partition) = replicated_topic(&cluster, "counted", &configs);
+    let (_, mut partition) = replicated_topic(&cluster, "counted", &configs);
     let end = fill(&mut partition, 60);
     wait_until_uploaded(&mut partition, end);
+    let leader = partition.follow_leader();
     let mut partition = fail_over(&mut cluster, leader, &partition);
     thread::sleep(SETTLE);
-    assert_eq!(partition.list_offset(EARLIEST).offset, 0);
+    assert_eq!(partition.offset_at_leader(EARLIEST), 0);
     let end = fill(&mut partition, 40);
-    wait_until("retention applies", || partition.list_offset(EARLIEST).offset > 0);
+    wait_until("retention applies", || partition.offset_at_leader(EARLIEST) > 0);
     assert_values(&mut partition, end - 60..end);
 }
 
@@ -47,7 +48,7 @@ fn a_new_leader_counts_each_byte_once_towards_retention_by_size() {
 fn a_new_leader_deletes_the_orphans_and_the_expired_chunks_of_its_predecessor() {
     let bucket = Bucket::new();
     let mut cluster = bucket.cluster(3, &[]);
-    let (leader, mut partition) = replicated_topic(&cluster, "deposed", &[]);
+    let (_, mut partition) = replicated_topic(&cluster, "deposed", &[]);
     let end = fill(&mut partition, 40);
     wait_until_only_remote(&mut partition, end - 1);
     for node in 1..=3 {
@@ -56,6 +57,7 @@ fn a_new_leader_deletes_the_orphans_and_the_expired_chunks_of_its_predecessor() 
     let prefix = bucket.prefix(&mut partition);
     let first = files_with(&prefix, "chunk").remove(0);
     let term = first.file_name().and_then(|name| Chunk::term_of_name(name.to_str()?)).expect("a chunk");
+    let leader = partition.follow_leader();
     cluster.pause(leader);
     let (orphan, of_later_leader) = (plant_orphan(&prefix, term), plant_orphan(&prefix, term + 1000));
     let mut partition = fail_over(&mut cluster, leader, &partition);
@@ -66,7 +68,7 @@ fn a_new_leader_deletes_the_orphans_and_the_expired_chunks_of_its_predecessor() 
 
     assert_eq!(alter(&mut partition, &[("retention.ms", "1")]).0, ErrorCode::NONE);
     wait_until("all chunks are deleted", || files_with(&prefix, "chunk") == [of_later_leader.clone()]);
-    assert_eq!(partition.list_offset(EARLIEST).offset, partition.list_offset(LATEST).offset);
+    assert_eq!(partition.offset_at_leader(EARLIEST), partition.offset_at_leader(LATEST));
 }
 
 #[test]

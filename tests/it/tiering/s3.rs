@@ -19,14 +19,14 @@ fn every_record_and_no_orphan_survives_faults_and_a_killed_leader() {
         object_store::settings(&proxy.endpoint()).iter().map(|(key, value)| format!("{key}={value}")).collect();
     let settings: Vec<&str> = store.iter().map(String::as_str).chain(FAST_SETTINGS.iter().copied()).collect();
     let mut cluster = Cluster::start(3, &settings);
-    let (leader, mut partition) = replicated_topic(&cluster, "s3", &[]);
+    let (_, mut partition) = replicated_topic(&cluster, "s3", &[]);
 
     proxy.fail("", Fault::BlackHole);
     fill(&mut partition, 40);
     wait_until("an upload hangs", || proxy.requests("PUT") > 0);
     let end = fill(&mut partition, 10);
     assert_values(&mut partition, 0..end);
-    assert_eq!(partition.list_offset(EARLIEST_LOCAL).offset, 0);
+    assert_eq!(partition.offset_at_leader(EARLIEST_LOCAL), 0);
     proxy.clear();
     proxy.fail_next(3, "PUT", Fault::LoseResponse);
     proxy.fail_next(3, "PUT", Fault::Unavailable);
@@ -36,7 +36,7 @@ fn every_record_and_no_orphan_survives_faults_and_a_killed_leader() {
     proxy.fail_next(1, "PUT", Fault::Delay(Duration::from_secs(1)));
     let end = fill(&mut partition, 20);
     wait_until("an upload is in progress", || proxy.requests("PUT") > puts);
-    cluster.kill(leader);
+    cluster.kill(partition.follow_leader());
     let (_, mut partition) = at_leader(&cluster, &partition.topic, &cluster.serving_nodes());
     wait_until_only_remote(&mut partition, end - 1);
     assert_values(&mut partition, 0..end);
