@@ -152,7 +152,8 @@ fn a_restore_point_keeps_its_chunks_until_it_is_deleted() {
     let (bootstrap, bucket) = (broker.target().bootstrap(), broker.bucket.path());
     let mut tiered = broker.topic("tiered", &[]);
     fill(&mut tiered, 20);
-    wait_until_uploaded(&mut tiered, 20);
+    // Local retention causes a last upload, which must not fall between the cut and the listing.
+    wait_until_only_remote(&mut tiered, 19);
     let (point, pinned) = (back_up(&bootstrap), objects(bucket, "chunk"));
     fill(&mut tiered, 20);
     wait_until_uploaded(&mut tiered, 40);
@@ -238,9 +239,9 @@ fn a_cut_is_consistent_under_load_and_survives_the_loss_of_a_leader() {
         return;
     }
     let bucket = Bucket::new();
-    let mut cluster = bucket.cluster(3, &["auto.leader.rebalance.enable=false"]);
+    let mut cluster = bucket.cluster(3, &[]);
     let relaxed = [LOCAL, &[("flush.messages", "1000000")]].concat();
-    let (leader, mut large) = replicated_topic(&cluster, "large", LOCAL);
+    let (_, mut large) = replicated_topic(&cluster, "large", LOCAL);
     fill(&mut large, 60);
     let mut partitions: Vec<Partition> =
         [LOCAL, &relaxed, &[], LOCAL].iter().map(|configs| replicated_topic(&cluster, "turn", configs).1).collect();
@@ -266,7 +267,7 @@ fn a_cut_is_consistent_under_load_and_survives_the_loss_of_a_leader() {
 
     // This point has whatever the load wrote last.
     back_up(&bootstrap);
-    cluster.kill(leader);
+    cluster.kill(large.follow_leader());
     let (survivor, mut large) = at_leader(&cluster, &large.topic, &cluster.serving_nodes());
     fill(&mut large, 1);
     let point = points(&cluster.address(survivor), &["--timeout", "60"]).remove(0);

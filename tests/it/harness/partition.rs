@@ -96,14 +96,8 @@ impl Partition {
 
     /// A broker may acknowledge a topic's creation before its partitions are served.
     fn wait_for_leader(&mut self) {
-        for _ in 0..500 {
-            if self.list_offset(-1).error_code == ErrorCode::NONE {
-                return;
-            }
-            thread::sleep(Duration::from_millis(10));
-        }
-        let code = self.list_offset(-1).error_code;
-        assert_eq!(code, ErrorCode::NONE, "this broker does not lead {} after 5 s", self.topic);
+        let description = format!("this broker leads {}", self.topic);
+        wait_until(&description, || self.list_offset(-1).error_code == ErrorCode::NONE);
     }
 
     /// The same partition, on a new connection to `target`.
@@ -133,15 +127,17 @@ impl Partition {
         usize::try_from(leader_id).ok()
     }
 
-    /// Sends an idempotent request, and repeats it at the next leader if leadership has moved.
+    /// Sends an idempotent request, and repeats it at the current leader if leadership has moved or
+    /// a stalled follower has left the ISR.
     pub(crate) fn retry_at_leader<T>(&mut self, mut call: impl FnMut(&mut Self) -> (ErrorCode, T)) -> T {
         let started = Instant::now();
         loop {
             let (code, result) = call(self);
-            if !is_leader_change(code) || started.elapsed() > TIMEOUT {
+            if !is_transient(code) || started.elapsed() > TIMEOUT {
                 assert_eq!(code, ErrorCode::NONE);
                 return result;
             }
+            thread::sleep(Duration::from_millis(10));
             self.follow_leader();
         }
     }
@@ -234,9 +230,14 @@ impl Partition {
     }
 }
 
-fn is_leader_change(code: ErrorCode) -> bool {
-    [ErrorCode::NOT_LEADER_OR_FOLLOWER, ErrorCode::LEADER_NOT_AVAILABLE, ErrorCode::OFFSET_NOT_AVAILABLE]
-        .contains(&code)
+fn is_transient(code: ErrorCode) -> bool {
+    [
+        ErrorCode::NOT_LEADER_OR_FOLLOWER,
+        ErrorCode::LEADER_NOT_AVAILABLE,
+        ErrorCode::OFFSET_NOT_AVAILABLE,
+        ErrorCode::NOT_ENOUGH_REPLICAS,
+    ]
+    .contains(&code)
 }
 
 /// The encoded record batches in a partition's fetch response.

@@ -137,7 +137,7 @@ pub(super) fn fetch_request(version: i16, max_wait_ms: i32, max_bytes: i32, topi
 
 #[derive(Debug)]
 pub(crate) struct FetchResult {
-    pub(super) error_code: ErrorCode,
+    pub(crate) error_code: ErrorCode,
     pub(super) high_watermark: i64,
     pub(crate) set: Bytes,
 }

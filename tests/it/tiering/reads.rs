@@ -223,25 +223,35 @@ fn a_follower_and_a_legacy_fetch_serve_remote_records() {
     }
     let bucket = Bucket::new();
     let cluster = bucket.cluster(3, &[]);
-    let (leader, mut partition) = replicated_topic(&cluster, "follower", &[]);
+    let (_, mut partition) = replicated_topic(&cluster, "follower", &[]);
     fill(&mut partition, 40);
     wait_until_only_remote(&mut partition, 20);
     let mut next_offset = 0;
     wait_until("the legacy client has all records", || {
-        for offset in wire::offsets(&wire::fetch(&mut partition, 3, next_offset, 1 << 20).set) {
+        let fetched = wire::fetch(&mut partition, 3, next_offset, 1 << 20);
+        if fetched.error_code.is_err() {
+            partition.follow_leader();
+        }
+        for offset in wire::offsets(&fetched.set) {
             assert_eq!(offset, next_offset);
             next_offset += 1;
         }
         next_offset == 40
     });
 
-    let follower = leader % 3 + 1;
+    let follower = partition.follow_leader() % 3 + 1;
     let directory = cluster.directory(follower).join(format!("{}-0", partition.topic));
     wait_until("the follower has deleted its first segment", || {
         files_with(&directory, "log").first().is_some_and(|path| !path.ends_with(format!("{:020}.log", 0)))
     });
     let mut at_follower = Partition { topic: partition.topic, connection: cluster.connect(follower) };
-    assert_eq!(at_follower.read(0)[0], (0, value(0)));
+    // A fetch is empty if the download takes longer than its maximum wait.
+    let mut records = Vec::new();
+    wait_until("the follower serves remote records", || {
+        records = at_follower.read(0);
+        !records.is_empty()
+    });
+    assert_eq!(records[0], (0, value(0)));
     assert_values(&mut at_follower, 0..40);
 }
 
@@ -270,6 +280,7 @@ fn a_share_group_delivers_remote_records_once_and_copies_them_to_its_dead_letter
             next_offset += 1;
         }
     }
+    wait_until("the rejected record is copied", || !queue.read(0).is_empty());
     assert!(queue.read(0) == [(0, value(3))]);
 }
 

@@ -94,7 +94,7 @@ fn a_restart_of_the_only_replica_keeps_the_log_start() {
     delete_records(&mut partition, 3);
     broker.restart();
     let mut partition = partition.reconnect(broker.target());
-    assert_eq!(partition.list_offset(EARLIEST).offset, 3);
+    assert_eq!(partition.offset_at_leader(EARLIEST), 3);
     thread::sleep(SETTLE);
     assert_values(&mut partition, 3..end);
 }
