@@ -8,7 +8,7 @@ use leat_client::{
 };
 
 use super::history::{Load, read};
-use super::{admin, wait_until};
+use super::{admin, partition_description, wait_until};
 use crate::harness::{Cluster, TIMEOUT, skip_unless_leat};
 use crate::released::archive;
 
@@ -225,7 +225,7 @@ async fn the_first_group_can_commit_while_a_cluster_shrinks_to_two_brokers() {
 
     let offsets = [(TopicPartition::new("slow", 0), CommittedOffset::from(1))];
     admin.alter_group_offsets("first", &offsets).await.unwrap().remove(0).unwrap();
-    let mut replicas = assignments(&admin, &["__consumer_offsets"]).await.remove(0);
+    let mut replicas = partition_description(&cluster.bootstrap(), "__consumer_offsets", 0).await.replicas;
     replicas.sort_unstable();
     assert_eq!(replicas, [1, 2]);
     assert_eq!(admin.cluster_status(None).await.unwrap().brokers.len(), 3, "the decommissioning is still stalled");

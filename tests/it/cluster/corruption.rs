@@ -3,17 +3,14 @@
 
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use leat_client::NewTopic;
 
 use super::faults::wait_for_acks;
 use super::history::{self, Load};
-use super::members::connect;
-use super::{admin, create, leader, partition_description, wait_in_sync, wait_until};
+use super::{admin, create, elect_preferred, leader, partition_description, wait_in_sync, wait_until};
 use crate::harness::{Cluster, skip_unless_leat};
 use crate::http::{get, sample};
-use crate::reassignments::elect;
 
 /// The `.log` files of a partition's segments, oldest first.
 fn segments(directory: &Path) -> Vec<PathBuf> {
@@ -36,18 +33,6 @@ fn flip_bit_before_end(path: &Path, before_end: u64) {
 fn snapshots_fetched(cluster: &Cluster, node: usize) -> f64 {
     let address = cluster.http_address(node).parse().expect("an address");
     sample(&get(address, "/metrics").1, "leat_logs_fetched_total").expect("a counter")
-}
-
-/// Triggers preferred leader elections until `node` leads.
-async fn elect_preferred(cluster: &Cluster, topic: &str, node: usize) {
-    for _ in 0..600 {
-        elect(&mut connect(cluster, 1), 0, topic, &[0]);
-        if leader(&cluster.address(1), topic, 0, None).await == node {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    panic!("node {node} does not lead {topic}");
 }
 
 /// Corrupts a segment of a replica while its broker is down, then waits until that replica leads

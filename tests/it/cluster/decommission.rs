@@ -48,8 +48,12 @@ async fn a_cluster_of_five_shrinks_to_one_under_load() {
         );
         wait_for_replicas(&cluster, via_node, "shrinks", &target_replicas).await;
         assert_eq!(unregister(&cluster, via_node, removed as i32), (ErrorCode::NONE, String::new()));
-        wait_until("the voter set changes", || voter_count(&cluster, via_node) == (remaining.len() - 1) / 2 * 2 + 1)
-            .await;
+        // The number of voters may stay the same, and the last voter must not be killed too early.
+        wait_until("the voter set changes", || {
+            let voters = voter_ids(&cluster, via_node);
+            voters.len() == (remaining.len() - 1) / 2 * 2 + 1 && !voters.contains(&(removed as i32))
+        })
+        .await;
         if remaining.len() < 4 {
             let http = cluster.http_address(removed).parse().unwrap();
             wait_until("the removed broker is not ready", || get(http, "/readyz").1.contains("was removed")).await;
@@ -67,8 +71,8 @@ async fn a_cluster_of_five_shrinks_to_one_under_load() {
     load.finish(&cluster.address(remaining[0])).await;
 }
 
-fn voter_count(cluster: &Cluster, via_node: usize) -> usize {
-    describe_quorum_via(cluster, via_node).0.current_voters.len()
+fn voter_ids(cluster: &Cluster, via_node: usize) -> Vec<i32> {
+    describe_quorum_via(cluster, via_node).0.current_voters.iter().map(|voter| voter.replica_id).collect()
 }
 
 /// Checks that the metadata log accepts changes.

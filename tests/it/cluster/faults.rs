@@ -8,7 +8,7 @@ use leat_protocol::ErrorCode;
 
 use super::history::{self, Load};
 use super::members::{connect, create_topic_on, wait_for_replicas};
-use super::{admin, create, leader, rounds, wait_in_sync};
+use super::{admin, create, elect_preferred, leader, rounds, wait_in_sync};
 use crate::harness::{Cluster, Partition, batch, describe_topic, log_of, skip_unless_leat, wait_until};
 use crate::reassignments::{elect, reassign};
 
@@ -148,10 +148,12 @@ async fn min_insync_of_all_replicas_blocks_acks_while_one_is_down() {
     let topic = NewTopic::new("all-three").replicas(&[1, 2, 3]).config("min.insync.replicas", "3");
     admin_client.create_topic(topic).await.unwrap();
     admin_client.close().await;
-    wait_in_sync(&cluster.bootstrap(), "all-three", 0).await;
-    let leader_id = leader(&cluster.bootstrap(), "all-three", 0, None).await;
+    let leader_id: usize = 1;
+    elect_preferred(&cluster, "all-three", leader_id).await;
+    wait_in_sync(&cluster.address(leader_id), "all-three", 0).await;
+    let mut partition = Partition { topic: "all-three".to_owned(), connection: connect(&cluster, leader_id) };
     let write = |cluster: &Cluster, acks| produce_to_node(cluster, leader_id, "all-three", acks, "0").0;
-    assert_eq!(write(&cluster, -1), ErrorCode::NONE);
+    partition.append(batch(&["0"]));
     let killed_follower = leader_id % 3 + 1;
     cluster.kill(killed_follower);
     // Records accepted before the leader notices the failure wait for the missing replica.
@@ -160,7 +162,7 @@ async fn min_insync_of_all_replicas_blocks_acks_while_one_is_down() {
     assert_eq!(write(&cluster, 1), ErrorCode::NONE);
     cluster.restart(killed_follower);
     wait_in_sync(&cluster.address(leader_id), "all-three", 0).await;
-    assert_eq!(write(&cluster, -1), ErrorCode::NONE);
+    partition.append(batch(&["0"]));
 }
 
 /// With acks=0, closing the connection is the only way to report an error. Otherwise the client
@@ -284,7 +286,8 @@ async fn follower_with_a_full_disk_frees_space_when_the_leader_deletes() {
     let overrides = ["log.segment.bytes=1048576"];
     let Some(mut cluster) = Cluster::start_with_disks(TEST, 3, "48m", &overrides) else { return };
     create_topic_on(&cluster, "small", &[1, 2, 3]).await;
-    let leader_id = leader(&cluster.bootstrap(), "small", 0, None).await;
+    let leader_id: usize = 1;
+    elect_preferred(&cluster, "small", leader_id).await;
     let follower = leader_id % 3 + 1;
     let producer = Producer::builder().bootstrap(cluster.bootstrap()).build().await.unwrap();
     let produce_megabytes = async |megabytes: usize| {
@@ -306,7 +309,9 @@ async fn follower_with_a_full_disk_frees_space_when_the_leader_deletes() {
     // The follower is now needed for the majority.
     cluster.kill(follower % 3 + 1);
     produce_megabytes(1).await;
-    assert_eq!(produce_to_node(&cluster, leader_id, "small", -1, "the last").0, ErrorCode::NONE);
+    let mut partition = Partition { topic: "small".to_owned(), connection: connect(&cluster, leader_id) };
+    partition.follow_leader();
+    partition.append(batch(&["the last"]));
 }
 
 /// Two of three disks suffice for an acknowledgement, whichever replica has the slow one.

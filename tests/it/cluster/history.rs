@@ -16,6 +16,7 @@ pub(crate) struct Load {
     topic: String,
     partition: i32,
     stop: Arc<AtomicBool>,
+    sent: Arc<AtomicUsize>,
     completed: Arc<AtomicUsize>,
     delivery_task: JoinHandle<Vec<Result<RecordMetadata, String>>>,
     consumer_task: JoinHandle<Vec<(i64, usize)>>,
@@ -43,12 +44,15 @@ impl Load {
         let producer = builder.set("reconnect.backoff.ms", "20").unwrap().build().await.unwrap();
         let stop = Arc::new(AtomicBool::new(false));
         let (topic_name, stopped) = (topic.to_owned(), stop.clone());
+        let sent = Arc::new(AtomicUsize::new(0));
+        let sent_count = sent.clone();
         let (delivery_sender, mut deliveries) = mpsc::unbounded_channel();
         tokio::spawn(async move {
             let mut numbers = 0..;
             while !stopped.load(Ordering::Relaxed) {
                 let number = numbers.next().map_or_else(String::new, |number: u64| number.to_string());
                 let record = ProducerRecord::to(topic_name.as_str()).partition(partition).value(number);
+                sent_count.fetch_add(1, Ordering::SeqCst);
                 let delivery = producer.send(record).await.expect("buffer space for a record");
                 delivery_sender.send(delivery).expect("the delivery task is running");
                 tokio::time::sleep(interval).await;
@@ -70,7 +74,12 @@ impl Load {
             TopicPartition::new(topic, partition),
             stop.clone(),
         ));
-        Load { topic: topic.to_owned(), partition, stop, completed, delivery_task, consumer_task }
+        Load { topic: topic.to_owned(), partition, stop, sent, completed, delivery_task, consumer_task }
+    }
+
+    /// The number of records passed to the producer so far. A record is counted before it is sent.
+    pub(crate) fn sent(&self) -> usize {
+        self.sent.load(Ordering::SeqCst)
     }
 
     /// The number of records whose delivery has completed so far.

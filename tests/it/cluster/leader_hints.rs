@@ -5,7 +5,7 @@ use leat_protocol::messages::{MetadataRequest, ProduceRequest};
 use leat_protocol::{ErrorCode, Str};
 
 use super::members::{connect, create_topic_on};
-use super::{leader, wait_for_leader};
+use super::{elect_preferred, wait_for_leader};
 use crate::harness::{Cluster, Partition, batch, skip_unless_leat, topic_id};
 
 /// A node's id, host and port.
@@ -18,7 +18,8 @@ async fn non_leader_returns_the_leaders_address() {
     }
     let cluster = Cluster::start(3, &[]);
     create_topic_on(&cluster, "elsewhere", &[1, 2]).await;
-    let leader_id = leader(&cluster.bootstrap(), "elsewhere", 0, None).await;
+    let leader_id: usize = 1;
+    elect_preferred(&cluster, "elsewhere", leader_id).await;
     for node in 1..=3 {
         wait_for_leader(&cluster.address(node), "elsewhere", 0, leader_id).await;
     }

@@ -6,7 +6,7 @@ use leat_protocol::ErrorCode;
 use super::balancing::{assignments, wait_for_status};
 use super::history::Load;
 use super::members::{connect, create_topic_on};
-use super::{admin, leader, wait_in_sync};
+use super::{admin, wait_for_leader, wait_in_sync};
 use crate::harness::{Cluster, skip_unless_leat};
 use crate::reassignments::elect;
 
@@ -54,6 +54,6 @@ async fn a_broker_in_maintenance_keeps_its_replicas_but_does_not_lead() {
         status.brokers.len() == 4 && status.brokers.iter().any(|it| it.id == broker && it.leaders == 2)
     })
     .await;
-    assert_eq!(leader(&via, "kept", 0, None).await, node);
+    wait_for_leader(&via, "kept", 0, node).await;
     load.finish(&via).await;
 }

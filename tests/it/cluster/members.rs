@@ -1,6 +1,6 @@
 //! Partition reassignment under write load.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use leat_client::{ConfigOperation, ConfigResource, Consumer, NewTopic, Producer, ProducerRecord, TopicPartition};
 use leat_protocol::ErrorCode;
@@ -8,7 +8,7 @@ use leat_protocol::messages::{ListPartitionReassignmentsRequest, OngoingPartitio
 
 use super::history::Load;
 use super::{admin, create, leader, partition_description, wait_in_sync, wait_until};
-use crate::harness::{Cluster, Connection, skip_unless_leat};
+use crate::harness::{Cluster, Connection, TIMEOUT, skip_unless_leat};
 use crate::reassignments::{elect, reassign};
 
 pub(super) fn connect(cluster: &Cluster, node: usize) -> Connection {
@@ -29,7 +29,8 @@ async fn reassign_and_wait(cluster: &Cluster, node: usize, topic: &str, replicas
 }
 
 pub(super) async fn wait_for_replicas(cluster: &Cluster, node: usize, topic: &str, replicas: &[i32]) {
-    for _ in 0..600 {
+    let started = Instant::now();
+    while started.elapsed() < TIMEOUT {
         let mut connection = connect(cluster, node);
         // The node may not have applied the change yet.
         if list_ongoing_reassignments(&mut connection).is_empty()
@@ -158,6 +159,7 @@ async fn reassignment_to_a_dead_broker_can_be_cancelled() {
     }
     let mut cluster = Cluster::start(4, &[]);
     create_topic_on(&cluster, "back", &[1, 2, 3]).await;
+    wait_in_sync(&cluster.address(2), "back", 0).await;
     let load = Load::start(&cluster.bootstrap(), "back", 0).await;
     cluster.kill(4);
     let mut connection = connect(&cluster, 2);

@@ -23,7 +23,9 @@ mod survivor;
 
 use std::time::{Duration, Instant};
 
-use leat_client::{Admin, Consumer, NewTopic, PartitionDescription, Producer, ProducerRecord, TopicPartition};
+use leat_client::{
+    Admin, Consumer, Error, NewTopic, PartitionDescription, Producer, ProducerRecord, TopicDescription, TopicPartition,
+};
 use leat_protocol::messages::{MetadataRequest, MetadataRequestTopic};
 use leat_protocol::{ErrorCode, Uuid};
 
@@ -51,12 +53,22 @@ pub(crate) async fn create(cluster: &Cluster, topic: &str, partitions: i32) {
     admin.close().await;
 }
 
+/// A topic as one broker describes it. Waits until that broker has applied the topic's creation.
+async fn topic_description(bootstrap: &str, topic: &str) -> TopicDescription {
+    let (admin, started) = (admin(bootstrap).await, Instant::now());
+    loop {
+        let described = admin.describe_topics(&[topic]).await.unwrap().remove(0);
+        if !matches!(described, Err(Error::UnknownTopic(_))) || started.elapsed() > TIMEOUT {
+            admin.close().await;
+            return described.unwrap();
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
 /// A partition as one broker describes it.
 async fn partition_description(bootstrap: &str, topic: &str, partition: usize) -> PartitionDescription {
-    let admin = admin(bootstrap).await;
-    let described = admin.describe_topics(&[topic]).await.unwrap().remove(0).unwrap();
-    admin.close().await;
-    described.partitions[partition].clone()
+    topic_description(bootstrap, topic).await.partitions.remove(partition)
 }
 
 /// Waits for a leader other than `except` and returns it.
@@ -75,9 +87,24 @@ pub(crate) async fn leader(bootstrap: &str, topic: &str, partition: usize, excep
 
 /// Waits until `node` is the partition's leader.
 async fn wait_for_leader(bootstrap: &str, topic: &str, partition: usize, node: usize) {
+    let started = Instant::now();
     while leader(bootstrap, topic, partition, None).await != node {
+        assert!(started.elapsed() < TIMEOUT, "node {node} does not lead {topic}-{partition}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+}
+
+/// Triggers preferred leader elections until `node`, the preferred leader, leads partition 0.
+/// Leader rebalancing then leaves the partition alone. Node 1 must be running.
+async fn elect_preferred(cluster: &Cluster, topic: &str, node: usize) {
+    for _ in 0..600 {
+        elect(&mut cluster.connect(1), 0, topic, &[0]);
+        if leader(&cluster.address(1), topic, 0, None).await == node {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    panic!("node {node} does not lead {topic}");
 }
 
 /// Waits until a partition has all its replicas in sync.
@@ -362,11 +389,10 @@ async fn nothing_is_acknowledged_until_a_majority_returns() {
     let survivor = leader(&cluster.bootstrap(), "minority", 0, None).await;
     let killed_nodes: Vec<usize> = (1..=3).filter(|&node| node != survivor).collect();
     killed_nodes.iter().for_each(|&node| cluster.kill(node));
-    // Records that were already being replicated may still be acknowledged.
-    tokio::time::sleep(Duration::from_millis(500)).await;
-    let acked_before = load.completed();
-    tokio::time::sleep(Duration::from_secs(3)).await;
-    assert_eq!(load.completed(), acked_before, "nothing is acknowledged by one of three");
+    // Records that were already being replicated may still be acknowledged, after any delay.
+    let sent_before = load.sent();
+    tokio::time::sleep(Duration::from_millis(3500)).await;
+    assert!(load.completed() <= sent_before, "nothing is acknowledged by one of three");
     killed_nodes.iter().for_each(|&node| cluster.restart(node));
     load.finish(&cluster.bootstrap()).await;
 }

@@ -4,7 +4,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use leat_client::NewTopic;
 
-use super::admin;
+use super::{admin, topic_description};
 use crate::harness::{Cluster, skip_unless_leat, wait_until};
 use crate::http::get;
 use crate::http_connections::HttpConnection;
@@ -44,8 +44,8 @@ async fn a_broker_is_live_from_the_start_and_in_sync_once_it_has_caught_up() {
     let admin = admin(&cluster.bootstrap()).await;
     let pairs = NewTopic::new("pairs").partitions(6).replication_factor(2);
     admin.create_topic(pairs).await.unwrap();
-    let described = admin.describe_topics(&["pairs"]).await.unwrap().remove(0).unwrap();
     admin.close().await;
+    let described = topic_description(&cluster.address(3), "pairs").await;
     let on_3 = described.partitions.iter().find(|partition| partition.replicas.contains(&3)).unwrap();
     let partner = *on_3.replicas.iter().find(|node| **node != 3).unwrap() as usize;
     cluster.kill_nodes(&[partner, 3]);

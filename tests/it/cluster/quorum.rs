@@ -6,11 +6,18 @@ use leat_protocol::ErrorCode;
 use leat_protocol::messages::{QuorumPartition, QuorumReplica};
 
 use super::{create, wait_until};
-use crate::harness::{Cluster, Connection, skip_unless_leat};
+use crate::harness::{Cluster, skip_unless_leat};
 use crate::quorum::quorum;
 
+/// The metadata quorum and its voters' ids. Waits for the end of an election that is in progress.
 pub(super) fn describe_quorum_via(cluster: &Cluster, node: usize) -> (QuorumPartition, Vec<i32>) {
-    quorum(&mut Connection::open(cluster.address(node).parse().expect("an address")), 2)
+    let mut connection = cluster.connect(node);
+    let mut described = (QuorumPartition::default(), Vec::new());
+    crate::harness::wait_until("the metadata has a leader", || {
+        described = quorum(&mut connection, 2);
+        described.0.error_code == ErrorCode::NONE
+    });
+    described
 }
 
 fn replica(quorum_state: &QuorumPartition, node: usize) -> QuorumReplica {

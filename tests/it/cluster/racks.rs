@@ -7,10 +7,9 @@ use leat_protocol::messages::PartitionData;
 use leat_protocol::{ErrorCode, Records};
 
 use super::members::{connect, create_topic_on};
-use super::{admin, leader, wait_in_sync, wait_until, write};
+use super::{admin, elect_preferred, wait_in_sync, wait_until, write};
 use crate::harness::{Cluster, Partition, skip_unless_leat};
 use crate::http::{get, sample};
-use crate::reassignments::elect;
 
 const RACK_AWARE_SELECTOR_SETTING: &str =
     "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
@@ -36,12 +35,11 @@ async fn a_consumer_reads_from_the_replica_in_its_rack_and_from_the_leader_witho
     );
     create_topic_on(&cluster, "near", &[1, 2, 3]).await;
     write(&cluster.bootstrap(), "near", 0..100).await;
-    wait_in_sync(&cluster.bootstrap(), "near", 0).await;
     let (leader_id, same_rack_follower, other_follower) = (1, 2, 3);
     // Elect the preferred leader now, so that automatic rebalancing does not do it during the test.
-    while leader(&cluster.bootstrap(), "near", 0, None).await != leader_id {
-        elect(&mut connect(&cluster, other_follower), 0, "near", &[0]);
-    }
+    elect_preferred(&cluster, "near", leader_id).await;
+    // A new leader redirects consumers only to followers that have responded to it.
+    wait_in_sync(&cluster.address(leader_id), "near", 0).await;
     let rack = |node| format!("rack-{node}");
     let admin_client = admin(&cluster.bootstrap()).await;
     let brokers = admin_client.describe_cluster().await.unwrap().brokers;
