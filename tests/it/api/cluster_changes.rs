@@ -59,5 +59,6 @@ fn only_the_execute_route_changes_the_cluster_and_checks_fail_on_request() {
     wait_until("no critical problem", || api.get("/v1/cluster/health?fail_on=critical").is_ok());
     assert_eq!(api.get(restart).expect("status 200")["is_safe"], false);
     assert_eq!(require_safe(), Err(CHECK_FAILED));
-    assert_eq!(api.get("/v1/cluster/brokers/9/restart-check"), Err(404));
+    // A broker that cannot confirm its metadata in time reports a blocker instead.
+    wait_until("an unknown broker is rejected", || api.get("/v1/cluster/brokers/9/restart-check") == Err(404));
 }

@@ -1,5 +1,6 @@
 //! The health, the status and the restart check, as each broker reports them during failures.
 
+use std::cell::RefCell;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 
@@ -41,9 +42,17 @@ fn problems(cluster: &Cluster, via: usize) -> Vec<Problem> {
     problems.filter(|problem| problem.severity != Severity::Notice && !is_caused_by_machine(problem.kind)).collect()
 }
 
-async fn wait_for_problems(cluster: &Cluster, via: usize, kinds: &[ProblemKind]) {
-    let has_kinds = || problems(cluster, via).iter().map(|problem| &problem.kind).eq(kinds);
+/// Waits until a broker reports exactly these kinds of problems, and returns the problems.
+async fn wait_for_problems(cluster: &Cluster, via: usize, kinds: &[ProblemKind]) -> Vec<Problem> {
+    let reported = RefCell::new(Vec::<Problem>::new());
+    let has_kinds = || {
+        let current = problems(cluster, via);
+        let is_match = current.iter().map(|problem| &problem.kind).eq(kinds);
+        reported.replace(current);
+        is_match
+    };
     wait_until(&format!("broker {via} reports {kinds:?}"), has_kinds).await;
+    reported.into_inner()
 }
 
 fn status(cluster: &Cluster, via: usize) -> ClusterStatus {
@@ -89,8 +98,12 @@ async fn every_broker_reports_failures_and_no_restart_is_safe_during_one() {
         !check.is_safe && check.blockers.is_empty() && check.outages[0].starts_with("1 partition with fewer")
     };
     wait_until("an outage of the single replica", || has_outage(restart_check(&cluster, 3, 2))).await;
-    let unknown = call(&cluster, 1, &Request::CheckRestart { broker: 9 });
-    assert!(matches!(&unknown, Response::Error { message, .. } if message.contains("are 1, 2, 3")), "{unknown:?}");
+    // A broker that cannot confirm its metadata in time reports a blocker instead.
+    wait_until("an unknown broker is rejected", || {
+        let unknown = call(&cluster, 1, &Request::CheckRestart { broker: 9 });
+        matches!(&unknown, Response::Error { message, .. } if message.contains("are 1, 2, 3"))
+    })
+    .await;
 
     // Right after the signal, every leader still counts the broker as in sync.
     cluster.pause(3);
@@ -104,8 +117,8 @@ async fn every_broker_reports_failures_and_no_restart_is_safe_during_one() {
     let killed_at = health(&cluster, 1).now;
     cluster.kill(3);
     assert!(!restart_check(&cluster, 1, 1).is_safe);
-    wait_for_problems(&cluster, 1, &one_down).await;
-    let (down, reported_at) = (problems(&cluster, 1).remove(0), health(&cluster, 1).now);
+    let down = wait_for_problems(&cluster, 1, &one_down).await.remove(0);
+    let reported_at = health(&cluster, 1).now;
     assert_eq!((down.broker, down.command.as_deref()), (Some(3), None), "two brokers cannot hold three replicas");
     assert!(down.since >= killed_at, "the pause was another problem: {down:?}, killed at {killed_at}");
     cluster.kill(2);
