@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use leat_storage::GroupId;
+
 use super::Shard;
 use crate::peers::LiveNodes;
 
@@ -66,6 +68,10 @@ impl Shard {
         for slot in 0..self.slots.len() {
             let Some(driver) = self.slots[slot].as_mut() else { continue };
             if driver.partition.is_local_leader() {
+                // Moving the metadata leader spreads no load, and fails a backup in progress.
+                if driver.partition.group == GroupId::METADATA {
+                    continue;
+                }
                 let is_stable = |node| {
                     self.alive.get(&node).is_some_and(|incarnation| previously_alive.get(&node) == Some(incarnation))
                 };
