@@ -10,6 +10,9 @@
 //! ```
 //! Equal values encode to equal bytes, so an encoded key identifies a group.
 
+mod varint;
+
+pub(crate) use self::varint::{put_tagged_uint, put_uint};
 use crate::format::ScalarRef;
 use crate::time::MIN_TIMESTAMP;
 use leat_values::decimal::Decimal;
@@ -39,38 +42,21 @@ pub(crate) mod tag {
 #[error("the state is corrupt: {0}")]
 pub struct CorruptState(pub &'static str);
 
-/// Writes an unsigned varint.
-#[inline]
-pub(crate) fn put_uint(out: &mut Vec<u8>, value: u64) {
-    match value {
-        ..0x80 => out.push(value as u8),
-        0x80..0x100_0000_0000_0000 => {
-            // Spreads the groups of seven bits over eight bytes, and writes them at once.
-            let len = (70 - value.leading_zeros() as usize) / 7;
-            let halves = value & 0xfff_ffff | (value >> 28) << 32;
-            let quarters = halves & 0x0000_3fff_0000_3fff | (halves & 0x0fff_c000_0fff_c000) << 2;
-            let bytes = quarters & 0x007f_007f_007f_007f | (quarters & 0x3f80_3f80_3f80_3f80) << 1;
-            let continuations = 0x8080_8080_8080_8080 >> (72 - 8 * len);
-            let end = out.len() + len;
-            out.extend_from_slice(&(bytes | continuations).to_le_bytes());
-            out.truncate(end);
-        }
-        _ => put_uint_by_bytes(out, value),
-    }
-}
-
-#[inline(never)]
-fn put_uint_by_bytes(out: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        out.push((value & 0x7f) as u8 | 0x80);
-        value >>= 7;
-    }
-    out.push(value as u8);
-}
-
 /// Writes a zigzag varint.
+#[inline]
 pub(crate) fn put_int(out: &mut Vec<u8>, value: i64) {
-    put_uint(out, (value << 1 ^ value >> 63).cast_unsigned());
+    put_uint(out, zigzag(value));
+}
+
+/// Like [`put_value`], for an integer.
+#[inline(always)]
+pub(crate) fn put_tagged_int(out: &mut Vec<u8>, value: i64) {
+    put_tagged_uint(out, tag::INT, zigzag(value));
+}
+
+#[inline(always)]
+fn zigzag(value: i64) -> u64 {
+    (value << 1 ^ value >> 63).cast_unsigned()
 }
 
 /// Writes the time from which a partial or a row version is effective. It is usually
@@ -80,17 +66,20 @@ pub(crate) fn put_effective_from(out: &mut Vec<u8>, effective_from: i64) {
 }
 
 /// Writes the number of items that follow.
+#[inline]
 pub(crate) fn put_len(out: &mut Vec<u8>, len: usize) {
     put_uint(out, len as u64);
 }
 
 /// Writes length-prefixed bytes.
+#[inline]
 pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_len(out, bytes.len());
     out.extend_from_slice(bytes);
 }
 
 /// Writes the bits of a double.
+#[inline]
 pub(crate) fn put_double(out: &mut Vec<u8>, double: f64) {
     out.extend_from_slice(&double.to_bits().to_le_bytes());
 }
@@ -100,10 +89,7 @@ pub(crate) fn put_value(out: &mut Vec<u8>, value: &Value) {
     match value {
         Value::Null => out.push(0),
         Value::Bool(bool) => out.push(1 + u8::from(*bool)),
-        Value::Int(int) => {
-            out.push(3);
-            put_int(out, *int);
-        }
+        Value::Int(int) => put_tagged_int(out, *int),
         Value::Double(double) => {
             out.push(4);
             put_double(out, *double);
@@ -219,34 +205,28 @@ impl<'a> Reader<'a> {
         if self.is_empty() { Ok(()) } else { Err(CorruptState("trailing bytes")) }
     }
 
+    #[inline(always)]
     pub(crate) fn byte(&mut self) -> Result<u8, CorruptState> {
         let (&byte, rest) = self.0.split_first().ok_or(CorruptState("unexpected end of data"))?;
         self.0 = rest;
         Ok(byte)
     }
 
+    #[inline(always)]
     pub(crate) fn take(&mut self, len: usize) -> Result<&'a [u8], CorruptState> {
         let (bytes, rest) = self.0.split_at_checked(len).ok_or(CorruptState("unexpected end of data"))?;
         self.0 = rest;
         Ok(bytes)
     }
 
+    #[inline(always)]
     pub(crate) fn uint(&mut self) -> Result<u64, CorruptState> {
-        let mut value = 0;
-        for shift in (0..64).step_by(7) {
-            let byte = self.byte()?;
-            let bits = u64::from(byte & 0x7f);
-            if shift == 63 && bits > 1 {
-                return Err(CorruptState("a number is too large"));
-            }
-            value |= bits << shift;
-            if byte < 0x80 {
-                return Ok(value);
-            }
-        }
-        Err(CorruptState("a number is too long"))
+        let value;
+        (value, self.0) = varint::read(self.0)?;
+        Ok(value)
     }
 
+    #[inline(always)]
     pub(crate) fn int(&mut self) -> Result<i64, CorruptState> {
         let raw = self.uint()?;
         Ok((raw >> 1).cast_signed() ^ -((raw & 1).cast_signed()))
@@ -255,8 +235,7 @@ impl<'a> Reader<'a> {
     /// Skips a `uint` or an `int`.
     #[inline]
     pub(crate) fn skip_number(&mut self) -> Result<(), CorruptState> {
-        let len = self.0.iter().position(|&byte| byte < 0x80).ok_or(CorruptState("unexpected end of data"))?;
-        self.0 = &self.0[len + 1..];
+        self.0 = varint::skip(self.0).ok_or(CorruptState("unexpected end of data"))?;
         Ok(())
     }
 
@@ -266,11 +245,13 @@ impl<'a> Reader<'a> {
 
     /// Reads a count of items that take at least one byte each. Fails if fewer bytes remain, so the
     /// count is safe to allocate for.
+    #[inline(always)]
     pub(crate) fn len(&mut self) -> Result<usize, CorruptState> {
         let len = usize::try_from(self.uint()?).map_err(|_| CorruptState("a length is too large"))?;
         if len > self.0.len() { Err(CorruptState("a length exceeds the remaining bytes")) } else { Ok(len) }
     }
 
+    #[inline(always)]
     pub(crate) fn bytes(&mut self) -> Result<&'a [u8], CorruptState> {
         let len = self.len()?;
         self.take(len)
@@ -280,6 +261,7 @@ impl<'a> Reader<'a> {
         std::str::from_utf8(self.bytes()?).map_err(|_| CorruptState("a string is not valid UTF-8"))
     }
 
+    #[inline(always)]
     pub(crate) fn double(&mut self) -> Result<f64, CorruptState> {
         let bits = self.take(8)?.try_into().map_err(|_| CorruptState("unexpected end of data"))?;
         Ok(f64::from_bits(u64::from_le_bytes(bits)))
@@ -300,7 +282,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Advances past a value, and returns its encoding.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn skip_value(&mut self) -> Result<&'a [u8], CorruptState> {
         let start = *self;
         match *self.0 {
@@ -313,7 +295,13 @@ impl<'a> Reader<'a> {
                 self.0 = rest;
                 self.take(len.into())?;
             }
-            _ => self.skip_value_at_depth(0)?,
+            [tag::NULL, ref rest @ ..] => self.0 = rest,
+            _ => {
+                // A copy, so that the caller's reader can stay in registers.
+                let mut reader = start;
+                reader.skip_value_at_depth(0)?;
+                *self = reader;
+            }
         }
         Ok(start.slice_until(self))
     }
@@ -427,17 +415,5 @@ mod tests {
         }
         let deep: Vec<u8> = [7, 1].repeat(100_000);
         assert!(Reader::new(&deep).value().is_err());
-    }
-
-    #[test]
-    fn varints_of_every_length_equal_those_written_byte_by_byte() {
-        for shift in 0..64 {
-            for value in [1 << shift, (1 << shift) - 1, u64::MAX >> shift, 0x9e37_79b9_7f4a_7c15 >> shift] {
-                let (mut fast, mut plain) = (vec![7], vec![7]);
-                put_uint(&mut fast, value);
-                put_uint_by_bytes(&mut plain, value);
-                assert_eq!(fast, plain, "{value:#x}");
-            }
-        }
     }
 }

@@ -61,10 +61,10 @@ impl OutputChannel {
         }))
     }
 
-    pub(crate) fn push(&self, emission: Emission) {
+    pub(crate) fn push(&self, emissions: impl Iterator<Item = Emission>) {
         let mut outbox = self.0.outbox.borrow_mut();
         let was_empty = outbox.is_empty();
-        outbox.push(emission);
+        emissions.for_each(|emission| outbox.push(emission));
         if was_empty || !self.0.can_linger.get() || outbox.bytes() >= LINGER_BYTES_MAX {
             self.0.pushed.notify_one();
         }

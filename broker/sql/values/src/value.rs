@@ -95,11 +95,13 @@ impl Value {
     }
 
     /// Whether it is null.
+    #[inline]
     pub fn is_null(&self) -> bool {
         matches!(self, Value::Null)
     }
 
     /// An integer, a timestamp, a date or a time.
+    #[inline]
     pub fn as_int(&self) -> Option<i64> {
         match self {
             Value::Int(int) => Some(*int),
@@ -137,6 +139,7 @@ impl Value {
     }
 
     /// A string.
+    #[inline]
     pub fn as_str(&self) -> Option<&str> {
         match self {
             Value::String(text) => Some(text),

@@ -55,6 +55,12 @@ impl Accumulator {
                     *current = int;
                 }
             }
+            (Accumulator::MinOrMax(Value::Double(current)), [DOUBLE, double @ ..]) => {
+                let double = Reader::new(double).double().unwrap_or(*current);
+                if double.total_cmp(current) == better {
+                    *current = double;
+                }
+            }
             (Accumulator::MinOrMax(Value::String(current)), [STRING, text @ ..]) => {
                 let text = Reader::new(text).bytes().unwrap_or_default();
                 if text.cmp(current.as_bytes()) == better {

@@ -136,8 +136,12 @@ impl Decoder {
 
     /// Whether the record names a schema that is not visible, and may yet become so. It must then
     /// not be decoded before [`Decoder::set_visible_schemas`].
-    #[inline]
+    #[inline(always)]
     pub(crate) fn awaits_schemas(&self, record: &RecordRef<'_>) -> bool {
+        (self.value.payload.is_some() || self.key.payload.is_some()) && self.awaits_payload_schemas(record)
+    }
+
+    fn awaits_payload_schemas(&self, record: &RecordRef<'_>) -> bool {
         let lacks = |part: &KeyOrValueDecoder, name, bytes: Option<&[u8]>| match (&part.payload, bytes) {
             (Some(reader), Some(bytes)) => reader.lacks_schema(schema_header(record, name), bytes),
             _ => false,

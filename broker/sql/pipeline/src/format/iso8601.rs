@@ -39,7 +39,10 @@ fn days(text: &[u8; 10]) -> Option<i64> {
     let &[y1, y2, y3, y4, b'-', m1, m2, b'-', d1, d2] = text else { return None };
     let year = two_digits(y1, y2, 99)? * 100 + two_digits(y3, y4, 99)?;
     let (month, day) = (two_digits(m1, m2, 12)?, two_digits(d1, d2, 31)?);
-    (1..=days_in_month(year, month)).contains(&day).then(|| days_from_civil(year, month, day))
+    if !(1..=days_in_month(year, month)).contains(&day) {
+        return None;
+    }
+    Some(days_from_civil(year, month, day))
 }
 
 /// 0 if there is no such month.
@@ -57,8 +60,8 @@ fn days_in_month(year: i64, month: i64) -> i64 {
 #[inline(always)]
 fn fraction_ms(text: &[u8]) -> Option<(i64, &[u8])> {
     let (digits, rest) = text.split_at(text.iter().take_while(|byte| byte.is_ascii_digit()).count());
-    let ms = digits.iter().zip([100, 10, 1]).map(|(digit, unit_ms)| i64::from(digit - b'0') * unit_ms).sum();
-    (!digits.is_empty()).then_some((ms, rest))
+    let digit = |index: usize| digits.get(index).map_or(0, |digit| i64::from(digit - b'0'));
+    (!digits.is_empty()).then_some((digit(0) * 100 + digit(1) * 10 + digit(2), rest))
 }
 
 /// Parses nothing, `Z`, `UTC`, `+HH`, `+HHmm` or `+HH:mm`. A space may precede a zone.

@@ -3,10 +3,12 @@
 //! A row is its fields one after another, each encoded as a value of [`crate::codec`]. Equal values
 //! have equal bytes, so rows and keys are compared, hashed, exchanged and stored without decoding.
 
+use std::ops::Range;
+
 use leat_values::value::Value;
 
 use crate::aggregate::{ArrivalOrder, RowPosition};
-use crate::codec::{CorruptState, Reader, put_int, put_value};
+use crate::codec::{CorruptState, Reader, put_tagged_int, put_value};
 use crate::time::MIN_TIMESTAMP;
 
 /// A batch is full at this many rows, or at this many bytes. Emissions depend on these values, so
@@ -75,6 +77,12 @@ impl<'a> Row<'a> {
             Some(&[start, end]) => &self.data[start..end],
             _ => NULL,
         }
+    }
+
+    /// Adjacent fields as a row; `None` if the row does not have them all.
+    #[inline]
+    pub(crate) fn columns(self, columns: Range<usize>) -> Option<Row<'a>> {
+        Some(Row { data: self.data, bounds: self.bounds.get(columns.start..=columns.end)? })
     }
 
     #[inline]
@@ -220,14 +228,24 @@ impl Batch {
         Ok(())
     }
 
+    /// Appends up to `count` of the fields that `bytes` starts with, and returns their number.
     #[inline]
-    pub(crate) fn push_int(&mut self, int: i64) {
-        self.push_with(|data| {
-            data.push(INT_TAG);
-            put_int(data, int);
-        });
+    pub(crate) fn push_first_fields(&mut self, bytes: &[u8], count: usize) -> usize {
+        let (start, mut reader, mut len, mut pushed) = (self.data.len(), Reader::new(bytes), 0, 0);
+        while pushed < count && reader.skip_value().is_ok() {
+            (len, pushed) = (bytes.len() - reader.remaining(), pushed + 1);
+            self.bounds.push(start + len);
+        }
+        self.data.extend_from_slice(&bytes[..len]);
+        pushed
     }
 
+    #[inline]
+    pub(crate) fn push_int(&mut self, int: i64) {
+        self.push_with(|data| put_tagged_int(data, int));
+    }
+
+    #[inline]
     pub(crate) fn push_nulls(&mut self, count: usize) {
         (0..count).for_each(|_| self.push_field(NULL));
     }

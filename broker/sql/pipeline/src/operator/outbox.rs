@@ -107,7 +107,7 @@ impl Outbox {
 
     /// The next batch to send; `None` if nothing is pending.
     pub fn batch(&self, producer_id: i64) -> Result<Option<(BytesMut, BatchHeader)>, BatchError> {
-        let mut builder = Builder::new(Compression::None, None);
+        let mut builder = Builder::with_capacity(Compression::None, None, self.bytes.min(BATCH_TARGET_BYTES));
         for emission in &self.records {
             if !builder.is_empty() && builder.estimated_size() + emission_bytes(emission) > BATCH_TARGET_BYTES {
                 break;
@@ -162,6 +162,7 @@ pub(super) fn sequence_before(sequence: u32) -> u32 {
     sequence.wrapping_sub(1) & SEQUENCE_MAX
 }
 
+#[inline]
 pub fn emission_bytes(emission: &Emission) -> usize {
     emission.key.as_ref().map_or(0, Vec::len) + emission.value.as_ref().map_or(0, Vec::len) + 64
 }

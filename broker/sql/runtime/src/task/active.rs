@@ -153,14 +153,17 @@ impl ActiveTask<'_> {
     }
 
     pub(super) fn send(&mut self, emissions: Vec<Emission>) {
-        for emission in emissions {
-            let target = emission.target;
-            self.deliveries.emitted_bytes += emission_bytes(&emission);
+        self.deliveries.emitted_bytes += emissions.iter().map(emission_bytes).sum::<usize>();
+        let mut emissions = emissions.into_iter();
+        while let [Emission { target, .. }, ..] = *emissions.as_slice() {
             if !self.channels.contains_key(&target) {
                 self.open_channel(target, 0);
             }
-            if let Some(channel) = self.channels.get(&target) {
-                channel.push(emission);
+            let count = emissions.as_slice().iter().take_while(|emission| emission.target == target).count();
+            let run = emissions.by_ref().take(count);
+            match self.channels.get(&target) {
+                Some(channel) => channel.push(run),
+                None => run.for_each(drop),
             }
         }
     }

@@ -15,6 +15,7 @@ pub fn compare(left: &Value, right: &Value) -> Option<Ordering> {
 }
 
 /// `BETWEEN`, given how the value compares with the lower and with the upper bound.
+#[inline]
 pub fn is_between(to_low: Option<Ordering>, to_high: Option<Ordering>) -> Option<bool> {
     match (to_low, to_high) {
         (Some(Ordering::Less), _) | (_, Some(Ordering::Greater)) => Some(false),

@@ -8,8 +8,8 @@ use std::ops::Range;
 use leat_values::value::{Type, Value};
 
 use super::scanner::{Scanner, skip_plain};
-use super::{put_tagged_bytes, put_tagged_double, put_tagged_int, scalar};
-use crate::codec::{Reader, arrange, put_bytes, put_len, put_value, set_count, tag};
+use super::{put_tagged_bytes, put_tagged_double, scalar};
+use crate::codec::{Reader, arrange, put_bytes, put_len, put_tagged_int, put_value, set_count, tag};
 use crate::format::{self, ReadOptions, iso8601, simd};
 use crate::plan::{ColumnOrigin, Source, TimestampFormat};
 
@@ -238,6 +238,7 @@ impl ValueReader {
         let start = scanner.rest;
         let usual = match self.form {
             Form::Int64 => scanner.int().map(|int| put_tagged_int(out, int)),
+            Form::Int32 => scanner.int32().map(|int| put_tagged_int(out, int)),
             Form::Double => scanner.double().map(|double| put_tagged_double(out, double)),
             Form::String => scanner.string().map(|text| put_tagged_bytes(out, tag::STRING, text)),
             Form::Timestamp(_) => scanner.string().and_then(iso8601::timestamp).map(|ms| put_tagged_int(out, ms)),
@@ -257,9 +258,7 @@ impl ValueReader {
             (_, b'n') => scanner.literal(b"null").map(|()| out.push(tag::NULL)),
             (Form::Boolean, b't') => scanner.literal(b"true").map(|()| out.push(tag::TRUE)),
             (Form::Boolean, b'f') => scanner.literal(b"false").map(|()| out.push(tag::FALSE)),
-            (Form::Int32, _) => {
-                scanner.int().filter(|int| i32::try_from(*int).is_ok()).map(|int| put_tagged_int(out, int))
-            }
+            (Form::Int32, _) => scanner.int32().map(|int| put_tagged_int(out, int)),
             (Form::Timestamp(_), b'"') => {
                 scanner.string().and_then(iso8601::timestamp).map(|ms| put_tagged_int(out, ms))
             }

@@ -19,7 +19,7 @@ use self::envelope::EnvelopeReader;
 use self::json::DocumentReader;
 use super::row::{Batch, NULL};
 use crate::PlanError;
-use crate::codec::{arrange, put_bytes, put_double, put_int, put_len, put_value, tag};
+use crate::codec::{arrange, put_double, put_len, put_tagged_int, put_tagged_uint, put_value, tag};
 use crate::format::schema::{PayloadReader, Schemas, schema_header};
 use crate::format::{self, DecodeError, Decoder, RecordInput};
 use crate::plan::{ColumnOrigin, Encoding, Format, SchemaFormat, Source, TimestampFormat, TombstonePolicy};
@@ -226,21 +226,18 @@ impl DirectDecoder {
 }
 
 #[inline]
-fn put_tagged_int(out: &mut Vec<u8>, int: i64) {
-    out.push(tag::INT);
-    put_int(out, int);
-}
-
-#[inline]
 fn put_tagged_double(out: &mut Vec<u8>, double: f64) {
     out.push(tag::DOUBLE);
     put_double(out, double);
 }
 
-#[inline]
+#[inline(always)]
 fn put_tagged_bytes(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
-    out.push(tag);
-    put_bytes(out, bytes);
+    match u8::try_from(bytes.len()) {
+        Ok(len @ ..0x80) => out.extend_from_slice(&[tag, len]),
+        _ => put_tagged_uint(out, tag, bytes.len() as u64),
+    }
+    out.extend_from_slice(bytes);
 }
 
 /// Encodes a value in the KAFKA format, or null.

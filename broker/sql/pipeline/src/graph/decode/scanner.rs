@@ -100,6 +100,11 @@ impl<'a> Scanner<'a, '_> {
     }
 
     #[inline(always)]
+    pub(super) fn int32(&mut self) -> Option<i64> {
+        self.int().filter(|int| i32::try_from(*int).is_ok())
+    }
+
+    #[inline(always)]
     pub(super) fn double(&mut self) -> Option<f64> {
         self.number(simd::double(self.rest)?)
     }
@@ -125,7 +130,7 @@ impl<'a> Scanner<'a, '_> {
     /// Consumes a value of any kind.
     #[inline]
     pub(super) fn skip(&mut self) -> Option<()> {
-        self.skip_at_depth(0)
+        self.literal(b"null").or_else(|| self.skip_at_depth(0))
     }
 
     fn skip_at_depth(&mut self, depth: usize) -> Option<()> {

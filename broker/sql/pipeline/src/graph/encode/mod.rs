@@ -7,13 +7,16 @@ use leat_values::value::Type;
 
 use self::json::JsonWriter;
 use super::plan::SinkField;
-use super::row::Row;
+use super::row::{NULL, Row};
 use crate::PlanError;
 use crate::codec::{CorruptState, Reader, tag};
 use crate::format;
 use crate::format::schema::Schemas;
 use crate::plan::{Field, Format, Output};
 use crate::stage::encoder::{Encoder, UnwritableResult};
+
+/// A row with at most this many columns is passed to a schema's writer without an allocation.
+const FEW_COLUMNS: usize = 16;
 
 /// Writes some columns of a row as the key or the value of a record.
 #[derive(Debug)]
@@ -123,9 +126,18 @@ impl RowEncoder {
                 }
             }
             Layout::Payload => {
-                let fields: Vec<&[u8]> = self.columns.iter().map(|&column| row.field(column)).collect();
+                let (mut few, many);
+                let fields = self.columns.iter().map(|&column| row.field(column));
+                let fields: &[&[u8]] = if self.columns.len() <= FEW_COLUMNS {
+                    few = [NULL; FEW_COLUMNS];
+                    few.iter_mut().zip(fields).for_each(|(slot, field)| *slot = field);
+                    &few[..self.columns.len()]
+                } else {
+                    many = fields.collect::<Vec<_>>();
+                    &many
+                };
                 let writer = self.general.writer.as_mut().ok_or(CorruptState("a format has no writer"))?;
-                writer.write(&fields, out).map_err(|error| EncodeError::Unwritable(self.general.unwritable(&error)))?;
+                writer.write(fields, out).map_err(|error| EncodeError::Unwritable(self.general.unwritable(&error)))?;
             }
             Layout::General => {
                 let values: Vec<_> = self.columns.iter().map(|&column| row.value(column)).collect();

@@ -4,13 +4,17 @@
 //! are built only for the arguments of functions and casts. The operations themselves are those of
 //! [`Expr`], so the two cannot disagree about a result.
 
+mod call;
+mod common;
 mod node;
 mod operand;
+mod projection;
 
 use leat_values::expr::{EvalError, Expr, SuppressedFailures};
-use leat_values::value::Value;
 
-use self::node::Node;
+use self::common::CommonCalls;
+use self::node::{Node, Scope};
+pub(crate) use self::projection::Projection;
 use super::row::Row;
 
 /// An expression, prepared for binary rows. Its results equal those of [`Expr::eval_with`].
@@ -19,19 +23,19 @@ pub(crate) struct Evaluator(Node);
 
 impl Evaluator {
     pub(crate) fn new(expr: &Expr) -> Evaluator {
-        Evaluator(Node::new(expr))
+        Evaluator(Node::new(expr, &CommonCalls::default()))
     }
 
-    /// The result as a value, which allocates for strings and nested values.
+    /// The result if it is an integer or a time.
     #[inline]
-    pub(crate) fn value(&self, row: Row<'_>, failures: &SuppressedFailures) -> Result<Value, EvalError> {
-        Ok(self.0.eval(row, failures)?.into_value().into_owned())
+    pub(crate) fn int(&self, row: Row<'_>, failures: &SuppressedFailures) -> Result<Option<i64>, EvalError> {
+        self.0.int(&Scope { row, failures, common: &[] })
     }
 
     /// Whether the result is true; null is not.
     #[inline]
     pub(crate) fn is_true(&self, row: Row<'_>, failures: &SuppressedFailures) -> Result<bool, EvalError> {
-        Ok(self.0.truth(row, failures)? == Some(true))
+        Ok(self.0.truth(&Scope { row, failures, common: &[] })? == Some(true))
     }
 
     /// Appends the result to `out` as an encoded field. After a failure, a part of it may remain.
@@ -42,16 +46,7 @@ impl Evaluator {
         failures: &SuppressedFailures,
         out: &mut Vec<u8>,
     ) -> Result<(), EvalError> {
-        match &self.0 {
-            Node::Path(path) => out.extend_from_slice(path.field(row)),
-            _ => self.write_operation(row, failures, out)?,
-        }
-        Ok(())
-    }
-
-    #[inline(never)]
-    fn write_operation(&self, row: Row<'_>, failures: &SuppressedFailures, out: &mut Vec<u8>) -> Result<(), EvalError> {
-        self.0.eval(row, failures).map(|operand| operand.write(out))
+        self.0.write(&Scope { row, failures, common: &[] }, out)
     }
 }
 

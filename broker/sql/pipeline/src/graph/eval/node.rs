@@ -2,20 +2,28 @@
 //! [`Expr::eval_with`], which decides the error that a row fails with.
 
 use std::borrow::Cow;
+use std::cell::OnceCell;
 use std::cmp::Ordering;
 
-use leat_values::expr::function::ARGUMENTS_MAX;
 use leat_values::expr::{
-    CallContext, CastRules, Comparison, EvalError, Expr, Function, NumericType, Operator, Pattern, SuppressedFailures,
-    operations,
+    CastRules, Comparison, EvalError, Expr, NumericType, Operator, Pattern, SuppressedFailures, operations,
 };
 use leat_values::value::{Type, Value};
 
-use super::operand::{Operand, struct_field};
+use super::call::{Call, TimeCall};
+use super::common::CommonCalls;
+use super::operand::{Operand, compare_with_constant, struct_field};
+use crate::codec::{Reader, put_value, tag};
 use crate::graph::row::{NULL, Row};
 
-/// Most calls have at most this many arguments, and need not initialize space for more.
-const FEW_ARGUMENTS: usize = 3;
+/// What the expressions of one row are evaluated with.
+#[derive(Debug)]
+pub(super) struct Scope<'a> {
+    pub(super) row: Row<'a>,
+    pub(super) failures: &'a SuppressedFailures,
+    /// The results of the [`CommonCalls`] that the row has needed so far.
+    pub(super) common: &'a [OnceCell<Value>],
+}
 
 /// See [`Expr`] for the variants that it has too.
 #[derive(Debug)]
@@ -24,6 +32,8 @@ pub(super) enum Node {
     Constant(Value),
     Negate(NumericType, Box<Node>),
     Arithmetic(Operator, NumericType, Box<[Node; 2]>),
+    /// The commonest predicate.
+    CompareWithConstant(Comparison, Path, Value),
     Predicate(Box<Predicate>),
     Case(Vec<(Node, Node)>, Box<Node>),
     Cast(Box<Cast>),
@@ -34,16 +44,19 @@ pub(super) enum Node {
     List(fn(Box<[Value]>) -> Value, Vec<Node>),
     OrNull(Box<Node>),
     Coalesce(Vec<Node>),
-    Call(&'static Function, Vec<Node>, Option<Box<CallContext>>),
+    Call(Call),
+    TimeCall(Box<TimeCall>),
+    /// One of the [`CommonCalls`], with its index.
+    Common(usize, Box<Node>),
     /// An expression over the values of these columns.
     General(Box<Expr>, Vec<usize>),
 }
 
 /// A column, or a field within it: an index for each level of structs.
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq)]
 pub(super) struct Path {
-    column: usize,
-    fields: Vec<usize>,
+    pub(super) column: usize,
+    pub(super) fields: Vec<usize>,
 }
 
 #[derive(Debug)]
@@ -76,40 +89,42 @@ impl Path {
 }
 
 impl Node {
-    pub(super) fn new(expr: &Expr) -> Node {
+    pub(super) fn new(expr: &Expr, common: &CommonCalls<'_>) -> Node {
         if let Some(value) = fold(expr) {
             return Node::Constant(value);
         }
-        let boxed = |expr: &Expr| Box::new(Node::new(expr));
-        let pair = |left: &Expr, right: &Expr| Box::new([Node::new(left), Node::new(right)]);
-        let list = |list: &[Expr]| list.iter().map(Node::new).collect::<Vec<_>>();
+        let new = |expr: &Expr| Node::new(expr, common);
+        let boxed = |expr: &Expr| Box::new(new(expr));
+        let pair = |left: &Expr, right: &Expr| Box::new([new(left), new(right)]);
+        let list = |list: &[Expr]| list.iter().map(new).collect::<Vec<_>>();
         let predicate = |predicate| Node::Predicate(Box::new(predicate));
         match expr {
             Expr::Column(column) => Node::Path(Path { column: *column, fields: Vec::new() }),
             Expr::Literal(value) => Node::Constant(value.clone()),
             Expr::Negate(numeric_type, operand) => Node::Negate(*numeric_type, boxed(operand)),
             Expr::Arithmetic(op, numeric_type, left, right) => Node::Arithmetic(*op, *numeric_type, pair(left, right)),
-            Expr::Compare(op, left, right) => predicate(Predicate::Compare(*op, Node::new(left), Node::new(right))),
-            Expr::And(left, right) => predicate(Predicate::Junction(false, Node::new(left), Node::new(right))),
-            Expr::Or(left, right) => predicate(Predicate::Junction(true, Node::new(left), Node::new(right))),
-            Expr::Not(operand) => predicate(Predicate::Not(Node::new(operand))),
-            Expr::IsNull(operand) => predicate(Predicate::IsNull(Node::new(operand))),
-            Expr::Distinct(left, right) => predicate(Predicate::Distinct(Node::new(left), Node::new(right))),
-            Expr::Between(operand, low, high) => {
-                predicate(Predicate::Between(Node::new(operand), Node::new(low), Node::new(high)))
-            }
-            Expr::In(operand, items) => predicate(Predicate::In(Node::new(operand), list(items))),
-            Expr::Matches(operand, pattern) => predicate(Predicate::Matches(Node::new(operand), pattern.clone())),
+            Expr::Compare(op, left, right) => match (new(left), new(right)) {
+                (Node::Path(path), Node::Constant(constant)) => Node::CompareWithConstant(*op, path, constant),
+                (left, right) => predicate(Predicate::Compare(*op, left, right)),
+            },
+            Expr::And(left, right) => predicate(Predicate::Junction(false, new(left), new(right))),
+            Expr::Or(left, right) => predicate(Predicate::Junction(true, new(left), new(right))),
+            Expr::Not(operand) => predicate(Predicate::Not(new(operand))),
+            Expr::IsNull(operand) => predicate(Predicate::IsNull(new(operand))),
+            Expr::Distinct(left, right) => predicate(Predicate::Distinct(new(left), new(right))),
+            Expr::Between(operand, low, high) => predicate(Predicate::Between(new(operand), new(low), new(high))),
+            Expr::In(operand, items) => predicate(Predicate::In(new(operand), list(items))),
+            Expr::Matches(operand, pattern) => predicate(Predicate::Matches(new(operand), pattern.clone())),
             Expr::Case(branches, otherwise) => {
-                let branches = branches.iter().map(|(condition, value)| (Node::new(condition), Node::new(value)));
+                let branches = branches.iter().map(|(condition, value)| (new(condition), new(value)));
                 Node::Case(branches.collect(), boxed(otherwise))
             }
-            Expr::Cast { operand, from, to, .. } if from == to => Node::new(operand),
+            Expr::Cast { operand, from, to, .. } if from == to => new(operand),
             Expr::Cast { operand, from, to, lenient, casts } => {
-                let (operand, from, to) = (Node::new(operand), from.clone(), to.clone());
+                let (operand, from, to) = (new(operand), from.clone(), to.clone());
                 Node::Cast(Box::new(Cast { operand, from, to, lenient: *lenient, casts: *casts }))
             }
-            Expr::Field(operand, index) => match Node::new(operand) {
+            Expr::Field(operand, index) => match new(operand) {
                 Node::Path(mut path) => {
                     path.fields.push(*index);
                     Node::Path(path)
@@ -120,75 +135,133 @@ impl Node {
             Expr::Entry(map, key) => Node::Entry(pair(map, key)),
             Expr::Array(items) => Node::List(Value::Array, list(items)),
             Expr::Struct(items) => Node::List(Value::Struct, list(items)),
-            Expr::OrNull(operand) => match Node::new(operand) {
+            Expr::OrNull(operand) => match new(operand) {
                 infallible @ Node::Path(_) => infallible,
                 operand => Node::OrNull(Box::new(operand)),
             },
             Expr::Coalesce(items) => Node::Coalesce(list(items)),
-            Expr::Call(function, arguments, context) => Node::Call(function, list(arguments), context.clone()),
+            Expr::Call(function, arguments, context) => {
+                let resolution = function.resolution(arguments, context.as_deref());
+                let call = Call { function, arguments: list(arguments), context: context.clone() };
+                let node = match resolution {
+                    Some(resolution) => Node::TimeCall(Box::new(TimeCall::new(call, resolution))),
+                    None => Node::Call(call),
+                };
+                match common.position(expr) {
+                    Some(index) => Node::Common(index, Box::new(node)),
+                    None => node,
+                }
+            }
             Expr::Map(_) | Expr::Lambda(_) => general(expr),
         }
     }
 
     #[inline(always)]
-    pub(super) fn eval<'a>(&'a self, row: Row<'a>, failures: &SuppressedFailures) -> Result<Operand<'a>, EvalError> {
+    pub(super) fn eval<'a>(&'a self, scope: &Scope<'a>) -> Result<Operand<'a>, EvalError> {
         match self {
-            Node::Path(path) if path.fields.is_empty() => Ok(Operand::from_field(row.field(path.column))),
+            Node::Path(path) if path.fields.is_empty() => Ok(Operand::from_field(scope.row.field(path.column))),
             Node::Constant(value) => Ok(Operand::from_constant(value)),
-            _ => self.eval_operation(row, failures),
+            _ => self.eval_operation(scope),
         }
     }
 
     /// The result as a boolean; `None` is null.
-    #[inline]
-    pub(super) fn truth(&self, row: Row<'_>, failures: &SuppressedFailures) -> Result<Option<bool>, EvalError> {
+    #[inline(always)]
+    pub(super) fn truth(&self, scope: &Scope<'_>) -> Result<Option<bool>, EvalError> {
         match self {
-            Node::Predicate(predicate) => predicate.eval(row, failures),
-            _ => Ok(if let Operand::Bool(bool) = self.eval_operation(row, failures)? { Some(bool) } else { None }),
+            Node::CompareWithConstant(op, path, constant) => {
+                Ok(compare_with_constant(path.field(scope.row), constant).map(|order| op.accepts(order)))
+            }
+            Node::Predicate(predicate) => predicate.eval(scope),
+            _ => Ok(if let Operand::Bool(bool) = self.eval_operation(scope)? { Some(bool) } else { None }),
         }
     }
 
-    fn value<'a>(&'a self, row: Row<'a>, failures: &SuppressedFailures) -> Result<Cow<'a, Value>, EvalError> {
-        self.eval(row, failures).map(Operand::into_value)
+    /// Appends the result as an encoded field. After a failure, a part of it may remain.
+    #[inline(always)]
+    pub(super) fn write(&self, scope: &Scope<'_>, out: &mut Vec<u8>) -> Result<(), EvalError> {
+        match self {
+            Node::Path(path) => out.extend_from_slice(path.field(scope.row)),
+            _ => self.write_operation(scope, out)?,
+        }
+        Ok(())
     }
 
-    fn eval_operation<'a>(&'a self, row: Row<'a>, failures: &SuppressedFailures) -> Result<Operand<'a>, EvalError> {
+    #[inline(never)]
+    fn write_operation(&self, scope: &Scope<'_>, out: &mut Vec<u8>) -> Result<(), EvalError> {
         match self {
-            Node::Path(path) => Ok(Operand::from_field(path.field(row))),
+            Node::Case(branches, otherwise) => case(branches, otherwise, scope)?.write(scope, out),
+            Node::TimeCall(call) => call.with_result(scope, |value| put_value(out, value)),
+            _ => self.eval(scope).map(|operand| operand.write(out)),
+        }
+    }
+
+    /// The result if it is an integer or a time.
+    #[inline(always)]
+    pub(super) fn int(&self, scope: &Scope<'_>) -> Result<Option<i64>, EvalError> {
+        let node = if let Node::Case(branches, otherwise) = self { case(branches, otherwise, scope)? } else { self };
+        Ok(match node {
+            Node::Path(path) => {
+                path.field(scope.row).strip_prefix(&[tag::INT]).and_then(|it| Reader::new(it).int().ok())
+            }
+            _ => {
+                if let Operand::Int(int) = node.eval_operation(scope)? {
+                    Some(int)
+                } else {
+                    None
+                }
+            }
+        })
+    }
+
+    #[inline]
+    pub(super) fn value<'a>(&'a self, scope: &Scope<'a>) -> Result<Cow<'a, Value>, EvalError> {
+        self.eval(scope).map(Operand::into_value)
+    }
+
+    fn eval_operation<'a>(&'a self, scope: &Scope<'a>) -> Result<Operand<'a>, EvalError> {
+        match self {
+            Node::Path(path) => Ok(Operand::from_field(path.field(scope.row))),
             Node::Constant(value) => Ok(Operand::from_constant(value)),
-            Node::Predicate(predicate) => predicate.eval(row, failures).map(Operand::from_truth),
+            Node::CompareWithConstant(..) | Node::Predicate(_) => self.truth(scope).map(Operand::from_truth),
             Node::Arithmetic(op, numeric_type, operands) => {
-                let (left, right) = (operands[0].value(row, failures)?, operands[1].value(row, failures)?);
+                let (left, right) = (operands[0].value(scope)?, operands[1].value(scope)?);
                 operations::arithmetic(*op, *numeric_type, &left, &right).map(Operand::from_value)
             }
             Node::Negate(numeric_type, operand) => {
-                operations::negate(*numeric_type, &*operand.value(row, failures)?).map(Operand::from_value)
+                operations::negate(*numeric_type, &*operand.value(scope)?).map(Operand::from_value)
             }
-            Node::Case(branches, otherwise) => case(branches, otherwise, row, failures)?.eval_operation(row, failures),
-            Node::Cast(cast) => cast.eval(row, failures).map(Operand::from_value),
-            Node::Field(operand, index) => operand.eval_operation(row, failures).map(|operand| operand.field(*index)),
+            Node::Case(branches, otherwise) => case(branches, otherwise, scope)?.eval_operation(scope),
+            Node::Cast(cast) => cast.eval(scope).map(Operand::from_value),
+            Node::Field(operand, index) => operand.eval_operation(scope).map(|operand| operand.field(*index)),
             Node::Element(operands) | Node::Entry(operands) => {
-                subscript(matches!(self, Node::Element(_)), operands, row, failures)
+                subscript(matches!(self, Node::Element(_)), operands, scope)
             }
             Node::List(construct, items) => {
-                let values = items.iter().map(|item| item.value(row, failures).map(Cow::into_owned));
+                let values = items.iter().map(|item| item.value(scope).map(Cow::into_owned));
                 values.collect::<Result<_, _>>().map(|values| Operand::Computed(construct(values)))
             }
-            Node::OrNull(operand) => operand.eval_operation(row, failures).or_else(|_| {
-                failures.record();
+            Node::OrNull(operand) => operand.eval_operation(scope).or_else(|_| {
+                scope.failures.record();
                 Ok(Operand::Null)
             }),
             Node::Coalesce(items) => {
-                let mut results = items.iter().map(|item| item.eval_operation(row, failures));
+                let mut results = items.iter().map(|item| item.eval_operation(scope));
                 results.find(|result| !matches!(result, Ok(Operand::Null))).unwrap_or(Ok(Operand::Null))
             }
-            Node::Call(function, arguments, context) => {
-                let call = if arguments.len() <= FEW_ARGUMENTS { call::<FEW_ARGUMENTS> } else { call::<ARGUMENTS_MAX> };
-                call(function, arguments, context.as_deref(), row, failures).map(Operand::from_value)
+            Node::Call(call) => call.eval(scope).map(Operand::from_value),
+            Node::TimeCall(call) => call.with_result(scope, |value| Operand::from_value(value.clone())),
+            Node::Common(index, call) => {
+                let result = &scope.common[*index];
+                if let Some(value) = result.get() {
+                    return Ok(Operand::from_constant(value));
+                }
+                let value = call.value(scope)?.into_owned();
+                Ok(Operand::from_constant(result.get_or_init(|| value)))
             }
             Node::General(expr, columns) => {
-                let values: Vec<Value> = columns.iter().map(|&column| row.value(column)).collect();
-                expr.eval_with(&values, failures).map(|value| Operand::from_value(value.into_owned()))
+                let values: Vec<Value> = columns.iter().map(|&column| scope.row.value(column)).collect();
+                expr.eval_with(&values, scope.failures).map(|value| Operand::from_value(value.into_owned()))
             }
         }
     }
@@ -212,14 +285,10 @@ fn general(expr: &Expr) -> Node {
 }
 
 /// The branch of a `CASE` that a row takes.
-fn case<'a>(
-    branches: &'a [(Node, Node)],
-    otherwise: &'a Node,
-    row: Row<'_>,
-    failures: &SuppressedFailures,
-) -> Result<&'a Node, EvalError> {
+#[inline]
+fn case<'a>(branches: &'a [(Node, Node)], otherwise: &'a Node, scope: &Scope<'_>) -> Result<&'a Node, EvalError> {
     for (condition, value) in branches {
-        if condition.truth(row, failures)? == Some(true) {
+        if condition.truth(scope)? == Some(true) {
             return Ok(value);
         }
     }
@@ -229,10 +298,9 @@ fn case<'a>(
 fn subscript<'a>(
     is_array: bool,
     [collection, key]: &'a [Node; 2],
-    row: Row<'a>,
-    failures: &SuppressedFailures,
+    scope: &Scope<'a>,
 ) -> Result<Operand<'a>, EvalError> {
-    let (key, collection) = (key.eval(row, failures)?, collection.eval(row, failures)?);
+    let (key, collection) = (key.eval(scope)?, collection.eval(scope)?);
     Ok(match (&key, key.as_str()) {
         (Operand::Int(position), _) if is_array => collection.element(*position),
         (_, Some(key)) if !is_array => collection.entry(key),
@@ -240,28 +308,11 @@ fn subscript<'a>(
     })
 }
 
-fn call<const CAPACITY: usize>(
-    function: &Function,
-    arguments: &[Node],
-    context: Option<&CallContext>,
-    row: Row<'_>,
-    failures: &SuppressedFailures,
-) -> Result<Value, EvalError> {
-    let mut values = [const { Cow::Borrowed(&Value::Null) }; CAPACITY];
-    for (slot, argument) in values.iter_mut().zip(arguments) {
-        *slot = argument.value(row, failures)?;
-        if slot.is_null() && !function.takes_null {
-            return Ok(Value::Null);
-        }
-    }
-    function.value(context, &values[..arguments.len().min(CAPACITY)])
-}
-
 impl Cast {
-    fn eval(&self, row: Row<'_>, failures: &SuppressedFailures) -> Result<Value, EvalError> {
-        match self.casts.cast(&*self.operand.value(row, failures)?, &self.from, &self.to) {
+    fn eval(&self, scope: &Scope<'_>) -> Result<Value, EvalError> {
+        match self.casts.cast(&*self.operand.value(scope)?, &self.from, &self.to) {
             Err(_) if self.lenient => {
-                failures.record();
+                scope.failures.record();
                 Ok(Value::Null)
             }
             result => result,
@@ -270,56 +321,47 @@ impl Cast {
 }
 
 impl Predicate {
-    fn eval(&self, row: Row<'_>, failures: &SuppressedFailures) -> Result<Option<bool>, EvalError> {
+    fn eval(&self, scope: &Scope<'_>) -> Result<Option<bool>, EvalError> {
         match self {
             Predicate::Compare(op, left, right) => {
-                let (left, right) = (left.eval(row, failures)?, right.eval(row, failures)?);
+                let (left, right) = (left.eval(scope)?, right.eval(scope)?);
                 Ok(left.compare(&right).map(|order| op.accepts(order)))
             }
             Predicate::Junction(decisive, left, right) => {
-                let left = left.truth(row, failures)?;
+                let left = left.truth(scope)?;
                 if left == Some(*decisive) {
                     return Ok(left);
                 }
-                right.truth(row, failures).map(|right| if right == Some(*decisive) { right } else { left.and(right) })
+                right.truth(scope).map(|right| if right == Some(*decisive) { right } else { left.and(right) })
             }
-            Predicate::Not(operand) => operand.truth(row, failures).map(|truth| truth.map(|bool| !bool)),
-            Predicate::IsNull(operand) => operand.eval_operation(row, failures).map(|operand| Some(operand.is_null())),
-            Predicate::Distinct(left, right) => is_distinct(left, right, row, failures).map(Some),
-            Predicate::Between(operand, low, high) => is_between([operand, low, high], row, failures),
-            Predicate::In(operand, items) => is_in(operand, items, row, failures),
+            Predicate::Not(operand) => operand.truth(scope).map(|truth| truth.map(|bool| !bool)),
+            Predicate::IsNull(operand) => operand.eval_operation(scope).map(|operand| Some(operand.is_null())),
+            Predicate::Distinct(left, right) => is_distinct(left, right, scope).map(Some),
+            Predicate::Between(operand, low, high) => is_between([operand, low, high], scope),
+            Predicate::In(operand, items) => is_in(operand, items, scope),
             Predicate::Matches(operand, pattern) => {
-                operand.eval_operation(row, failures).map(|operand| operand.as_str().map(|text| pattern.is_match(text)))
+                operand.eval_operation(scope).map(|operand| operand.as_str().map(|text| pattern.is_match(text)))
             }
         }
     }
 }
 
-fn is_distinct(left: &Node, right: &Node, row: Row<'_>, failures: &SuppressedFailures) -> Result<bool, EvalError> {
-    let (left, right) = (left.eval(row, failures)?, right.eval(row, failures)?);
+fn is_distinct(left: &Node, right: &Node, scope: &Scope<'_>) -> Result<bool, EvalError> {
+    let (left, right) = (left.eval(scope)?, right.eval(scope)?);
     Ok(!((left.is_null() && right.is_null()) || left.compare(&right) == Some(Ordering::Equal)))
 }
 
-fn is_between(
-    [operand, low, high]: [&Node; 3],
-    row: Row<'_>,
-    failures: &SuppressedFailures,
-) -> Result<Option<bool>, EvalError> {
-    let value = operand.eval(row, failures)?;
-    let (to_low, to_high) = (value.compare(&low.eval(row, failures)?), value.compare(&high.eval(row, failures)?));
+fn is_between([operand, low, high]: [&Node; 3], scope: &Scope<'_>) -> Result<Option<bool>, EvalError> {
+    let value = operand.eval(scope)?;
+    let (to_low, to_high) = (value.compare(&low.eval(scope)?), value.compare(&high.eval(scope)?));
     Ok(operations::is_between(to_low, to_high))
 }
 
-fn is_in(
-    operand: &Node,
-    items: &[Node],
-    row: Row<'_>,
-    failures: &SuppressedFailures,
-) -> Result<Option<bool>, EvalError> {
-    let value = operand.eval(row, failures)?;
+fn is_in(operand: &Node, items: &[Node], scope: &Scope<'_>) -> Result<Option<bool>, EvalError> {
+    let value = operand.eval(scope)?;
     let mut has_null = value.is_null();
     for item in items {
-        match value.compare(&item.eval(row, failures)?) {
+        match value.compare(&item.eval(scope)?) {
             Some(Ordering::Equal) => return Ok(Some(true)),
             Some(_) => {}
             None => has_null = true,

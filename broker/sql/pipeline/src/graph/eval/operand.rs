@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use leat_values::expr::operations;
 use leat_values::value::Value;
 
-use crate::codec::{Reader, put_int, put_value, tag};
+use crate::codec::{Reader, put_tagged_int, put_value, tag};
 use crate::graph::row::NULL;
 
 /// Null, booleans and integers always have their own variants, and never the last three.
@@ -82,6 +82,9 @@ impl<'a> Operand<'a> {
             Operand::Encoded([tag::DOUBLE, double @ ..]) => {
                 Cow::Owned(Reader::new(double).double().map_or(Value::Null, Value::Double))
             }
+            Operand::Encoded([tag::STRING, text @ ..]) => {
+                Cow::Owned(Reader::new(text).string().map_or(Value::Null, Value::string))
+            }
             Operand::Encoded(field) => Cow::Owned(Reader::new(field).value().unwrap_or_default()),
             Operand::Constant(value) => Cow::Borrowed(value),
             Operand::Computed(value) => Cow::Borrowed(value),
@@ -121,11 +124,6 @@ impl<'a> Operand<'a> {
     }
 
     fn compare_others(&self, other: &Operand<'_>) -> Option<Ordering> {
-        if let (Operand::Encoded([tag::DOUBLE, double @ ..]), Operand::Constant(Value::Double(constant))) =
-            (self, other)
-        {
-            return Reader::new(double).double().ok()?.partial_cmp(constant);
-        }
         match (self.content(), other.content()) {
             (Some(a), Some(b)) => Some(a.cmp(&b)),
             _ => operations::compare(&self.to_value(), &other.to_value()),
@@ -174,14 +172,31 @@ impl<'a> Operand<'a> {
     #[inline]
     pub(super) fn write(&self, out: &mut Vec<u8>) {
         match self {
-            Operand::Int(int) => {
-                out.push(tag::INT);
-                put_int(out, *int);
-            }
+            Operand::Int(int) => put_tagged_int(out, *int),
             Operand::Encoded(field) => out.extend_from_slice(field),
             _ => put_value(out, &self.to_value()),
         }
     }
+}
+
+/// Like [`Operand::compare`], for an encoded field and a constant.
+#[inline(always)]
+pub(super) fn compare_with_constant(field: &[u8], constant: &Value) -> Option<Ordering> {
+    match (field, constant) {
+        ([tag::INT, int @ ..], Value::Int(constant)) => Some(Reader::new(int).int().ok()?.cmp(constant)),
+        ([tag::DOUBLE, double @ ..], Value::Double(constant)) => {
+            Reader::new(double).double().ok()?.partial_cmp(constant)
+        }
+        ([tag::STRING, text @ ..], Value::String(constant)) => {
+            Some(Reader::new(text).bytes().ok()?.cmp(constant.as_bytes()))
+        }
+        _ => compare_other_with_constant(field, constant),
+    }
+}
+
+#[inline(never)]
+fn compare_other_with_constant(field: &[u8], constant: &Value) -> Option<Ordering> {
+    Operand::from_field(field).compare(&Operand::from_constant(constant))
 }
 
 /// A field of an encoded struct.
@@ -191,15 +206,26 @@ pub(super) fn struct_field(encoded: &[u8], index: usize) -> Option<&[u8]> {
     nth(&mut reader, index)
 }
 
+/// The fields of an encoded struct from an index on, and their number.
+#[inline(always)]
+pub(super) fn struct_fields_from(encoded: &[u8], index: usize) -> Option<(&[u8], usize)> {
+    let (mut reader, count) = items(encoded, tag::STRUCT)?;
+    let count = count.checked_sub(index)?;
+    for _ in 0..index {
+        reader.skip_value().ok()?;
+    }
+    Some((reader.take(reader.remaining()).ok()?, count))
+}
+
 /// A reader of the items of a nested value of this kind, and their count.
-#[inline]
+#[inline(always)]
 fn items(encoded: &[u8], kind: u8) -> Option<(Reader<'_>, usize)> {
     let mut reader = Reader::new(encoded.strip_prefix(&[kind])?);
     let count = reader.len().ok()?;
     Some((reader, count))
 }
 
-#[inline]
+#[inline(always)]
 fn nth<'a>(reader: &mut Reader<'a>, index: usize) -> Option<&'a [u8]> {
     for _ in 0..index {
         reader.skip_value().ok()?;

@@ -1,9 +1,10 @@
 use leat_values::expr::function::{self, Semantics};
 use leat_values::expr::{CastRules, Comparison, Lambda, LambdaOp, NumericType, Operator, Pattern};
-use leat_values::value::Type;
+use leat_values::value::{Type, Value};
 
 use super::*;
 use crate::codec::put_value;
+use crate::graph::row::{Batch, Meta};
 use crate::graph::samples::{self, Samples};
 
 const SCALARS: [Type; 7] =
@@ -125,8 +126,9 @@ fn results_and_failures_equal_those_of_expressions() {
             let (row, _) = batch.get(0).unwrap();
             let (expected, has_failed) =
                 (expr.eval_with(&values, &failures).map(|it| it.into_owned()), failures.take());
-            let actual = (evaluator.value(row, &failures), failures.take());
-            assert_eq!(actual, (expected.clone(), has_failed), "seed {seed}: {expr:?} of {values:?}");
+            let int = expected.clone().map(|value| value.as_int());
+            let actual = (evaluator.int(row, &failures), failures.take());
+            assert_eq!(actual, (int, has_failed), "seed {seed}: {expr:?} of {values:?}");
 
             let is_true = expected.clone().map(|value| value == Value::Bool(true));
             assert_eq!((evaluator.is_true(row, &failures), failures.take()), (is_true, has_failed), "seed {seed}");
@@ -143,7 +145,102 @@ fn results_and_failures_equal_those_of_expressions() {
 fn a_constant_is_folded_unless_it_fails() {
     let int = |int| Box::new(Expr::Literal(Value::Int(int)));
     let quotient = |divisor| Expr::Arithmetic(Operator::Divide, NumericType::Int64, int(6), int(divisor));
-    assert!(matches!(Node::new(&quotient(2)), Node::Constant(Value::Int(3))));
-    assert!(matches!(Node::new(&quotient(0)), Node::Arithmetic(..)));
-    assert!(matches!(Node::new(&Expr::OrNull(quotient(0).into())), Node::OrNull(_)));
+    assert!(matches!(Evaluator::new(&quotient(2)).0, Node::Constant(Value::Int(3))));
+    assert!(matches!(Evaluator::new(&quotient(0)).0, Node::Arithmetic(..)));
+    assert!(matches!(Evaluator::new(&Expr::OrNull(quotient(0).into())).0, Node::OrNull(_)));
+}
+
+/// The filters and columns are drawn from a few expressions, so that calls recur and paths are
+/// adjacent.
+#[test]
+fn a_projection_equals_its_expressions_one_by_one() {
+    for seed in 0..leat_tests::tier::seeds(8_000) {
+        let mut generator = Generator { samples: Samples(seed), columns: Vec::new() };
+        let inner = Type::Struct((0..3).map(|index| (format!("f{index}"), generator.samples.data_type(1))).collect());
+        generator.columns = vec![Type::BigInt, Type::Struct(vec![("a".into(), inner), ("b".into(), Type::String)])];
+        let field = |parent: &Expr, index| Expr::Field(parent.clone().into(), index);
+        let inner = field(&Expr::Column(1), 0);
+        let mut pool = vec![Expr::Column(0), Expr::Column(1), inner.clone(), field(&Expr::Column(1), 1)];
+        pool.extend((0..3).map(|index| field(&inner, index)));
+        let (text, number) = (generator.operation(&Type::String, 2), generator.operation(&Type::BigInt, 2));
+        let filters =
+            Vec::from_iter(generator.samples.one_in(2).then(|| Expr::Not(Expr::IsNull(text.clone().into()).into())));
+        pool.extend([text.clone(), Expr::OrNull(number.clone().into()), number, Expr::Coalesce(vec![text])]);
+        let mut columns = Vec::new();
+        for _ in 0..4 {
+            let (start, count) = (generator.samples.below(pool.len()), generator.samples.below(4));
+            columns.extend(pool.iter().skip(start).take(count).cloned());
+        }
+        let (mut projection, failures) = (Projection::new(&filters, &columns), SuppressedFailures::default());
+        for _ in 0..4 {
+            let values: Vec<Value> = generator.columns.iter().map(|of| generator.samples.value(of)).collect();
+            let eval = |expr: &Expr| expr.eval_with(&values, &failures).map(|value| value.into_owned());
+            let expected = filters.first().map_or(Ok(Value::Bool(true)), eval).and_then(|passes| {
+                (passes == Value::Bool(true))
+                    .then(|| columns.iter().map(eval).collect::<Result<Vec<_>, _>>())
+                    .transpose()
+            });
+            let expected = (expected.map(|row| row.map(|row| fields(&samples::batch_of(&row)))), failures.take());
+            let (input, mut out) = (samples::batch_of(&values), Batch::new(columns.len()));
+            let actual = projection
+                .apply(input.get(0).unwrap().0, &failures, &mut out)
+                .map(|passes| passes.then(|| out.finish_row(Meta::new(1, 0)).map(|()| fields(&out)).unwrap()));
+            assert_eq!((actual, failures.take()), expected, "seed {seed}: {columns:?} of {values:?}");
+        }
+    }
+}
+
+fn fields(batch: &Batch) -> Vec<Vec<u8>> {
+    let (row, _) = batch.get(0).unwrap();
+    (0..row.arity()).map(|column| row.field(column).to_vec()).collect()
+}
+
+#[test]
+fn calls_that_differ_in_the_scale_of_a_literal_are_not_common() {
+    let call = |text| {
+        let literal = Expr::Literal(leat_values::decimal::Decimal::parse(text).unwrap().into());
+        Expr::Call(function::find("GREATEST", Semantics::All)[0], vec![Expr::Column(0), literal], None)
+    };
+    assert_eq!(CommonCalls::of([call("1.0"), call("1.0")].iter()).len(), 1);
+    assert_eq!(CommonCalls::of([call("1.0"), call("1.00")].iter()).len(), 0);
+}
+
+/// Times approach and cross the starts of years, changes of offset, and the limits of the calendar.
+#[test]
+fn a_reused_result_equals_that_of_the_call() {
+    let text = |text: &str| Expr::Literal(Value::string(text));
+    let call = |name, arguments: Vec<Expr>, time_index: usize| {
+        let takes_time = |it: &&function::Function| {
+            matches!(it.parameter(time_index), Some(function::Parameter::Timestamp | function::Parameter::Instant))
+        };
+        let function = function::find(name, Semantics::All).into_iter().find(takes_time).unwrap();
+        let context = function.prepare(&arguments, &[], false).unwrap();
+        Expr::Call(function, arguments, context.map(Box::new))
+    };
+    let mut calls = Vec::new();
+    for unit in ["MILLISECOND", "SECOND", "minute", "HOUR", "day", "WEEK", "MONTH", "QUARTER", "YEAR", "EON"] {
+        calls.push(call("DATE_TRUNC", vec![text(unit), Expr::Column(0)], 1));
+        calls.push(call("FLOOR", vec![Expr::Column(0), text(unit)], 0));
+    }
+    for pattern in "yuMLdDHhkKmsSnAQqaEzZXxV".chars().map(String::from).chain(["d[ m]".to_owned()]) {
+        for zone in ["UTC", "Europe/Oslo", "Africa/Monrovia", "+05:45"] {
+            calls.push(call("FORMAT_TIMESTAMP", vec![Expr::Column(0), text(&pattern), text(zone)], 0));
+        }
+    }
+    assert!(calls.iter().filter(|call| matches!(Evaluator::new(call).0, Node::TimeCall(_))).count() > 100);
+    let (mut samples, failures) = (Samples(1), SuppressedFailures::default());
+    for call in calls {
+        let evaluator = Evaluator::new(&call);
+        for center in [0, 63_593_070_000, 1_767_225_600_000, 1_774_746_000_000, 1 << 47, 253_402_207_200_000] {
+            for _ in 0..40 {
+                let range = samples.pick(&[3, 2_000, 120_000, 7_200_000, 200_000_000]);
+                let time = center + samples.below(2 * range) as i64 - range as i64;
+                let values = [if samples.one_in(10) { Value::Null } else { Value::Int(time) }];
+                let (mut field, mut expected_field) = (Vec::new(), Vec::new());
+                let written = evaluator.write(samples::batch_of(&values).get(0).unwrap().0, &failures, &mut field);
+                let expected = call.eval(&values).map(|value| put_value(&mut expected_field, &value));
+                assert_eq!((written, field), (expected, expected_field), "{call:?} of {values:?}");
+            }
+        }
+    }
 }

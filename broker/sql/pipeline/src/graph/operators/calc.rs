@@ -2,16 +2,15 @@
 
 use leat_values::expr::{EvalError, SuppressedFailures};
 
-use crate::graph::eval::Evaluator;
+use crate::graph::eval::Projection;
 use crate::graph::operator::{Context, Operator, Step, StepResult};
 use crate::graph::plan::Calc;
-use crate::graph::row::{Batch, Row};
+use crate::graph::row::Batch;
 use crate::graph::side_outputs::Cause;
 
 #[derive(Debug)]
 struct CalcOperator {
-    filters: Vec<Evaluator>,
-    projection: Vec<Evaluator>,
+    projection: Projection,
     failures: SuppressedFailures,
     /// The next input row. A projection can make rows much larger, so it yields too.
     next_row: usize,
@@ -19,27 +18,10 @@ struct CalcOperator {
 
 pub(super) fn build(calc: &Calc) -> Box<dyn Operator> {
     Box::new(CalcOperator {
-        filters: calc.filters.iter().map(Evaluator::new).collect(),
-        projection: calc.projection.iter().map(Evaluator::new).collect(),
+        projection: Projection::new(&calc.filters, &calc.projection),
         failures: SuppressedFailures::default(),
         next_row: 0,
     })
-}
-
-impl CalcOperator {
-    /// Appends the output fields of a row. Returns false if the row is filtered out.
-    #[inline]
-    fn project(&self, row: Row<'_>, out: &mut Batch) -> Result<bool, EvalError> {
-        for filter in &self.filters {
-            if !filter.is_true(row, &self.failures)? {
-                return Ok(false);
-            }
-        }
-        for column in &self.projection {
-            out.push_with(|data| column.write(row, &self.failures, data))?;
-        }
-        Ok(true)
-    }
 }
 
 impl Operator for CalcOperator {
@@ -50,7 +32,7 @@ impl Operator for CalcOperator {
             }
             self.next_row += 1;
             let added = meta.weight.max(0).unsigned_abs();
-            match self.project(row, cx.out) {
+            match self.projection.apply(row, &self.failures, cx.out) {
                 Ok(true) => cx.out.finish_row(*meta)?,
                 Ok(false) => cx.counts.filtered[0] += added,
                 Err(EvalError(reason)) => {

@@ -298,8 +298,8 @@ impl ScanInput {
         let time = match self.event_time.as_ref().filter(|_| record.value.is_some()) {
             None => timestamp,
             Some(event_time) => {
-                let time = event_time.value(batch.pending(), &SuppressedFailures::default())?;
-                time.as_int().ok_or_else(|| DecodeError("the event time is null".to_owned()))?
+                let time = event_time.int(batch.pending(), &SuppressedFailures::default())?;
+                time.ok_or_else(|| DecodeError("the event time is null".to_owned()))?
             }
         };
         self.observe(record, time)?;

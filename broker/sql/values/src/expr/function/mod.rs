@@ -13,6 +13,7 @@ mod map;
 mod mask;
 mod math;
 mod printf;
+mod resolution;
 mod search;
 mod signature;
 mod string;
@@ -24,6 +25,7 @@ mod v3;
 
 pub use array::CUBE;
 pub use json::{ITEMS as JSON_ITEMS, NONE as NO_JSON};
+pub use resolution::Resolution;
 pub use search::LIKE;
 pub use signature::{Parameter, Returns};
 pub use temporal::is_field as is_time_field;

@@ -141,6 +141,12 @@ impl Format {
         Ok(out)
     }
 
+    /// [`Format::write`] has one result for all times between two multiples of this interval.
+    pub(in crate::expr) fn resolution_ms(&self) -> i64 {
+        // Offsets and their changes are in whole seconds.
+        resolution_ms(&self.items).min(if self.zone == TimeZone::UTC { DAY_MS } else { 1_000 })
+    }
+
     /// Parses a string to milliseconds since 1970.
     ///
     /// # Errors
@@ -232,6 +238,19 @@ fn parse_quoted(characters: &mut Characters<'_>) -> Result<String, EvalError> {
             None => return Err(EvalError::new("a quote of the time pattern is not closed")),
         }
     }
+}
+
+/// The shortest unit among the fields, up to a day.
+fn resolution_ms(items: &[Item]) -> i64 {
+    let unit_ms = |item: &Item| match item {
+        Item::Text(_) | Item::Field('y' | 'u' | 'Q' | 'q' | 'M' | 'L' | 'D' | 'd' | 'E', _) => DAY_MS,
+        Item::Field('H' | 'h' | 'K' | 'k' | 'a', _) => 3_600_000,
+        Item::Field('m', _) => 60_000,
+        Item::Field('s' | 'z' | 'Z' | 'X' | 'x' | 'V', _) => 1_000,
+        Item::Field(..) => 1,
+        Item::Optional(items) => resolution_ms(items),
+    };
+    items.iter().map(unit_ms).min().unwrap_or(DAY_MS)
 }
 
 fn write_items(out: &mut String, items: &[Item], civil: DateTime, offset_s: i64, zone: Option<&str>) {

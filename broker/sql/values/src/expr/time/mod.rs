@@ -12,6 +12,7 @@ use jiff::tz::{Offset, TimeZone, TimeZoneDatabase};
 pub const DAY_MS: i64 = 86_400_000;
 
 /// Converts a proleptic Gregorian date to days since 1970.
+#[inline]
 pub fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
     // Howard Hinnant, "chrono-Compatible Low-Level Date Algorithms": years begin in March.
     let year = if month <= 2 { year - 1 } else { year };
@@ -22,6 +23,7 @@ pub fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
 }
 
 /// Converts days since 1970 to year, month and day.
+#[inline]
 pub fn civil_from_days(days: i64) -> (i64, i64, i64) {
     let days = days.saturating_add(719_468);
     let era = days.div_euclid(146_097);

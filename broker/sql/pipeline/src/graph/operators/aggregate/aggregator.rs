@@ -12,6 +12,10 @@ use crate::graph::operator::Table;
 use crate::plan::AggregateCall;
 use crate::stage::StageError;
 
+/// From this size on, the distinct values of a partial aggregate are added in the order of the store,
+/// which then visits each page once.
+const SORTED_BYTES_MIN: usize = 64 << 10;
+
 /// The state of all calls for one group, without the entries of its sets.
 #[derive(Debug, Default)]
 pub(crate) struct Aggregates {
@@ -133,11 +137,18 @@ impl Aggregator {
         for (accumulator, call) in aggregates.accumulators.iter_mut().zip(self.calls.inline()) {
             accumulator.merge(call, &Accumulator::decode(call, &mut partial)?)?;
         }
+        let is_sorted = partial.remaining() >= SORTED_BYTES_MIN;
+        let mut distinct = Vec::new();
         while !partial.is_empty() {
             let (set, value, amount) = self.calls.read_value(&mut partial)?;
-            self.add_value(state, aggregates, set, value, amount)?;
+            if is_sorted && self.calls.sets[set].kind == SetKind::Distinct {
+                distinct.push((set, value, amount));
+            } else {
+                self.add_value(state, aggregates, set, value, amount)?;
+            }
         }
-        Ok(())
+        distinct.sort_unstable();
+        distinct.into_iter().try_for_each(|(set, value, amount)| self.add_value(state, aggregates, set, value, amount))
     }
 
     /// Adds a row of an append-only input. A call skips it if its argument is empty.

@@ -112,6 +112,11 @@ impl Arguments {
         Ok(())
     }
 
+    /// The column that is a call's argument, whatever its filter.
+    pub(crate) fn column(&self, call: usize) -> Option<usize> {
+        if let Some(Expr::Column(column)) = self.calls[call].call.argument { Some(column) } else { None }
+    }
+
     /// A call's encoded argument; empty if the call skips the current row.
     #[inline]
     pub(crate) fn get<'a>(&'a self, row: Row<'a>, call: usize) -> &'a [u8] {

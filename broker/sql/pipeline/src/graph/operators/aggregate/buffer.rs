@@ -1,12 +1,15 @@
 //! The groups of the partial phase. They live in a few vectors that are reused, so neither a row
 //! nor a new group allocates, and they are emitted in the order in which they were created.
 
+mod prefetch;
+
 use std::hash::BuildHasher;
 use std::ops::Range;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
+pub(super) use self::prefetch::PREFETCH_ROWS;
 use super::arguments::Arguments;
 use super::calls::{Calls, SetKind};
 use super::header::Header;
@@ -70,6 +73,8 @@ pub(super) struct Buffer {
     group_index: HashTable<(u64, usize)>,
     value_index: HashTable<(u64, usize)>,
     hasher: RandomState,
+    /// The slot of the latest row, which the next rows probably have too.
+    latest_slot: (i64, u64),
     bytes: usize,
     bytes_max: usize,
     group_bytes_max: usize,
@@ -90,6 +95,7 @@ impl Buffer {
             group_index: HashTable::new(),
             value_index: HashTable::new(),
             hasher: RandomState::default(),
+            latest_slot: (0, 0),
             bytes: 0,
             bytes_max: if is_batch { BATCH_BUFFER_BYTES_MAX } else { BUFFER_BYTES_MAX },
             group_bytes_max: if is_batch { BATCH_GROUP_BYTES_MAX } else { GROUP_BYTES_MAX },
@@ -138,7 +144,8 @@ impl Buffer {
     ) -> Result<(), StageError> {
         let mut growth = 0;
         let slot = (slice, windows.count);
-        let hash = self.hasher.hash_one((slot, key));
+        self.latest_slot = slot;
+        let hash = self.group_hash(slot, key);
         let is_same = |&(other_hash, at): &(u64, usize)| {
             other_hash == hash && self.groups[at].slot == slot && self.data[self.groups[at].key.clone()] == *key
         };
@@ -176,9 +183,19 @@ impl Buffer {
         Ok(())
     }
 
+    #[inline(always)]
+    fn group_hash(&self, slot: (i64, u64), key: &[u8]) -> u64 {
+        self.hasher.hash_one((slot, key))
+    }
+
+    #[inline(always)]
+    fn value_hash(&self, group: usize, set: usize, value: &[u8]) -> u64 {
+        self.hasher.hash_one((group, set, value))
+    }
+
     fn push_group(&mut self, key: &[u8], slice: i64, header: Header, time: i64, arrival: ArrivalOrder) -> usize {
         let (index, slot) = (self.groups.len(), (slice, header.windows.count));
-        let hash = self.hasher.hash_one((slot, key));
+        let hash = self.group_hash(slot, key);
         self.group_index.insert_unique(hash, (hash, index), |&(hash, _)| hash);
         let start = self.data.len();
         self.data.extend_from_slice(key);
@@ -227,7 +244,7 @@ impl Buffer {
         let (index, kind) = (self.values.len(), self.calls.sets[set].kind);
         // A retraction and an addition of the same value move it to another position in a list.
         if !matches!(kind, SetKind::ByArrival { .. }) {
-            let hash = self.hasher.hash_one((group, set, value));
+            let hash = self.value_hash(group, set, value);
             let is_same = |&(other_hash, at): &(u64, usize)| {
                 let is_same =
                     |it: &SetValue| (it.group, it.set) == (group, set) && self.data[it.bytes.clone()] == *value;

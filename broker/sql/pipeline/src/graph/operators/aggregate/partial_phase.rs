@@ -4,7 +4,7 @@
 use leat_state::Store;
 
 use super::arguments::{Arguments, event_time};
-use super::buffer::Buffer;
+use super::buffer::{Buffer, PREFETCH_ROWS};
 use super::calls::Calls;
 use super::header::NO_WINDOWS;
 use super::open_sessions::OpenSessions;
@@ -141,6 +141,9 @@ impl Operator for PartialPhase {
                 self.next_row = 0;
                 return Ok(Step::Done);
             };
+            if self.next_row.is_multiple_of(PREFETCH_ROWS) {
+                self.buffer.prefetch((rows, self.next_row), &self.keys, &self.arguments);
+            }
             self.next_row += 1;
             // Sessions look the key up again.
             let single_key = match self.keys[..] {

@@ -176,10 +176,7 @@ impl Value {
             return Ok(());
         }
         match &mut self.form {
-            Form::Long => {
-                out.push(tag::INT);
-                codec::put_uint(out, cursor.zigzag()?);
-            }
+            Form::Long => codec::put_tagged_uint(out, tag::INT, cursor.zigzag()?),
             Form::Double => put_double(out, cursor.double()?),
             Form::String => scalar::put_string(out, cursor.bytes()?)?,
             Form::Scalar(scalar) => scalar.read(cursor, out)?,

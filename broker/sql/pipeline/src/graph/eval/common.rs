@@ -1,0 +1,59 @@
+//! Finds the function calls that occur more than once in an operator's expressions.
+
+use leat_values::expr::Expr;
+
+use crate::codec::put_value;
+
+/// The most distinct calls that are considered, since each is compared with all others.
+const CALLS_MAX: usize = 64;
+
+/// The calls that are evaluated at most once per row.
+#[derive(Debug, Default)]
+pub(super) struct CommonCalls<'a>(Vec<&'a Expr>);
+
+impl<'a> CommonCalls<'a> {
+    pub(super) fn of(expressions: impl Iterator<Item = &'a Expr>) -> CommonCalls<'a> {
+        let mut counts = Vec::new();
+        expressions.for_each(|expr| count_calls(expr, &mut counts));
+        CommonCalls(counts.into_iter().filter_map(|(call, count)| (count > 1).then_some(call)).collect())
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn position(&self, expr: &Expr) -> Option<usize> {
+        self.0.iter().position(|call| is_identical(call, expr))
+    }
+}
+
+fn count_calls<'a>(expr: &'a Expr, counts: &mut Vec<(&'a Expr, usize)>) {
+    if let Expr::Call(..) = expr {
+        if let Some((_, count)) = counts.iter_mut().find(|(call, _)| is_identical(call, expr)) {
+            *count += 1;
+            return;
+        }
+        if counts.len() < CALLS_MAX {
+            counts.push((expr, 1));
+        }
+    }
+    expr.for_each_child(&mut |child| count_calls(child, counts));
+}
+
+/// The decimals 1.0 and 1.00 are equal, but a function can tell them apart.
+fn is_identical(a: &Expr, b: &Expr) -> bool {
+    a == b && literals(a).is_some_and(|of_a| Some(of_a) == literals(b))
+}
+
+/// The encoded literals; `None` if there is a lambda, whose body is not among its operands.
+fn literals(expr: &Expr) -> Option<Vec<u8>> {
+    let (mut pending, mut encoded) = (vec![expr], Vec::new());
+    while let Some(expr) = pending.pop() {
+        match expr {
+            Expr::Lambda(_) => return None,
+            Expr::Literal(value) => put_value(&mut encoded, value),
+            _ => expr.for_each_child(&mut |child| pending.push(child)),
+        }
+    }
+    Some(encoded)
+}
