@@ -447,8 +447,8 @@ impl FrameReader {
     fn next(&mut self, source: &SourceSegment) -> Result<Option<(BatchHeader, Bytes)>> {
         let bad_frame = match self.scanner.next()? {
             ScanItem::End => return Ok(None),
-            ScanItem::Frame { position, header, bytes } => match self.continuity.check_next(&header) {
-                Ok(()) => return Ok(Some((header, Bytes::copy_from_slice(bytes)))),
+            ScanItem::Frame { position, header, .. } => match self.continuity.check_next(&header) {
+                Ok(()) => return Ok(Some((header, self.scanner.share(&header)))),
                 Err(error) => BadFrame { position, reason: error.to_string() },
             },
             ScanItem::BadFrame(bad_frame) => bad_frame,

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use bytes::{Bytes, BytesMut};
 use leat_protocol::records::{self, BatchHeader, HEADER_LEN};
 
 use crate::error::{Error, Result};
@@ -18,7 +19,7 @@ pub(crate) struct Scanner {
     file: Arc<dyn File>,
     position: u64,
     end: u64,
-    buffer: Vec<u8>,
+    buffer: Bytes,
     /// Position of the buffer's first byte, and how much of it holds content.
     buffer_position: u64,
     buffer_len: usize,
@@ -54,7 +55,7 @@ impl Scanner {
             file,
             position: position.into(),
             end,
-            buffer: Vec::new(),
+            buffer: Bytes::new(),
             buffer_position: 0,
             buffer_len: 0,
         }
@@ -106,6 +107,13 @@ impl Scanner {
         Ok(ScanItem::Frame { position, header, bytes })
     }
 
+    /// The frame that [`next`](Self::next) just returned, without a copy. Drop it before the next
+    /// call, which otherwise cannot reuse the buffer.
+    pub(crate) fn share(&self, header: &BatchHeader) -> Bytes {
+        let end = (self.position - self.buffer_position) as usize;
+        self.buffer.slice(end - header.size()..end)
+    }
+
     fn buffered(&self, len: usize) -> &[u8] {
         let at = (self.position - self.buffer_position) as usize;
         &self.buffer[at..at + len]
@@ -115,16 +123,24 @@ impl Scanner {
     /// the file.
     fn fill(&mut self, len: usize) -> Result<()> {
         let buffered_range = self.buffer_position..self.buffer_position + self.buffer_len as u64;
-        if buffered_range.contains(&self.position) && self.position + len as u64 <= buffered_range.end {
+        let unread = match buffered_range.contains(&self.position) {
+            true => (self.position - self.buffer_position) as usize..self.buffer_len,
+            false => 0..0,
+        };
+        if len <= unread.len() {
             return Ok(());
         }
-        let read_len = len.max(READ_BUFFER_BYTES).min((self.end - self.position) as usize);
-        if self.buffer.len() < read_len {
-            self.buffer.resize(read_len, 0);
+        // Including the next header lets a run of large frames take one read each.
+        let buffer_len = (len + HEADER_LEN).max(READ_BUFFER_BYTES).min((self.end - self.position) as usize);
+        let mut buffer = BytesMut::from(std::mem::take(&mut self.buffer));
+        self.buffer_len = 0;
+        buffer.copy_within(unread.clone(), 0);
+        if buffer.len() < buffer_len {
+            buffer.resize(buffer_len, 0);
         }
-        let buffer = &mut self.buffer[..read_len];
-        fs::read_exact_at(&*self.file, buffer, self.position).map_err(|e| Error::io("read", &self.path, e))?;
-        (self.buffer_position, self.buffer_len) = (self.position, read_len);
+        fs::read_exact_at(&*self.file, &mut buffer[unread.len()..buffer_len], self.position + unread.len() as u64)
+            .map_err(|e| Error::io("read", &self.path, e))?;
+        (self.buffer, self.buffer_position, self.buffer_len) = (buffer.freeze(), self.position, buffer_len);
         Ok(())
     }
 }
@@ -190,5 +206,37 @@ impl<'a> HeaderScanner<'a> {
         }
         self.position = next as u32;
         Ok(Some((position, header)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use leat_protocol::records::Compression;
+
+    use super::*;
+    use crate::fs::{Fs, Mode, RealFs};
+    use crate::log::testing::{NOW, keyed_batch};
+
+    #[test]
+    fn frames_of_any_size_are_read_whole_and_shared_frames_stay_intact() {
+        let sizes = [1, 100_000, 100_000, 100_000, READ_BUFFER_BYTES - 100, 600_000, 600_000, 1, 300_000, 1];
+        let frames = sizes.map(|size| {
+            keyed_batch(0, 1, Compression::None, None, &[(NOW, Some(&size.to_string()), Some(&"x".repeat(size)))])
+        });
+        let (temp, content) = (tempfile::tempdir().unwrap(), frames.concat());
+        let path = temp.path().join("0.log");
+        std::fs::write(&path, &content).unwrap();
+        let mut scanner = Scanner::new(&path, RealFs.open(&path, Mode::Read).unwrap(), 0, content.len() as u64);
+        for holds_frames in [false, true] {
+            let mut shared = Vec::new();
+            for frame in &frames {
+                let ScanItem::Frame { header, bytes, .. } = scanner.next().unwrap() else { panic!("not a frame") };
+                assert!(bytes == frame);
+                shared.extend(holds_frames.then(|| scanner.share(&header)));
+            }
+            assert!(matches!(scanner.next().unwrap(), ScanItem::End));
+            assert!(!holds_frames || shared == frames);
+            scanner.seek(0);
+        }
     }
 }
