@@ -3,13 +3,16 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
-use leat_protocol::records::{self, BatchError, BatchHeader, RecordIter, Retained};
+use leat_protocol::records::{self, BatchError, BatchHeader, RecordIter, RecordRef, Retained};
 
 use super::offset_map::OffsetMap;
 use super::transactions::{AbortedTransactions, OngoingTransactions};
 
 /// A batch that decompresses to more than this is retained unchanged.
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
+
+/// Keys that are added to the offset map at once, so that their cache misses overlap.
+const KEYS_PER_PUT: usize = 64;
 
 /// The state that a pass needs to filter batches.
 #[derive(Debug)]
@@ -46,15 +49,28 @@ impl Filter {
     pub(super) fn map_keys(&mut self, header: &BatchHeader, batch: &Bytes, from: i64) -> Result<bool, BatchError> {
         if !header.is_control() && header.records_count > 0 && !self.aborted.contains(header) {
             let mut records = RecordIter::new(*header, batch, DECOMPRESSED_BYTES_MAX)?;
-            while let Some(record) = records.next_ref() {
-                let record = record?;
-                if record.offset >= from
-                    && let Some(key) = record.key
-                    && !self.offset_map.put(key, record.offset)
+            let mut entries = [([0; 2], 0); KEYS_PER_PUT];
+            let mut len = KEYS_PER_PUT;
+            while len == KEYS_PER_PUT {
+                len = 0;
+                let mut parsed = Ok(());
+                while len < KEYS_PER_PUT
+                    && let Some(record) = records.next_ref()
                 {
-                    self.mapped_until = record.offset;
+                    match record {
+                        Ok(RecordRef { offset, key: Some(key), .. }) if offset >= from => {
+                            entries[len] = (self.offset_map.hash(key), offset);
+                            len += 1;
+                        }
+                        Ok(_) => {}
+                        Err(error) => parsed = Err(error),
+                    }
+                }
+                if let Err(offset) = self.offset_map.put_all(&entries[..len]) {
+                    self.mapped_until = offset;
                     return Ok(false);
                 }
+                parsed?;
             }
         }
         self.mapped_until = header.next_offset();
@@ -79,10 +95,11 @@ impl Filter {
         }
         let retained = match header.records_count {
             0 => Retained::Nothing,
+            _ if self.is_superseded(header) => Retained::Nothing,
             _ => records::retain(header, batch, DECOMPRESSED_BYTES_MAX, self.new_delete_horizon_ms, |record| {
                 record.offset >= self.mapped_until
                     || record.key.is_some_and(|key| {
-                        let is_latest = self.offset_map.latest(key).is_none_or(|is_latest| record.offset >= is_latest);
+                        let is_latest = !self.offset_map.is_superseded(key, record.offset);
                         let is_expired = header.delete_horizon_ms().is_some_and(|horizon| horizon <= self.now_ms);
                         is_latest && (record.value.is_some() || !is_expired)
                     })
@@ -93,6 +110,19 @@ impl Filter {
             Retained::Part(retained) => BatchAction::Replace(retained),
             Retained::Nothing => self.without_records(header)?,
         })
+    }
+
+    /// Whether [`filter_batch`](Self::filter_batch) would drop this batch without any other effect,
+    /// if all its records were superseded.
+    pub(super) fn is_skippable(&self, header: &BatchHeader) -> bool {
+        header.is_entry() || !(header.is_control() || header.is_transactional() || self.should_retain_empty(header))
+    }
+
+    /// Whether all records of a batch are known to be superseded, without decompressing it. The
+    /// count excludes a batch that has an unreadable record after its last offset.
+    fn is_superseded(&self, header: &BatchHeader) -> bool {
+        i64::from(header.records_count) == header.next_offset() - header.base_offset
+            && self.offset_map.are_all_superseded(header.base_offset..header.next_offset())
     }
 
     /// Filters a transaction marker. It is retained for some time after the transaction's last

@@ -17,7 +17,10 @@
 
 mod cleanable;
 mod filter;
+mod frames;
 mod offset_map;
+mod offset_set;
+mod spans;
 #[cfg(test)]
 mod tests;
 mod transactions;
@@ -29,7 +32,6 @@ use std::collections::{HashMap, VecDeque};
 use std::path::Path;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use leat_protocol::records::{BatchError, BatchHeader};
 
 use crate::env::Env;
@@ -37,15 +39,15 @@ use crate::error::{Error, Result};
 use crate::log::manifest::{Manifest, SwapRange};
 use crate::log::{LogConfig, LogIdentity, Swap};
 use crate::reader::LogReader;
-use crate::segment::continuity::ContinuityChecker;
 use crate::segment::header::{CleanedEnd, SegmentHeader};
 use crate::segment::index::{OFFSET_INDEX_ENTRY_LEN, TIME_INDEX_ENTRY_LEN};
 use crate::segment::name::FileKind;
-use crate::segment::scan::{BadFrame, ScanItem, Scanner};
 
 use self::cleanable::SourceSegment;
 use self::filter::{BatchAction, Filter};
+use self::frames::FrameReader;
 use self::offset_map::OffsetMap;
+use self::spans::Spans;
 use self::transactions::OngoingTransactions;
 use self::writer::CleanedSegmentWriter;
 
@@ -128,6 +130,7 @@ pub struct Compaction {
     first_dirty_offset: i64,
     sources: Vec<SourceSegment>,
     filter: Filter,
+    spans: Spans,
     phase: Phase,
     manifest: Manifest,
     outcome: Outcome,
@@ -146,13 +149,6 @@ enum Phase {
         group: Option<Box<SegmentGroup>>,
     },
     Done,
-}
-
-/// Iterates over the frames after a segment's header.
-#[derive(Debug)]
-struct FrameReader {
-    scanner: Scanner,
-    continuity: ContinuityChecker,
 }
 
 /// Adjacent segments that are merged into one.
@@ -186,8 +182,10 @@ impl Compaction {
         let (env, directory, identity) = last.segment.location();
         clear_previous_swap(&env, &directory, &identity, &mut manifest)?;
         let cleanable_end = last.end_offset;
-        let dirty_records = u64::try_from(cleanable_end - first_dirty_offset).unwrap_or(0);
-        let offset_map = OffsetMap::new(dirty_records, config.map_bytes_max, config.map_load_factor, request.hash_key);
+        let dirty_sources = sources.iter().filter(|source| source.end_offset > first_dirty_offset);
+        let dirty_bytes = dirty_sources.map(|source| source.segment.log_len()).sum::<Result<u64>>()?;
+        let dirty_offsets = first_dirty_offset..cleanable_end;
+        let offset_map = OffsetMap::new(dirty_offsets, config.map_bytes_max, config.map_load_factor, request.hash_key);
         let filter = Filter {
             offset_map,
             mapped_until: first_dirty_offset,
@@ -211,6 +209,7 @@ impl Compaction {
             first_dirty_offset,
             sources,
             filter,
+            spans: Spans::new(dirty_bytes),
             phase,
             manifest,
             outcome,
@@ -248,14 +247,19 @@ impl Compaction {
             let Some((header, batch)) = frame_reader.next(source)? else {
                 (*source_index, *frames) = (*source_index + 1, None);
                 self.filter.mapped_until = source.end_offset;
+                self.spans.interrupt();
                 continue;
             };
             bytes += batch.len() as u64;
             match self.filter.map_keys(&header, &batch, self.first_dirty_offset) {
-                Ok(true) => {}
+                Ok(true) if self.filter.is_skippable(&header) => self.spans.extend(source, frame_reader, &header),
+                Ok(true) => self.spans.interrupt(),
                 Ok(false) => break false,
                 // The batch's keys are unknown, so it is retained.
-                Err(error) => warn_unreadable(source, &header, &error),
+                Err(error) => {
+                    warn_unreadable(source, &header, &error);
+                    self.spans.interrupt();
+                }
             }
         };
         self.outcome.bytes_read += bytes;
@@ -291,7 +295,7 @@ impl Compaction {
         };
         let mut bytes = 0;
         while bytes < bytes_max {
-            match current_group.step(&mut self.filter)? {
+            match current_group.step(&mut self.filter, &mut self.spans)? {
                 Some(step_bytes) => bytes += step_bytes,
                 None => {
                     let is_last_group = groups.is_empty();
@@ -338,13 +342,20 @@ impl Compaction {
 }
 
 impl SegmentGroup {
-    /// Processes the next batch and returns how many bytes it read and wrote; `None` at the end.
-    fn step(&mut self, filter: &mut Filter) -> Result<Option<u64>> {
+    /// Processes the next batch or skips the next span. Returns how many bytes it read and wrote;
+    /// `None` at the end.
+    fn step(&mut self, filter: &mut Filter, spans: &mut Spans) -> Result<Option<u64>> {
         let Some(source) = self.sources.get(self.source_index) else { return Ok(None) };
         let frames = match &mut self.frames {
             Some(open) => open,
             None => self.frames.insert(FrameReader::open(source)?),
         };
+        if let Some(span) = spans.take(source, frames)
+            && filter.offset_map.are_all_superseded(span.offsets)
+        {
+            frames.seek(span.end);
+            return Ok(Some(0));
+        }
         let Some((header, batch)) = frames.next(source)? else {
             (self.source_index, self.frames) = (self.source_index + 1, None);
             return Ok(Some(0));
@@ -431,32 +442,6 @@ fn cleaned_header(sources: &[SourceSegment], identity: LogIdentity, log_start_of
         }),
         ..first_header.clone()
     })
-}
-
-impl FrameReader {
-    fn open(source: &SourceSegment) -> Result<Self> {
-        let path = source.segment.path(FileKind::Log);
-        let files = source.segment.open()?;
-        let (header, header_len) = SegmentHeader::read(&path, &*files.log)?;
-        let len = source.segment.extent().log_len;
-        let scanner = Scanner::new(&path, files.log.clone(), header_len, len.into());
-        Ok(Self { scanner, continuity: ContinuityChecker::new(&header, source.epochs.clone()) })
-    }
-
-    /// Returns the next validated frame; corruption ends the pass.
-    fn next(&mut self, source: &SourceSegment) -> Result<Option<(BatchHeader, Bytes)>> {
-        let bad_frame = match self.scanner.next()? {
-            ScanItem::End => return Ok(None),
-            ScanItem::Frame { position, header, .. } => match self.continuity.check_next(&header) {
-                Ok(()) => return Ok(Some((header, self.scanner.share(&header)))),
-                Err(error) => BadFrame { position, reason: error.to_string() },
-            },
-            ScanItem::BadFrame(bad_frame) => bad_frame,
-        };
-        let error = Error::corrupt(&source.segment.path(FileKind::Log), bad_frame.position.into(), bad_frame.reason);
-        source.segment.mark_corrupt(&error);
-        Err(error)
-    }
 }
 
 fn warn_unreadable(source: &SourceSegment, header: &BatchHeader, error: &BatchError) {
