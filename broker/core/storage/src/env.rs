@@ -19,6 +19,8 @@ pub struct Env {
     pub open_files: Arc<OpenFiles>,
     /// Number of segments in which a reader detected corruption.
     corrupt_segments: Arc<AtomicU64>,
+    /// Number of sync rounds that covered appends, in all logs.
+    append_syncs: Arc<AtomicU64>,
     page_cache: Arc<PageCacheState>,
     pub(crate) reserve: Arc<Reserve>,
     remote_cache: Arc<OnceLock<Arc<Cache>>>,
@@ -42,6 +44,7 @@ impl Env {
             fs: Arc::new(RealFs),
             open_files: Arc::new(OpenFiles::new(segments_max)),
             corrupt_segments: Arc::default(),
+            append_syncs: Arc::default(),
             page_cache: Arc::default(),
             reserve: Arc::default(),
             remote_cache: Arc::default(),
@@ -85,6 +88,15 @@ impl Env {
 
     pub(crate) fn count_corrupt_segment(&self) {
         self.corrupt_segments.fetch_add(1, Ordering::Release);
+    }
+
+    /// Number of syncs of appended entries. While it grows, clients are waiting for the disk.
+    pub(crate) fn append_syncs(&self) -> u64 {
+        self.append_syncs.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count_append_sync(&self) {
+        self.append_syncs.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Enables reads of chunks, for this environment and all its clones, through a cache of

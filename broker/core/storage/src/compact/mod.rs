@@ -20,6 +20,7 @@ mod filter;
 mod frames;
 mod offset_map;
 mod offset_set;
+mod pacer;
 mod spans;
 #[cfg(test)]
 mod tests;
@@ -47,6 +48,7 @@ use self::cleanable::SourceSegment;
 use self::filter::{BatchAction, Filter};
 use self::frames::FrameReader;
 use self::offset_map::OffsetMap;
+use self::pacer::Pacer;
 use self::spans::Spans;
 use self::transactions::OngoingTransactions;
 use self::writer::CleanedSegmentWriter;
@@ -131,6 +133,7 @@ pub struct Compaction {
     sources: Vec<SourceSegment>,
     filter: Filter,
     spans: Spans,
+    pacer: Pacer,
     phase: Phase,
     manifest: Manifest,
     outcome: Outcome,
@@ -200,6 +203,7 @@ impl Compaction {
         let phase = Phase::Map { source_index: 0, frames: None };
         let outcome = Outcome::default();
         let config = log_config;
+        let pacer = Pacer::new(env.append_syncs());
         let pass = Self {
             env,
             directory,
@@ -210,6 +214,7 @@ impl Compaction {
             sources,
             filter,
             spans: Spans::new(dirty_bytes),
+            pacer,
             phase,
             manifest,
             outcome,
@@ -295,7 +300,7 @@ impl Compaction {
         };
         let mut bytes = 0;
         while bytes < bytes_max {
-            match current_group.step(&mut self.filter, &mut self.spans)? {
+            match current_group.step(&mut self.filter, &mut self.spans, &mut self.pacer)? {
                 Some(step_bytes) => bytes += step_bytes,
                 None => {
                     let is_last_group = groups.is_empty();
@@ -324,7 +329,7 @@ impl Compaction {
         }
         self.manifest.swap = Some(range);
         // This also syncs the directory entries, including those of the previous swap.
-        let finished = writer.finish()?;
+        let finished = writer.finish(&mut self.pacer)?;
         // Even if saving fails, the manifest on disk may refer to the files, so do not remove them.
         let segment = finished.persist();
         self.manifest.save(&self.env, &self.directory, &self.identity)?;
@@ -344,7 +349,7 @@ impl Compaction {
 impl SegmentGroup {
     /// Processes the next batch or skips the next span. Returns how many bytes it read and wrote;
     /// `None` at the end.
-    fn step(&mut self, filter: &mut Filter, spans: &mut Spans) -> Result<Option<u64>> {
+    fn step(&mut self, filter: &mut Filter, spans: &mut Spans, pacer: &mut Pacer) -> Result<Option<u64>> {
         let Some(source) = self.sources.get(self.source_index) else { return Ok(None) };
         let frames = match &mut self.frames {
             Some(open) => open,
@@ -366,12 +371,12 @@ impl SegmentGroup {
         });
         let written = match action {
             BatchAction::Keep => {
-                self.writer.append(&header, &batch)?;
+                self.writer.append(&header, &batch, pacer)?;
                 batch.len()
             }
             BatchAction::Replace(retained) => {
                 let header = BatchHeader::parse(&retained).map_err(|e| Error::InvalidFrame { what: e.to_string() })?;
-                self.writer.append(&header, &retained)?;
+                self.writer.append(&header, &retained, pacer)?;
                 retained.len()
             }
             BatchAction::Drop => 0,

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
+use bytes::Bytes;
 use leat_protocol::records::{BatchHeader, Compression};
 
 use super::*;
@@ -243,6 +244,67 @@ fn a_small_offset_map_gives_the_same_result_in_more_passes() {
     }
     assert!(passes > 20, "{passes}");
     assert_valid(&env, temp.path());
+}
+
+#[test]
+fn superseded_batches_are_read_only_once() {
+    let temp = tempfile::tempdir().unwrap();
+    let mut log = create(&Env::default(), temp.path());
+    fill(&mut log);
+    let request = full_request(&log);
+    let outcome = compact(&mut log, &eager_compaction_config(), request).unwrap().unwrap();
+    assert!(outcome.bytes_read < outcome.bytes_before + outcome.bytes_before / 10, "{outcome:?}");
+}
+
+/// Large enough for spans of several batches, several writes of each file, and a growing offset map.
+#[test]
+fn a_large_log_is_compacted_with_and_without_concurrent_syncs() {
+    for is_contended in [false, true] {
+        let (temp, env) = (tempfile::tempdir().unwrap(), Env::default());
+        let (directory, other_directory) = (temp.path().join("t-0"), temp.path().join("t-1"));
+        let (mut log, mut other_log) = (create(&env, &directory), create(&env, &other_directory));
+        let config = LogConfig { segment_bytes: 1 << 20, index_interval_bytes: 1, ..LogConfig::default() };
+        log.set_config(config);
+        for n in 0..20_000 {
+            // Runs of unique keys alternate with runs of keys that are superseded.
+            let key = if n % 50 < 30 { n } else { n % 100 }.to_string();
+            put(&mut log, &[(NOW + n, Some(&key), Some(&key.repeat(10)))]);
+        }
+        let (before, request) = (rows(&log), full_request(&log));
+        let mut pass = Compaction::start(&log.reader(), config, &eager_compaction_config(), request).unwrap().unwrap();
+        let append_syncs = env.append_syncs();
+        loop {
+            match pass.step(256 << 10).unwrap() {
+                Step::More { .. } if is_contended => put(&mut other_log, &[(NOW, Some("a"), Some("b"))]),
+                Step::More { .. } => {}
+                Step::Swap(swap) => log.swap_in(*swap).unwrap(),
+                Step::Done(_) => break,
+            }
+            other_log.sync().unwrap();
+        }
+        assert_eq!(env.append_syncs() > append_syncs, is_contended);
+        let until = log.reader().clean_end();
+        assert!(until > 10_000 && rows(&log) == latest(&before, until));
+        assert_valid(&env, &directory);
+    }
+}
+
+#[test]
+fn a_batch_with_an_unreadable_record_is_retained_although_its_other_records_are_superseded() {
+    let temp = tempfile::tempdir().unwrap();
+    let mut log = create(&Env::default(), temp.path());
+    // The header counts a second record, which is missing.
+    let mut batch = keyed_batch(0, 1, Compression::None, None, &[(NOW, Some("a"), Some("old"))]).to_vec();
+    batch[57..61].copy_from_slice(&2i32.to_be_bytes());
+    let Err(BatchError::Crc { computed, .. }) = leat_protocol::records::check(&batch) else { panic!("a valid CRC") };
+    batch[17..21].copy_from_slice(&computed.to_be_bytes());
+    log.append(&[Bytes::from(batch.clone())], NOW).unwrap();
+    for _ in 0..3 {
+        put(&mut log, &[(NOW, Some("a"), Some(&"x".repeat(2000)))]);
+    }
+    let request = full_request(&log);
+    compact(&mut log, &eager_compaction_config(), request).unwrap().unwrap();
+    assert!(fetch_all(&log).starts_with(&batch));
 }
 
 #[test]

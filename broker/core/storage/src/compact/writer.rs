@@ -2,10 +2,11 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use leat_protocol::records::BatchHeader;
 
+use super::pacer::{Pacer, WRITE_BYTES_MIN};
 use crate::env::Env;
 use crate::error::{Error, Result};
 use crate::fs::{self, File, Mode};
@@ -17,13 +18,8 @@ use crate::segment::indexer::{Indexer, IndexerState};
 use crate::segment::map::IndexFile;
 use crate::segment::name::{self, FileKind};
 
-/// Initial and minimum bytes per write and sync. Kept small so that other logs' syncs never queue
-/// behind much work.
-const WRITE_BYTES_MIN: usize = 64 << 10;
-/// A sync slower than this is dominated by fixed latency rather than size, so the next writes are
-/// made larger.
-const SLOW_SYNC_THRESHOLD: Duration = Duration::from_millis(2);
-const WRITE_BYTES_MAX: usize = 512 << 10;
+/// Index entries are buffered up to this size, since each write is a handoff to the I/O proxy.
+const INDEX_BUFFER_BYTES: usize = 64 << 10;
 
 /// Writes one cleaned segment. Removes its files if dropped before [`UncommittedSegment::persist`].
 #[derive(Debug)]
@@ -35,11 +31,10 @@ pub(super) struct CleanedSegmentWriter {
     files: [Arc<dyn File>; 4],
     indexer: Indexer,
     index_interval_bytes: u32,
-    /// The indexer's state at the last flush: how much of each file is written.
+    /// The indexer's state when the indexes were last written.
     written: IndexerState,
+    /// The end of the log file, which is not written yet.
     buffer: Vec<u8>,
-    /// Size of the next write.
-    write_bytes: usize,
     is_persisted: bool,
 }
 
@@ -69,14 +64,13 @@ impl CleanedSegmentWriter {
             header,
             files,
             index_interval_bytes,
-            written: IndexerState { position: 0, ..empty },
+            written: empty,
             buffer: frame.to_vec(),
-            write_bytes: WRITE_BYTES_MIN,
             is_persisted: false,
         })
     }
 
-    pub(super) fn append(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<()> {
+    pub(super) fn append(&mut self, header: &BatchHeader, batch: &[u8], pacer: &mut Pacer) -> Result<()> {
         if i32::try_from(u64::from(self.indexer.state.position) + batch.len() as u64).is_err() {
             // Cleaning can grow a batch by a few bytes: with a delete horizon as its base
             // timestamp, its timestamp deltas get longer.
@@ -86,26 +80,38 @@ impl CleanedSegmentWriter {
         }
         self.indexer.add(header, self.index_interval_bytes);
         self.buffer.extend_from_slice(batch);
-        if self.buffer.len() < self.write_bytes {
+        let Indexer { entries, index, timeindex, .. } = &self.indexer;
+        if entries.len() + index.len() + timeindex.len() >= INDEX_BUFFER_BYTES {
+            self.write_indexes()?;
+        }
+        if self.buffer.len() < WRITE_BYTES_MIN {
             return Ok(());
         }
-        self.flush()
+        self.write_log(pacer, false)
     }
 
-    /// Writes the buffered data and syncs the log file. The indexes are synced at the end.
-    fn flush(&mut self) -> Result<()> {
-        let (log, mut position, mut rest) = (&self.files[0], u64::from(self.written.position), &self.buffer[..]);
-        let mut write_bytes = self.write_bytes;
+    /// Writes and syncs the buffer in chunks. A partial chunk stays buffered, unless it is the last.
+    fn write_log(&mut self, pacer: &mut Pacer, is_final: bool) -> Result<()> {
+        let (log, mut rest) = (&self.files[0], &self.buffer[..]);
         while !rest.is_empty() {
+            let write_bytes = pacer.write_bytes(self.env.append_syncs(), Instant::now());
+            if rest.len() < write_bytes && !is_final {
+                break;
+            }
+            let position = u64::from(self.indexer.state.position) - rest.len() as u64;
             let (chunk, after) = rest.split_at(rest.len().min(write_bytes));
             fs::write_all_at(&**log, chunk, position).map_err(|e| Error::io("write", &self.path(FileKind::Log), e))?;
             let started = Instant::now();
             self.sync(FileKind::Log, log)?;
-            let next = if started.elapsed() > SLOW_SYNC_THRESHOLD { write_bytes * 2 } else { write_bytes / 2 };
-            write_bytes = next.clamp(WRITE_BYTES_MIN, WRITE_BYTES_MAX);
-            (position, rest) = (position + chunk.len() as u64, after);
+            pacer.record_sync(chunk.len(), started.elapsed());
+            rest = after;
         }
-        self.write_bytes = write_bytes;
+        self.buffer.drain(..self.buffer.len() - rest.len());
+        Ok(())
+    }
+
+    /// Writes the buffered index entries. They are synced at the end.
+    fn write_indexes(&mut self) -> Result<()> {
         let Indexer { entries, index, timeindex, .. } = &self.indexer;
         let indexes: [(&[u8], u64); 3] = [
             (index, u64::from(self.written.index) * OFFSET_INDEX_ENTRY_LEN as u64),
@@ -117,7 +123,6 @@ impl CleanedSegmentWriter {
                 fs::write_all_at(&**file, bytes, at).map_err(|e| Error::io("write", &self.path(file_kind), e))?;
             }
         }
-        self.buffer.clear();
         self.written = self.indexer.state;
         self.indexer.reset(self.written);
         Ok(())
@@ -129,9 +134,10 @@ impl CleanedSegmentWriter {
 
     /// Syncs the files and their directory. Call [`UncommittedSegment::persist`] before the
     /// manifest refers to them.
-    pub(super) fn finish(mut self) -> Result<UncommittedSegment> {
+    pub(super) fn finish(mut self, pacer: &mut Pacer) -> Result<UncommittedSegment> {
         self.indexer.add_time_index_entry();
-        self.flush()?;
+        self.write_log(pacer, true)?;
+        self.write_indexes()?;
         for (file_kind, file) in FileKind::INDEXES.into_iter().zip(&self.files[1..]) {
             self.sync(file_kind, file)?;
         }

@@ -216,7 +216,10 @@ impl Log {
         self.preallocate();
         let sync_state = &mut self.sync;
         let mut targets = std::mem::take(&mut sync_state.other_targets);
-        targets.extend(sync_state.written_log.take().map(|(_, target)| target));
+        if let Some((_, target)) = sync_state.written_log.take() {
+            targets.push(target);
+            self.env.count_append_sync();
+        }
         if std::mem::take(&mut sync_state.directory_dirty) {
             targets.push(SyncTarget::directory(&self.env, &self.directory));
         }
