@@ -287,7 +287,7 @@ impl Peers {
         }
     }
 
-    fn is_stopping(&self, node: i32) -> bool {
+    pub(crate) fn is_stopping(&self, node: i32) -> bool {
         self.stopping_nodes.lock().contains(&node)
     }
 

@@ -12,7 +12,7 @@ use crate::peers::LiveNodes;
 /// long before it leads.
 const BALANCE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How often a broker that is not active hands over what it leads.
+/// How often a broker that is in maintenance or being decommissioned hands over what it leads.
 const SHED_INTERVAL: Duration = Duration::from_millis(300);
 
 impl Shard {
@@ -46,8 +46,9 @@ impl Shard {
     /// Hands over leadership while this broker is not active. Raft knows nothing of modes, so the
     /// broker can win an election at any time, and must when no other replica can.
     pub(super) fn shed_if_due(&mut self) {
-        let peers = &self.context.peers;
-        if peers.is_active(peers.local.node_id) || self.last_shed.elapsed() < SHED_INTERVAL {
+        let (peers, node) = (&self.context.peers, self.context.peers.local.node_id);
+        // A shutdown chooses its own successors, and two transfers could split the vote.
+        if peers.is_active(node) || peers.is_stopping(node) || self.last_shed.elapsed() < SHED_INTERVAL {
             return;
         }
         self.last_shed = Instant::now();
