@@ -186,7 +186,8 @@ impl Election<'_> {
         let leader_info = server.leader_of(group).ok_or(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE)?;
         let preferred = placement.replicas.first().map(|first| first.node_id);
         let preferred = preferred.filter(|node| *node != leader_info.leader).ok_or(ErrorCode::ELECTION_NOT_NEEDED)?;
-        let is_active = server.image().broker_mode(preferred) == BrokerMode::Active;
+        let is_active =
+            server.image().broker_mode(preferred) == BrokerMode::Active && !server.peers.is_stopping(preferred);
         if !is_active || !server.peers.alive().contains_key(&preferred) || !leader_info.in_sync.contains(&preferred) {
             return Err(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE.into());
         }
@@ -201,7 +202,7 @@ impl Election<'_> {
 
     async fn await_leader(&self, group: GroupId, leader: i32) -> Result<()> {
         while self.server.leader_of(group).is_none_or(|current| current.leader != leader) {
-            if !self.server.peers.alive().contains_key(&leader) {
+            if !self.server.peers.alive().contains_key(&leader) || self.server.peers.is_stopping(leader) {
                 return Err(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE.into());
             }
             if Instant::now() >= self.deadline {

@@ -287,7 +287,8 @@ impl Peers {
         }
     }
 
-    pub(crate) fn is_stopping(&self, node: i32) -> bool {
+    /// Whether a node has reported that it is shutting down.
+    pub fn is_stopping(&self, node: i32) -> bool {
         self.stopping_nodes.lock().contains(&node)
     }
 
