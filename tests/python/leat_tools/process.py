@@ -32,11 +32,10 @@ class Usage:
         stat = Path(f"/proc/{pid}/stat").read_text().rsplit(") ", 1)[1].split()
         self.user, self.system = int(stat[11]) / HZ, int(stat[12]) / HZ
         status = dict(line.split(":", 1) for line in Path(f"/proc/{pid}/status").read_text().splitlines() if ":" in line)
+        # `user` and `system` count clock ticks. The process's CPU clock counts nanoseconds; this is
+        # the id that clock_getcpuclockid(3) returns for it.
+        self.cpu = time.clock_gettime(~pid << 3 | 2)
         self.rss_mib, self.anonymous_mib, self.peak_mib = (int(status[key].split()[0]) / 1024 for key in ("VmRSS", "RssAnon", "VmHWM"))
-
-    @property
-    def cpu(self) -> float:
-        return self.user + self.system
 
 
 class Server:
