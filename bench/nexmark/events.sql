@@ -13,7 +13,7 @@ CREATE TABLE events (
     'topic' = 'events',
     'properties.bootstrap.servers' = '$bootstrap',
     'scan.startup.mode' = 'earliest-offset',
-    'format' = 'json'
+    'format' = '$format'
 );
 
 CREATE VIEW persons AS

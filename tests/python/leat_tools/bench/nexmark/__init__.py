@@ -1,1 +1,1 @@
-"""Nexmark in Leat and Flink SQL. The statements are in bench/nexmark, and the method in bench/README.md."""
+"""Nexmark in Leat and Flink SQL. The statements are in bench/nexmark, and the method in docs/benchmarking.md."""

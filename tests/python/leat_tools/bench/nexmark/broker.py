@@ -1,14 +1,17 @@
-"""The broker of one run. It starts with the input loaded, and its data is deleted afterwards."""
+"""The broker of one run. It starts on a copy of the loaded input, which is deleted afterwards."""
 
+import os
+import shutil
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 
 from ...leat import ANY_PORT, Leat
 from .generator import PARTITIONS, Input
-from .query import Failure, Query, Record
+from .query import AVRO, DIRECTORY, JSON, Failure, Query, Record
 
 
 class Broker(Leat):
@@ -19,12 +22,20 @@ class Broker(Leat):
             raise Failure(f"{' '.join(argv)}: {done.stderr.strip()}")
         return done.stdout
 
+    def registry(self) -> list[str]:
+        return ["--registry", f"http://{self.http}"]
+
     def create_topic(self, name: str) -> None:
         self.command("topic", "create", name, "--partitions", PARTITIONS)
 
     def results(self, query: Query) -> list[Record]:
         """All records of an append-only result, or the last record of each key that is not deleted."""
-        output = self.command("consume", "results", "--until", "latest", "--format", r"%p\t%k\t%S\t%s\n")
+        consume = ["consume", "results", "--until", "latest"]
+        if not query.needs_values and not query.is_updating:
+            return [("", "")] * len(self.command(*consume, "--format", r"\n"))
+        if query.format == AVRO:
+            consume += ["--decode-key", *(["--decode"] if query.needs_values else []), *self.registry()]
+        output = self.command(*consume, "--format", r"%p\t%k\t%S\t%s\n" if query.needs_values else r"%p\t%k\t%S\t\n")
         records = [line.split("\t") for line in output.splitlines()]
         if not query.is_updating:
             return [(key, value) for _, key, _, value in records]
@@ -32,21 +43,55 @@ class Broker(Leat):
         latest = {(partition, key): (length, value) for partition, key, length, value in records}
         return [(key, value) for (_, key), (length, value) in latest.items() if length != "-1"]
 
+    def last_result_time(self) -> float:
+        """The epoch seconds of the last write to the results, which polling would find only roughly."""
+        return max(segment.stat().st_mtime for segment in self.data_dir.glob("results-*/*.log"))
+
 
 @contextmanager
-def loaded_broker(binary: Path, query: Query, source: Input, cpu: str | None = None) -> Iterator[Broker]:
-    with tempfile.TemporaryDirectory(prefix="leat-nexmark-") as directory:
-        # The records' timestamps are in the past.
-        settings = {"log.retention.ms": -1}
-        broker = Broker(Path(directory, "data"), http=ANY_PORT, settings=settings, binary=binary, log_level="warn", cpu=cpu, own_session=True)
-        try:
-            broker.wait_ready()
-            broker.create_topic("results")
-            broker.create_topic("events")
-            broker.command("produce", "events", source.events_file, "--input", "records", "--keep-partition")
-            if query.reads_labels:
-                broker.create_topic("labels")
-                broker.command("produce", "labels", source.labels_file, "--input", "records")
-            yield broker
-        finally:
-            broker.stop(kill=True)
+def running_broker(binary: Path, data_dir: Path, cpu: str | None = None, settings: Mapping[str, object] | None = None) -> Iterator[Broker]:
+    # The records' timestamps are in the past.
+    settings = {"log.retention.ms": -1, **(settings or {})}
+    broker = Broker(data_dir, http=ANY_PORT, settings=settings, binary=binary, log_level="warn", cpu=cpu, own_session=True)
+    try:
+        yield broker.wait_ready()
+    finally:
+        broker.stop(kill=True)
+
+
+def copy_synced(source: str, target: str) -> None:
+    """Syncs the copy, so that its writeback does not delay the broker's syncs."""
+    shutil.copy2(source, target)
+    with open(target, "rb") as file:
+        os.fsync(file.fileno())
+
+
+@dataclass(frozen=True)
+class Dataset:
+    """The data directory of a stopped broker that holds an input."""
+
+    binary: Path
+    source: Input
+    data_dir: Path
+
+    @classmethod
+    def load(cls, binary: Path, source: Input, format: str = JSON) -> "Dataset":
+        data_dir = source.events_file.with_suffix(f".{format}.data")
+        with running_broker(binary, data_dir) as broker:
+            for topic in ("results", "events", "labels"):
+                broker.create_topic(topic)
+            produce = ["produce", "events", source.events_file, "--input", "records", "--keep-partition"]
+            if format == AVRO:
+                broker.command("schema", "register", "events-value", DIRECTORY / "events.avsc", *broker.registry())
+                produce += ["--subject", "events-value", *broker.registry()]
+            broker.command(*produce)
+            broker.command("produce", "labels", source.labels_file, "--input", "records")
+            broker.stop()
+        return cls(binary, source, data_dir)
+
+    @contextmanager
+    def broker(self, cpu: str | None = None) -> Iterator[Broker]:
+        with tempfile.TemporaryDirectory(dir=self.data_dir.parent) as directory:
+            data_dir = shutil.copytree(self.data_dir, Path(directory, "data"), copy_function=copy_synced)
+            with running_broker(self.binary, data_dir, cpu) as broker:
+                yield broker

@@ -9,8 +9,7 @@ from pathlib import Path
 
 from ...java import flink_classpath
 from ...process import HZ, Usage, pinned
-from .broker import loaded_broker
-from .generator import Input
+from .broker import Dataset
 from .query import DIRECTORY, Failure, Query, Record
 
 SETTINGS = {
@@ -33,15 +32,15 @@ JVM_OPTIONS = [
     # Flink uses reflection on JDK classes that Java 17 encapsulates.
     *(f"--add-opens=java.base/java.{package}=ALL-UNNAMED" for package in ("util", "lang", "time", "nio")),
 ]
-# The JIT compiler's threads, and the main thread, which plans the queries.
-UNCOUNTED_THREADS = ("C1 Compiler", "C2 Compiler", "java")
+# The threads that are not counted. The main thread plans the queries.
+COMPILER_THREADS, PLANNER_THREAD = ("C1 Compiler", "C2 Compiler"), "java"
 
 
 class Flink:
     """Starts its process on first use, and again after a failure."""
 
-    def __init__(self, binary: Path, directory: Path, cpu: str | None, timeout_s: float) -> None:
-        self.binary, self.directory, self.cpu, self.timeout_s = binary, directory, cpu, timeout_s
+    def __init__(self, directory: Path, cpu: str | None, timeout_s: float) -> None:
+        self.directory, self.cpu, self.timeout_s = directory, cpu, timeout_s
         self.process: subprocess.Popen[str] | None = None
 
     def started(self) -> subprocess.Popen[str]:
@@ -52,6 +51,11 @@ class Flink:
             self.process = subprocess.Popen(
                 pinned(command, self.cpu), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True)
         return self.process
+
+    @staticmethod
+    def version() -> str:
+        jars = Path(flink_classpath(DIRECTORY / "flink/Nexmark.java").split(":")[-1]).parent
+        return next(jars.glob("flink-runtime-[0-9]*.jar")).stem.removeprefix("flink-runtime-")
 
     def stop(self) -> None:
         if self.process is not None:
@@ -69,24 +73,36 @@ class Flink:
         if error := json.loads(response) if response else "the process exited":
             raise Failure(f"Flink: {error}")
 
-    def cpu_s(self) -> float:
-        pid, uncounted = self.started().pid, 0
+    def threads(self, *prefixes: str) -> dict[int, float]:
+        """The ids and CPU seconds of the threads whose names start with one of the prefixes."""
+        pid, found = self.started().pid, {}
         for thread in os.listdir(f"/proc/{pid}/task"):
             try:
                 name, fields = Path(f"/proc/{pid}/task/{thread}/stat").read_text().split(" (", 1)[1].rsplit(") ", 1)
             except (FileNotFoundError, ProcessLookupError):
                 continue
-            if name.startswith(UNCOUNTED_THREADS):
-                uncounted += sum(map(int, fields.split()[11:13]))
-        return Usage(pid).cpu - uncounted / HZ
+            if name.startswith(prefixes):
+                found[int(thread)] = sum(map(int, fields.split()[11:13])) / HZ
+        return found
 
-    def run(self, query: Query, source: Input) -> tuple[float, list[Record]]:
+    def cpu_s(self) -> float:
+        return Usage(self.started().pid).cpu - sum(self.threads(*COMPILER_THREADS, PLANNER_THREAD).values())
+
+    def move_compiler(self) -> None:
+        """On the job's core, the JIT compiler would lag behind, and leave the job's code unoptimized."""
+        if self.cpu and (others := os.sched_getaffinity(0) - {int(self.cpu)}):
+            for thread in self.threads(*COMPILER_THREADS):
+                os.sched_setaffinity(thread, others)
+
+    def run(self, query: Query, dataset: Dataset) -> tuple[float, list[Record]]:
         """Returns the CPU seconds and the final results."""
-        with loaded_broker(self.binary, query, source) as broker:
+        source = dataset.source
+        with dataset.broker() as broker:
             create_events, *others = query.statements(broker.bootstrap, f"'connector' = 'lookup-file', 'path' = '{source.labels_file}'")
             try:
                 # The garbage of earlier jobs is not this job's cost.
                 self.request("gc")
+                self.move_compiler()
                 before = self.cpu_s()
                 if query.has_processing_time_windows:
                     # A bounded job would end without emitting its last windows.

@@ -5,10 +5,10 @@ import json
 import time
 from collections.abc import Callable
 from contextlib import closing
-from pathlib import Path
+from dataclasses import dataclass
 
-from .broker import Broker, loaded_broker
-from .generator import PARTITIONS, Input
+from .broker import Broker, Dataset
+from .generator import PARTITIONS
 from .query import Failure, Query, Record, topic_options
 
 POLL_S = 0.1
@@ -64,20 +64,26 @@ class Pipeline:
             time.sleep(POLL_S)
 
 
-def run(
-    binary: Path, cpu: str | None, timeout_s: float, query: Query, source: Input, is_expected: Callable[[list[Record]], bool]
-) -> tuple[float, list[Record]]:
-    """Returns the broker's CPU seconds, without those for reading the results, and the final results."""
-    with loaded_broker(binary, query, source, cpu) as broker, closing(Pipeline(broker, timeout_s)) as pipeline:
+@dataclass
+class Run:
+    # The broker's CPU seconds, without those for reading the results.
+    cpu_s: float
+    # The time from the statements to the last result.
+    seconds: float
+    records: list[Record]
+
+
+def run(dataset: Dataset, cpu: str | None, timeout_s: float, query: Query, is_expected: Callable[[list[Record]], bool]) -> Run:
+    with dataset.broker(cpu) as broker, closing(Pipeline(broker, timeout_s)) as pipeline:
         try:
-            before = pipeline.cpu_s()
+            before, started = pipeline.cpu_s(), time.time()
             pipeline.sql(";\n".join(query.statements(broker.bootstrap, topic_options("labels", broker.bootstrap, True))) + ";")
             cpu_s = pipeline.wait_until_quiet(QUIET_S) - before
             records, previous = broker.results(query), None
-            while query.has_open_windows(records, source) or not (is_expected(records) or sorted(records) == previous):
+            while query.has_open_windows(records, dataset.source) or not (is_expected(records) or sorted(records) == previous):
                 previous, before = sorted(records), pipeline.cpu_s()
                 cpu_s += pipeline.wait_until_quiet(QUIET_AGAIN_S) - before
                 records = broker.results(query)
-            return cpu_s, records
+            return Run(cpu_s, broker.last_result_time() - started, records)
         except (OSError, http.client.HTTPException) as error:
             raise Failure(f"Leat: {error!r}\n{broker.output()[-3000:]}") from error

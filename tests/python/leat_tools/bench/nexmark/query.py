@@ -13,6 +13,7 @@ from .generator import Input
 DIRECTORY = ROOT / "bench/nexmark"
 NAMES = sorted((path.stem for path in DIRECTORY.glob("queries/*.sql")), key=lambda name: int(name[1:]))
 TIMESTAMP = re.compile(r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d)(?:\.(\d{1,3}))?")
+JSON, AVRO = "json", "avro-confluent"
 
 # A record's key and value. The key is empty if the record has none.
 Record = tuple[str, str]
@@ -27,9 +28,9 @@ def read_statements(path: Path) -> list[str]:
     return [statement.strip() for statement in text.split(";") if statement.strip()]
 
 
-def topic_options(topic: str, bootstrap: str, is_upsert: bool) -> str:
-    connector = "'upsert-kafka', 'key.format' = 'json'" if is_upsert else "'kafka'"
-    return f"'connector' = {connector}, 'value.format' = 'json', 'topic' = '{topic}', 'properties.bootstrap.servers' = '{bootstrap}'"
+def topic_options(topic: str, bootstrap: str, is_upsert: bool, format: str = JSON) -> str:
+    connector = f"'upsert-kafka', 'key.format' = '{format}'" if is_upsert else "'kafka'"
+    return f"'connector' = {connector}, 'value.format' = '{format}', 'topic' = '{topic}', 'properties.bootstrap.servers' = '{bootstrap}'"
 
 
 def canonical(document: str) -> str:
@@ -46,20 +47,21 @@ def canonical(document: str) -> str:
 
 
 class Query:
-    def __init__(self, name: str) -> None:
-        self.name = name
+    def __init__(self, name: str, format: str = JSON, is_only_counted: bool = False) -> None:
+        self.name, self.format = name, format
         own = read_statements(DIRECTORY / f"queries/{name}.sql")
         text = "\n".join(own)
         source, *views = read_statements(DIRECTORY / "events.sql")
         # Up to rules version 2, a view runs as a pipeline even if nothing reads it.
         self.templates = [source, *(view for view in views if re.search(rf"\b{view.split()[2]}\b", text)), *own]
         self.is_updating = "$upsert" in text
-        self.reads_labels = "$labels" in text
         self.has_processing_time_windows = "DESCRIPTOR(arrived)" in text
+        # Reading the values of the results takes about as long as the query.
+        self.needs_values = not is_only_counted or self.has_processing_time_windows
 
     def statements(self, bootstrap: str, labels_options: str) -> list[str]:
-        append, upsert = (topic_options("results", bootstrap, is_upsert) for is_upsert in (False, True))
-        values = {"bootstrap": bootstrap, "append": append, "upsert": upsert, "labels": labels_options}
+        append, upsert = (topic_options("results", bootstrap, is_upsert, self.format) for is_upsert in (False, True))
+        values = {"bootstrap": bootstrap, "format": self.format, "append": append, "upsert": upsert, "labels": labels_options}
         return [Template(template).substitute(values) for template in self.templates]
 
     def has_open_windows(self, records: list[Record], source: Input) -> bool:

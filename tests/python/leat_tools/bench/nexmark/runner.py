@@ -17,6 +17,7 @@ from pathlib import Path
 
 from ...leat import require_binary
 from . import pipeline
+from .broker import Dataset
 from .flink import JVM_OPTIONS, SETTINGS, Flink
 from .generator import generate
 from .query import NAMES, Failure, Query, Record
@@ -36,12 +37,12 @@ class Outcome:
 
 class Benchmark:
     def __init__(self, args: argparse.Namespace, directory: Path) -> None:
-        self.args, self.binary = args, require_binary(args.binary)
+        self.args, binary = args, require_binary(args.binary)
         self.is_check = args.mode == "check"
         self.sizes: list[int] = [args.events] if self.is_check else [args.small_events, args.events]
-        self.inputs = [generate(directory, size, args.seed) for size in self.sizes]
+        self.inputs = [Dataset.load(binary, generate(directory, size, args.seed)) for size in self.sizes]
         self.cpu = None if self.is_check else str(args.cpu)
-        self.flink = Flink(self.binary, directory, self.cpu, args.timeout)
+        self.flink = Flink(directory, self.cpu, args.timeout)
 
     def outcome(self, query: Query, run: Callable[[int], tuple[float, list[Record]]]) -> Outcome:
         outcome = Outcome()
@@ -57,7 +58,7 @@ class Benchmark:
 
     def saved_path(self, query: Query) -> Path | None:
         """The name covers the statements, the input and Flink's settings, so that a stale file is not used."""
-        identity = json.dumps([query.statements("", ""), [source.digest for source in self.inputs], SETTINGS, JVM_OPTIONS])
+        identity = json.dumps([query.statements("", ""), [dataset.source.digest for dataset in self.inputs], SETTINGS, JVM_OPTIONS])
         name = f"{self.args.mode}-{query.name}-{hashlib.sha256(identity.encode()).hexdigest()[:12]}.json.gz"
         return self.args.saved / name if self.args.saved else None
 
@@ -83,7 +84,8 @@ class Benchmark:
                     return False
                 return query.rows(records) == flink.rows if self.is_check else query.count(records) == flink.counts[index]
 
-            return pipeline.run(self.binary, self.cpu, self.args.timeout, query, self.inputs[index], is_expected)
+            done = pipeline.run(self.inputs[index], self.cpu, self.args.timeout, query, is_expected)
+            return done.cpu_s, done.records
 
         return None if self.args.engine == "flink" else self.outcome(query, run)
 
