@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from ..leat import Leat
-from ..workspace import release_dir
+from ..workspace import leat_binary
 from .kafka import KafkaPeer
 from .leat_peer import HTTP
 from .machine import run_client
@@ -30,8 +30,8 @@ BOUNDED = {"log.retention.bytes": 64 << 20, "log.segment.bytes": 32 << 20, "log.
 class LeatCluster:
     name, nodes, replicas = "Leat", NODES, REPLICATED
 
-    def __init__(self, root, settings):
-        self.root, self.settings = root, {**self.replicas, **settings}
+    def __init__(self, root, settings, binary=None):
+        self.root, self.settings, self.binary = root, {**self.replicas, **settings}, binary
         self.bootstrap = ",".join(f"127.0.0.1:{29200 + node}" for node in self.nodes)
         self.servers = {node: self.start(node) for node in self.nodes}
 
@@ -39,7 +39,7 @@ class LeatCluster:
         peers = ",".join(f"127.0.0.1:{29300 + other}" for other in self.nodes)
         flags = ["--node-id", node, "--peer-listen", f"127.0.0.1:{29300 + node}", "--cluster", peers]
         return Leat(self.root / f"node-{node}", listen=f"127.0.0.1:{29200 + node}", http=HTTP if node == 1 else "",
-                    settings=self.settings, flags=flags, binary=release_dir() / "leat", own_session=True)
+                    settings=self.settings, flags=flags, binary=self.binary, own_session=True)
 
     def syncs(self):
         """Returns the number of log syncs on the first node."""
@@ -91,7 +91,7 @@ def running(kind, settings, directory=None):
 
 
 def leat(*words):
-    return run_client([release_dir() / "leat", *words], cpu=None)
+    return run_client([leat_binary(), *words], cpu=None)
 
 
 def create(cluster, topic, partitions):
@@ -99,7 +99,7 @@ def create(cluster, topic, partitions):
     for _ in range(600):
         for server in cluster.servers.values():
             server.check()
-        done = subprocess.run([release_dir() / "leat", "topic", "create", topic, "--partitions", str(partitions), "--replication-factor",
+        done = subprocess.run([leat_binary(), "topic", "create", topic, "--partitions", str(partitions), "--replication-factor",
                                str(len(cluster.servers)), "-b", cluster.bootstrap], capture_output=True)
         if done.returncode == 0:
             return

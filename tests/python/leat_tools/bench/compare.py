@@ -52,8 +52,7 @@ class Turn:
         if name == "kafka":
             self.broker = KafkaPeer(directory, port)
         else:
-            self.broker = LeatPeer(directory / str(port), port)
-            self.broker.binary = Path(name).resolve()
+            self.broker = LeatPeer(directory / str(port), port, binary=Path(name).resolve())
         self.tls = f"127.0.0.1:{port + 50}" if certificate else None
         self.settings = self._secured(port, certificate) if certificate else {}
 

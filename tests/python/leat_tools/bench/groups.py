@@ -15,9 +15,9 @@ from pathlib import Path
 
 from .. import apache_kafka
 from ..leat import ANY_PORT, Leat
-from ..workspace import release_dir
+from ..workspace import leat_binary, release_dir
 
-LEAT, GROUPS = release_dir() / "leat", release_dir() / "groups"
+LEAT, GROUPS = leat_binary(), release_dir() / "groups"
 # One partition of committed offsets, so that one coordinator has all the work.
 COMMON = ["offsets.topic.num.partitions=1", "max.connections=20000"]
 DURABLE = ["log.flush.interval.messages=1"]

@@ -39,8 +39,8 @@ class KafkaPeer:
     # Set by `start`.
     server: Server
 
-    def __init__(self, root, port=29092):
-        self.root, self.port = Path(root) / "kafka", port
+    def __init__(self, root, port=29092, cpu=BROKER_CPU):
+        self.root, self.port, self.cpu = Path(root) / "kafka", port, cpu
         self.libs = install()
 
     def _java(self, *args):
@@ -67,7 +67,7 @@ class KafkaPeer:
         if not (directory / "log" / "meta.properties").exists():
             subprocess.run(self._java("kafka.tools.StorageTool", "format", "-t", "4L6g3nShT-eMCtK--X86sw", "-c", properties),
                            check=True, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        self.server = Server(self._java("kafka.Kafka", properties), directory / "server.out", BROKER_CPU, own_session=True)
+        self.server = Server(self._java("kafka.Kafka", properties), directory / "server.out", self.cpu, own_session=True)
         return self.server
 
     @property

@@ -1,11 +1,11 @@
-"""The release build of this workspace as a benchmark peer, with the interface of `KafkaPeer`."""
+"""A `leat` binary as a benchmark peer, with the interface of `KafkaPeer`."""
 
 import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
 from ..leat import Leat
-from ..workspace import ROOT, release_dir
+from ..workspace import ROOT, leat_binary
 from .machine import BROKER_CPU, log_progress
 
 # The address for SQL statements and metrics, in benchmarks that need them.
@@ -23,10 +23,10 @@ class LeatPeer:
     # Set by `start`.
     server: Leat
 
-    def __init__(self, root: Path | str, port: int = 29192, http: str = "") -> None:
-        self.root, self.port, self.http = Path(root) / "leat", port, http
+    def __init__(self, root: Path | str, port: int = 29192, http: str = "", binary: Path | None = None, cpu: str | None = BROKER_CPU) -> None:
+        self.root, self.port, self.http, self.cpu = Path(root) / "leat", port, http, cpu
         self.bootstrap = f"127.0.0.1:{port}"
-        self.binary = release_dir() / "leat"
+        self.binary = binary or leat_binary()
 
     @property
     def version(self) -> str:
@@ -36,5 +36,5 @@ class LeatPeer:
         """Defaults to page-cache durability, as Kafka does. The rows with fsync measure Leat's own default."""
         settings = {"log.flush.interval.messages": 2**63 - 1, **(settings or {})}
         self.server = Leat(
-            self.root / data, listen=self.bootstrap, http=self.http, settings=settings, binary=self.binary, cpu=BROKER_CPU, own_session=True)
+            self.root / data, listen=self.bootstrap, http=self.http, settings=settings, binary=self.binary, cpu=self.cpu, own_session=True)
         return self.server

@@ -56,6 +56,9 @@ def run_client(command, cpu=CLIENT_CPU, check=True, timeout=900):
         process.kill()
         process.communicate()
         raise RuntimeError(f"took longer than {timeout} s: {' '.join(map(str, command))}") from None
+    except BaseException:
+        process.kill()
+        raise
     seconds = time.monotonic() - started
     after = resource.getrusage(resource.RUSAGE_CHILDREN)
     used = type("Used", (), {

@@ -6,6 +6,7 @@ import os
 import statistics
 import tempfile
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 from . import maintenance
@@ -64,7 +65,7 @@ def measure(kind: type[Cluster], settings: dict[str, object], sizes: argparse.Na
     return found
 
 
-def synced(kind: type[Cluster], records: int) -> Figures:
+def synced(kind: Callable[..., Cluster], records: int) -> Figures:
     """Measures a load from the client crate on nodes that sync before every response."""
     with running(kind, {**SYNCED, **BOUNDED}) as cluster:
         create(cluster, "load", PARTITIONS)
