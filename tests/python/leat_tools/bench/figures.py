@@ -32,8 +32,7 @@ class Row:
     lower_is_better: bool = True
     # The title and unit in the summary table, if the row appears there.
     headline: tuple[str, str] | None = None
-    # Whether the row is charted, and whether a higher or lower value is better at all.
-    is_drawn: bool = True
+    # Whether a higher or lower value is better at all.
     is_compared: bool = True
 
     def spread(self, results: dict) -> tuple[float, float] | None:
@@ -81,7 +80,7 @@ def produced() -> list[Row]:
         out += [
             row(f"produce 1 KB, acks=all ({client})", "broker CPU s/GB", name, "cpu_s_per_gb", floor=received,
                 headline=("produce 1 KB from the page cache, broker's CPU", "s/GB") if is_crate else None),
-            row(f"produce 1 KB: user space share ({client})", "broker CPU s/GB", name, "user_s_per_gb", is_drawn=False),
+            row(f"produce 1 KB: user space share ({client})", "broker CPU s/GB", name, "user_s_per_gb"),
             row(f"produce 1 KB: throughput ({client})", "MB/s", name, "mb_per_s", floor=cell("floor", "receive", "mb_per_s"),
                 lower_is_better=False),
             row(f"produce 1 KB: broker's core in use ({client})", "%", name, "broker_busy", 100, is_compared=False),
@@ -97,7 +96,7 @@ def produced() -> list[Row]:
         out += [
             row(f"produce {codec}, plain topic (librdkafka)", plain, f"produce_{codec}_librdkafka", "cpu_s_per_gb"),
             row(f"produce {codec}, compacted topic (librdkafka)", plain, f"produce_{codec}_look_librdkafka", "cpu_s_per_gb"),
-            row(f"produce {codec}, values that do not repeat (crate)", plain, f"produce_{codec}_crate", "cpu_s_per_gb", is_drawn=False),
+            row(f"produce {codec}, values that do not repeat (crate)", plain, f"produce_{codec}_crate", "cpu_s_per_gb"),
         ]
     return out
 
@@ -109,7 +108,7 @@ def fetched() -> list[Row]:
             row(f"fetch from page cache ({client})", "broker CPU s/GB", f"fetch_{client}", "cpu_s_per_gb",
                 floor=cell("floor", "send", "cpu_s_per_gb"), headline=("fetch, broker's CPU", "s/GB") if client == "crate" else None),
             row(f"fetch from page cache: throughput ({client})", "MB/s", f"fetch_{client}", "mb_per_s",
-                floor=cell("floor", "send", "mb_per_s"), lower_is_better=False, is_drawn=False),
+                floor=cell("floor", "send", "mb_per_s"), lower_is_better=False),
         ]
     out.append(row("one-record requests, 4 x 64 in flight", "1/s per broker core", "requests", "records_per_core_s", lower_is_better=False,
                    headline=("requests with one record, for a CPU second of the broker", "")))
@@ -127,10 +126,10 @@ def latencies() -> list[Row]:
         for at in ("p50", "p99"):
             out.append(row(title.format(at), "us", name, f"latency_{at}_us", floor=cell("floor", name, f"{at}_us"),
                            headline=(headline.format(at), "us") if at in shown[name] else None))
-    out.append(row("end to end: broker's CPU in user space (crate)", "us/record", "latency_crate", "user_us_per_record", is_drawn=False))
-    out.append(row("end to end: steal time in these intervals (crate)", "% of the cores", "latency_crate", "stolen", 100,
+    out.append(row("end to end: broker's CPU in user space (crate)", "us/record", "latency_crate", "user_us_per_record"))
+    out.append(row("end to end: steal time meanwhile (crate)", "% of the cores", "latency_crate", "stolen", 100,
                    floor=cell("floor", "latency_crate", "stolen", 100), is_compared=False))
-    out.append(row("end to end with fsync and `preallocate=true`, p50 (crate)", "us", "latency_preallocated_crate", "latency_p50_us", is_drawn=False))
+    out.append(row("end to end with fsync and `preallocate=true`, p50 (crate)", "us", "latency_preallocated_crate", "latency_p50_us"))
     out.append(Row("one small append and its fdatasync, p50", "us", nothing, nothing, floor=cell("floor", "sync", "p50_us")))
     return out
 

@@ -1,6 +1,6 @@
 """Benchmarks Apache Kafka and Leat in interleaved rounds with the same clients: one node, three
-nodes, and windows in Leat, Kafka Streams and Flink SQL. Prints the main figures. A full run updates
-the tables and the chart of bench/README.md, which describes the method."""
+nodes, and windows in Leat, Kafka Streams and Flink SQL. Prints the main figures, and after a full
+run all of them. docs/benchmarking.md describes the method."""
 
 import argparse
 import dataclasses
@@ -14,7 +14,6 @@ from pathlib import Path
 
 from ..workspace import release_dir
 from . import clients, leat_peer, replicas, report, windows
-from .calm import SLICE_S, least_disturbed
 from .clusters import KafkaCluster, LeatCluster
 from .floor import Floor
 from .kafka import KafkaPeer
@@ -22,18 +21,19 @@ from .leat_peer import LeatPeer
 from .machine import cache_dir, describe, log_progress, memory_held
 from .rdkafka import RdKafka
 from .session import PARTITIONS, Session, Sizes
+from .steal import with_steal
 
 
 def arguments():
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--quick", action="store_true", help="one small round, about ten minutes after the build; does not update README.md")
+    parser.add_argument("--quick", action="store_true", help="one small round, about ten minutes after the build")
     parser.add_argument("--rounds", type=int, help="rounds, each with both brokers (3; quick: 1)")
     parser.add_argument("--only", choices=("kafka", "leat"), action="append", help="measure one broker; results of the other are kept")
     parser.add_argument("--dir", type=Path, help="directory for data and logs (default: in the cache)")
     parser.add_argument("--no-fill", action="store_true", help="do not hold most of the memory meanwhile")
     parser.add_argument("--no-build", action="store_true", help="use the existing binaries")
     parser.add_argument("--bench", type=Path, help="the binary with the load generator, if not leat (`load` is one)")
-    parser.add_argument("--report", action="store_true", help="only write the table from the stored results")
+    parser.add_argument("--report", action="store_true", help="only print the table from the stored results")
     return parser.parse_args()
 
 
@@ -41,7 +41,7 @@ def main():
     args = arguments()
     kept = cache_dir() / "results.json"
     if args.report:
-        report.write(json.loads(kept.read_text()))
+        print(report.details(json.loads(kept.read_text())))
         return
     sizes = Sizes.quick() if args.quick else Sizes()
     root = args.dir or cache_dir() / "run"
@@ -93,8 +93,7 @@ def main():
         shutil.rmtree(root, ignore_errors=True)
     print(report.headline(results))
     if not args.quick:
-        report.write(results)
-        log_progress(f"wrote {report.BENCH / 'README.md'}")
+        print(report.details(results))
     log_progress(f"all figures are in {kept}")
 
 
@@ -126,6 +125,6 @@ def measure_floor(floor, sizes, results):
     keep("send", floor.send(sizes.load))
     os.sync()
     for name, synced in (("latency_crate", False), ("latency_sync_crate", True)):
-        keep(name, least_disturbed(partial(floor.relay, 1000 * SLICE_S, synced), sizes.slices))
-    keep("sync", least_disturbed(partial(floor.sync, 5000), sizes.slices))
+        keep(name, with_steal(partial(floor.relay, 1000 * sizes.latency_s, synced)))
+    keep("sync", with_steal(partial(floor.sync, 5000)))
     log_progress(f"floor: {({name: {k: v for k, v in runs[-1].items() if k != 'what'} for name, runs in results.items()})}")

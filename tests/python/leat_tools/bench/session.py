@@ -9,8 +9,8 @@ import time
 from dataclasses import dataclass
 from functools import partial
 
-from .calm import SLICE_S, least_disturbed
 from .machine import log_progress, reset_peak, run_client
+from .steal import with_steal
 from .wire import Connection, first_acknowledged
 
 PARTITIONS = 8
@@ -30,9 +30,9 @@ class Sizes:
     packed: int = 10**9
     synced: int = 10**9
     requests: int = 150_000
-    # For latency: warm-up seconds, and the number of calm slices.
+    # For latency: seconds of warm-up and of measurement.
     warm_s: int = 20
-    slices: int = 3
+    latency_s: int = 6
     # Turns in the comparison of the two clients.
     turns: int = 5
     idle_s: int = 5
@@ -40,13 +40,14 @@ class Sizes:
     partitions: int = 10_000
     # Records for the three-replica load, and rows for the small and large window runs.
     replicated: int = 1_000_000
-    few: int = 1_000_000
-    many: int = 4_000_000
+    small_run_rows: int = 1_000_000
+    large_run_rows: int = 4_000_000
 
     @classmethod
     def quick(cls):
         return cls(warm=10**9, load=10**9, small=2 * 10**8, packed=3 * 10**8, synced=3 * 10**8, requests=60_000,
-                   warm_s=10, slices=1, turns=1, idle_s=5, killed=10**9, partitions=0, replicated=500_000, few=250_000, many=3_000_000)
+                   warm_s=10, latency_s=2, turns=1, idle_s=5, killed=10**9, partitions=0, replicated=500_000,
+                   small_run_rows=250_000, large_run_rows=3_000_000)
 
 
 class Session:
@@ -172,19 +173,19 @@ class Session:
         for name, config in (("latency_crate", None), ("latency_sync_crate", SYNCED),
                              ("latency_preallocated_crate", {**SYNCED, "preallocate": "true"})):
             topic = self._topic(f"{name.replace('_', '-')}-{turn}", config, partitions=1)
-            self._keep(name, least_disturbed(partial(self._crate_slice, topic), sizes.slices))
+            self._keep(name, with_steal(partial(self._crate_latency, topic)))
         topic = self._topic(f"rd-latency-{turn}", partitions=1)
-        self._librdkafka_slice(topic)
-        self._keep("latency_librdkafka", least_disturbed(partial(self._librdkafka_slice, topic), sizes.slices))
+        self._librdkafka_latency(topic)
+        self._keep("latency_librdkafka", with_steal(partial(self._librdkafka_latency, topic)))
 
-    def _crate_slice(self, topic: str) -> dict[str, float]:
+    def _crate_latency(self, topic: str) -> dict[str, float]:
         before = self.broker.server.usage()
-        found = self._leat_bench("latency", topic, "--rate", 1000, "--seconds", SLICE_S)
+        found = self._leat_bench("latency", topic, "--rate", 1000, "--seconds", self.sizes.latency_s)
         user_us = (self.broker.server.usage().user - before.user) * 1e6 / found["records"]
         return {"latency_p50_us": found["latency_p50_us"], "latency_p99_us": found["latency_p99_us"], "user_us_per_record": user_us}
 
-    def _librdkafka_slice(self, topic: str) -> dict[str, float]:
-        micros = self.rdkafka.latency(self.broker, topic, 1, 1000, SLICE_S)
+    def _librdkafka_latency(self, topic: str) -> dict[str, float]:
+        micros = self.rdkafka.latency(self.broker, topic, 1, 1000, self.sizes.latency_s)
         return {f"latency_p{at}_us": float(micros[len(micros) * at // 100]) for at in (50, 99)}
 
     def killed(self):
