@@ -184,7 +184,12 @@ keep NAME *RELEASE:
 bench *ARGS:
     cargo bench -p leat-bench "$@"
 
-# Compare Leat with Apache Kafka, and update the tables of bench/README.md
+# Measure and write the tables and the chart of bench/README.md, and the headline of README.md
+[group('benchmarks')]
+bench-page *ARGS: _release
+    {{ tools }} bench-page "$@"
+
+# Compare Leat with Apache Kafka in more detail: librdkafka, compression, recovery and the floor
 [group('benchmarks')]
 bench-peers *ARGS:
     {{ tools }} bench-peers "$@"

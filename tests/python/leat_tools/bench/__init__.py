@@ -1,1 +1,1 @@
-"""Benchmarks against Apache Kafka, Kafka Streams and Flink SQL. See bench/README.md."""
+"""Benchmarks against Apache Kafka, Kafka Streams and Flink SQL. See bench/README.md and docs/benchmarking.md."""

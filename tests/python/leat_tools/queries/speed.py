@@ -1,7 +1,9 @@
 """Measures the CPU time of batch queries over a topic, beside DuckDB's over the same JSON Lines file."""
 
 import argparse
+import json
 import resource
+import signal
 import statistics
 import sys
 import tempfile
@@ -57,7 +59,10 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="leat_tools bench-queries", description=__doc__)
     parser.add_argument("--records", type=int, default=10_000_000)
     parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--output", type=Path, metavar="FILE", help="also write the figures as JSON, after each query")
     args = parser.parse_args()
+    # Unwind on a signal, so that the broker is stopped.
+    signal.signal(signal.SIGTERM, lambda received, _: sys.exit(128 + received))
     # One thread is DuckDB's lowest CPU time.
     database = duckdb.connect(config={"threads": 1})
     with tempfile.TemporaryDirectory(prefix="leat-queries-") as name, running_broker(Path(name), {}) as broker:
@@ -65,12 +70,16 @@ def main() -> int:
         database.execute(f"COPY ({RECORDS}) TO '{file}' (FORMAT json)", [args.records])
         database.execute(f"CREATE VIEW events AS FROM read_json('{file}', columns = {COLUMNS})")
         broker.command("load", "events", file)
-        print(f"{args.records:,} records of {file.stat().st_size // args.records} bytes, DuckDB {duckdb.__version__}\n")
+        record_bytes, figures = file.stat().st_size // args.records, {}
+        print(f"{args.records:,} records of {record_bytes} bytes, DuckDB {duckdb.__version__}\n")
         print("| query | Leat | DuckDB | Leat / DuckDB |\n|---|--:|--:|--:|")
         for label, query in QUERIES.items():
             rounds = [measure(broker, database, query) for _ in range(args.rounds)]
             ours, theirs = (statistics.median(side) for side in zip(*rounds, strict=True))
             print(f"| {label} | {ours:.2f} | {theirs:.2f} | {ours / theirs:.2f} |", flush=True)
+            figures[label] = {"leat": ours, "duckdb": theirs}
+            if args.output:
+                args.output.write_text(json.dumps({"record_bytes": record_bytes, "duckdb": duckdb.__version__, "queries": figures}))
     return 0
 
 

@@ -1,0 +1,123 @@
+"""Compares the brokers as logs, in alternating rounds under the same load from `leat bench`."""
+
+import os
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from typing import Any
+
+from .. import replicas
+from ..clusters import KafkaCluster, LeatCluster
+from ..kafka import KafkaPeer
+from ..machine import memory_held, run_client
+from ..session import FLAT, PARTITIONS, SYNCED
+from ..steal import Figures, with_steal
+from ..wire import Connection, first_acknowledged
+from .section import Peer, Section
+
+IDLE_S = 3
+# Kafka starts and serves requests so much slower that the same counts would take minutes.
+LEAT_STARTS, KAFKA_REQUESTS_DIVISOR = 5, 4
+TIMEOUT_S = 120
+
+
+@contextmanager
+def new_topic(peer: Peer, name: str, partitions: int = PARTITIONS, config: dict[str, str] | None = None) -> Iterator[str]:
+    """Deletes the topic afterwards, so that the next one reuses its pages."""
+    with Connection(peer.port) as connection:
+        connection.create_topic(name, partitions, config)
+    targets = [(name, partition) for partition in range(partitions)]
+    first_acknowledged(peer.server, peer.port, targets, limit=time.monotonic() - peer.server.started + TIMEOUT_S)
+    yield name
+    with Connection(peer.port) as connection:
+        connection.delete_topic(name)
+
+
+def bench(section: Section, peer: Peer, *words: object) -> Any:
+    return run_client([section.binary, "bench", *words, "-b", peer.bootstrap, "--json"], timeout=TIMEOUT_S).json()
+
+
+def load(section: Section, peer: Peer, *words: object) -> Figures:
+    before = peer.server.usage().cpu
+    report = bench(section, peer, *words)
+    cpu_s = peer.server.usage().cpu - before
+    return {"cpu_s_per_gb": cpu_s / report["bytes"] * 1e9, "mb_per_s": report["mb_per_s"], "records_per_cpu_s": report["records"] / cpu_s}
+
+
+def loads(section: Section, peer: Peer, turn: int) -> dict[str, Figures]:
+    records, figures = section.sizes.load_records, {}
+    with new_topic(peer, f"load-{turn}") as topic:
+        figures["produce"] = load(section, peer, "produce", topic, "--records", records, "--size", 1024, *FLAT)
+        figures["fetch"] = load(section, peer, "consume", topic, "--records", records)
+    with new_topic(peer, f"synced-{turn}", config=SYNCED) as topic:
+        figures["synced"] = load(section, peer, "produce", topic, "--records", records // 4, "--size", 1024, *FLAT)
+    with new_topic(peer, f"requests-{turn}") as topic:
+        requests = section.sizes.requests // (KAFKA_REQUESTS_DIVISOR if isinstance(peer, KafkaPeer) else 1)
+        figures["requests"] = load(section, peer, "requests", topic, "--records", requests, "--size", 100)
+    return figures
+
+
+def latency(section: Section, peer: Peer) -> Figures:
+    def interval(topic: str, rate: int) -> Figures:
+        found = bench(section, peer, "latency", topic, "--rate", rate, "--seconds", section.sizes.latency_s)["latency"]
+        return {name: found[name] for name in ("p50_us", "p99_us", "count")}
+
+    with new_topic(peer, "latency", partitions=1) as topic:
+        # Writeback of earlier loads would delay the records.
+        os.sync()
+        if isinstance(peer, KafkaPeer):
+            # The JVM recompiles the path for small records, on the core that serves them.
+            interval(topic, 4000)
+        return with_steal(partial(interval, topic, 1000))
+
+
+def start(section: Section, name: str, peer: Peer, running: ExitStack) -> None:
+    """Measures starts on empty directories, and leaves the last broker running."""
+    for remaining in reversed(range(1 if isinstance(peer, KafkaPeer) else LEAT_STARTS)):
+        server = peer.start(f"data-{remaining}")
+        running.callback(server.stop, kill=True)
+        section.record(name, "start", {"ms": 1000 * first_acknowledged(server, peer.port, [("first", 0)])})
+        if remaining:
+            server.stop(kill=True)
+    time.sleep(IDLE_S)
+    usage = peer.server.usage()
+    section.record(name, "idle", {"rss_mib": usage.rss_mib, "anonymous_mib": usage.anonymous_mib})
+
+
+def one_broker(section: Section, peers: dict[str, Peer]) -> None:
+    with ExitStack() as running:
+        started = {}
+        # Kafka is last, because its JIT compiler keeps the core busy after it has started.
+        for name, peer in reversed(peers.items()):
+            with section.attempt(f"start of {name}"):
+                start(section, name, peer, running)
+                started[name] = peer
+        # The rounds below zero warm up the JVM and the page cache.
+        for turn in range(-2, section.sizes.load_rounds):
+            # The order alternates, because a load reuses the pages that the previous one has freed.
+            for name, peer in sorted(started.items(), key=lambda item: (item[0] == "kafka", item[0] == ("leat", "baseline")[turn % 2])):
+                if turn >= -1 or isinstance(peer, KafkaPeer):
+                    with section.attempt(f"loads on {name}"):
+                        for what, figures in loads(section, peer, turn + 2).items():
+                            section.record(name, what if turn >= 0 else f"warm_up_{what}", figures)
+        for name, peer in started.items():
+            with section.attempt(f"latency of {name}"):
+                section.record(name, "latency", latency(section, peer))
+
+
+def three_brokers(section: Section, peers: dict[str, Peer]) -> None:
+    for turn in range(section.sizes.rounds):
+        for name, peer in peers.items():
+            with section.attempt(f"three replicas of {name}"):
+                if not isinstance(peer, KafkaPeer):
+                    section.record(name, "replicas", replicas.synced(partial(LeatCluster, binary=peer.binary), section.sizes.replicated_records))
+                elif turn == 0:
+                    section.record(name, "replicas", replicas.synced(KafkaCluster, 2 * section.sizes.replicated_records))
+
+
+def measure(section: Section) -> None:
+    peers = section.peers()
+    with memory_held():
+        one_broker(section, peers)
+        three_brokers(section, peers)

@@ -1,0 +1,73 @@
+"""What a section receives, and how it records figures and failures."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from ..kafka import KafkaPeer
+from ..leat_peer import LeatPeer
+from ..machine import BROKER_CPU, log_progress
+
+Peer = KafkaPeer | LeatPeer
+
+
+@dataclass(frozen=True)
+class Sizes:
+    # The figures of Nexmark are the difference between these two inputs.
+    nexmark_events: tuple[int, int] = (50_000, 400_000)
+    join_events: int = 1_000_000
+    batch_records: int = 10_000_000
+    # Records of 1 kB in a log that is compacted, in a load on one broker, and in a load on three.
+    compacted_records: int = 500_000
+    load_records: int = 1_000_000
+    replicated_records: int = 600_000
+    requests: int = 200_000
+    latency_s: int = 10
+    rounds: int = 3
+    load_rounds: int = 4
+
+    @classmethod
+    def quick(cls) -> "Sizes":
+        return cls((5000, 50_000), 100_000, 200_000, 50_000, 50_000, 30_000, 10_000, latency_s=1, rounds=1, load_rounds=1)
+
+
+@dataclass
+class Section:
+    sizes: Sizes
+    # An empty directory, which is deleted after the section.
+    directory: Path
+    binary: Path
+    baseline: Path | None
+    # The Nexmark queries to run.
+    queries: list[str]
+    # A section adds each figure as soon as it has it, so that a later failure does not lose it.
+    figures: dict[str, Any] = field(default_factory=dict)
+    failures: list[str] = field(default_factory=list)
+
+    def fail(self, what: str, error: BaseException) -> None:
+        self.failures.append(f"{what}: {type(error).__name__}: {error}")
+        log_progress(f"FAILED {self.failures[-1]}")
+
+    @contextmanager
+    def attempt(self, what: str) -> Iterator[None]:
+        """Records a failure of the block, and continues after it."""
+        try:
+            yield
+        except Exception as error:
+            self.fail(what, error)
+
+    def record(self, subject: str, name: str, figures: dict[str, float]) -> None:
+        """Adds one round of a measurement of a broker or query."""
+        self.figures.setdefault(subject, {}).setdefault(name, []).append(figures)
+        log_progress(f"{subject}: {name}: " + ", ".join(f"{key} {value:.4g}" for key, value in figures.items()))
+
+    def peers(self, cpu: str | None = BROKER_CPU) -> dict[str, Peer]:
+        """The brokers to compare, which can run side by side. None has been started."""
+        peers: dict[str, Peer] = {}
+        with self.attempt("kafka"):
+            peers["kafka"] = KafkaPeer(self.directory, cpu=cpu)
+        if self.baseline:
+            peers["baseline"] = LeatPeer(self.directory / "baseline", 29182, binary=self.baseline, cpu=cpu)
+        return peers | {"leat": LeatPeer(self.directory, binary=self.binary, cpu=cpu)}
