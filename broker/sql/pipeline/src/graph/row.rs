@@ -240,9 +240,10 @@ impl Batch {
         pushed
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn push_int(&mut self, int: i64) {
-        self.push_with(|data| put_tagged_int(data, int));
+        put_tagged_int(&mut self.data, int);
+        self.bounds.push(self.data.len());
     }
 
     #[inline]

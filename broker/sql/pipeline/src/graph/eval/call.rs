@@ -68,12 +68,11 @@ impl TimeCall {
 
     #[inline]
     pub(super) fn with_result<T>(&self, scope: &Scope<'_>, read: impl FnOnce(&Value) -> T) -> Result<T, EvalError> {
-        let argument = self.call.arguments[self.resolution.argument].value(scope)?;
+        let time = self.call.arguments[self.resolution.argument].int(scope)?;
         let (interval, result) = &mut *self.latest.borrow_mut();
-        let time = argument.as_int();
         if !time.is_some_and(|time| interval.contains(&time)) {
             *result = self.call.eval_with(|index, other| match index == self.resolution.argument {
-                true => Ok(Cow::Borrowed(&*argument)),
+                true => Ok(Cow::Owned(time.map_or(Value::Null, Value::Int))),
                 false => other.value(scope),
             })?;
             *interval = time.map_or(0..0, |time| self.resolution.interval(time));

@@ -147,7 +147,7 @@ impl Buffer {
         self.latest_slot = slot;
         let hash = self.group_hash(slot, key);
         let is_same = |&(other_hash, at): &(u64, usize)| {
-            other_hash == hash && self.groups[at].slot == slot && self.data[self.groups[at].key.clone()] == *key
+            other_hash == hash && self.groups[at].slot == slot && is_equal(&self.data[self.groups[at].key.clone()], key)
         };
         let index = match self.group_index.find(hash, is_same) {
             Some(&(_, index)) => index,
@@ -247,7 +247,7 @@ impl Buffer {
             let hash = self.value_hash(group, set, value);
             let is_same = |&(other_hash, at): &(u64, usize)| {
                 let is_same =
-                    |it: &SetValue| (it.group, it.set) == (group, set) && self.data[it.bytes.clone()] == *value;
+                    |it: &SetValue| (it.group, it.set) == (group, set) && is_equal(&self.data[it.bytes.clone()], value);
                 other_hash == hash && is_same(&self.values[at])
             };
             if let Some(&(_, at)) = self.value_index.find(hash, is_same) {
@@ -328,5 +328,39 @@ impl Buffer {
             }
         }
         Ok(())
+    }
+}
+
+/// Compares a short key without a call of `memcmp`, whose wide loads also reach into cache lines
+/// that the key does not touch.
+#[inline(always)]
+fn is_equal(a: &[u8], b: &[u8]) -> bool {
+    fn has_equal_ends<const LEN: usize>(a: &[u8], b: &[u8]) -> bool {
+        a.first_chunk::<LEN>() == b.first_chunk() && a.last_chunk::<LEN>() == b.last_chunk()
+    }
+    match a.len() {
+        len if len != b.len() => false,
+        2..4 => has_equal_ends::<2>(a, b),
+        4..8 => has_equal_ends::<4>(a, b),
+        8..=16 => has_equal_ends::<8>(a, b),
+        _ => a == b,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_that_differ_in_any_byte_or_in_length_are_not_equal() {
+        for len in 0..20 {
+            let key = vec![7; len];
+            assert!(is_equal(&key, &key.clone()) && !is_equal(&key, &vec![7; len + 1]));
+            for index in 0..len {
+                let mut other = key.clone();
+                other[index] = 8;
+                assert!(!is_equal(&key, &other), "byte {index} of {len}");
+            }
+        }
     }
 }
