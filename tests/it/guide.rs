@@ -10,7 +10,7 @@ use std::{env, process};
 use leat_client::{Admin, Consumer, NewTopic, Start};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::harness::target;
+use crate::harness::{target, wait_until};
 
 /// Selects the example that a child process runs instead of the test.
 const EXAMPLE_ENV: &str = "LEAT_TEST_EXAMPLE";
@@ -95,7 +95,11 @@ impl Program {
 
     /// Stops the program with SIGINT, unless it has already exited.
     fn stop(mut self) {
-        kill_process(Pid::from_child(&self.child), Signal::INT).unwrap();
+        // A program that inherits an ignored SIGINT misses the signals before its main loop.
+        wait_until("the program exits", || {
+            kill_process(Pid::from_child(&self.child), Signal::INT).unwrap();
+            self.child.try_wait().unwrap().is_some()
+        });
         let status = self.child.wait().unwrap();
         // A program that has not reached its main loop yet is terminated by the signal.
         assert!(status.success() || status.signal() == Some(2), "{}: {status}", self.name);
