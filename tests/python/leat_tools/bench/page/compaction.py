@@ -11,6 +11,7 @@ from functools import partial
 from ..machine import Finished, memory_held, run_client
 from ..steal import Figures, with_steal
 from ..wire import Connection, first_acknowledged
+from .disk import wait_until_quiet
 from .section import Peer, Section
 
 RECORDS_PER_KEY = 10
@@ -87,10 +88,11 @@ def measure_broker(section: Section, name: str, peer: Peer) -> None:
         compactor.produce(2 * RATE * sizes.latency_s, 4 * RATE)
     for turn in range(sizes.rounds):
         section.record(name, "compaction", compactor.compact(f"short-{turn}", sizes.compacted_records))
-    # The producer stops before the compaction ends, so that every sample is taken beside it.
-    seconds = LONG_LOG_FACTOR * statistics.median(figures["seconds"] for figures in section.figures[name]["compaction"])
+    # The producer should stop before the compaction ends, which is faster per byte for a longer log.
+    seconds = 0.75 * LONG_LOG_FACTOR * statistics.median(figures["seconds"] for figures in section.figures[name]["compaction"])
     produce = partial(compactor.produce, int(RATE * min(seconds, sizes.latency_s / 2)))
     compactor.fill("long", LONG_LOG_FACTOR * sizes.compacted_records)
+    wait_until_quiet(peer.root)
     compactor.produce(RATE // 2)
     section.record(name, "alone", with_steal(produce))
     compactor.start_compaction("long")

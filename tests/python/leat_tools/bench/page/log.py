@@ -1,6 +1,5 @@
 """Compares the brokers as logs, in alternating rounds under the same load from `leat bench`."""
 
-import os
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -14,6 +13,7 @@ from ..machine import memory_held, run_client
 from ..session import FLAT, PARTITIONS, SYNCED
 from ..steal import Figures, with_steal
 from ..wire import Connection, first_acknowledged
+from .disk import wait_until_quiet
 from .section import Peer, Section
 
 IDLE_S = 3
@@ -65,7 +65,7 @@ def latency(section: Section, peer: Peer) -> Figures:
 
     with new_topic(peer, "latency", partitions=1) as topic:
         # Writeback of earlier loads would delay the records.
-        os.sync()
+        wait_until_quiet(peer.root)
         if isinstance(peer, KafkaPeer):
             # The JVM recompiles the path for small records, on the core that serves them.
             interval(topic, 4000)
