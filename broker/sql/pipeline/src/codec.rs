@@ -10,9 +10,11 @@
 //! ```
 //! Equal values encode to equal bytes, so an encoded key identifies a group.
 
+mod short;
 mod varint;
 
-pub(crate) use self::varint::{put_tagged_uint, put_uint};
+pub(crate) use self::short::{SHORT_BYTES_MAX, load_first, put_first, put_small, sort_prefix};
+pub(crate) use self::varint::{copy_tagged_uint, put_tagged_uint, put_uint};
 use crate::format::ScalarRef;
 use crate::time::MIN_TIMESTAMP;
 use leat_values::decimal::Decimal;
@@ -52,6 +54,15 @@ pub(crate) fn put_int(out: &mut Vec<u8>, value: i64) {
 #[inline(always)]
 pub(crate) fn put_tagged_int(out: &mut Vec<u8>, value: i64) {
     put_tagged_uint(out, tag::INT, zigzag(value));
+}
+
+/// Writes what precedes the content of a string or of bytes.
+#[inline(always)]
+pub(crate) fn put_tagged_len(out: &mut Vec<u8>, tag: u8, len: usize) {
+    match u8::try_from(len) {
+        Ok(len @ ..0x80) => out.extend_from_slice(&[tag, len]),
+        _ => put_tagged_uint(out, tag, len as u64),
+    }
 }
 
 #[inline(always)]

@@ -88,6 +88,11 @@ impl Content {
     }
 
     #[inline]
+    pub(crate) fn prefetch(&self, ids: &[u64]) {
+        self.buffer.prefetch(ids);
+    }
+
+    #[inline]
     fn get_from_runs(&mut self, group: HashedGroup<'_>, key: &[u8], reader: impl FnOnce(&[u8])) -> Result<bool, Error> {
         if self.run_count() == 0 {
             return Ok(false);

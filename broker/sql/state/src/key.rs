@@ -14,6 +14,17 @@ pub struct Group<'a> {
     pub key: &'a [u8],
 }
 
+impl Group<'_> {
+    #[inline]
+    pub fn id(self) -> GroupId {
+        GroupId(HashedGroup::new(self).id)
+    }
+}
+
+/// The table of a group and the hash of its key. Different groups can have the same id.
+#[derive(Debug, Clone, Copy)]
+pub struct GroupId(pub(crate) u64);
+
 /// Multiplies by an odd constant, and combines both halves of the product.
 #[inline]
 pub(crate) fn mix(word: u64) -> u64 {

@@ -36,9 +36,9 @@ mod tests;
 pub use backend::Backend;
 pub use entries::Entries;
 pub use files::{RunFile, RunFiles};
-pub use key::Group;
+pub use key::{Group, GroupId};
 pub use snapshot::{Export, Import};
-pub use store::Store;
+pub use store::{PREFETCH_GROUPS, Store};
 
 /// Why the state cannot be read or written. The store is unusable afterwards.
 #[derive(Debug, thiserror::Error)]

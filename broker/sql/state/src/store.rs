@@ -13,11 +13,17 @@ use parking_lot::Mutex;
 use crate::backend::{BufferOwner, FLUSH_BYTES_MIN, Reservation};
 use crate::content::Content;
 use crate::key::HashedGroup;
-use crate::{Backend, Entries, Error, Group};
+use crate::{Backend, Entries, Error, Group, GroupId};
 
 /// The most that an entry's group key, key and value may hold together. Lengths have 32 bits, and
 /// a block can hold more than one entry.
 pub(crate) const ENTRY_BYTES_MAX: usize = 1 << 30;
+
+/// The most groups that one call of [`Store::prefetch`] loads.
+pub const PREFETCH_GROUPS: usize = 32;
+
+/// A smaller write buffer probably stays in the CPU's cache.
+const PREFETCH_BUFFER_BYTES_MIN: u64 = if cfg!(test) { 0 } else { 128 << 10 };
 
 /// The state of one stage on one partition.
 pub struct Store {
@@ -146,6 +152,26 @@ impl Store {
     pub fn get(&mut self, group: Group<'_>, key: &[u8], value: &mut Vec<u8>) -> Result<bool, Error> {
         value.clear();
         self.with_content(|content| content.get(HashedGroup::new(group), key, value))
+    }
+
+    /// Loads the first groups from the write buffer into the CPU's cache. Their cache misses overlap
+    /// here, while each lookup would wait for its own. Has no other effect.
+    #[inline]
+    pub fn prefetch(&mut self, groups: impl Iterator<Item = GroupId>) {
+        if self.shared.buffer_bytes() > PREFETCH_BUFFER_BYTES_MIN {
+            let mut ids = [0; PREFETCH_GROUPS];
+            let count = ids.iter_mut().zip(groups).fold(0, |count, (id, group)| {
+                *id = group.0;
+                count + 1
+            });
+            self.prefetch_ids(&ids[..count]);
+        }
+    }
+
+    fn prefetch_ids(&self, ids: &[u64]) {
+        if let Some((content, _)) = &*self.shared.locked.lock() {
+            content.prefetch(ids);
+        }
     }
 
     /// Fails if the group's key, the key and the value exceed 1 GiB together.

@@ -12,18 +12,20 @@ use crate::plan::{AggregateCall, Function};
 
 impl AggregateCall {
     /// Whether the call skips a row with this encoded argument.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn ignores(&self, field: &[u8]) -> bool {
         match field {
             [NULL] => !self.function.accepts_nulls(),
-            [ARRAY, columns @ ..] if matches!(self.argument_type, Type::Struct(_)) => {
-                let mut columns = Reader::new(columns);
-                let count = columns.len().unwrap_or(0);
-                let non_null_count = if let Function::TopRows { .. } = self.function { count.min(1) } else { count };
-                (0..non_null_count).any(|_| matches!(columns.skip_value(), Ok([NULL])))
-            }
+            [ARRAY, columns @ ..] => matches!(self.argument_type, Type::Struct(_)) && self.ignores_columns(columns),
             _ => false,
         }
+    }
+
+    fn ignores_columns(&self, columns: &[u8]) -> bool {
+        let mut columns = Reader::new(columns);
+        let count = columns.len().unwrap_or(0);
+        let non_null_count = if let Function::TopRows { .. } = self.function { count.min(1) } else { count };
+        (0..non_null_count).any(|_| matches!(columns.skip_value(), Ok([NULL])))
     }
 }
 

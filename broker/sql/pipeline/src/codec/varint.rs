@@ -2,6 +2,7 @@
 //! whose length the CPU would have to predict.
 
 use super::CorruptState;
+use super::short::load_word;
 
 const CONTINUATION_BITS: u64 = 0x8080_8080_8080_8080;
 
@@ -31,14 +32,28 @@ pub(crate) fn put_tagged_uint(out: &mut Vec<u8>, tag: u8, value: u64) {
     put_word(out, word << 8 | u64::from(tag), len + 1);
 }
 
+/// Writes a tag and the varint that `bytes` starts with, and returns its length. Writes nothing unless
+/// the varint has at most seven bytes, and is as short as possible.
+#[inline(always)]
+pub(crate) fn copy_tagged_uint(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) -> Option<usize> {
+    let word = load_word(bytes);
+    let len = len_in(word);
+    if len > 7 || (*bytes.get(len - 1)? == 0 && len > 1) {
+        return None;
+    }
+    put_word(out, word << 8 | u64::from(tag), len + 1);
+    Some(len)
+}
+
 /// The encoding of a number of up to 56 bits, and its length.
 #[inline(always)]
 fn spread(value: u64) -> (u64, usize) {
-    let len = (70 - (value | 1).leading_zeros() as usize) / 7;
     let halves = value & 0xfff_ffff | (value >> 28) << 32;
     let quarters = halves & 0x0000_3fff_0000_3fff | (halves & 0x0fff_c000_0fff_c000) << 2;
     let groups = quarters & 0x007f_007f_007f_007f | (quarters & 0x3f80_3f80_3f80_3f80) << 1;
-    (groups | CONTINUATION_BITS >> 8 >> (64 - 8 * len), len)
+    // Without LZCNT, which the x86-64 baseline lacks, counting leading zeros is slow on AMD.
+    let unused_bits = (groups | 1).swap_bytes().trailing_zeros() as usize & !7;
+    (groups | CONTINUATION_BITS >> 8 >> unused_bits, 8 - unused_bits / 8)
 }
 
 #[inline(always)]
@@ -57,23 +72,6 @@ fn put_by_bytes(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
-/// The first eight bytes, padded with zeros.
-#[inline(always)]
-fn load(bytes: &[u8]) -> u64 {
-    if let Some(word) = bytes.first_chunk() {
-        return u64::from_le_bytes(*word);
-    }
-    // The parts overlap.
-    let len = bytes.len();
-    match (bytes.first_chunk(), bytes.last_chunk(), bytes) {
-        (Some(first), Some(last), _) => {
-            u64::from(u32::from_le_bytes(*first)) | u64::from(u32::from_le_bytes(*last)) << (8 * (len - 4))
-        }
-        (_, _, []) => 0,
-        _ => [0, len / 2, len - 1].iter().fold(0, |word, &index| word | u64::from(bytes[index]) << (8 * index)),
-    }
-}
-
 /// The length of the number that a word starts with; 9 if it is longer than the word.
 #[inline(always)]
 fn len_in(word: u64) -> usize {
@@ -86,7 +84,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<(u64, &[u8]), CorruptState> {
     if let [byte @ ..0x80, rest @ ..] = bytes {
         return Ok(((*byte).into(), rest));
     }
-    let word = load(bytes);
+    let word = load_word(bytes);
     let len = len_in(word);
     let (..=8, Some(rest)) = (len, bytes.get(len..)) else { return read_by_bytes(bytes) };
     let groups = word & u64::MAX >> (64 - 8 * len);
@@ -140,12 +138,17 @@ mod tests {
                     let bytes = [fast.as_slice(), &rest].concat();
                     assert_eq!(read(&bytes), Ok((value, rest.as_slice())));
                     assert_eq!(skip(&bytes), Some(rest.as_slice()));
+                    let mut copy = Vec::new();
+                    let is_copied = copy_tagged_uint(&mut copy, 3, &bytes) == Some(fast.len());
+                    assert!(if fast.len() <= 7 { is_copied && copy == tagged } else { !is_copied && copy.is_empty() });
                 }
                 for len in 0..fast.len() {
                     assert!(read(&fast[..len]).is_err() && skip(&fast[..len]).is_none(), "{len} bytes of {value:#x}");
+                    assert_eq!(copy_tagged_uint(&mut Vec::new(), 3, &fast[..len]), None);
                 }
             }
         }
         assert!(read(&[0xff; 11]).is_err());
+        assert_eq!(copy_tagged_uint(&mut Vec::new(), 3, &[0x81, 0]), None);
     }
 }

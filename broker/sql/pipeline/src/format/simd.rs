@@ -3,7 +3,9 @@
 
 use std::ops::Neg;
 
-use wide::u8x16;
+use wide::{CmpEq as _, CmpLt as _, i8x16, u8x16};
+
+use crate::codec::load_first;
 
 /// Maximum number of digits parsed here. A double represents all such numbers exactly, as well as
 /// the powers of ten up to this exponent.
@@ -33,39 +35,34 @@ pub(super) fn load16(text: &[u8]) -> u8x16 {
 // Not inlined, so that the common 16-byte load stays in its register.
 #[inline(never)]
 pub(crate) fn load_short(text: &[u8]) -> u128 {
-    match (text.first_chunk(), text.last_chunk()) {
-        (Some(first), Some(last)) => {
-            // Shift out the 16 - len bytes that overlap the first eight.
-            let rest = u64::from_le_bytes(*last) >> 1 >> (8 * (16 - text.len()) - 1);
-            u128::from(u64::from_le_bytes(*first)) | u128::from(rest) << 64
-        }
-        _ => text.iter().rev().fold(0, |word, &byte| word << 8 | u128::from(byte)),
-    }
+    load_first(text)
 }
 
-/// A short text without zero bytes that input is expected to start with. The default matches
-/// nothing.
-#[derive(Debug, Default)]
+/// A short text without zero bytes that input is expected to start with.
+#[derive(Debug)]
 pub(crate) struct Prefix {
     /// Padded with zeros.
     lanes: [u8x16; 3],
     len: usize,
+    /// A bit for each byte of the text; more than 16 unless it has 1 to 16 bytes.
+    mask: u32,
 }
 
 impl Prefix {
-    /// A text of more than 48 bytes matches nothing.
+    /// An empty text, or one of more than 48 bytes, matches nothing.
     pub(crate) fn new(text: &[u8]) -> Prefix {
         let lanes = [0, 16, 32].map(|start| text.get(start..).map_or(u8x16::default(), load16));
-        Prefix { lanes, len: if text.len() <= size_of_val(&lanes) { text.len() } else { 0 } }
+        let len = if text.len() <= size_of_val(&lanes) { text.len() } else { 0 };
+        Prefix { lanes, len, mask: if let 1..=16 = len { (1 << len) - 1 } else { u32::MAX } }
     }
 
     /// What follows the prefix, if `text` starts with it.
     #[inline(always)]
     pub(crate) fn strip_from<'a>(&self, text: &'a [u8]) -> Option<&'a [u8]> {
-        if let (1..=16, Some(first)) = (self.len, text.first_chunk()) {
-            let equal = u8x16::from(*first).cmp_eq(self.lanes[0]).move_mask().trailing_ones() as usize;
+        if let Some(first) = text.first_chunk() {
+            let equal = u8x16::from(*first).cmp_eq(self.lanes[0]).move_mask().cast_unsigned();
             // A branch, so that the next load need not wait for the comparison.
-            if equal >= self.len {
+            if equal & self.mask == self.mask {
                 return text.get(self.len..);
             }
         }
@@ -111,6 +108,46 @@ pub(crate) fn find_string_delimiter(text: &[u8]) -> Option<(usize, bool)> {
         non_ascii |= bytes.move_mask();
         rest = rest.get(16..)?;
     }
+}
+
+/// One bit for each quote, backslash, control character and byte that is not ASCII.
+#[inline(always)]
+fn not_plain(bytes: &[u8; 16]) -> u64 {
+    let bytes: i8x16 = bytes.map(u8::cast_signed).into();
+    // As signed numbers, the bytes that are not ASCII are below the control characters.
+    let special = (bytes ^ i8x16::splat(2)).cmp_lt(i8x16::splat(0x21)) | bytes.cmp_eq(i8x16::splat(0x5c));
+    special.move_mask().cast_unsigned().into()
+}
+
+/// The length of the ASCII text without escapes before the first quote. `None` if another special
+/// byte comes first, and possibly if fewer than 16 bytes follow the quote.
+#[inline(always)]
+pub(crate) fn plain_string_len(text: &[u8]) -> Option<usize> {
+    let (mut start, mut special) = (0, not_plain(text.first_chunk()?));
+    let mut next = 16;
+    while special == 0 {
+        let rest = text.get(next..)?;
+        start = next;
+        // The end of a string is hard to predict, so long ones take few steps.
+        (special, next) = match rest.first_chunk::<64>() {
+            Some(block) => {
+                let parts = block.as_chunks().0.iter().rev();
+                (parts.fold(0, |bits, part| bits << 16 | not_plain(part)), next + 64)
+            }
+            None => (not_plain(rest.first_chunk()?), next + 16),
+        };
+    }
+    let len = start + special.trailing_zeros() as usize;
+    (text.get(len) == Some(&b'"')).then_some(len)
+}
+
+/// Whether the first `len` bytes are ASCII that needs no escapes. May be false if fewer than 16 bytes
+/// follow them.
+#[inline(always)]
+pub(crate) fn starts_with_plain(text: &[u8], len: usize) -> bool {
+    let Some(chunks) = text.as_chunks().0.get(..=len / 16) else { return false };
+    let Some((last, whole)) = chunks.split_last() else { return false };
+    whole.iter().fold(not_plain(last) & ((1 << (len % 16)) - 1), |bits, chunk| bits | not_plain(chunk)) == 0
 }
 
 /// Parses the first `count` digits: at least one and at most [`DIGITS_MAX`].
@@ -257,6 +294,16 @@ mod tests {
             prop_assert_eq!(Digits::load(&text).count(), digits);
             let special = text.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..0x20));
             prop_assert_eq!(super::find_string_delimiter(&text), special.map(|index| (index, text[..index].is_ascii())));
+        }
+
+        #[test]
+        fn plain_strings_end_at_the_first_quote(plain in "[ !#-\\[\\]-\x7f]{0,200}", special: u8, after in 0..90_usize) {
+            for special in [special, b'"'] {
+                let text = [plain.as_bytes(), &[special], &vec![b'"'; after]].concat();
+                let end = text.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..0x20 | 0x80..));
+                let (expected, found) = (end.filter(|&end| text[end] == b'"'), plain_string_len(&text));
+                prop_assert!(found == expected || (found.is_none() && after <= 16));
+            }
         }
 
         #[test]

@@ -8,7 +8,7 @@ use std::ops::Range;
 use leat_values::value::Value;
 
 use crate::aggregate::{ArrivalOrder, RowPosition};
-use crate::codec::{CorruptState, Reader, put_tagged_int, put_value};
+use crate::codec::{CorruptState, Reader, put_first, put_tagged_int, put_value};
 use crate::time::MIN_TIMESTAMP;
 
 /// A batch is full at this many rows, or at this many bytes. Emissions depend on these values, so
@@ -79,6 +79,15 @@ impl<'a> Row<'a> {
         }
     }
 
+    /// Like [`Row::field`], with whatever follows the field in its batch.
+    #[inline(always)]
+    pub(crate) fn starting_at(self, column: usize) -> &'a [u8] {
+        match self.bounds.get(column..column + 2) {
+            Some(&[start, _]) => &self.data[start..],
+            _ => NULL,
+        }
+    }
+
     /// Adjacent fields as a row; `None` if the row does not have them all.
     #[inline]
     pub(crate) fn columns(self, columns: Range<usize>) -> Option<Row<'a>> {
@@ -98,7 +107,7 @@ impl<'a> Row<'a> {
     /// An integer or a time; `None` for any other value.
     #[inline]
     pub(crate) fn int(self, column: usize) -> Option<i64> {
-        match self.field(column) {
+        match self.starting_at(column) {
             [INT_TAG, rest @ ..] => Reader::new(rest).int().ok(),
             _ => None,
         }
@@ -113,7 +122,29 @@ impl<'a> Row<'a> {
     #[inline]
     pub(crate) fn key(self, columns: &[usize], key: &mut Vec<u8>) {
         key.clear();
-        columns.iter().for_each(|&column| key.extend_from_slice(self.field(column)));
+        columns.iter().for_each(|&column| self.put_field(column, key));
+    }
+
+    /// Like [`Row::key`], but a single field is not copied to `buffer`.
+    #[inline(always)]
+    pub(crate) fn key_in<'b>(self, columns: &[usize], buffer: &'b mut Vec<u8>) -> &'b [u8]
+    where
+        'a: 'b,
+    {
+        if let [column] = *columns {
+            return self.field(column);
+        }
+        self.key(columns, buffer);
+        buffer
+    }
+
+    /// Appends the encoding of a field to `out`.
+    #[inline(always)]
+    pub(crate) fn put_field(self, column: usize, out: &mut Vec<u8>) {
+        match self.bounds.get(column..column + 2) {
+            Some(&[start, end]) => put_first(out, &self.data[start..], end - start),
+            _ => out.extend_from_slice(NULL),
+        }
     }
 }
 
@@ -142,6 +173,15 @@ impl Batch {
 
     pub(crate) fn arity(&self) -> usize {
         self.arity
+    }
+
+    /// The size of the encoded rows.
+    pub(crate) fn bytes(&self) -> usize {
+        self.data.len()
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.data.capacity() + self.bounds.capacity() * size_of::<usize>() + self.metas.capacity() * size_of::<Meta>()
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -196,10 +236,10 @@ impl Batch {
     #[inline]
     pub(crate) fn end_fields(&mut self, lens: impl Iterator<Item = usize>) {
         let mut end = self.bounds.last().copied().unwrap_or(0);
-        for len in lens {
+        self.bounds.extend(lens.map(|len| {
             end += len;
-            self.bounds.push(end);
-        }
+            end
+        }));
         debug_assert_eq!(end, self.data.len());
     }
 
@@ -210,11 +250,14 @@ impl Batch {
     }
 
     /// Appends all fields of a row.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn push_fields(&mut self, row: Row<'_>) {
         let (start, row_start) = (self.data.len(), row.bounds[0]);
-        self.data.extend_from_slice(row.bytes());
-        self.bounds.extend(row.bounds[1..].iter().map(|end| end - row_start + start));
+        put_first(&mut self.data, &row.data[row_start..], row.bounds[row.arity()] - row_start);
+        match *row.bounds {
+            [_, _] => self.bounds.push(self.data.len()),
+            _ => self.bounds.extend(row.bounds[1..].iter().map(|end| end - row_start + start)),
+        }
     }
 
     /// Appends all fields in `bytes`, such as a stored row or key.
@@ -236,7 +279,7 @@ impl Batch {
             (len, pushed) = (bytes.len() - reader.remaining(), pushed + 1);
             self.bounds.push(start + len);
         }
-        self.data.extend_from_slice(&bytes[..len]);
+        put_first(&mut self.data, bytes, len);
         pushed
     }
 

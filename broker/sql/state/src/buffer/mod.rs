@@ -8,9 +8,12 @@ mod pool;
 mod shard;
 mod tree;
 
+use std::hint::black_box;
+
 use self::pool::Pool;
 use self::shard::Shard;
 use self::tree::Tree;
+use crate::PREFETCH_GROUPS;
 use crate::key::HashedGroup;
 
 #[derive(Debug, Clone, Copy)]
@@ -71,14 +74,14 @@ impl Buffer {
 
     /// The shard of a group, or where the first shard of its table belongs.
     #[inline]
-    fn shard_of(&self, group: HashedGroup<'_>) -> Result<usize, usize> {
-        let next = self.first_ids.partition_point(|first| *first <= group.id);
-        next.checked_sub(1).filter(|index| self.shards[*index].table() == group.table()).ok_or(next)
+    fn shard_of(&self, id: u64) -> Result<usize, usize> {
+        let next = self.first_ids.partition_point(|first| *first <= id);
+        next.checked_sub(1).filter(|index| self.shards[*index].table() == (id >> 32) as u32).ok_or(next)
     }
 
     #[inline]
     fn tree(&self, group: HashedGroup<'_>) -> Option<&Tree> {
-        let shard = &self.shards[self.shard_of(group).ok()?];
+        let shard = &self.shards[self.shard_of(group.id).ok()?];
         Some(shard.tree(shard.search(group).ok()?))
     }
 
@@ -87,8 +90,18 @@ impl Buffer {
         self.tree(group)?.get(key)
     }
 
+    /// Loads the slots of the groups with these ids, and then their pages. No branch depends on the
+    /// loads of the same loop, so they overlap.
+    pub(crate) fn prefetch(&self, ids: &[u64]) {
+        let mut groups = ids.iter().filter_map(|&id| Some((&self.shards[self.shard_of(id).ok()?], id)));
+        let groups: [_; PREFETCH_GROUPS] = std::array::from_fn(|_| groups.next());
+        black_box(groups.iter().flatten().fold(0, |sum, (shard, id)| sum ^ shard.touch(*id)));
+        let trees = groups.map(|group| group.and_then(|(shard, id)| shard.probable_tree(id)));
+        black_box(trees.iter().flatten().fold(0, |sum, tree| sum ^ tree.touch()));
+    }
+
     pub(crate) fn put(&mut self, group: HashedGroup<'_>, key: &[u8], value: Option<&[u8]>) {
-        let index = self.shard_of(group).unwrap_or_else(|index| {
+        let index = self.shard_of(group.id).unwrap_or_else(|index| {
             self.add_shard(index, Shard::new(group.table()));
             index
         });
@@ -110,7 +123,7 @@ impl Buffer {
 
     /// Removes a value or a tombstone.
     pub(crate) fn remove(&mut self, group: HashedGroup<'_>, key: &[u8]) {
-        let Ok(index) = self.shard_of(group) else { return };
+        let Ok(index) = self.shard_of(group.id) else { return };
         let shard = &mut self.shards[index];
         let Ok(slot) = shard.search(group) else { return };
         let Some(removed) = shard.tree_mut(slot).remove(key, &mut self.pool) else { return };
@@ -158,7 +171,7 @@ impl Buffer {
         mut visitor: impl FnMut(HashedGroup<'_>, &[u8], Option<&[u8]>) -> Result<(), E>,
     ) -> Result<(), E> {
         self.visit_group(first, from, |key, value| visitor(first, key, value))?;
-        let (index, mut slot) = match self.shard_of(first) {
+        let (index, mut slot) = match self.shard_of(first.id) {
             Ok(index) => (index, self.shards[index].search(first).map_or_else(|slot| slot, |slot| slot + 1)),
             Err(index) => (index, 0),
         };

@@ -93,6 +93,21 @@ impl Shard {
         self.slots[far..].binary_search_by(order).map(|index| far + index).map_err(|index| far + index)
     }
 
+    /// Reads the first slots that a search for this id reads.
+    #[inline]
+    pub(super) fn touch(&self, id: u64) -> u64 {
+        let home = self.home(id & HASH_MASK);
+        self.slots[home].hash ^ self.slots[(home + 1).min(self.slots.len() - 1)].hash
+    }
+
+    /// The first group with this id, if it is near its home slot.
+    #[inline]
+    pub(super) fn probable_tree(&self, id: u64) -> Option<&Tree> {
+        let hash = id & HASH_MASK;
+        let slot = self.slots[self.home(hash)..].iter().take(LINEAR_PROBES).find(|slot| slot.hash >= hash)?;
+        (slot.hash == hash).then_some(&slot.tree)
+    }
+
     #[inline]
     pub(super) fn tree(&self, index: usize) -> &Tree {
         &self.slots[index].tree

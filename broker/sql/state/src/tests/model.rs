@@ -44,6 +44,7 @@ impl Subject {
         let group = Group { table, key: &group_key };
         let model = self.model.entry((table, group_key.clone())).or_default();
         let key = numbered_key(random.below(if number == 0 { 3000 } else { self.keys }));
+        self.store.prefetch([group, Group { table: table ^ 1, key: &key }].into_iter().map(Group::id));
         match random.below(100) {
             0..15 => {
                 let mut value = vec![1];

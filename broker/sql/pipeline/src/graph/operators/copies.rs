@@ -24,6 +24,7 @@ struct CopiesOperator {
 
 pub(super) fn build(plan: &Normalize, setup: &Setup) -> Built {
     let (plan, table, rows) = (plan.clone(), setup.table(0), RowLoop::default());
+    let rows = rows.prefetching(&plan.key, &[table]);
     Ok(Box::new(CopiesOperator { plan, table, rows, key: Vec::new(), stored: Vec::new(), value: Vec::new() }))
 }
 

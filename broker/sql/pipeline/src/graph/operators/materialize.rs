@@ -56,7 +56,8 @@ pub(super) fn build(key: &[usize], setup: &Setup) -> Built {
         value: Vec::new(),
         below: Entries::default(),
     };
-    Ok(Box::new(MaterializeOperator { rows: RowLoop::default(), stacks }))
+    let rows = RowLoop::default().prefetching(&stacks.columns, &[stacks.tops]);
+    Ok(Box::new(MaterializeOperator { rows, stacks }))
 }
 
 impl Operator for MaterializeOperator {

@@ -20,7 +20,8 @@ struct NormalizeOperator {
 
 pub(super) fn build(plan: &Normalize, setup: &Setup) -> Built {
     let (plan, table, order) = (plan.clone(), setup.table(0), UpsertOrder::new(setup.table(1)));
-    Ok(Box::new(NormalizeOperator { plan, table, rows: RowLoop::default(), key: Vec::new(), value: Vec::new(), order }))
+    let rows = RowLoop::default().prefetching(&plan.key, &[table]);
+    Ok(Box::new(NormalizeOperator { plan, table, rows, key: Vec::new(), value: Vec::new(), order }))
 }
 
 impl Operator for NormalizeOperator {

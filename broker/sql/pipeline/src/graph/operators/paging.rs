@@ -1,7 +1,7 @@
 //! Loops that an operator can leave and resume: over a batch's rows, a group's entries and the
 //! timers that are due. Where they pause depends only on the data, never on what is cached.
 
-use leat_state::{Entries, Group, Store};
+use leat_state::{Entries, Group, PREFETCH_GROUPS, Store};
 
 use crate::graph::operator::{Context, Step, StepResult, Table};
 use crate::graph::row::{Batch, Meta, Row};
@@ -54,9 +54,27 @@ pub(super) struct Input<'a> {
 pub(super) struct RowLoop {
     index: usize,
     is_resumed: bool,
+    /// For each input, the columns of the key that its rows access, and the tables.
+    accesses: Vec<(Vec<usize>, Vec<Table>)>,
+    key: Vec<u8>,
 }
 
 impl RowLoop {
+    /// Makes the loop prefetch the groups of the next input's rows, which have these key columns.
+    pub(super) fn prefetching(mut self, columns: &[usize], tables: &[Table]) -> RowLoop {
+        self.accesses.push((columns.to_vec(), tables.to_vec()));
+        self
+    }
+
+    #[inline(never)]
+    fn prefetch(&mut self, port: usize, rows: &Batch, state: &mut Store) {
+        let Some((columns, tables)) = self.accesses.get(port) else { return };
+        for table in tables {
+            let rows = (self.index..).map_while(|index| rows.get(index));
+            state.prefetch(rows.map(|(row, _)| table.group(row.key_in(columns, &mut self.key)).id()));
+        }
+    }
+
     /// Calls `on_row` for each remaining row. If it yields, it gets the same row again.
     #[inline]
     pub(super) fn run(
@@ -70,6 +88,9 @@ impl RowLoop {
         while let Some((row, meta)) = rows.get(self.index) {
             if budget.is_exhausted(cx) {
                 return Ok(Step::Yield);
+            }
+            if self.index.is_multiple_of(PREFETCH_GROUPS) && !self.is_resumed {
+                self.prefetch(port, rows, cx.state);
             }
             let step = on_row(Input { port, row, meta, is_resumed: self.is_resumed }, cx, budget)?;
             self.is_resumed = step == Step::Yield;
@@ -161,5 +182,11 @@ impl TimerLoop {
         self.index += 1;
         let (time, id) = split_time(key)?;
         Ok(Some(Timer { time, id, payload }))
+    }
+
+    /// The ids of the next timers that are due, once for every [`PREFETCH_GROUPS`] of them.
+    pub(super) fn upcoming(&self) -> Option<impl Iterator<Item = &[u8]>> {
+        let ids = (self.index..).map_while(|index| Some(split_time(self.due.get(index)?.0).ok()?.1));
+        (self.index % PREFETCH_GROUPS == 1).then_some(ids)
     }
 }

@@ -7,7 +7,7 @@ use super::calls::{Calls, Place, SetKind};
 use super::value_set::{PAGE_ENTRIES, Scratch, ValueSet};
 use crate::PlanError;
 use crate::aggregate::{Accumulator, ArrivalOrder};
-use crate::codec::{CorruptState, Reader, put_bytes, put_int, put_len, put_uint, put_value};
+use crate::codec::{CorruptState, Reader, put_bytes, put_int, put_len, put_uint, put_value, sort_prefix};
 use crate::graph::operator::Table;
 use crate::plan::AggregateCall;
 use crate::stage::StageError;
@@ -137,18 +137,20 @@ impl Aggregator {
         for (accumulator, call) in aggregates.accumulators.iter_mut().zip(self.calls.inline()) {
             accumulator.merge(call, &Accumulator::decode(call, &mut partial)?)?;
         }
-        let is_sorted = partial.remaining() >= SORTED_BYTES_MIN;
+        // A partial aggregate has each distinct value once, so a new group need not look them up.
+        let (is_sorted, is_new) = (partial.remaining() >= SORTED_BYTES_MIN, aggregates.id == 0);
         let mut distinct = Vec::new();
         while !partial.is_empty() {
             let (set, value, amount) = self.calls.read_value(&mut partial)?;
             if is_sorted && self.calls.sets[set].kind == SetKind::Distinct {
-                distinct.push((set, value, amount));
+                distinct.push((set, sort_prefix(value), value, amount));
             } else {
-                self.add_value(state, aggregates, set, value, amount)?;
+                self.add_value(state, aggregates, (set, value, amount), is_new)?;
             }
         }
         distinct.sort_unstable();
-        distinct.into_iter().try_for_each(|(set, value, amount)| self.add_value(state, aggregates, set, value, amount))
+        let mut values = distinct.into_iter().map(|(set, _, value, amount)| (set, value, amount));
+        values.try_for_each(|value| self.add_value(state, aggregates, value, is_new))
     }
 
     /// Adds a row of an append-only input. A call skips it if its argument is empty.
@@ -166,19 +168,19 @@ impl Aggregator {
         }
         for set in 0..self.calls.sets.len() {
             if let Some((value, amount)) = self.calls.sets[set].contribution(&argument, 1) {
-                self.add_value(state, aggregates, set, value, amount)?;
+                self.add_value(state, aggregates, (set, value, amount), false)?;
             }
         }
         Ok(())
     }
 
+    /// With `is_new`, a [`SetKind::Distinct`] set is known not to have the value.
     fn add_value(
         &mut self,
         state: &mut Store,
         aggregates: &mut Aggregates,
-        set: usize,
-        value: &[u8],
-        amount: i64,
+        (set, value, amount): (usize, &[u8], i64),
+        is_new: bool,
     ) -> Result<(), StageError> {
         if aggregates.id == 0 {
             self.last_id += 1;
@@ -187,7 +189,7 @@ impl Aggregator {
         let (kind, calls) = (self.calls.sets[set].kind, &self.calls.sets[set].calls);
         let mut values = self.sets.open(state, aggregates, set, kind);
         if kind == SetKind::Distinct {
-            let new_bits = values.mark(value, amount)?;
+            let new_bits = values.mark(value, amount, is_new)?;
             calls.iter().enumerate().for_each(|(bit, &call)| aggregates.lens[call] += new_bits >> bit & 1);
         } else {
             let change = values.add(value, amount)?;
@@ -211,7 +213,7 @@ impl Aggregator {
         if from.id == 0 {
             return Ok(());
         }
-        let mut page = std::mem::take(&mut self.page);
+        let (mut page, is_new) = (std::mem::take(&mut self.page), into.id == 0);
         for set in 0..self.calls.sets.len() {
             let (mut next, mut has_more) = (Vec::new(), true);
             while has_more {
@@ -219,7 +221,7 @@ impl Aggregator {
                 let entries = self.sets.table.group(&self.sets.key[..self.sets.key.len() - 1]);
                 has_more = state.scan(entries, &next, PAGE_ENTRIES, &mut page)?;
                 for (value, bits) in page.iter() {
-                    self.add_value(state, into, set, value, Reader::new(bits).int()?)?;
+                    self.add_value(state, into, (set, value, Reader::new(bits).int()?), is_new)?;
                 }
                 continue_after(&page, &mut next);
             }

@@ -46,6 +46,14 @@ fn intern(distinct: &mut Vec<Expr>, expr: &Expr) -> usize {
     })
 }
 
+fn argument_column(call: &AggregateCall) -> Option<usize> {
+    let argument = match call.argument.as_ref()? {
+        Expr::Cast { operand, from, to, .. } if from == to => operand,
+        argument => argument,
+    };
+    if let Expr::Column(column) = *argument { Some(column) } else { None }
+}
+
 impl Arguments {
     pub(crate) fn new(calls: &[AggregateCall]) -> Arguments {
         let (mut filters, mut arguments) = (Vec::new(), Vec::new());
@@ -53,11 +61,7 @@ impl Arguments {
             call: call.clone(),
             filter: call.filter.as_ref().map(|filter| intern(&mut filters, filter)),
             argument: call.argument.as_ref().map(|argument| intern(&mut arguments, argument)),
-            column: if let (Some(Expr::Column(column)), None) = (&call.argument, &call.filter) {
-                Some(*column)
-            } else {
-                None
-            },
+            column: argument_column(call).filter(|_| call.filter.is_none()),
             field: 0..WHOLE_ROW.len(),
         });
         let calls: Vec<Call> = calls.collect();
@@ -72,11 +76,12 @@ impl Arguments {
     }
 
     /// Makes `row` the current row. If an expression fails, rejects the row and returns false.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn load(&mut self, row: Row<'_>, meta: &Meta, cx: &mut Context<'_>) -> bool {
-        if !self.has_expressions {
-            return true;
-        }
+        !self.has_expressions || self.evaluate_or_reject(row, meta, cx)
+    }
+
+    fn evaluate_or_reject(&mut self, row: Row<'_>, meta: &Meta, cx: &mut Context<'_>) -> bool {
         let outcome = self.evaluate(row);
         if self.failures.take() {
             cx.side.failed(meta);
@@ -114,11 +119,11 @@ impl Arguments {
 
     /// The column that is a call's argument, whatever its filter.
     pub(crate) fn column(&self, call: usize) -> Option<usize> {
-        if let Some(Expr::Column(column)) = self.calls[call].call.argument { Some(column) } else { None }
+        argument_column(&self.calls[call].call)
     }
 
     /// A call's encoded argument; empty if the call skips the current row.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn get<'a>(&'a self, row: Row<'a>, call: usize) -> &'a [u8] {
         let call = &self.calls[call];
         match call.column.map(|column| row.field(column)) {

@@ -1,14 +1,14 @@
 //! The groups of the partial phase. They live in a few vectors that are reused, so neither a row
 //! nor a new group allocates, and they are emitted in the order in which they were created.
 
+mod index;
+mod keys;
 mod prefetch;
 
-use std::hash::BuildHasher;
-use std::ops::Range;
+use std::num::NonZeroU32;
 
-use foldhash::fast::RandomState;
-use hashbrown::HashTable;
-
+use self::index::Index;
+use self::keys::{Key, Keys, StoredKey};
 pub(super) use self::prefetch::PREFETCH_ROWS;
 use super::arguments::Arguments;
 use super::calls::{Calls, SetKind};
@@ -27,7 +27,7 @@ const BUFFER_BYTES_MAX: usize = 4 << 20;
 const GROUP_BYTES_MAX: usize = 256 << 10;
 
 /// The same limits in a batch query, which reads one partition at a time and writes no records.
-const BATCH_BUFFER_BYTES_MAX: usize = 48 << 20;
+const BATCH_BUFFER_BYTES_MAX: usize = 96 << 20;
 const BATCH_GROUP_BYTES_MAX: usize = 16 << 20;
 
 /// Estimated memory, besides keys and values.
@@ -35,27 +35,49 @@ const GROUP_BYTES: usize = 160;
 const ACCUMULATOR_BYTES: usize = 48;
 const VALUE_BYTES: usize = 64;
 
+/// Tells apart the groups of a key: their slice and their number of windows. It is the same for all
+/// groups of an aggregation without windows, whose number is 0.
+type Slot = (i64, u64);
+
+/// What every row of a group reads or changes, in one cache line.
 #[derive(Debug)]
+#[repr(align(64))]
 struct Group {
-    key: Range<usize>,
-    /// Tells apart the groups of a key: their slice and their number of windows.
-    slot: (i64, u64),
-    header: Header,
+    key: StoredKey,
+    added: u64,
+    retracted: u64,
     time: i64,
     arrival: ArrivalOrder,
-    bytes: usize,
-    /// The first and last of the group's values.
-    values: Option<(usize, usize)>,
 }
 
-/// A value of one of a group's sets.
+/// The rest of a group.
 #[derive(Debug)]
+struct Details {
+    slot: Slot,
+    first_window: Span,
+    bytes: usize,
+    /// The first and last of the group's values.
+    values: Option<(u32, u32)>,
+}
+
+/// A value of one of a group's sets. The limits keep all positions far below 2^32.
+#[derive(Debug)]
+#[repr(align(32))]
 struct SetValue {
-    group: usize,
-    set: usize,
-    bytes: Range<usize>,
+    bytes: StoredKey,
+    group: u32,
+    set: u32,
     amount: i64,
-    next: Option<usize>,
+}
+
+#[inline(always)]
+fn group_scope((slice, window_count): Slot) -> u64 {
+    slice.cast_unsigned() ^ window_count.rotate_right(16)
+}
+
+#[inline(always)]
+fn value_scope(group: usize, set: usize) -> u64 {
+    group as u64 | (set as u64) << 32
 }
 
 #[derive(Debug)]
@@ -64,17 +86,17 @@ pub(super) struct Buffer {
     /// For each inline call, whether its accumulator grows with the number of rows.
     grows: Vec<bool>,
     groups: Vec<Group>,
+    details: Vec<Details>,
     /// The accumulators of each group, one group after another.
     accumulators: Vec<Accumulator>,
     values: Vec<SetValue>,
-    /// The bytes of keys and values.
-    data: Vec<u8>,
-    /// The hashes and indexes of groups, and of values.
-    group_index: HashTable<(u64, usize)>,
-    value_index: HashTable<(u64, usize)>,
-    hasher: RandomState,
+    /// For each value, the next one of its group.
+    next_values: Vec<Option<NonZeroU32>>,
+    keys: Keys,
+    group_index: Index,
+    value_index: Index,
     /// The slot of the latest row, which the next rows probably have too.
-    latest_slot: (i64, u64),
+    latest_slot: Slot,
     bytes: usize,
     bytes_max: usize,
     group_bytes_max: usize,
@@ -89,12 +111,13 @@ impl Buffer {
             calls,
             grows,
             groups: Vec::new(),
+            details: Vec::new(),
             accumulators: Vec::new(),
             values: Vec::new(),
-            data: Vec::new(),
-            group_index: HashTable::new(),
-            value_index: HashTable::new(),
-            hasher: RandomState::default(),
+            next_values: Vec::new(),
+            keys: Keys::default(),
+            group_index: Index::default(),
+            value_index: Index::default(),
             latest_slot: (0, 0),
             bytes: 0,
             bytes_max: if is_batch { BATCH_BUFFER_BYTES_MAX } else { BUFFER_BYTES_MAX },
@@ -118,9 +141,11 @@ impl Buffer {
 
     pub(super) fn clear(&mut self) {
         self.groups.clear();
+        self.details.clear();
         self.accumulators.clear();
         self.values.clear();
-        self.data.clear();
+        self.next_values.clear();
+        self.keys.clear();
         self.group_index.clear();
         self.value_index.clear();
         (self.bytes, self.is_full) = (0, false);
@@ -128,8 +153,8 @@ impl Buffer {
 
     /// Frees the memory of an empty buffer.
     pub(super) fn release(&mut self) {
-        (self.groups, self.accumulators, self.values, self.data, self.scratch) = Default::default();
-        (self.group_index, self.value_index) = Default::default();
+        (self.groups, self.details, self.accumulators, self.values, self.next_values) = Default::default();
+        (self.keys, self.scratch, self.group_index, self.value_index) = Default::default();
     }
 
     /// Adds a row to the group of its key and slice, whose first window grows to include that of
@@ -143,27 +168,29 @@ impl Buffer {
         arguments: &Arguments,
     ) -> Result<(), StageError> {
         let mut growth = 0;
-        let slot = (slice, windows.count);
+        let (slot, has_windows) = ((slice, windows.count), windows.count > 0);
         self.latest_slot = slot;
-        let hash = self.group_hash(slot, key);
-        let is_same = |&(other_hash, at): &(u64, usize)| {
-            other_hash == hash && self.groups[at].slot == slot && is_equal(&self.data[self.groups[at].key.clone()], key)
+        let lookup = Key::new(key);
+        let is_same = |at: usize| {
+            self.keys.is_equal(&self.groups[at].key, lookup) && (!has_windows || self.details[at].slot == slot)
         };
-        let index = match self.group_index.find(hash, is_same) {
-            Some(&(_, index)) => index,
+        let index = match self.group_index.find(self.keys.hash(group_scope(slot), lookup), is_same) {
+            Some(index) => index,
             None => {
-                let start = self.accumulators.len();
-                self.accumulators.extend(self.calls.inline().map(Accumulator::new));
-                let sizes = self.accumulators[start..].iter().map(|new| ACCUMULATOR_BYTES + new.bytes());
-                growth = GROUP_BYTES + key.len() + sizes.sum::<usize>();
+                growth = GROUP_BYTES + key.len() + self.push_accumulators();
                 self.push_group(key, slice, Header { windows, added: 0, retracted: 0 }, meta.time, meta.arrival)
             }
         };
+        if has_windows {
+            let first = &mut self.details[index].first_window;
+            *first = Span { start: first.start.min(windows.first.start), end: first.end.max(windows.first.end) };
+        }
         let group = &mut self.groups[index];
-        let Header { windows: WindowRange { first, .. }, added, retracted } = &mut group.header;
-        *first = Span { start: first.start.min(windows.first.start), end: first.end.max(windows.first.end) };
-        *(if meta.weight > 0 { added } else { retracted }) += meta.weight.unsigned_abs();
-        (group.time, group.arrival) = (group.time.max(meta.time), group.arrival.max(meta.arrival));
+        *(if meta.weight > 0 { &mut group.added } else { &mut group.retracted }) += meta.weight.unsigned_abs();
+        group.time = group.time.max(meta.time);
+        if meta.arrival > group.arrival {
+            group.arrival = meta.arrival;
+        }
 
         growth += self.add_to_accumulators(index, (row, meta), arguments)?;
         for set_index in 0..self.calls.sets.len() {
@@ -171,11 +198,17 @@ impl Buffer {
             let Some((value, amount)) = set.contribution(|call| arguments.get(row, call), meta.weight) else {
                 continue;
             };
-            self.scratch.clear();
-            if let SetKind::ByArrival { .. } = set.kind {
-                put_list_prefix(&mut self.scratch, row, meta.arrival);
-            }
-            growth += self.add_value(index, set_index, value, amount);
+            growth += if let SetKind::ByArrival { .. } = set.kind {
+                let mut entry = std::mem::take(&mut self.scratch);
+                entry.clear();
+                put_list_prefix(&mut entry, row, meta.arrival);
+                entry.extend_from_slice(value);
+                let growth = self.push_value(index, set_index, &entry, amount);
+                self.scratch = entry;
+                growth
+            } else {
+                self.add_value(index, set_index, value, amount)
+            };
         }
         if growth > 0 {
             self.grow(index, growth);
@@ -183,30 +216,27 @@ impl Buffer {
         Ok(())
     }
 
-    #[inline(always)]
-    fn group_hash(&self, slot: (i64, u64), key: &[u8]) -> u64 {
-        self.hasher.hash_one((slot, key))
-    }
-
-    #[inline(always)]
-    fn value_hash(&self, group: usize, set: usize, value: &[u8]) -> u64 {
-        self.hasher.hash_one((group, set, value))
+    /// Appends the accumulators of a new group, and returns an estimate of their memory.
+    #[inline(never)]
+    fn push_accumulators(&mut self) -> usize {
+        let start = self.accumulators.len();
+        self.accumulators.extend(self.calls.inline().map(Accumulator::new));
+        self.accumulators[start..].iter().map(|new| ACCUMULATOR_BYTES + new.bytes()).sum()
     }
 
     fn push_group(&mut self, key: &[u8], slice: i64, header: Header, time: i64, arrival: ArrivalOrder) -> usize {
-        let (index, slot) = (self.groups.len(), (slice, header.windows.count));
-        let hash = self.group_hash(slot, key);
-        self.group_index.insert_unique(hash, (hash, index), |&(hash, _)| hash);
-        let start = self.data.len();
-        self.data.extend_from_slice(key);
-        self.groups.push(Group { key: start..self.data.len(), slot, header, time, arrival, bytes: 0, values: None });
+        let Header { windows, added, retracted } = header;
+        let (index, slot, key) = (self.groups.len(), (slice, windows.count), Key::new(key));
+        self.group_index.insert(self.keys.hash(group_scope(slot), key), index as u32);
+        self.groups.push(Group { key: self.keys.store(key), added, retracted, time, arrival });
+        self.details.push(Details { slot, first_window: windows.first, bytes: 0, values: None });
         index
     }
 
     fn grow(&mut self, group: usize, bytes: usize) {
-        self.groups[group].bytes += bytes;
+        self.details[group].bytes += bytes;
         self.bytes += bytes;
-        self.is_full |= self.bytes >= self.bytes_max || self.groups[group].bytes >= self.group_bytes_max;
+        self.is_full |= self.bytes >= self.bytes_max || self.details[group].bytes >= self.group_bytes_max;
     }
 
     /// Returns an estimate of the additional memory.
@@ -238,51 +268,53 @@ impl Buffer {
         Ok(growth)
     }
 
-    /// Adds a value with the prefix in `scratch`. Returns an estimate of the additional memory.
-    #[inline]
+    /// Adds to the amount of a value. Returns an estimate of the additional memory.
+    #[inline(always)]
     fn add_value(&mut self, group: usize, set: usize, value: &[u8], amount: i64) -> usize {
-        let (index, kind) = (self.values.len(), self.calls.sets[set].kind);
-        // A retraction and an addition of the same value move it to another position in a list.
-        if !matches!(kind, SetKind::ByArrival { .. }) {
-            let hash = self.value_hash(group, set, value);
-            let is_same = |&(other_hash, at): &(u64, usize)| {
-                let is_same =
-                    |it: &SetValue| (it.group, it.set) == (group, set) && is_equal(&self.data[it.bytes.clone()], value);
-                other_hash == hash && is_same(&self.values[at])
-            };
-            if let Some(&(_, at)) = self.value_index.find(hash, is_same) {
-                let total = &mut self.values[at].amount;
-                *total = if kind == SetKind::Distinct { *total | amount } else { *total + amount };
-                return 0;
-            }
-            self.value_index.insert_unique(hash, (hash, index), |&(hash, _)| hash);
+        let lookup = Key::new(value);
+        let hash = self.keys.hash(value_scope(group, set), lookup);
+        let is_same = |at: usize| {
+            let other = &self.values[at];
+            (other.group as usize, other.set as usize) == (group, set) && self.keys.is_equal(&other.bytes, lookup)
+        };
+        if let Some(at) = self.value_index.find(hash, is_same) {
+            let total = &mut self.values[at].amount;
+            *total = if self.calls.sets[set].kind == SetKind::Distinct { *total | amount } else { *total + amount };
+            return 0;
         }
-        let start = self.data.len();
-        self.data.extend_from_slice(&self.scratch);
-        self.data.extend_from_slice(value);
-        self.values.push(SetValue { group, set, bytes: start..self.data.len(), amount, next: None });
-        match &mut self.groups[group].values {
-            Some((_, last)) => self.values[std::mem::replace(last, index)].next = Some(index),
+        self.value_index.insert(hash, self.values.len() as u32);
+        self.push_value(group, set, value, amount)
+    }
+
+    /// Appends a value, and returns an estimate of its memory. Those of a list are never combined,
+    /// since a retraction and an addition of the same value move it to another position.
+    fn push_value(&mut self, group: usize, set: usize, value: &[u8], amount: i64) -> usize {
+        let (index, bytes) = (self.values.len() as u32, self.keys.store(Key::new(value)));
+        self.values.push(SetValue { bytes, group: group as u32, set: set as u32, amount });
+        self.next_values.push(None);
+        match &mut self.details[group].values {
+            Some((_, last)) => self.next_values[std::mem::replace(last, index) as usize] = NonZeroU32::new(index),
             none => *none = Some((index, index)),
         }
-        VALUE_BYTES + self.scratch.len() + value.len()
+        VALUE_BYTES + value.len()
     }
 
     /// Replaces `scratch` with the partial aggregate of a group.
     fn encode(&mut self, index: usize) {
-        let (group, out) = (&self.groups[index], &mut self.scratch);
+        let (group, details, out) = (&self.groups[index], &self.details[index], &mut self.scratch);
         out.clear();
-        group.header.encode(out);
+        let windows = WindowRange { first: details.first_window, count: details.slot.1 };
+        Header { windows, added: group.added, retracted: group.retracted }.encode(out);
         for accumulator in self.accumulators[index * self.grows.len()..].iter_mut().take(self.grows.len()) {
             accumulator.normalize();
             accumulator.encode(out);
         }
-        let mut next = group.values.map(|(first, _)| first);
-        while let Some(value) = next.map(|at| &self.values[at]) {
-            put_len(out, value.set);
-            put_bytes(out, &self.data[value.bytes.clone()]);
+        let first = details.values.map(|(first, _)| first);
+        for at in std::iter::successors(first, |&at| self.next_values[at as usize].map(NonZeroU32::get)) {
+            let value = &self.values[at as usize];
+            put_len(out, value.set as usize);
+            put_bytes(out, self.keys.get(&value.bytes));
             put_int(out, value.amount);
-            next = value.next;
         }
     }
 
@@ -290,12 +322,12 @@ impl Buffer {
     pub(super) fn emit(&mut self, index: usize, out: &mut Batch) -> Result<(), CorruptState> {
         self.encode(index);
         let group = &self.groups[index];
-        out.push_encoded(&self.data[group.key.clone()])?;
+        out.push_encoded(self.keys.get(&group.key))?;
         out.push_with(|data| {
             data.push(tag::BYTES);
             put_bytes(data, &self.scratch);
         });
-        out.finish_row(Meta::with_arrival(group.header.added.max(1).cast_signed(), group.time, group.arrival))
+        out.finish_row(Meta::with_arrival(group.added.max(1).cast_signed(), group.time, group.arrival))
     }
 
     pub(super) fn save(&mut self, out: &mut Vec<u8>) {
@@ -303,11 +335,11 @@ impl Buffer {
         for index in 0..self.groups.len() {
             self.encode(index);
             let group = &self.groups[index];
-            put_bytes(out, &self.data[group.key.clone()]);
-            put_int(out, group.slot.0);
+            put_bytes(out, self.keys.get(&group.key));
+            put_int(out, self.details[index].slot.0);
             put_int(out, group.time);
             group.arrival.encode(out);
-            put_len(out, group.bytes);
+            put_len(out, self.details[index].bytes);
             put_bytes(out, &self.scratch);
         }
     }
@@ -324,43 +356,12 @@ impl Buffer {
             }
             while !partial.is_empty() {
                 let (set, value, amount) = self.calls.read_value(&mut partial)?;
-                self.add_value(group, set, value, amount);
+                match self.calls.sets[set].kind {
+                    SetKind::ByArrival { .. } => self.push_value(group, set, value, amount),
+                    _ => self.add_value(group, set, value, amount),
+                };
             }
         }
         Ok(())
-    }
-}
-
-/// Compares a short key without a call of `memcmp`, whose wide loads also reach into cache lines
-/// that the key does not touch.
-#[inline(always)]
-fn is_equal(a: &[u8], b: &[u8]) -> bool {
-    fn has_equal_ends<const LEN: usize>(a: &[u8], b: &[u8]) -> bool {
-        a.first_chunk::<LEN>() == b.first_chunk() && a.last_chunk::<LEN>() == b.last_chunk()
-    }
-    match a.len() {
-        len if len != b.len() => false,
-        2..4 => has_equal_ends::<2>(a, b),
-        4..8 => has_equal_ends::<4>(a, b),
-        8..=16 => has_equal_ends::<8>(a, b),
-        _ => a == b,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_that_differ_in_any_byte_or_in_length_are_not_equal() {
-        for len in 0..20 {
-            let key = vec![7; len];
-            assert!(is_equal(&key, &key.clone()) && !is_equal(&key, &vec![7; len + 1]));
-            for index in 0..len {
-                let mut other = key.clone();
-                other[index] = 8;
-                assert!(!is_equal(&key, &other), "byte {index} of {len}");
-            }
-        }
     }
 }

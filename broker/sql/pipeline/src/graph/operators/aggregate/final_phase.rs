@@ -79,6 +79,9 @@ impl FinalPhase {
                 work += deleted;
             } else if let Some(updates) = self.pending.start_next() {
                 self.groups.update(updates, cx)?;
+                if let Some(upcoming) = self.pending.upcoming() {
+                    cx.state.prefetch(upcoming.map(|(target, key)| self.groups.id_of(target, key)));
+                }
             } else {
                 let Some(watermark) = watermark else { return Ok(Step::Done) };
                 self.groups.watermark = self.groups.watermark.max(watermark);

@@ -85,7 +85,8 @@ impl PartialPhase {
             &Shape::Sessions { gap_ms } => {
                 let time = event_time(row, self.time, meta, cx)?;
                 let first = Span { start: time, end: time.saturating_add(gap_ms) };
-                let is_open = self.is_batch || self.sessions.add(&self.key, first, closed_until);
+                let is_open =
+                    self.is_batch || self.sessions.add(row.key_in(&self.keys, &mut self.key), first, closed_until);
                 // The rows of an interval as long as the gap all belong to one session.
                 let slice = floor(time, gap_ms.max(1), 0);
                 let open = WindowRange { first, count: u64::from(is_open) };
@@ -145,18 +146,10 @@ impl Operator for PartialPhase {
                 self.buffer.prefetch((rows, self.next_row), &self.keys, &self.arguments);
             }
             self.next_row += 1;
-            // Sessions look the key up again.
-            let single_key = match self.keys[..] {
-                [column] if !matches!(self.windowing.shape, Shape::Sessions { .. }) => Some(row.field(column)),
-                _ => None,
-            };
-            if single_key.is_none() {
-                row.key(&self.keys, &mut self.key);
-            }
             if self.arguments.load(row, meta, cx)
                 && let Some(windows) = self.assign(row, meta, cx)
             {
-                self.buffer.add(single_key.unwrap_or(&self.key), windows, (row, meta), &self.arguments)?;
+                self.buffer.add(row.key_in(&self.keys, &mut self.key), windows, (row, meta), &self.arguments)?;
             }
         }
     }

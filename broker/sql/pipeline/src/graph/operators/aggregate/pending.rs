@@ -3,9 +3,11 @@
 
 use std::ops::Range;
 
+use leat_state::PREFETCH_GROUPS;
+
 use super::header::Header;
 use crate::aggregate::ArrivalOrder;
-use crate::codec::{CorruptState, Reader, tag};
+use crate::codec::{CorruptState, Reader, sort_prefix, tag};
 use crate::graph::row::{Meta, Row};
 use crate::window::Span;
 
@@ -37,14 +39,23 @@ pub(super) enum Target {
     Sessions,
 }
 
+#[derive(Debug, Clone, Copy)]
+struct Update {
+    target: Target,
+    /// The [`sort_prefix`] of the partial's key, and its index.
+    key_prefix: u128,
+    partial: usize,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Pending {
     data: Vec<u8>,
     partials: Vec<Partial>,
-    /// Targets, each with the index of a partial.
-    updates: Vec<(Target, usize)>,
+    updates: Vec<Update>,
     /// The next update to apply, once they are sorted.
     next: Option<usize>,
+    /// The groups of the updates before this one were prefetched.
+    prefetched: usize,
 }
 
 impl Pending {
@@ -72,34 +83,44 @@ impl Pending {
 
     /// Adds a target to the last partial.
     pub(super) fn add_target(&mut self, target: Target) {
-        self.updates.push((target, self.partials.len() - 1));
+        let partial = self.partials.len() - 1;
+        let key_prefix = sort_prefix(&self.data[self.partials[partial].key.clone()]);
+        self.updates.push(Update { target, key_prefix, partial });
     }
 
     /// The next target and key to update, with the partial for it. Sorts the updates at the first
     /// call, and removes all after the last.
     pub(super) fn start_next(&mut self) -> Option<Updates<'_>> {
-        let Pending { data, partials, updates, next } = self;
+        let Pending { data, partials, updates, next, prefetched } = self;
         if next.is_none() {
             // The partials of a group keep their order, except that sessions are merged from left
             // to right.
             updates.sort_unstable_by(|a, b| {
-                let order = |&(target, index): &(Target, usize)| {
+                let order = |&Update { target, partial: index, .. }: &Update| {
                     let partial = &partials[index];
                     let start = if target == Target::Sessions { partial.header.windows.first.start } else { 0 };
                     (&data[partial.key.clone()], start, index)
                 };
-                a.0.cmp(&b.0).then_with(|| order(a).cmp(&order(b)))
+                (a.target, a.key_prefix).cmp(&(b.target, b.key_prefix)).then_with(|| order(a).cmp(&order(b)))
             });
         }
-        let Some(&(target, index)) = updates.get(next.unwrap_or(0)) else {
+        let Some(&Update { target, partial: index, .. }) = updates.get(next.unwrap_or(0)) else {
             data.clear();
             partials.clear();
             updates.clear();
-            *next = None;
+            (*next, *prefetched) = (None, 0);
             return None;
         };
         let key = &data[partials[index].key.clone()];
         Some(Updates { target, key, data, partials, updates, next: next.get_or_insert(0) })
+    }
+
+    /// The targets and keys of the next updates, unless an earlier call has returned the first.
+    pub(super) fn upcoming(&mut self) -> Option<impl Iterator<Item = (Target, &[u8])>> {
+        let next = self.next.filter(|next| *next >= self.prefetched)?;
+        self.prefetched = next + PREFETCH_GROUPS;
+        let updates = self.updates[next..].iter().take(PREFETCH_GROUPS);
+        Some(updates.map(|update| (update.target, &self.data[self.partials[update.partial].key.clone()])))
     }
 }
 
@@ -110,14 +131,14 @@ pub(super) struct Updates<'a> {
     pub(super) key: &'a [u8],
     data: &'a [u8],
     partials: &'a [Partial],
-    updates: &'a [(Target, usize)],
+    updates: &'a [Update],
     next: &'a mut usize,
 }
 
 impl<'a> Updates<'a> {
     /// Takes the next partial, and what follows its header, if it satisfies a condition.
     pub(super) fn next_if(&mut self, condition: impl FnOnce(&Partial) -> bool) -> Option<(&'a Partial, &'a [u8])> {
-        let &(target, index) = self.updates.get(*self.next)?;
+        let &Update { target, partial: index, .. } = self.updates.get(*self.next)?;
         let partial = &self.partials[index];
         if target != self.target || self.data[partial.key.clone()] != *self.key || !condition(partial) {
             return None;

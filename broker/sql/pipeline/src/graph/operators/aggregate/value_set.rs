@@ -65,9 +65,9 @@ pub(super) struct ValueSet<'a> {
 impl ValueSet<'_> {
     /// Marks a value of a [`SetKind::Distinct`] set as seen by some calls. Returns the bits of
     /// those for which it is new.
-    pub(super) fn mark(&mut self, value: &[u8], bits: i64) -> Result<i64, StageError> {
+    pub(super) fn mark(&mut self, value: &[u8], bits: i64, is_new: bool) -> Result<i64, StageError> {
         let stored = &mut self.scratch.value;
-        let old = if self.state.get(self.entries, value, stored)? { Reader::new(stored).int()? } else { 0 };
+        let old = if !is_new && self.state.get(self.entries, value, stored)? { Reader::new(stored).int()? } else { 0 };
         if bits & !old != 0 {
             stored.clear();
             put_int(stored, old | bits);

@@ -38,7 +38,7 @@ pub(super) fn build(plan: &Join, interval: Interval, setup: &Setup) -> Box<dyn O
         [0, 1].map(|port| Side::new(setup, port, Addressing::Time, Some(reach_ms[port].1.saturating_add(grace_ms))));
     let emits_on_expiry = [0, 1].map(|port| plan.kind.emits_unmatched(port) && !interval.emits_unmatched_eagerly);
     let joiner = Joiner { plan: interval, sides: Sides::new(plan, setup, stored), reach_ms, emits_on_expiry };
-    Box::new(IntervalJoin { rows: RowLoop::default(), joiner })
+    Box::new(IntervalJoin { rows: super::row_loop(plan, setup), joiner })
 }
 
 impl Operator for IntervalJoin {

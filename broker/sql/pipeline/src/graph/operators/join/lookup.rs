@@ -45,7 +45,7 @@ pub(super) fn build(plan: &Join, lookup: Lookup, setup: &Setup) -> Box<dyn Opera
     let waiting = Side::new(setup, 0, Addressing::Time, lookup.wait.map(|wait| wait.timeout_ms));
     let sides = Sides::new(plan, setup, [waiting, Side::new(setup, 1, addressing, None)]);
     Box::new(LookupJoin {
-        rows: RowLoop::default(),
+        rows: super::row_loop(plan, setup),
         backlog: Backlog::new(setup),
         expired: Batch::new(setup.inputs[0].len()),
         joiner: Joiner {

@@ -24,6 +24,7 @@ mod tests;
 use super::Built;
 use crate::PlanError;
 use crate::graph::operator::Setup;
+use crate::graph::operators::paging::RowLoop;
 use crate::graph::plan::{Join, JoinMode};
 
 /// The tables of a join: the rows and timers of each input, and the rows that wait for a table.
@@ -50,4 +51,10 @@ pub(super) fn build(plan: &Join, setup: &Setup) -> Built {
         JoinMode::Temporal(temporal) if is_stream_table => Ok(temporal::build(plan, temporal, setup)),
         _ => Err(PlanError::Invalid("the kind or the inputs of a join do not fit its mode")),
     }
+}
+
+/// A loop over the rows of both inputs, which look up their key on both sides.
+fn row_loop(plan: &Join, setup: &Setup) -> RowLoop {
+    let tables = ROW_TABLES.map(|table| setup.table(table));
+    RowLoop::default().prefetching(&plan.keys[0], &tables).prefetching(&plan.keys[1], &tables)
 }

@@ -64,7 +64,7 @@ pub(super) fn build(plan: &Join, expiry: Expiry, setup: &Setup) -> Box<dyn Opera
         Side::new(setup, port, if merges_rows { Addressing::Content } else { Addressing::Sequence }, expiry.0[port])
     });
     let joiner = Joiner { sides: Sides::new(plan, setup, stored), rules, change: Change::default() };
-    Box::new(RegularJoin { rows: RowLoop::default(), joiner })
+    Box::new(RegularJoin { rows: super::row_loop(plan, setup), joiner })
 }
 
 impl Operator for RegularJoin {

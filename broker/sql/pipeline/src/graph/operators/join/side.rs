@@ -272,13 +272,22 @@ impl Side {
             let Some(timer) = self.expiry.pop(cx.state, progress.delayed(retention_ms).watermark)? else {
                 return Ok(Step::Done);
             };
-            let (weight, mut reader) = (Reader::new(timer.payload).uint()?, Reader::new(timer.id));
-            let (id, group) = (reader.bytes()?, self.table.group(reader.take(reader.remaining())?));
+            let (weight, (id, key)) = (Reader::new(timer.payload).uint()?, split_timer_id(timer.id)?);
+            let group = self.table.group(key);
             on_entry(timer.time, weight, group, id, cx, budget)?;
             cx.state.delete(group, id)?;
             cx.counts.kept[self.port] -= weight;
             budget.spend(timer.id.len());
+            if let Some(ids) = self.expiry.upcoming() {
+                cx.state.prefetch(ids.map_while(|id| Some(self.table.group(split_timer_id(id).ok()?.1).id())));
+            }
         }
         Ok(Step::Yield)
     }
+}
+
+/// The id and the key of the entry that a timer belongs to.
+fn split_timer_id(timer_id: &[u8]) -> Result<(&[u8], &[u8]), CorruptState> {
+    let mut reader = Reader::new(timer_id);
+    Ok((reader.bytes()?, reader.take(reader.remaining())?))
 }

@@ -51,7 +51,7 @@ pub(super) fn build(plan: &Join, temporal: Temporal, setup: &Setup) -> Box<dyn O
         found: Entries::default(),
         value: Vec::new(),
     };
-    Box::new(TemporalJoin { rows: RowLoop::default(), backlog: Backlog::new(setup), joiner })
+    Box::new(TemporalJoin { rows: super::row_loop(plan, setup), backlog: Backlog::new(setup), joiner })
 }
 
 /// The key of the version from a time on. Later versions sort first.

@@ -20,6 +20,7 @@ struct ArrivalRank {
 
 pub(super) fn build(plan: &Rank, setup: &Setup) -> Box<dyn Operator> {
     let (plan, table, rows) = (plan.clone(), setup.table(0), RowLoop::default());
+    let rows = rows.prefetching(&plan.partition, &[table]);
     Box::new(ArrivalRank { plan, table, rows, ranks: 0..0, key: Vec::new(), value: Vec::new() })
 }
 

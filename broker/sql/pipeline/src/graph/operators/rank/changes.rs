@@ -3,7 +3,7 @@
 use super::deltas::Deltas;
 use super::is_changing;
 use super::order::Order;
-use super::ranking::{Ranking, TopChange};
+use super::ranking::{Ranking, Tables, TopChange};
 use super::renumbering::Renumbering;
 use crate::graph::operator::{Context, Flush, Operator, Setup, Step, StepResult, Table};
 use crate::graph::operators::paging::{Budget, Input, RowLoop};
@@ -55,10 +55,13 @@ struct Emitter {
 }
 
 pub(super) fn build(plan: &Rank, setup: &Setup) -> Box<dyn Operator> {
-    let top = if plan.limit == 1 && plan.function == RankFunction::RowNumber && !is_changing(setup) {
-        Top::First { table: setup.table(0), partition: Vec::new(), stored: Vec::new() }
+    let tables = Tables::new(setup);
+    let (top, rows) = if plan.limit == 1 && plan.function == RankFunction::RowNumber && !is_changing(setup) {
+        let top = Top::First { table: setup.table(0), partition: Vec::new(), stored: Vec::new() };
+        (top, RowLoop::default().prefetching(&plan.partition, &[setup.table(0)]))
     } else {
-        Top::Many(Box::new(Ranking::new(plan, setup)))
+        let top = Top::Many(Box::new(Ranking::new(plan, setup)));
+        (top, RowLoop::default().prefetching(&plan.partition, &[tables.summaries, tables.top]))
     };
     let emitter = Emitter {
         order: Order::new(plan, setup),
@@ -69,7 +72,7 @@ pub(super) fn build(plan: &Rank, setup: &Setup) -> Box<dyn Operator> {
         index: 0,
     };
     let ranker = Ranker { partition: plan.partition.clone(), top, key: Vec::new(), moves: None, emitter };
-    Box::new(ChangingRank { rows: RowLoop::default(), ranker })
+    Box::new(ChangingRank { rows, ranker })
 }
 
 impl Operator for ChangingRank {

@@ -1,6 +1,7 @@
 //! The changes of the top since it was last emitted, in a bounded buffer.
 
 use super::ranking::TopChange;
+use crate::codec::sort_prefix;
 use crate::graph::row::Meta;
 
 /// The buffer is full at this size. Emissions depend on these values.
@@ -12,6 +13,8 @@ const DELTA_COST_BYTES: usize = 96;
 pub(super) struct Delta {
     /// Where the partition and the key start and end in the data. Later changes start later.
     bounds: [usize; 3],
+    /// The [`sort_prefix`] of the partition.
+    partition_prefix: u128,
     /// The weight of the change, with the time and arrival of the input row that caused it.
     pub(super) meta: Meta,
     pub(super) size: i64,
@@ -42,6 +45,7 @@ impl Deltas {
         let meta = Meta::with_arrival(change.weight, cause.time, cause.arrival);
         self.list.push(Delta {
             bounds: [start, start + change.partition.len(), self.data.len()],
+            partition_prefix: sort_prefix(change.partition),
             meta,
             size: change.size,
         });
@@ -65,10 +69,14 @@ impl Deltas {
         let data = &self.data[..];
         self.list.sort_unstable_by(|a, b| {
             let by_key = || b.key(data).cmp(a.key(data));
-            a.partition(data).cmp(b.partition(data)).then_with(by_key).then(a.bounds[0].cmp(&b.bounds[0]))
+            let by_partition = a.partition_prefix.cmp(&b.partition_prefix);
+            let by_partition = by_partition.then_with(|| a.partition(data).cmp(b.partition(data)));
+            by_partition.then_with(by_key).then(a.bounds[0].cmp(&b.bounds[0]))
         });
         self.list.dedup_by(|later, sum| {
-            let is_same_row = later.key(data) == sum.key(data) && later.partition(data) == sum.partition(data);
+            let is_same_row = later.partition_prefix == sum.partition_prefix
+                && later.key(data) == sum.key(data)
+                && later.partition(data) == sum.partition(data);
             if is_same_row {
                 let meta = Meta { weight: sum.meta.weight + later.meta.weight, ..later.meta };
                 *sum = Delta { meta, size: sum.size + later.size, ..*later };

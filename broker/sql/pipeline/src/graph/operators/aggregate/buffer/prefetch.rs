@@ -5,73 +5,92 @@
 
 use std::hint::black_box;
 
-use hashbrown::HashTable;
-
-use super::Buffer;
+use super::index::Index;
+use super::keys::Key;
+use super::{Buffer, group_scope, value_scope};
 use crate::aggregate::Accumulator;
 use crate::graph::operators::aggregate::arguments::Arguments;
-use crate::graph::row::{Batch, Row};
+use crate::graph::row::Batch;
 
 /// The number of rows that one call prepares for.
 pub(in crate::graph::operators::aggregate) const PREFETCH_ROWS: usize = 64;
 
 /// Fewer groups and values stay in the cache anyway.
-const ENTRIES_MIN: usize = 8192;
+const ENTRIES_MIN: usize = 4096;
 
 impl Buffer {
     /// Prepares for the rows from `first` on, whose keys are in these columns. Changes no group.
     #[inline]
     pub(in crate::graph::operators::aggregate) fn prefetch(
         &mut self,
-        (rows, first): (&Batch, usize),
+        rows: (&Batch, usize),
         keys: &[usize],
         arguments: &Arguments,
     ) {
         if self.groups.len() + self.values.len() >= ENTRIES_MIN {
-            let rows = std::array::from_fn(|index| rows.get(first + index).map(|(row, _)| row));
-            self.prefetch_rows(&rows, keys, arguments);
+            self.prefetch_rows(rows, keys, arguments);
         }
     }
 
     #[inline(never)]
-    fn prefetch_rows(&mut self, rows: &[Option<Row<'_>>; PREFETCH_ROWS], keys: &[usize], arguments: &Arguments) {
-        let hashes = rows.map(|row| {
-            row?.key(keys, &mut self.scratch);
-            Some(self.group_hash(self.latest_slot, &self.scratch))
-        });
-        let groups = find_all(&self.group_index, &hashes);
-        touch(&groups, |index| {
-            let group = &self.groups[index];
-            group.key.start ^ group.bytes ^ (group.slot.0 ^ group.time ^ group.arrival.max_event_time) as usize
-        });
-        touch(&groups, |index| {
-            let accumulators = self.accumulators[index * self.grows.len()..].iter().take(self.grows.len());
-            accumulators.filter(|accumulator| matches!(accumulator, Accumulator::Count(_))).count()
-        });
-        touch(&groups, |index| self.byte_at(self.groups[index].key.start));
+    fn prefetch_rows(&mut self, (batch, first): (&Batch, usize), keys: &[usize], arguments: &Arguments) {
+        let rows = || (first..).map_while(|index| Some(batch.get(index)?.0));
+        let count = PREFETCH_ROWS.min(batch.len() - first);
+        let (hashes, groups, values) = (&mut [0; PREFETCH_ROWS], &mut [0; PREFETCH_ROWS], &mut [0; PREFETCH_ROWS]);
+        let (hashes, groups, values) = (&mut hashes[..count], &mut groups[..count], &mut values[..count]);
 
+        for (hash, row) in hashes.iter_mut().zip(rows()) {
+            *hash = self.keys.hash(group_scope(self.latest_slot), Key::new(row.key_in(keys, &mut self.scratch)));
+        }
+        find_all(&self.group_index, hashes, groups);
+        if self.groups.len() >= ENTRIES_MIN {
+            self.prefetch_groups(groups);
+        }
+        if self.values.len() < ENTRIES_MIN {
+            return;
+        }
         for (set_index, set) in self.calls.sets.iter().enumerate() {
             let Some(column) = arguments.column(set.calls[0]) else { continue };
-            let hashes =
-                std::array::from_fn(|at| Some(self.value_hash(groups[at]?, set_index, rows[at]?.field(column))));
-            let values = find_all(&self.value_index, &hashes);
-            touch(&values, |index| self.values[index].bytes.start ^ self.values[index].amount as usize);
-            touch(&values, |index| self.byte_at(self.values[index].bytes.start));
+            for ((hash, row), &group) in hashes.iter_mut().zip(rows()).zip(&*groups) {
+                *hash = self.keys.hash(value_scope(group, set_index), Key::new(row.field(column)));
+            }
+            find_all(&self.value_index, hashes, values);
+            touch(values, |index| self.values[index].group as usize);
+            if self.keys.has_long() {
+                touch(values, |index| self.keys.touch(&self.values[index].bytes));
+            }
         }
     }
 
     #[inline(always)]
-    fn byte_at(&self, index: usize) -> usize {
-        self.data.get(index).map_or(0, |&byte| byte.into())
+    fn prefetch_groups(&self, groups: &[usize]) {
+        let per_group = self.grows.len();
+        touch(groups, |index| self.groups[index].added as usize);
+        // The last accumulator can end in the cache line of the next one.
+        for call in (0..=per_group).filter(|_| per_group > 0) {
+            let is_count = |at: usize| matches!(self.accumulators.get(at), Some(Accumulator::Count(_)));
+            touch(groups, |index| is_count(index * per_group + call).into());
+        }
+        if self.latest_slot.1 > 0 {
+            touch(groups, |index| self.details[index].slot.1 as usize ^ self.details[index].bytes);
+        }
+        if self.keys.has_long() {
+            touch(groups, |index| self.keys.touch(&self.groups[index].key));
+        }
     }
 }
 
-/// The index of the entry that each hash probably belongs to.
-fn find_all(table: &HashTable<(u64, usize)>, hashes: &[Option<u64>; PREFETCH_ROWS]) -> [Option<usize>; PREFETCH_ROWS] {
-    hashes.map(|hash| hash.and_then(|hash| table.find(hash, |&(other, _)| other == hash)).map(|&(_, index)| index))
+/// Sets the position that each hash probably belongs to, or 0 if it has none.
+#[inline(always)]
+fn find_all(index: &Index, hashes: &[u32], positions: &mut [usize]) {
+    touch(hashes, |hash| index.touch(hash));
+    for (position, &hash) in positions.iter_mut().zip(hashes) {
+        *position = index.find(hash, |_| true).unwrap_or(0);
+    }
 }
 
+/// No branch depends on what is loaded, so the CPU does not wait for one load before the next.
 #[inline(always)]
-fn touch(indexes: &[Option<usize>], load: impl Fn(usize) -> usize) {
-    black_box(indexes.iter().flatten().fold(0, |sum, &index| sum ^ load(index)));
+fn touch<T: Copy>(items: &[T], load: impl Fn(T) -> usize) {
+    black_box(items.iter().fold(0, |sum, &item| sum ^ load(item)));
 }

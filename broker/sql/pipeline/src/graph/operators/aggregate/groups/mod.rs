@@ -11,7 +11,7 @@
 mod panes;
 mod sessions;
 
-use leat_state::{Entries, Store};
+use leat_state::{Entries, GroupId, Store};
 
 use super::aggregator::Aggregator;
 use super::deadlines::{Deadline, Deadlines};
@@ -109,6 +109,12 @@ impl Groups {
         self.value.clear();
         self.group.encode(&self.aggregator, &mut self.value);
         Ok(state.put(group, entry, &self.value)?)
+    }
+
+    /// Where the groups of a key are in the store.
+    #[inline]
+    pub(super) fn id_of(&self, target: Target, key: &[u8]) -> GroupId {
+        (if let Target::Pane { .. } = target { self.panes } else { self.windows }).group(key).id()
     }
 
     /// Applies at least the first of some partials.
