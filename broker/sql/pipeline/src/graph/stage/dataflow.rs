@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use leat_state::Store;
 
-use super::StageConfig;
 use super::exchange::Sender;
+use super::{StageConfig, batch_pool};
 use crate::PlanError;
 use crate::codec::{CorruptState, Reader, put_bytes, put_len};
 use crate::graph::NodeCounts;
@@ -63,7 +63,6 @@ pub(super) struct Dataflow {
     pub(super) vertices: Vec<Vertex>,
     /// A flush in progress, and the next vertex to get it.
     flush: Option<(Flush, usize)>,
-    spare_batches: Vec<Batch>,
 }
 
 impl Dataflow {
@@ -100,35 +99,18 @@ impl Dataflow {
                 _ => {}
             }
         }
-        Ok(Dataflow { vertices, flush: None, spare_batches: Vec::new() })
+        Ok(Dataflow { vertices, flush: None })
     }
 
     /// An empty batch for the output of a vertex.
-    pub(super) fn batch_for(&mut self, vertex: usize) -> Batch {
-        let mut batch = self.spare_batches.pop().unwrap_or_else(|| Batch::new(0));
-        batch.reset(self.vertices[vertex].arity);
-        batch
-    }
-
-    /// Keeps the memory of a batch, if nothing else needs the batch.
-    pub(super) fn recycle(&mut self, batch: Arc<Batch>) {
-        self.spare_batches.extend(Arc::into_inner(batch));
-    }
-
-    /// Whether the input of the stage has ended.
-    pub(super) fn has_ended(&self) -> bool {
-        self.vertices.first().is_some_and(|vertex| vertex.output.watermark == i64::MAX)
-    }
-
-    /// Frees the memory of batches.
-    pub(super) fn release_batches(&mut self) {
-        self.spare_batches.clear();
+    pub(super) fn batch_for(&self, vertex: usize) -> Batch {
+        batch_pool::take(self.vertices[vertex].arity)
     }
 
     /// Queues the output of a vertex for its consumers.
     pub(super) fn send_rows(&mut self, vertex: usize, batch: Batch) {
         if batch.is_empty() {
-            return self.spare_batches.push(batch);
+            return batch_pool::recycle(batch);
         }
         let (mut added, mut retracted) = (0_u64, 0_u64);
         for meta in batch.metas() {

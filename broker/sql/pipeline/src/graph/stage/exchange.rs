@@ -18,6 +18,9 @@ use crate::time::MIN_TIMESTAMP;
 /// The rows for one partition are sent once they take this many bytes, and at the end of an entry.
 const RECORD_BYTES: usize = 64 << 10;
 
+/// About how much precedes the fields of a row in a record.
+const ROW_HEADER_BYTES: usize = 12;
+
 /// Where one input of an exchange sends to.
 #[derive(Debug, Clone)]
 pub(super) struct Route {
@@ -42,13 +45,8 @@ impl Route {
         }
     }
 
-    fn emission(&self, partition: i32, body: Body<'_>) -> Emission {
-        let value = Some(self.channel.encode(body));
-        Emission { target: Target::Merge(partition), timestamp: 0, key: None, value, headers: Vec::new() }
-    }
-
     fn broadcast(&self, body: Body<'_>, out: &mut Vec<Emission>) {
-        out.extend(self.targets.clone().map(|partition| self.emission(partition, body)));
+        out.extend(self.targets.clone().map(|partition| emission(partition, self.channel.encode(body))));
     }
 
     /// Notes that the sending stage has at least `count` partitions.
@@ -61,10 +59,15 @@ impl Route {
     }
 }
 
+fn emission(partition: i32, value: Vec<u8>) -> Emission {
+    Emission { target: Target::Merge(partition), timestamp: 0, key: None, value: Some(value), headers: Vec::new() }
+}
+
 /// The unsent rows for one partition, and the time of the last one.
 #[derive(Debug, Clone, Default)]
 struct Buffer {
-    rows: Vec<u8>,
+    /// The value of their record; empty if there are none.
+    record: Vec<u8>,
     time: i64,
 }
 
@@ -72,6 +75,8 @@ struct Buffer {
 pub(super) struct Sender {
     route: Route,
     distribution: Distribution,
+    /// What precedes the rows in a record.
+    header: Vec<u8>,
     buffers: Vec<Buffer>,
     key: Vec<u8>,
     /// Which parts of the progress anything after the exchange needs, and what was last sent.
@@ -85,6 +90,7 @@ impl Sender {
         let route = Route::new(config, exchange, port);
         Sender {
             distribution: distribution.clone(),
+            header: route.channel.encode(Body::Rows(&[])),
             buffers: vec![Buffer::default(); route.targets.len().max(1)],
             key: Vec::new(),
             sends_watermark: config.graph.needs_watermark(exchange),
@@ -95,9 +101,13 @@ impl Sender {
     }
 
     fn send(&mut self, index: usize, out: &mut Vec<Emission>) {
-        let Buffer { rows, .. } = std::mem::take(&mut self.buffers[index]);
-        if !rows.is_empty() {
-            out.push(self.route.emission(self.route.targets.start + index as i32, Body::Rows(&rows)));
+        let Buffer { mut record, .. } = std::mem::take(&mut self.buffers[index]);
+        if !record.is_empty() {
+            // Queues of emissions are limited by their lengths.
+            if record.capacity() > 2 * record.len() {
+                record.shrink_to_fit();
+            }
+            out.push(emission(self.route.targets.start + index as i32, record));
         }
     }
 
@@ -109,17 +119,21 @@ impl Sender {
 impl Operator for Sender {
     fn on_rows(&mut self, _port: usize, rows: &Batch, cx: &mut Context<'_>) -> StepResult {
         let count = self.buffers.len();
+        let expected_bytes = ((rows.bytes() + rows.len() * ROW_HEADER_BYTES) * 5 / 4 / count).min(RECORD_BYTES * 9 / 8);
         for (row, meta) in rows.iter() {
             let index = match &self.distribution {
                 Distribution::Hash(columns) if count > 1 => {
-                    row.key(columns, &mut self.key);
-                    partition::for_key(&self.key, count as i32) as usize
+                    partition::for_key(row.key_in(columns, &mut self.key), count as i32) as usize
                 }
                 _ => self.route.channel.partition % count,
             };
             let buffer = &mut self.buffers[index];
-            message::put_row(&mut buffer.rows, row, meta, std::mem::replace(&mut buffer.time, meta.time));
-            if buffer.rows.len() >= RECORD_BYTES {
+            if buffer.record.is_empty() {
+                buffer.record.reserve(self.header.len() + expected_bytes);
+                buffer.record.extend_from_slice(&self.header);
+            }
+            message::put_row(&mut buffer.record, row, meta, std::mem::replace(&mut buffer.time, meta.time));
+            if buffer.record.len() - self.header.len() >= RECORD_BYTES {
                 self.send(index, cx.emissions);
             }
         }

@@ -3,6 +3,7 @@
 //! The caller pushes one log entry, and calls [`GraphStage::run`] until the stage is idle. Where it
 //! pauses changes nothing that it emits.
 
+mod batch_pool;
 mod dataflow;
 mod exchange;
 mod message;
@@ -192,11 +193,6 @@ impl GraphStage {
                         return Ok(RunOutcome::Savepoint(savepoint));
                     }
                     Fed::Nothing => {
-                        // A broker can have thousands of idle stages. Those of a batch query are
-                        // never idle for long, until they end.
-                        if !self.graph.is_batch || self.dataflow.has_ended() {
-                            self.dataflow.release_batches();
-                        }
                         self.is_idle = true;
                         return Ok(RunOutcome::Idle);
                     }
@@ -223,8 +219,8 @@ impl GraphStage {
             }
         }
         self.side.failed_records.clear();
-        if let Some(rows) = rows {
-            self.dataflow.recycle(rows);
+        if let Some(rows) = rows.and_then(Arc::into_inner) {
+            batch_pool::recycle(rows);
         }
         Ok(())
     }
