@@ -48,7 +48,7 @@ pub struct Frame<'a> {
 impl<'a> Frame<'a> {
     /// Splits `bytes`. `header` is the value of the last [`KEY_HEADER`] or [`VALUE_HEADER`], which
     /// takes precedence.
-    #[inline]
+    #[inline(always)]
     pub fn parse(header: Option<&'a [u8]>, bytes: &'a [u8]) -> Result<Frame<'a>, InvalidPayload> {
         match header {
             None => split_key(bytes).map(|(key, rest)| Frame { key, header_rest: None, rest }),
@@ -88,7 +88,7 @@ pub fn put_message_indexes(out: &mut Vec<u8>, indexes: &[u32]) {
     indexes.iter().for_each(|&index| prost::encoding::encode_varint(2 * u64::from(index), out));
 }
 
-#[inline]
+#[inline(always)]
 fn split_key(bytes: &[u8]) -> Result<(SchemaKey, &[u8]), InvalidPayload> {
     let split = match bytes.split_first() {
         Some((0, rest)) => rest.split_first_chunk().map(|(id, rest)| (SchemaKey::Id(i32::from_be_bytes(*id)), rest)),

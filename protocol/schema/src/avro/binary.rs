@@ -63,6 +63,12 @@ impl<'a> Cursor<'a> {
         Cursor { rest: payload, values_left: VALUES_BASE_MAX + VALUES_PER_BYTE_MAX * payload.len() as u64 }
     }
 
+    /// The bytes that have not been read.
+    #[inline]
+    pub fn rest(&self) -> &'a [u8] {
+        self.rest
+    }
+
     /// Fails unless the whole payload has been read.
     #[inline]
     pub fn expect_end(&self) -> Result<(), Malformed> {

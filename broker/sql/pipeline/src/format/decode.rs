@@ -141,6 +141,7 @@ impl Decoder {
         (self.value.payload.is_some() || self.key.payload.is_some()) && self.awaits_payload_schemas(record)
     }
 
+    #[inline(never)]
     fn awaits_payload_schemas(&self, record: &RecordRef<'_>) -> bool {
         let lacks = |part: &KeyOrValueDecoder, name, bytes: Option<&[u8]>| match (&part.payload, bytes) {
             (Some(reader), Some(bytes)) => reader.lacks_schema(schema_header(record, name), bytes),

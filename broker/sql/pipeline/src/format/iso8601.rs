@@ -8,7 +8,34 @@ use leat_values::expr::time::{DAY_MS, days_from_civil};
 #[inline]
 pub(crate) fn timestamp(text: &[u8]) -> Option<i64> {
     let (date, rest) = text.split_first_chunk()?;
-    let midnight_ms = days(date)? * DAY_MS;
+    time_after(days(date)? * DAY_MS, rest)
+}
+
+/// Parses like [`timestamp`], but converts a date only if it differs from the previous one.
+#[derive(Debug)]
+pub(crate) struct TimestampParser {
+    date: [u8; 10],
+    midnight_ms: i64,
+}
+
+impl TimestampParser {
+    pub(crate) fn new() -> TimestampParser {
+        TimestampParser { date: *b"1970-01-01", midnight_ms: 0 }
+    }
+
+    #[inline]
+    pub(crate) fn parse(&mut self, text: &[u8]) -> Option<i64> {
+        let (date, rest) = text.split_first_chunk()?;
+        if *date != self.date {
+            (self.midnight_ms, self.date) = (days(date)? * DAY_MS, *date);
+        }
+        time_after(self.midnight_ms, rest)
+    }
+}
+
+/// Parses what follows the date.
+#[inline(always)]
+fn time_after(midnight_ms: i64, rest: &[u8]) -> Option<i64> {
     let &[b'T' | b't' | b' ', h1, h2, b':', m1, m2, ref rest @ ..] = rest else {
         return rest.is_empty().then_some(midnight_ms);
     };
@@ -59,6 +86,11 @@ fn days_in_month(year: i64, month: i64) -> i64 {
 /// Reads the digits after the decimal sign, and returns their milliseconds and the rest.
 #[inline(always)]
 fn fraction_ms(text: &[u8]) -> Option<(i64, &[u8])> {
+    if let [first @ b'0'..=b'9', second, third, ref rest @ ..] = *text
+        && let (Some(last_two), false) = (two_digits(second, third, 99), rest.first().is_some_and(u8::is_ascii_digit))
+    {
+        return Some((i64::from(first - b'0') * 100 + last_two, rest));
+    }
     let (digits, rest) = text.split_at(text.iter().take_while(|byte| byte.is_ascii_digit()).count());
     let digit = |index: usize| digits.get(index).map_or(0, |digit| i64::from(digit - b'0'));
     (!digits.is_empty()).then_some((digit(0) * 100 + digit(1) * 10 + digit(2), rest))
@@ -99,11 +131,14 @@ mod tests {
     #[test]
     fn every_form_of_a_timestamp_is_read() {
         const TEN_O_CLOCK_MS: i64 = 1_736_935_200_000;
+        let mut parser = TimestampParser::new();
         for (text, ms) in [
             ("2025-01-15", -36_000_000),
             ("2025-01-15T10:00", 0),
             ("2025-01-15 10:00:07", 7_000),
             ("2025-01-15T10:00:00.5Z", 500),
+            ("2025-01-15T10:00:00.078", 78),
+            ("2025-01-14T10:00:00.12Z", 120 - DAY_MS),
             ("2025-01-15T10:00:00,123456789012", 123),
             ("2025-01-15T11:30+01:30", 0),
             ("2025-01-15 05:00:00-05", 0),
@@ -111,6 +146,7 @@ mod tests {
             ("2025-01-15 10:00:00 UTC", 0),
         ] {
             assert_eq!(timestamp(text.as_bytes()), Some(TEN_O_CLOCK_MS + ms), "{text}");
+            assert_eq!(parser.parse(text.as_bytes()), Some(TEN_O_CLOCK_MS + ms), "{text}");
         }
         assert_eq!(timestamp(b"1969-12-31T23:59:59.999"), Some(-1));
     }
@@ -120,8 +156,10 @@ mod tests {
         let dates =
             ["", "2025-01", "2025-02-29", "2025-00-10", "2025-01-00", "2025/01/15", "2025-01-15T", "2025-01-15Z"];
         let times = ["24:00", "10:60", "10", "10:00:0", "10:00:00.", "10:00:00+1", "10:00 ", "10:00 PM", "10:00 +19"];
+        let mut parser = TimestampParser::new();
         for text in dates.map(str::to_owned).into_iter().chain(times.map(|time| format!("2025-01-15T{time}"))) {
             assert_eq!(timestamp(text.as_bytes()), None, "{text}");
+            assert_eq!([(); 2].map(|()| parser.parse(text.as_bytes())), [None; 2], "{text}");
         }
     }
 

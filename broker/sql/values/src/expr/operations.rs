@@ -68,16 +68,8 @@ pub fn negate(numeric_type: NumericType, operand: &Value) -> Result<Value, EvalE
 pub fn arithmetic(op: Operator, numeric_type: NumericType, left: &Value, right: &Value) -> Result<Value, EvalError> {
     match (left, right) {
         (Value::Null, _) | (_, Value::Null) => Ok(Value::Null),
-        (Value::Int(a), Value::Int(b)) if matches!(numeric_type, NumericType::Integer | NumericType::BigInt) => {
-            let result = checked_arithmetic(op, *a, *b)?;
-            if numeric_type == NumericType::Integer && i32::try_from(result).is_err() {
-                return Err(overflow_error(op, a, b));
-            }
-            Ok(Value::Int(result))
-        }
-        (Value::Int(a), Value::Int(b)) if matches!(numeric_type, NumericType::Int32 | NumericType::Int64) => {
-            let result = wrapping_arithmetic(op, *a, *b)?;
-            Ok(Value::Int(if numeric_type == NumericType::Int32 { (result as i32).into() } else { result }))
+        (Value::Int(a), Value::Int(b)) if let Some(result) = integer_arithmetic(op, numeric_type, *a, *b) => {
+            result.map(Value::Int)
         }
         (a, b) if let NumericType::Decimal(precision, scale) = numeric_type => {
             decimal_arithmetic(op, a, b, precision, scale)
@@ -87,6 +79,21 @@ pub fn arithmetic(op: Operator, numeric_type: NumericType, left: &Value, right: 
             _ => Ok(Value::Null),
         },
     }
+}
+
+/// [`arithmetic`] on integers; `None` if the type is not an integer type.
+#[inline]
+pub fn integer_arithmetic(op: Operator, numeric_type: NumericType, a: i64, b: i64) -> Option<Result<i64, EvalError>> {
+    Some(match numeric_type {
+        NumericType::BigInt => checked_arithmetic(op, a, b),
+        NumericType::Integer => checked_arithmetic(op, a, b).and_then(|result| match i32::try_from(result) {
+            Ok(_) => Ok(result),
+            Err(_) => Err(overflow_error(op, &a, &b)),
+        }),
+        NumericType::Int64 => wrapping_arithmetic(op, a, b),
+        NumericType::Int32 => wrapping_arithmetic(op, a, b).map(|result| (result as i32).into()),
+        _ => return None,
+    })
 }
 
 /// Computes the result as a `DECIMAL(precision, scale)`; null on overflow.
@@ -116,6 +123,7 @@ fn wrapping_arithmetic(op: Operator, a: i64, b: i64) -> Result<i64, EvalError> {
     })
 }
 
+#[inline]
 fn checked_arithmetic(op: Operator, a: i64, b: i64) -> Result<i64, EvalError> {
     if b == 0 && matches!(op, Operator::Divide | Operator::Modulo) {
         return Err(EvalError::new(format!("{a} is divided by zero")));

@@ -7,14 +7,20 @@ use std::ops::Range;
 
 use leat_values::value::{Type, Value};
 
-use super::scanner::{Scanner, skip_plain};
+use super::scanner::{Scanner, plain_string, skip_plain, whole_number};
 use super::{put_tagged_bytes, put_tagged_double, scalar};
-use crate::codec::{Reader, arrange, put_bytes, put_len, put_tagged_int, put_value, set_count, tag};
+use crate::codec::{
+    Reader, arrange, put_bytes, put_first, put_len, put_tagged_int, put_tagged_len, put_value, set_count, tag,
+};
+use crate::format::iso8601::TimestampParser;
 use crate::format::{self, ReadOptions, iso8601, simd};
 use crate::plan::{ColumnOrigin, Source, TimestampFormat};
 
 /// The number of members of an object whose names are remembered.
 const PREDICTED_MEMBERS_MAX: usize = 256;
+
+/// Vector loads reach at most this far beyond a document.
+const PADDING_BYTES: usize = 64;
 
 /// Reads a key or a value.
 #[derive(Debug)]
@@ -45,14 +51,24 @@ impl DocumentReader {
         DocumentReader { object, wrapping, unescaped: Vec::new() }
     }
 
-    /// Appends the columns to `out`, and sets their spans, which must be empty.
-    pub(super) fn read(&mut self, bytes: &[u8], out: &mut Vec<u8>, spans: &mut [Range<usize>]) -> Option<()> {
-        let scanner = &mut Scanner { rest: bytes, unescaped: &mut self.unescaped };
+    /// Reads a document from the first `len` bytes of `padded`; it is faster if more follow. Appends
+    /// the columns to `out`, and sets their spans, which must be empty.
+    #[inline]
+    pub(super) fn read(
+        &mut self,
+        (padded, len): (&[u8], usize),
+        out: &mut Vec<u8>,
+        spans: &mut [Range<usize>],
+    ) -> Option<()> {
+        let padded = padded.get(..len + PADDING_BYTES).unwrap_or(padded);
+        let scanner = &mut Scanner { rest: padded, unescaped: &mut self.unescaped };
         match (self.wrapping, scanner.peek()?) {
             (Wrapping::Always, _) | (Wrapping::Optional, b'{') => self.object.read(scanner, out, spans)?,
             (Wrapping::Optional | Wrapping::Never, _) => self.object.fields.first_mut()?.read(scanner, out, spans)?,
         }
-        scanner.expect_end()
+        // This also fails if any of the padding was consumed.
+        let trailing = padded.get(padded.len() - scanner.rest.len()..len)?;
+        trailing.iter().all(|byte| matches!(byte, b' ' | b'\n' | b'\t' | b'\r')).then_some(())
     }
 }
 
@@ -74,7 +90,7 @@ struct FieldReader {
     value: ValueReader,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Prediction {
     /// The text from the end of the previous value to the start of this one, such as `,"name":`.
     prefix: simd::Prefix,
@@ -95,7 +111,19 @@ impl ObjectReader {
     /// Appends the fields to `out` in the order in which they occur, and sets their spans.
     fn read(&mut self, scanner: &mut Scanner<'_, '_>, out: &mut Vec<u8>, spans: &mut [Range<usize>]) -> Option<()> {
         scanner.expect(b'{')?;
-        let mut position = self.read_predicted(scanner, out, spans)?;
+        let position = self.read_predicted(scanner, out, spans)?;
+        scanner.literal(b"}").or_else(|| self.read_rest(position, scanner, out, spans))
+    }
+
+    /// Reads the members from a position on, and the closing brace.
+    #[inline(never)]
+    fn read_rest(
+        &mut self,
+        mut position: usize,
+        scanner: &mut Scanner<'_, '_>,
+        out: &mut Vec<u8>,
+        spans: &mut [Range<usize>],
+    ) -> Option<()> {
         while !scanner.take(b'}') {
             let predicted = self.predictions.get(position);
             let field = match predicted.and_then(|it| Some((it.prefix.strip_from(scanner.rest)?, it.field))) {
@@ -126,18 +154,15 @@ impl ObjectReader {
         for prediction in &self.predictions {
             let Some(value) = prediction.prefix.strip_from(rest) else { break };
             count += 1;
-            if prediction.field.is_none()
-                && let Some(after) = skip_plain(value)
-            {
-                rest = after;
-                continue;
-            }
-            scanner.rest = value;
-            match prediction.field {
-                Some(index) => self.fields[index].read(scanner, out, spans)?,
-                None => scanner.skip()?,
-            }
-            rest = scanner.rest;
+            rest = match prediction.field {
+                Some(index) => self.fields[index].read_from(value, scanner, out, spans)?,
+                None if let Some(after) = skip_plain(value) => after,
+                None => {
+                    scanner.rest = value;
+                    scanner.skip()?;
+                    scanner.rest
+                }
+            };
         }
         scanner.rest = rest;
         Some(count)
@@ -158,23 +183,37 @@ impl ObjectReader {
         }
         scanner.expect(b':')?;
         scanner.peek()?;
-        if position == self.predictions.len() && position < PREDICTED_MEMBERS_MAX {
-            self.predictions.push(Prediction::default());
-        }
-        if let Some(prediction) = self.predictions.get_mut(position) {
-            *prediction = Prediction { prefix: simd::Prefix::new(scanner.since(start)), field };
+        let prediction = Prediction { prefix: simd::Prefix::new(scanner.since(start)), field };
+        match self.predictions.get_mut(position) {
+            Some(earlier) => *earlier = prediction,
+            None if position < PREDICTED_MEMBERS_MAX => self.predictions.push(prediction),
+            None => {}
         }
         Some(field)
     }
 }
 
 impl FieldReader {
-    #[inline(always)]
+    #[inline(never)]
     fn read(&mut self, scanner: &mut Scanner<'_, '_>, out: &mut Vec<u8>, spans: &mut [Range<usize>]) -> Option<()> {
-        let (span, start) = (spans.get_mut(self.slot).filter(|span| span.start == span.end)?, out.len());
-        self.value.read(scanner, out)?;
-        *span = start..out.len();
+        scanner.rest = self.read_from(scanner.rest, scanner, out, spans)?;
         Some(())
+    }
+
+    /// See [`ValueReader::read_from`].
+    #[inline(always)]
+    fn read_from<'a>(
+        &mut self,
+        text: &'a [u8],
+        scanner: &mut Scanner<'a, '_>,
+        out: &mut Vec<u8>,
+        spans: &mut [Range<usize>],
+    ) -> Option<&'a [u8]> {
+        let start = out.len();
+        let rest = self.value.read_from(text, scanner, out)?;
+        let span = spans.get_mut(self.slot).filter(|span| span.start == span.end)?;
+        *span = start..out.len();
+        Some(rest)
     }
 }
 
@@ -189,6 +228,7 @@ struct ValueReader {
 
 /// The form in which a type usually occurs. The ranges are buffers for the spans of the items.
 #[derive(Debug)]
+#[repr(u8)]
 enum Form {
     Boolean,
     Int32,
@@ -197,7 +237,7 @@ enum Form {
     Decimal(u8, u8),
     String,
     /// A string in ISO 8601 or, with `true`, also a number.
-    Timestamp(bool),
+    Timestamp(bool, TimestampParser),
     /// Like `Timestamp`.
     Date(bool),
     Array(Box<ValueReader>),
@@ -211,7 +251,7 @@ impl ValueReader {
     fn new(source: &Source, data_type: &Type) -> ValueReader {
         let has_numbers = source.timestamps == TimestampFormat::Number;
         let form = match (data_type, source.timestamps) {
-            (Type::Timestamp, _) if source.lossless_json => Form::Timestamp(has_numbers),
+            (Type::Timestamp, _) if source.lossless_json => Form::Timestamp(has_numbers, TimestampParser::new()),
             (Type::Date, _) if source.lossless_json => Form::Date(has_numbers),
             (Type::Boolean, _) => Form::Boolean,
             (Type::Integer, _) => Form::Int32,
@@ -235,19 +275,54 @@ impl ValueReader {
 
     #[inline(always)]
     fn read(&mut self, scanner: &mut Scanner<'_, '_>, out: &mut Vec<u8>) -> Option<()> {
-        let start = scanner.rest;
-        let usual = match self.form {
-            Form::Int64 => scanner.int().map(|int| put_tagged_int(out, int)),
-            Form::Int32 => scanner.int32().map(|int| put_tagged_int(out, int)),
-            Form::Double => scanner.double().map(|double| put_tagged_double(out, double)),
-            Form::String => scanner.string().map(|text| put_tagged_bytes(out, tag::STRING, text)),
-            Form::Timestamp(_) => scanner.string().and_then(iso8601::timestamp).map(|ms| put_tagged_int(out, ms)),
-            _ => None,
+        scanner.rest = self.read_from(scanner.rest, scanner, out)?;
+        Some(())
+    }
+
+    /// Reads the value at the start of `text`, and returns the rest. The scanner is only for unusual
+    /// values, and has no defined position afterwards.
+    #[inline(always)]
+    fn read_from<'a>(&mut self, text: &'a [u8], scanner: &mut Scanner<'a, '_>, out: &mut Vec<u8>) -> Option<&'a [u8]> {
+        if let Some(rest) = self.read_plain(text, out) {
+            return Some(rest);
+        }
+        if let Some(rest) = text.strip_prefix(b"null") {
+            out.push(tag::NULL);
+            return Some(rest);
+        }
+        scanner.rest = text;
+        match (&mut self.form, text) {
+            (Form::Struct(object, spans), [b'{', ..]) => read_struct(object, spans, scanner, out)?,
+            _ => self.read_any(scanner, out)?,
+        }
+        Some(scanner.rest)
+    }
+
+    /// Writes nothing if it returns `None`.
+    #[inline(always)]
+    fn read_plain<'a>(&mut self, text: &'a [u8], out: &mut Vec<u8>) -> Option<&'a [u8]> {
+        let (int, rest) = match &mut self.form {
+            Form::Int64 => whole_number(simd::int(text)?)?,
+            Form::Int32 => whole_number(simd::int(text)?).filter(|(int, _)| i32::try_from(*int).is_ok())?,
+            Form::Timestamp(_, parser) => {
+                let (string, rest) = plain_string(text)?;
+                (parser.parse(string)?, rest)
+            }
+            Form::Double => {
+                let (double, rest) = whole_number(simd::double(text)?)?;
+                put_tagged_double(out, double);
+                return Some(rest);
+            }
+            Form::String => {
+                let (string, rest) = plain_string(text)?;
+                put_tagged_len(out, tag::STRING, string.len());
+                put_first(out, &text[1..], string.len());
+                return Some(rest);
+            }
+            _ => return None,
         };
-        usual.or_else(|| {
-            scanner.rest = start;
-            self.read_any(scanner, out)
-        })
+        put_tagged_int(out, int);
+        Some(rest)
     }
 
     #[inline(never)]
@@ -259,11 +334,11 @@ impl ValueReader {
             (Form::Boolean, b't') => scanner.literal(b"true").map(|()| out.push(tag::TRUE)),
             (Form::Boolean, b'f') => scanner.literal(b"false").map(|()| out.push(tag::FALSE)),
             (Form::Int32, _) => scanner.int32().map(|int| put_tagged_int(out, int)),
-            (Form::Timestamp(_), b'"') => {
+            (Form::Timestamp(..), b'"') => {
                 scanner.string().and_then(iso8601::timestamp).map(|ms| put_tagged_int(out, ms))
             }
             (Form::Date(_), b'"') => scanner.string().and_then(iso8601::date).map(|days| put_tagged_int(out, days)),
-            (Form::Int64 | Form::Timestamp(true) | Form::Date(true), _) => {
+            (Form::Int64 | Form::Timestamp(true, _) | Form::Date(true), _) => {
                 scanner.int().map(|int| put_tagged_int(out, int))
             }
             (Form::Double, _) => scanner.double().map(|double| put_tagged_double(out, double)),

@@ -19,7 +19,7 @@ use self::envelope::EnvelopeReader;
 use self::json::DocumentReader;
 use super::row::{Batch, NULL};
 use crate::PlanError;
-use crate::codec::{arrange, put_double, put_len, put_tagged_int, put_tagged_uint, put_value, tag};
+use crate::codec::{arrange, put_double, put_len, put_tagged_int, put_tagged_len, put_value, tag};
 use crate::format::schema::{PayloadReader, Schemas, schema_header};
 use crate::format::{self, DecodeError, Decoder, RecordInput};
 use crate::plan::{ColumnOrigin, Encoding, Format, SchemaFormat, Source, TimestampFormat, TombstonePolicy};
@@ -85,10 +85,11 @@ impl RowDecoder {
         let start = out.data_mut().len();
         if direct.read(record, timestamp, self.partition, self.general.payload_readers(), out.data_mut()).is_none() {
             out.data_mut().truncate(start);
+            direct.spans.fill(0..0);
             return None;
         }
         arrange(out.data_mut(), start, &direct.spans);
-        out.end_fields(direct.spans.iter().map(|span| span.len().max(NULL.len())));
+        out.end_fields(direct.spans.iter_mut().map(|span| std::mem::take(span).len().max(NULL.len())));
         Some(())
     }
 
@@ -116,7 +117,7 @@ struct DirectDecoder {
     value: PartReader,
     /// The other columns, each with its index.
     metadata: Vec<(usize, ColumnOrigin, Type)>,
-    /// Where each column is in the output; empty if it is absent.
+    /// Where each column is in the output; empty if it is absent, and between records.
     spans: Vec<Range<usize>>,
 }
 
@@ -131,6 +132,34 @@ enum PartReader {
     FramedJson(DocumentReader),
     /// Avro or Protobuf. The general decoder has the only reader, and lends it.
     Payload,
+}
+
+impl PartReader {
+    #[inline(never)]
+    fn read<'a>(
+        &mut self,
+        bytes: &[u8],
+        schema_header: impl FnOnce() -> Option<&'a [u8]>,
+        payload_reader: Option<&mut PayloadReader>,
+        out: &mut Vec<u8>,
+        spans: &mut [Range<usize>],
+    ) -> Option<()> {
+        match self {
+            PartReader::Ignored => Some(()),
+            PartReader::Json(reader) => reader.read((bytes, bytes.len()), out, spans),
+            PartReader::FramedJson(reader) => {
+                let payload = Frame::parse(schema_header(), bytes).ok()?.payload();
+                reader.read((payload, payload.len()), out, spans)
+            }
+            PartReader::Payload => payload_reader?.read(schema_header(), bytes, out, spans).ok(),
+            PartReader::Kafka(columns) => columns.iter().try_for_each(|(index, data_type)| {
+                let start = out.len();
+                put_primitive(out, Some(bytes), data_type)?;
+                spans[*index] = start..out.len();
+                Some(())
+            }),
+        }
+    }
 }
 
 impl DirectDecoder {
@@ -180,27 +209,14 @@ impl DirectDecoder {
         out: &mut Vec<u8>,
     ) -> Option<()> {
         let spans = &mut self.spans;
-        spans.fill(0..0);
-        for (part, bytes, payload_reader, header) in [
-            (&mut self.key, record.key, key_reader, KEY_HEADER),
-            (&mut self.value, record.value, value_reader, VALUE_HEADER),
-        ] {
-            match (part, bytes) {
-                (PartReader::Ignored, _) | (_, None) => {}
-                (PartReader::Json(reader), Some(bytes)) => reader.read(bytes, out, spans)?,
-                (PartReader::FramedJson(reader), Some(bytes)) => {
-                    reader.read(Frame::parse(schema_header(record, header), bytes).ok()?.payload(), out, spans)?;
-                }
-                (PartReader::Payload, Some(bytes)) => {
-                    payload_reader?.read(schema_header(record, header), bytes, out, spans).ok()?;
-                }
-                (PartReader::Kafka(columns), Some(bytes)) => {
-                    for (index, data_type) in columns {
-                        let start = out.len();
-                        put_primitive(out, Some(bytes), data_type)?;
-                        spans[*index] = start..out.len();
-                    }
-                }
+        if let (Some(key), false) = (record.key, matches!(self.key, PartReader::Ignored)) {
+            self.key.read(key, || schema_header(record, KEY_HEADER), key_reader, out, spans)?;
+        }
+        match (&mut self.value, record.value) {
+            (_, None) => {}
+            (PartReader::Json(reader), Some(value)) => reader.read((record.from_value, value.len()), out, spans)?,
+            (part, Some(value)) => {
+                part.read(value, || schema_header(record, VALUE_HEADER), value_reader, out, spans)?
             }
         }
         for (index, origin, data_type) in &self.metadata {
@@ -233,10 +249,7 @@ fn put_tagged_double(out: &mut Vec<u8>, double: f64) {
 
 #[inline(always)]
 fn put_tagged_bytes(out: &mut Vec<u8>, tag: u8, bytes: &[u8]) {
-    match u8::try_from(bytes.len()) {
-        Ok(len @ ..0x80) => out.extend_from_slice(&[tag, len]),
-        _ => put_tagged_uint(out, tag, bytes.len() as u64),
-    }
+    put_tagged_len(out, tag, bytes.len());
     out.extend_from_slice(bytes);
 }
 

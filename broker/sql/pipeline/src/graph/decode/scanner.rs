@@ -47,11 +47,6 @@ impl<'a> Scanner<'a, '_> {
         Some(())
     }
 
-    /// Succeeds if only whitespace remains.
-    pub(super) fn expect_end(&mut self) -> Option<()> {
-        (self.peek().is_none() && self.rest.is_empty()).then_some(())
-    }
-
     /// The input that was consumed since `rest` was `earlier`.
     #[inline(always)]
     pub(super) fn since(&self, earlier: &'a [u8]) -> &'a [u8] {
@@ -109,13 +104,10 @@ impl<'a> Scanner<'a, '_> {
         self.number(simd::double(self.rest)?)
     }
 
-    /// Consumes a number if one of the parsers in `simd` has read all of it.
     #[inline(always)]
-    fn number<T>(&mut self, (number, rest): (T, &'a [u8])) -> Option<T> {
-        if let [b'.' | b'e' | b'E' | b'0'..=b'9', ..] = rest {
-            return None;
-        }
-        self.rest = rest;
+    fn number<T>(&mut self, parsed: (T, &'a [u8])) -> Option<T> {
+        let number;
+        (number, self.rest) = whole_number(parsed)?;
         Some(number)
     }
 
@@ -175,15 +167,29 @@ impl<'a> Scanner<'a, '_> {
     }
 }
 
-/// Skips an ASCII string without escapes, or a plain number, and returns the rest. Most values are
-/// one of these, and need no [`Scanner`], whose position is in memory.
+// Most values are null, ASCII strings without escapes, or plain numbers. The functions for them
+// return the rest of the input, since the position of a `Scanner` is in memory.
+
 #[inline(always)]
 pub(super) fn skip_plain(text: &[u8]) -> Option<&[u8]> {
-    if let [b'"', content @ ..] = text {
-        let (len, true) = simd::find_string_delimiter(content)? else { return None };
-        return content.get(len..)?.strip_prefix(b"\"");
+    match text {
+        [b'"', ..] => plain_string(text).map(|(_, rest)| rest),
+        [b'n', b'u', b'l', b'l', rest @ ..] => Some(rest),
+        _ => whole_number(((), simd::skip_number(text)?)).map(|((), rest)| rest),
     }
-    simd::skip_number(text).filter(|rest| !matches!(rest, [b'.' | b'e' | b'E' | b'0'..=b'9', ..]))
+}
+
+#[inline(always)]
+pub(super) fn plain_string(text: &[u8]) -> Option<(&[u8], &[u8])> {
+    let content = text.strip_prefix(b"\"")?;
+    let (string, rest) = content.split_at_checked(simd::plain_string_len(content)?)?;
+    Some((string, rest.get(1..)?))
+}
+
+/// Accepts a number if one of the parsers in `simd` has read all of it.
+#[inline(always)]
+pub(super) fn whole_number<T>((number, rest): (T, &[u8])) -> Option<(T, &[u8])> {
+    (!matches!(rest, [b'.' | b'e' | b'E' | b'0'..=b'9', ..])).then_some((number, rest))
 }
 
 /// Reads what follows a backslash, and returns the character and the rest of the input.

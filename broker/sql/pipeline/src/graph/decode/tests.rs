@@ -180,6 +180,11 @@ fn rows_and_errors_equal_those_of_the_general_decoder() {
                 let expected = decode(&mut general, record);
                 let text = String::from_utf8_lossy(record.value.unwrap_or_default());
                 assert_eq!(decode(&mut decoder, record), expected, "seed {seed}: {text} as {:?}", source.columns);
+                // Whatever follows the value in its batch has no effect.
+                let ending = samples.pick(&["", " ", "1", ".5", "\"", "\"}", "}", "}}", "]", "ull}", "null", "{}"]);
+                let padded = [record.value.unwrap_or_default(), ending.as_bytes(), &[b' '; 80]].concat();
+                let followed = RecordRef { from_value: &padded, ..*record };
+                assert_eq!(decode(&mut decoder, &followed), expected, "seed {seed}: {text} before {ending}");
                 valid += usize::from(expected.is_ok());
                 direct += usize::from(decoder.decode_directly(record, 7, &mut Batch::new(0)).is_some());
             });

@@ -1,12 +1,14 @@
 //! Writes encoded values as JSON, without building a `Value` or a `String`.
 
+use std::cell::Cell;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use leat_values::decimal::Decimal;
 use leat_values::expr::{format_double, time};
 use leat_values::value::Type;
 
-use crate::codec::{CorruptState, Reader, tag};
+use crate::codec::{CorruptState, Reader, SHORT_BYTES_MAX, put_first, tag};
 use crate::format::simd;
 use crate::plan::TimestampFormat;
 
@@ -21,7 +23,21 @@ pub(super) enum JsonWriter {
     /// An array or a map, with the writer of its items.
     Collection(Box<JsonWriter>),
     /// See [`JsonWriter::members`].
-    Struct(Vec<(Vec<u8>, JsonWriter)>),
+    Struct(Vec<(MemberPrefix, JsonWriter)>),
+}
+
+/// The text before the value of a member, such as `,"name":`.
+#[derive(Debug)]
+pub(super) struct MemberPrefix {
+    padded: Vec<u8>,
+    len: usize,
+}
+
+impl MemberPrefix {
+    #[inline(always)]
+    pub(super) fn write(&self, out: &mut Vec<u8>) {
+        put_first(out, &self.padded, self.len);
+    }
 }
 
 impl JsonWriter {
@@ -40,20 +56,37 @@ impl JsonWriter {
         }
     }
 
-    /// For each field of an object, the text before its value, such as `,"name":`, and its writer.
-    pub(super) fn members(fields: &[(String, Type)], timestamps: TimestampFormat) -> Vec<(Vec<u8>, JsonWriter)> {
+    /// For each field of an object, the text before its value, and its writer.
+    pub(super) fn members(fields: &[(String, Type)], timestamps: TimestampFormat) -> Vec<(MemberPrefix, JsonWriter)> {
         let member = |(index, (name, data_type)): (usize, &(String, Type))| {
             let mut prefix = Vec::new();
             write_separator(index, &mut prefix);
             write_string(name.as_bytes(), &mut prefix);
             prefix.push(b':');
-            (prefix, JsonWriter::new(data_type, timestamps))
+            let len = prefix.len();
+            prefix.resize(len.max(SHORT_BYTES_MAX), 0);
+            (MemberPrefix { padded: prefix, len }, JsonWriter::new(data_type, timestamps))
         };
         fields.iter().enumerate().map(member).collect()
     }
 
+    /// Writes the value that `encoded` starts with. This is fastest if more bytes follow it.
+    #[inline(always)]
+    pub(super) fn write_first(&self, encoded: &[u8], out: &mut Vec<u8>) -> Result<(), CorruptState> {
+        match (encoded, self) {
+            ([tag::INT, int @ ..], JsonWriter::Scalar) => write_int(Reader::new(int).int()?, out),
+            ([tag::STRING, string @ ..], _) => {
+                let mut reader = Reader::new(string);
+                let len = reader.len()?;
+                write_first_as_string(reader.take(reader.remaining())?, len, out);
+            }
+            _ => self.write(&mut Reader::new(encoded), out)?,
+        }
+        Ok(())
+    }
+
     /// Writes the next value of `reader`.
-    pub(super) fn write(&self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), CorruptState> {
+    fn write(&self, reader: &mut Reader<'_>, out: &mut Vec<u8>) -> Result<(), CorruptState> {
         match (reader.byte()?, self) {
             (tag::NULL, _) => out.extend_from_slice(b"null"),
             (tag::FALSE, _) => out.extend_from_slice(b"false"),
@@ -84,7 +117,7 @@ impl JsonWriter {
             (tag::STRUCT, JsonWriter::Struct(members)) if reader.len()? == members.len() => {
                 out.push(b'{');
                 for (prefix, writer) in members {
-                    out.extend_from_slice(prefix);
+                    prefix.write(out);
                     writer.write(reader, out)?;
                 }
                 out.push(b'}');
@@ -111,7 +144,7 @@ impl JsonWriter {
                 out.push(b'"');
                 write_time(int, out);
             }
-            _ => return out.extend_from_slice(itoa::Buffer::new().format(int).as_bytes()),
+            _ => return write_int(int, out),
         }
         out.push(b'"');
     }
@@ -121,6 +154,41 @@ fn write_separator(index: usize, out: &mut Vec<u8>) {
     if index > 0 {
         out.push(b',');
     }
+}
+
+#[inline(always)]
+fn write_int(int: i64, out: &mut Vec<u8>) {
+    let Ok(small @ ..100_000_000) = u64::try_from(int) else {
+        return out.extend_from_slice(itoa::Buffer::new().format(int).as_bytes());
+    };
+    let digits = eight_digits(small);
+    // The last digit stays even if it is 0.
+    let zeros = (digits | 1 << 56).trailing_zeros() as usize / 8;
+    let end = out.len() + 8 - zeros;
+    out.extend_from_slice(&((digits | u64::from_le_bytes([b'0'; 8])) >> (8 * zeros)).to_le_bytes());
+    out.truncate(end);
+}
+
+/// The digits of a number below 10^8, the first in the lowest byte. Each round halves all parts at
+/// once, dividing by a multiplication and a shift.
+#[inline(always)]
+fn eight_digits(number: u64) -> u64 {
+    let fours = (number / 10_000) | (number % 10_000) << 32;
+    let high_pairs = (fours * 10_486) >> 20 & 0x7f_0000_007f;
+    let pairs = high_pairs | (fours - high_pairs * 100) << 16;
+    let tens = (pairs * 103) >> 10 & 0x000f_000f_000f_000f;
+    tens | (pairs - tens * 10) << 8
+}
+
+/// Like [`write_string`], for the first `len` bytes of `source`.
+#[inline(always)]
+fn write_first_as_string(source: &[u8], len: usize, out: &mut Vec<u8>) {
+    if !simd::starts_with_plain(source, len) {
+        return write_string(&source[..len], out);
+    }
+    out.push(b'"');
+    put_first(out, source, len);
+    out.push(b'"');
 }
 
 /// Quotes UTF-8, with the escapes that `serde_json` chooses.
@@ -183,12 +251,23 @@ fn two_digits(number: i64) -> [u8; 2] {
 }
 
 fn write_date(days: i64, out: &mut Vec<u8>) {
+    thread_local! {
+        /// The date that was written last, which most rows share.
+        static LATEST: Cell<(i64, [u8; 10])> = const { Cell::new((0, *b"1970-01-01")) };
+    }
+    if let (latest_days, text) = LATEST.get()
+        && latest_days == days
+    {
+        return out.extend_from_slice(&text);
+    }
     let (year, month, day) = time::civil_from_days(days);
     if !(0..=9999).contains(&year) {
         return out.extend_from_slice(time::format_date(days).as_bytes());
     }
     let [[c1, c2], [y1, y2], [m1, m2], [d1, d2]] = [year / 100, year, month, day].map(two_digits);
-    out.extend_from_slice(&[c1, c2, y1, y2, b'-', m1, m2, b'-', d1, d2]);
+    let text = [c1, c2, y1, y2, b'-', m1, m2, b'-', d1, d2];
+    LATEST.set((days, text));
+    out.extend_from_slice(&text);
 }
 
 fn write_time(ms: i64, out: &mut Vec<u8>) {
@@ -196,4 +275,31 @@ fn write_time(ms: i64, out: &mut Vec<u8>) {
     let [[h1, h2], [m1, m2], [s1, s2], [_, f1], [f2, f3]] =
         [ms / 3_600_000, ms / 60_000 % 60, ms / 1_000 % 60, ms / 100, ms].map(two_digits);
     out.extend_from_slice(&[h1, h2, b':', m1, m2, b':', s1, s2, b'.', f1, f2, f3]);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn integers_have_the_digits_of_the_standard_library() {
+        let halves = (0..10_000).flat_map(|half| [half, half * 10_000, half * 10_001, half * 10_000 + 9_999]);
+        for int in halves.chain([100_000_000, -1, i64::MIN, i64::MAX]) {
+            let mut out = vec![b' '];
+            write_int(int, &mut out);
+            assert_eq!(out, format!(" {int}").into_bytes());
+        }
+    }
+
+    #[test]
+    fn a_string_is_escaped_the_same_whatever_follows_it() {
+        for (len, special) in (0..50).flat_map(|len| ["", "\"", "\\", "\n", "é"].map(|special| (len, special))) {
+            let text = "x".repeat(len) + special;
+            for rest in ["", "\"", &"\"".repeat(40), &"y".repeat(40)] {
+                let mut out = Vec::new();
+                write_first_as_string(format!("{text}{rest}").as_bytes(), text.len(), &mut out);
+                assert_eq!(out, serde_json::to_vec(&text).unwrap());
+            }
+        }
+    }
 }

@@ -5,7 +5,7 @@ mod json;
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 
-use self::json::JsonWriter;
+use self::json::{JsonWriter, MemberPrefix};
 use super::plan::SinkField;
 use super::row::{NULL, Row};
 use crate::PlanError;
@@ -31,7 +31,7 @@ pub(crate) struct RowEncoder {
 #[derive(Debug)]
 enum Layout {
     /// For each column, the text before its value, and its writer.
-    JsonObject(Vec<(Vec<u8>, JsonWriter)>),
+    JsonObject(Vec<(MemberPrefix, JsonWriter)>),
     JsonValue(JsonWriter),
     /// The types of the primitive and, in a windowed key, of the window's start.
     Kafka(Vec<Type>),
@@ -111,12 +111,12 @@ impl RowEncoder {
             Layout::JsonObject(members) => {
                 out.push(b'{');
                 for ((prefix, writer), &column) in members.iter().zip(&self.columns) {
-                    out.extend_from_slice(prefix);
-                    writer.write(&mut Reader::new(row.field(column)), out)?;
+                    prefix.write(out);
+                    writer.write_first(row.starting_at(column), out)?;
                 }
                 out.push(b'}');
             }
-            Layout::JsonValue(writer) => writer.write(&mut Reader::new(row.field(self.columns[0])), out)?,
+            Layout::JsonValue(writer) => writer.write_first(row.starting_at(self.columns[0]), out)?,
             Layout::Kafka(types) => {
                 for (data_type, &column) in types.iter().zip(&self.columns) {
                     match row.field(column) {

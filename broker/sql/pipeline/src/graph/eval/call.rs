@@ -9,6 +9,7 @@ use leat_values::expr::{CallContext, EvalError, Function};
 use leat_values::value::Value;
 
 use super::node::{Node, Scope};
+use crate::codec::{SHORT_BYTES_MAX, put_first, put_value};
 
 /// Most calls have at most this many arguments, and need not initialize space for more.
 const FEW_ARGUMENTS: usize = 3;
@@ -57,8 +58,23 @@ impl Call {
 pub(super) struct TimeCall {
     call: Call,
     resolution: Resolution,
-    /// A result, and the times that have it.
-    latest: RefCell<(Range<i64>, Value)>,
+    latest: RefCell<TimeResult>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct TimeResult {
+    /// The times that have this result.
+    times: Range<i64>,
+    pub(super) value: Value,
+    /// The encoded value, and padding for [`put_first`].
+    encoded: Vec<u8>,
+}
+
+impl TimeResult {
+    #[inline]
+    pub(super) fn write(&self, out: &mut Vec<u8>) {
+        put_first(out, &self.encoded, self.encoded.len() - SHORT_BYTES_MAX);
+    }
 }
 
 impl TimeCall {
@@ -67,16 +83,29 @@ impl TimeCall {
     }
 
     #[inline]
-    pub(super) fn with_result<T>(&self, scope: &Scope<'_>, read: impl FnOnce(&Value) -> T) -> Result<T, EvalError> {
+    pub(super) fn with_result<T>(
+        &self,
+        scope: &Scope<'_>,
+        read: impl FnOnce(&TimeResult) -> T,
+    ) -> Result<T, EvalError> {
         let time = self.call.arguments[self.resolution.argument].int(scope)?;
-        let (interval, result) = &mut *self.latest.borrow_mut();
-        if !time.is_some_and(|time| interval.contains(&time)) {
-            *result = self.call.eval_with(|index, other| match index == self.resolution.argument {
-                true => Ok(Cow::Owned(time.map_or(Value::Null, Value::Int))),
-                false => other.value(scope),
-            })?;
-            *interval = time.map_or(0..0, |time| self.resolution.interval(time));
+        let result = &mut *self.latest.borrow_mut();
+        if !time.is_some_and(|time| result.times.contains(&time)) {
+            self.evaluate(time, scope, result)?;
         }
         Ok(read(result))
+    }
+
+    #[inline(never)]
+    fn evaluate(&self, time: Option<i64>, scope: &Scope<'_>, result: &mut TimeResult) -> Result<(), EvalError> {
+        result.value = self.call.eval_with(|index, other| match index == self.resolution.argument {
+            true => Ok(Cow::Owned(time.map_or(Value::Null, Value::Int))),
+            false => other.value(scope),
+        })?;
+        result.times = time.map_or(0..0, |time| self.resolution.interval(time));
+        result.encoded.clear();
+        put_value(&mut result.encoded, &result.value);
+        result.encoded.extend_from_slice(&[0; SHORT_BYTES_MAX]);
+        Ok(())
     }
 }

@@ -1,4 +1,5 @@
-//! Finds the function calls that occur more than once in an operator's expressions.
+//! Finds the function calls that occur more than once in an operator's expressions, and the columns
+//! that are the argument of more than one call, since decoding a string for a call allocates.
 
 use leat_values::expr::Expr;
 
@@ -7,7 +8,7 @@ use crate::codec::put_value;
 /// The most distinct calls that are considered, since each is compared with all others.
 const CALLS_MAX: usize = 64;
 
-/// The calls that are evaluated at most once per row.
+/// The calls and arguments that are evaluated at most once per row.
 #[derive(Debug, Default)]
 pub(super) struct CommonCalls<'a>(Vec<&'a Expr>);
 
@@ -28,16 +29,29 @@ impl<'a> CommonCalls<'a> {
 }
 
 fn count_calls<'a>(expr: &'a Expr, counts: &mut Vec<(&'a Expr, usize)>) {
-    if let Expr::Call(..) = expr {
-        if let Some((_, count)) = counts.iter_mut().find(|(call, _)| is_identical(call, expr)) {
-            *count += 1;
+    if let Expr::Call(_, arguments, _) = expr {
+        if is_repeated(expr, counts) {
             return;
         }
-        if counts.len() < CALLS_MAX {
-            counts.push((expr, 1));
-        }
+        arguments.iter().filter(|argument| is_path(argument)).for_each(|argument| _ = is_repeated(argument, counts));
     }
     expr.for_each_child(&mut |child| count_calls(child, counts));
+}
+
+/// Counts an expression, and returns whether it has occurred before.
+fn is_repeated<'a>(expr: &'a Expr, counts: &mut Vec<(&'a Expr, usize)>) -> bool {
+    if let Some((_, count)) = counts.iter_mut().find(|(other, _)| is_identical(other, expr)) {
+        *count += 1;
+        return true;
+    }
+    if counts.len() < CALLS_MAX {
+        counts.push((expr, 1));
+    }
+    false
+}
+
+fn is_path(expr: &Expr) -> bool {
+    matches!(expr, Expr::Column(_)) || matches!(expr, Expr::Field(parent, _) if is_path(parent))
 }
 
 /// The decimals 1.0 and 1.00 are equal, but a function can tell them apart.

@@ -12,8 +12,8 @@ use leat_values::value::{Type, Value};
 
 use super::call::{Call, TimeCall};
 use super::common::CommonCalls;
-use super::operand::{Operand, compare_with_constant, struct_field};
-use crate::codec::{Reader, put_value, tag};
+use super::operand::{Operand, compare_with_constant, struct_fields_from};
+use crate::codec::{Reader, tag};
 use crate::graph::row::{NULL, Row};
 
 /// What the expressions of one row are evaluated with.
@@ -84,7 +84,21 @@ pub(super) struct Cast {
 impl Path {
     #[inline(always)]
     pub(super) fn field<'a>(&self, row: Row<'a>) -> &'a [u8] {
-        self.fields.iter().fold(row.field(self.column), |parent, &index| struct_field(parent, index).unwrap_or(NULL))
+        if self.fields.is_empty() {
+            return row.field(self.column);
+        }
+        Reader::new(self.starting_at(row)).skip_value().unwrap_or(NULL)
+    }
+
+    /// The field with whatever follows it. That saves finding its end, and a number is read as one word.
+    #[inline(always)]
+    pub(super) fn starting_at<'a>(&self, row: Row<'a>) -> &'a [u8] {
+        let mut field = row.starting_at(self.column);
+        for &index in &self.fields {
+            let Some((fields, 1..)) = struct_fields_from(field, index) else { return NULL };
+            field = fields;
+        }
+        field
     }
 }
 
@@ -142,7 +156,12 @@ impl Node {
             Expr::Coalesce(items) => Node::Coalesce(list(items)),
             Expr::Call(function, arguments, context) => {
                 let resolution = function.resolution(arguments, context.as_deref());
-                let call = Call { function, arguments: list(arguments), context: context.clone() };
+                let argument = |argument| match (new(argument), common.position(argument)) {
+                    (path @ Node::Path(_), Some(index)) if resolution.is_none() => Node::Common(index, Box::new(path)),
+                    (node, _) => node,
+                };
+                let call =
+                    Call { function, arguments: arguments.iter().map(argument).collect(), context: context.clone() };
                 let node = match resolution {
                     Some(resolution) => Node::TimeCall(Box::new(TimeCall::new(call, resolution))),
                     None => Node::Call(call),
@@ -159,7 +178,7 @@ impl Node {
     #[inline(always)]
     pub(super) fn eval<'a>(&'a self, scope: &Scope<'a>) -> Result<Operand<'a>, EvalError> {
         match self {
-            Node::Path(path) if path.fields.is_empty() => Ok(Operand::from_field(scope.row.field(path.column))),
+            Node::Path(path) => Ok(Operand::from_field(path.field(scope.row))),
             Node::Constant(value) => Ok(Operand::from_constant(value)),
             _ => self.eval_operation(scope),
         }
@@ -170,7 +189,7 @@ impl Node {
     pub(super) fn truth(&self, scope: &Scope<'_>) -> Result<Option<bool>, EvalError> {
         match self {
             Node::CompareWithConstant(op, path, constant) => {
-                Ok(compare_with_constant(path.field(scope.row), constant).map(|order| op.accepts(order)))
+                Ok(compare_with_constant(path.starting_at(scope.row), constant).map(|order| op.accepts(order)))
             }
             Node::Predicate(predicate) => predicate.eval(scope),
             _ => Ok(if let Operand::Bool(bool) = self.eval_operation(scope)? { Some(bool) } else { None }),
@@ -181,6 +200,7 @@ impl Node {
     #[inline(always)]
     pub(super) fn write(&self, scope: &Scope<'_>, out: &mut Vec<u8>) -> Result<(), EvalError> {
         match self {
+            Node::Path(path) if path.fields.is_empty() => scope.row.put_field(path.column, out),
             Node::Path(path) => out.extend_from_slice(path.field(scope.row)),
             _ => self.write_operation(scope, out)?,
         }
@@ -191,7 +211,7 @@ impl Node {
     fn write_operation(&self, scope: &Scope<'_>, out: &mut Vec<u8>) -> Result<(), EvalError> {
         match self {
             Node::Case(branches, otherwise) => case(branches, otherwise, scope)?.write(scope, out),
-            Node::TimeCall(call) => call.with_result(scope, |value| put_value(out, value)),
+            Node::TimeCall(call) => call.with_result(scope, |result| result.write(out)),
             _ => self.eval(scope).map(|operand| operand.write(out)),
         }
     }
@@ -201,9 +221,10 @@ impl Node {
     pub(super) fn int(&self, scope: &Scope<'_>) -> Result<Option<i64>, EvalError> {
         let node = if let Node::Case(branches, otherwise) = self { case(branches, otherwise, scope)? } else { self };
         Ok(match node {
-            Node::Path(path) => {
-                path.field(scope.row).strip_prefix(&[tag::INT]).and_then(|it| Reader::new(it).int().ok())
-            }
+            Node::Path(path) => match path.starting_at(scope.row) {
+                [tag::INT, int @ ..] => Reader::new(int).int().ok(),
+                _ => None,
+            },
             _ => {
                 if let Operand::Int(int) = node.eval_operation(scope)? {
                     Some(int)
@@ -225,7 +246,13 @@ impl Node {
             Node::Constant(value) => Ok(Operand::from_constant(value)),
             Node::CompareWithConstant(..) | Node::Predicate(_) => self.truth(scope).map(Operand::from_truth),
             Node::Arithmetic(op, numeric_type, operands) => {
-                let (left, right) = (operands[0].value(scope)?, operands[1].value(scope)?);
+                let (left, right) = (operands[0].eval(scope)?, operands[1].eval(scope)?);
+                if let (Operand::Int(left), Operand::Int(right)) = (&left, &right)
+                    && let Some(result) = operations::integer_arithmetic(*op, *numeric_type, *left, *right)
+                {
+                    return result.map(Operand::Int);
+                }
+                let (left, right) = (left.into_value(), right.into_value());
                 operations::arithmetic(*op, *numeric_type, &left, &right).map(Operand::from_value)
             }
             Node::Negate(numeric_type, operand) => {
@@ -250,7 +277,7 @@ impl Node {
                 results.find(|result| !matches!(result, Ok(Operand::Null))).unwrap_or(Ok(Operand::Null))
             }
             Node::Call(call) => call.eval(scope).map(Operand::from_value),
-            Node::TimeCall(call) => call.with_result(scope, |value| Operand::from_value(value.clone())),
+            Node::TimeCall(call) => call.with_result(scope, |result| Operand::from_value(result.value.clone())),
             Node::Common(index, call) => {
                 let result = &scope.common[*index];
                 if let Some(value) = result.get() {

@@ -179,7 +179,7 @@ impl<'a> Operand<'a> {
     }
 }
 
-/// Like [`Operand::compare`], for an encoded field and a constant.
+/// Like [`Operand::compare`], for the encoded value that `field` starts with and a constant.
 #[inline(always)]
 pub(super) fn compare_with_constant(field: &[u8], constant: &Value) -> Option<Ordering> {
     match (field, constant) {
@@ -196,12 +196,12 @@ pub(super) fn compare_with_constant(field: &[u8], constant: &Value) -> Option<Or
 
 #[inline(never)]
 fn compare_other_with_constant(field: &[u8], constant: &Value) -> Option<Ordering> {
-    Operand::from_field(field).compare(&Operand::from_constant(constant))
+    Operand::from_field(Reader::new(field).skip_value().ok()?).compare(&Operand::from_constant(constant))
 }
 
 /// A field of an encoded struct.
 #[inline]
-pub(super) fn struct_field(encoded: &[u8], index: usize) -> Option<&[u8]> {
+fn struct_field(encoded: &[u8], index: usize) -> Option<&[u8]> {
     let (mut reader, _) = items(encoded, tag::STRUCT).filter(|(_, count)| index < *count)?;
     nth(&mut reader, index)
 }

@@ -70,7 +70,8 @@ impl Projection {
                     None => columns.clone().for_each(|column| out.push_field(row.field(column))),
                 },
                 Step::Fields(parent, fields) => {
-                    let (encoded, count) = struct_fields_from(parent.field(row), fields.start).unwrap_or_default();
+                    let (encoded, count) =
+                        struct_fields_from(parent.starting_at(row), fields.start).unwrap_or_default();
                     let copied = out.push_first_fields(encoded, count.min(fields.len()));
                     out.push_nulls(fields.len() - copied);
                 }

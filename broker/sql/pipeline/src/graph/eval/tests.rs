@@ -201,8 +201,12 @@ fn calls_that_differ_in_the_scale_of_a_literal_are_not_common() {
         let literal = Expr::Literal(leat_values::decimal::Decimal::parse(text).unwrap().into());
         Expr::Call(function::find("GREATEST", Semantics::All)[0], vec![Expr::Column(0), literal], None)
     };
-    assert_eq!(CommonCalls::of([call("1.0"), call("1.0")].iter()).len(), 1);
-    assert_eq!(CommonCalls::of([call("1.0"), call("1.00")].iter()).len(), 0);
+    let common = |calls: [Expr; 2]| {
+        let common = CommonCalls::of(calls.iter());
+        [&calls[0], &calls[1], &Expr::Column(0)].map(|expr| common.position(expr).is_some())
+    };
+    assert_eq!(common([call("1.0"), call("1.0")]), [true, true, false]);
+    assert_eq!(common([call("1.0"), call("1.00")]), [false, false, true]);
 }
 
 /// Times approach and cross the starts of years, changes of offset, and the limits of the calendar.

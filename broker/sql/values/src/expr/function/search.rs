@@ -241,7 +241,11 @@ fn split_index(values: Arguments<'_, '_>) -> EvalResult {
     string_result(match *separator.as_bytes() {
         [] => Some(input).filter(|_| at == 0),
         // Searching for a character needs no preparation, unlike searching for a string.
-        [byte] => input.split(char::from(byte)).nth(at),
+        [byte] => {
+            let mut separators = memchr::memchr_iter(byte, input.as_bytes());
+            let start = at.checked_sub(1).map_or(Some(0), |skipped| Some(separators.nth(skipped)? + 1));
+            start.and_then(|start| input.get(start..separators.next().unwrap_or(input.len())))
+        }
         _ => input.split(separator).nth(at),
     })
 }

@@ -18,6 +18,7 @@ use self::skip::{Skip, Skipper};
 use crate::codec::{self, arrange, put_len, set_count, tag};
 use crate::format::schema::number::put_double;
 use crate::format::schema::{Mapping, ReadColumn};
+use crate::format::simd;
 
 /// The size of an array or a map after decoding. A one-byte item may stand for a long symbol.
 const COLLECTION_BYTES_MAX: usize = 256 << 20;
@@ -79,6 +80,7 @@ struct Step {
 }
 
 #[derive(Debug)]
+#[repr(u8)]
 enum Action {
     Skip(Skip),
     /// Reads a value into the span with this index.
@@ -106,8 +108,10 @@ enum NullBranch {
 
 /// The ranges are buffers for the spans of the items.
 #[derive(Debug)]
+#[repr(u8)]
 enum Form {
     Long,
+    Int,
     Double,
     String,
     Scalar(Scalar),
@@ -119,6 +123,17 @@ enum Form {
 }
 
 impl NullBranch {
+    /// Like [`NullBranch::is_null`], for an index of one byte. Also returns the rest of the payload.
+    #[inline(always)]
+    fn split(self, payload: &[u8]) -> Option<(bool, &[u8])> {
+        match (self, payload) {
+            (NullBranch::None, _) => Some((false, payload)),
+            (NullBranch::First, [0, rest @ ..]) | (NullBranch::Second, [2, rest @ ..]) => Some((true, rest)),
+            (_, [0 | 2, rest @ ..]) => Some((false, rest)),
+            _ => None,
+        }
+    }
+
     /// Reads the index of the branch, if there is one.
     #[inline(always)]
     fn is_null(self, cursor: &mut Cursor<'_>) -> Result<bool, Malformed> {
@@ -149,23 +164,98 @@ impl Row {
             },
         };
         cursor.count_values(steps.len() as u64)?;
-        for Step { name, action } in steps {
-            let start = out.len();
-            match action {
-                Action::Skip(skip) => skipper.skip(skip, cursor, 0).map_err(|error| locate(error.into(), name))?,
-                Action::Read(slot, value) => {
-                    value.read(cursor, skipper, out).map_err(|error| locate(error, name))?;
-                    spans[*slot] = start..out.len();
+        let mut rest = cursor.rest();
+        for step in steps {
+            rest = match step.read_plain(rest, out, spans) {
+                Some(rest) => rest,
+                None => {
+                    advance(cursor, rest)?;
+                    step.read(cursor, skipper, out, spans)?;
+                    cursor.rest()
                 }
-                Action::Peek(slot, value) => {
-                    value.peek(*cursor, skipper, out).map_err(|error| locate(error, name))?;
-                    spans[*slot] = start..out.len();
-                }
-                Action::Fail(error) => return Err(error.clone()),
-            }
+            };
         }
+        advance(cursor, rest)?;
         Ok(true)
     }
+}
+
+/// Consumes what precedes `rest`.
+#[inline(always)]
+fn advance(cursor: &mut Cursor<'_>, rest: &[u8]) -> Result<(), Malformed> {
+    cursor.fixed(cursor.rest().len() - rest.len()).map(drop)
+}
+
+impl Step {
+    /// Reads a null, an integer or a string in its usual encoding, and returns the rest of the payload.
+    /// That stays in registers, unlike a cursor. Writes nothing if it returns `None`.
+    #[inline(always)]
+    fn read_plain<'a>(&self, payload: &'a [u8], out: &mut Vec<u8>, spans: &mut [Range<usize>]) -> Option<&'a [u8]> {
+        let (slot, value) = match &self.action {
+            Action::Skip(skip) => return skip.skip_plain(payload),
+            Action::Read(slot, value) => (*slot, value),
+            Action::Peek(..) | Action::Fail(_) => return None,
+        };
+        let (start, (is_null, payload)) = (out.len(), value.null_branch.split(payload)?);
+        let rest = match (&value.form, payload) {
+            _ if is_null => {
+                out.push(tag::NULL);
+                payload
+            }
+            (Form::Long, _) => &payload[codec::copy_tagged_uint(out, tag::INT, payload)?..],
+            (Form::Int, &[small @ ..0x80, ref rest @ ..]) => {
+                out.extend_from_slice(&[tag::INT, small]);
+                rest
+            }
+            (Form::String, _) => {
+                let (len, content) = split_len(payload)?;
+                let (string, rest) = content.split_at_checked(len)?;
+                if !simd::starts_with_plain(content, len) && !string.is_ascii() {
+                    return None;
+                }
+                codec::put_tagged_len(out, tag::STRING, len);
+                codec::put_first(out, content, len);
+                rest
+            }
+            _ => return None,
+        };
+        spans[slot] = start..out.len();
+        Some(rest)
+    }
+
+    #[inline(never)]
+    fn read(
+        &mut self,
+        cursor: &mut Cursor<'_>,
+        skipper: &Skipper,
+        out: &mut Vec<u8>,
+        spans: &mut [Range<usize>],
+    ) -> Result<(), InvalidPayload> {
+        let (start, name) = (out.len(), &self.name);
+        match &mut self.action {
+            Action::Skip(skip) => skipper.skip(skip, cursor, 0).map_err(|error| locate(error.into(), name))?,
+            Action::Read(slot, value) => {
+                value.read(cursor, skipper, out).map_err(|error| locate(error, name))?;
+                spans[*slot] = start..out.len();
+            }
+            Action::Peek(slot, value) => {
+                value.peek(*cursor, skipper, out).map_err(|error| locate(error, name))?;
+                spans[*slot] = start..out.len();
+            }
+            Action::Fail(error) => return Err(error.clone()),
+        }
+        Ok(())
+    }
+}
+
+/// Splits off the length of a string or of bytes, if it takes one or two bytes.
+#[inline(always)]
+fn split_len(payload: &[u8]) -> Option<(usize, &[u8])> {
+    let &[low, high] = payload.first_chunk()?;
+    // A branch on the number of bytes would be mispredicted.
+    let is_long = usize::from(low >> 7);
+    let zigzag = usize::from(low & 0x7f) | (usize::from(high) << 7) * is_long;
+    (zigzag < 1 << 14 && zigzag % 2 == 0).then(|| (zigzag / 2, &payload[1 + is_long..]))
 }
 
 impl Value {
@@ -177,6 +267,7 @@ impl Value {
         }
         match &mut self.form {
             Form::Long => codec::put_tagged_uint(out, tag::INT, cursor.zigzag()?),
+            Form::Int => scalar::INT.read(cursor, out)?,
             Form::Double => put_double(out, cursor.double()?),
             Form::String => scalar::put_string(out, cursor.bytes()?)?,
             Form::Scalar(scalar) => scalar.read(cursor, out)?,

@@ -42,6 +42,10 @@ pub(super) enum Scalar {
     DoubleToString,
 }
 
+/// The conversion of [`Form::Int`].
+pub(super) static INT: Scalar =
+    Scalar::Integer { units: 1, range: i32::MIN as i64..=i32::MAX as i64, data_type: Type::Integer };
+
 /// The encoding of an exact number.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Number {
@@ -66,6 +70,7 @@ pub(super) fn conversion(node: &Node, data_type: &Type) -> Option<Form> {
         (Kind::Int | Kind::Long, ..) => {
             let units = meaning.units_per(data_type)?;
             let range = match data_type {
+                Type::Integer if units == 1 => return Some(Form::Int),
                 Type::Integer | Type::Date => i32::MIN.into()..=i32::MAX.into(),
                 Type::Time => 0..=DAY_MS - 1,
                 _ if units == 1 => return Some(Form::Long),

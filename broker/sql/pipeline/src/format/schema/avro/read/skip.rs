@@ -8,8 +8,8 @@ use leat_schema::avro::binary::{Cursor, Malformed};
 use leat_schema::avro::{Kind, NodeId, Schema};
 use leat_schema::limits::DEPTH_MAX;
 
-use super::NullBranch;
 use super::compile::split_nullable;
+use super::{NullBranch, split_len};
 use crate::format::schema::avro::types::Budget;
 
 /// Skips a value of one type.
@@ -20,6 +20,7 @@ pub(super) struct Skip {
 }
 
 #[derive(Debug)]
+#[repr(u8)]
 enum Layout {
     Varint,
     Bytes,
@@ -35,6 +36,23 @@ enum Layout {
 #[derive(Debug)]
 pub(super) struct Skipper {
     records: Vec<Vec<Skip>>,
+}
+
+impl Skip {
+    /// See [`Step::read_plain`](super::Step::read_plain).
+    #[inline(always)]
+    pub(super) fn skip_plain<'a>(&self, payload: &'a [u8]) -> Option<&'a [u8]> {
+        match (self.null_branch.split(payload)?, &self.layout) {
+            ((true, rest), _) => Some(rest),
+            ((_, value), Layout::Varint) => {
+                let mut cursor = Cursor::new(value);
+                cursor.zigzag().ok().map(|_| cursor.rest())
+            }
+            ((_, value), Layout::Bytes) => split_len(value).and_then(|(len, content)| content.get(len..)),
+            ((_, value), Layout::Fixed(size)) => value.get(*size..),
+            _ => None,
+        }
+    }
 }
 
 impl Skipper {

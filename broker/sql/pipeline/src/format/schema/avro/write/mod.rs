@@ -106,7 +106,7 @@ struct Key {
 }
 
 impl Row {
-    fn write<'a>(&mut self, field: &dyn Fn(usize) -> &'a [u8], out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
+    fn write<'a>(&mut self, field: &impl Fn(usize) -> &'a [u8], out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
         match self {
             Row::Record(fields) => {
                 for target in fields {
@@ -134,7 +134,13 @@ impl Row {
 }
 
 impl Column {
+    #[inline(always)]
     fn write(&mut self, field: &[u8], out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
+        if let Form::Scalar(scalar) = &self.value.form
+            && scalar.copy(self.value.branch, field, out)
+        {
+            return Ok(());
+        }
         self.value.write(field, out).map_err(|error| error.in_field(&self.name))
     }
 }
@@ -199,6 +205,7 @@ impl Key {
     }
 }
 
+#[inline(always)]
 fn put_branch(out: &mut Vec<u8>, branch: Option<usize>) {
     if let Some(index) = branch {
         put_len(out, index);

@@ -10,8 +10,8 @@ use leat_values::decimal::{DIGITS_MAX, Decimal};
 use leat_values::expr::shorten;
 use leat_values::value::Type;
 
-use super::{corrupt, wrong_type};
-use crate::codec::{Reader, tag};
+use super::{corrupt, put_branch, wrong_type};
+use crate::codec::{Reader, put_small, put_uint, tag};
 use crate::format::schema::avro::types::Meaning;
 use crate::format::schema::number::fit_exactly;
 
@@ -72,6 +72,25 @@ impl Scalar {
             _ => return None,
         };
         Some(Scalar { target, description: node.to_string() })
+    }
+
+    /// Writes a branch and a binary field if that needs no conversion or check, and returns whether
+    /// it did. Avro encodes a long as rows do.
+    #[inline(always)]
+    pub(super) fn copy(&self, branch: Option<usize>, field: &[u8], out: &mut Vec<u8>) -> bool {
+        match (&self.target, field) {
+            (Target::Integer { units: 1, max: i64::MAX }, [tag::INT, long @ ..]) => {
+                put_branch(out, branch);
+                put_small(out, long);
+            }
+            (Target::Bytes, [tag::STRING | tag::BYTES, rest @ ..]) if let Ok(bytes) = Reader::new(rest).bytes() => {
+                put_branch(out, branch);
+                put_uint(out, 2 * bytes.len() as u64);
+                put_small(out, bytes);
+            }
+            _ => return false,
+        }
+        true
     }
 
     /// Writes the binary field that has this tag and continues with `input`.
