@@ -32,6 +32,23 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
+/// Only the `broker` command. Describing all others to the parser would take a tenth of its start.
+#[derive(Debug, Parser)]
+enum BrokerOnly {
+    Broker(broker::Args),
+}
+
+impl Cli {
+    /// Like [`Parser::parse`]. Help and errors always come from the parser of all commands.
+    pub(crate) fn parse_command() -> Command {
+        let is_broker = std::env::args_os().nth(1).is_some_and(|name| name == "broker");
+        match is_broker.then(BrokerOnly::try_parse) {
+            Some(Ok(BrokerOnly::Broker(args))) => Command::Broker(args),
+            _ => Cli::parse().command,
+        }
+    }
+}
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Broker(broker::Args),

@@ -35,14 +35,13 @@ mod sql_address;
 
 use std::process::ExitCode;
 
-use clap::Parser;
 use leat_terminal::error::Error;
 use leat_terminal::report;
 
 /// Parses the command line, runs the command, and returns the exit code.
 pub fn main() -> ExitCode {
     commands::completions::complete_if_requested();
-    match args::Cli::parse().command.run() {
+    match args::Cli::parse_command().run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             if !matches!(error, Error::OutputClosed) {

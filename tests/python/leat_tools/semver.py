@@ -42,13 +42,13 @@ def install() -> Path:
 
 
 def document(source: Path, output: Path) -> Path:
-    """Writes the rustdoc JSON of the public crates. All source trees share one target directory, so
-    that their dependencies are checked once."""
+    """Writes the rustdoc JSON of the public crates. All source trees share one target directory and the
+    same flags, so that their dependencies are checked once."""
     target = target_dir() / "semver"
     packages = [f"--package={crate.replace('_', '-')}" for crate in CRATES]
     shutil.rmtree(target / "doc", ignore_errors=True)
     run_quietly("cargo", "doc", "--locked", "--no-deps", "--lib", *packages, "--target-dir", target,
-                cwd=source, env={"RUSTC_BOOTSTRAP": 1, "RUSTDOCFLAGS": RUSTDOC_FLAGS})
+                cwd=source, env={"RUSTC_BOOTSTRAP": 1, "RUSTFLAGS": "", "RUSTDOCFLAGS": RUSTDOC_FLAGS})
     shutil.rmtree(output, ignore_errors=True)
     return Path(shutil.move(target / "doc", output))
 
