@@ -19,7 +19,8 @@ use crate::plan::{ColumnOrigin, Source, TimestampFormat};
 /// The number of members of an object whose names are remembered.
 const PREDICTED_MEMBERS_MAX: usize = 256;
 
-/// Vector loads reach at most this far beyond a document.
+/// How far the scanner may run beyond a document. One that is not closed must not make it read the
+/// rest of the batch.
 const PADDING_BYTES: usize = 64;
 
 /// Reads a key or a value.

@@ -5,7 +5,7 @@ use leat_values::expr::Expr;
 
 use crate::codec::put_value;
 
-/// The most distinct calls that are considered, since each is compared with all others.
+/// The most distinct calls, and arguments, that are considered, since each is compared with all others.
 const CALLS_MAX: usize = 64;
 
 /// The calls and arguments that are evaluated at most once per row.
@@ -14,9 +14,9 @@ pub(super) struct CommonCalls<'a>(Vec<&'a Expr>);
 
 impl<'a> CommonCalls<'a> {
     pub(super) fn of(expressions: impl Iterator<Item = &'a Expr>) -> CommonCalls<'a> {
-        let mut counts = Vec::new();
+        let mut counts = [Vec::new(), Vec::new()];
         expressions.for_each(|expr| count_calls(expr, &mut counts));
-        CommonCalls(counts.into_iter().filter_map(|(call, count)| (count > 1).then_some(call)).collect())
+        CommonCalls(counts.into_iter().flatten().filter_map(|(expr, count)| (count > 1).then_some(expr)).collect())
     }
 
     pub(super) fn len(&self) -> usize {
@@ -28,12 +28,15 @@ impl<'a> CommonCalls<'a> {
     }
 }
 
-fn count_calls<'a>(expr: &'a Expr, counts: &mut Vec<(&'a Expr, usize)>) {
+/// `counts` has those of the calls, and those of their arguments.
+fn count_calls<'a>(expr: &'a Expr, counts: &mut [Vec<(&'a Expr, usize)>; 2]) {
     if let Expr::Call(_, arguments, _) = expr {
-        if is_repeated(expr, counts) {
+        if is_repeated(expr, &mut counts[0]) {
             return;
         }
-        arguments.iter().filter(|argument| is_path(argument)).for_each(|argument| _ = is_repeated(argument, counts));
+        for argument in arguments.iter().filter(|argument| is_path(argument)) {
+            is_repeated(argument, &mut counts[1]);
+        }
     }
     expr.for_each_child(&mut |child| count_calls(child, counts));
 }

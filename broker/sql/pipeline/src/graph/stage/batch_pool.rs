@@ -5,10 +5,9 @@ use std::cell::RefCell;
 
 use crate::graph::row::Batch;
 
+/// What a thread keeps. No budget counts it.
 const BATCHES_MAX: usize = 8;
-
-/// A batch that has needed more memory is freed.
-const BATCH_BYTES_MAX: usize = 1 << 20;
+const BYTES_MAX: usize = 4 << 20;
 
 thread_local! {
     static SPARE: RefCell<Vec<Batch>> = const { RefCell::new(Vec::new()) };
@@ -23,7 +22,8 @@ pub(super) fn take(arity: usize) -> Batch {
 
 pub(super) fn recycle(batch: Batch) {
     SPARE.with_borrow_mut(|spare| {
-        if spare.len() < BATCHES_MAX && batch.memory_bytes() <= BATCH_BYTES_MAX {
+        let bytes: usize = spare.iter().chain([&batch]).map(Batch::memory_bytes).sum();
+        if spare.len() < BATCHES_MAX && bytes <= BYTES_MAX {
             spare.push(batch);
         }
     });

@@ -42,8 +42,9 @@ pub(super) enum Target {
 #[derive(Debug, Clone, Copy)]
 struct Update {
     target: Target,
-    /// The [`sort_prefix`] of the partial's key, and its index.
+    /// The [`sort_prefix`] of the partial's key.
     key_prefix: u128,
+    /// The index of the partial.
     partial: usize,
 }
 
