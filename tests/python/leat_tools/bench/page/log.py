@@ -18,7 +18,7 @@ from .section import Peer, Section
 
 IDLE_S = 3
 # Kafka starts and serves requests so much slower that the same counts would take minutes.
-LEAT_STARTS, KAFKA_REQUESTS_DIVISOR = 5, 4
+LEAT_STARTS, KAFKA_REQUESTS_DIVISOR, KAFKA_ROUNDS_DIVISOR = 15, 4, 3
 TIMEOUT_S = 120
 
 
@@ -72,32 +72,40 @@ def latency(section: Section, peer: Peer) -> Figures:
         return with_steal(partial(interval, topic, 1000))
 
 
-def start(section: Section, name: str, peer: Peer, running: ExitStack) -> None:
-    """Measures starts on empty directories, and leaves the last broker running."""
-    for remaining in reversed(range(1 if isinstance(peer, KafkaPeer) else LEAT_STARTS)):
-        server = peer.start(f"data-{remaining}")
-        running.callback(server.stop, kill=True)
-        section.record(name, "start", {"ms": 1000 * first_acknowledged(server, peer.port, [("first", 0)])})
-        if remaining:
-            server.stop(kill=True)
-    time.sleep(IDLE_S)
-    usage = peer.server.usage()
-    section.record(name, "idle", {"rss_mib": usage.rss_mib, "anonymous_mib": usage.anonymous_mib})
+def in_turn(peers: dict[str, Peer], turn: int) -> list[tuple[str, Peer]]:
+    """The two builds alternate, because a load reuses the pages that the previous one has freed. Kafka is
+    last, because its JIT compiler keeps the core busy afterwards."""
+    return sorted(peers.items(), key=lambda item: (item[0] == "kafka", item[0] == ("leat", "baseline")[turn % 2]))
+
+
+def start(section: Section, peers: dict[str, Peer], running: ExitStack) -> dict[str, Peer]:
+    """Measures starts on empty directories, and returns the brokers that were left running by the last."""
+    started = {}
+    for remaining in reversed(range(LEAT_STARTS)):
+        for name, peer in in_turn(peers, remaining):
+            if remaining and isinstance(peer, KafkaPeer):
+                continue
+            with section.attempt(f"start of {name}"):
+                server = peer.start(f"data-{remaining}")
+                running.callback(server.stop, kill=True)
+                section.record(name, "start", {"ms": 1000 * first_acknowledged(server, peer.port, [("first", 0)])})
+                if remaining:
+                    server.stop(kill=True)
+                    continue
+                time.sleep(IDLE_S)
+                usage = server.usage()
+                section.record(name, "idle", {"rss_mib": usage.rss_mib, "anonymous_mib": usage.anonymous_mib})
+                started[name] = peer
+    return started
 
 
 def one_broker(section: Section, peers: dict[str, Peer]) -> None:
     with ExitStack() as running:
-        started = {}
-        # Kafka is last, because its JIT compiler keeps the core busy after it has started.
-        for name, peer in reversed(peers.items()):
-            with section.attempt(f"start of {name}"):
-                start(section, name, peer, running)
-                started[name] = peer
+        started = start(section, peers, running)
         # The rounds below zero warm up the JVM and the page cache.
         for turn in range(-2, section.sizes.load_rounds):
-            # The order alternates, because a load reuses the pages that the previous one has freed.
-            for name, peer in sorted(started.items(), key=lambda item: (item[0] == "kafka", item[0] == ("leat", "baseline")[turn % 2])):
-                if turn >= -1 or isinstance(peer, KafkaPeer):
+            for name, peer in in_turn(started, turn):
+                if (turn < 0 or turn % KAFKA_ROUNDS_DIVISOR == 0) if isinstance(peer, KafkaPeer) else turn >= -1:
                     with section.attempt(f"loads on {name}"):
                         for what, figures in loads(section, peer, turn + 2).items():
                             section.record(name, what if turn >= 0 else f"warm_up_{what}", figures)
@@ -107,8 +115,8 @@ def one_broker(section: Section, peers: dict[str, Peer]) -> None:
 
 
 def three_brokers(section: Section, peers: dict[str, Peer]) -> None:
-    for turn in range(section.sizes.rounds):
-        for name, peer in peers.items():
+    for turn in range(section.sizes.cluster_rounds):
+        for name, peer in in_turn(peers, turn):
             with section.attempt(f"three replicas of {name}"):
                 if not isinstance(peer, KafkaPeer):
                     section.record(name, "replicas", replicas.synced(partial(LeatCluster, binary=peer.binary), section.sizes.replicated_records))

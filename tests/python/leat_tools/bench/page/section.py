@@ -26,11 +26,13 @@ class Sizes:
     requests: int = 200_000
     latency_s: int = 10
     rounds: int = 3
-    load_rounds: int = 4
+    # On a virtual machine, the CPU time of one load varies by a factor of three with the cost of new pages.
+    load_rounds: int = 12
+    cluster_rounds: int = 6
 
     @classmethod
     def quick(cls) -> "Sizes":
-        return cls((5000, 50_000), 100_000, 200_000, 50_000, 50_000, 30_000, 10_000, latency_s=1, rounds=1, load_rounds=1)
+        return cls((5000, 50_000), 100_000, 200_000, 50_000, 50_000, 30_000, 10_000, latency_s=1, rounds=1, load_rounds=1, cluster_rounds=1)
 
 
 @dataclass
