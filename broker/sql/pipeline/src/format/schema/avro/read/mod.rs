@@ -254,7 +254,7 @@ fn split_len(payload: &[u8]) -> Option<(usize, &[u8])> {
     let &[low, high] = payload.first_chunk()?;
     // A branch on the number of bytes would be mispredicted.
     let is_long = usize::from(low >> 7);
-    let zigzag = usize::from(low & 0x7f) | (usize::from(high) << 7) * is_long;
+    let zigzag = usize::from(low & 0x7f) | ((usize::from(high) << 7) * is_long);
     (zigzag < 1 << 14 && zigzag % 2 == 0).then(|| (zigzag / 2, &payload[1 + is_long..]))
 }
 
