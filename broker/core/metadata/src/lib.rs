@@ -34,6 +34,7 @@
 
 pub mod acl;
 mod apply;
+mod duplicate;
 mod error;
 mod image;
 mod level;

@@ -28,6 +28,14 @@ pub(super) const LEADER_RETRY_BACKOFF: Duration = Duration::from_millis(20);
 /// Backoff at startup after a whole round of attempts has failed.
 const CATCH_UP_BACKOFF: Duration = Duration::from_millis(200);
 
+/// The metadata leader's response to a request.
+struct LeaderResponse {
+    /// The index of the entry to wait for.
+    index: u64,
+    /// Whether an earlier attempt was sent to a leader, which may have committed it.
+    was_resent: bool,
+}
+
 impl Server {
     /// Commits a plan's records and only logs a failure. The outcomes are visible only in the
     /// image.
@@ -59,8 +67,16 @@ impl Server {
     }
 
     async fn commit(&self, records: Vec<Record>) -> Result<Outcomes, ApiError> {
-        let index = self.call_metadata_leader(&peers::commit_request(Batch::from(records).encode())).await?;
-        self.outcomes(index).await.ok_or_else(not_committed)
+        let batch = Batch::from(records);
+        let LeaderResponse { index, was_resent } =
+            self.call_metadata_leader(&peers::commit_request(batch.encode())).await?;
+        let mut outcomes = self.outcomes(index).await.ok_or_else(not_committed)?;
+        for (record, outcome) in batch.records.iter().zip(&mut outcomes) {
+            if was_resent && outcome.as_ref().is_err_and(|error| record.is_rejected_as_duplicate(error)) {
+                *outcome = Ok(Outcome::Done);
+            }
+        }
+        Ok(outcomes)
     }
 
     /// Allocates a unique producer id from this broker's block, requesting a new block from the
@@ -95,7 +111,7 @@ impl Server {
     /// Waits until the image includes everything that the cluster has committed so far. Fails if
     /// the metadata has no leader.
     pub async fn refresh_image(&self) -> Result<(), ApiError> {
-        let index = self.call_metadata_leader(&PeerRequest::CommitIndex(CommitIndex {})).await?;
+        let index = self.call_metadata_leader(&PeerRequest::CommitIndex(CommitIndex {})).await?.index;
         self.wait_until_applied(index).await;
         Ok(())
     }
@@ -132,10 +148,12 @@ impl Server {
     /// Sends a request to the metadata leader, which may be this node, waiting for one to be
     /// elected if necessary. Lost requests are retried; a record that was already committed has no
     /// effect the second time.
-    async fn call_metadata_leader(&self, request: &PeerRequest) -> Result<u64, ApiError> {
+    async fn call_metadata_leader(&self, request: &PeerRequest) -> Result<LeaderResponse, ApiError> {
         let deadline = Instant::now() + LEADER_TIMEOUT;
+        let mut was_resent = false;
         loop {
-            let result = match self.metadata.leader().0 {
+            let leader = self.metadata.leader().0;
+            let result = match leader {
                 NO_LEADER => Err(ApiError::new(ErrorCode::NOT_CONTROLLER, "the metadata group has no leader")),
                 leader if leader == self.node_id => self.handle_leader_request(request).await,
                 leader => self.peers.call(leader, request.clone()).await,
@@ -144,9 +162,10 @@ impl Server {
                 Err(ApiError { code: ErrorCode::NOT_CONTROLLER, .. })
                     if self.peers.is_clustered() && Instant::now() < deadline && !*self.stopping.borrow() =>
                 {
+                    was_resent |= leader != NO_LEADER;
                     tokio::time::sleep(LEADER_RETRY_BACKOFF).await;
                 }
-                result => return result,
+                result => return result.map(|index| LeaderResponse { index, was_resent }),
             }
         }
     }
