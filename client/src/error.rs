@@ -10,6 +10,9 @@ use crate::{RecordField, TopicPartition};
 /// error keeps its variant, because applications match on that, and a variant cannot gain a field.
 const ABORT_REQUIRED: &str = "the transaction can only be aborted: ";
 
+/// Starts the description of every error whose change [may have been applied](Error::may_have_been_applied).
+const MAY_HAVE_BEEN_APPLIED: &str = "an earlier attempt of this request may have succeeded: ";
+
 /// An error from a client. Cheap to clone, because a failed batch reports it once per record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -205,6 +208,21 @@ impl Error {
                     | ErrorCode::FENCED_INSTANCE_ID
             ),
             _ => false,
+        }
+    }
+
+    /// Returns whether an [`Admin`](crate::Admin) call was retried, and then rejected in the way
+    /// that a repeated change is: for example with `TOPIC_ALREADY_EXISTS` for a new topic. Either
+    /// an earlier attempt applied the change and its response was lost, or the first attempt was
+    /// invalid too. The cluster's state before the call tells which.
+    pub fn may_have_been_applied(&self) -> bool {
+        description!(self).is_some_and(|description| description.starts_with(MAY_HAVE_BEEN_APPLIED))
+    }
+
+    /// Marks this error as one whose change [may have been applied](Error::may_have_been_applied).
+    pub(crate) fn set_may_have_been_applied(&mut self) {
+        if let Some(description) = description!(self) {
+            description.insert_str(0, MAY_HAVE_BEEN_APPLIED);
         }
     }
 

@@ -287,7 +287,8 @@
 //! broker restart, a lost connection) for as long as `delivery.timeout.ms` or
 //! `default.api.timeout.ms` allows. After that, [`Error::is_retryable`] indicates whether a later
 //! attempt can succeed. After an error that [is fatal](Error::is_fatal), the client can only be
-//! closed.
+//! closed. If a broker fails after it has applied an admin change, the retry is rejected, for example
+//! because the topic exists: [`Error::may_have_been_applied`] identifies that case.
 //!
 //! # Cancel safety
 //!

@@ -29,6 +29,7 @@ mod partitions;
 mod position;
 mod probe;
 mod registry;
+mod retried;
 mod secure;
 mod session;
 mod sql_address;

@@ -10,7 +10,7 @@ use leat_protocol::messages::{
 };
 use leat_protocol::{ErrorCode, Str};
 
-use super::{Admin, Target, by_topic, missing};
+use super::{Admin, Attempts, Target, by_topic, missing};
 use crate::committed::{self, ConsumerGroupMetadata};
 use crate::net::Connection;
 use crate::{CommittedOffset, Error, TopicPartition};
@@ -125,15 +125,16 @@ impl Admin {
         let coordinator = self.coordinator(group);
         let request = DeleteGroupsRequest { groups_names: vec![group.into()] };
         let (api_timeout, timeout) = self.timeouts();
+        let attempts = Attempts::default();
         let attempt = |connection: Arc<Connection>| {
-            let request = &request;
+            let (request, attempts) = (&request, &attempts);
             async move {
-                let response = connection.call(request, timeout).await?;
+                let response = attempts.send(&connection, request, timeout).await?;
                 let Some(result) = response.results.first() else { return missing("DeleteGroups", group) };
                 Error::check(result.error_code, None, || format!("deletion of group {group}"))
             }
         };
-        coordinator.call("the deletion", api_timeout, attempt).await
+        attempts.annotate(ErrorCode::GROUP_ID_NOT_FOUND, coordinator.call("the deletion", api_timeout, attempt).await)
     }
 
     /// Deletes a group's committed offsets for partitions of topics that no member subscribes to.

@@ -4,6 +4,7 @@
 //! one result per item, in input order.
 
 mod acls;
+mod attempts;
 mod backups;
 mod cluster;
 mod configs;
@@ -52,6 +53,7 @@ pub use tokens::{DelegationToken, NewDelegationToken};
 pub use topics::{CreatedTopic, NewPartitions, NewTopic, PartitionDescription, TopicDescription, TopicListing};
 pub use transactions::{FencedProducer, TransactionDescription, TransactionFilter, TransactionListing};
 
+use self::attempts::Attempts;
 use crate::cluster::{Cluster, ConnectionKind};
 use crate::coordinator::Coordinator;
 use crate::net::Connection;
@@ -112,9 +114,23 @@ impl Admin {
         request: &R,
         check: impl Fn(&R::Response) -> Result<(), Error>,
     ) -> Result<R::Response, Error> {
+        self.call_counted(&Attempts::default(), target, request, check).await
+    }
+
+    /// Like [`Self::call`], for a change that is not idempotent.
+    async fn call_counted<R: Request>(
+        &self,
+        attempts: &Attempts,
+        target: Target,
+        request: &R,
+        check: impl Fn(&R::Response) -> Result<(), Error>,
+    ) -> Result<R::Response, Error> {
         let mut retry = self.retry(R::KEY.name());
         loop {
-            let result = self.call_once(target, request).await;
+            let result = match self.connection(target).await {
+                Ok(connection) => attempts.send(&connection, request, self.cluster.config().request_timeout).await,
+                Err(error) => Err(error),
+            };
             match result.and_then(|response| check(&response).map(|()| response)) {
                 Ok(response) => return Ok(response),
                 Err(error) => retry.backoff(error).await?,
@@ -137,11 +153,6 @@ impl Admin {
     fn retry(&self, api: &'static str) -> Retry<'_> {
         let timeout = self.cluster.config().default_api_timeout;
         Retry { cluster: &self.cluster, api, timeout, deadline: Instant::now() + timeout, failures: 0 }
-    }
-
-    async fn call_once<R: Request>(&self, target: Target, request: &R) -> Result<R::Response, Error> {
-        let connection = self.connection(target).await?;
-        connection.call(request, self.cluster.config().request_timeout).await
     }
 
     fn timeout_ms(&self) -> i32 {

@@ -4,9 +4,9 @@ use leat_protocol::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, DescribeQuorumPartition, DescribeQuorumRequest, DescribeQuorumResponse,
     DescribeQuorumTopic, QuorumReplica as Replica, RaftVoterListener, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
 };
-use leat_protocol::{Str, Uuid};
+use leat_protocol::{ErrorCode, Str, Uuid};
 
-use super::{Admin, Target, check_item, missing};
+use super::{Admin, Attempts, Target, check_item, missing};
 use crate::Error;
 
 /// The single-partition topic that holds the metadata.
@@ -130,7 +130,9 @@ impl Admin {
         let check = |response: &AddRaftVoterResponse| {
             check_item(response.error_code, &response.error_message, || format!("add voter {id}"))
         };
-        self.call(Target::Any, &request, check).await.map(drop)
+        let attempts = Attempts::default();
+        let result = self.call_counted(&attempts, Target::Any, &request, check).await;
+        attempts.annotate(ErrorCode::DUPLICATE_VOTER, result).map(drop)
     }
 
     /// Removes a voter from the metadata quorum.
@@ -142,6 +144,8 @@ impl Admin {
         let check = |response: &RemoveRaftVoterResponse| {
             check_item(response.error_code, &response.error_message, || format!("remove voter {id}"))
         };
-        self.call(Target::Any, &request, check).await.map(drop)
+        let attempts = Attempts::default();
+        let result = self.call_counted(&attempts, Target::Any, &request, check).await;
+        attempts.annotate(ErrorCode::VOTER_NOT_FOUND, result).map(drop)
     }
 }

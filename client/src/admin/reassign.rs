@@ -1,11 +1,12 @@
 //! Reassigning partitions and unregistering brokers.
 
+use leat_protocol::ErrorCode;
 use leat_protocol::messages::{
     AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse,
     ListPartitionReassignmentsTopics, ReassignablePartition, ReassignableTopic, UnregisterBrokerRequest,
 };
 
-use super::{Admin, Target, by_topic, check_controller, check_item, missing};
+use super::{Admin, Attempts, Target, by_topic, check_controller, check_item, missing};
 use crate::{Error, TopicPartition};
 
 /// A partition reassignment in progress.
@@ -49,14 +50,16 @@ impl Admin {
             check_controller(partitions.map(|partition| partition.error_code).chain([response.error_code]))?;
             check_item(response.error_code, &response.error_message, || "AlterPartitionReassignments".to_owned())
         };
-        let response = self.call(Target::Controller, &request, check).await?;
+        let attempts = Attempts::default();
+        let response = self.call_counted(&attempts, Target::Controller, &request, check).await?;
         let to_result = |(partition, _): &(TopicPartition, Option<Vec<i32>>)| {
             let topics = response.responses.iter().filter(|topic| topic.name == partition.topic);
             let mut results = topics.flat_map(|topic| &topic.partitions);
             let Some(result) = results.find(|result| result.partition_index == partition.partition) else {
                 return missing("AlterPartitionReassignments", partition.to_string());
             };
-            check_item(result.error_code, &result.error_message, || format!("reassign {partition}"))
+            let reassigned = check_item(result.error_code, &result.error_message, || format!("reassign {partition}"));
+            attempts.annotate(ErrorCode::NO_REASSIGNMENT_IN_PROGRESS, reassigned)
         };
         Ok(reassignments.iter().map(to_result).collect())
     }
@@ -103,6 +106,8 @@ impl Admin {
         let check = |response: &leat_protocol::messages::UnregisterBrokerResponse| {
             check_item(response.error_code, &response.error_message, || format!("unregister broker {broker}"))
         };
-        self.call(Target::Any, &request, check).await.map(drop)
+        let attempts = Attempts::default();
+        let result = self.call_counted(&attempts, Target::Any, &request, check).await;
+        attempts.annotate(ErrorCode::BROKER_ID_NOT_REGISTERED, result).map(drop)
     }
 }

@@ -4,14 +4,14 @@
 use std::fmt;
 
 use bytes::Bytes;
-use leat_protocol::Str;
 use leat_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, DescribeUserScramCredentialsRequest,
     DescribeUserScramCredentialsResponse, ScramCredentialDeletion, ScramCredentialUpsertion, UserName,
 };
+use leat_protocol::{ErrorCode, Str};
 use leat_security::scram::{ITERATIONS_MAX, ITERATIONS_MIN, Mechanism};
 
-use super::{Admin, Target, check_controller, check_item, missing};
+use super::{Admin, Attempts, Target, check_controller, check_item, missing};
 use crate::Error;
 
 /// The hash function of a SCRAM credential.
@@ -146,13 +146,15 @@ impl Admin {
         let check = |response: &AlterUserScramCredentialsResponse| {
             check_controller(response.results.iter().map(|user_result| user_result.error_code))
         };
-        let response = self.call(Target::Controller, &request, check).await?;
+        let attempts = Attempts::default();
+        let response = self.call_counted(&attempts, Target::Controller, &request, check).await?;
         let to_result = |change: &ScramChange| {
             let user_result = response.results.iter().find(|user_result| user_result.user == change.user);
             let Some(user_result) = user_result else { return missing("AlterUserScramCredentials", &change.user) };
-            check_item(user_result.error_code, &user_result.error_message, || {
+            let altered = check_item(user_result.error_code, &user_result.error_message, || {
                 format!("SCRAM credentials of {}", change.user)
-            })
+            });
+            attempts.annotate(ErrorCode::RESOURCE_NOT_FOUND, altered)
         };
         Ok(changes.iter().map(to_result).collect())
     }

@@ -14,7 +14,7 @@ use leat_protocol::messages::{
 };
 use leat_protocol::{ErrorCode, Str};
 
-use super::{Admin, Target, check_item};
+use super::{Admin, Attempts, Target, check_item};
 use crate::{Error, Login};
 
 /// A delegation token and its secret HMAC, which is omitted from the `Debug` output. Principals
@@ -149,7 +149,9 @@ impl Admin {
     pub async fn expire_delegation_token(&self, token: &DelegationToken) -> Result<(), Error> {
         let request = ExpireDelegationTokenRequest { hmac: token.hmac.clone(), expiry_time_period_ms: -1 };
         let check = |response: &ExpireDelegationTokenResponse| check_code(response.error_code);
-        self.call(Target::Controller, &request, check).await.map(|_| ())
+        let attempts = Attempts::default();
+        let result = self.call_counted(&attempts, Target::Controller, &request, check).await;
+        attempts.annotate(ErrorCode::DELEGATION_TOKEN_NOT_FOUND, result).map(drop)
     }
 
     /// Returns the tokens that the caller is authorized to describe and that one of `owners` owns

@@ -8,7 +8,7 @@ use leat_protocol::messages::{
 };
 use leat_protocol::{ErrorCode, Str, Uuid};
 
-use super::{Admin, Target, check_controller, check_item, missing};
+use super::{Admin, Attempts, Target, check_controller, check_item, missing};
 use crate::Error;
 
 /// A topic to create.
@@ -155,12 +155,15 @@ impl Admin {
         let check = |response: &leat_protocol::messages::CreateTopicsResponse| {
             check_controller(response.topics.iter().map(|t| t.error_code))
         };
-        let response = self.call(Target::Controller, &request, check).await?;
+        let attempts = Attempts::default();
+        let response = self.call_counted(&attempts, Target::Controller, &request, check).await?;
         let to_result = |topic: &NewTopic| {
             let Some(result) = response.topics.iter().find(|result| result.name == topic.name) else {
                 return missing("CreateTopics", &topic.name);
             };
-            check_item(result.error_code, &result.error_message, || format!("create topic {}", topic.name))?;
+            let created =
+                check_item(result.error_code, &result.error_message, || format!("create topic {}", topic.name));
+            if validate_only { created } else { attempts.annotate(ErrorCode::TOPIC_ALREADY_EXISTS, created) }?;
             Ok(CreatedTopic {
                 name: topic.name.clone(),
                 id: result.topic_id,
@@ -198,11 +201,13 @@ impl Admin {
         let check = |response: &leat_protocol::messages::DeleteTopicsResponse| {
             check_controller(response.responses.iter().map(|t| t.error_code))
         };
-        let response = self.call(Target::Controller, &request, check).await?;
+        let attempts = Attempts::default();
+        let response = self.call_counted(&attempts, Target::Controller, &request, check).await?;
         let to_result = |name: &&str| {
             let result = response.responses.iter().find(|result| result.name.as_deref() == Some(*name));
             let Some(result) = result else { return missing("DeleteTopics", name) };
-            check_item(result.error_code, &result.error_message, || format!("delete topic {name}"))
+            let deleted = check_item(result.error_code, &result.error_message, || format!("delete topic {name}"));
+            attempts.annotate(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, deleted)
         };
         Ok(names.iter().map(to_result).collect())
     }
@@ -233,12 +238,15 @@ impl Admin {
         let check = |response: &leat_protocol::messages::CreatePartitionsResponse| {
             check_controller(response.results.iter().map(|t| t.error_code))
         };
-        let response = self.call(Target::Controller, &request, check).await?;
+        let attempts = Attempts::default();
+        let response = self.call_counted(&attempts, Target::Controller, &request, check).await?;
         let to_result = |topic: &NewPartitions| {
             let Some(result) = response.results.iter().find(|result| result.name == topic.topic) else {
                 return missing("CreatePartitions", &topic.topic);
             };
-            check_item(result.error_code, &result.error_message, || format!("add partitions to topic {}", topic.topic))
+            let context = || format!("add partitions to topic {}", topic.topic);
+            let added = check_item(result.error_code, &result.error_message, context);
+            if validate_only { added } else { attempts.annotate(ErrorCode::INVALID_PARTITIONS, added) }
         };
         Ok(topics.iter().map(to_result).collect())
     }

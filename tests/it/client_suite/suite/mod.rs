@@ -12,6 +12,7 @@ mod drop_without_close;
 mod extensions;
 mod faults;
 mod groups;
+mod lost_responses;
 mod maintenance;
 mod memberships;
 mod per_partition;
@@ -39,6 +40,7 @@ pub(crate) use drop_without_close::*;
 pub(crate) use extensions::*;
 pub(crate) use faults::*;
 pub(crate) use groups::*;
+pub(crate) use lost_responses::*;
 pub(crate) use maintenance::*;
 pub(crate) use memberships::*;
 pub(crate) use per_partition::*;
@@ -111,6 +113,9 @@ macro_rules! for_each_test {
             a_live_consumer_sees_records_soon,
             retried_batches_are_written_once_and_in_order,
             a_consumer_continues_when_connections_break,
+            a_rejected_retry_says_that_the_change_may_have_been_applied,
+            topic_commands_succeed_if_only_the_response_is_lost,
+            invalid_topic_commands_fail_although_the_response_is_lost,
             recv_returns_records_one_by_one,
             a_partition_can_have_a_dedicated_stream,
             partitions_are_added_and_removed_one_by_one,

@@ -47,6 +47,8 @@ pub(crate) enum Fault {
     ResponseLost,
     /// Every `one_in`-th request fails, alternating between the two faults above.
     Breaks { one_in: u64 },
+    /// Like `ResponseLost`, for the first request only.
+    FirstResponseLost,
     /// The proxy rejects the request in the broker's place.
     Rejected(ErrorCode),
     /// The request passes, but metadata reports a leader epoch that the broker does not have yet.
@@ -70,7 +72,8 @@ impl Faults {
     fn next_fault(&self) -> Option<Fault> {
         let seen = self.seen.fetch_add(1, Ordering::Relaxed) + 1;
         let one_in = if let Fault::Breaks { one_in } = self.fault { one_in } else { 1 };
-        if self.suspended.load(Ordering::Relaxed) || !seen.is_multiple_of(one_in) {
+        let is_due = if self.fault == Fault::FirstResponseLost { seen == 1 } else { seen.is_multiple_of(one_in) };
+        if self.suspended.load(Ordering::Relaxed) || !is_due {
             return None;
         }
         let broken = self.broken.fetch_add(1, Ordering::Relaxed) + 1;
@@ -143,7 +146,7 @@ async fn requests(
                     RequestHeader { api_key: ApiKey::ApiVersions as i16, correlation_id: id, ..Default::default() };
                 to.write_all(&bytes(encode_request(&header, &ApiVersionsRequest::default()).unwrap())).await?;
             }
-            Some(Fault::ResponseLost) => {
+            Some(Fault::ResponseLost | Fault::FirstResponseLost) => {
                 overrides.lock().await.insert(id, Override::Close);
                 to.write_all(&frame).await?;
             }

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use crate::retried;
 use crate::session::Connection;
 use leat_terminal::error::Result;
 use leat_terminal::output::Out;
@@ -31,7 +32,8 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let admin = args.connection.admin().await?;
     let mut out = Out::stdout();
     for id in &args.ids {
-        admin.expire_delegation_token(&super::find(&admin, id).await?).await?;
+        let token = super::find(&admin, id).await?;
+        retried::resolve_removal(admin.expire_delegation_token(&token).await, true)?;
         match args.json {
             true => out.json(&json!({ "id": id, "removed": true }))?,
             false => out.line(format_args!("{id} removed"))?,

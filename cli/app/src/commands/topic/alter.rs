@@ -3,6 +3,7 @@
 use leat_client::{ConfigOperation, ConfigResource, NewPartitions};
 use serde_json::json;
 
+use crate::retried;
 use crate::session::{Connection, key_value};
 use leat_terminal::error::Result;
 use leat_terminal::output::Out;
@@ -53,7 +54,10 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     }
     if let Some(total) = args.partitions {
         let new_partitions = NewPartitions::increase_to(args.topic.as_str(), total);
-        admin.create_partitions(&[new_partitions], args.validate_only).await?.into_iter().collect::<Result<(), _>>()?;
+        for added in admin.create_partitions(&[new_partitions], args.validate_only).await? {
+            retried::resolve(added, async || retried::partition_count(&admin, &args.topic).await == Some(total))
+                .await?;
+        }
     }
     let mut out = Out::stdout();
     if args.json {

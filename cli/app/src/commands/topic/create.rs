@@ -4,6 +4,7 @@ use leat_client::NewTopic;
 use leat_protocol::ErrorCode;
 use serde_json::json;
 
+use crate::retried;
 use crate::session::{Connection, key_value};
 use leat_terminal::error::{Error, Result};
 use leat_terminal::output::Out;
@@ -51,12 +52,15 @@ pub(crate) struct Args {
 pub(crate) async fn run(args: Args) -> Result<()> {
     let admin = args.connection.admin().await?;
     let topics: Vec<_> = args.topics.iter().map(|name| args.topic(name)).collect();
+    let existing = retried::topic_names(&admin).await?;
     let results = admin.create_topics(&topics, args.validate_only).await?;
     let mut out = Out::stdout();
     let mut failures = Vec::new();
     for (name, result) in args.topics.iter().zip(results) {
+        let is_new = async || retried::topic_names(&admin).await.is_ok_and(|names| names.contains(name));
+        let result = if existing.contains(name) { result.map(drop) } else { retried::resolve(result, is_new).await };
         let created = match result {
-            Ok(_) => !args.validate_only,
+            Ok(()) => !args.validate_only,
             Err(error) if args.if_not_exists && error.code() == Some(ErrorCode::TOPIC_ALREADY_EXISTS) => false,
             Err(error) => {
                 failures.push(Error::from(error));

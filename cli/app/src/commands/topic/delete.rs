@@ -6,6 +6,7 @@ use leat_protocol::ErrorCode;
 use serde_json::json;
 
 use super::readers;
+use crate::retried;
 use crate::session::Connection;
 use leat_terminal::error::{Error, Result};
 use leat_terminal::output::Out;
@@ -55,10 +56,11 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         ))
     });
     let mut failures: Vec<Error> = rejected.collect();
+    let existing = retried::topic_names(&admin).await?;
     let results = if names.is_empty() { Vec::new() } else { admin.delete_topics(&names).await? };
     let mut out = Out::stdout();
     for (name, result) in names.iter().zip(results) {
-        let deleted = match result {
+        let deleted = match retried::resolve_removal(result, existing.contains(*name)) {
             Ok(()) => true,
             Err(error) if args.if_exists && error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => false,
             Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {

@@ -18,25 +18,32 @@ pub(super) async fn pipelines_by_source_topic(
     connection: &Connection,
     admin: &Admin,
 ) -> Result<HashMap<String, String>> {
-    let sql = match Sql::discover(admin, &connection.admin_config()?).await {
-        Ok(sql) => sql,
-        Err(error) => {
-            return match &error {
-                DiscoveryError::Client(cause) => Err(cause.clone().into()),
-                // These brokers do not serve SQL.
-                DiscoveryError::NotLeat { .. } | DiscoveryError::NoListener { .. } => Ok(HashMap::new()),
-                DiscoveryError::Timeout { .. } => Err(unavailable(&error)),
-                DiscoveryError::Describe { error: cause, .. } if cause.is_retryable() => Err(unavailable(&error)),
-                DiscoveryError::Denied { .. } => Ok(skip("it needs DescribeConfigs on the cluster")),
-                _ => Ok(skip(&error)),
-            };
+    let mut has_retried = false;
+    loop {
+        let sql = match Sql::discover(admin, &connection.admin_config()?).await {
+            Ok(sql) => sql,
+            Err(error) => return without_sql(&error),
+        };
+        match tokio::time::timeout(connection.request_timeout(), query(sql)).await {
+            Ok(Ok(pipeline_by_topic)) => return Ok(pipeline_by_topic),
+            Ok(Err(error @ ClientError::Authentication { .. })) => return Ok(skip(&error)),
+            // If the broker has failed, discovery finds another.
+            Ok(Err(ClientError::Connection { .. })) if !has_retried => has_retried = true,
+            Ok(Err(error)) => return Err(unavailable(&error)),
+            Err(_) => return Err(unavailable("the query timed out")),
         }
-    };
-    match tokio::time::timeout(connection.request_timeout(), query(sql)).await {
-        Ok(Ok(pipeline_by_topic)) => Ok(pipeline_by_topic),
-        Ok(Err(error @ ClientError::Authentication { .. })) => Ok(skip(&error)),
-        Ok(Err(error)) => Err(unavailable(&error)),
-        Err(_) => Err(unavailable("the query timed out")),
+    }
+}
+
+fn without_sql(error: &DiscoveryError) -> Result<HashMap<String, String>> {
+    match error {
+        DiscoveryError::Client(cause) => Err(cause.clone().into()),
+        // These brokers do not serve SQL.
+        DiscoveryError::NotLeat { .. } | DiscoveryError::NoListener { .. } => Ok(HashMap::new()),
+        DiscoveryError::Timeout { .. } => Err(unavailable(error)),
+        DiscoveryError::Describe { error: cause, .. } if cause.is_retryable() => Err(unavailable(error)),
+        DiscoveryError::Denied { .. } => Ok(skip("it needs DescribeConfigs on the cluster")),
+        _ => Ok(skip(error)),
     }
 }
 

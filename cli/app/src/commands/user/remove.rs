@@ -3,6 +3,7 @@
 use leat_client::ScramChange;
 use serde_json::json;
 
+use crate::retried;
 use crate::session::Connection;
 use leat_terminal::error::{Error, Result};
 use leat_terminal::output::Out;
@@ -41,7 +42,8 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         };
         for credential in credentials {
             let change = ScramChange::delete(user.as_str(), credential.mechanism);
-            admin.alter_scram_credentials(&[change]).await?.into_iter().collect::<Result<(), _>>()?;
+            let removed: Result<(), _> = admin.alter_scram_credentials(&[change]).await?.into_iter().collect();
+            retried::resolve_removal(removed, true)?;
         }
         match args.json {
             true => out.json(&json!({ "user": user, "removed": true }))?,

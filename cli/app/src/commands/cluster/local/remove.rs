@@ -10,6 +10,7 @@ use leat_client::{Admin, TopicDescription, TopicPartition};
 use super::{Dir, POLL_INTERVAL, STOP_TIMEOUT};
 use crate::cluster::Cluster;
 use crate::commands::cluster::remote::Goal;
+use crate::retried;
 use crate::session;
 use leat_terminal::error::{Error, Result};
 use leat_terminal::output::{Out, format_count};
@@ -107,7 +108,7 @@ async fn reassign_and_unregister(admin: &Admin, node: i32, remaining_nodes: &[i3
             moved.extend(partitions);
         }
     }
-    admin.unregister_broker(node).await?;
+    retried::resolve_removal(admin.unregister_broker(node).await, true)?;
     Ok(moved.len() as u64)
 }
 

@@ -1,0 +1,97 @@
+//! Admin changes whose response is lost, so that the broker rejects their retry. Requires a
+//! single-broker cluster.
+
+use std::process::{Command, Output};
+use std::sync::atomic::Ordering;
+
+use leat_client::{Admin, Error, ErrorCode, NewPartitions, NewTopic};
+use leat_protocol::ApiKey;
+
+use super::faults::is_one_broker;
+use super::proxy::{self, Fault};
+use super::{admin, topic, unique};
+
+/// An admin client that does not receive the first response of `api`.
+async fn losing_admin(bootstrap: &str, api: ApiKey) -> Admin {
+    admin(&proxy::start(bootstrap, api, Fault::FirstResponseLost).await.0).await
+}
+
+/// Runs `leat topic` with the words of `args`. It does not receive the first response of `api`.
+async fn losing_command(bootstrap: &str, api: ApiKey, args: &str) -> Output {
+    let (address, faults) = proxy::start(bootstrap, api, Fault::FirstResponseLost).await;
+    let mut command = Command::new(crate::harness::leat());
+    command.env_clear().arg("topic").args(args.split(' ')).args(["--bootstrap-server", &address]);
+    let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
+    assert_eq!(faults.broken.load(Ordering::Relaxed), 1, "{args}: {output:?}");
+    output
+}
+
+fn rejection<T: std::fmt::Debug>(result: Result<T, Error>) -> (ErrorCode, bool) {
+    let error = result.unwrap_err();
+    (error.code().unwrap(), error.may_have_been_applied())
+}
+
+pub(crate) async fn a_rejected_retry_says_that_the_change_may_have_been_applied(bootstrap: &str) {
+    if !is_one_broker(bootstrap).await {
+        return;
+    }
+    let name = unique("lost");
+    let client = losing_admin(bootstrap, ApiKey::CreateTopics).await;
+    let create = async || client.create_topic(NewTopic::new(&*name).partitions(1)).await;
+    assert_eq!(rejection(create().await), (ErrorCode::TOPIC_ALREADY_EXISTS, true));
+    assert_eq!(rejection(create().await), (ErrorCode::TOPIC_ALREADY_EXISTS, false), "this call was not retried");
+
+    let client = losing_admin(bootstrap, ApiKey::CreateTopics).await;
+    let validated = client.create_topics(&[NewTopic::new(&*name)], true).await.unwrap().remove(0);
+    assert_eq!(rejection(validated), (ErrorCode::TOPIC_ALREADY_EXISTS, false), "a validation changes nothing");
+
+    let client = losing_admin(bootstrap, ApiKey::CreateTopics).await;
+    let invalid = client.create_topic(NewTopic::new(unique("lost")).replication_factor(9)).await;
+    assert_eq!(rejection(invalid), (ErrorCode::INVALID_REPLICATION_FACTOR, false));
+
+    let client = losing_admin(bootstrap, ApiKey::CreatePartitions).await;
+    let added = client.create_partitions(&[NewPartitions::increase_to(&*name, 2)], false).await.unwrap().remove(0);
+    assert_eq!(rejection(added), (ErrorCode::INVALID_PARTITIONS, true));
+
+    let client = losing_admin(bootstrap, ApiKey::DeleteTopics).await;
+    let deleted = client.delete_topics(&[&name]).await.unwrap().remove(0);
+    assert_eq!(rejection(deleted), (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, true));
+}
+
+pub(crate) async fn topic_commands_succeed_if_only_the_response_is_lost(bootstrap: &str) {
+    if !is_one_broker(bootstrap).await {
+        return;
+    }
+    let name = unique("lost");
+    let changes = [
+        (ApiKey::CreateTopics, format!("create {name} --partitions 2 --json"), r#""created":true"#),
+        (ApiKey::CreatePartitions, format!("alter {name} --partitions 4 --json"), r#""altered":true"#),
+        (ApiKey::DeleteTopics, format!("delete {name} --force --json"), r#""deleted":true"#),
+    ];
+    for (api, args, expected) in changes {
+        let output = losing_command(bootstrap, api, &args).await;
+        assert!(
+            output.status.success() && String::from_utf8_lossy(&output.stdout).contains(expected),
+            "{args}: {output:?}"
+        );
+    }
+}
+
+pub(crate) async fn invalid_topic_commands_fail_although_the_response_is_lost(bootstrap: &str) {
+    if !is_one_broker(bootstrap).await {
+        return;
+    }
+    let name = topic(bootstrap, "lost", 2).await;
+    let changes = [
+        (ApiKey::CreateTopics, format!("create {name}"), "TOPIC_ALREADY_EXISTS"),
+        (ApiKey::CreatePartitions, format!("alter {name} --partitions 1"), "INVALID_PARTITIONS"),
+        (ApiKey::DeleteTopics, format!("delete {name}-absent --force"), "there is no topic"),
+    ];
+    for (api, args, expected) in changes {
+        let output = losing_command(bootstrap, api, &args).await;
+        assert!(
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(expected),
+            "{args}: {output:?}"
+        );
+    }
+}
