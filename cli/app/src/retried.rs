@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-use leat_client::{Admin, Error};
+use leat_client::{Admin, ConfigResource, Error, NewTopic};
 
 /// How long a broker may take to learn of a change that another broker has applied.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -38,6 +38,27 @@ pub(crate) async fn resolve<T>(result: Result<T, Error>, is_applied: impl AsyncF
 /// view with that name, and would be audited if the user is not authorized to describe it.
 pub(crate) async fn topic_names(admin: &Admin) -> Result<HashSet<String>, Error> {
     Ok(admin.list_topics().await?.iter().map(|topic| topic.name.to_string()).collect())
+}
+
+/// Whether a topic has every setting that `new` specifies. Another client may have created it
+/// between two attempts.
+pub(crate) async fn exists_as_requested(admin: &Admin, new: &NewTopic) -> Result<bool, Error> {
+    if !topic_names(admin).await?.contains(&*new.name) {
+        return Ok(false);
+    }
+    let Some(topic) = admin.describe_topics(&[&new.name]).await?.pop().transpose()? else { return Ok(false) };
+    // A negative count stands for the broker's default.
+    let matches = |requested: i32, actual: usize| usize::try_from(requested).ok().is_none_or(|count| count == actual);
+    let has_replicas = topic.partitions.iter().all(|it| matches(new.replication_factor.into(), it.replicas.len()));
+    if !has_replicas || !matches(new.partitions, topic.partitions.len()) {
+        return Ok(false);
+    }
+    if new.configs.is_empty() {
+        return Ok(true);
+    }
+    let entries =
+        admin.describe_configs(&[ConfigResource::topic(&*new.name)]).await?.pop().transpose()?.unwrap_or_default();
+    Ok(new.configs.iter().all(|(name, value)| entries.iter().any(|entry| entry.name == *name && entry.value == *value)))
 }
 
 /// The partition count of a topic that is known to exist.

@@ -3,25 +3,32 @@
 
 use std::process::{Command, Output};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use leat_client::{Admin, Error, ErrorCode, NewPartitions, NewTopic};
 use leat_protocol::ApiKey;
+use tokio::task::JoinHandle;
 
 use super::faults::is_one_broker;
 use super::proxy::{self, Fault};
-use super::{admin, topic, unique};
+use super::{admin, create, topic, unique};
 
 /// An admin client that does not receive the first response of `api`.
 async fn losing_admin(bootstrap: &str, api: ApiKey) -> Admin {
     admin(&proxy::start(bootstrap, api, Fault::FirstResponseLost).await.0).await
 }
 
-/// Runs `leat topic` with the words of `args`. It does not receive the first response of `api`.
+/// Starts `leat topic` with the words of `args`.
+fn start_command(bootstrap: &str, args: &str) -> JoinHandle<Output> {
+    let mut command = Command::new(crate::harness::leat());
+    command.env_clear().arg("topic").args(args.split(' ')).args(["--bootstrap-server", bootstrap, "--timeout", "60"]);
+    tokio::task::spawn_blocking(move || command.output().unwrap())
+}
+
+/// Runs `leat topic`, which does not receive the first response of `api`.
 async fn losing_command(bootstrap: &str, api: ApiKey, args: &str) -> Output {
     let (address, faults) = proxy::start(bootstrap, api, Fault::FirstResponseLost).await;
-    let mut command = Command::new(crate::harness::leat());
-    command.env_clear().arg("topic").args(args.split(' ')).args(["--bootstrap-server", &address]);
-    let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
+    let output = start_command(&address, args).await.unwrap();
     assert_eq!(faults.broken.load(Ordering::Relaxed), 1, "{args}: {output:?}");
     output
 }
@@ -37,9 +44,9 @@ pub(crate) async fn a_rejected_retry_says_that_the_change_may_have_been_applied(
     }
     let name = unique("lost");
     let client = losing_admin(bootstrap, ApiKey::CreateTopics).await;
-    let create = async || client.create_topic(NewTopic::new(&*name).partitions(1)).await;
-    assert_eq!(rejection(create().await), (ErrorCode::TOPIC_ALREADY_EXISTS, true));
-    assert_eq!(rejection(create().await), (ErrorCode::TOPIC_ALREADY_EXISTS, false), "this call was not retried");
+    let create_topic = async || client.create_topic(NewTopic::new(&*name).partitions(1)).await;
+    assert_eq!(rejection(create_topic().await), (ErrorCode::TOPIC_ALREADY_EXISTS, true));
+    assert_eq!(rejection(create_topic().await), (ErrorCode::TOPIC_ALREADY_EXISTS, false), "this call was not retried");
 
     let client = losing_admin(bootstrap, ApiKey::CreateTopics).await;
     let validated = client.create_topics(&[NewTopic::new(&*name)], true).await.unwrap().remove(0);
@@ -64,7 +71,11 @@ pub(crate) async fn topic_commands_succeed_if_only_the_response_is_lost(bootstra
     }
     let name = unique("lost");
     let changes = [
-        (ApiKey::CreateTopics, format!("create {name} --partitions 2 --json"), r#""created":true"#),
+        (
+            ApiKey::CreateTopics,
+            format!("create {name} --partitions 2 --config retention.ms=-1 --json"),
+            r#""created":true"#,
+        ),
         (ApiKey::CreatePartitions, format!("alter {name} --partitions 4 --json"), r#""altered":true"#),
         (ApiKey::DeleteTopics, format!("delete {name} --force --json"), r#""deleted":true"#),
     ];
@@ -93,5 +104,24 @@ pub(crate) async fn invalid_topic_commands_fail_although_the_response_is_lost(bo
             !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(expected),
             "{args}: {output:?}"
         );
+    }
+}
+
+pub(crate) async fn a_retried_create_does_not_claim_the_topic_of_another_client(bootstrap: &str) {
+    if !is_one_broker(bootstrap).await {
+        return;
+    }
+    for settings in ["--partitions 6", "--replication-factor 3", "--config cleanup.policy=compact"] {
+        let name = unique("raced");
+        let (address, faults) = proxy::start(bootstrap, ApiKey::CreateTopics, Fault::RequestLost).await;
+        let command = start_command(&address, &format!("create {name} {settings}"));
+        while faults.broken.load(Ordering::Relaxed) == 0 && !command.is_finished() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        create(bootstrap, NewTopic::new(&*name).partitions(1)).await;
+        faults.suspend(true);
+        let output = command.await.unwrap();
+        let is_rejected = String::from_utf8_lossy(&output.stderr).contains("TOPIC_ALREADY_EXISTS");
+        assert!(!output.status.success() && is_rejected, "{settings}: {output:?}");
     }
 }

@@ -116,6 +116,7 @@ macro_rules! for_each_test {
             a_rejected_retry_says_that_the_change_may_have_been_applied,
             topic_commands_succeed_if_only_the_response_is_lost,
             invalid_topic_commands_fail_although_the_response_is_lost,
+            a_retried_create_does_not_claim_the_topic_of_another_client,
             recv_returns_records_one_by_one,
             a_partition_can_have_a_dedicated_stream,
             partitions_are_added_and_removed_one_by_one,

@@ -56,9 +56,10 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let results = admin.create_topics(&topics, args.validate_only).await?;
     let mut out = Out::stdout();
     let mut failures = Vec::new();
-    for (name, result) in args.topics.iter().zip(results) {
-        let is_new = async || retried::topic_names(&admin).await.is_ok_and(|names| names.contains(name));
-        let result = if existing.contains(name) { result.map(drop) } else { retried::resolve(result, is_new).await };
+    for ((name, topic), result) in args.topics.iter().zip(&topics).zip(results) {
+        let is_created = async || retried::exists_as_requested(&admin, topic).await == Ok(true);
+        let result =
+            if existing.contains(name) { result.map(drop) } else { retried::resolve(result, is_created).await };
         let created = match result {
             Ok(()) => !args.validate_only,
             Err(error) if args.if_not_exists && error.code() == Some(ErrorCode::TOPIC_ALREADY_EXISTS) => false,
