@@ -65,7 +65,7 @@ with Stage(checks) as stage:
         for connector, kind, file, more in ((source, "Source", "in", {"topic": f"{name}-lines"}),
                                             (sink, "Sink", "out", {"topics": f"{name}-lines"})):
             config = {"connector.class": f"FileStream{kind}", "tasks.max": 1, "file": str(stage.directory / file), **more}
-            eventually(f"{connector} is created", lambda: one.call_api(f"/connectors/{connector}/config", "PUT", config), WAIT)
+            one.request(f"/connectors/{connector}/config", "PUT", config)
         running(two, workers)
         equal(arrived(500), [f"line {i}" for i in range(500)])
     with check("their offsets are committed"):
@@ -89,15 +89,15 @@ with Stage(checks) as stage:
     with check("stop, reset of offsets, resume: the sink reads all again"):
         last = workers[2]
         settled(last, 1000)
-        last.call_api(f"/connectors/{sink}/stop", "PUT")
+        last.request(f"/connectors/{sink}/stop", "PUT")
         eventually("it is stopped", lambda: (last.call_api(f"/connectors/{sink}/status") or {}).get("tasks") == [], WAIT)
-        eventually("its offsets are reset", lambda: last.call_api(f"/connectors/{sink}/offsets", "DELETE"), WAIT)
+        last.request(f"/connectors/{sink}/offsets", "DELETE")
         (stage.directory / "out").unlink()
-        last.call_api(f"/connectors/{sink}/resume", "PUT")
+        last.request(f"/connectors/{sink}/resume", "PUT")
         equal(arrived(1000), [f"line {i}" for i in range(1000)])
     with check("delete the connectors; the worker ends"):
         for connector in (source, sink):
-            last.call_api(f"/connectors/{connector}", "DELETE")
+            last.request(f"/connectors/{connector}", "DELETE")
         eventually("they are gone", lambda: last.call_api("/connectors") == [], WAIT)
         last.process.terminate()
         last.process.wait(WAIT)

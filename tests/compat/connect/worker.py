@@ -4,13 +4,16 @@ contain Connect."""
 import json
 import urllib.error
 import urllib.request
+from pathlib import Path
 from typing import Any
 
+from checks import eventually
 from login import CONNECT
 from stage import Stage, free_port
 
 WAIT = 60
 PACKAGE = "org.apache.kafka.connect"
+LAUNCHER = Path(__file__).with_name("Launcher.java")
 # Short timeouts, because Connect waits five minutes for a lost worker by default.
 SETTINGS = {
     "key.converter": f"{PACKAGE}.storage.StringConverter",
@@ -48,7 +51,7 @@ class Worker:
         }
         file = stage.directory / f"worker-{number}.properties"
         file.write_text("".join(f"{k}={v}\n" for k, v in given.items()))
-        self.process = stage.start(f"worker-{number}", "java", "-Xmx384M", f"{PACKAGE}.cli.ConnectDistributed", file)
+        self.process = stage.start(f"worker-{number}", "java", "-Xmx384M", LAUNCHER, file)
 
     def call_api(self, path: str, method: str = "GET", body: object = None) -> Any:
         """Returns the response, or None while the worker is down or the group is rebalancing."""
@@ -64,6 +67,10 @@ class Worker:
             raise AssertionError(f"{error.code} of {method} {path}: {error.read().decode()}") from error
         except OSError:
             return None
+
+    def request(self, path: str, method: str, body: object = None) -> None:
+        """Repeats a request until the worker accepts it."""
+        eventually(f"{method} {path} is accepted", lambda: self.call_api(path, method, body) is not None, WAIT)
 
     def serves(self) -> bool:
         assert self.process.poll() is None, f"the worker ended with {self.process.poll()}"
