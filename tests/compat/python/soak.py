@@ -7,7 +7,6 @@ import argparse
 import os
 import random
 import signal
-import socket
 import statistics
 import sys
 import tempfile
@@ -19,6 +18,7 @@ from pathlib import Path
 from kafka.admin import KafkaAdminClient
 from leat_tools.leat import Leat
 from member_process import Member, CommandError
+from stage import free_port
 from writer import Writer
 
 TOPIC, PARTITIONS = "soak", 6
@@ -60,9 +60,7 @@ class Broker:
 
     def __init__(self, directory):
         self.directory, self.peaks, self.lives = directory, [], 0
-        with socket.socket() as free:
-            free.bind(("127.0.0.1", 0))
-            self.bootstrap = f"127.0.0.1:{free.getsockname()[1]}"
+        self.bootstrap = f"127.0.0.1:{free_port()}"
         self.start()
 
     def start(self):

@@ -1,6 +1,7 @@
 """A program's directory for state and logs, and its child processes, which never outlive it."""
 
 import os
+import random
 import shutil
 import signal
 import socket
@@ -16,6 +17,8 @@ from typing import Self
 from checks import Checks, eventually
 
 WAIT = 420
+# Below the ephemeral range, so that no outgoing connection takes a port before its server binds it.
+UNUSED_PORTS = iter(random.sample(range(20_000, 32_768), 1000))
 
 
 def poll_until(what: str, condition: Callable[[], bool]) -> None:
@@ -70,5 +73,7 @@ class Stage:
 
 
 def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return free.getsockname()[1]
+    for port in UNUSED_PORTS:
+        with suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return port
+    raise RuntimeError("found no free port between 20000 and 32767")
