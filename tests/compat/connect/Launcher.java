@@ -11,7 +11,7 @@ import org.eclipse.jetty.util.thread.ShutdownThread;
  */
 public final class Launcher {
     public static void main(String[] arguments) {
-        // Jetty installs its hook on the first registration only.
+        // Jetty installs its hook when its list stops being empty, so this entry must stay registered.
         ShutdownThread.register(new AbstractLifeCycle() {});
         if (!Runtime.getRuntime().removeShutdownHook(ShutdownThread.getInstance())) {
             throw new IllegalStateException("Jetty did not install its shutdown hook; check whether this launcher is still needed");

@@ -97,7 +97,7 @@ with Stage(checks) as stage:
         equal(arrived(1000), [f"line {i}" for i in range(1000)])
     with check("delete the connectors; the worker ends"):
         for connector in (source, sink):
-            last.request(f"/connectors/{connector}", "DELETE")
+            last.delete(connector)
         eventually("they are gone", lambda: last.call_api("/connectors") == [], WAIT)
         last.process.terminate()
         last.process.wait(WAIT)

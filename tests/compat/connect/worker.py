@@ -72,6 +72,15 @@ class Worker:
         """Repeats a request until the worker accepts it."""
         eventually(f"{method} {path} is accepted", lambda: self.call_api(path, method, body) is not None, WAIT)
 
+    def delete(self, connector: str) -> None:
+        """Repeats the request until the connector is gone, because one that fails may have taken effect."""
+        def is_gone() -> bool:
+            self.call_api(f"/connectors/{connector}", "DELETE")
+            connectors = self.call_api("/connectors")
+            return connectors is not None and connector not in connectors
+
+        eventually(f"{connector} is deleted", is_gone, WAIT)
+
     def serves(self) -> bool:
         assert self.process.poll() is None, f"the worker ended with {self.process.poll()}"
         return self.call_api("/connectors") is not None
