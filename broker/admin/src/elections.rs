@@ -12,7 +12,7 @@ use leat_node::server::Server;
 use leat_protocol::{ErrorCode, Str};
 use leat_storage::GroupId;
 use serde_json::json;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::audit::Changes;
 use crate::service::check_partition_count;
@@ -22,6 +22,9 @@ use crate::{Admin, Error, Result};
 const ELECTION_WAIT_MAX: Duration = Duration::from_secs(5);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+
+/// How often a transfer of leadership is requested until it happens.
+const TRANSFER_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ElectionType {
@@ -87,12 +90,27 @@ struct Election<'a> {
     deadline: Instant,
 }
 
-/// An election that was started.
-struct PendingElection {
-    /// The node that will lead; `None` in a dry run.
-    leader: Option<i32>,
-    /// A summary of the data that an unclean election loses.
-    summary: Option<String>,
+/// The election of one partition.
+enum Progress {
+    /// Waits for `leader` to lead. An unclean election has a `summary` of the data that it loses.
+    Pending {
+        group: GroupId,
+        leader: i32,
+        summary: Option<String>,
+    },
+    Done(Result<Option<String>>),
+}
+
+impl Progress {
+    /// The result when the wait ends, for `reason` if the election is still pending.
+    fn result(&self, reason: ErrorCode) -> Result<Option<String>> {
+        match self {
+            Progress::Done(result) => result.clone(),
+            // An unclean election is already committed, so it counts as a success.
+            Progress::Pending { summary: Some(summary), .. } => Ok(Some(summary.clone())),
+            Progress::Pending { summary: None, .. } => Err(reason.into()),
+        }
+    }
 }
 
 impl Election<'_> {
@@ -107,57 +125,42 @@ impl Election<'_> {
             ElectionType::Unclean { .. } => self.server.refresh_image().await?,
             ElectionType::Preferred => {}
         }
-        let (image, mut results) = (self.server.image(), Vec::new());
-        let Some(topics) = topics else {
-            for topic in image.topics() {
-                let mut partitions = self.elect(topic, &Vec::from_iter(0..topic.partition_count())).await;
+        let image = self.server.image();
+        let selected: Vec<(Str, Vec<i32>)> = match topics {
+            Some(topics) => topics.iter().map(|&(name, indexes)| (name.into(), indexes.to_vec())).collect(),
+            None => image.topics().map(|topic| (topic.name.clone(), (0..topic.partition_count()).collect())).collect(),
+        };
+        // All elections start before any is awaited, so that a slow one does not use up the others' time.
+        let mut elections = Vec::new();
+        for (name, indexes) in &selected {
+            let topic = image.topic(name);
+            for &partition in indexes {
+                let started = match (topic, self.election_type) {
+                    (None, _) => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.into()),
+                    (Some(topic), ElectionType::Unclean { dry_run, allow_empty }) => {
+                        self.start_unclean_election(topic, partition, dry_run, allow_empty).await
+                    }
+                    (Some(topic), _) => self.transfer_to_preferred(topic, partition).await,
+                };
+                elections.push(started.unwrap_or_else(|error| Progress::Done(Err(error))));
+            }
+        }
+        self.await_leaders(&mut elections).await;
+
+        let mut outcomes = elections.iter().map(|election| election.result(ErrorCode::REQUEST_TIMED_OUT));
+        let mut results = Vec::new();
+        for (topic, indexes) in selected {
+            let mut partitions: Vec<_> = indexes.into_iter().zip(&mut outcomes).collect();
+            if topics.is_none() {
                 partitions.retain(|(_, result)| {
                     !result.as_ref().is_err_and(|error| error.code() == ErrorCode::ELECTION_NOT_NEEDED)
                 });
-                if !partitions.is_empty() {
-                    results.push(TopicElections { topic: topic.name.clone(), partitions });
-                }
             }
-            return Ok(results);
-        };
-        for &(name, indexes) in topics {
-            let partitions = match image.topic(name) {
-                Some(topic) => self.elect(topic, indexes).await,
-                None => {
-                    indexes.iter().map(|index| (*index, Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.into()))).collect()
-                }
-            };
-            results.push(TopicElections { topic: name.into(), partitions });
+            if topics.is_some() || !partitions.is_empty() {
+                results.push(TopicElections { topic, partitions });
+            }
         }
         Ok(results)
-    }
-
-    /// Starts all elections of a topic before it waits for any.
-    async fn elect(&self, topic: &Topic, partitions: &[i32]) -> Vec<(i32, Result<Option<String>>)> {
-        let mut started = Vec::new();
-        for &partition in partitions {
-            started.push(match self.election_type {
-                ElectionType::Unclean { dry_run, allow_empty } => {
-                    self.start_unclean_election(topic, partition, dry_run, allow_empty).await
-                }
-                _ => self.transfer_to_preferred(topic, partition).await,
-            });
-        }
-        let mut results = Vec::new();
-        for (&partition, pending) in partitions.iter().zip(started) {
-            let result = match pending {
-                Ok(PendingElection { leader: None, summary }) => Ok(summary),
-                Ok(PendingElection { leader: Some(leader), summary }) => {
-                    let elected = self.await_leader(GroupId { topic_id: topic.id, partition }, leader).await;
-                    // An unclean election is already committed, so it counts as a success even if
-                    // the wait times out.
-                    if summary.is_some() { Ok(summary) } else { elected.map(|()| None) }
-                }
-                Err(error) => Err(error),
-            };
-            results.push((partition, result));
-        }
-        results
     }
 
     async fn start_unclean_election(
@@ -166,20 +169,20 @@ impl Election<'_> {
         partition: i32,
         dry_run: bool,
         allow_empty: bool,
-    ) -> Result<PendingElection> {
+    ) -> Result<Progress> {
         let plan = self.server.plan_recovery(topic, partition, allow_empty).await?;
         if dry_run {
-            return Ok(PendingElection { leader: None, summary: Some(plan.summary) });
+            return Ok(Progress::Done(Ok(Some(plan.summary))));
         }
         let leader = plan.record.node_id;
         self.server.commit_records(vec![Kind::PartitionRecovered(plan.record).into()]).await?.pop().transpose()?;
         self.server.metrics.unclean_elections.inc();
         tracing::warn!(topic = %topic.name, partition, summary = %plan.summary, "recovered a partition by force");
-        Ok(PendingElection { leader: Some(leader), summary: Some(plan.summary) })
+        Ok(Progress::Pending { group: GroupId { topic_id: topic.id, partition }, leader, summary: Some(plan.summary) })
     }
 
     /// Asks the current leader to transfer leadership to the preferred replica.
-    async fn transfer_to_preferred(&self, topic: &Topic, partition: i32) -> Result<PendingElection> {
+    async fn transfer_to_preferred(&self, topic: &Topic, partition: i32) -> Result<Progress> {
         let server = self.server;
         let placement = topic.partition(partition).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
         let group = GroupId { topic_id: topic.id, partition };
@@ -191,25 +194,66 @@ impl Election<'_> {
         if !is_active || !server.peers.alive().contains_key(&preferred) || !leader_info.in_sync.contains(&preferred) {
             return Err(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE.into());
         }
-        let request = PeerRequest::ElectPreferred(group.into());
-        if leader_info.leader == server.node_id {
-            server.handle_leader_request(&request).await?;
-        } else {
-            server.peers.call(leader_info.leader, request).await?;
+        match self.request_transfer(group, leader_info.leader).await {
+            Err(error) if error.code() != ErrorCode::NOT_LEADER_OR_FOLLOWER => Err(error),
+            _ => Ok(Progress::Pending { group, leader: preferred, summary: None }),
         }
-        Ok(PendingElection { leader: Some(preferred), summary: None })
     }
 
-    async fn await_leader(&self, group: GroupId, leader: i32) -> Result<()> {
-        while self.server.leader_of(group).is_none_or(|current| current.leader != leader) {
-            if !self.server.peers.alive().contains_key(&leader) || self.server.peers.is_stopping(leader) {
-                return Err(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE.into());
+    /// Success means only that the leader has received the request.
+    async fn request_transfer(&self, group: GroupId, leader: i32) -> Result<()> {
+        let request = PeerRequest::ElectPreferred(group.into());
+        if leader == self.server.node_id {
+            self.server.handle_leader_request(&request).await?;
+        } else {
+            self.server.peers.call(leader, request).await?;
+        }
+        Ok(())
+    }
+
+    /// Waits until no election is pending, or until the deadline.
+    ///
+    /// Transfers are requested repeatedly: a leader ignores the request while the preferred replica
+    /// lags, and Raft abandons a transfer that has not finished within an election timeout.
+    async fn await_leaders(&self, elections: &mut [Progress]) {
+        let mut pending: Vec<&mut Progress> = elections.iter_mut().collect();
+        let mut retry_at = Instant::now() + TRANSFER_RETRY_INTERVAL;
+        loop {
+            pending.retain_mut(|election| self.poll(election));
+            if pending.is_empty() || Instant::now() >= self.deadline {
+                return;
             }
-            if Instant::now() >= self.deadline {
-                return Err(ErrorCode::REQUEST_TIMED_OUT.into());
+            if Instant::now() >= retry_at {
+                let _ = timeout_at(self.deadline, self.repeat_transfers(&pending)).await;
+                retry_at = Instant::now() + TRANSFER_RETRY_INTERVAL;
             }
             sleep(POLL_INTERVAL).await;
         }
-        Ok(())
+    }
+
+    /// Completes an election whose replica leads or has gone. Returns whether it is still pending.
+    fn poll(&self, election: &mut Progress) -> bool {
+        let Progress::Pending { group, leader, summary } = election else { return false };
+        let peers = &self.server.peers;
+        let result = if self.server.leader_of(*group).is_some_and(|current| current.leader == *leader) {
+            Ok(summary.take())
+        } else if !peers.alive().contains_key(leader) || peers.is_stopping(*leader) {
+            election.result(ErrorCode::PREFERRED_LEADER_NOT_AVAILABLE)
+        } else {
+            return true;
+        };
+        *election = Progress::Done(result);
+        false
+    }
+
+    async fn repeat_transfers(&self, elections: &[&mut Progress]) {
+        for election in elections {
+            if let Progress::Pending { group, leader, summary: None } = **election
+                && let Some(current) = self.server.leader_of(group).filter(|current| current.leader != leader)
+                && let Err(error) = self.request_transfer(group, current.leader).await
+            {
+                tracing::debug!(?group, %error, "could not repeat the request for a leadership transfer");
+            }
+        }
     }
 }

@@ -218,6 +218,35 @@ async fn preferred_leader_is_elected_on_request() {
     assert_eq!(leader(&cluster.address(other_node), "elected", 0, None).await, preferred);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_election_waits_for_a_preferred_replica_that_lags() {
+    if skip_unless_leat("an_election_waits_for_a_preferred_replica_that_lags") {
+        return;
+    }
+    let mut cluster = Cluster::start_with_proxies(3, &[]);
+    create_topic_on(&cluster, "lagging", &[3, 1, 2]).await;
+    cluster.kill(3);
+    leader(&cluster.address(1), "lagging", 0, Some(3)).await;
+    cluster.restart(3);
+    wait_in_sync(&cluster.address(1), "lagging", 0).await;
+    cluster.net().limit_bandwidth(3, 50_000);
+    let producer = Producer::builder().bootstrap(cluster.address(1)).build().await.unwrap();
+    let record = ProducerRecord::to("lagging").partition(0).value(vec![7; 900_000]);
+    producer.send(record).await.unwrap().await.unwrap();
+    producer.close().await;
+    // After a second, the replica is still in sync but lags too much to take over.
+    tokio::time::sleep(Duration::from_millis(1500)).await;
+
+    let mut connection = connect(&cluster, 1);
+    let election = tokio::task::spawn_blocking(move || elect(&mut connection, 0, "lagging", &[0]));
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    cluster.net().restore();
+    let codes = election.await.unwrap();
+    // Automatic leader rebalancing may already have elected it.
+    assert!([ErrorCode::NONE, ErrorCode::ELECTION_NOT_NEEDED].contains(&codes[0]), "{codes:?}");
+    assert_eq!(leader(&cluster.address(1), "lagging", 0, None).await, 3);
+}
+
 /// The group's offsets partition moves to another broker and back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn group_follows_its_offsets_partition() {

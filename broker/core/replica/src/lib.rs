@@ -538,7 +538,7 @@ impl<T> Replica<T> {
             return self.reject_message(&message, &rejection, effects);
         }
         if message.get_msg_type() == MessageType::MsgTimeoutNow && !self.can_campaign() {
-            return;
+            return tracing::debug!(from = message.from, "ignored a leadership transfer; cannot campaign yet");
         }
         if write_acks::is_write_ack(&message) {
             self.on_write_ack(&message, effects);

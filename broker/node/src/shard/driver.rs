@@ -275,6 +275,12 @@ impl ReplicaDriver {
             && open_replica.replica.is_established_leader()
             && is_in_sync
             && open_replica.replica.is_caught_up(preferred.id);
+        if preferred.id != self.partition.replica_id {
+            tracing::debug!(
+                partition = %self.partition.dir_name(), is_stable = is_other_stable_replica, is_in_sync, is_caught_up,
+                "considered a transfer of leadership to the preferred replica"
+            );
+        }
         if is_caught_up {
             self.step(Event::Transfer { to: preferred.id });
         }
