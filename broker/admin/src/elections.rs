@@ -1,6 +1,7 @@
 //! Leader elections: a transfer of leadership to the preferred replica, or the forced recovery of a
 //! partition that has lost its majority, which is Kafka's unclean election.
 
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use leat_authorizer::operation::Alter;
@@ -12,7 +13,7 @@ use leat_node::server::Server;
 use leat_protocol::{ErrorCode, Str};
 use leat_storage::GroupId;
 use serde_json::json;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::audit::Changes;
 use crate::service::check_partition_count;
@@ -21,6 +22,7 @@ use crate::{Admin, Error, Result};
 /// The longest wait for new leaders, whatever timeout is requested.
 const ELECTION_WAIT_MAX: Duration = Duration::from_secs(5);
 
+/// The pause between two checks, for every thousand pending elections.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// How often a transfer of leadership is requested until it happens.
@@ -131,10 +133,14 @@ impl Election<'_> {
             None => image.topics().map(|topic| (topic.name.clone(), (0..topic.partition_count()).collect())).collect(),
         };
         // All elections start before any is awaited, so that a slow one does not use up the others' time.
-        let mut elections = Vec::new();
+        // A partition that is named twice has one election.
+        let (mut elections, mut positions) = (Vec::new(), HashMap::new());
         for (name, indexes) in &selected {
             let topic = image.topic(name);
             for &partition in indexes {
+                if *positions.entry((name, partition)).or_insert(elections.len()) < elections.len() {
+                    continue;
+                }
                 let started = match (topic, self.election_type) {
                     (None, _) => Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION.into()),
                     (Some(topic), ElectionType::Unclean { dry_run, allow_empty }) => {
@@ -147,17 +153,17 @@ impl Election<'_> {
         }
         self.await_leaders(&mut elections).await;
 
-        let mut outcomes = elections.iter().map(|election| election.result(ErrorCode::REQUEST_TIMED_OUT));
         let mut results = Vec::new();
-        for (topic, indexes) in selected {
-            let mut partitions: Vec<_> = indexes.into_iter().zip(&mut outcomes).collect();
+        for (topic, indexes) in &selected {
+            let result = |index| elections[positions[&(topic, index)]].result(ErrorCode::REQUEST_TIMED_OUT);
+            let mut partitions: Vec<_> = indexes.iter().map(|&index| (index, result(index))).collect();
             if topics.is_none() {
                 partitions.retain(|(_, result)| {
                     !result.as_ref().is_err_and(|error| error.code() == ErrorCode::ELECTION_NOT_NEEDED)
                 });
             }
             if topics.is_some() || !partitions.is_empty() {
-                results.push(TopicElections { topic, partitions });
+                results.push(TopicElections { topic: topic.clone(), partitions });
             }
         }
         Ok(results)
@@ -224,10 +230,10 @@ impl Election<'_> {
                 return;
             }
             if Instant::now() >= retry_at {
-                let _ = timeout_at(self.deadline, self.repeat_transfers(&pending)).await;
+                self.repeat_transfers(&pending).await;
                 retry_at = Instant::now() + TRANSFER_RETRY_INTERVAL;
             }
-            sleep(POLL_INTERVAL).await;
+            sleep(POLL_INTERVAL * u32::try_from(pending.len().div_ceil(1000)).unwrap_or(1)).await;
         }
     }
 
@@ -247,12 +253,16 @@ impl Election<'_> {
     }
 
     async fn repeat_transfers(&self, elections: &[&mut Progress]) {
-        for election in elections {
-            if let Progress::Pending { group, leader, summary: None } = **election
-                && let Some(current) = self.server.leader_of(group).filter(|current| current.leader != leader)
-                && let Err(error) = self.request_transfer(group, current.leader).await
+        // A leader that hangs delays the others only once.
+        let mut unresponsive = HashSet::new();
+        for election in elections.iter().take_while(|_| Instant::now() < self.deadline) {
+            if let Progress::Pending { group, leader: preferred, summary: None } = **election
+                && let Some(leader) = self.server.leader_of(group).map(|current| current.leader)
+                && leader != preferred
+                && !unresponsive.contains(&leader)
+                && timeout(TRANSFER_RETRY_INTERVAL, self.request_transfer(group, leader)).await.is_err()
             {
-                tracing::debug!(?group, %error, "could not repeat the request for a leadership transfer");
+                unresponsive.insert(leader);
             }
         }
     }

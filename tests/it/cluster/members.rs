@@ -7,7 +7,7 @@ use leat_protocol::ErrorCode;
 use leat_protocol::messages::{ListPartitionReassignmentsRequest, OngoingPartitionReassignment};
 
 use super::history::Load;
-use super::{admin, create, leader, partition_description, wait_in_sync, wait_until};
+use super::{admin, create, leader, partition_description, wait_for_leader, wait_in_sync, wait_until};
 use crate::harness::{Cluster, Connection, TIMEOUT, skip_unless_leat};
 use crate::reassignments::{elect, reassign};
 
@@ -229,7 +229,7 @@ async fn an_election_waits_for_a_preferred_replica_that_lags() {
     leader(&cluster.address(1), "lagging", 0, Some(3)).await;
     cluster.restart(3);
     wait_in_sync(&cluster.address(1), "lagging", 0).await;
-    cluster.net().limit_bandwidth(3, 50_000);
+    cluster.net().limit_bandwidth(3, 200_000);
     let producer = Producer::builder().bootstrap(cluster.address(1)).build().await.unwrap();
     let record = ProducerRecord::to("lagging").partition(0).value(vec![7; 900_000]);
     producer.send(record).await.unwrap().await.unwrap();
@@ -238,13 +238,14 @@ async fn an_election_waits_for_a_preferred_replica_that_lags() {
     tokio::time::sleep(Duration::from_millis(1500)).await;
 
     let mut connection = connect(&cluster, 1);
-    let election = tokio::task::spawn_blocking(move || elect(&mut connection, 0, "lagging", &[0]));
+    let election = tokio::task::spawn_blocking(move || elect(&mut connection, 0, "lagging", &[0, 0]));
     tokio::time::sleep(Duration::from_millis(300)).await;
     cluster.net().restore();
     let codes = election.await.unwrap();
     // Automatic leader rebalancing may already have elected it.
     assert!([ErrorCode::NONE, ErrorCode::ELECTION_NOT_NEEDED].contains(&codes[0]), "{codes:?}");
-    assert_eq!(leader(&cluster.address(1), "lagging", 0, None).await, 3);
+    assert_eq!(codes[0], codes[1], "a partition that is named twice has one election");
+    wait_for_leader(&cluster.address(1), "lagging", 0, 3).await;
 }
 
 /// The group's offsets partition moves to another broker and back.

@@ -301,6 +301,11 @@ impl<T> Replica<T> {
         if self.is_single_voter() { self.node.raft.id } else { self.node.raft.leader_id }
     }
 
+    /// Whether this leader has started a transfer of leadership. It rejects proposals meanwhile.
+    pub fn is_transferring_leadership(&self) -> bool {
+        self.node.raft.lead_transferee.is_some()
+    }
+
     /// Whether this replica is a leader that knows its high watermark, normally because it has
     /// committed an entry of its own term. A single voter knows it from the start, unless the log
     /// has entries after the one that removed the other voters: those must first be committed by an

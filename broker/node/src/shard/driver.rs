@@ -268,6 +268,10 @@ impl ReplicaDriver {
     /// caught up.
     pub(super) fn transfer_to_preferred(&mut self, is_stable: impl Fn(i32) -> bool) {
         let Phase::Open(open_replica) = &self.phase else { return };
+        // Two transfers to different replicas could split the vote.
+        if open_replica.replica.is_transferring_leadership() {
+            return;
+        }
         let Some(preferred) = self.partition.placement().replicas.first().copied() else { return };
         let is_other_stable_replica = preferred.id != self.partition.replica_id && is_stable(preferred.node_id);
         let is_in_sync = open_replica.replica.in_sync().any(|id| id == preferred.id);
@@ -275,12 +279,6 @@ impl ReplicaDriver {
             && open_replica.replica.is_established_leader()
             && is_in_sync
             && open_replica.replica.is_caught_up(preferred.id);
-        if preferred.id != self.partition.replica_id {
-            tracing::debug!(
-                partition = %self.partition.dir_name(), is_stable = is_other_stable_replica, is_in_sync, is_caught_up,
-                "considered a transfer of leadership to the preferred replica"
-            );
-        }
         if is_caught_up {
             self.step(Event::Transfer { to: preferred.id });
         }
