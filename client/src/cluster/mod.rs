@@ -56,6 +56,8 @@ pub(crate) struct Cluster {
     refresh_requested: Arc<Notify>,
     /// Whether the last metadata response was an error, incomplete, or probably stale.
     may_be_stale: AtomicBool,
+    /// The address that `any_connection` is connecting to, or was when its caller timed out.
+    connecting_to: Mutex<Option<String>>,
     closed: watch::Sender<bool>,
     runtime: Handle,
 }
@@ -91,6 +93,7 @@ impl Cluster {
             refreshes: watch::Sender::default(),
             refresh_requested: Arc::default(),
             may_be_stale: AtomicBool::new(false),
+            connecting_to: Mutex::new(None),
             closed: watch::Sender::default(),
             runtime: Handle::current(),
         });
@@ -298,9 +301,15 @@ impl Cluster {
             addresses.shuffle(&mut rand::rng());
             addresses.extend(self.config.bootstrap_servers.iter().cloned());
         }
+        // A broker that drops packets uses up the caller's timeout, so it must not be first twice in a row.
+        let unresponsive = self.connecting_to.lock().clone();
+        addresses.sort_by_key(|address| Some(address) == unresponsive.as_ref());
         let mut last_error = Error::Closed;
         for address in addresses {
-            match self.connect_to(address, ConnectionKind::General).await {
+            *self.connecting_to.lock() = Some(address.clone());
+            let connected = self.connect_to(address, ConnectionKind::General).await;
+            *self.connecting_to.lock() = None;
+            match connected {
                 Ok(connection) => return Ok(connection),
                 // Keep the authentication error: it is more informative than another broker being
                 // down.
