@@ -36,7 +36,24 @@ pub struct DataDir {
     node_id: i32,
     boot_id: String,
     page_cache_intact: bool,
-    _lock: Arc<dyn File>,
+    _lock: DirectoryLock,
+}
+
+/// Unlocks a directory when dropped. Closing the file is not enough, because a child process
+/// shares the lock until it calls `exec`.
+#[derive(Debug)]
+pub(crate) struct DirectoryLock(Arc<dyn File>);
+
+impl DirectoryLock {
+    pub(crate) fn acquire(env: &Env, directory: &Path) -> Result<Self> {
+        lock(env, directory).map(Self)
+    }
+}
+
+impl Drop for DirectoryLock {
+    fn drop(&mut self) {
+        let _ = flock(self.0.as_fd(), FlockOperation::Unlock);
+    }
 }
 
 /// Entries of a data directory other than known partitions and Leat's metadata files.
@@ -78,7 +95,7 @@ impl DataDir {
         data::check(env, path)?;
         let fs = &*env.fs;
         fs.create_private_dir(path).map_err(|e| Error::io("create", path, e))?;
-        let lock = lock(env, path)?;
+        let lock = DirectoryLock::acquire(env, path)?;
         let meta = load_meta(env, path)?;
         let is_new = meta.is_none();
         let (cluster_id, stored_node_id) = match (meta, cluster_id) {
@@ -102,7 +119,7 @@ impl DataDir {
             return Err(wrong_owner_error(path, "node", stored_node_id.to_string(), node_id.to_string()));
         }
         env.init_reserve(path);
-        match write_pid(&*lock).map_err(|e| Error::io("write", &path.join("lock"), e)) {
+        match write_pid(&*lock.0).map_err(|e| Error::io("write", &path.join("lock"), e)) {
             Err(error) if !error.is_full() => return Err(error),
             _ => {}
         }
@@ -326,6 +343,15 @@ mod tests {
 
     fn open(path: &Path) -> Result<DataDir> {
         DataDir::open(&Env::default(), path, Some("c1"), 0)
+    }
+
+    #[test]
+    fn a_directory_is_unlocked_although_a_child_process_has_inherited_the_descriptor() {
+        let temp = tempfile::tempdir().unwrap();
+        let directory = open(temp.path()).unwrap();
+        let _inherited = directory._lock.0.as_fd().try_clone_to_owned().unwrap();
+        drop(directory);
+        open(temp.path()).unwrap();
     }
 
     #[test]

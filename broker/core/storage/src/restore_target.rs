@@ -2,17 +2,15 @@
 //! before the first log is written until everything is durable (docs/disk.md, "`restoring`").
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use bytes::Bytes;
 use uuid::Uuid;
 
 use crate::bootstrap::BootstrapInfo;
-use crate::data_dir::{self, DataDir};
+use crate::data_dir::{self, DirectoryLock};
 use crate::env::Env;
 use crate::error::{Error, Result};
 use crate::frame::{self, FieldReader, Kind};
-use crate::fs::File;
 use crate::hard_state::{GroupId, HardState, HardStateStore};
 use crate::log::LogIdentity;
 use crate::ownership::data::{self, DataDirEntry, RESTORING_FILE};
@@ -36,7 +34,7 @@ pub struct RestoreTarget {
     env: Env,
     path: PathBuf,
     marker: RestoreMarker,
-    _lock: Arc<dyn File>,
+    _lock: DirectoryLock,
 }
 
 impl RestoreMarker {
@@ -78,7 +76,7 @@ impl RestoreTarget {
     /// of that restore are kept if it has the same marker, and deleted otherwise.
     pub fn open(env: &Env, path: &Path, marker: RestoreMarker) -> Result<RestoreTarget> {
         env.fs.create_private_dir(path).map_err(|e| Error::io("create", path, e))?;
-        let lock = DataDir::lock(env, path)?;
+        let lock = DirectoryLock::acquire(env, path)?;
         let previous = RestoreMarker::load(env, path)?;
         if previous.is_none() && !Self::is_unused(env, path)? {
             return Err(Error::io("restore into", path, std::io::ErrorKind::DirectoryNotEmpty.into()));
