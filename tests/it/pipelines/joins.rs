@@ -54,6 +54,7 @@ async fn a_click_is_joined_with_the_current_profile() {
         .await;
     let bootstrap = fixture.broker.bootstrap();
     read(&bootstrap, "left_joined", |records| records.len() >= 2).await;
+    read(&bootstrap, "inner_joined", |records| !records.is_empty()).await;
     produce(&fixture.producer, "profiles", "b", Some(json!({ "city": "Rome" }))).await;
     produce(&fixture.producer, "profiles", "a", None).await;
     // A new click sees the updates only once they reach the internal topic, so keep sending clicks

@@ -158,7 +158,7 @@ async fn read(bootstrap: &str, topic: &str, is_enough: impl Fn(&[ConsumerRecord]
     consumer.seek_all(Start::Earliest).await.expect("a start");
     let (started, mut records) = (Instant::now(), Vec::new());
     while !is_enough(&records) {
-        assert!(started.elapsed() < TIMEOUT, "{topic} has only {} records: {:?}", records.len(), fold(&records));
+        assert!(started.elapsed() < TIMEOUT, "{topic} has only {} records: {:?}", records.len(), records.last());
         records.extend(consumer.poll(Duration::from_millis(100)).await.expect("records"));
     }
     consumer.close().await;

@@ -1,6 +1,7 @@
 //! The statements that new users write first, and the errors for invalid ones.
 
-use leat_client::Admin;
+use futures_util::future::join_all;
+use leat_client::{Admin, ConsumerRecord};
 use leat_protocol::ErrorCode;
 use serde_json::json;
 
@@ -44,6 +45,32 @@ FROM TABLE(
 GROUP BY window_start, window_end, product;";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pipeline_that_starts_at_latest_gets_every_record_written_after_its_statement() {
+    if skip_unless_leat("a_pipeline_that_starts_at_latest_gets_every_record_written_after_its_statement") {
+        return;
+    }
+    const PARTITIONS: i32 = 16;
+    let mut fixture = Fixture::new().await;
+    let (source, target) = (super::kafka("numbers", PARTITIONS), super::kafka("inserted", 1));
+    fixture.execute(&format!("CREATE TABLE numbers (n INT) {source}; CREATE TABLE inserted (n INT) {target};")).await;
+    let statements = [
+        ("created", "CREATE STREAM created AS SELECT n FROM numbers START FROM LATEST;"),
+        ("inserted", "INSERT INTO inserted SELECT n FROM numbers START FROM LATEST;"),
+        ("viewed", "CREATE VIEW viewed AS SELECT n FROM numbers START FROM LATEST;"),
+    ];
+    for (n, (topic, statement)) in statements.into_iter().enumerate() {
+        let value = json!({ "n": n }).to_string();
+        fixture.send("numbers", 0, r#"{"n":-1}"#).await;
+        fixture.execute(statement).await;
+        join_all((0..PARTITIONS).map(|partition| fixture.send("numbers", partition, &value))).await;
+        let records = super::read(&fixture.broker.bootstrap(), topic, |all| all.len() >= PARTITIONS as usize).await;
+        let values: Vec<_> = records.iter().map(|record| super::text(record.value.as_ref())).collect();
+        assert_eq!(values, vec![value; PARTITIONS as usize], "{statement}");
+    }
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn page_views_are_counted_as_they_come() {
     if skip_unless_leat("page_views_are_counted_as_they_come") {
         return;
@@ -56,7 +83,8 @@ async fn page_views_are_counted_as_they_come() {
     }
     // The records may fall into one window or straddle the end of a minute; either way all are
     // counted.
-    let newest = fixture.latest_values_by_key("page_view_counts", 2).await;
+    let has_cart = |records: &[ConsumerRecord]| super::fold(records).keys().any(|key| key.contains("cart"));
+    let newest = super::fold(&super::read(&fixture.broker.bootstrap(), "page_view_counts", has_cart).await);
     let views: i64 = newest.values().map(|value| value["view_count"].as_i64().expect("a count")).sum();
     let pages: Vec<_> = newest.keys().map(|key| key.contains(r#""pageid":"home""#)).collect();
     assert!(views <= 3 && pages.contains(&true) && pages.contains(&false), "{newest:?}");

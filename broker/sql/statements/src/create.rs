@@ -15,7 +15,7 @@ use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 use super::define::kind_name;
 use super::pipeline_topics::{self, TopicOptions};
 use super::stored::StoredStatement;
-use super::{Event, EventSender, Failure, ScriptError, drop, placement, replace, savepoint};
+use super::{Event, EventSender, Failure, ScriptError, drop, placement, progress, replace, savepoint};
 
 /// A compiled `CREATE ... AS SELECT`.
 pub(super) struct CreateAs {
@@ -111,6 +111,7 @@ impl NewPipeline {
         if let Some(notice) = self.start(server, out.caller()).await? {
             out.send(Event::Notice(notice)).await?;
         }
+        progress::wait_for_start_positions(pipelines, name, out).await?;
         warn_if_shorter_retention(server, self.create_as.source_topic(), topic, out).await?;
         out.send(Event::Done(format!("{kind} {name} is created. Its pipeline runs and writes to topic {topic}."))).await
     }
@@ -155,13 +156,14 @@ pub(super) async fn run(
 
 /// Creates the pipeline of an `INSERT INTO ... SELECT`, which appends to the stream `into`.
 pub(super) async fn insert(
-    server: &Server,
+    pipelines: &Pipelines,
     catalog: &Catalog,
     stored: &StoredStatement<'_>,
     mut plan: PhysicalPlan,
     into: &str,
     out: &EventSender,
 ) -> Result<(), ScriptError> {
+    let server = &pipelines.server;
     let (source, output) = (plan.source().topic.clone(), plan.output().topic.clone());
     let mut names = (1..).map(|number| format!("INSERT_{into}_{number}"));
     let name = names.find(|name| server.image().statement(name).is_none()).unwrap_or_default();
@@ -170,6 +172,7 @@ pub(super) async fn insert(
     let options = TopicOptions { replicas: None, retention_ms, side_output_prefix: &output };
     pipeline_topics::create_and_store(server, out.caller(), vec![(record, &plan)], options).await?;
     savepoint::wait_until_restored(server, &name).await;
+    progress::wait_for_start_positions(pipelines, &name, out).await?;
     warn_if_shorter_retention(server, &source, &output, out).await?;
     out.send(Event::Done(format!("Pipeline {name} is running and appends to {into}."))).await
 }

@@ -12,7 +12,7 @@ use leat_values::value::Type;
 use super::authorization::SqlAuthorizer;
 use super::stored::{StoredStatement, commit, store};
 use super::topics::{self, new_topic};
-use super::{Event, EventSender, Failure, ScriptError, replace, settings, views};
+use super::{Event, EventSender, Failure, ScriptError, progress, replace, settings, views};
 
 /// Defines a stream or a table over a topic.
 pub(super) async fn create_source(
@@ -70,6 +70,7 @@ pub(super) async fn create_view(
         };
         out.send(Event::Notice(notice)).await?;
     }
+    progress::wait_for_start_positions(pipelines, name, out).await?;
     out.send(Event::Done(format!("View {name} is created."))).await
 }
 

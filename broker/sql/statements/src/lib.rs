@@ -321,7 +321,7 @@ async fn execute(
             Some(create_as) => boxed(create::run(pipelines, catalog, stored, create_as, out)).await,
             None => Ok(()),
         },
-        Action::Insert { plan, into } => boxed(create::insert(server, catalog, stored, plan, &into, out)).await,
+        Action::Insert { plan, into } => boxed(create::insert(pipelines, catalog, stored, plan, &into, out)).await,
         Action::InsertValues { topic, partitions, records } => {
             let records =
                 records.encode(&pipelines.schemas).map_err(|reason| Failure::new(ErrorKind::Invalid, reason))?;

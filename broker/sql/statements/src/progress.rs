@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use leat_node::server::Server;
-use leat_pipeline::plan::{PhysicalPlan, Placement};
+use leat_pipeline::plan::{JOINED_SUFFIX, PhysicalPlan, Placement, StartPosition};
 use leat_protocol::Uuid;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, StageStatus, reports};
 use leat_storage::GroupId;
 
-use super::Failure;
+use super::{Event, EventSender, Failure, ScriptError};
 
-/// How long a replacement waits for the stages to switch, and how often it asks them.
+/// How long a statement waits for tasks to start or to switch, and how often it asks them.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(10);
 const SWITCH_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -63,13 +63,46 @@ fn forwards_watermark(plan: &PhysicalPlan) -> bool {
 
 /// Waits, for a limited time, until the running tasks of these pipelines have switched to their
 /// latest generation. A task with a backlog may still switch later, at an entry that it has written.
-pub(super) async fn wait_until_switched(pipelines: &Pipelines, names: &[String]) {
+/// Returns false on a timeout.
+pub(super) async fn wait_until_switched(pipelines: &Pipelines, names: &[String]) -> bool {
     let deadline = Instant::now() + SWITCH_TIMEOUT;
     for name in names {
-        while !has_switched(pipelines, name).await && Instant::now() < deadline {
+        while !has_switched(pipelines, name).await {
+            if Instant::now() >= deadline {
+                return false;
+            }
             tokio::time::sleep(SWITCH_POLL_INTERVAL).await;
         }
     }
+    true
+}
+
+/// Waits until a new pipeline and its upstream join have committed their start positions, if those
+/// are the latest offsets: each task finds the end of its partition when it starts, and skips what
+/// was written until then. Sends a notice on a timeout.
+pub(super) async fn wait_for_start_positions(
+    pipelines: &Pipelines,
+    name: &str,
+    out: &EventSender,
+) -> Result<(), ScriptError> {
+    let (catalog, join_name) = (pipelines.catalog(&pipelines.server.image()), format!("{name}{JOINED_SUFFIX}"));
+    let names: Vec<String> = (catalog.all_including_hidden())
+        .filter(|entry| [name, &join_name].contains(&entry.statement.name.as_str()))
+        .filter(|entry| entry.statement.topics.is_some() && entry.plan.as_ref().is_some_and(starts_at_latest))
+        .map(|entry| entry.statement.name.clone())
+        .collect();
+    if wait_until_switched(pipelines, &names).await {
+        return Ok(());
+    }
+    out.send(Event::Notice(format!(
+        "Pipeline {name} has not started on every partition within {SWITCH_TIMEOUT:?}, for example because one has no \
+         leader. It skips the records that are written to such a partition until it starts there."
+    )))
+    .await
+}
+
+pub(super) fn starts_at_latest(plan: &PhysicalPlan) -> bool {
+    plan.sources().any(|source| source.start == StartPosition::Latest)
 }
 
 async fn has_switched(pipelines: &Pipelines, name: &str) -> bool {

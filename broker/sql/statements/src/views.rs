@@ -23,7 +23,7 @@ use tokio::sync::mpsc;
 use super::authorization::authorize_as;
 use super::create::{CreateAs, NewPipeline};
 use super::stored::StoredStatement;
-use super::{Failure, counts, schemas};
+use super::{Failure, counts, progress, schemas};
 
 /// After a failure, a view is not tried again for this long, unless the metadata changes. Clients
 /// poll for missing topics.
@@ -142,7 +142,7 @@ pub(super) fn starts_at_latest(pipelines: &Pipelines, name: &str) -> bool {
     let image = pipelines.server.image();
     let action = image.statement(name).and_then(|view| pipelines.catalog(&image).view_pipeline(view).ok());
     let Some(create_as) = action.and_then(CreateAs::of) else { return false };
-    create_as.plan.sources().any(|source| source.start == StartPosition::Latest)
+    progress::starts_at_latest(&create_as.plan)
 }
 
 fn reads_own_output(plan: &PhysicalPlan) -> bool {
