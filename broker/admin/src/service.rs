@@ -6,6 +6,7 @@ use leat_authorizer::operation::Operation;
 use leat_authorizer::{Authorized, Authorizer, Caller, Cluster, DenialLog};
 use leat_metadata::acl::{self, Client, Resource};
 use leat_metadata::{ACLS_AND_QUOTAS_LEVEL, Image, LEAT_FEATURE_NAME};
+use leat_node::cluster::LEADER_WAIT_TIMEOUT;
 use leat_node::server::Server;
 
 use crate::audit::{self, Changes};
@@ -85,6 +86,17 @@ impl<'a> Admin<'a> {
             }
         }
         throttle_time
+    }
+
+    /// Catches up with the metadata log if a request names a topic or broker that is missing from
+    /// this node's image, because it may be new. If catching up fails, planning rejects the request.
+    pub(crate) async fn sync_if_unknown(&self, topics: &[&str], brokers: &[i32]) {
+        let image = self.server.image();
+        if topics.iter().any(|name| image.topic(name).is_none())
+            || brokers.iter().any(|node| image.broker(*node).is_none())
+        {
+            let _ = self.server.sync_image(LEADER_WAIT_TIMEOUT).await;
+        }
     }
 
     /// Plans a change with the newest image and commits its records. Adds those that apply to

@@ -9,7 +9,7 @@ use arc_swap::ArcSwap;
 use leat_cluster_api::BalancerStatus;
 use leat_config::key::Effect;
 use leat_config::{Config, Key, Overrides};
-use leat_metadata::{Image, Outcomes, ProducerIds};
+use leat_metadata::{BrokerModes, Image, Outcomes, ProducerIds};
 use leat_object_store::Store;
 use leat_protocol::Uuid;
 use leat_storage::{Env, GroupId, Inventory};
@@ -97,7 +97,7 @@ pub struct Server {
     pub restores: OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
     pub retention_holds: Mutex<Vec<Arc<dyn RetentionHold>>>,
     pub view_requests: ViewRequests,
-    balancer_status: Mutex<Option<BalancerStatus>>,
+    balancer_status: Mutex<Option<(BalancerStatus, BrokerModes)>>,
     shards: OnceLock<Vec<ShardHandle>>,
     /// Configuration keys that have no effect in Leat and for which a warning has been logged.
     warned_keys: Mutex<BTreeSet<&'static str>>,
@@ -297,12 +297,15 @@ impl Server {
     }
 
     /// The state of the balancer, if it runs on this broker, which is then the metadata leader.
+    /// `None` too until the balancer has seen the latest change of the brokers.
     pub fn balancer_status(&self) -> Option<BalancerStatus> {
-        self.balancer_status.lock().clone()
+        let (status, brokers) = self.balancer_status.lock().clone()?;
+        (brokers == self.image().broker_modes()).then_some(status)
     }
 
-    pub fn set_balancer_status(&self, status: Option<BalancerStatus>) {
-        *self.balancer_status.lock() = status;
+    /// Publishes the state of the balancer, given with the image that it was computed from.
+    pub fn set_balancer_status(&self, status: Option<(BalancerStatus, &Image)>) {
+        *self.balancer_status.lock() = status.map(|(status, image)| (status, image.broker_modes()));
     }
 
     pub fn set_shards(&self, shards: Vec<ShardHandle>) {

@@ -98,12 +98,9 @@ impl Admin<'_> {
         records: Vec<Record>,
         changes: &mut Changes,
     ) -> Option<Vec<Result<()>>> {
-        let modes = |image: &Image| -> Vec<_> {
-            image.brokers().map(|broker| (broker.node_id, image.broker_mode(broker.node_id))).collect()
-        };
         let mut is_current = true;
         let committing = self.commit(changes, |image| {
-            is_current = modes(image) == modes(planned_image);
+            is_current = image.broker_modes() == planned_image.broker_modes();
             let entries = records.into_iter().map(|record| Ok(((), vec![record])));
             crate::plan::Plan::from_changes(entries).validate_only(!is_current)
         });

@@ -73,6 +73,9 @@ impl<'a> Admin<'a> {
             let throttle_time =
                 self.charge_mutations(caller, options, &mut entries, |_, topic| partition_count(&config, topic));
             self.await_new_brokers(&config, &entries).await;
+            let assignments = entries.iter().flatten().flat_map(|topic| topic.assignments.iter());
+            let brokers: Vec<i32> = assignments.flat_map(|(_, nodes)| nodes.iter().copied()).collect();
+            self.sync_if_unknown(&[], &brokers).await;
             let (writable_brokers, validate_only) = (self.server.peers.writable(), options.validate_only);
             let build_plan = |image: &_| plan(image, &writable_brokers, &config, &entries, &mut Uuid::new_v4);
             let mut changes = Changes::default();

@@ -70,6 +70,7 @@ pub use level::{
     TIERED_STORAGE_LEVEL, TOPIC_RESTORE_LEVEL,
 };
 pub use level::{LevelError, Levels};
+pub use operations::BrokerModes;
 pub use partition::{Partition, Reassignment, Recovery, Replica};
 pub use placer::Placer;
 pub use producer_ids::ProducerIds;

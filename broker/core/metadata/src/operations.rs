@@ -5,10 +5,18 @@ use super::apply::{Outcome, RecordError, partition_mut};
 use super::image::Image;
 use super::record::{BrokerMode, BrokerModeChanged, PartitionsPinned};
 
+/// The node id and mode of each broker, in the order of the ids.
+pub type BrokerModes = Vec<(i32, BrokerMode)>;
+
 impl Image {
     /// A broker's mode; `Active` also for an unknown broker.
     pub fn broker_mode(&self, node_id: i32) -> BrokerMode {
         self.broker_modes.get(&node_id).map_or(BrokerMode::Active, BrokerModeChanged::mode)
+    }
+
+    /// The registered brokers and their modes.
+    pub fn broker_modes(&self) -> BrokerModes {
+        self.brokers().map(|broker| (broker.node_id, self.broker_mode(broker.node_id))).collect()
     }
 
     /// The last mode change of each broker that is not active, by node id.

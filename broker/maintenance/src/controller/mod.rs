@@ -82,7 +82,7 @@ fn check(server: &Server, controller: &mut Controller) -> bool {
     let observed = Observations { now_ms: now_ms(), brokers, ..Observations::default() };
     let cluster = Cluster { image: &image, observed: &observed, settings: &Settings::new(&server.config(), &image) };
     let is_due = controller.is_due(cluster);
-    server.set_balancer_status(Some(controller.status(cluster)));
+    server.set_balancer_status(Some((controller.status(cluster), &image)));
     server.metrics.controller_moves_pending.set(i64::try_from(controller.pending_moves()).unwrap_or(i64::MAX));
     is_due
 }
