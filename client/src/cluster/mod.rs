@@ -56,8 +56,6 @@ pub(crate) struct Cluster {
     refresh_requested: Arc<Notify>,
     /// Whether the last metadata response was an error, incomplete, or probably stale.
     may_be_stale: AtomicBool,
-    /// The address that `any_connection` is connecting to, or was when its caller timed out.
-    connecting_to: Mutex<Option<String>>,
     closed: watch::Sender<bool>,
     runtime: Handle,
 }
@@ -93,7 +91,6 @@ impl Cluster {
             refreshes: watch::Sender::default(),
             refresh_requested: Arc::default(),
             may_be_stale: AtomicBool::new(false),
-            connecting_to: Mutex::new(None),
             closed: watch::Sender::default(),
             runtime: Handle::current(),
         });
@@ -301,15 +298,13 @@ impl Cluster {
             addresses.shuffle(&mut rand::rng());
             addresses.extend(self.config.bootstrap_servers.iter().cloned());
         }
-        // A broker that drops packets uses up the caller's timeout, so it must not be first twice in a row.
-        let unresponsive = self.connecting_to.lock().clone();
-        addresses.sort_by_key(|address| Some(address) == unresponsive.as_ref());
+        // A broker that drops packets uses up the caller's timeout, so such brokers come last, in turn.
+        addresses.sort_by_cached_key(|address| {
+            self.peers.lock().get(&(address.clone(), ConnectionKind::General))?.unresponsive_at()
+        });
         let mut last_error = Error::Closed;
         for address in addresses {
-            *self.connecting_to.lock() = Some(address.clone());
-            let connected = self.connect_to(address, ConnectionKind::General).await;
-            *self.connecting_to.lock() = None;
-            match connected {
+            match self.connect_to(address, ConnectionKind::General).await {
                 Ok(connection) => return Ok(connection),
                 // Keep the authentication error: it is more informative than another broker being
                 // down.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use parking_lot::RwLock;
 use tokio::sync::Mutex;
@@ -11,11 +12,17 @@ use crate::Error;
 use crate::config::CommonConfig;
 use crate::net::{Backoff, Connection, ConnectionSecurity, dial};
 
+/// How long a broker counts as unresponsive after a connection attempt. This expires because the
+/// brokers that do respond may be partitioned from the cluster.
+const UNRESPONSIVE_EXPIRY: Duration = Duration::from_secs(30);
+
 #[derive(Debug)]
 pub(super) struct Peer {
     address: String,
     connection: RwLock<Option<Arc<Connection>>>,
     closed: AtomicBool,
+    /// The start of the last connection attempt, if it is pending, was cancelled, or timed out.
+    unresponsive_at: RwLock<Option<Instant>>,
     /// Held while connecting, so that callers share one attempt.
     reconnect_state: Mutex<ReconnectState>,
 }
@@ -32,12 +39,18 @@ impl Peer {
             address,
             connection: RwLock::default(),
             closed: AtomicBool::new(false),
+            unresponsive_at: RwLock::default(),
             reconnect_state: Mutex::default(),
         }
     }
 
     pub(super) fn existing_connection(&self) -> Option<Arc<Connection>> {
         self.connection.read().as_ref().filter(|connection| !connection.is_closed()).cloned()
+    }
+
+    /// When the last connection attempt started, if that was recently and it got no response.
+    pub(super) fn unresponsive_at(&self) -> Option<Instant> {
+        self.unresponsive_at.read().filter(|started| started.elapsed() < UNRESPONSIVE_EXPIRY)
     }
 
     /// Returns the open connection, or connects once the backoff has elapsed.
@@ -56,7 +69,13 @@ impl Peer {
         if let Some(retry_at) = reconnect_state.retry_at {
             tokio::time::sleep_until(retry_at).await;
         }
-        match dial(&self.address, config, security).await {
+        let started = Instant::now();
+        *self.unresponsive_at.write() = Some(started);
+        let result = dial(&self.address, config, security).await;
+        if result.is_ok() || started.elapsed() < config.connection_setup_timeout.min(config.request_timeout) {
+            *self.unresponsive_at.write() = None;
+        }
+        match result {
             Ok(connection) => {
                 *reconnect_state = ReconnectState::default();
                 *self.connection.write() = Some(connection.clone());

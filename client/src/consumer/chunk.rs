@@ -26,13 +26,15 @@ pub(crate) struct Chunk {
     pub(super) generation: u64,
     /// The next offset to return.
     pub(super) position: i64,
-    /// The leader epoch of the last batch that was decoded; `None` before the first, or if the
-    /// batch has no epoch.
+    /// The leader epoch of the last batch that was decoded or skipped; `None` before the first, or
+    /// if the batch has no epoch.
     pub(super) leader_epoch: Option<i32>,
     /// The size of the fetched data, which stays in memory until the chunk is dropped.
     pub(super) bytes: usize,
     batches: Split,
     current_batch: Option<(BatchHeader, RecordIter)>,
+    /// The batch that was found to follow when a poll was already full.
+    next_batch: Option<(BatchHeader, Bytes)>,
     aborted: AbortedTransactions,
 }
 
@@ -52,12 +54,14 @@ impl Chunk {
             bytes: records.len(),
             batches: records::split(records),
             current_batch: None,
+            next_batch: None,
             aborted: AbortedTransactions::new(aborted),
         }
     }
 
-    /// Moves records to `out` until it holds `max_records` or the chunk is empty. On an error,
-    /// `out` holds the records that preceded it.
+    /// Moves records to `out` until it holds `max_records` or the chunk is empty. The chunk is
+    /// complete with its last record, even if that fills `out`. On an error, `out` holds the records
+    /// that preceded it.
     pub(crate) fn drain(
         &mut self,
         out: &mut Vec<ConsumerRecord>,
@@ -91,26 +95,34 @@ impl Chunk {
                         headers: record.headers.share(&body),
                     });
                 }
-                if out.len() >= max_records {
-                    self.leader_epoch = Some(header.partition_leader_epoch).filter(|epoch| *epoch >= 0);
+                self.leader_epoch = Some(header.partition_leader_epoch).filter(|epoch| *epoch >= 0);
+                if records.size_hint().1 != Some(0) {
                     return Ok(DrainStatus::Partial);
                 }
-                self.leader_epoch = Some(header.partition_leader_epoch).filter(|epoch| *epoch >= 0);
                 // Compaction may have removed the last records of a batch.
                 self.position = self.position.max(header.next_offset());
                 self.current_batch = None;
             }
-            let Some(next) = self.batches.next() else { return Ok(DrainStatus::Complete) };
+            let Some(next) = self.next_batch.take().map(Ok).or_else(|| self.batches.next()) else {
+                return Ok(DrainStatus::Complete);
+            };
             let (header, batch) = match next {
                 Ok(next) => next,
                 // The response ends within a batch; the next fetch returns that batch whole.
                 Err(BatchError::Truncated { .. }) => return Ok(DrainStatus::Complete),
                 Err(error) => return Err(corruption_error(&self.partition, self.position, error)),
             };
-            let visible = header.next_offset() > self.position && self.is_visible(&header, &batch, config);
-            if !visible {
-                self.position = self.position.max(header.next_offset());
+            if header.next_offset() <= self.position {
                 continue;
+            }
+            if !self.is_visible(&header, &batch, config) {
+                self.position = header.next_offset();
+                self.leader_epoch = Some(header.partition_leader_epoch).filter(|epoch| *epoch >= 0);
+                continue;
+            }
+            if out.len() >= max_records && header.records_count != 0 {
+                self.next_batch = Some((header, batch));
+                return Ok(DrainStatus::Partial);
             }
             let decoded = if config.check_crcs {
                 records::records(&batch, DECOMPRESSED_BYTES_MAX)
@@ -194,6 +206,12 @@ mod tests {
         bytes
     }
 
+    fn commit_marker(offset: i64) -> Vec<u8> {
+        let mut bytes = records::Marker { committed: true, coordinator_epoch: 0 }.batch(7, 0, 0).unwrap().to_vec();
+        set_base_offset(&mut bytes, offset);
+        bytes
+    }
+
     fn chunk(position: i64, bytes: &[u8]) -> Chunk {
         Chunk::new(TopicPartition::new("t", 0), 1, position, &Bytes::copy_from_slice(bytes), Vec::new())
     }
@@ -217,6 +235,39 @@ mod tests {
         assert_eq!(offsets(&out), [12, 13, 14, 15, 16, 17]);
         assert_eq!(chunk.position, 18);
         assert_eq!(out[0].value.as_deref(), Some(&b"v12"[..]));
+    }
+
+    #[test]
+    fn a_chunk_is_complete_with_its_last_record_whatever_the_limit() {
+        for (tail, end) in [(Vec::new(), 6), (batch(6, 3)[..70].to_vec(), 6), (commit_marker(6), 7)] {
+            for limit in 1..=7 {
+                let mut chunk = chunk(0, &[batch(0, 4), batch(4, 2), tail.clone()].concat());
+                let mut returned = Vec::new();
+                while returned.len() < 6 {
+                    let mut out = Vec::new();
+                    let status = chunk.drain(&mut out, limit, &ConsumerConfig::default()).unwrap();
+                    assert_eq!(out.len(), limit.min(6 - returned.len()));
+                    returned.extend(offsets(&out));
+                    let expected = match returned.len() {
+                        6 => (DrainStatus::Complete, end),
+                        count => (DrainStatus::Partial, count as i64),
+                    };
+                    assert_eq!((status, chunk.position), expected, "limit {limit}");
+                }
+                assert_eq!(returned, [0, 1, 2, 3, 4, 5]);
+            }
+        }
+    }
+
+    /// With the epoch of the records, the position would look truncated when it is validated.
+    #[test]
+    fn a_position_after_a_marker_has_the_markers_leader_epoch() {
+        let (mut data, mut marker) = (batch(0, 2), commit_marker(2));
+        records::set_leader_epoch(&mut data, 4);
+        records::set_leader_epoch(&mut marker, 5);
+        let mut chunk = chunk(0, &[data, marker].concat());
+        chunk.drain(&mut Vec::new(), 100, &ConsumerConfig::default()).unwrap();
+        assert_eq!((chunk.position, chunk.leader_epoch), (3, Some(5)));
     }
 
     #[test]

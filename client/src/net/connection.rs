@@ -62,7 +62,7 @@ pub(crate) struct Connection {
     outgoing: Mutex<Outgoing>,
     /// The requests that await a response, oldest first. Lock order: `outgoing` before `pending`.
     pending: Mutex<VecDeque<PendingRequest>>,
-    /// The next scheduled re-authentication.
+    /// The next scheduled re-authentication. Lock order: `outgoing` before `reauthentication`.
     reauthentication: Mutex<Option<Reauthentication>>,
     socket_full: Notify,
     closing: Notify,
@@ -204,6 +204,10 @@ impl Connection {
         callback: Option<ResponseCallback>,
     ) {
         let mut outgoing = self.outgoing.lock();
+        // After a pause of the process, a request can come before the timer that re-authenticates.
+        if self.reauthentication.lock().as_ref().is_some_and(|next| next.at <= Instant::now()) {
+            outgoing.deferred.get_or_insert_default();
+        }
         // Only SASL requests may be sent during re-authentication.
         let must_wait = outgoing.deferred.is_some() && !ApiKey::from_i16(api_key).is_some_and(sasl::is_sasl_request);
         let correlation_id = outgoing.next_correlation_id;
@@ -370,14 +374,16 @@ impl Connection {
     /// Returns when to check for timeouts again, or the error with which to close the connection.
     fn check_timeouts(self: &Arc<Self>, last_used: Instant) -> Result<Instant, Error> {
         let now = Instant::now();
+        let mut outgoing = self.outgoing.lock();
         let mut reauthentication = self.reauthentication.lock();
         if let Some(due) = reauthentication.take_if(|reauthentication| reauthentication.at <= now) {
+            outgoing.deferred.get_or_insert_default();
             tokio::spawn(sasl::reauthenticate(self.clone(), due));
         }
         let next_check = reauthentication.as_ref().map_or(now + TIMEOUT_CHECK_MAX_INTERVAL, |reauthentication| {
             reauthentication.at.min(now + TIMEOUT_CHECK_MAX_INTERVAL)
         });
-        drop(reauthentication);
+        drop((reauthentication, outgoing));
         match self.pending.lock().front() {
             Some(oldest) if oldest.deadline <= now => {
                 Err(self.connection_error("did not respond within request.timeout.ms"))

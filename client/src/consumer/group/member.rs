@@ -363,18 +363,20 @@ async fn assign(inner: Arc<Inner>, group: Arc<Group>, all: Vec<TopicPartition>, 
 
 /// Sends a leave request. The response is ignored: if the request is lost, the member's session
 /// expires.
-async fn leave<R>(group: Arc<Group>, request: R, timeout: Duration) -> Option<Event>
+fn leave<R>(group: Arc<Group>, request: R, timeout: Duration) -> impl Future<Output = Option<Event>>
 where
     R: Request<Response: Send> + Send + Sync + 'static,
 {
-    // Use a connection without a pending join, and a separate task that continues if this future is
-    // dropped.
+    // Use a connection without a pending join, and a separate task that continues if the future is
+    // dropped, even before its first poll.
     let send_task = tokio::spawn(async move {
         let connection = group.coordinator.connection(ConnectionKind::General).await?;
         connection.call(&request, timeout).await
     });
-    if let Ok(Err(error)) = send_task.await {
-        tracing::debug!(%error, "could not send the request to leave the group");
-    }
-    None
+    send_task.map(|result| {
+        if let Ok(Err(error)) = result {
+            tracing::debug!(%error, "could not send the request to leave the group");
+        }
+        None
+    })
 }

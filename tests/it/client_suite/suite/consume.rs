@@ -146,6 +146,19 @@ pub(crate) async fn prefetch_is_bounded(bootstrap: &str) {
     assert_eq!(consumer.buffered_bytes(), 0);
 }
 
+pub(crate) async fn a_poll_that_ends_on_the_last_record_frees_the_buffer(bootstrap: &str) {
+    let topic = topic(bootstrap, "exact", 1).await;
+    fill(bootstrap, &topic, 14).await;
+    for limit in ["1", "7", "14", "15"] {
+        let builder = Consumer::builder().bootstrap(bootstrap).set("max.poll.records", limit).unwrap();
+        let consumer = builder.build().await.unwrap();
+        consumer.assign(&[first(&topic)]).await.unwrap();
+        consumer.seek_all(Start::Earliest).await.unwrap();
+        read(&consumer, 14).await;
+        assert_eq!(consumer.buffered_bytes(), 0, "max.poll.records={limit}");
+    }
+}
+
 pub(crate) async fn a_stream_yields_every_record(bootstrap: &str) {
     let topic = topic(bootstrap, "stream", 1).await;
     fill(bootstrap, &topic, 1234).await;

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use futures_util::future::join_all;
 use leat_client::{Admin, Consumer, Error, ErrorCode, Producer, ProducerRecord, Start, TopicPartition};
 use leat_protocol::ApiKey;
 
@@ -128,7 +129,7 @@ pub(crate) async fn seeks_while_nothing_arrives_keep_their_connections(bootstrap
 }
 
 pub(crate) async fn a_connection_error_names_the_relevant_settings(_: &str) {
-    let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let closed = format!("127.0.0.1:{}", crate::harness::free_port());
     let brief = Duration::from_millis(300);
     for servers in [closed.clone(), format!("{closed},{closed}")] {
         for error in [
@@ -143,4 +144,20 @@ pub(crate) async fn a_connection_error_names_the_relevant_settings(_: &str) {
             }
         }
     }
+}
+
+pub(crate) async fn every_broker_is_tried_before_an_unresponsive_one_is_retried(bootstrap: &str) {
+    // The order is random, so one client alone would often pass by chance.
+    let clients = (0..16).map(async |_| {
+        let silent = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+        let [one, other] = silent.each_ref().map(|listener| listener.local_addr().unwrap());
+        let admin = Admin::builder().bootstrap(format!("{one},{other},{bootstrap}")).build().await.unwrap();
+        admin.close().await;
+        silent.map(|listener| {
+            listener.set_nonblocking(true).unwrap();
+            listener.incoming().map_while(Result::ok).count()
+        })
+    });
+    let connections = join_all(clients).await;
+    assert!(connections.iter().all(|counts| matches!(counts, [1, 0 | 1])), "{connections:?}");
 }

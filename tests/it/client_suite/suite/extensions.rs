@@ -58,7 +58,12 @@ pub(crate) async fn a_custom_assignor_assigns_the_partitions(bootstrap: &str) {
         member.subscribe(&[&topic]).await.unwrap();
         member
     };
-    let (b, a) = (join("b").await, join("a").await);
+    let b = join("b").await;
+    // Otherwise `a` could own all partitions only because `b` has not joined yet.
+    while b.assignment().len() < 3 {
+        b.poll(std::time::Duration::from_millis(10)).await.unwrap();
+    }
+    let a = join("a").await;
     while a.assignment().len() < 3 || !b.assignment().is_empty() {
         for member in [&a, &b] {
             member.poll(std::time::Duration::from_millis(10)).await.unwrap();

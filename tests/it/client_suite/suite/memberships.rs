@@ -392,6 +392,12 @@ pub(crate) async fn a_group_survives_broken_connections(bootstrap: &str) {
                 "{api}"
             );
             next += records.len() as i64;
+            // A round can be shorter than the heartbeat interval.
+            let deadline = Instant::now() + TIMEOUT;
+            while api == ApiKey::Heartbeat && broken.broken.load(Ordering::Relaxed) == 0 {
+                assert!(Instant::now() < deadline, "no heartbeat broke");
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
             consumer.commit().await.unwrap();
             consumer.close().await;
         }

@@ -57,10 +57,11 @@ pub(crate) use typed::*;
 /// Calls a macro with the name of every test.
 macro_rules! for_each_test {
     ($then:ident) => {
-        // These assert that a single poll is pending. On another thread, the client's tasks could
-        // complete the request during that poll.
+        // These assert that a single poll is pending, or pause the client. On another thread, the
+        // client's tasks would keep running.
         $then! {
             #[tokio::test]
+            a_paused_client_reauthenticates_before_its_next_request,
             a_send_that_is_dropped_gives_its_memory_back,
             a_transaction_that_could_not_begin_can_be_aborted,
             closing_a_producer_aborts_what_is_open,
@@ -106,6 +107,7 @@ macro_rules! for_each_test {
             position_lag_and_ends_agree,
             auto_offset_reset_decides_where_to_start,
             prefetch_is_bounded,
+            a_poll_that_ends_on_the_last_record_frees_the_buffer,
             a_stream_yields_every_record,
             a_stream_consumes_only_what_it_has_yielded,
             a_position_within_a_batch_is_exact,
@@ -132,6 +134,7 @@ macro_rules! for_each_test {
             commits_continue_if_one_partition_cannot_be_committed,
             seeks_while_nothing_arrives_keep_their_connections,
             a_connection_error_names_the_relevant_settings,
+            every_broker_is_tried_before_an_unresponsive_one_is_retried,
             position_validation_is_retried_with_backoff,
             a_group_resumes_at_its_committed_offsets,
             positions_are_committed_in_the_background_and_on_close,
@@ -271,7 +274,8 @@ async fn fill_partitions(bootstrap: &str, topic: &str, partitions: i32, count: i
 
 /// Sends numbered records to one partition with timestamps 1000, 2000, 3000...
 async fn fill(bootstrap: &str, topic: &str, count: i64) {
-    let producer = producer(bootstrap).await;
+    // Only a full batch or the flush sends records, so that the batches are the same in every run.
+    let producer = Producer::builder().bootstrap(bootstrap).linger(Duration::from_secs(60)).build().await.unwrap();
     let mut previous_topic = None;
     for i in 0..count {
         let record = ProducerRecord::to(topic).partition(0).value(i.to_string()).timestamp((i + 1) * 1000);

@@ -57,6 +57,21 @@ pub(crate) async fn reauthentication_happens_while_records_flow(bootstrap: &str)
     assert_eq!(Some(proxy.connection_counter.load(Ordering::Relaxed)), connections, "no connection was lost");
 }
 
+pub(crate) async fn a_paused_client_reauthenticates_before_its_next_request(bootstrap: &str) {
+    if !is_one_broker(bootstrap).await {
+        return;
+    }
+    let proxy = auth_proxy::start(bootstrap, SHORT_SESSION).await;
+    let builder = Admin::builder().bootstrap(&proxy.address).set("ssl.truststore.certificates", &proxy.ca).unwrap();
+    let admin = builder.login(Login::plain(USER, PASSWORD)).build().await.unwrap();
+    admin.list_topics().await.unwrap();
+    let connections = proxy.connection_counter.load(Ordering::Relaxed);
+    // Blocks the runtime's only thread, and with it the client's timers.
+    std::thread::sleep(SHORT_SESSION);
+    admin.list_topics().await.unwrap();
+    assert_eq!(proxy.connection_counter.load(Ordering::Relaxed), connections, "no connection was lost");
+}
+
 pub(crate) async fn a_rejected_client_gets_the_reason_at_once(bootstrap: &str) {
     if !is_one_broker(bootstrap).await {
         return;
