@@ -21,6 +21,10 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// Backoff between attempts: a broker may be starting.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
+/// The time that a retry gets even at the deadline. Without time to fail, it would count as a slow
+/// broker, and hide the earlier failures.
+const RETRY_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+
 /// ApiVersions, version 0, correlation id 1, no client id.
 const PROBE_REQUEST: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 1, 0xff, 0xff];
 
@@ -51,9 +55,12 @@ pub(crate) async fn check(servers: &str, uses_tls: bool, timeout: Option<Duratio
         return Ok(());
     }
     let deadline = Instant::now() + timeout.unwrap_or(DEFAULT_TIMEOUT);
+    let mut probe_deadline = deadline;
     loop {
-        let mut probes: FuturesUnordered<_> =
-            addresses.iter().map(async |address| (*address, probe(address, uses_tls, deadline).await)).collect();
+        let mut probes: FuturesUnordered<_> = addresses
+            .iter()
+            .map(|address| async move { (*address, probe(address, uses_tls, probe_deadline).await) })
+            .collect();
         let (mut has_pending_response, mut failure) = (false, None);
         while let Some((address, result)) = probes.next().await {
             match result {
@@ -71,6 +78,7 @@ pub(crate) async fn check(servers: &str, uses_tls: bool, timeout: Option<Duratio
             Some(reason) => return Err(Error::Unavailable(reason)),
             None => sleep(RETRY_BACKOFF).await,
         }
+        probe_deadline = deadline.max(Instant::now() + RETRY_TIMEOUT_MIN);
     }
 }
 
