@@ -64,7 +64,7 @@ fn tab_offers_topics_and_groups_that_the_broker_has() {
 #[test]
 fn tab_queries_the_broker_on_the_command_line_and_is_silent_without_one() {
     let topic = topic("named", 1);
-    let closed_address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let closed_address = format!("127.0.0.1:{}", crate::leat::free_port());
     let (server, start) = (bootstrap(), &topic[..topic.len() - 1]);
     for option in ["-b ", "--bootstrap-server ", "--bootstrap-server="] {
         let line = format!("leat consume {option}{server} {start}");

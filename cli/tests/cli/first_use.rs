@@ -49,7 +49,7 @@ impl Drop for HttpBroker {
 
 #[test]
 fn a_wrong_address_is_reported_with_the_remedy() {
-    let closed_address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let closed_address = format!("127.0.0.1:{}", crate::leat::free_port());
     let closes = TcpListener::bind("127.0.0.1:0").unwrap();
     let web = TcpListener::bind("127.0.0.1:0").unwrap();
     let (closing, website) = (closes.local_addr().unwrap().to_string(), web.local_addr().unwrap().to_string());

@@ -105,7 +105,8 @@ pub(crate) fn unique(name: &str) -> String {
 pub(crate) fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
-        let port = 12_000 + (std::process::id() + NEXT.fetch_add(7, Ordering::Relaxed)) % 18_000;
+        // Below the ports that `leat cluster up` and the documentation tests choose from.
+        let port = 2_000 + (std::process::id() + NEXT.fetch_add(7, Ordering::Relaxed)) % 6_997;
         let port = u16::try_from(port).unwrap();
         if TcpListener::bind(("127.0.0.1", port)).is_ok() {
             return port;

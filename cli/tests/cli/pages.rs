@@ -43,7 +43,9 @@ fn free_ports() -> Vec<u16> {
         let own = [base, base + 1].into_iter();
         own.chain(DOCUMENTED_PORTS[2..].iter().map(|port| port - DOCUMENTED_PORTS[2] + base + 2)).collect()
     };
-    let is_free = |ports: &Vec<u16>| ports.iter().all(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok());
+    // The tour prints 27004 as a count, which must not be taken for a port.
+    let is_free =
+        |ports: &Vec<u16>| ports.iter().all(|port| *port != 27_004 && TcpListener::bind(("127.0.0.1", *port)).is_ok());
     // Never reuse a step: a port that one test found free is about to be used.
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let steps = std::iter::repeat_with(|| NEXT.fetch_add(1, Ordering::Relaxed) % 80);
@@ -64,7 +66,8 @@ fn replace_ports(text: &str, from: &[u16], to: &[u16]) -> String {
     out + rest
 }
 
-/// Masks what differs between runs: times, topic ids, pids, and the state of cluster nodes.
+/// Masks what differs between runs: times, topic ids, pids, the state of cluster nodes, and the
+/// size of a log, which depends on how its records were batched.
 fn normalize(line: &str) -> Vec<&str> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let is_number = |word: &str| word.trim_end_matches([')', ',']).parse::<f64>().is_ok();
@@ -76,7 +79,7 @@ fn normalize(line: &str) -> Vec<&str> {
         let is_instant = word.len() >= 20 && word.matches(['-', 'T', ':', 'Z']).count() >= 6;
         is_id
             || is_instant
-            || is_number(word) && (is_time || before == "(pid" || is_node && at > 0)
+            || is_number(word) && (is_time || after == Some(&"bytes:") || before == "(pid" || is_node && at > 0)
             || is_node && word == "-"
     };
     (0..words.len()).map(|at| if differs(at) { "..." } else { words[at] }).collect()

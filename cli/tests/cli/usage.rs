@@ -114,7 +114,7 @@ fn an_invalid_command_line_exits_with_2_and_a_hint() {
 #[test]
 fn an_unreachable_broker_exits_with_3_and_names_the_address() {
     // A port that was free a moment ago.
-    let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let address = format!("127.0.0.1:{}", crate::leat::free_port());
     let commands: &[&[&str]] = &[
         &["topic", "list"],
         &["topic", "describe", "t"],

@@ -8,7 +8,7 @@ import subprocess
 
 import login
 import sample
-from checks import Checks, equal
+from checks import Checks, equal, eventually
 
 WAIT = 60
 checks = Checks("leat")
@@ -105,9 +105,9 @@ with check("topic alter: more partitions, another setting; topic delete"):
     scratch = topic + "-scratch"
     leat("topic", "create", scratch, "--partitions", 2)
     leat("topic", "alter", scratch, "--partitions", 4, "--config", "max.message.bytes=123456")
-    equal(len(lines("offsets", scratch, "--json")), 4)
-    assert "123456" in leat("topic", "describe", scratch)
+    eventually("four partitions", lambda: len(lines("offsets", scratch, "--json")) == 4)
+    eventually("the new setting", lambda: "123456" in leat("topic", "describe", scratch))
     leat("topic", "delete", scratch)
-    assert scratch not in leat("topic", "list")
+    eventually("it is gone", lambda: scratch not in leat("topic", "list"))
 
 checks.finish()

@@ -399,7 +399,12 @@ class Lifecycle:
                 equal(sorted(self.offsets()), list(range(1, PARTITIONS)), "partitions with an offset")
         if self.client.deletes_groups:
             with check("delete the group: gone from the list, and again: GROUP_ID_NOT_FOUND"):
-                self.admin.send_command("delete-group", self.group)
+                try:
+                    self.admin.send_command("delete-group", self.group)
+                except CommandError as error:
+                    # A killed coordinator may have applied the first attempt.
+                    if not (sample.KILLS and error.name == "GROUP_ID_NOT_FOUND"):
+                        raise
                 assert self.group not in self.admin.send_command("list")
                 assert_rejected("GROUP_ID_NOT_FOUND", self.admin, "delete-group", self.group)
 

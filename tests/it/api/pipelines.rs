@@ -32,8 +32,11 @@ fn pipelines_are_described_and_controlled_by_their_exact_names() {
          INSERT INTO clicks (id, n) VALUES ('a', 1), ('b', 2), ('c', 3);",
     );
     let get = |path: &str| api.get(&format!("/v1/pipelines{path}")).expect("a response");
-    wait_until("the rows are counted", || get("/all")["outcomes"]["rows"] == 3);
-    let filter = get("/all");
+    let mut filter = Value::Null;
+    wait_until("the rows are counted", || {
+        filter = get("/all");
+        filter["outcomes"]["rows"] == 3
+    });
     assert_eq!(filter["outcomes"], json!({ "rows": 3, "applied": 2, "late": 0, "filtered": 1, "rejected": 0 }));
     assert_eq!((&filter["event_time"], &filter["late_topic"]), (&Value::Null, &Value::Null));
     assert_eq!(field(&filter["graph"]["nodes"], "operator"), ["read", "filter", "write"]);

@@ -44,12 +44,15 @@ async fn corrupt_and_recover(topic: &str, is_killed: bool, pick_segment: impl Fn
     admin_client.close().await;
     let load = Load::start(&cluster.bootstrap(), topic, 0).await;
     wait_for_acks(&load, 400).await;
+    // The size of the log depends on how the records were batched.
+    let directory = cluster.directory(2).join(format!("{topic}-0"));
+    wait_until("the replica has three segments", || directory.exists() && segments(&directory).len() > 2).await;
     if is_killed {
         cluster.kill(2)
     } else {
         cluster.terminate(2)
     }
-    let segment_files = segments(&cluster.directory(2).join(format!("{topic}-0")));
+    let segment_files = segments(&directory);
     assert!(segment_files.len() > 2, "{segment_files:?}");
     flip_bit_before_end(&pick_segment(&segment_files), 20);
     cluster.restart(2);
@@ -159,7 +162,8 @@ async fn brokers_that_have_all_lost_their_hard_state_elect_leaders_of_later_term
     wait_for_acks(&load, 100).await;
     load.finish(&cluster.bootstrap()).await;
     for partition in 0..3 {
-        let described = partition_description(&cluster.bootstrap(), "voted", partition).await;
+        leader(&cluster.address(1), "voted", partition, None).await;
+        let described = partition_description(&cluster.address(1), "voted", partition).await;
         assert!(described.leader_epoch > 1 << 16, "{described:?}");
     }
 }

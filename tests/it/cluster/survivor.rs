@@ -8,7 +8,7 @@ use leat_protocol::ErrorCode;
 
 use super::members::{connect, create_topic_on, wait_for_replicas};
 use super::{history, wait_in_sync, wait_until, write};
-use crate::harness::{Cluster, leat_command, skip_unless_leat};
+use crate::harness::{Cluster, Partition, leat_command, skip_unless_leat};
 use crate::reassignments::reassign;
 
 /// Runs `leat broker recover`. Returns its output and whether it succeeded.
@@ -64,6 +64,9 @@ async fn surviving_broker_becomes_a_cluster_with_all_its_data() {
     for topic in ["left", "copied"] {
         wait_in_sync(&cluster.bootstrap(), topic, 0).await;
     }
+    // A replica that is in sync may still lag.
+    let replica = || Partition { topic: "left".to_owned(), connection: connect(&cluster, 1) };
+    wait_until("broker 1 has all records", || replica().fetch(0).high_watermark == 300).await;
     let directory = cluster.directory(1);
     let (output, succeeded) = recover(&directory, &["--execute"]);
     assert!(!succeeded && output.contains("in use"), "{output}");

@@ -439,8 +439,8 @@ fn acceptances_survive_kill_9_and_locks_expire() {
     }
     let parent = tempfile::tempdir().unwrap();
     let data_dir = parent.path().join("data");
-    let start = || Process::start(&data_dir, "127.0.0.1:0", &["group.share.record.lock.duration.ms=1000"]);
-    let process = start();
+    // With the default lock duration, so that no lock expires during a slow sync.
+    let process = Process::start(&data_dir, "127.0.0.1:0", &[]);
     let topic = create_topic_with_values(&process.target, &["a", "b", "c", "d"]);
     let mut one = ShareMember::new(&process.target, &topic, &[]);
     assert_eq!(one.acquire(9), first_deliveries(&["a", "b", "c", "d"]));
@@ -448,7 +448,7 @@ fn acceptances_survive_kill_9_and_locks_expire() {
     assert_eq!(one.acknowledge(3, &[ACCEPT]), ErrorCode::NONE);
     process.kill();
 
-    let process = start();
+    let process = Process::start(&data_dir, "127.0.0.1:0", &["group.share.record.lock.duration.ms=1000"]);
     one.connection = Member::of(&process.target, &one.group).connection;
     one.session_epoch = 0;
     one.heartbeat();

@@ -155,7 +155,7 @@ async fn issuer_token_authenticates_its_user() {
 
     // A waiting query ends with its token.
     let mut short_lived = claims("ann");
-    short_lived["exp"] = json!(short_lived["iat"].as_u64().expect("a time") + 2);
+    short_lived["exp"] = json!(short_lived["iat"].as_u64().expect("a time") + 5);
     let result = tokio::time::timeout(TIMEOUT, sql(new_key.sign(&short_lived)).execute("PRINT flights")).await;
     let error = result.expect("an end").expect_err("an expiry").to_string();
     assert!(error.contains("session has expired"), "{error}");

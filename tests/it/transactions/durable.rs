@@ -317,9 +317,11 @@ async fn results_are_exactly_once_while_brokers_are_killed_and_coordinators_move
     consumer.seek_all(Start::Earliest).await.unwrap();
     let mut counts: BTreeMap<usize, usize> = BTreeMap::new();
     let mut consumed: [Vec<(i64, u64)>; 3] = Default::default();
+    let deadline = std::time::Instant::now() + TIMEOUT;
     loop {
         let records = consumer.poll(Duration::from_secs(2)).await.unwrap();
-        if records.is_empty() {
+        // The last markers may still be pending. The final empty poll catches trailing duplicates.
+        if records.is_empty() && (counts.len() >= RECORD_COUNT || std::time::Instant::now() > deadline) {
             break;
         }
         for record in records {

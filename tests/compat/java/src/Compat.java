@@ -316,13 +316,11 @@ public final class Compat {
         checks.check("delete topic again: UnknownTopicOrPartitionException", () ->
             Checks.assertRejected(UnknownTopicOrPartitionException.class, () -> get(admin.deleteTopics(List.of(scratch)).all())));
         checks.check("a recreated topic has a new id and starts at offset 0", () -> {
-            create(scratch, 1, Map.of());
-            Uuid first = describe(scratch).topicId();
+            Uuid first = create(scratch, 1, Map.of());
             produce(Map.of(), scratch, 0, 5);
             delete(TopicCollection.ofTopicNames(List.of(scratch)));
             Checks.eventually("gone", () -> !get(admin.listTopics().names()).contains(scratch));
-            create(scratch, 1, Map.of());
-            Checks.equal(describe(scratch).topicId().equals(first), false, "the id is the old one");
+            Checks.equal(create(scratch, 1, Map.of()).equals(first), false, "the id is the old one");
             Checks.equal(produce(Map.of(), scratch, 0, 1).get(0).offset(), 0L, "first offset");
             delete(TopicCollection.ofTopicNames(List.of(scratch)));
         });
@@ -338,17 +336,20 @@ public final class Compat {
         return new NewTopic(name, Optional.of(partitions), Optional.empty()).configs(configs);
     }
 
-    private Void create(String name, int partitions, Map<String, String> configs) throws Exception {
+    private Uuid create(String name, int partitions, Map<String, String> configs) throws Exception {
+        Uuid[] id = new Uuid[1];
         Checks.applyChange(TopicExistsException.class, () -> get(admin.createTopics(List.of(newTopic(name, partitions, configs))).all()));
         Checks.eventually(name + " is described", () -> {
             try {
-                return describe(name).partitions().stream().allMatch(p -> p.leader() != null);
+                TopicDescription description = describe(name);
+                id[0] = description.topicId();
+                return description.partitions().stream().allMatch(p -> p.leader() != null);
             } catch (ExecutionException error) {
                 if (error.getCause() instanceof UnknownTopicOrPartitionException) return false;
                 throw error;
             }
         });
-        return null;
+        return id[0];
     }
 
     private void delete(TopicCollection topics) throws Exception {

@@ -66,6 +66,7 @@ final class Transactions {
             try (var producer = producer(); var consumer = consumer("read_committed", id)) {
                 consumer.subscribe(List.of(source.topic()));
                 int processed = 0;
+                long next = -1;
                 long deadline = System.nanoTime() + TIMEOUT_S * 1_000_000_000L;
                 while (processed < 30) {
                     if (System.nanoTime() > deadline) throw new AssertionError(processed + " of 30 records in time");
@@ -78,12 +79,16 @@ final class Transactions {
                     producer.sendOffsetsToTransaction(offsets, consumer.groupMetadata());
                     producer.commitTransaction();
                     processed += records.count();
+                    next = offsets.get(source).offset();
                 }
-                // Five transactions of ten records and one marker precede the last. The group's
-                // partition receives its marker after the producer gets its response.
-                Checks.eventually("the committed offset is 54", () -> {
+                // Four transactions of ten records and one marker precede the last. A coordinator that
+                // takes over may repeat a marker.
+                long expected = next;
+                Checks.equal(Sample.KILLS ? expected >= 54 : expected == 54, true, "that " + expected + " follows the last record");
+                // The group's partition receives its marker after the producer gets its response.
+                Checks.eventually("the committed offset is " + expected, () -> {
                     var committed = admin.listConsumerGroupOffsets(id).partitionsToOffsetAndMetadata().get(TIMEOUT_S, TimeUnit.SECONDS);
-                    return committed.get(source) != null && committed.get(source).offset() == 54;
+                    return committed.get(source) != null && committed.get(source).offset() == expected;
                 });
             }
             Checks.equal(read(target, "read_committed", 30).get(29), "4/9", "the last value");

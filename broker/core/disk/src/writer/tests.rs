@@ -192,7 +192,7 @@ fn large_writes_are_synced_after_small_ones_but_do_not_wait_for_ever() {
         assert!(!harness.writer.process_pending());
         harness.writer.poll_slots();
         assert!([1, 2].into_iter().all(|slot| harness.writer.slot(slot).is_some_and(|state| !state.is_syncing())));
-        let _blocked = if small_finishes { None } else { Some(small) };
+        let _blocked = (!small_finishes).then_some(small);
         while !harness.writer.dirty_slots.is_empty() {
             harness.commands.wait(harness.writer.timers.first().map(|(at, _)| *at));
             assert!(!harness.writer.process_pending());
