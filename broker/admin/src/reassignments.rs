@@ -34,9 +34,6 @@ impl Admin<'_> {
         let altered = async {
             let cluster = self.authorize_cluster(caller)?;
             check_partition_count(partitions(topics).count())?;
-            let names: Vec<&str> = topics.iter().map(|topic| topic.topic).collect();
-            let brokers: Vec<i32> = partitions(topics).filter_map(|(_, _, nodes)| nodes).flatten().copied().collect();
-            self.sync_if_unknown(&names, &brokers).await;
             let results =
                 self.commit(&mut changes, |image| plan(&cluster, image, topics, allow_replication_factor_change)).await;
             // Tools expect a cancelled reassignment to be gone when they get the response; the wait

@@ -6,12 +6,14 @@ use leat_authorizer::operation::Operation;
 use leat_authorizer::{Authorized, Authorizer, Caller, Cluster, DenialLog};
 use leat_metadata::acl::{self, Client, Resource};
 use leat_metadata::{ACLS_AND_QUOTAS_LEVEL, Image, LEAT_FEATURE_NAME};
-use leat_node::cluster::LEADER_WAIT_TIMEOUT;
 use leat_node::server::Server;
 
 use crate::audit::{self, Changes};
 use crate::plan::{Change, Plan};
 use crate::{Error, Result};
+
+/// How long a change waits for the newest metadata before it is planned. Enough for an election.
+const PLANNING_SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The most partitions that one request may name, if its response has an entry for each.
 pub const NAMED_PARTITIONS_MAX: usize = 100_000;
@@ -88,17 +90,6 @@ impl<'a> Admin<'a> {
         throttle_time
     }
 
-    /// Catches up with the metadata log if a request names a topic or broker that is missing from
-    /// this node's image, because it may be new. If catching up fails, planning rejects the request.
-    pub(crate) async fn sync_if_unknown(&self, topics: &[&str], brokers: &[i32]) {
-        let image = self.server.image();
-        if topics.iter().any(|name| image.topic(name).is_none())
-            || brokers.iter().any(|node| image.broker(*node).is_none())
-        {
-            let _ = self.server.sync_image(LEADER_WAIT_TIMEOUT).await;
-        }
-    }
-
     /// Plans a change with the newest image and commits its records. Adds those that apply to
     /// `changes`, if there is an audit log.
     pub(crate) async fn commit<T>(
@@ -106,6 +97,9 @@ impl<'a> Admin<'a> {
         changes: &mut Changes,
         plan: impl FnOnce(&Image) -> Plan<T>,
     ) -> Vec<Result<T>> {
+        // The request may depend on a change that another broker has just acknowledged. Without a
+        // quorum, it is still validated against the local image.
+        let _ = self.server.sync_image(PLANNING_SYNC_TIMEOUT).await;
         let planned = self.server.commit_planned(|image| {
             let mut plan = plan(image);
             let audited = plan.records.iter().filter(|_| self.server.audit.is_enabled());

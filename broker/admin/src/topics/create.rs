@@ -72,10 +72,6 @@ impl<'a> Admin<'a> {
             let config = self.server.config();
             let throttle_time =
                 self.charge_mutations(caller, options, &mut entries, |_, topic| partition_count(&config, topic));
-            self.await_new_brokers(&config, &entries).await;
-            let assignments = entries.iter().flatten().flat_map(|topic| topic.assignments.iter());
-            let brokers: Vec<i32> = assignments.flat_map(|(_, nodes)| nodes.iter().copied()).collect();
-            self.sync_if_unknown(&[], &brokers).await;
             let (writable_brokers, validate_only) = (self.server.peers.writable(), options.validate_only);
             let build_plan = |image: &_| plan(image, &writable_brokers, &config, &entries, &mut Uuid::new_v4);
             let mut changes = Changes::default();
@@ -112,20 +108,6 @@ impl<'a> Admin<'a> {
                 None => Err(Error::rejected(ErrorCode::UNKNOWN_TOPIC_ID, "it was deleted concurrently")),
             }
         })
-    }
-
-    /// Catches up with the metadata log if a replication factor exceeds the number of known
-    /// brokers, because a new broker may be missing from this node's image. If catching up fails,
-    /// for example without a metadata leader, planning rejects the topic.
-    async fn await_new_brokers(&self, config: &Config, entries: &[Entry<'_>]) {
-        let factor = |factor| if factor == -1 { config.default_replication_factor } else { factor };
-        let max_replication_factor =
-            entries.iter().flatten().map(|topic| factor(topic.replication_factor)).max().unwrap_or(0);
-        if usize::try_from(max_replication_factor)
-            .is_ok_and(|max_replication_factor| max_replication_factor > self.server.image().brokers().count())
-        {
-            let _ = tokio::time::timeout(LEADER_WAIT_TIMEOUT, self.server.catch_up()).await;
-        }
     }
 }
 

@@ -45,10 +45,6 @@ impl Admin<'_> {
         options: MutationOptions,
     ) -> MutationResults<(&'t str, Result<()>)> {
         let (names, mut entries) = self.with_authorizer(caller, |authorizer| authorize(authorizer, topics));
-        let authorized: Vec<&str> = entries.iter().flatten().map(|entry| entry.topic).collect();
-        let assignments = entries.iter().flatten().flat_map(|entry| entry.assignments.iter().flatten());
-        let brokers: Vec<i32> = assignments.flat_map(|nodes| nodes.iter().copied()).collect();
-        self.sync_if_unknown(&authorized, &brokers).await;
         let throttle_time = self.charge_mutations(caller, options, &mut entries, |image, new_partitions| {
             new_partitions
                 .count
