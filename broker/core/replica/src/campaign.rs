@@ -35,6 +35,16 @@ impl<T> Replica<T> {
         }
     }
 
+    /// Repeats the pre-vote of a new group at each tick. The other replicas drop it until they have
+    /// opened their logs, and the group would then wait for an election timeout.
+    pub(super) fn retry_first_campaign(&mut self) {
+        let Some(ticks_left) = self.campaign_retry_ticks.checked_sub(1) else { return };
+        self.campaign_retry_ticks = ticks_left;
+        if self.node.raft.state == StateRole::PreCandidate && self.node.raft.raft_log.last_index() == 0 {
+            self.campaign();
+        }
+    }
+
     /// Whether this replica may campaign. A recovering one must first have caught up. A single
     /// voter wins at once, so all its writes must be on stable storage.
     pub(super) fn can_campaign(&self) -> bool {

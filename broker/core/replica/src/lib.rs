@@ -104,6 +104,8 @@ pub struct Replica<T> {
     disk: DiskState,
     /// Ticks that a candidate still waits for other votes: as many as it took to persist its own.
     vote_wait_ticks: usize,
+    /// Ticks for which the first campaign of a new group is still repeated.
+    campaign_retry_ticks: usize,
     write_progress: WriteProgress,
     backlog: Backlog<T>,
     pending_proposals: PendingProposals<T>,
@@ -197,6 +199,7 @@ impl<T> Replica<T> {
             leader_next_offset: None,
             disk: DiskState::new(last_index),
             vote_wait_ticks: 0,
+            campaign_retry_ticks: 0,
             write_progress: WriteProgress::new(initial.replica_id, last_index),
             backlog: Backlog::default(),
             pending_proposals: PendingProposals::default(),
@@ -380,6 +383,7 @@ impl<T> Replica<T> {
                 if self.can_campaign() && !self.is_awaiting_vote_sync() {
                     self.randomize_election_timeout();
                     self.node.tick();
+                    self.retry_first_campaign();
                     self.request_heartbeat(effects);
                 }
                 self.flush(effects);
@@ -393,6 +397,7 @@ impl<T> Replica<T> {
             Event::LeaderLost { rank } => self.on_leader_lost(rank, effects),
             Event::Campaign => {
                 self.wake();
+                self.campaign_retry_ticks = ELECTION_TICKS;
                 self.campaign();
                 self.flush(effects);
             }

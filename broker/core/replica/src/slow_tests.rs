@@ -42,10 +42,14 @@ impl Group {
         Group::with_leader_and_tail(usize::MAX)
     }
 
-    fn with_leader_and_tail(bytes_max: usize) -> Group {
+    fn without_leader(bytes_max: usize) -> Group {
         let replicas = (1..=3).map(|replica_id| replica(replica_id, bytes_max)).collect();
         let (messages, responses, reads, frames) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        let mut group = Group { replicas, slow: vec![None; 3], messages, responses, reads, frames };
+        Group { replicas, slow: vec![None; 3], messages, responses, reads, frames }
+    }
+
+    fn with_leader_and_tail(bytes_max: usize) -> Group {
+        let mut group = Group::without_leader(bytes_max);
         group.step(0, Event::Campaign);
         (0..10).for_each(|_| group.tick());
         assert!(group.replicas[0].is_established_leader(), "{:?}", group.replicas);
@@ -315,4 +319,17 @@ fn a_known_membership_change_commits_without_a_leader() {
     assert!(group.replicas[1].has_entry_as_follower(entry, term));
     group.step(1, Event::Committed { commit_index: entry });
     assert_eq!(group.replicas[1].applied(), entry);
+}
+
+#[test]
+fn a_new_group_elects_its_first_candidate_soon_after_the_others_have_opened_their_logs() {
+    for ticks_to_open in 0..5 {
+        let mut group = Group::without_leader(usize::MAX);
+        group.step(0, Event::Campaign);
+        (0..ticks_to_open).for_each(|_| group.step(0, Event::Tick));
+        group.messages.clear();
+        // One tick for the retry, and one for each message of the pre-vote, the vote and the first entry.
+        (0..7).for_each(|_| group.tick());
+        assert!(group.replicas[0].is_established_leader(), "after {ticks_to_open} ticks: {:?}", group.replicas);
+    }
 }
