@@ -101,7 +101,10 @@ impl ClassicMembership {
 
     /// Handles a membership error from a heartbeat or a commit.
     fn on_member_error(&mut self, error: Error) {
+        let is_joining = matches!(self.phase, Phase::Joining | Phase::Counting { .. } | Phase::Syncing);
         match error.code() {
+            // The member is part of this rebalance. If it is a later one, the next heartbeat tells.
+            Some(ErrorCode::REBALANCE_IN_PROGRESS) if is_joining => {}
             Some(ErrorCode::REBALANCE_IN_PROGRESS) => self.request_rejoin("the group is rebalancing"),
             Some(ErrorCode::UNKNOWN_MEMBER_ID) => {
                 self.reset_generation(true);

@@ -290,6 +290,26 @@ fn a_heartbeat_of_an_older_generation_is_ignored() {
 }
 
 #[test]
+fn a_rebalance_that_the_member_is_already_joining_causes_no_second_one() {
+    let rebalancing = || broker_error(ErrorCode::REBALANCE_IN_PROGRESS);
+    let mut harness = Harness::stable(Assignor::CooperativeSticky, &[0]);
+    harness.heartbeat(Ok(ErrorCode::REBALANCE_IN_PROGRESS));
+    harness.advance(Duration::from_secs(3));
+    assert!(harness.member.heartbeat(harness.now).is_some());
+    harness.join();
+    harness.step(Event::ClassicHeartbeat(Err(rebalancing())));
+    harness.step(Event::Joined(Ok(follower_join_response(2, Assignor::CooperativeSticky))));
+    harness.sync();
+    harness.step(Event::CommitRejected(harness.member.identity().clone(), rebalancing()));
+    harness.step(Event::Synced(Ok(sync_response(&[0]))));
+    assert!(matches!(harness.next(), Some(Action::Assign { .. })));
+    harness.step(Event::Assigned);
+    assert_eq!(harness.next(), None);
+    harness.heartbeat(Ok(ErrorCode::REBALANCE_IN_PROGRESS));
+    harness.join();
+}
+
+#[test]
 fn retryable_errors_are_retried_after_a_backoff() {
     let mut harness = Harness::new(&[Assignor::Range]);
     harness.join();
