@@ -85,6 +85,9 @@ pub(crate) async fn check(servers: &str, uses_tls: bool, timeout: Option<Duratio
 /// Checks that an address is `HOST:PORT`.
 fn validate_address(address: &str) -> Result<()> {
     let invalid = |reason: String| Err(Error::Usage(format!("--bootstrap-server {address}: {reason}")));
+    if let Some((_, without_scheme)) = address.split_once("://").filter(|(_, rest)| rest.contains(':')) {
+        return invalid(format!("an address has no scheme: write {without_scheme}"));
+    }
     match address.rsplit_once(':') {
         Some((host, port)) if !host.is_empty() && (!host.contains(':') || host.ends_with(']')) => {
             match port.parse::<u16>() {

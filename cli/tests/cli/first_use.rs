@@ -61,6 +61,7 @@ fn a_wrong_address_is_reported_with_the_remedy() {
     });
     for (address, code, expected) in [
         ("localhost", 2, "write localhost:9092"),
+        ("PLAINTEXT://localhost:9092", 2, "write localhost:9092"),
         ("localhost:99999", 2, "from 1 to 65535"),
         (&*closed_address, 3, "leat broker --data-dir"),
         (&*closing, 3, "no broker is reachable"),
