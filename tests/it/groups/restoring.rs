@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use leat_client::{Admin, Consumer, NewTopic, Producer, ProducerRecord, RebalanceListener, Start, TopicPartition};
 use tokio::time::{sleep, timeout};
@@ -70,8 +70,12 @@ async fn run_member(shared: Arc<SharedState>) {
         let consumer = builder.set("auto.offset.reset", "earliest").expect("a property").build().await.expect("one");
         let listener = RestoreListener { shared: shared.clone() };
         consumer.subscribe_with(&["events"], listener).await.expect("a group");
-        let polls = 3 + random(10);
-        for _ in 0..polls {
+        // Only polls with partitions count. On a slow machine, every member would otherwise leave
+        // before the rebalance completes.
+        let (mut polls, joined_at) = (3 + random(10), Instant::now());
+        while polls > 0 && !shared.stopped.load(Ordering::Relaxed) {
+            assert!(joined_at.elapsed() < TIMEOUT, "the member is left without partitions");
+            polls -= u64::from(!consumer.assignment().is_empty());
             for record in consumer.poll(Duration::from_millis(30)).await.expect("records") {
                 let (key, value) = (format!("key {}", record.offset % 7), record.offset.to_string());
                 let change = ProducerRecord::to("changelog").partition(record.partition).key(key);
