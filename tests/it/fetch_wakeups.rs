@@ -102,13 +102,16 @@ impl Reader {
             // Remove a partition from the session and add it back.
             1 if self.session.1 > 0 => {
                 let number = random(PARTITIONS as u64) as i32;
+                // A fetch without this partition must have something to wait for. The fetch cannot
+                // be skipped: a partition that one request both lists and forgets is forgotten.
+                if self.next.iter().all(|(other, next)| *other == number || *next == RECORDS_PER_PARTITION) {
+                    return;
+                }
                 self.forgotten = vec![number];
                 self.changed.retain(|changed| *changed != number);
                 let positions = self.next.clone();
                 self.next.remove(&number);
-                if self.next.values().any(|next| *next < RECORDS_PER_PARTITION) {
-                    self.fetch();
-                }
+                self.fetch();
                 self.next = positions;
                 self.changed.push(number);
             }
