@@ -90,6 +90,12 @@ impl<'a> Admin<'a> {
         throttle_time
     }
 
+    /// Waits for the changes that other brokers have acknowledged, on which a request may depend.
+    /// Without a quorum, the request is still validated against the local image.
+    pub(crate) async fn sync_image(&self) {
+        let _ = self.server.sync_image(PLANNING_SYNC_TIMEOUT).await;
+    }
+
     /// Plans a change with the newest image and commits its records. Adds those that apply to
     /// `changes`, if there is an audit log.
     pub(crate) async fn commit<T>(
@@ -97,9 +103,7 @@ impl<'a> Admin<'a> {
         changes: &mut Changes,
         plan: impl FnOnce(&Image) -> Plan<T>,
     ) -> Vec<Result<T>> {
-        // The request may depend on a change that another broker has just acknowledged. Without a
-        // quorum, it is still validated against the local image.
-        let _ = self.server.sync_image(PLANNING_SYNC_TIMEOUT).await;
+        self.sync_image().await;
         let planned = self.server.commit_planned(|image| {
             let mut plan = plan(image);
             let audited = plan.records.iter().filter(|_| self.server.audit.is_enabled());

@@ -100,8 +100,12 @@ impl Admin<'_> {
             }
         }
         let config = self.server.config();
-        let results =
-            self.commit(&mut changes, |image| plan(image, &config, &entries, mode).validate_only(validate_only)).await;
+        let build_plan = |image: &_| plan(image, &config, &entries, mode).validate_only(validate_only);
+        let results = if entries.iter().flatten().all(|entry| matches!(entry, Entry::Loggers(_))) {
+            build_plan(&self.server.image()).finish(Ok(Vec::new()))
+        } else {
+            self.commit(&mut changes, build_plan).await
+        };
         let operation = if mode == AlterMode::Replace { "AlterConfigs" } else { "IncrementalAlterConfigs" };
         let names = alterations.iter().flat_map(|alteration| {
             alteration.changes.iter().map(|change| format!("{:.255} {:.255}", alteration.resource.name, change.key))

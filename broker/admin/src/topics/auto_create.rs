@@ -30,8 +30,8 @@ impl<'a> Admin<'a> {
         Box::pin(async move {
             let config = self.server.config();
             let entries = self.with_authorizer(caller, |authorizer| authorize(authorizer, &config, names));
-            let writable_brokers = self.server.peers.writable();
-            let build_plan = |image: &_| plan(image, &writable_brokers, &config, &entries, &mut Uuid::new_v4);
+            let build_plan =
+                |image: &_| plan(image, &self.server.peers.writable(), &config, &entries, &mut Uuid::new_v4);
             // Skip the commit if there is nothing to create: clients poll for topics that cannot be
             // created, and must not wait behind other metadata changes.
             if !build_plan(&self.server.image()).records.is_empty() {
@@ -46,12 +46,15 @@ impl<'a> Admin<'a> {
     pub fn create_coordinator_topic(self, caller: &'a Caller, name: &'a str) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let topic: Entry<'_> = self.with_authorizer(caller, |authorizer| authorizer.authorize(TopicName(name)))?;
-            let (config, writable_brokers) = (self.server.config(), self.server.peers.writable());
+            let config = self.server.config();
             let build_plan = |image: &Image| {
+                let writable_brokers = self.server.peers.writable();
                 let record = coordinators::create_topic(topic.0, image, &writable_brokers, &config, Uuid::new_v4);
                 let record = record.filter(|_| image.topic(topic.0).is_none()).transpose()?;
                 Ok(((), record.into_iter().map(Into::into).collect()))
             };
+            // Clients poll for a topic that cannot be created, and get the reason without a wait.
+            build_plan(&self.server.image())?;
             self.commit_one(&mut Changes::default(), build_plan).await
         })
     }

@@ -72,8 +72,9 @@ impl<'a> Admin<'a> {
             let config = self.server.config();
             let throttle_time =
                 self.charge_mutations(caller, options, &mut entries, |_, topic| partition_count(&config, topic));
-            let (writable_brokers, validate_only) = (self.server.peers.writable(), options.validate_only);
-            let build_plan = |image: &_| plan(image, &writable_brokers, &config, &entries, &mut Uuid::new_v4);
+            let validate_only = options.validate_only;
+            let build_plan =
+                |image: &_| plan(image, &self.server.peers.writable(), &config, &entries, &mut Uuid::new_v4);
             let mut changes = Changes::default();
             let mut results = self.commit(&mut changes, |image| build_plan(image).validate_only(validate_only)).await;
             for (name, result) in names.iter().zip(&mut results) {

@@ -58,6 +58,8 @@ impl<'a> Admin<'a> {
         topics: &[TopicRef],
         options: MutationOptions,
     ) -> MutationResults<(TopicRef, Result<()>)> {
+        // Authorization looks the topics up.
+        self.sync_image().await;
         let (config, image) = (self.server.config(), self.server.image());
         let (references, mut entries) =
             self.with_authorizer(caller, |authorizer| authorize(authorizer, &image, &config, topics));
@@ -85,6 +87,8 @@ impl<'a> Admin<'a> {
             let names: BTreeSet<&Str> = names.iter().collect();
             let topics: Vec<_> =
                 names.into_iter().map(|name| TopicRef { name: Some(name.clone()), id: None }).collect();
+            // Authorization looks the topics up.
+            self.sync_image().await;
             let (config, image) = (self.server.config(), self.server.image());
             let (_, mut entries) =
                 self.with_authorizer(caller, |authorizer| authorize(authorizer, &image, &config, &topics));

@@ -45,14 +45,19 @@ impl Admin<'_> {
         options: MutationOptions,
     ) -> MutationResults<(&'t str, Result<()>)> {
         let (names, mut entries) = self.with_authorizer(caller, |authorizer| authorize(authorizer, topics));
+        // A new topic that is missing from the image would be charged for all its partitions.
+        if entries.iter().flatten().any(|entry| self.server.image().topic(entry.topic).is_none()) {
+            self.sync_image().await;
+        }
         let throttle_time = self.charge_mutations(caller, options, &mut entries, |image, new_partitions| {
             new_partitions
                 .count
                 .saturating_sub(image.topic(new_partitions.topic).map_or(0, |topic| topic.partition_count()))
         });
-        let (config, writable_brokers) = (self.server.config(), self.server.peers.writable());
-        let build_plan =
-            |image: &_| plan(image, &writable_brokers, &config, &entries).validate_only(options.validate_only);
+        let config = self.server.config();
+        let build_plan = |image: &_| {
+            plan(image, &self.server.peers.writable(), &config, &entries).validate_only(options.validate_only)
+        };
         let mut changes = Changes::default();
         let results = self.commit(&mut changes, build_plan).await;
         for (name, _) in names.iter().zip(&results).filter(|(_, result)| result.is_ok()) {

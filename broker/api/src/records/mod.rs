@@ -22,6 +22,7 @@ mod sample;
 mod schemas;
 mod topic;
 
+pub(crate) use self::topic::sync;
 use crate::operation::Method::{Get, Post};
 use crate::operation::Operation;
 

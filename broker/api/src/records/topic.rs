@@ -26,7 +26,7 @@ pub(super) async fn find(call: &Call, name: &str, operation: Operation) -> Resul
 }
 
 /// Waits for the changes that other brokers have acknowledged.
-pub(super) async fn sync(call: &Call) {
+pub(crate) async fn sync(call: &Call) {
     let _ = call.server().sync_image(SYNC_TIMEOUT).await;
 }
 

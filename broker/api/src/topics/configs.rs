@@ -106,7 +106,7 @@ pub(super) fn check_count(count: usize) -> Result<(), Error> {
 }
 
 pub(super) async fn get(call: Call, parameters: TopicParameters, (): ()) -> Result<Json<TopicConfigList>, Error> {
-    let topic = find(&call, Operation::DescribeConfigs, &parameters.topic)?;
+    let topic = find(&call, Operation::DescribeConfigs, &parameters.topic).await?;
     let resource = ConfigResource { kind: ResourceType::Topic, name: &topic.name };
     let values = call.admin_service().describe_config(call.caller(), resource).map_err(rejection)?;
     let broker = call.server().config();

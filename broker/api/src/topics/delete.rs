@@ -22,7 +22,7 @@ pub(super) struct DeleteParameters {
 }
 
 pub(super) async fn delete(call: Call, parameters: DeleteParameters, (): ()) -> Result<(), Error> {
-    let topic = find(&call, Operation::Delete, &parameters.topic)?;
+    let topic = find(&call, Operation::Delete, &parameters.topic).await?;
     let image = call.server().image();
     if let Some(pipeline) = pipelines::readers(&image, topic.id).next().filter(|_| !parameters.force) {
         let reader = match pipelines::is_visible(&call, &image, pipeline) {

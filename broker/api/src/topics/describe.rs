@@ -37,7 +37,7 @@ pub(super) struct TopicDescription {
 }
 
 pub(super) async fn get(call: Call, parameters: TopicParameters, (): ()) -> Result<Json<TopicDescription>, Error> {
-    let topic = find(&call, Operation::Describe, &parameters.topic)?;
+    let topic = find(&call, Operation::Describe, &parameters.topic).await?;
     let partitions = describe_partitions(&call, std::slice::from_ref(&topic)).await.pop().unwrap_or_default();
     let image = call.server().image();
     let internal = topic.is_internal() || pipelines::auxiliary_topics(&image).contains(&topic.id);

@@ -52,9 +52,12 @@ struct TopicParameters {
 
 /// Returns a topic on which the caller has a permission. The permission is checked first, so the
 /// error does not reveal whether the topic exists.
-fn find(call: &Call, operation: acl::Operation, name: &str) -> Result<Arc<Topic>, Error> {
+async fn find(call: &Call, operation: acl::Operation, name: &str) -> Result<Arc<Topic>, Error> {
     if !call.check(operation, Resource::Topic, name) {
         return Err(Error::forbidden(format!("not authorized for {} on Topic '{name:.249}'", operation.name())));
+    }
+    if call.server().image().topic(name).is_none() {
+        crate::records::sync(call).await;
     }
     call.server().image().topic(name).cloned().ok_or_else(|| Error::not_found(format!("there is no topic {name:.249}")))
 }

@@ -77,7 +77,7 @@ pub(super) async fn delete_records(
     parameters: TopicParameters,
     Json(RecordDeletion { partitions }): Json<RecordDeletion>,
 ) -> Result<Json<RecordDeletionResult>, Error> {
-    let topic = find(&call, Operation::Delete, &parameters.topic)?;
+    let topic = find(&call, Operation::Delete, &parameters.topic).await?;
     check_deletion(&call, &topic, &partitions)?;
     check_leaders(&call, &topic, &partitions).await?;
     let offsets = partitions.iter().map(|it| (TopicPartition::new(topic.name.clone(), it.partition), it.before_offset));
