@@ -205,16 +205,14 @@ pub(crate) async fn deleted_records_are_skipped_by_reset(bootstrap: &str) {
 
 pub(crate) async fn a_live_consumer_sees_records_soon(bootstrap: &str) {
     let topic = topic(bootstrap, "live", 2).await;
-    let consumer = consumer(bootstrap, &topic, Start::Latest).await;
+    // Longer than a poll, so that a record that waits for the end of a fetch is missed.
+    let builder = Consumer::builder().bootstrap(bootstrap).set("fetch.max.wait.ms", "100000").unwrap();
+    let consumer = builder.build().await.unwrap();
+    consumer.assign(&consumer.partitions(&topic).await.unwrap()).await.unwrap();
+    consumer.seek_all(Start::Latest).await.unwrap();
     let producer = Producer::builder().bootstrap(bootstrap).linger(Duration::ZERO).build().await.unwrap();
-    let mut times = Vec::new();
     for i in 0..50 {
-        let started = Instant::now();
         drop(producer.send(ProducerRecord::to(topic.as_str()).value(i.to_string())).await.unwrap());
-        let records = read(&consumer, 1).await;
-        times.push(started.elapsed());
-        assert_eq!(numbers(&records), [i]);
+        assert_eq!(numbers(&consumer.poll(Duration::from_secs(60)).await.unwrap()), [i]);
     }
-    times.sort();
-    assert!(times[25] < Duration::from_millis(100), "{times:?}");
 }
