@@ -1,7 +1,6 @@
 //! Runs the binary and a broker for it to talk to.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::sync::OnceLock;
@@ -108,10 +107,18 @@ pub(crate) fn free_port() -> u16 {
         // Below the ports that `leat cluster up` and the documentation tests choose from.
         let port = 2_000 + (std::process::id() + NEXT.fetch_add(7, Ordering::Relaxed)) % 6_997;
         let port = u16::try_from(port).unwrap();
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+        if is_port_free(port) {
             return port;
         }
     }
+}
+
+/// Tests a port without listening on it. A process that another thread spawns would inherit the
+/// listener, and keep the port in use until it calls `exec`.
+pub(crate) fn is_port_free(port: u16) -> bool {
+    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+    socket.set_reuseaddr(true).expect("SO_REUSEADDR");
+    socket.bind(([127, 0, 0, 1], port).into()).is_ok()
 }
 
 /// Creates a topic with a unique name.

@@ -6,7 +6,6 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -44,8 +43,7 @@ fn free_ports() -> Vec<u16> {
         own.chain(DOCUMENTED_PORTS[2..].iter().map(|port| port - DOCUMENTED_PORTS[2] + base + 2)).collect()
     };
     // The tour prints 27004 as a count, which must not be taken for a port.
-    let is_free =
-        |ports: &Vec<u16>| ports.iter().all(|port| *port != 27_004 && TcpListener::bind(("127.0.0.1", *port)).is_ok());
+    let is_free = |ports: &Vec<u16>| ports.iter().all(|port| *port != 27_004 && crate::leat::is_port_free(*port));
     // Never reuse a step: a port that one test found free is about to be used.
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let steps = std::iter::repeat_with(|| NEXT.fetch_add(1, Ordering::Relaxed) % 80);

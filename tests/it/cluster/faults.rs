@@ -117,6 +117,9 @@ async fn five_nodes_split_evenly_acknowledge_nothing_until_one_half_has_a_majori
     }
     let mut cluster = Cluster::start_with_proxies(5, &[]);
     let load = create_topic_with_load(&cluster, "split", &[1, 2, 3, 4, 5]).await;
+    // It returns in the half without a metadata quorum, where it could not learn of the topic.
+    let replica = || Partition { topic: "split".to_owned(), connection: connect(&cluster, 5) };
+    super::wait_until("broker 5 has records", || replica().fetch(0).high_watermark > 0).await;
     cluster.kill(5);
     cluster.net().cut(&[1, 2], &[3, 4]);
     // Records that three replicas already had may still be acknowledged.

@@ -5,7 +5,7 @@ use std::collections::hash_map::RandomState;
 use std::fs::{self, File};
 use std::hash::{BuildHasher, Hasher};
 use std::io::{BufRead, BufReader};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex, OnceLock, mpsc};
@@ -203,11 +203,19 @@ pub(crate) fn free_port() -> u16 {
     let mut allocated = ALLOCATED.lock().expect("the port allocation lock");
     loop {
         let port = 12_000 + u16::try_from(random(18_000)).expect("a port");
-        if !allocated.contains(&port) && TcpListener::bind(("127.0.0.1", port)).is_ok() {
+        if !allocated.contains(&port) && is_port_free(port) {
             allocated.insert(port);
             return port;
         }
     }
+}
+
+/// Tests a port without listening on it. A process that another thread spawns would inherit the
+/// listener, and keep the port in use until it calls `exec`.
+fn is_port_free(port: u16) -> bool {
+    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+    socket.set_reuseaddr(true).expect("SO_REUSEADDR");
+    socket.bind(([127, 0, 0, 1], port).into()).is_ok()
 }
 
 /// Raises the open file limit to its maximum, for tests that hold many connections.

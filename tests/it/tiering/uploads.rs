@@ -81,7 +81,9 @@ fn records_that_a_crash_left_behind_are_uploaded_although_the_partition_is_idle(
     wait_until("a chunk is committed", || broker.metric("leat_remote_uploads_total") > 0.0);
     thread::sleep(SETTLE);
     assert_eq!(broker.metric("leat_remote_uploads_total"), 1.0, "a chunk's own entry causes no upload");
-    assert_eq!(partition.reconnect(broker.target()).list_offset(LATEST_TIERED).offset, end - 1);
+    // The metric counts a chunk before its entry is synced.
+    let mut partition = partition.reconnect(broker.target());
+    wait_until("all records are tiered", || partition.list_offset(LATEST_TIERED).offset == end - 1);
 }
 
 /// Kafka 14301.
