@@ -27,6 +27,9 @@ use crate::config::CommonConfig;
 use crate::net::{Backoff, Connection, ConnectionSecurity};
 use crate::{Error, TopicPartition};
 
+/// How long a call for any broker waits for a new connection before it uses an open one.
+const OPEN_CONNECTION_FALLBACK_DELAY: Duration = Duration::from_secs(2);
+
 /// Which of a broker's connections to use. A broker handles the requests of a connection in order,
 /// so a long-polling fetch would delay everything behind it. Fetches and group joins therefore have
 /// dedicated connections.
@@ -304,7 +307,20 @@ impl Cluster {
         });
         let mut last_error = Error::Closed;
         for address in addresses {
-            match self.connect_to(address, ConnectionKind::General).await {
+            // Metadata that may be stale is better than a wait for a broker that drops packets.
+            let fallback = async {
+                tokio::time::sleep(OPEN_CONNECTION_FALLBACK_DELAY).await;
+                match self.any_open_connection() {
+                    Some(open_connection) => Ok(open_connection),
+                    None => std::future::pending().await,
+                }
+            };
+            let connected = tokio::select! {
+                biased;
+                connected = self.connect_to(address, ConnectionKind::General) => connected,
+                connected = fallback => connected,
+            };
+            match connected {
                 Ok(connection) => return Ok(connection),
                 // Keep the authentication error: it is more informative than another broker being
                 // down.

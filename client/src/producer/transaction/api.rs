@@ -112,10 +112,14 @@ impl Producer {
 
     async fn commit(&self) -> Result<(), Error> {
         let transactions = self.transactions()?;
-        if !transactions.is_committing_or_ended() {
-            transactions.check_open()?;
-            self.flush().await;
-            transactions.wait_until_added().await;
+        // In this order, because the commit of a dropped call can start between the two checks.
+        match transactions.check_open() {
+            Ok(()) => {
+                self.flush().await;
+                transactions.wait_until_added().await;
+            }
+            Err(_) if transactions.is_committing_or_ended() => {}
+            Err(error) => return Err(error),
         }
         // Keep the producer alive until the transaction has ended.
         let producer = self.clone();

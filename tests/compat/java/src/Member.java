@@ -174,7 +174,9 @@ public final class Member implements ConsumerRebalanceListener {
         var result = new AtomicReference<Object>();
         consumer.commitAsync((offsets, error) -> result.set(error == null ? offsets : error));
         for (int i = 0; result.get() == null && i < TIMEOUT_S * 20; i++) poll();
-        if (result.get() instanceof Exception error) throw error;
+        // The client does not retry an asynchronous commit. The caller repeats it until the offsets are right.
+        boolean isLost = Sample.KILLS && result.get() instanceof org.apache.kafka.clients.consumer.RetriableCommitFailedException;
+        if (!isLost && result.get() instanceof Exception error) throw error;
         return formatOffsets(consumer.committed(consumer.assignment()));
     }
 
