@@ -261,7 +261,7 @@ fn only_one_module_removes_and_renames_files() {
         let is_allowed =
             name.starts_with("broker/core/storage/src/ownership/") || name.starts_with("broker/core/storage/src/fs/");
         // Its files are objects, which callers delete by the same rules as in a bucket.
-        let is_object_store = name == "broker/object-store/src/directory.rs";
+        let is_object_store = name == "broker/remote/object-store/src/directory.rs";
         if is_allowed || is_object_store || !name.contains("/src/") || name.ends_with("tests.rs") {
             continue;
         }

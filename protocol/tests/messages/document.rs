@@ -34,7 +34,7 @@ const LEGACY_VERSIONS: &str = "
 
 The broker also serves and advertises the versions that Apache Kafka 3.9 had and Kafka 4 removed (KIP-896). It translates such
 a request to the oldest version in the tables below, and the response back, so the same permissions, quotas and limits apply.
-`broker/legacy/src/versions.rs` lists the fields that differ. The log holds only record batches: message formats 0 and 1 are
+`broker/protocols/legacy/src/versions.rs` lists the fields that differ. The log holds only record batches: message formats 0 and 1 are
 converted on the way in and out. That costs CPU time; two [metrics](metrics.md) count the converted records.
 
 **Produce 0-2** accept message formats 0, 1 and 2, with gzip, snappy or lz4.
