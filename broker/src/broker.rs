@@ -183,7 +183,7 @@ impl Broker {
         server.warn_ineffective_keys(ineffective.map(|key| (key, config.value(key).0.unwrap_or_default())));
         let services = Services::new(server.clone(), in_flight_request_bytes);
         monitor::install(&server, pipelines::stopped_pipelines(&services.pipelines));
-        leat_restore::topic::install(&server);
+        leat_backup::restore::topic::install(&server);
         let topic_observer: Arc<dyn TopicObserver> = services.coordinators.clone();
         let context = ShardContext {
             env: env.clone(),
@@ -231,7 +231,8 @@ impl Broker {
         broker.open_metadata()?;
         broker.catch_up()?;
         recovery::inventory::resolve_lost_state(&broker.server)?;
-        leat_restore::cluster::check_first_start(&broker.server).map_err(|error| Error::Failed(error.to_string()))?;
+        leat_backup::restore::cluster::check_first_start(&broker.server)
+            .map_err(|error| Error::Failed(error.to_string()))?;
         broker.server.set_caught_up();
         if let Some(data_dir) = &broker.data_dir {
             block_on(recovery::strays::reconcile(&broker.server, &env, data_dir))??;
@@ -425,7 +426,11 @@ impl Broker {
                 shutdown: self.server.stopping.subscribe(),
                 open_connections: Arc::downgrade(&self.connection_refcount),
             };
-            let run = move || shard.block_on(&runtime, Box::new(move || connections.spawn()));
+            let run = move || {
+                let tasks = tokio::task::LocalSet::new();
+                tasks.spawn_local(connections.serve());
+                tasks.block_on(&runtime, shard.run());
+            };
             self.threads.push(thread::Builder::new().name(format!("leat-shard-{id}")).spawn(run)?);
         }
         Ok(connection_senders)
@@ -521,7 +526,8 @@ impl Broker {
     fn start_peer_listener(&mut self, peer_listener: PeerListener) -> Result<(), Error> {
         let server = self.server.clone();
         let Services { coordinators, pipelines, .. } = &self.services;
-        let callbacks = leat_peer_api::callbacks(&server, coordinators, pipelines, self.services.peer_call_handler());
+        let callbacks =
+            crate::peer_requests::callbacks(&server, coordinators, pipelines, self.services.peer_call_handler());
         let Some(thread) = peer_listener.start(server.peers.clone(), callbacks, self.shards_stopped.subscribe())?
         else {
             return Ok(());

@@ -1,8 +1,4 @@
 //! Serves other brokers: handles their requests and forwards their Raft messages to the shards.
-//!
-//! Replication passes through here, so release builds optimize this crate, unlike `leat-broker`.
-
-#![forbid(unsafe_code)]
 
 use std::sync::Arc;
 
@@ -35,7 +31,7 @@ async fn handle(server: &Arc<Server>, coordinators: &Arc<Coordinators>, pipeline
         }
         PeerRequest::Term(group) => server.term_of((*group).into()).await.map(PeerResponse::from),
         PeerRequest::Stages(query) => Ok(pipelines::handle_stages_request(pipelines, *query)),
-        PeerRequest::RestorePartition(group) => leat_restore::topic::handle_request(server, (*group).into()),
+        PeerRequest::RestorePartition(group) => leat_backup::restore::topic::handle_request(server, (*group).into()),
         PeerRequest::Join(join) => server.handle_join(join).await,
         PeerRequest::Report(group) => server.encoded_report((*group).into()).await,
         PeerRequest::DescribeQuorum(_) => server.encoded_quorum().await,
@@ -51,7 +47,7 @@ async fn handle(server: &Arc<Server>, coordinators: &Arc<Coordinators>, pipeline
 
 /// Builds the callbacks through which the peer thread dispatches incoming messages.
 /// `handle_api_call` receives each [`PeerRequest::Api`], and must not block.
-pub fn callbacks(
+pub(crate) fn callbacks(
     server: &Arc<Server>,
     coordinators: &Arc<Coordinators>,
     pipelines: &Arc<Pipelines>,

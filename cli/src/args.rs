@@ -6,7 +6,7 @@ use crate::commands::{
     acl, backup, bench, broker, cluster, completions, config, consume, demo, doctor, group, load, log, man, offsets,
     produce, quota, records, restore, schema, sql, strays, token, topic, user, version,
 };
-use leat_terminal::error::{EXIT_CODES, Result};
+use crate::terminal::error::{EXIT_CODES, Result};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -159,9 +159,9 @@ mod tests {
 
     #[test]
     fn commands_of_the_readme_and_the_tour_parse() {
-        let lines = include_str!("../../../docs/tour.md").lines().filter(|line| line.starts_with("$ "));
+        let lines = include_str!("../../docs/tour.md").lines().filter(|line| line.starts_with("$ "));
         assert!(lines.map(parse_commands).sum::<usize>() > 10, "the tour has no commands");
-        let quoted = include_str!("../../../README.md").split('`').skip(1).step_by(2);
+        let quoted = include_str!("../../README.md").split('`').skip(1).step_by(2);
         let quoted = quoted.filter(|code| code.starts_with("leat ") && !code.contains("COMMAND"));
         assert!(quoted.map(parse_commands).sum::<usize>() > 5, "the README has no commands");
     }

@@ -6,10 +6,11 @@
 //!           │  registry     which schema registry to use
 //!           │  position, partitions   --from and --until, and the offsets that they resolve to
 //!           │  secure       --secure: certificates, an administrator, files for clients
+//!           │  records/     input formats, and the loops that produce, consume and render
+//!           │  demo/        the data and the workload of `leat demo`
+//!           │  terminal/    errors, exit codes, tables, progress bars
 //!           └─ cluster/     local brokers, as separate processes
 //! ```
-//!
-//! Release builds do not optimize this crate: per-record code belongs in `leat-records`.
 //!
 //! Standard output carries results only, through one locked buffer; everything else goes to
 //! standard error.
@@ -22,22 +23,25 @@ mod args;
 mod cluster;
 mod commands;
 mod console_url;
+mod demo;
 mod logging;
 mod lost_quorum;
 mod operation_error;
 mod partitions;
 mod position;
 mod probe;
+mod records;
 mod registry;
 mod retried;
 mod secure;
 mod session;
 mod sql_address;
+mod terminal;
 
 use std::process::ExitCode;
 
-use leat_terminal::error::Error;
-use leat_terminal::report;
+use crate::terminal::error::Error;
+use crate::terminal::report;
 
 /// Parses the command line, runs the command, and returns the exit code.
 pub fn main() -> ExitCode {

@@ -6,8 +6,8 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 
-use leat_terminal::error::{Error, Result};
-use leat_terminal::escape::escape_lines;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::escape::escape_lines;
 
 /// The environment variable that holds the filter.
 pub(crate) const LOG_FILTER_ENV_VAR: &str = "LEAT_LOG";

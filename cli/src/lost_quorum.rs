@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use leat_client::{PartitionDescription, TopicDescription};
 
-use leat_terminal::output::format_count;
+use crate::terminal::output::format_count;
 
 /// Explains why writes to a topic are not acknowledged, with the remedy. `None` if every partition
 /// has a quorum.

@@ -1,5 +1,4 @@
-//! The `leat` binary. The commands are in `leat-cli`: Cargo builds a library in parallel with its
-//! dependencies' code generation, but starts a binary only when all of them are finished.
+//! The `leat` binary: the allocator, and the commands of `lib.rs`.
 
 #![forbid(unsafe_code)]
 

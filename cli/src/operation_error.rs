@@ -1,6 +1,6 @@
 //! Errors of cluster operations.
 
-use leat_terminal::error::Error;
+use crate::terminal::error::Error;
 
 /// Converts a client error. It is `Unavailable` if a retry may succeed, and a rejection is only the
 /// broker's message, which names cause and remedy.

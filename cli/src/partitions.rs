@@ -4,7 +4,7 @@ use leat_client::{Consumer, TopicPartition};
 
 use crate::position::Position;
 use crate::session::{Connection, WithConsumer};
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 /// The partitions of `topic` that are listed in `selected`, or all if it is empty.
 pub(crate) async fn find(

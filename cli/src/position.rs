@@ -5,7 +5,7 @@ use std::str::FromStr;
 use jiff::civil::Date;
 use jiff::{Span, SpanRelativeTo, Timestamp};
 
-use leat_terminal::instant;
+use crate::terminal::instant;
 
 /// Help text shared by the options that take a [`Position`].
 pub(crate) const HELP: &str = "\

@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::cluster::{Cluster, DEFAULT_DIR};
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 /// Default time for a broker to accept a connection.
 const DEFAULT_TIMEOUT: Duration = Duration::from_millis(1_500);

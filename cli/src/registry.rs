@@ -9,7 +9,7 @@ use leat_client::schema_registry::SchemaRegistry;
 
 use crate::session::{Clients, Connection};
 use crate::sql_address;
-use leat_terminal::error::Result;
+use crate::terminal::error::Result;
 
 /// Options of each command that uses a schema registry.
 #[derive(Clone, Debug, clap::Args)]

@@ -11,7 +11,7 @@ use leat_client::sql::Sql;
 use leat_client::{Admin, AdminConfig, Consumer, Producer, ProducerConfig};
 
 use crate::probe;
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 /// Default broker address.
 const BOOTSTRAP: &str = "127.0.0.1:9092";

@@ -4,7 +4,7 @@ use leat_client::sql::{DiscoveryError, Sql};
 use tokio::net::TcpStream;
 
 use crate::session::{Clients, Connection};
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 /// A broker's default HTTP address.
 const DEFAULT_HTTP_ADDRESS: &str = "127.0.0.1:9644";

@@ -30,7 +30,7 @@ use hyper::{Request, StatusCode};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
-use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, oneshot};
+use tokio::sync::{Mutex, mpsc, oneshot};
 
 pub use self::discovery::DiscoveryError;
 use crate::net::ConnectionSecurity;
@@ -266,7 +266,11 @@ impl Sql {
         let lock = self.lock.0.clone().lock_owned().await;
         let (status_sender, status_receiver) = oneshot::channel();
         let (chunk_sender, chunks) = mpsc::channel(1);
-        spawn_request(self.endpoint.clone(), request, status_sender, chunk_sender, lock);
+        let endpoint = self.endpoint.clone();
+        tokio::spawn(async move {
+            send_request(&endpoint, request, status_sender, chunk_sender).await;
+            drop(lock);
+        });
         status_receiver.await.unwrap_or(Err(Error::Closed))?;
         Ok(Events { session: self, lines: Lines::new(), chunks, failure_kind: None })
     }
@@ -376,21 +380,6 @@ impl Events<'_> {
             return Ok(Some(ChangeEvent::Event(event)));
         }
     }
-}
-
-/// Spawns the request task. Not `async`, so that the HTTP client is compiled here and not in the
-/// caller's crate.
-fn spawn_request(
-    endpoint: Endpoint,
-    request: Request<Full<Bytes>>,
-    status_sender: oneshot::Sender<Result<(), Error>>,
-    chunks: mpsc::Sender<Lines>,
-    lock: OwnedMutexGuard<()>,
-) {
-    tokio::spawn(async move {
-        send_request(&endpoint, request, status_sender, chunks).await;
-        drop(lock);
-    });
 }
 
 /// Sends a request and forwards the broker's response, even if the caller is gone.

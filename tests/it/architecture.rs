@@ -132,7 +132,7 @@ fn modules_of_the_node_import_only_those_below_them() {
 #[test]
 fn kafka_and_http_commit_metadata_only_through_the_admin_service() {
     let files =
-        ["kafka", "kafka-admin", "http"].map(|name| sources(&workspace_root().join("broker/protocols").join(name).join("src")));
+        ["kafka", "http"].map(|name| sources(&workspace_root().join("broker/protocols").join(name).join("src")));
     let commit_source = fs::read_to_string(workspace_root().join("broker/node/src/cluster/commit.rs")).unwrap();
     for method in ["commit_planned", "commit_records"] {
         assert!(commit_source.contains(&format!("pub async fn {method}")), "Server::{method} was renamed");

@@ -93,7 +93,7 @@ pub struct Server {
     pub monitor: OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
     /// The queue of the backup thread, whose type belongs to the backup crate above.
     pub backups: OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
-    /// The partitions that this broker restores, whose type belongs to `leat-restore` above.
+    /// The partitions that this broker restores, whose type belongs to `leat-backup` above.
     pub restores: OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
     pub retention_holds: Mutex<Vec<Arc<dyn RetentionHold>>>,
     pub view_requests: ViewRequests,

@@ -16,8 +16,8 @@ use tempfile::NamedTempFile;
 use super::node::Node;
 use super::ports::{self, Ports};
 use crate::secure::{self, Access, BrokerSettings, SASL_SSL, SecureDir};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::report;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::report;
 
 /// Default cluster directory.
 pub(crate) const DEFAULT_DIR: &str = "leat-cluster";

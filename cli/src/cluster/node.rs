@@ -15,7 +15,7 @@ use super::ports::Ports;
 use super::process::Process;
 use crate::logging;
 use crate::secure::SecureDir;
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 /// Defaults for three or more nodes, so that a topic survives the loss of one.
 const REPLICATION_DEFAULTS: [(&str, &str); 3] =

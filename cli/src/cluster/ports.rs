@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, TcpListener};
 
 use serde::{Deserialize, Serialize};
 
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 /// Distance between the three port ranges, and therefore the maximum number of nodes.
 pub(crate) const PORT_RANGE_STRIDE: u16 = 100;

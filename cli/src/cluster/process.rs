@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -131,7 +131,7 @@ ctypes.CDLL(None).pthread_exit(None)";
         fs::write(directory.path().join("broker"), MAIN_THREAD_EXITS_SCRIPT).unwrap();
         let mut python = Command::new("python3");
         python.args(["broker", "--data-dir", "data"]).current_dir(directory.path()).stdin(Stdio::piped());
-        let Ok(mut child) = python.spawn() else { return leat_terminal::report!("skipped, there is no python3") };
+        let Ok(mut child) = python.spawn() else { return crate::terminal::report!("skipped, there is no python3") };
         let pid = i32::try_from(child.id()).unwrap();
         let process = loop {
             // `python3` may be a wrapper script that has yet to exec the interpreter.

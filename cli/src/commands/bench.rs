@@ -5,7 +5,7 @@ use leat_bench::Command;
 use crate::logging;
 use crate::probe;
 use crate::session;
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 pub(crate) const EXAMPLES: &str = "\
 Examples:

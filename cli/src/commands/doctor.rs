@@ -9,9 +9,9 @@ use leat_client::{Admin, ConfigResource, ErrorCode};
 use serde::{Deserialize, Serialize};
 
 use crate::session::{self, Connection};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::{Out, format_count};
-use leat_terminal::table::escape_controls;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::{Out, format_count};
+use crate::terminal::table::escape_controls;
 
 /// List what a running cluster exposes, and the security settings that it ignores
 #[derive(Debug, clap::Args)]

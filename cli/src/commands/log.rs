@@ -8,8 +8,8 @@ use leat_storage::{Env, Error as StorageError};
 use serde_json::json;
 
 use crate::logging;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::{Out, format_count};
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::{Out, format_count};
 
 /// Dump and verify log segments
 #[derive(Debug, clap::Subcommand)]

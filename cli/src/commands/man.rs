@@ -9,7 +9,7 @@ use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 
 use crate::args::Cli;
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 /// Write the manual pages to a directory
 #[derive(Debug, clap::Args)]

@@ -7,10 +7,10 @@ use crate::logging;
 use crate::partitions;
 use crate::position::{self, Position};
 use crate::session::{self, Connection, WithConsumer};
-use leat_terminal::error::Result;
-use leat_terminal::instant;
-use leat_terminal::output::Out;
-use leat_terminal::table::{Cell, Table, TableOptions, number};
+use crate::terminal::error::Result;
+use crate::terminal::instant;
+use crate::terminal::output::Out;
+use crate::terminal::table::{Cell, Table, TableOptions, number};
 
 const EXAMPLES: &str = "\
 Examples:

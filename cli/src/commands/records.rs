@@ -6,9 +6,9 @@ use crate::logging;
 use crate::partitions;
 use crate::position::{self, Position};
 use crate::session::{self, Connection, WithConsumer};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
-use leat_terminal::table::{Table, TableOptions, number};
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
+use crate::terminal::table::{Table, TableOptions, number};
 
 const EXAMPLES: &str = "\
 Examples:

@@ -7,10 +7,10 @@ use leat_storage::{DataDir, Env, Stray, Strays, log_tail};
 use serde_json::json;
 
 use crate::logging;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::instant;
-use leat_terminal::output::{Out, format_count};
-use leat_terminal::table::{Table, TableOptions, number};
+use crate::terminal::error::{Error, Result};
+use crate::terminal::instant;
+use crate::terminal::output::{Out, format_count};
+use crate::terminal::table::{Table, TableOptions, number};
 
 /// List, restore and remove stray partitions, which are not in the cluster metadata
 #[derive(Debug, clap::Subcommand)]

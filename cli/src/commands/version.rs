@@ -2,8 +2,8 @@
 
 use serde_json::json;
 
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
 
 /// Show the version
 #[derive(Debug, clap::Args)]

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// Why the embedded flight data cannot be read.
 #[derive(Debug, thiserror::Error)]
-pub enum FlightDataError {
+pub(crate) enum FlightDataError {
     #[error("{}-{}-{} {}: {error}", .year, .month, .day, .time)]
     Departure { year: i16, month: i8, day: i8, time: i16, error: jiff::Error },
     #[error(transparent)]
@@ -21,7 +21,7 @@ const FLIGHTS_CSV_GZIP: &[u8] = include_bytes!("../../data/flights-2013-01.csv.g
 
 /// A flight. Its JSON form is the record's value.
 #[derive(Clone, Debug, Serialize, Deserialize, PartialEq)]
-pub struct Flight {
+pub(crate) struct Flight {
     pub carrier: String,
     pub flight: u16,
     pub tailnum: Option<String>,
@@ -41,14 +41,14 @@ pub struct Flight {
 
 impl Flight {
     /// The record's timestamp: the actual departure, or the scheduled one for a cancelled flight.
-    pub fn departed_ms(&self) -> i64 {
+    pub(crate) fn departed_ms(&self) -> i64 {
         self.scheduled.as_millisecond() + i64::from(self.dep_delay.unwrap_or(0)) * 60_000
     }
 }
 
 /// A flight and its scheduled day in January.
 #[derive(Clone, Debug)]
-pub struct ScheduledFlight {
+pub(crate) struct ScheduledFlight {
     pub day: i8,
     pub flight: Flight,
 }
@@ -72,7 +72,7 @@ struct Row {
 }
 
 /// Reads all flights, in the order of the data set.
-pub fn read_flights() -> Result<Vec<ScheduledFlight>, FlightDataError> {
+pub(crate) fn read_flights() -> Result<Vec<ScheduledFlight>, FlightDataError> {
     let new_york = TimeZone::get("America/New_York")?;
     let mut rows = csv::Reader::from_reader(GzDecoder::new(FLIGHTS_CSV_GZIP));
     rows.deserialize().map(|row| scheduled(row?, &new_york)).collect()

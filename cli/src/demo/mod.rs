@@ -1,17 +1,13 @@
 //! The parts of `leat demo`: the flight data, the producer, a replay that computes totals, the
 //! window query, and the shop of `--live`.
-//!
-//! The per-record loops return boxed futures, so that they are compiled, and optimized, here.
-
-#![forbid(unsafe_code)]
 
 mod flights;
-pub mod produce;
+pub(crate) mod produce;
 mod replay;
-pub mod shop;
+pub(crate) mod shop;
 mod totals;
-pub mod windows;
+pub(crate) mod windows;
 
-pub use flights::{Flight, FlightDataError, ScheduledFlight, read_flights};
-pub use replay::{ReplayResult, Replayer};
-pub use totals::{FlightTotals, PartitionFlightTotals};
+pub(crate) use flights::{Flight, FlightDataError, ScheduledFlight, read_flights};
+pub(crate) use replay::{ReplayResult, Replayer};
+pub(crate) use totals::{FlightTotals, PartitionFlightTotals};

@@ -4,15 +4,14 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use futures_util::future::LocalBoxFuture;
 use leat_client::{Producer, ProducerRecord};
 
 use super::ScheduledFlight;
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 /// Statistics of the acknowledged records.
 #[derive(Clone, Debug, Default)]
-pub struct ProduceStats {
+pub(crate) struct ProduceStats {
     pub records: u64,
     /// From the first send to the last acknowledgement.
     pub elapsed: Duration,
@@ -22,7 +21,7 @@ pub struct ProduceStats {
 
 impl ProduceStats {
     /// Merges in the statistics of a later run.
-    pub fn add(&mut self, later: &ProduceStats) {
+    pub(crate) fn add(&mut self, later: &ProduceStats) {
         self.records += later.records;
         self.elapsed += later.elapsed;
         for (&partition, &end) in &later.end_offsets {
@@ -36,7 +35,7 @@ impl ProduceStats {
     }
 
     /// The offset after the last record of each partition, from 0 to `partition_count - 1`.
-    pub fn ends(&self, partition_count: i32) -> Result<Vec<i64>> {
+    pub(crate) fn ends(&self, partition_count: i32) -> Result<Vec<i64>> {
         if let Some(unexpected) = self.end_offsets.keys().find(|partition| !(0..partition_count).contains(*partition)) {
             return Err(Error::Failed(format!("a record went to partition {unexpected} of {partition_count}")));
         }
@@ -45,18 +44,14 @@ impl ProduceStats {
 }
 
 /// A default producer (acks=all, idempotent) with a batch size suited to bulk loads.
-pub async fn producer(bootstrap: &str) -> Result<Producer> {
+pub(crate) async fn producer(bootstrap: &str) -> Result<Producer> {
     let builder = Producer::builder().bootstrap(bootstrap).client_id("leat-demo");
     Ok(builder.set("batch.size", "131072")?.build().await?)
 }
 
 /// Sends `flights` and waits for every acknowledgement.
-pub fn send_all<'a>(
-    producer: &'a Producer,
-    topic: &'a str,
-    flights: &'a [ScheduledFlight],
-) -> LocalBoxFuture<'a, Result<ProduceStats>> {
-    Box::pin(send_loop(producer, topic, flights))
+pub(crate) async fn send_all(producer: &Producer, topic: &str, flights: &[ScheduledFlight]) -> Result<ProduceStats> {
+    send_loop(producer, topic, flights).await
 }
 
 async fn send_loop(producer: &Producer, topic: &str, flights: &[ScheduledFlight]) -> Result<ProduceStats> {

@@ -2,11 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use futures_util::future::LocalBoxFuture;
 use leat_client::{Consumer, Start, TopicPartition};
 
 use super::{FlightTotals, PartitionFlightTotals};
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// A replay of a few megabytes that takes this long is hung.
@@ -14,7 +13,7 @@ const DEMO_REPLAY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The result of a replay.
 #[derive(Clone, Debug, Default)]
-pub struct ReplayResult {
+pub(crate) struct ReplayResult {
     pub totals: FlightTotals,
     pub partitions: Vec<PartitionFlightTotals>,
     /// The start offset of each partition's replay.
@@ -27,7 +26,7 @@ pub struct ReplayResult {
 
 /// A consumer that replays all partitions of one topic, numbered from 0.
 #[derive(Debug)]
-pub struct Replayer {
+pub(crate) struct Replayer {
     consumer: Consumer,
     started: Instant,
     result: ReplayResult,
@@ -35,7 +34,7 @@ pub struct Replayer {
 
 impl Replayer {
     /// Connects and seeks to `start` in each partition.
-    pub async fn start(bootstrap: &str, partitions: &[TopicPartition], start: Start) -> Result<Self> {
+    pub(crate) async fn start(bootstrap: &str, partitions: &[TopicPartition], start: Start) -> Result<Self> {
         let builder = Consumer::builder().bootstrap(bootstrap).client_id("leat-demo");
         // No automatic reset: the position comes only from the seek.
         let consumer = builder.set("auto.offset.reset", "none")?.build().await?;
@@ -55,18 +54,14 @@ impl Replayer {
     }
 
     /// Reads up to `ends`, one offset for each partition.
-    pub async fn read_to(self, ends: &[i64]) -> Result<ReplayResult> {
+    pub(crate) async fn read_to(self, ends: &[i64]) -> Result<ReplayResult> {
         let ranges = ends.iter().zip(&self.result.start_offsets);
         let records = ranges.map(|(end, start)| end.abs_diff(*start)).sum();
         self.read(records).await
     }
 
     /// Reads `records` records, waiting for them if necessary.
-    pub fn read(self, records: u64) -> LocalBoxFuture<'static, Result<ReplayResult>> {
-        Box::pin(self.poll_loop(records))
-    }
-
-    async fn poll_loop(mut self, records: u64) -> Result<ReplayResult> {
+    pub(crate) async fn read(mut self, records: u64) -> Result<ReplayResult> {
         let mut remaining = records;
         while remaining > 0 {
             let records = self.consumer.poll(POLL_TIMEOUT).await?;

@@ -5,10 +5,10 @@ use std::time::Duration;
 use leat_client::{Producer, ProducerRecord};
 use serde_json::{Value as Json, json};
 
-use leat_terminal::error::Result;
+use crate::terminal::error::Result;
 
 /// The streams, and pipelines whose state is bounded: by their keys, or by `RETENTION`.
-pub const STATEMENTS: &str = "\
+pub(crate) const STATEMENTS: &str = "\
 CREATE STREAM page_views (customer VARCHAR, product VARCHAR, country VARCHAR)
   WITH (kafka_topic='page_views', value_format='JSON', partitions=2);
 CREATE STREAM orders (id BIGINT, customer VARCHAR, product VARCHAR, category VARCHAR, country VARCHAR, amount INT)
@@ -22,13 +22,13 @@ CREATE TABLE products AS SELECT product, COUNT(*) AS sold FROM orders GROUP BY p
 CREATE STREAM large_orders AS SELECT id, customer, product, amount FROM orders WHERE amount >= 200;";
 
 /// Returns each window of `sales` when it closes.
-pub const CLOSED_WINDOWS_QUERY: &str = "\
+pub(crate) const CLOSED_WINDOWS_QUERY: &str = "\
 SELECT TIMESTAMPTOSTRING(WINDOWSTART, 'HH:mm:ss') AS `from (UTC)`, TIMESTAMPTOSTRING(WINDOWEND, 'HH:mm:ss') AS `to`,
   category, orders, revenue FROM sales EMIT CHANGES;";
 
 /// The broker settings that bound the disk use: records are kept for ten minutes, and compacted
 /// topics and pipelines release their logs early.
-pub const BROKER_SETTINGS: [(&str, &str); 5] = [
+pub(crate) const BROKER_SETTINGS: [(&str, &str); 5] = [
     ("log.retention.ms", "600000"),
     ("log.roll.ms", "120000"),
     ("log.retention.check.interval.ms", "30000"),
@@ -62,7 +62,7 @@ const PRODUCTS: [(&str, &str, u64); 9] = [
 ];
 
 /// Produces events until it fails or is dropped.
-pub async fn generate(producer: &Producer) -> Result<()> {
+pub(crate) async fn generate(producer: &Producer) -> Result<()> {
     let (mut random, mut order_id) = (Random(1), 0_u64);
     loop {
         let customer_number = random.below(CUSTOMER_COUNT);

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::terminal::error::{Error, Result};
 use leat_client::ConsumerRecord;
-use leat_terminal::error::{Error, Result};
 use serde::Serialize;
 
 use super::Flight;
@@ -21,7 +21,7 @@ enum FlightError {
 
 /// Totals of the records read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct FlightTotals {
+pub(crate) struct FlightTotals {
     pub records: u64,
     pub cancelled: u64,
     pub miles: u64,
@@ -31,7 +31,7 @@ pub struct FlightTotals {
 
 impl FlightTotals {
     /// Adds a record, decoded from the bytes that were replayed.
-    pub fn add(&mut self, record: &ConsumerRecord) -> Result<()> {
+    pub(crate) fn add(&mut self, record: &ConsumerRecord) -> Result<()> {
         let flight = decode(record).map_err(|error| {
             Error::Failed(format!("{}-{} at offset {}: {error}", record.topic, record.partition, record.offset))
         })?;
@@ -58,7 +58,7 @@ fn decode(record: &ConsumerRecord) -> Result<Flight, FlightError> {
 
 /// Totals of one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct PartitionFlightTotals {
+pub(crate) struct PartitionFlightTotals {
     #[serde(flatten)]
     pub sums: FlightTotals,
     /// Records whose timestamp is below an earlier record's.
@@ -80,7 +80,7 @@ impl Default for PartitionFlightTotals {
 
 impl PartitionFlightTotals {
     /// Adds the partition's next record.
-    pub fn add(&mut self, record: &ConsumerRecord) -> Result<()> {
+    pub(crate) fn add(&mut self, record: &ConsumerRecord) -> Result<()> {
         self.sums.add(record)?;
         self.out_of_order += u64::from(record.timestamp < self.max_timestamp);
         self.min_timestamp = self.min_timestamp.min(record.timestamp);

@@ -9,7 +9,7 @@ use leat_client::{Consumer, ConsumerRecord, Start, partition_for_key};
 use serde::{Deserialize, Serialize};
 
 use super::ScheduledFlight;
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 /// The window size.
 const HOUR_MS: i64 = 3_600_000;
@@ -37,11 +37,11 @@ fn create_table_sql(name: &str) -> String {
 }
 
 /// Identifies a window: the airport and the start of the hour, in milliseconds.
-pub type WindowKey = (String, i64);
+pub(crate) type WindowKey = (String, i64);
 
 /// A window's result.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct HourlyDepartures {
+pub(crate) struct HourlyDepartures {
     pub flights: i64,
     pub mean_delay: Option<f64>,
     pub worst_delay: Option<i64>,
@@ -49,14 +49,14 @@ pub struct HourlyDepartures {
 
 /// All windows, and the number of late flights.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Departures {
+pub(crate) struct Departures {
     pub hours: BTreeMap<WindowKey, HourlyDepartures>,
     pub late: u64,
 }
 
 /// The results and their latencies.
 #[derive(Debug, Clone)]
-pub struct WindowQueryReport {
+pub(crate) struct WindowQueryReport {
     pub departures: Departures,
     /// From the `ADVANCE` statement that closed the last window until every result was read.
     pub close_latency: Duration,
@@ -66,7 +66,7 @@ pub struct WindowQueryReport {
 
 /// Computes the expected result without the broker: assigns each flight to its hourly window, or
 /// counts it as late if its partition's watermark has passed the grace period.
-pub fn reference_result(flights: &[ScheduledFlight], partition_count: usize) -> Departures {
+pub(crate) fn reference_result(flights: &[ScheduledFlight], partition_count: usize) -> Departures {
     #[derive(Default)]
     struct WindowAccumulator {
         flights: i64,
@@ -102,13 +102,13 @@ pub fn reference_result(flights: &[ScheduledFlight], partition_count: usize) -> 
 }
 
 /// Starts the pipeline before any flight is produced.
-pub async fn start_pipeline(sql: &mut Sql) -> Result<()> {
+pub(crate) async fn start_pipeline(sql: &mut Sql) -> Result<()> {
     sql.execute(&format!("{CREATE_FLIGHTS_STREAM_SQL}\n{}", create_table_sql("departures"))).await?;
     Ok(())
 }
 
 /// Closes the last windows, reads the results, and recomputes them from the same start.
-pub async fn finish(sql: &mut Sql, bootstrap: &str, expected: &Departures) -> Result<WindowQueryReport> {
+pub(crate) async fn finish(sql: &mut Sql, bootstrap: &str, expected: &Departures) -> Result<WindowQueryReport> {
     let started = Instant::now();
     // Ends the backfill: no older record will arrive.
     sql.execute("ADVANCE flights TO TIMESTAMP '2013-03-01 00:00:00';").await?;
@@ -124,7 +124,7 @@ pub async fn finish(sql: &mut Sql, bootstrap: &str, expected: &Departures) -> Re
 }
 
 /// Waits for all results of a table and compares them with the reference.
-pub async fn results(bootstrap: &str, table: &str, expected: &Departures) -> Result<Departures> {
+pub(crate) async fn results(bootstrap: &str, table: &str, expected: &Departures) -> Result<Departures> {
     let records = read(bootstrap, table, expected.hours.len()).await?;
     let late = read(bootstrap, &format!("{table}-late"), usize::try_from(expected.late).unwrap_or(0)).await?;
     let mut hours = BTreeMap::new();

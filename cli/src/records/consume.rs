@@ -4,16 +4,15 @@ use std::collections::HashMap;
 use std::io::Write;
 use std::time::Duration;
 
-use futures_util::future::LocalBoxFuture;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::escape::escape_json;
+use crate::terminal::output::{Out, format_count};
+use crate::terminal::report;
 use leat_client::{Consumer, ConsumerRecord, RecordField, TimestampType, TopicPartition};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::escape::escape_json;
-use leat_terminal::output::{Out, format_count};
-use leat_terminal::report;
 
-use crate::decode::{self, Decoder, Decoding};
-use crate::record::{self, RecordView};
-use crate::template::{Template, write_field};
+use crate::records::decode::{self, Decoder, Decoding};
+use crate::records::record::{self, RecordView};
+use crate::records::template::{Template, write_field};
 
 /// How long one poll waits; output is flushed after each.
 const POLL_TIMEOUT: Duration = Duration::from_millis(500);
@@ -23,7 +22,7 @@ const BACKLOG_POLL_RECORDS: usize = 500;
 
 /// How records are written.
 #[derive(Debug)]
-pub enum Style {
+pub(crate) enum Style {
     Values,
     Json,
     Template(Template),
@@ -31,7 +30,7 @@ pub enum Style {
 
 impl Style {
     /// Whether the output has this field's bytes.
-    pub fn shows(&self, field: RecordField) -> bool {
+    pub(crate) fn shows(&self, field: RecordField) -> bool {
         match self {
             Style::Values => field == RecordField::Value,
             Style::Json => true,
@@ -42,7 +41,7 @@ impl Style {
 
 /// Writes consumed records to standard output, until a count or the end offsets are reached.
 #[derive(Debug)]
-pub struct Printer {
+pub(crate) struct Printer {
     style: Style,
     /// Records still to be written; `None` means no limit.
     remaining: Option<u64>,
@@ -57,7 +56,7 @@ pub struct Printer {
 
 impl Printer {
     /// Writes to standard output, at most `count` records.
-    pub fn new(style: Style, count: Option<u64>) -> Self {
+    pub(crate) fn new(style: Style, count: Option<u64>) -> Self {
         let unsuggested = [RecordField::Key, RecordField::Value].into_iter().filter(|&it| style.shows(it)).collect();
         let (end_offsets, out) = (HashMap::new(), Out::stdout());
         Printer { style, remaining: count, end_offsets, key_decoder: None, value_decoder: None, unsuggested, out }
@@ -79,23 +78,19 @@ impl Printer {
 
     /// Writes the records of the assigned partitions; if `bounded`, only those before
     /// `end_offsets`.
-    pub fn write_assigned<'a>(&'a mut self, consumer: &'a Consumer, bounded: bool) -> LocalBoxFuture<'a, Result<()>> {
-        if bounded {
-            Box::pin(self.write_until_end_offsets(consumer))
-        } else {
-            Box::pin(self.write_until_count(consumer))
-        }
+    pub(crate) async fn write_assigned(&mut self, consumer: &Consumer, bounded: bool) -> Result<()> {
+        if bounded { self.write_until_end_offsets(consumer).await } else { self.write_until_count(consumer).await }
     }
 
     /// Writes and commits the records of a subscription; if `bounded`, only those before
     /// `end_offsets`.
-    pub fn write_subscribed<'a>(
-        &'a mut self,
-        consumer: &'a Consumer,
-        partitions: &'a [TopicPartition],
+    pub(crate) async fn write_subscribed(
+        &mut self,
+        consumer: &Consumer,
+        partitions: &[TopicPartition],
         bounded: bool,
-    ) -> LocalBoxFuture<'a, Result<()>> {
-        Box::pin(write_and_commit(consumer, partitions, bounded, self))
+    ) -> Result<()> {
+        write_and_commit(consumer, partitions, bounded, self).await
     }
 
     /// Writes incoming records until the count is reached.

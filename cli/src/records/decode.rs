@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
+use crate::terminal::error::{Context, Result};
+use crate::terminal::report;
 use leat_client::schema_registry::{JsonText, SchemaDeserializer};
 use leat_client::{ConsumerRecord, Error as ClientError, RecordField};
 use leat_schema::framing::{Frame, SchemaKey};
-use leat_terminal::error::{Context, Result};
-use leat_terminal::report;
 use serde_json::value::RawValue;
 
 /// How long a schema that could not be fetched is not requested again, and how many are remembered.
@@ -41,7 +41,7 @@ impl Decoding {
 
 /// Decodes either the keys or the values, and reports those that it cannot.
 #[derive(Debug)]
-pub struct Decoder {
+pub(crate) struct Decoder {
     deserializer: SchemaDeserializer,
     field: RecordField,
     /// Without this, a topic of binary data would cause a request for each record.
@@ -50,7 +50,7 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    pub fn new(deserializer: SchemaDeserializer, field: RecordField) -> Self {
+    pub(crate) fn new(deserializer: SchemaDeserializer, field: RecordField) -> Self {
         Decoder { deserializer, field, missing_schemas: HashMap::new(), failures: 0 }
     }
 

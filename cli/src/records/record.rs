@@ -13,7 +13,7 @@ use leat_schema::framing::SchemaKey;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
-use crate::decode::Decoding;
+use crate::records::decode::Decoding;
 
 /// Why a line of the input is not a record.
 #[derive(Debug, thiserror::Error)]
@@ -172,7 +172,7 @@ fn text_or_base64(bytes: Option<&[u8]>) -> (Option<Cow<'_, str>>, Option<Cow<'_,
 
 /// A record to be produced.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct InputRecord {
+pub(crate) struct InputRecord {
     pub(crate) partition: Option<i32>,
     /// Milliseconds since 1970; `None` means the send time.
     pub(crate) timestamp: Option<i64>,

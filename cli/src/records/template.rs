@@ -3,18 +3,18 @@
 use std::io::{self, Write};
 use std::str::FromStr;
 
+use crate::terminal::escape::escape_bytes;
 use leat_client::RecordField;
-use leat_terminal::escape::escape_bytes;
 
-use crate::record::RecordView;
+use crate::records::record::RecordView;
 
 /// Help text for the specifiers of `--format`.
-pub const HELP: &str = "\
+pub(crate) const HELP: &str = "\
 Specifiers of --format, as in kcat\n  %t topic     %p partition    %o offset    %T timestamp (ms since 1970)\n  %k key       %K its length   %s value     %S its length (-1: null)\n  %R the value's length as 4 bytes, big endian\n  %h headers (name=value,...)  %% a percent sign\n  \\n \\r \\t \\0 \\\\ and \\xHH are the usual escapes. No record separator is added";
 
 /// A parsed `--format`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Template(Vec<Token>);
+pub(crate) struct Template(Vec<Token>);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Token {

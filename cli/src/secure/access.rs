@@ -1,9 +1,9 @@
 //! How the admin user reaches a secured broker: the client config files that follow from the
 //! broker's configuration, and the commands that use them.
 
+use crate::terminal::error::Result;
 use leat_config::{Config, Listener, Protocol};
 use leat_security::tls::{ConfigError, KeyMaterial, Settings, TrustAnchor};
-use leat_terminal::error::Result;
 
 use super::credentials::{PASSWORD_MECHANISMS, PLAIN, sasl_properties};
 use super::{ADMIN, BROKER_CA_FILE, CA_CERTIFICATE_FILE, CLIENT_PROPERTIES_FILE, LIBRDKAFKA_CONFIG_FILE};

@@ -4,9 +4,9 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use crate::terminal::error::{Error, Result};
 use leat_protocol::properties;
 use leat_security::jaas;
-use leat_terminal::error::{Error, Result};
 use tempfile::NamedTempFile;
 
 use crate::session::Connection;

@@ -32,7 +32,7 @@ pub(crate) use self::access::{Access, shell_quote};
 use self::credentials::password;
 pub(crate) use self::credentials::{ClientTemplate, StagedFile};
 pub(crate) use self::settings::BrokerSettings;
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 /// The initial super user.
 pub(crate) const ADMIN: &str = "admin";

@@ -10,7 +10,7 @@ use leat_client::ErrorCode;
 
 /// A command's failure. [`Error::exit_code`] is part of the interface: scripts rely on it.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub(crate) enum Error {
     /// The operation failed: the broker rejected it, a file was unreadable, or a record was
     /// malformed.
     #[error("{0}")]
@@ -33,10 +33,10 @@ pub enum Error {
 }
 
 /// Result type of this crate.
-pub type Result<T, E = Error> = std::result::Result<T, E>;
+pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
 /// The exit codes, as `leat --help` shows them.
-pub const EXIT_CODES: &str = "\
+pub(crate) const EXIT_CODES: &str = "\
 Exit codes:
   0    success, even if the reader closes the output early
   1    failure: a rejected request, an unreadable file, a corrupt log
@@ -47,7 +47,7 @@ Exit codes:
 
 impl Error {
     /// The process's exit code for this failure.
-    pub fn exit_code(&self) -> ExitCode {
+    pub(crate) fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self {
             Error::OutputClosed => 0,
             Error::Failed(_) => 1,
@@ -59,12 +59,12 @@ impl Error {
     }
 
     /// Prefixes the message with `what`, keeping the error kind.
-    pub fn context(self, what: impl Display) -> Self {
+    pub(crate) fn context(self, what: impl Display) -> Self {
         self.map_message(|message| format!("{what}: {message}"))
     }
 
     /// Combines several failures, one per line. The first determines the exit code.
-    pub fn all(failures: Vec<Error>) -> Result<()> {
+    pub(crate) fn all(failures: Vec<Error>) -> Result<()> {
         let mut failures = failures.into_iter();
         let Some(first) = failures.next() else { return Ok(()) };
         let others: String = failures.map(|error| format!("\nleat: {error}")).collect();
@@ -82,12 +82,12 @@ impl Error {
     }
 
     /// A failure to read or write the file `name`.
-    pub fn file(name: impl Display, error: &io::Error) -> Self {
+    pub(crate) fn file(name: impl Display, error: &io::Error) -> Self {
         Error::Failed(format!("{name}: {error}"))
     }
 
     /// A failure to write to standard output.
-    pub fn output(error: &io::Error) -> Self {
+    pub(crate) fn output(error: &io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::BrokenPipe => Error::OutputClosed,
             _ => Error::Failed(format!("standard output: {error}")),
@@ -96,7 +96,7 @@ impl Error {
 }
 
 /// Adds the failed operation to an error message.
-pub trait Context<T> {
+pub(crate) trait Context<T> {
     /// Prefixes the error message with `what`.
     fn context(self, what: impl Display) -> Result<T>;
 }
@@ -134,7 +134,7 @@ impl From<leat_client::Error> for Error {
 }
 
 /// The error for a topic that does not exist.
-pub fn unknown_topic(name: &str) -> Error {
+pub(crate) fn unknown_topic(name: &str) -> Error {
     Error::NotFound(format!(
         "there is no topic {name}. `leat topic list` shows all topics, `leat topic create {name}` creates it"
     ))

@@ -15,17 +15,17 @@ fn is_control_but_not_layout(char: char) -> bool {
 }
 
 /// Escapes control and bidirectional formatting characters: `\n`, `\x1b`, `\u{202e}`.
-pub fn escape_controls(text: &str) -> Cow<'_, str> {
+pub(crate) fn escape_controls(text: &str) -> Cow<'_, str> {
     replace(text, is_control, write_escape)
 }
 
 /// Like [`escape_controls`], but keeps line feeds and tabs.
-pub fn escape_lines(text: &str) -> Cow<'_, str> {
+pub(crate) fn escape_lines(text: &str) -> Cow<'_, str> {
     replace(text, is_control_but_not_layout, write_escape)
 }
 
 /// Like [`escape_lines`]. Bytes that are not UTF-8 become `\xff`.
-pub fn escape_bytes(bytes: &[u8]) -> String {
+pub(crate) fn escape_bytes(bytes: &[u8]) -> String {
     let mut shown = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         shown.push_str(&escape_lines(chunk.valid()));
@@ -35,7 +35,7 @@ pub fn escape_bytes(bytes: &[u8]) -> String {
 }
 
 /// Escapes the control characters that JSON allows in strings. The value of `json` stays the same.
-pub fn escape_json(json: &str) -> Cow<'_, str> {
+pub(crate) fn escape_json(json: &str) -> Cow<'_, str> {
     replace(json, is_control_but_not_layout, |shown, char| _ = write!(shown, "\\u{:04x}", u32::from(char)))
 }
 

@@ -2,9 +2,9 @@
 
 use std::io::{self, IsTerminal, Write};
 
-use crate::error::Result;
-use crate::escape::escape_controls;
-use crate::output::Out;
+use crate::terminal::error::Result;
+use crate::terminal::escape::escape_controls;
+use crate::terminal::output::Out;
 
 /// The height of a terminal that reports none.
 const DEFAULT_HEIGHT: usize = 24;
@@ -17,24 +17,24 @@ const ENABLE_WRAP: &str = "\x1b[?7h";
 /// The lines that were drawn last. The cursor rests below them, so the terminal needs no reset if
 /// the process is killed.
 #[derive(Debug, Default)]
-pub struct Frame {
+pub(crate) struct Frame {
     line_count: usize,
 }
 
 impl Frame {
     /// Whether standard output is a terminal that can move its cursor.
-    pub fn is_supported() -> bool {
+    pub(crate) fn is_supported() -> bool {
         io::stdout().is_terminal() && std::env::var_os("TERM").is_none_or(|name| name != "dumb")
     }
 
     /// The number of lines that can be redrawn. More would scroll out of the cursor's reach.
-    pub fn height() -> usize {
+    pub(crate) fn height() -> usize {
         let size = terminal_size::terminal_size_of(io::stdout());
         size.map_or(DEFAULT_HEIGHT, |(_, height)| usize::from(height.0)).saturating_sub(1)
     }
 
     /// Replaces the frame's lines.
-    pub fn draw(&mut self, out: &mut Out, lines: &[String]) -> Result<()> {
+    pub(crate) fn draw(&mut self, out: &mut Out, lines: &[String]) -> Result<()> {
         let drawn_count = std::mem::replace(&mut self.line_count, lines.len());
         out.with(|out| {
             if drawn_count > 0 {

@@ -1,13 +1,13 @@
 //! Timestamps in options. A time zone is required, so that a command means the same on every
 //! machine.
 
-pub mod date;
+pub(crate) mod date;
 
 use jiff::{Timestamp, Zoned};
 
 /// Why a string is not a Kafka timestamp.
 #[derive(Debug, thiserror::Error)]
-pub enum InstantError {
+pub(crate) enum InstantError {
     #[error("`{text}`: {error}")]
     OutOfRange { text: String, error: jiff::Error },
     #[error("`{text}` has no time zone: add Z, or a time and an offset, as in 2013-01-15T00:00-05:00")]
@@ -24,7 +24,7 @@ pub enum InstantError {
 /// into milliseconds since the epoch.
 ///
 /// A time without a zone is rejected rather than guessed.
-pub fn parse_iso(text: &str) -> Result<i64, InstantError> {
+pub(crate) fn parse_iso(text: &str) -> Result<i64, InstantError> {
     let timestamp = if text.contains('[') {
         text.parse::<Zoned>().map(|zoned| zoned.timestamp())
     } else {
@@ -46,7 +46,7 @@ pub fn parse_iso(text: &str) -> Result<i64, InstantError> {
 
 /// Formats epoch milliseconds as ISO 8601 in UTC. Values that are negative or outside jiff's range
 /// stay numbers.
-pub fn format_iso(millis: i64) -> String {
+pub(crate) fn format_iso(millis: i64) -> String {
     match Timestamp::from_millisecond(millis) {
         Ok(timestamp) if millis >= 0 => timestamp.to_string(),
         _ => millis.to_string(),
@@ -54,7 +54,7 @@ pub fn format_iso(millis: i64) -> String {
 }
 
 /// Rejects values that are not valid record timestamps.
-pub fn check(millis: i64, text: &str) -> Result<i64, InstantError> {
+pub(crate) fn check(millis: i64, text: &str) -> Result<i64, InstantError> {
     if millis < 0 {
         return Err(InstantError::BeforeEpoch { text: text.to_owned() });
     }

@@ -1,13 +1,13 @@
 //! What all commands of `leat` share: errors and exit codes, standard output, tables, progress
 //! bars, signals, and the parsing and formatting of timestamps.
 
-#![forbid(unsafe_code)]
+pub(crate) mod error;
+pub(crate) mod escape;
+pub(crate) mod frame;
+pub(crate) mod instant;
+pub(crate) mod output;
+pub(crate) mod progress;
+pub(crate) mod signals;
+pub(crate) mod table;
 
-pub mod error;
-pub mod escape;
-pub mod frame;
-pub mod instant;
-pub mod output;
-pub mod progress;
-pub mod signals;
-pub mod table;
+pub(crate) use self::output::report;

@@ -8,69 +8,72 @@ use std::io::{self, BufWriter, IsTerminal, StdoutLock, Write};
 
 use serde::Serialize;
 
-use crate::error::{Error, Result};
-use crate::escape::{escape_json, escape_lines};
-use crate::table::{Table, TableOptions};
+use crate::terminal::error::{Error, Result};
+use crate::terminal::escape::{escape_json, escape_lines};
+use crate::terminal::table::{Table, TableOptions};
 
 const BUFFER_BYTES: usize = 64 * 1024;
 
 /// Writes a line to standard error, like `eprintln!`, but escapes control characters and does not
 /// panic.
-#[macro_export]
 macro_rules! report {
     ($($argument:tt)*) => {
-        $crate::output::write_report(format_args!($($argument)*))
+        $crate::terminal::output::write_report(format_args!($($argument)*))
     };
 }
+pub(crate) use report;
 
 /// The implementation of [`report!`].
-pub fn write_report(message: fmt::Arguments<'_>) {
+pub(crate) fn write_report(message: fmt::Arguments<'_>) {
     // If standard error is closed, there is nowhere left to report that.
     _ = writeln!(io::stderr(), "{}", escape_lines(&message.to_string()));
 }
 
 /// Buffered output of a command. Call [`Out::flush`] at the end: dropping it discards write errors.
 #[derive(Debug)]
-pub struct Out {
+pub(crate) struct Out {
     writer: BufWriter<StdoutLock<'static>>,
     is_terminal: bool,
 }
 
 impl Out {
     /// Locks standard output for the lifetime of the value.
-    pub fn stdout() -> Self {
+    pub(crate) fn stdout() -> Self {
         let stdout = io::stdout().lock();
         Out { is_terminal: stdout.is_terminal(), writer: BufWriter::with_capacity(BUFFER_BYTES, stdout) }
     }
 
     /// Whether data that is written through [`Out::with`] must be escaped.
-    pub fn is_terminal(&self) -> bool {
+    pub(crate) fn is_terminal(&self) -> bool {
         self.is_terminal
     }
 
     /// Calls `write` with the underlying [`Write`] and maps its error.
-    pub fn with(&mut self, write: impl FnOnce(&mut BufWriter<StdoutLock<'static>>) -> io::Result<()>) -> Result<()> {
+    pub(crate) fn with(
+        &mut self,
+        write: impl FnOnce(&mut BufWriter<StdoutLock<'static>>) -> io::Result<()>,
+    ) -> Result<()> {
         write(&mut self.writer).map_err(|error| Error::output(&error))
     }
 
     /// Writes a line for people.
-    pub fn line(&mut self, line: impl Display) -> Result<()> {
+    pub(crate) fn line(&mut self, line: impl Display) -> Result<()> {
         self.with(|out| writeln!(out, "{}", escape_lines(&line.to_string())))
     }
 
     /// Writes prose, wrapped to the width of the terminal.
-    pub fn paragraph(&mut self, text: &str, table_options: TableOptions) -> Result<()> {
+    pub(crate) fn paragraph(&mut self, text: &str, table_options: TableOptions) -> Result<()> {
         let (viewport, text) = (table_options.viewport(), escape_lines(text));
         text.split('\n').flat_map(|line| viewport.wrap(line)).try_for_each(|line| self.line(line))
     }
 
     /// Writes a line of data.
-    pub fn data_line(&mut self, line: &str) -> Result<()> {
+    pub(crate) fn data_line(&mut self, line: &str) -> Result<()> {
         if self.is_terminal { self.line(line) } else { self.with(|out| writeln!(out, "{line}")) }
     }
 
     /// Writes `value` as one line of JSON.
-    pub fn json(&mut self, value: &impl Serialize) -> Result<()> {
+    pub(crate) fn json(&mut self, value: &impl Serialize) -> Result<()> {
         let is_terminal = self.is_terminal;
         self.with(|out| {
             match is_terminal {
@@ -82,7 +85,7 @@ impl Out {
     }
 
     /// Writes a table, fitted to the terminal unless `--wide` is set.
-    pub fn table(&mut self, mut table: Table, table_options: TableOptions) -> Result<()> {
+    pub(crate) fn table(&mut self, mut table: Table, table_options: TableOptions) -> Result<()> {
         table.finish(table_options.viewport()).iter().try_for_each(|line| self.line(line))?;
         if let Some(notice) = table.dropped_columns_notice() {
             self.flush()?;
@@ -92,13 +95,13 @@ impl Out {
     }
 
     /// Flushes the buffer.
-    pub fn flush(&mut self) -> Result<()> {
+    pub(crate) fn flush(&mut self) -> Result<()> {
         self.with(Write::flush)
     }
 }
 
 /// Formats an integer with thousands separators: `27,004`.
-pub fn format_thousands(value: impl Into<i128>) -> String {
+pub(crate) fn format_thousands(value: impl Into<i128>) -> String {
     let value = value.into();
     let digits = value.unsigned_abs().to_string();
     let mut text = String::with_capacity(digits.len() * 4 / 3 + 1);
@@ -115,7 +118,7 @@ pub fn format_thousands(value: impl Into<i128>) -> String {
 }
 
 /// Formats a count with its noun: `1 record`, `27,004 records`.
-pub fn format_count(count: u64, noun: &str) -> String {
+pub(crate) fn format_count(count: u64, noun: &str) -> String {
     format!("{} {noun}{}", format_thousands(count), if count == 1 { "" } else { "s" })
 }
 

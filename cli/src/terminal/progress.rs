@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-use crate::escape::escape_controls;
+use crate::terminal::escape::escape_controls;
 
 const PROGRESS_BAR_TEMPLATE: &str = "{bar:30} {binary_bytes}/{binary_total_bytes} {binary_bytes_per_sec} {msg} {eta}";
 const RECORDS_TEMPLATE: &str = "{bar:24} {percent}% {human_pos} of {human_len} records";
@@ -16,11 +16,11 @@ const SPINNER_TEMPLATE: &str = "{spinner} {binary_bytes} {binary_bytes_per_sec} 
 
 /// Progress indicator of a long-running command.
 #[derive(Clone, Debug)]
-pub struct Progress(ProgressBar);
+pub(crate) struct Progress(ProgressBar);
 
 impl Progress {
     /// Shows progress on standard error if `enabled` and it is a terminal.
-    pub fn new(enabled: bool, total_bytes: Option<u64>) -> Self {
+    pub(crate) fn new(enabled: bool, total_bytes: Option<u64>) -> Self {
         if !enabled || !io::stderr().is_terminal() {
             return Progress(ProgressBar::hidden());
         }
@@ -37,35 +37,35 @@ impl Progress {
     }
 
     /// Counts the bytes that are read from `input`.
-    pub fn wrap_reader<R: Read>(&self, input: R) -> impl Read + use<R> {
+    pub(crate) fn wrap_reader<R: Read>(&self, input: R) -> impl Read + use<R> {
         self.0.wrap_read(input)
     }
 
     /// Counts bytes that were read in another way.
-    pub fn advance(&self, bytes: u64) {
+    pub(crate) fn advance(&self, bytes: u64) {
         self.0.inc(bytes);
     }
 
     /// Shows the number of records beside the bar.
-    pub fn set_record_count(&self, count: u64) {
+    pub(crate) fn set_record_count(&self, count: u64) {
         if !self.0.is_hidden() {
             self.0.set_message(format!("{count} records"));
         }
     }
 
     /// Removes the bar.
-    pub fn clear(&self) {
+    pub(crate) fn clear(&self) {
         self.0.finish_and_clear();
     }
 }
 
 /// The progress of a query, on standard error if it is a terminal. It appears with the first report.
 #[derive(Debug, Default)]
-pub struct RecordProgress(Option<ProgressBar>);
+pub(crate) struct RecordProgress(Option<ProgressBar>);
 
 impl RecordProgress {
     /// Shows that `records` of `total` have been read.
-    pub fn show(&mut self, records: u64, total: u64) {
+    pub(crate) fn show(&mut self, records: u64, total: u64) {
         let bar = self.0.get_or_insert_with(|| {
             let style = ProgressStyle::with_template(RECORDS_TEMPLATE).unwrap_or_else(|_| ProgressStyle::default_bar());
             ProgressBar::no_length().with_style(style)
@@ -77,7 +77,7 @@ impl RecordProgress {
     }
 
     /// Removes the bar until the next report.
-    pub fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         if let Some(bar) = self.0.take() {
             bar.finish_and_clear();
         }
@@ -87,16 +87,16 @@ impl RecordProgress {
 /// The progress of work that a cluster does. It appears with the first report, and is removed when
 /// dropped.
 #[derive(Debug, Default)]
-pub struct TaskProgress(Option<ProgressBar>);
+pub(crate) struct TaskProgress(Option<ProgressBar>);
 
 impl TaskProgress {
     /// Whether standard error is a terminal that can show it.
-    pub fn is_visible() -> bool {
+    pub(crate) fn is_visible() -> bool {
         !ProgressDrawTarget::stderr().is_hidden()
     }
 
     /// Shows a bar for the work that is done of a total, or else a spinner. `note` is a second line.
-    pub fn show(&mut self, done_of_total: Option<(u64, u64)>, text: &str, note: Option<&str>) {
+    pub(crate) fn show(&mut self, done_of_total: Option<(u64, u64)>, text: &str, note: Option<&str>) {
         let bar = self.0.get_or_insert_with(ProgressBar::no_length);
         let template = if done_of_total.is_some() { TASK_BAR_TEMPLATE } else { TASK_SPINNER_TEMPLATE };
         if let Ok(style) = ProgressStyle::with_template(template) {

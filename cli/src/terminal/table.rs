@@ -11,7 +11,7 @@ use std::io::{self, IsTerminal};
 
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-pub use crate::escape::escape_controls;
+pub(crate) use crate::terminal::escape::escape_controls;
 
 /// The width if there is neither a terminal nor `COLUMNS`.
 const DEFAULT_TERMINAL_WIDTH: usize = 80;
@@ -24,7 +24,7 @@ const WRAP_WIDTH_MIN: usize = 12;
 
 /// The `--wide` option.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
-pub struct TableOptions {
+pub(crate) struct TableOptions {
     /// Show all table columns without wrapping, regardless of the terminal width
     #[arg(long)]
     wide: bool,
@@ -32,7 +32,7 @@ pub struct TableOptions {
 
 /// The space available to a table.
 #[derive(Debug, Clone, Copy)]
-pub struct Viewport {
+pub(crate) struct Viewport {
     width: usize,
     /// A program may be reading the output, so the first column of a list is not wrapped.
     is_piped: bool,
@@ -40,13 +40,13 @@ pub struct Viewport {
 
 impl Viewport {
     /// Wraps one line of prose to the width of the terminal. Piped text stays on its line.
-    pub fn wrap(self, line: &str) -> Vec<&str> {
+    pub(crate) fn wrap(self, line: &str) -> Vec<&str> {
         if self.is_piped { vec![line] } else { wrap(line, self.width) }
     }
 }
 
 impl TableOptions {
-    pub fn viewport(self) -> Viewport {
+    pub(crate) fn viewport(self) -> Viewport {
         let stdout = io::stdout();
         let is_piped = !stdout.is_terminal();
         let terminal = terminal_size::terminal_size_of(&stdout).map(|(width, _)| usize::from(width.0));
@@ -61,20 +61,20 @@ impl TableOptions {
 
 /// A table cell.
 #[derive(Debug, Clone)]
-pub struct Cell {
+pub(crate) struct Cell {
     text: String,
     is_number: bool,
 }
 
 impl Cell {
     /// A left-aligned text cell.
-    pub fn new(text: impl Display) -> Cell {
+    pub(crate) fn new(text: impl Display) -> Cell {
         Cell { text: escape_controls(&text.to_string()).into_owned(), is_number: false }
     }
 }
 
 /// A right-aligned number cell, which is never wrapped.
-pub fn number(value: impl Display) -> Cell {
+pub(crate) fn number(value: impl Display) -> Cell {
     Cell { is_number: true, ..Cell::new(value) }
 }
 
@@ -100,7 +100,7 @@ enum Style {
 
 /// A table. Rows can be drawn incrementally.
 #[derive(Debug)]
-pub struct Table {
+pub(crate) struct Table {
     style: Style,
     header: Vec<String>,
     /// Columns that can be dropped, least important first.
@@ -114,11 +114,11 @@ pub struct Table {
 }
 
 impl Table {
-    pub fn list(header: &[&str]) -> Table {
+    pub(crate) fn list(header: &[&str]) -> Table {
         Table::new(Style::List, header.iter().map(|name| name.to_uppercase()).collect())
     }
 
-    pub fn framed(header: &[&str]) -> Table {
+    pub(crate) fn framed(header: &[&str]) -> Table {
         Table::new(Style::Framed, header.iter().map(|name| escape_controls(name).into_owned()).collect())
     }
 
@@ -127,28 +127,28 @@ impl Table {
     }
 
     /// Marks columns as optional, least important first.
-    pub fn optional(mut self, names: &[&str]) -> Table {
+    pub(crate) fn optional(mut self, names: &[&str]) -> Table {
         let index_of = |name: &&str| self.header.iter().position(|column| column.eq_ignore_ascii_case(name));
         self.optional_columns = names.iter().filter_map(index_of).collect();
         self
     }
 
     /// Names what shows dropped columns, in place of `--wide`.
-    pub fn remedy(self, remedy: &'static str) -> Table {
+    pub(crate) fn remedy(self, remedy: &'static str) -> Table {
         Table { remedy, ..self }
     }
 
-    pub fn add_row<C: Into<Cell>>(&mut self, cells: impl IntoIterator<Item = C>) {
+    pub(crate) fn add_row<C: Into<Cell>>(&mut self, cells: impl IntoIterator<Item = C>) {
         self.rows.push(cells.into_iter().map(Into::into).collect());
     }
 
     /// Number of rows not yet drawn.
-    pub fn pending_rows(&self) -> usize {
+    pub(crate) fn pending_rows(&self) -> usize {
         self.rows.len()
     }
 
     /// Whether the pending rows can be drawn with all columns that are not optional.
-    pub fn fits(&self, viewport: Viewport) -> bool {
+    pub(crate) fn fits(&self, viewport: Viewport) -> bool {
         self.missing_columns(&self.fit(&self.rows, viewport)).is_empty()
     }
 
@@ -160,7 +160,7 @@ impl Table {
 
     /// Draws the pending rows. The header precedes the first rows, and is repeated if later rows
     /// need wider columns.
-    pub fn draw(&mut self, viewport: Viewport) -> Vec<String> {
+    pub(crate) fn draw(&mut self, viewport: Viewport) -> Vec<String> {
         let rows = std::mem::take(&mut self.rows);
         let mut lines = Vec::new();
         if rows.is_empty() {
@@ -190,7 +190,7 @@ impl Table {
     }
 
     /// Draws the remaining rows. An empty table shows its header and "0 rows".
-    pub fn finish(&mut self, viewport: Viewport) -> Vec<String> {
+    pub(crate) fn finish(&mut self, viewport: Viewport) -> Vec<String> {
         let mut lines = self.draw(viewport);
         match &self.drawn_columns {
             Some(drawn) => lines.extend(self.bottom_border(drawn)),
@@ -206,7 +206,7 @@ impl Table {
     }
 
     /// A notice that names the non-optional columns that were dropped, if any.
-    pub fn dropped_columns_notice(&self) -> Option<String> {
+    pub(crate) fn dropped_columns_notice(&self) -> Option<String> {
         let missing = self.missing_columns(self.drawn_columns.as_ref()?);
         (!missing.is_empty())
             .then(|| format!("Too wide for the terminal: {}. {} shows all columns.", missing.join(", "), self.remedy))

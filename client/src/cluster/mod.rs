@@ -99,7 +99,11 @@ impl Cluster {
         });
         let mut refreshes = cluster.refreshes.subscribe();
         let mut close_guard = CloseGuard(Some(cluster.clone()));
-        cluster.spawn_refresh();
+        tokio::spawn(refresh::run(
+            Arc::downgrade(&cluster),
+            cluster.refresh_requested.clone(),
+            cluster.closed.subscribe(),
+        ));
         let timeout = cluster.config.default_api_timeout;
         let deadline = Instant::now() + timeout;
         let mut has_warned = false;
@@ -215,12 +219,6 @@ impl Cluster {
         }
         let mut metadata = self.metadata.write();
         Arc::make_mut(&mut metadata).update_leaders(leaders, brokers)
-    }
-
-    /// Spawns the refresh task. Not `async`, so that the task is compiled here and not in the
-    /// caller's crate.
-    fn spawn_refresh(self: &Arc<Self>) {
-        tokio::spawn(refresh::run(Arc::downgrade(self), self.refresh_requested.clone(), self.closed.subscribe()));
     }
 
     /// Returns a topic's metadata, fetching it first if it is not cached.

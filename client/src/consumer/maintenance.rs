@@ -18,13 +18,8 @@ use crate::cluster::{ConnectionKind, until_closed};
 use crate::committed;
 use crate::{CommittedOffset, Error, OffsetReset, TopicPartition};
 
-/// Spawns the task. Not `async`, so that the task is compiled here and not in the caller's crate.
-pub(super) fn spawn(inner: Arc<Inner>) {
-    tokio::spawn(run(inner));
-}
-
 /// Runs until the consumer is closed.
-async fn run(inner: Arc<Inner>) {
+pub(super) async fn run(inner: Arc<Inner>) {
     let closed = inner.closed.subscribe();
     tokio::select! {
         () = maintenance_loop(&inner) => {}

@@ -119,7 +119,7 @@ impl ConsumerConfig {
             closing: AtomicBool::new(false),
             closed: watch::Sender::default(),
         });
-        maintenance::spawn(inner.clone());
+        tokio::spawn(maintenance::run(inner.clone()));
         if let Some(group) = &inner.group {
             group.start(&inner);
         }

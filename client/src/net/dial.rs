@@ -20,7 +20,7 @@ use crate::config::CommonConfig;
 
 /// Connects to `host:port` within `socket.connection.setup.timeout.ms` and `request.timeout.ms`.
 ///
-/// The future is boxed so that it is compiled once, here, and not in every crate that connects.
+/// The future is boxed because the TLS handshake's state would enlarge the future of every request.
 pub(crate) fn dial<'a>(
     address: &'a str,
     config: &'a CommonConfig,

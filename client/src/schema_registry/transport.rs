@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::header::{ACCEPT, CONTENT_TYPE, HOST};
 use hyper::{Method, Request, StatusCode};
@@ -66,24 +65,17 @@ impl Transport {
         }
     }
 
-    /// Returns the body of a successful response. The future is boxed so that it is compiled here.
-    pub(super) fn request<'a>(
-        &'a self,
-        method: Method,
-        path: &'a str,
-        body: Option<Value>,
-    ) -> BoxFuture<'a, Result<Bytes, Error>> {
+    /// Returns the body of a successful response.
+    pub(super) async fn request(&self, method: Method, path: &str, body: Option<Value>) -> Result<Bytes, Error> {
         let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
-        Box::pin(async move {
-            let mut rounds = 0;
-            loop {
-                match self.try_each_server(&method, path, &body).await {
-                    Err(error) if error.is_retryable() && rounds < self.retries_max => rounds += 1,
-                    result => return result,
-                }
-                sleep(self.backoff.after(rounds)).await;
+        let mut rounds = 0;
+        loop {
+            match self.try_each_server(&method, path, &body).await {
+                Err(error) if error.is_retryable() && rounds < self.retries_max => rounds += 1,
+                result => return result,
             }
-        })
+            sleep(self.backoff.after(rounds)).await;
+        }
     }
 
     async fn try_each_server(&self, method: &Method, path: &str, body: &Bytes) -> Result<Bytes, Error> {

@@ -51,8 +51,6 @@ pub enum Response {
     },
 }
 
-// These functions are not generic, so that the serializers are compiled here, and not again in
-// each optimized crate that calls them.
 impl Request {
     pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).unwrap_or_default()

@@ -26,9 +26,6 @@
 //!
 //! A file of messages that belong to no API starts with its versions,
 //! `versions 0-3, flexible never;`, and uses `blob` instead of `request`.
-//!
-//! The codecs are `#[inline]`, so that each is compiled only in the crates that call it, at their
-//! optimization level. Most messages are administrative, and their callers are not optimized.
 
 pub(crate) mod field;
 pub mod layout;
@@ -184,7 +181,6 @@ macro_rules! messages {
                 }
             )*;
 
-            #[inline]
             fn read(r: &mut Reader, cx: Context) -> Result<Self, Error> {
                 let mut _value = Self { $($field: {
                     const COLUMN: Column = column!($($column)+);
@@ -213,7 +209,6 @@ macro_rules! messages {
                 Ok(_value)
             }
 
-            #[inline]
             fn write(&self, w: &mut Writer, cx: Context) -> Result<(), Error> {
                 let mut _tagged = 0u32;
                 $({

@@ -231,8 +231,12 @@ fn cve_2024_56128_replayed_proof_is_rejected() {
 #[test]
 fn cve_2021_38153_nothing_compares_secrets_by_equality() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let directories =
-        ["protocol/security/src", "broker/protocols/kafka/src/sasl", "broker/node/src/peers", "broker/admin/authorizer/src"];
+    let directories = [
+        "protocol/security/src",
+        "broker/protocols/kafka/src/sasl",
+        "broker/node/src/peers",
+        "broker/admin/authorizer/src",
+    ];
     let files = directories.iter().flat_map(|directory| crate::architecture::sources(&root.join(directory)));
     let secrets = ["password", "secret", "proof", "stored_key", "server_key", "signature", "hmac", "digest"];
     let mut constant_time_comparisons = 0;

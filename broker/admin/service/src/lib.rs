@@ -15,9 +15,6 @@
 //! [`authentication`] establishes the caller, and [`Meter`] applies its quotas to HTTP requests.
 //!
 //! Error codes, messages and the treatment of ambiguous requests are those of Apache Kafka 4.4.0.
-//!
-//! This crate is compiled with little optimization. An `async fn` is compiled in the crate that
-//! polls it, so the methods that the request path calls return boxed futures instead.
 
 #![forbid(unsafe_code)]
 

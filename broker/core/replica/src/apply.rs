@@ -98,7 +98,7 @@ impl<T> Replica<T> {
                 self.leader_next_offset = Some(self.node.store().end_offset());
                 self.reset_write_progress();
             }
-            #[cfg(any(test, feature = "planted"))]
+            #[cfg(debug_assertions)]
             (false, Some(_)) if self.assigns_offsets_after_step_down => {}
             (false, Some(_)) => {
                 self.leader_next_offset = None;

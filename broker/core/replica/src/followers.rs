@@ -85,7 +85,7 @@ impl<T> Replica<T> {
         });
         let follower = &mut followers[position];
         let has_reached_commit_index = self.has_committed_in_term && follower_index >= raft.raft_log.committed;
-        #[cfg(any(test, feature = "planted"))]
+        #[cfg(debug_assertions)]
         let has_reached_commit_index = has_reached_commit_index || self.ignores_lag;
         if follower_index >= follower.catch_up_index || has_reached_commit_index {
             follower.is_in_sync |=

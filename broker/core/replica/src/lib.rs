@@ -127,13 +127,13 @@ pub struct Replica<T> {
     /// The term of the last forced recovery since the replica was opened.
     forced_term: u64,
     /// Injected bug for simulations: the replica keeps assigning offsets after it has stepped down.
-    #[cfg(any(test, feature = "planted"))]
+    #[cfg(debug_assertions)]
     pub assigns_offsets_after_step_down: bool,
     /// Injected bug: the voters change whether or not the new ones respond.
-    #[cfg(any(test, feature = "planted"))]
+    #[cfg(debug_assertions)]
     pub skips_voter_probe: bool,
     /// Injected bug: every follower that responds counts as in sync.
-    #[cfg(any(test, feature = "planted"))]
+    #[cfg(debug_assertions)]
     pub ignores_lag: bool,
 }
 
@@ -213,11 +213,11 @@ impl<T> Replica<T> {
             recovery_nonce: initial.nonce,
             barriers: Barriers::new(),
             forced_term: 0,
-            #[cfg(any(test, feature = "planted"))]
+            #[cfg(debug_assertions)]
             assigns_offsets_after_step_down: false,
-            #[cfg(any(test, feature = "planted"))]
+            #[cfg(debug_assertions)]
             skips_voter_probe: false,
-            #[cfg(any(test, feature = "planted"))]
+            #[cfg(debug_assertions)]
             ignores_lag: false,
         };
         if let Some(term) = replica.single_voter_resume_term() {

@@ -179,7 +179,7 @@ impl Server {
                 Batch::decode(records).map_err(|error| ApiError::new(ErrorCode::INVALID_REQUEST, error.to_string()))?;
                 self.append(records).await
             }
-            // `leat_peer_api` handles these.
+            // `leat_broker::peer_requests` handles these.
             PeerRequest::Emit(_)
             | PeerRequest::Punctuate(_)
             | PeerRequest::Records(_)

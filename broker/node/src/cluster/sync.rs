@@ -5,7 +5,6 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use leat_metadata::{ApiError, SCHEMA_REGISTRY_LEVEL};
 use leat_protocol::ErrorCode;
 use leat_storage::GroupId;
@@ -18,14 +17,12 @@ use crate::server::Server;
 impl Server {
     /// Waits until the image has every change that any broker acknowledged before this call. Fails
     /// if the metadata has no quorum within `timeout`, or the broker stops. Cancellation safe.
-    pub fn sync_image(&self, timeout: Duration) -> BoxFuture<'_, Result<(), ApiError>> {
-        Box::pin(async move {
-            // A broker acknowledges a change only after it has applied it.
-            if !self.peers.is_clustered() || tokio::time::timeout(timeout, self.join_sync_round()).await == Ok(true) {
-                return Ok(());
-            }
-            Err(ApiError::new(ErrorCode::NOT_CONTROLLER, "the metadata has no leader that a majority confirms"))
-        })
+    pub async fn sync_image(&self, timeout: Duration) -> Result<(), ApiError> {
+        // A broker acknowledges a change only after it has applied it.
+        if !self.peers.is_clustered() || tokio::time::timeout(timeout, self.join_sync_round()).await == Ok(true) {
+            return Ok(());
+        }
+        Err(ApiError::new(ErrorCode::NOT_CONTROLLER, "the metadata has no leader that a majority confirms"))
     }
 
     /// Returns false if the broker stops.

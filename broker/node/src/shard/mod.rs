@@ -25,9 +25,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use leat_storage::{Env, GroupId, Inventory, StagedSnapshot};
-use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::LocalSet;
 
 pub use self::command::{Command, ReplicaCommand, ShardHandle, Ticket};
 pub use self::driver::METADATA_DIVERGED;
@@ -145,18 +143,8 @@ impl Shard {
         Ok((shard, handle))
     }
 
-    /// Runs the shard on this thread until it is told to stop; `start` spawns its other local
-    /// tasks. Not `async` or generic, so that the event loop is compiled, and optimized, in this
-    /// crate.
-    pub fn block_on(self, runtime: &Runtime, start: Box<dyn FnOnce()>) {
-        LocalSet::new().block_on(runtime, async move {
-            start();
-            self.run().await;
-        });
-    }
-
     /// Processes commands until it receives `Stop`.
-    async fn run(mut self) {
+    pub async fn run(mut self) {
         let mut commands = Vec::with_capacity(COMMAND_BATCH_MAX);
         let mut ticks = tokio::time::interval(Duration::from_millis(100));
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

@@ -104,7 +104,7 @@ pub(crate) fn respond(image: &Image, version: i16, request: &ApiVersionsRequest)
         }
     }
     let mut api_keys = supported_apis();
-    api_keys.extend(leat_kafka_admin::cluster_api::advertised_to(&request.client_software_name));
+    api_keys.extend(crate::admin::cluster_api::advertised_to(&request.client_software_name));
     ApiVersionsResponse {
         api_keys,
         supported_features,

@@ -38,13 +38,8 @@ pub struct Connections {
 }
 
 impl Connections {
-    /// Spawns the local task that serves the shard's connections. Not `async`, so that request
-    /// handling is compiled, and optimized, in this crate.
-    pub fn spawn(self) {
-        tokio::task::spawn_local(self.serve());
-    }
-
-    async fn serve(self) {
+    /// Serves the shard's connections, as a local task of its thread.
+    pub async fn serve(self) {
         let Connections {
             server,
             requests,

@@ -2,8 +2,7 @@
 
 /// The authorization decision for a request. `C` is the connection's context type, and `R` the
 /// response type.
-#[expect(missing_debug_implementations, reason = "holds a closure")]
-pub enum Decision<C, R> {
+pub(crate) enum Decision<C, R> {
     /// The caller is authorized for the whole request and the whole response.
     Allowed,
     /// The handler serves what is left of the request; the closure filters and completes its
@@ -19,7 +18,7 @@ impl<C: 'static, R: 'static> Decision<C, R> {
     /// The decision for a request from which the `denied` entries were removed: `to_result` builds
     /// the error result of each, and `results_of` selects the list in the response to which those
     /// are appended.
-    pub fn with_denied<T: 'static, A>(
+    pub(crate) fn with_denied<T: 'static, A>(
         denied: Vec<T>,
         to_result: impl Fn(T) -> A + 'static,
         results_of: impl FnOnce(&mut R) -> &mut Vec<A> + 'static,
@@ -32,7 +31,7 @@ impl<C: 'static, R: 'static> Decision<C, R> {
         }
     }
 
-    pub fn finish(finish: impl FnOnce(&C, &mut R) + 'static) -> Self {
+    pub(crate) fn finish(finish: impl FnOnce(&C, &mut R) + 'static) -> Self {
         Decision::Filtered(Box::new(finish))
     }
 }

@@ -3,17 +3,16 @@
 //! A handler takes the connection's context and a decoded request, and returns a response. Produce
 //! patches its frame in place and Fetch responds with file ranges, so both have dedicated code
 //! paths.
-//!
-//! This crate is on the hot path and is compiled for speed. The admin and describe APIs are called
-//! rarely, and live in `leat_kafka_admin`.
 
 #![forbid(unsafe_code)]
 
+mod admin;
 mod api_versions;
 mod audit;
 mod authorization;
 mod connections;
 mod context;
+mod decision;
 mod downloads;
 mod fetch;
 mod find_coordinator;
@@ -24,6 +23,7 @@ mod list_offsets;
 mod metadata;
 mod offset_for_leader_epoch;
 mod produce;
+mod response;
 mod sasl;
 mod schema_validation;
 #[cfg(test)]
@@ -42,16 +42,17 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use leat_kafka_admin::cluster_api;
 use leat_net::{CloseReason, Limits, PendingRequest, Permit, Reply, Requests, ResponseFuture, Service, StartedRequest};
 use leat_protocol::header::RequestHeader;
 use leat_protocol::wire::{Part, Reader};
 use leat_protocol::{ApiKey, Message};
 
+use self::admin::cluster_api;
 use self::authorization::{Authorize, Decision};
 pub use self::connections::Connections;
 use self::context::Context;
 use self::groups::heartbeat_cache;
+use self::response::encode;
 use self::sasl::Authenticator;
 use self::throttling::MeteredFuture;
 
@@ -296,14 +297,12 @@ impl RawRequest {
         }
     }
 
-    /// Hands the request to `leat_kafka_admin`, which authorizes it.
+    /// Hands the request to `admin`, which authorizes it.
     fn dispatch_admin(self) -> LocalBoxFuture<'static, Result<Reply, CloseReason>> {
         let RawRequest { context, header, api, body } = self;
         let caller = context.caller().clone().with_client_id(header.client_id.as_deref());
-        let (server, listener, local_address) =
-            (context.server.clone(), context.listener.clone(), context.local_address);
-        let context = leat_kafka_admin::Context { server, caller, listener, local_address, throttle: context };
-        leat_kafka_admin::dispatch(context, api, &header, body)
+        let context = admin::Context { server: context.server.clone(), caller, connection: context };
+        admin::dispatch(context, api, &header, body)
     }
 
     /// Decodes the request, authorizes it, runs `handler` and encodes the response.
@@ -340,14 +339,4 @@ impl RawRequest {
         }
         encode(&context, api, version, header.correlation_id, response)
     }
-}
-
-fn encode(
-    context: &Context,
-    api: ApiKey,
-    version: i16,
-    correlation_id: i32,
-    response: impl Message,
-) -> Result<Reply, CloseReason> {
-    leat_kafka_admin::encode(&context.server.metrics, context, api, version, correlation_id, response)
 }

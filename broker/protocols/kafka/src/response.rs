@@ -1,23 +1,21 @@
 //! Encodes responses.
 
 use leat_net::{CloseReason, Reply};
-use leat_node::metrics::Metrics;
 use leat_protocol::header::encode_response;
 use leat_protocol::{ApiKey, Message};
 
-use crate::Throttle;
+use crate::Context;
 
 /// Records a response's error codes in the metrics, sets its throttle time and encodes it.
-pub fn encode(
-    metrics: &Metrics,
-    throttle: &(impl Throttle + ?Sized),
+pub(crate) fn encode(
+    context: &Context,
     api: ApiKey,
     version: i16,
     correlation_id: i32,
     mut response: impl Message,
 ) -> Result<Reply, CloseReason> {
-    metrics.record_errors(api, &response);
-    let throttle_time_ms = throttle.finish_request(api);
+    context.server.metrics.record_errors(api, &response);
+    let throttle_time_ms = context.finish_request(api);
     if throttle_time_ms > 0 {
         response.throttle(throttle_time_ms);
     }

@@ -9,7 +9,6 @@ use std::rc::Rc;
 use std::task::{self, Poll};
 use std::time::{Duration, Instant};
 
-use leat_kafka_admin::Throttle;
 use leat_metadata::quota::QuotaType;
 use leat_net::{CloseReason, Reply, ResponseFuture};
 use leat_protocol::header::RequestHeader;
@@ -41,7 +40,7 @@ impl QuotaMeter {
         self.muted_until.get()
     }
 
-    fn throttle(&self, duration: Duration) {
+    pub(crate) fn throttle(&self, duration: Duration) {
         self.throttle_time.set(self.throttle_time.get().max(duration));
         if !duration.is_zero() {
             let until = Instant::now().checked_add(duration);
@@ -125,12 +124,9 @@ impl Context {
     }
 }
 
-impl Throttle for Context {
-    fn throttle(&self, time: Duration) {
-        self.meter.throttle(time);
-    }
-
-    fn finish_request(&self, api: ApiKey) -> i32 {
+impl Context {
+    /// Charges the request's CPU time. Returns the `throttle_time_ms` of its response.
+    pub(crate) fn finish_request(&self, api: ApiKey) -> i32 {
         if !self.server.quotas.is_enabled() {
             return 0;
         }

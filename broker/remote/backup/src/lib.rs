@@ -8,6 +8,7 @@
 //!
 //! manifest ── snapshot ── piece                     the format, with id and layout
 //! catalog, summary, verify                          reading, which needs no broker
+//! restore                                           a cluster or a topic from a restore point
 //! ```
 
 #![forbid(unsafe_code)]
@@ -23,6 +24,7 @@ mod layout;
 mod manifest;
 mod participant;
 mod piece;
+pub mod restore;
 mod retention;
 mod schedule;
 mod service;

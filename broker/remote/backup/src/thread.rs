@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
 use leat_cluster_api::{BackupRequest, BackupResponse};
 use leat_metadata::{ApiError, BACKUP_LEVEL};
 use leat_node::peers::PeerResponse;
@@ -87,27 +86,20 @@ async fn serve(service: &Rc<Service>, mut calls: mpsc::UnboundedReceiver<Call>) 
 }
 
 /// Serves a client's request, which the caller has authorized.
-pub fn handle_client_request(
-    server: &Server,
-    request: BackupRequest,
-) -> BoxFuture<'_, Result<BackupResponse, ApiError>> {
-    Box::pin(async move {
-        let level = server.image().level();
-        if level < BACKUP_LEVEL {
-            let reason = format!(
-                "backups need feature level {BACKUP_LEVEL}, and the cluster has {level}; run `leat cluster upgrade`"
-            );
-            return Err(ApiError::new(ErrorCode::INVALID_REQUEST, reason));
-        }
-        call(server, |reply| Call::Client(request, reply)).await
-    })
+pub async fn handle_client_request(server: &Server, request: BackupRequest) -> Result<BackupResponse, ApiError> {
+    let level = server.image().level();
+    if level < BACKUP_LEVEL {
+        let reason = format!(
+            "backups need feature level {BACKUP_LEVEL}, and the cluster has {level}; run `leat cluster upgrade`"
+        );
+        return Err(ApiError::new(ErrorCode::INVALID_REQUEST, reason));
+    }
+    call(server, |reply| Call::Client(request, reply)).await
 }
 
 /// Serves a `PeerRequest::Backup`.
-pub fn handle_peer_request(server: &Server, request: Bytes) -> BoxFuture<'_, Result<PeerResponse, ApiError>> {
-    Box::pin(
-        async move { Ok(PeerResponse { index: 0, body: call(server, |reply| Call::Peer(request, reply)).await? }) },
-    )
+pub async fn handle_peer_request(server: &Server, request: Bytes) -> Result<PeerResponse, ApiError> {
+    Ok(PeerResponse { index: 0, body: call(server, |reply| Call::Peer(request, reply)).await? })
 }
 
 async fn call<T>(server: &Server, build: impl FnOnce(Reply<T>) -> Call) -> Result<T, ApiError> {

@@ -52,8 +52,8 @@ pub use self::status::StageStatus;
 
 use leat_node::server::Server;
 
-/// The stack size of threads that compile SQL. The planner is not optimized, and needs about 50 KiB
-/// per level of nesting. Only the pages that are touched take memory.
+/// The stack size of threads that compile SQL. The planner recurses, and needs about 50 KiB per
+/// level of nesting in a debug build. Only the pages that are touched take memory.
 pub const PLANNER_STACK_BYTES: usize = 64 << 20;
 
 /// Whether pipelines and queries use only the scalar (non-SIMD) JSON reader. In a debug build, the

@@ -137,8 +137,7 @@ impl Event {
 }
 
 /// Encodes events as lines of JSON or as server-sent events. Each item of the stream holds all the
-/// events that were queued at that time. The stream is boxed so that the per-row loop is compiled,
-/// and optimized, in this crate.
+/// events that were queued at that time.
 pub fn encode(events: mpsc::Receiver<Event>, as_sse: bool) -> BoxStream<'static, String> {
     Box::pin(stream::unfold(events, move |mut events| async move {
         let mut batch = Vec::new();

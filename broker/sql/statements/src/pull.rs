@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use futures_util::future::LocalBoxFuture;
 use leat_metadata::Topic;
 use leat_pipeline::format::schema::VisibleSchemas;
 use leat_pipeline::format::{Decoder, Header, RecordInput, to_json};
@@ -26,17 +25,8 @@ struct NewestRecord {
     schema_headers: Vec<records::Header>,
 }
 
-/// Runs a pull query. The future is boxed so that the per-row loop is compiled, and optimized, in
-/// this crate.
-pub(super) fn run<'a>(
-    pipelines: &'a Pipelines,
-    pull: &'a Pull,
-    out: &'a EventSender,
-) -> LocalBoxFuture<'a, Result<(), ScriptError>> {
-    Box::pin(send_rows(pipelines, pull, out))
-}
-
-async fn send_rows(pipelines: &Pipelines, pull: &Pull, out: &EventSender) -> Result<(), ScriptError> {
+/// Runs a pull query.
+pub(super) async fn run(pipelines: &Pipelines, pull: &Pull, out: &EventSender) -> Result<(), ScriptError> {
     if let Some(pipeline) = counts::pipeline_name(&pull.table) {
         return counts::run(pipelines, pipeline, pull, out).await;
     }

@@ -4,10 +4,10 @@ use leat_client::{Acl, AclOperation, AclPermission};
 
 use super::rule::{self, Resources};
 use crate::session::Connection;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
-use leat_terminal::report;
-use leat_terminal::table::TableOptions;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
+use crate::terminal::report;
+use crate::terminal::table::TableOptions;
 
 /// Create ACLs that allow or deny operations for a principal
 #[derive(Debug, clap::Args)]

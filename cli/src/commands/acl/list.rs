@@ -4,9 +4,9 @@ use leat_client::AclFilter;
 
 use super::rule::{self, Resources};
 use crate::session::Connection;
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
-use leat_terminal::table::TableOptions;
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
+use crate::terminal::table::TableOptions;
 
 /// List ACLs
 #[derive(Debug, clap::Args)]

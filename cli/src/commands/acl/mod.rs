@@ -7,7 +7,7 @@ mod rule;
 
 use crate::logging;
 use crate::session;
-use leat_terminal::error::Result;
+use crate::terminal::error::Result;
 
 /// Add, list and remove access control lists (ACLs)
 #[derive(Debug, clap::Subcommand)]

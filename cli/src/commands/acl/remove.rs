@@ -4,8 +4,8 @@ use leat_client::{AclFilter, AclOperation, AclPatternFilter};
 
 use super::rule::{self, Resources};
 use crate::session::Connection;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::{Out, format_count};
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::{Out, format_count};
 
 /// Delete the ACLs of a principal
 #[derive(Debug, clap::Args)]

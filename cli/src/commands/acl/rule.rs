@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use leat_client::{Acl, AclOperation, AclPattern, AclPermission, AclResource};
 use serde_json::{Value, json};
 
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
-use leat_terminal::table::{Cell, Table, TableOptions};
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
+use crate::terminal::table::{Cell, Table, TableOptions};
 
 /// The fixed name of the cluster resource.
 const CLUSTER_ACL_RESOURCE_NAME: &str = "kafka-cluster";

@@ -6,8 +6,8 @@ use super::job;
 use crate::commands::cluster::format_size;
 use crate::operation_error;
 use crate::session::Connection;
-use leat_terminal::error::Result;
-use leat_terminal::output::{Out, format_count};
+use crate::terminal::error::Result;
+use crate::terminal::output::{Out, format_count};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct CreateArgs {

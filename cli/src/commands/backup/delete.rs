@@ -2,8 +2,8 @@
 
 use crate::operation_error;
 use crate::session::Connection;
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
 
 /// Delete a restore point, and the data that no other one uses
 #[derive(Debug, clap::Args)]

@@ -3,10 +3,10 @@
 use super::source::{Source, SourceArgs, convert, single};
 use crate::commands::cluster::format_size;
 use crate::operation_error;
-use leat_terminal::error::Result;
-use leat_terminal::instant::format_iso;
-use leat_terminal::output::{Out, format_thousands};
-use leat_terminal::table::{Cell, Table, TableOptions, number};
+use crate::terminal::error::Result;
+use crate::terminal::instant::format_iso;
+use crate::terminal::output::{Out, format_thousands};
+use crate::terminal::table::{Cell, Table, TableOptions, number};
 
 /// Show a restore point and its topics
 #[derive(Debug, clap::Args)]

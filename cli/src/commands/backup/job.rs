@@ -6,8 +6,8 @@ use leat_client::Admin;
 use leat_client::cluster_api::{BackupJob, JobState};
 
 use crate::commands::cluster::format_size;
-use leat_terminal::error::{Context as _, Error, Result};
-use leat_terminal::progress::TaskProgress;
+use crate::terminal::error::{Context as _, Error, Result};
+use crate::terminal::progress::TaskProgress;
 
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);

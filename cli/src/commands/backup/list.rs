@@ -3,10 +3,10 @@
 use super::source::{Source, SourceArgs, convert};
 use crate::commands::cluster::format_size;
 use crate::operation_error;
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
-use leat_terminal::report;
-use leat_terminal::table::{Cell, Table, TableOptions, number};
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
+use crate::terminal::report;
+use crate::terminal::table::{Cell, Table, TableOptions, number};
 
 /// List the restore points, oldest first
 #[derive(Debug, clap::Args)]

@@ -10,7 +10,7 @@ mod verify;
 
 use crate::logging;
 use crate::session;
-use leat_terminal::error::Result;
+use crate::terminal::error::Result;
 
 /// Take a restore point of a running cluster; list, verify and delete restore points
 #[derive(Debug, clap::Args)]

@@ -4,7 +4,7 @@ use leat_client::Admin;
 use leat_object_store::{Store, StoreConfig};
 
 use crate::session::Connection;
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct SourceArgs {

@@ -8,9 +8,9 @@ use super::job;
 use super::source::{Source, SourceArgs, convert, single};
 use crate::commands::cluster::format_size;
 use crate::operation_error;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::{Out, format_count};
-use leat_terminal::progress::TaskProgress;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::{Out, format_count};
+use crate::terminal::progress::TaskProgress;
 
 /// Read every object of a restore point and verify its checksum
 #[derive(Debug, clap::Args)]

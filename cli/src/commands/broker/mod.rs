@@ -14,9 +14,9 @@ use super::config::BrokerConfigSources;
 use crate::console_url::console_url;
 use crate::logging;
 use crate::session;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
-use leat_terminal::signals::Signals;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
+use crate::terminal::signals::Signals;
 
 /// Time allowed for disk I/O in a clean shutdown, after `leat.stop.timeout.ms`. Then the process
 /// exits, and the next start recovers as after a crash. The sum is below the 10 s that Docker gives

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 /// Writes the port atomically. Replaces only a file that is empty or contains a port.
 pub(super) fn write(path: &Path, port: u16) -> Result<()> {

@@ -4,8 +4,8 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::time::Duration;
 
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
 
 /// Longer than the 5 s after which the broker itself reports a hung shard.
 const TIMEOUT: Duration = Duration::from_secs(8);

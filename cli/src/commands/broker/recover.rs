@@ -6,11 +6,11 @@ use leat_broker::Survivor;
 use serde_json::json;
 
 use crate::logging;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::instant;
-use leat_terminal::output::{Out, format_count};
-use leat_terminal::report;
-use leat_terminal::table::{Table, TableOptions, number};
+use crate::terminal::error::{Error, Result};
+use crate::terminal::instant;
+use crate::terminal::output::{Out, format_count};
+use crate::terminal::report;
+use crate::terminal::table::{Table, TableOptions, number};
 
 /// Create a new cluster from one broker's data, after a majority is permanently lost
 #[derive(Debug, clap::Args)]

@@ -8,7 +8,7 @@ use leat_broker::{Broker, Config};
 
 use crate::commands::config::BrokerConfigSources;
 use crate::secure::{ADMIN, Access, BrokerSettings, SASL_SSL, SecureDir, insecure_listeners, random_secret};
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 /// Loopback names and addresses.
 const LOOPBACK_HOSTS: [&str; 3] = ["localhost", "127.0.0.1", "::1"];

@@ -8,8 +8,8 @@
 mod local;
 mod remote;
 
-use leat_terminal::error::Result;
-use leat_terminal::instant::format_iso;
+use crate::terminal::error::Result;
+use crate::terminal::instant::format_iso;
 
 /// Operate a cluster, or run one on this machine
 #[derive(Debug, clap::Subcommand)]

@@ -11,8 +11,8 @@ use clap_complete::env::Shells;
 use clap_complete::{CompleteEnv, Shell};
 
 use crate::args::Cli;
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
 
 /// The variable that requests completions; its value is the shell.
 const COMPLETION_ENV_VAR: &str = "_LEAT_COMPLETE";

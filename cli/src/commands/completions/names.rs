@@ -13,7 +13,7 @@ use leat_client::schema_registry::Deleted;
 use crate::args::Cli;
 use crate::registry::RegistryOptions;
 use crate::session::{self, Connection};
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 /// The longest that the user waits for names after Tab.
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(1);

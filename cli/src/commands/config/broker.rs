@@ -4,9 +4,9 @@ use leat_client::{ConfigOperation, ConfigResource, ConfigSource, ResourceKind};
 
 use super::entries;
 use crate::session::{Connection, key_value};
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
-use leat_terminal::table::TableOptions;
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
+use crate::terminal::table::TableOptions;
 
 /// Describe or alter the dynamic configs of a running broker
 #[derive(Debug, clap::Args)]

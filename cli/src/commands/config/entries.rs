@@ -3,7 +3,7 @@
 use leat_client::{ConfigEntry, ConfigSource};
 use serde_json::{Value, json};
 
-use leat_terminal::table::Table;
+use crate::terminal::table::Table;
 
 /// Builds a table with one row per config entry.
 pub(crate) fn table(entries: &[ConfigEntry]) -> Table {

@@ -9,8 +9,8 @@ use leat_broker::Config;
 
 use crate::logging;
 use crate::session::{self, key_value};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
 
 /// Where a broker's configuration comes from: defaults, then a file, then the environment, then
 /// these options.

@@ -3,14 +3,14 @@
 //! Offsets are committed after the records are flushed to standard output, so delivery is at least
 //! once.
 
-use leat_records::consume::Printer;
+use crate::records::consume::Printer;
 
 use super::start_position;
 use crate::partitions;
 use crate::position::Position;
 use crate::session::{Connection, WithConsumer};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::signals::Signals;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::signals::Signals;
 
 /// The group, topic and range to consume.
 pub(super) struct GroupConsumeOptions<'a> {

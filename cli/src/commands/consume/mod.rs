@@ -4,18 +4,18 @@
 
 mod group;
 
+use crate::records::consume::{Printer, Style};
+use crate::records::decode::Decoder;
 use leat_client::{RecordField, Start};
-use leat_records::consume::{Printer, Style};
-use leat_records::decode::Decoder;
 
 use crate::logging;
 use crate::partitions;
 use crate::position::{self, Position};
+use crate::records::template::{self, Template};
 use crate::registry::RegistryOptions;
 use crate::session::{self, Connection, WithConsumer};
+use crate::terminal::error::{Error, Result};
 use group::GroupConsumeOptions;
-use leat_records::template::{self, Template};
-use leat_terminal::error::{Error, Result};
 
 const EXAMPLES: &str = "\
 Examples:

@@ -3,14 +3,14 @@
 use std::net::TcpListener;
 use std::path::Path;
 
+use crate::demo::{produce, shop};
+use crate::records::render::{RenderOptions, execute_and_render};
+use crate::terminal::error::{Context, Error, Result};
+use crate::terminal::output::Out;
+use crate::terminal::signals::Signals;
+use crate::terminal::table::TableOptions;
 use leat_broker::Broker;
 use leat_client::sql::Sql;
-use leat_demo::{produce, shop};
-use leat_records::render::{RenderOptions, execute_and_render};
-use leat_terminal::error::{Context, Error, Result};
-use leat_terminal::output::Out;
-use leat_terminal::signals::Signals;
-use leat_terminal::table::TableOptions;
 
 use crate::session;
 

@@ -12,15 +12,15 @@ use leat_client::{Admin, NewTopic, Start, TopicPartition};
 use tempfile::TempDir;
 
 use self::report::Report;
+use crate::demo::{ReplayResult, Replayer, ScheduledFlight, produce, read_flights, windows};
 use crate::logging;
 use crate::session;
-use leat_demo::{ReplayResult, Replayer, ScheduledFlight, produce, read_flights, windows};
-use leat_terminal::error::{Context, Error, Result};
-use leat_terminal::instant;
-use leat_terminal::output::Out;
-use leat_terminal::report;
-use leat_terminal::signals::Signals;
-use leat_terminal::table::TableOptions;
+use crate::terminal::error::{Context, Error, Result};
+use crate::terminal::instant;
+use crate::terminal::output::Out;
+use crate::terminal::report;
+use crate::terminal::signals::Signals;
+use crate::terminal::table::TableOptions;
 
 const TOPIC: &str = "flights";
 const PARTITIONS: i32 = 4;

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use leat_demo::ReplayResult;
-use leat_demo::produce::ProduceStats;
-use leat_demo::windows::WindowQueryReport;
-use leat_terminal::error::Result;
-use leat_terminal::instant;
-use leat_terminal::output::{Out, format_thousands};
-use leat_terminal::table::{Cell, Table, TableOptions, number};
+use crate::demo::ReplayResult;
+use crate::demo::produce::ProduceStats;
+use crate::demo::windows::WindowQueryReport;
+use crate::terminal::error::Result;
+use crate::terminal::instant;
+use crate::terminal::output::{Out, format_thousands};
+use crate::terminal::table::{Cell, Table, TableOptions, number};
 
 /// All results and timings of the demo. Each `ReplayResult` field is named after the position that
 /// its replay starts from.

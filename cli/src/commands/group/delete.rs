@@ -4,9 +4,9 @@ use leat_protocol::ErrorCode;
 use serde_json::json;
 
 use crate::session::Connection;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
-use leat_terminal::table::escape_controls;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
+use crate::terminal::table::escape_controls;
 
 /// Delete groups that have no members, with their committed offsets
 #[derive(Debug, clap::Args)]

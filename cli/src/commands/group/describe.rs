@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 
 use super::progress::{PartitionProgress, Progress, is_share_group};
 use crate::session::{Connection, WithConsumer};
-use leat_terminal::error::Result;
-use leat_terminal::output::{Out, format_count};
-use leat_terminal::table::{Cell, Table, TableOptions, escape_controls, number};
+use crate::terminal::error::Result;
+use crate::terminal::output::{Out, format_count};
+use crate::terminal::table::{Cell, Table, TableOptions, escape_controls, number};
 
 /// Show the members of groups, their assigned partitions, and their lag
 #[derive(Debug, clap::Args)]

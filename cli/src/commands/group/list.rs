@@ -3,9 +3,9 @@
 use serde_json::json;
 
 use crate::session::Connection;
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
-use leat_terminal::table::{Cell, Table, TableOptions};
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
+use crate::terminal::table::{Cell, Table, TableOptions};
 
 /// List groups
 #[derive(Debug, clap::Args)]

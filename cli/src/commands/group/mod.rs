@@ -8,7 +8,7 @@ mod reset;
 
 use crate::logging;
 use crate::session;
-use leat_terminal::error::Result;
+use crate::terminal::error::Result;
 
 /// List, describe, reset and delete consumer groups
 #[derive(Debug, clap::Subcommand)]

@@ -6,7 +6,7 @@ use leat_client::{
     Admin, CommittedOffset, Consumer, Error as ClientError, ErrorCode, GroupDescription, TopicPartition,
 };
 
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 /// A group and its partitions: those with a committed offset or assigned to a member.
 pub(super) struct Progress {

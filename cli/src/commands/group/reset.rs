@@ -9,10 +9,10 @@ use super::progress::{Progress, is_share_group};
 use crate::partitions;
 use crate::position::{self, Position};
 use crate::session::{Connection, WithConsumer};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::{Out, format_count};
-use leat_terminal::report;
-use leat_terminal::table::{Cell, Table, TableOptions, number};
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::{Out, format_count};
+use crate::terminal::report;
+use crate::terminal::table::{Cell, Table, TableOptions, number};
 
 const EXAMPLES: &str = "\
 Examples:

@@ -1,10 +1,10 @@
 //! What SQL knows about the topic of `leat load`. Loading does not need SQL, so a broker without
 //! it, or a denial, yields nothing.
 
+use crate::records::input::table::Schema;
+use crate::terminal::table::escape_controls;
 use leat_client::Admin;
 use leat_client::sql::Sql;
-use leat_records::input::table::Schema;
-use leat_terminal::table::escape_controls;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 

@@ -19,20 +19,20 @@ use tokio::sync::Notify;
 use self::topic::Target;
 use super::produce;
 use crate::logging;
+use crate::records::input::table::{DeclaredType, Schema, Survey, TableFile, TableFormat, TableOptions};
+use crate::records::input::time::{self, TimeParser};
+use crate::records::input::{self, BadInput, CsvOptions, RECORD_BYTES_MAX, text};
+use crate::records::produce::Destination;
+use crate::records::produce::input::Input;
+use crate::records::produce::limits::{LimitedSource, Limits};
+use crate::records::produce::send::{self, ProduceRun};
 use crate::session::{self, Connection, WithProducer};
-use leat_records::input::table::{DeclaredType, Schema, Survey, TableFile, TableFormat, TableOptions};
-use leat_records::input::time::{self, TimeParser};
-use leat_records::input::{self, BadInput, CsvOptions, RECORD_BYTES_MAX, text};
-use leat_records::produce::Destination;
-use leat_records::produce::input::Input;
-use leat_records::produce::limits::{LimitedSource, Limits};
-use leat_records::produce::send::{self, ProduceRun};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::{Out, format_count, format_thousands};
-use leat_terminal::progress::Progress;
-use leat_terminal::report;
-use leat_terminal::signals::Signals;
-use leat_terminal::table::escape_controls;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::{Out, format_count, format_thousands};
+use crate::terminal::progress::Progress;
+use crate::terminal::report;
+use crate::terminal::signals::Signals;
+use crate::terminal::table::escape_controls;
 
 const HELP: &str = "\
 Each row becomes a JSON object. The format, the delimiter, the header and the

@@ -1,8 +1,8 @@
 //! What `leat load` says about the columns, and the query that it suggests.
 
-use leat_records::input::table::Schema;
-use leat_terminal::output::format_count;
-use leat_terminal::table::escape_controls;
+use crate::records::input::table::Schema;
+use crate::terminal::output::format_count;
+use crate::terminal::table::escape_controls;
 
 use crate::session::{Connection, WithProducer};
 

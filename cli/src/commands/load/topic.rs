@@ -4,11 +4,11 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
+use crate::records::input::table::Schema;
+use crate::records::produce::limits::Limits;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::format_count;
 use leat_client::{Admin, ErrorCode, IsolationLevel, NewTopic, OffsetSpec, ProducerConfig, TopicPartition};
-use leat_records::input::table::Schema;
-use leat_records::produce::limits::Limits;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::format_count;
 
 use super::Args;
 use super::catalog::Catalog;

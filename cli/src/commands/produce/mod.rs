@@ -22,20 +22,20 @@ use tokio::sync::{Notify, mpsc};
 use self::schemas::SchemaOptions;
 use self::topic_config::TopicConfig;
 use crate::logging;
+use crate::records::input::encode::Encoders;
+use crate::records::input::time::{self, TimeParser};
+use crate::records::input::{self, BadInput, CsvOptions, Format, Options, table, text};
+use crate::records::produce::Destination;
+use crate::records::produce::input::Input;
+use crate::records::produce::limits::{LimitedSource, Limits};
+use crate::records::produce::send::{self, ProduceRun, ReadItem};
 use crate::registry::RegistryOptions;
 use crate::session::{self, Connection, WithProducer, key_value};
-use leat_records::input::encode::Encoders;
-use leat_records::input::time::{self, TimeParser};
-use leat_records::input::{self, BadInput, CsvOptions, Format, Options, table, text};
-use leat_records::produce::Destination;
-use leat_records::produce::input::Input;
-use leat_records::produce::limits::{LimitedSource, Limits};
-use leat_records::produce::send::{self, ProduceRun, ReadItem};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::progress::Progress;
-use leat_terminal::report;
-use leat_terminal::signals::Signals;
-use leat_terminal::table::escape_controls;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::progress::Progress;
+use crate::terminal::report;
+use crate::terminal::signals::Signals;
+use crate::terminal::table::escape_controls;
 
 const HELP: &str = "\
 Input (--input)

@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::topic_config::{TopicConfig, format_retention};
 use crate::session::{Connection, WithProducer};
-use leat_terminal::instant;
-use leat_terminal::report;
+use crate::terminal::instant;
+use crate::terminal::report;
 
 /// Warns if `oldest_timestamp_ms` is older than the topic's retention. Stays silent if the
 /// retention cannot be fetched.

@@ -1,12 +1,12 @@
 //! The options of `leat produce` that select the schemas of keys and values.
 
+use crate::records::input::encode::{Encoder, Encoders};
 use leat_client::RecordField;
 use leat_client::schema_registry::Version;
-use leat_records::input::encode::{Encoder, Encoders};
 
 use crate::registry::RegistryOptions;
 use crate::session::{Connection, WithProducer};
-use leat_terminal::error::{Context, Result};
+use crate::terminal::error::{Context, Result};
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Schemas")]

@@ -6,8 +6,8 @@ use tokio::sync::Notify;
 
 use crate::lost_quorum;
 use crate::session::{Connection, WithProducer};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::report;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::report;
 
 /// Delay before the first check of the topic. Later checks are `CHECK_INTERVAL` apart.
 const FIRST_CHECK_DELAY: Duration = Duration::from_millis(1_200);

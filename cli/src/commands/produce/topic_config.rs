@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use crate::records::produce::limits::{Limit, Limits};
 use leat_client::{Admin, ConfigEntry, ConfigResource, ProducerConfig};
-use leat_records::produce::limits::{Limit, Limits};
 
 /// The configs of a topic. They are empty if the caller is not authorized to describe them, since
 /// producing does not require that.

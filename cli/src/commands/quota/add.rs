@@ -5,8 +5,8 @@ use serde_json::json;
 
 use super::entity::EntityArgs;
 use crate::session::Connection;
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
 
 /// Set quotas for clients
 #[derive(Debug, clap::Args)]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use leat_client::{QuotaEntity, QuotaKind};
 
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 /// An option without a value selects the default, which applies to all without a specific quota.
 #[derive(Debug, clap::Args)]

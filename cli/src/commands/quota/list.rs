@@ -6,9 +6,9 @@ use leat_client::{QuotaFilter, QuotaMatch};
 
 use super::entity::EntityArgs;
 use crate::session::Connection;
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
-use leat_terminal::table::{Cell, Table, TableOptions, number};
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
+use crate::terminal::table::{Cell, Table, TableOptions, number};
 
 /// List quotas
 #[derive(Debug, clap::Args)]

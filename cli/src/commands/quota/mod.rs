@@ -7,7 +7,7 @@ mod remove;
 
 use crate::logging;
 use crate::session;
-use leat_terminal::error::Result;
+use crate::terminal::error::Result;
 
 /// Add, list and remove client quotas
 #[derive(Debug, clap::Subcommand)]

@@ -5,8 +5,8 @@ use serde_json::json;
 
 use super::entity::EntityArgs;
 use crate::session::Connection;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
 
 /// Remove quotas
 #[derive(Debug, clap::Args)]

@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
+use leat_backup::restore::cluster::{Request, Summary};
 use leat_broker::Config;
 use leat_config::Address;
 use leat_object_store::{Store, StoreConfig};
-use leat_restore::cluster::{Request, Summary};
 
 use super::Args;
 use crate::cluster::{Cluster, DEFAULT_DIR};
@@ -14,11 +14,11 @@ use crate::commands::config::BrokerConfigSources;
 use crate::logging;
 use crate::secure::shell_quote;
 use crate::session::{block_on, blocking, key_value};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::{Out, format_count};
-use leat_terminal::progress::TaskProgress;
-use leat_terminal::signals::Signals;
-use leat_terminal::{instant, report};
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::{Out, format_count};
+use crate::terminal::progress::TaskProgress;
+use crate::terminal::signals::Signals;
+use crate::terminal::{instant, report};
 
 const URL_KEY: &str = "leat.remote.url";
 
@@ -172,7 +172,7 @@ fn restore_local_cluster(
     let directory = options.dir.clone().unwrap_or_else(|| DEFAULT_DIR.into());
     // Before the nodes are listed, since `leat cluster up` would start them as an empty cluster.
     if !std::fs::read_dir(&directory).is_ok_and(|mut entries| entries.next().is_some()) {
-        leat_restore::cluster::check(store, &request, count).map_err(restore_error)?;
+        leat_backup::restore::cluster::check(store, &request, count).map_err(restore_error)?;
     }
     let (mut cluster, _) = Cluster::open_or_create(&directory, count as usize, options.base_port, options.secure)?;
     if cluster.state.nodes.len() != count as usize
@@ -223,13 +223,13 @@ fn restore_with_progress(store: &Store, request: Request) -> Result<Summary> {
             bar.show(Some((done, total)), &format!("{} of {} MiB", done >> 20, total >> 20), None);
         }
     };
-    leat_restore::cluster::restore(store, request, &show).map_err(restore_error)
+    leat_backup::restore::cluster::restore(store, request, &show).map_err(restore_error)
 }
 
-fn restore_error(error: leat_restore::Error) -> Error {
+fn restore_error(error: leat_backup::restore::Error) -> Error {
     match error {
-        leat_restore::Error::Invalid(message) => Error::Usage(message),
-        leat_restore::Error::NotFound(message) => Error::NotFound(message),
+        leat_backup::restore::Error::Invalid(message) => Error::Usage(message),
+        leat_backup::restore::Error::NotFound(message) => Error::NotFound(message),
         error => Error::Failed(error.to_string()),
     }
 }

@@ -4,7 +4,7 @@ mod cluster;
 mod topic;
 
 use crate::session::{Connection, block_on};
-use leat_terminal::error::Result;
+use crate::terminal::error::Result;
 
 /// Restore a cluster, or one topic, from a restore point
 #[derive(Debug, clap::Args)]

@@ -8,11 +8,11 @@ use leat_client::cluster_api::{RestoreTopic, TopicRestore};
 use super::Args;
 use crate::operation_error;
 use crate::session::key_value;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::{Out, format_count};
-use leat_terminal::progress::TaskProgress;
-use leat_terminal::report;
-use leat_terminal::signals::Signals;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::{Out, format_count};
+use crate::terminal::progress::TaskProgress;
+use crate::terminal::report;
+use crate::terminal::signals::Signals;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 

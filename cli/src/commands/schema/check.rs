@@ -6,8 +6,8 @@ use serde_json::json;
 use super::RegistryConnection;
 use super::file::SchemaFile;
 use super::list::{self, is_missing};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
 
 /// Check whether a schema is compatible with a subject, without registering it
 #[derive(Debug, clap::Args)]

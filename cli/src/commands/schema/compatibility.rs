@@ -5,8 +5,8 @@ use leat_schema::CompatibilityLevel;
 use serde_json::{Map, json};
 
 use super::RegistryConnection;
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
 
 /// Show or set the compatibility level of a subject, or the global level
 #[derive(Debug, clap::Args)]

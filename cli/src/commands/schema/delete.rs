@@ -4,8 +4,8 @@ use leat_client::RegistryErrorCode;
 use serde_json::json;
 
 use super::{RegistryConnection, join_versions};
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
 
 /// Delete a subject, or one of its versions
 #[derive(Debug, clap::Args)]

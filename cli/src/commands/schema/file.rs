@@ -2,13 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::records::input::text;
+use crate::records::produce::input::Input;
 use leat_client::schema_registry::{Deleted, SchemaDefinition, SchemaRegistry, SchemaType, Version};
-use leat_records::input::text;
-use leat_records::produce::input::Input;
 use leat_schema::limits::SCHEMA_BYTES_MAX;
 use serde_json::Value;
 
-use leat_terminal::error::{Context, Error, Result};
+use crate::terminal::error::{Context, Error, Result};
 
 /// A schema in a file.
 #[derive(Debug, clap::Args)]

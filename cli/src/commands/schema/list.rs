@@ -5,9 +5,9 @@ use leat_client::schema_registry::{Deleted, SchemaRegistry, Version};
 use serde_json::json;
 
 use super::RegistryConnection;
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
-use leat_terminal::table::{Cell, Table, TableOptions, number};
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
+use crate::terminal::table::{Cell, Table, TableOptions, number};
 
 /// List the subjects with their latest versions, or all versions of one subject
 #[derive(Debug, clap::Args)]

@@ -15,7 +15,7 @@ use leat_client::schema_registry::{SchemaRegistry, Version};
 use crate::logging;
 use crate::registry::RegistryOptions;
 use crate::session::{self, Connection};
-use leat_terminal::error::Result;
+use crate::terminal::error::Result;
 
 /// Manage Avro, Protobuf and JSON schemas in the schema registry
 #[derive(Debug, clap::Subcommand)]

@@ -3,8 +3,8 @@
 use serde_json::json;
 
 use super::RegistryConnection;
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
 
 /// Show or set the mode of a subject, or the global mode
 #[derive(Debug, clap::Args)]

@@ -4,8 +4,8 @@ use serde_json::json;
 
 use super::RegistryConnection;
 use super::file::SchemaFile;
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
 
 /// Add a schema to a subject, unless the subject has it already
 #[derive(Debug, clap::Args)]

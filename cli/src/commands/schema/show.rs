@@ -4,9 +4,9 @@ use leat_client::schema_registry::{Deleted, SchemaType, Version};
 use serde_json::json;
 
 use super::RegistryConnection;
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
-use leat_terminal::report;
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
+use crate::terminal::report;
 
 /// Write a schema, by subject or by id
 #[derive(Debug, clap::Args)]

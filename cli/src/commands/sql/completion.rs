@@ -91,7 +91,8 @@ fn columns(sql: &str, names: &impl Names) -> Vec<String> {
 /// The names with a prefix, quoted where they need it. The line editor would not escape control
 /// characters, so names with them are left out.
 fn identifiers(names: Vec<String>, prefix: &str, quote: Option<char>) -> Vec<String> {
-    let is_offered = |name: &String| has_prefix(name, prefix) && leat_terminal::escape::escape_controls(name) == *name;
+    let is_offered =
+        |name: &String| has_prefix(name, prefix) && crate::terminal::escape::escape_controls(name) == *name;
     let is_plain = |name: &str| name.chars().all(scan::is_word_char) && !name.starts_with(char::is_numeric);
     let written = |name: String| match quote {
         None if is_plain(&name) => name,

@@ -11,12 +11,12 @@ use std::io::IsTerminal;
 use std::path::PathBuf;
 
 use crate::logging;
+use crate::records::input::text;
+use crate::records::render::{RenderOptions, execute_and_render};
 use crate::session::{self, Connection};
 use crate::sql_address;
-use leat_records::input::text;
-use leat_records::render::{RenderOptions, execute_and_render};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::signals::Signals;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::signals::Signals;
 
 /// A larger file is assumed not to be SQL.
 const STATEMENTS_BYTES_MAX: u64 = 16 << 20;

@@ -14,12 +14,12 @@ use rustyline::{CompletionType, Config, Context, Editor, Helper};
 use super::names::BrokerNames;
 use super::scan::{self, Input};
 use super::{completion, help};
+use crate::records::render::{OutputFormat, RenderOptions, execute_and_render};
 use crate::session;
-use leat_records::render::{OutputFormat, RenderOptions, execute_and_render};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
-use leat_terminal::report;
-use leat_terminal::signals::Signals;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
+use crate::terminal::report;
+use crate::terminal::signals::Signals;
 
 const PROMPT: &str = "leat> ";
 

@@ -8,9 +8,9 @@ use serde_json::json;
 
 use crate::secure::{ClientTemplate, StagedFile};
 use crate::session::Connection;
-use leat_terminal::error::Result;
-use leat_terminal::instant;
-use leat_terminal::output::Out;
+use crate::terminal::error::Result;
+use crate::terminal::instant;
+use crate::terminal::output::Out;
 
 /// Create a delegation token
 #[derive(Debug, clap::Args)]

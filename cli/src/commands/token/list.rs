@@ -3,10 +3,10 @@
 use serde_json::json;
 
 use crate::session::Connection;
-use leat_terminal::error::Result;
-use leat_terminal::instant;
-use leat_terminal::output::Out;
-use leat_terminal::table::{Cell, Table, TableOptions};
+use crate::terminal::error::Result;
+use crate::terminal::instant;
+use crate::terminal::output::Out;
+use crate::terminal::table::{Cell, Table, TableOptions};
 
 /// List the delegation tokens that you are authorized to describe
 #[derive(Debug, clap::Args)]

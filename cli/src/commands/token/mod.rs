@@ -10,7 +10,7 @@ use leat_client::{Admin, DelegationToken};
 
 use crate::logging;
 use crate::session;
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 /// Create, list, renew and expire delegation tokens, which let clients authenticate as you
 #[derive(Debug, clap::Subcommand)]

@@ -4,8 +4,8 @@ use serde_json::json;
 
 use crate::retried;
 use crate::session::Connection;
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
 
 /// Expire delegation tokens immediately
 #[derive(Debug, clap::Args)]

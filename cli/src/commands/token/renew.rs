@@ -3,9 +3,9 @@
 use serde_json::json;
 
 use crate::session::Connection;
-use leat_terminal::error::Result;
-use leat_terminal::instant;
-use leat_terminal::output::Out;
+use crate::terminal::error::Result;
+use crate::terminal::instant;
+use crate::terminal::output::Out;
 
 /// Renew a delegation token, extending its expiry time
 #[derive(Debug, clap::Args)]

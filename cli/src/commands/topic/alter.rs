@@ -5,8 +5,8 @@ use serde_json::json;
 
 use crate::retried;
 use crate::session::{Connection, key_value};
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
 
 /// Alter topic configs, or add partitions
 #[derive(Debug, clap::Args)]

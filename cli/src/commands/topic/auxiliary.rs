@@ -6,7 +6,7 @@ use std::collections::HashSet;
 use leat_client::{TopicDescription, TopicPartition};
 
 use crate::session::{Connection, WithConsumer};
-use leat_terminal::error::Result;
+use crate::terminal::error::Result;
 
 /// The names of the topics to hide: intermediate results, and empty topics for late and rejected
 /// rows.

@@ -6,9 +6,9 @@ use serde_json::json;
 
 use crate::retried;
 use crate::session::{Connection, key_value};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
-use leat_terminal::report;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
+use crate::terminal::report;
 
 /// Create topics
 #[derive(Debug, clap::Args)]

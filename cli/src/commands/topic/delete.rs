@@ -8,8 +8,8 @@ use serde_json::json;
 use super::readers;
 use crate::retried;
 use crate::session::Connection;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
 
 /// Delete topics and their records
 #[derive(Debug, clap::Args)]

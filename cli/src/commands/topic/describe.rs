@@ -10,9 +10,9 @@ use super::tiers::{self, Tiers};
 use crate::commands::config::entries;
 use crate::lost_quorum;
 use crate::session::{Connection, WithConsumer};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::{Out, format_count};
-use leat_terminal::table::{Cell, Table, TableOptions, number};
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::{Out, format_count};
+use crate::terminal::table::{Cell, Table, TableOptions, number};
 
 /// Show the partitions, offsets and configs of topics
 #[derive(Debug, clap::Args)]

@@ -6,10 +6,10 @@ use serde_json::json;
 
 use super::auxiliary;
 use crate::session::{Connection, WithConsumer};
-use leat_terminal::error::Result;
-use leat_terminal::output::{Out, format_count};
-use leat_terminal::report;
-use leat_terminal::table::{Cell, Table, TableOptions, number};
+use crate::terminal::error::Result;
+use crate::terminal::output::{Out, format_count};
+use crate::terminal::report;
+use crate::terminal::table::{Cell, Table, TableOptions, number};
 
 /// List topics
 #[derive(Debug, clap::Args)]

@@ -13,7 +13,7 @@ mod tiers;
 
 use crate::logging;
 use crate::session;
-use leat_terminal::error::Result;
+use crate::terminal::error::Result;
 
 /// Create, list, describe, alter and delete topics
 #[derive(Debug, clap::Subcommand)]

@@ -7,8 +7,8 @@ use leat_client::sql::{DiscoveryError, Event, Sql};
 use leat_client::{Admin, Error as ClientError};
 
 use crate::session::Connection;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::report;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::report;
 
 /// Maps each topic that a running pipeline reads to the name of one such pipeline.
 ///

@@ -6,10 +6,10 @@ use leat_protocol::ErrorCode;
 use serde_json::json;
 
 use crate::session::Connection;
-use leat_terminal::error::unknown_topic;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::{Out, format_count};
-use leat_terminal::report;
+use crate::terminal::error::unknown_topic;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::{Out, format_count};
+use crate::terminal::report;
 
 /// Recover partitions that have lost the majority of their replicas
 #[derive(Debug, clap::Args)]

@@ -5,8 +5,8 @@ use std::ops::Range;
 use leat_client::{Admin, ConfigEntry, IsolationLevel, OffsetSpec, TopicPartition};
 use serde_json::{Value, json};
 
-use leat_terminal::error::Result;
-use leat_terminal::table::{Cell, number};
+use crate::terminal::error::Result;
+use crate::terminal::table::{Cell, number};
 
 pub(super) const HEADER: [&str; 4] = ["partition", "remote", "local", "upload lag"];
 

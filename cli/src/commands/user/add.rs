@@ -9,8 +9,8 @@ use serde_json::json;
 
 use crate::secure::{self, ClientTemplate, StagedFile};
 use crate::session::Connection;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
 
 /// Limits how much of `--password-file` is read, in case the wrong file was given.
 const PASSWORD_BYTES_MAX: u64 = 4096;

@@ -4,9 +4,9 @@ use leat_client::ScramMechanism;
 use serde_json::json;
 
 use crate::session::Connection;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
-use leat_terminal::table::{Cell, Table, TableOptions};
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
+use crate::terminal::table::{Cell, Table, TableOptions};
 
 /// List users and their SCRAM mechanisms
 #[derive(Debug, clap::Args)]

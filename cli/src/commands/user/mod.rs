@@ -6,7 +6,7 @@ mod remove;
 
 use crate::logging;
 use crate::session;
-use leat_terminal::error::Result;
+use crate::terminal::error::Result;
 
 /// Add, list and remove users who authenticate with a password
 #[derive(Debug, clap::Subcommand)]

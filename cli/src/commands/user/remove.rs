@@ -5,8 +5,8 @@ use serde_json::json;
 
 use crate::retried;
 use crate::session::Connection;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
 
 /// Delete users' SCRAM credentials and delegation tokens
 #[derive(Debug, clap::Args)]

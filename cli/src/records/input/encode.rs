@@ -5,11 +5,11 @@ use leat_client::schema_registry::{PayloadError, SchemaSerializer, SchemaType};
 use serde_json::{Map, Value};
 
 use super::number;
-use crate::record::{InputRecord, IsDecoded};
+use crate::records::record::{InputRecord, IsDecoded};
 
 /// The schemas of the keys and the values. A field without one is sent as it is.
 #[derive(Clone, Debug, Default)]
-pub struct Encoders {
+pub(crate) struct Encoders {
     pub key: Option<Encoder>,
     pub value: Option<Encoder>,
 }
@@ -39,13 +39,13 @@ impl Encoders {
 
 /// Encodes either the keys or the values.
 #[derive(Clone, Debug)]
-pub struct Encoder {
+pub(crate) struct Encoder {
     serializer: SchemaSerializer,
     field: RecordField,
 }
 
 impl Encoder {
-    pub fn new(serializer: SchemaSerializer, field: RecordField) -> Self {
+    pub(crate) fn new(serializer: SchemaSerializer, field: RecordField) -> Self {
         Encoder { serializer, field }
     }
 

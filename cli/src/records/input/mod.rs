@@ -15,7 +15,7 @@
 //! further than the next record needs, so that interactive input is produced line by line.
 
 mod csv;
-pub mod encode;
+pub(crate) mod encode;
 mod head;
 mod json;
 mod lines;
@@ -23,28 +23,28 @@ mod moment;
 mod names;
 mod number;
 mod plain;
-pub mod table;
-pub mod text;
-pub mod time;
+pub(crate) mod table;
+pub(crate) mod text;
+pub(crate) mod time;
 
 use std::fmt;
 use std::io::Read;
 
 use encoding_rs::Encoding;
 
-use crate::record::InputRecord;
-pub use csv::options::{CsvOptions, Quote};
+use crate::records::record::InputRecord;
+use crate::terminal::table::escape_controls;
+pub(crate) use csv::options::{CsvOptions, Quote};
 use encode::Encoders;
-use leat_terminal::table::escape_controls;
 use time::TimeParser;
 
 /// The largest record that fits in a request: `socket.request.max.bytes` minus the framing
 /// overhead.
-pub const RECORD_BYTES_MAX: usize = (100 << 20) - (64 << 10);
+pub(crate) const RECORD_BYTES_MAX: usize = (100 << 20) - (64 << 10);
 
 /// The input format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Format {
+pub(crate) enum Format {
     /// Each line is a value.
     Lines,
     /// Each line is a key, a delimiter and a value.
@@ -59,7 +59,7 @@ pub enum Format {
 
 /// Options for turning input into records.
 #[derive(Clone, Debug)]
-pub struct Options {
+pub(crate) struct Options {
     pub format: Format,
     /// The encoding of input without a byte-order mark; UTF-8 by default.
     pub encoding: Option<&'static Encoding>,
@@ -85,7 +85,7 @@ pub struct Options {
 
 impl Options {
     /// The defaults for `format`.
-    pub fn new(format: Format) -> Self {
+    pub(crate) fn new(format: Format) -> Self {
         Options {
             format,
             encoding: None,
@@ -105,7 +105,7 @@ impl Options {
 
 /// Invalid input: its location and the reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BadInput {
+pub(crate) struct BadInput {
     /// The line number, starting at 1; 0 refers to the whole input.
     pub line: u64,
     /// A column name, or a position in the line.
@@ -128,7 +128,7 @@ impl BadInput {
 
     /// Formats the error, prefixed with the input's name. Control characters of the data are
     /// escaped, so that they cannot reach a terminal.
-    pub fn describe(&self, input_name: &str) -> String {
+    pub(crate) fn describe(&self, input_name: &str) -> String {
         let line = if self.line > 0 { format!(", line {}", self.line) } else { String::new() };
         let column = self.column.as_ref().map(|column| format!(", column {column}")).unwrap_or_default();
         escape_controls(&format!("{input_name}{line}{column}: {}", self.reason)).into_owned()
@@ -137,7 +137,7 @@ impl BadInput {
 
 /// Input that yields records, but possibly not the intended ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InputWarning {
+pub(crate) struct InputWarning {
     pub detail: BadInput,
     /// Whether the warning rejects a file. A stream has already been sent by then, so its warnings
     /// are only reported.
@@ -151,7 +151,7 @@ impl InputWarning {
 }
 
 /// A source of records.
-pub trait Source: Send {
+pub(crate) trait Source: Send {
     /// The next record and the line where it starts; `None` at the end.
     fn next(&mut self) -> Option<Result<(u64, InputRecord), BadInput>>;
 
@@ -160,7 +160,7 @@ pub trait Source: Send {
 }
 
 /// Opens `input` according to `options`.
-pub fn open(input: Box<dyn Read + Send>, options: Options) -> Result<Box<dyn Source>, BadInput> {
+pub(crate) fn open(input: Box<dyn Read + Send>, options: Options) -> Result<Box<dyn Source>, BadInput> {
     let input = text::open(input, options.encoding).map_err(BadInput::for_whole_input)?;
     Ok(match options.format {
         Format::Csv => Box::new(csv::CsvRecordSource::open(input, options)?),
@@ -170,7 +170,7 @@ pub fn open(input: Box<dyn Read + Send>, options: Options) -> Result<Box<dyn Sou
 }
 
 /// Validates all of `source` without retaining it, and returns the warnings to show before sending.
-pub fn check(source: &mut dyn Source) -> Result<Vec<InputWarning>, BadInput> {
+pub(crate) fn check(source: &mut dyn Source) -> Result<Vec<InputWarning>, BadInput> {
     while let Some(read) = source.next() {
         read?;
     }
@@ -198,4 +198,4 @@ fn write_json_string(into: &mut Vec<u8>, text: &str) {
 }
 
 #[cfg(test)]
-pub mod tests;
+pub(crate) mod tests;

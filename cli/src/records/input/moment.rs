@@ -6,11 +6,11 @@
 use std::borrow::Cow;
 use std::io::Write;
 
+use crate::terminal::instant::date::{self, DayMonthOrder};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::fmt::strtime;
 use jiff::tz::{Offset, TimeZone};
-use leat_terminal::instant::date::{self, DayMonthOrder};
 
 use super::time::{self, Format, TimeParser};
 

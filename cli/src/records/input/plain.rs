@@ -3,7 +3,7 @@
 use super::lines::Lines;
 use super::text::{self, TextReader};
 use super::{BadInput, Format, InputWarning, Options, Source};
-use crate::record::{self, InputRecord, IsDecoded, RecordError};
+use crate::records::record::{self, InputRecord, IsDecoded, RecordError};
 
 pub(super) struct LineRecordSource {
     lines: Lines,

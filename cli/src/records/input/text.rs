@@ -7,7 +7,7 @@ use std::io::{self, BufRead, BufReader, Cursor, Read};
 use encoding_rs::{DecoderResult, Encoding, UTF_16BE, UTF_16LE};
 
 /// A buffered stream of text.
-pub type TextReader = Box<dyn BufRead + Send>;
+pub(crate) type TextReader = Box<dyn BufRead + Send>;
 
 const CHUNK_BYTES: usize = 256 * 1024;
 /// How many bytes to peek at: no magic number below is longer.
@@ -27,7 +27,7 @@ const UNSUPPORTED_FORMATS: [(&[u8], &str, &str); 9] = [
 ];
 
 /// Looks up an encoding by its WHATWG label or Windows code page.
-pub fn encoding(name: &str) -> Result<&'static Encoding, String> {
+pub(crate) fn encoding(name: &str) -> Result<&'static Encoding, String> {
     let name = name.trim().to_ascii_lowercase();
     let label = match name.as_str() {
         "cp932" => "shift_jis",
@@ -44,7 +44,7 @@ pub fn encoding(name: &str) -> Result<&'static Encoding, String> {
 }
 
 /// Opens `input` as text. `encoding` is for input without a byte-order mark.
-pub fn open(input: Box<dyn Read + Send>, encoding: Option<&'static Encoding>) -> io::Result<TextReader> {
+pub(crate) fn open(input: Box<dyn Read + Send>, encoding: Option<&'static Encoding>) -> io::Result<TextReader> {
     let (start, input) = start(Box::new(BufReader::with_capacity(CHUNK_BYTES, input)))?;
     let decompressed: Box<dyn Read + Send> = match start.as_slice() {
         [0x1f, 0x8b, ..] => Box::new(Decompressor { name: "gzip", input: flate2::bufread::MultiGzDecoder::new(input) }),
@@ -59,7 +59,7 @@ pub fn open(input: Box<dyn Read + Send>, encoding: Option<&'static Encoding>) ->
 
 /// Reads a whole file of at most `bytes_max` bytes. If no LF separates its lines, each CR becomes
 /// one.
-pub fn read(input: Box<dyn Read + Send>, bytes_max: u64) -> io::Result<String> {
+pub(crate) fn read(input: Box<dyn Read + Send>, bytes_max: u64) -> io::Result<String> {
     let mut text = Vec::new();
     open(input, None)?.take(bytes_max + 1).read_to_end(&mut text)?;
     if text.len() as u64 > bytes_max {

@@ -8,7 +8,7 @@ use jiff::fmt::temporal::DateTimeParser;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 
-use leat_terminal::instant::{self, date};
+use crate::terminal::instant::{self, date};
 
 /// Why a field of the input is not a record's timestamp.
 #[derive(Debug, thiserror::Error)]
@@ -41,14 +41,14 @@ pub(super) enum TimeError {
 
 /// The format and zone for times that do not specify their own.
 #[derive(Clone, Debug, Default)]
-pub struct TimeParser {
+pub(crate) struct TimeParser {
     pub format: Option<Format>,
     /// The zone of times without one.
     pub zone: Option<TimeZone>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Format {
+pub(crate) enum Format {
     Number(Unit),
     Order(date::DayMonthOrder),
     /// Year, month and day, also if the year has two digits.
@@ -59,7 +59,7 @@ pub enum Format {
 
 /// The unit of a numeric timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unit {
+pub(crate) enum Unit {
     Seconds,
     Millis,
     Micros,
@@ -72,7 +72,7 @@ pub enum Unit {
 const UNIX_EPOCH_EXCEL_DAY: f64 = 25_569.0;
 
 /// Parses the value of `--time-format`.
-pub fn format(text: &str) -> Result<Format, String> {
+pub(crate) fn format(text: &str) -> Result<Format, String> {
     Ok(match text {
         "s" => Format::Number(Unit::Seconds),
         "ms" => Format::Number(Unit::Millis),
@@ -97,7 +97,7 @@ pub(super) fn with_century(text: &str) -> Option<String> {
 }
 
 /// Parses the value of `--time-zone`.
-pub fn zone(text: &str) -> Result<TimeZone, String> {
+pub(crate) fn zone(text: &str) -> Result<TimeZone, String> {
     let zone = DateTimeParser::new().parse_time_zone(text);
     zone.map_err(|_| "must be a zone such as UTC, Europe/Paris or -05:00".into())
 }

@@ -6,24 +6,24 @@ use std::time::Duration;
 use leat_client::RecordMetadata;
 use serde_json::json;
 
-use leat_terminal::error::Result;
-use leat_terminal::output::{Out, format_count};
-use leat_terminal::report;
+use crate::terminal::error::Result;
+use crate::terminal::output::{Out, format_count};
+use crate::terminal::report;
 
 /// The number of acknowledged records, in total and per partition.
 #[derive(Debug, Default)]
-pub struct AckedRecordCounts {
+pub(crate) struct AckedRecordCounts {
     records: u64,
     /// Record count, lowest and highest offset (-1: unknown) of each partition.
     partitions: BTreeMap<i32, (u64, i64, i64)>,
 }
 
 impl AckedRecordCounts {
-    pub fn records(&self) -> u64 {
+    pub(crate) fn records(&self) -> u64 {
         self.records
     }
 
-    pub fn add(&mut self, metadata: &RecordMetadata) {
+    pub(crate) fn add(&mut self, metadata: &RecordMetadata) {
         self.records += 1;
         let offset = metadata.offset;
         let (records, lowest, highest) = self.partitions.entry(metadata.partition).or_insert((0, offset, offset));
@@ -33,7 +33,7 @@ impl AckedRecordCounts {
     }
 
     /// Prints the summary as JSON, as text, or not at all, depending on the options.
-    pub fn report(&self, topic: &str, json: bool, quiet: bool, elapsed: Duration) -> Result<()> {
+    pub(crate) fn report(&self, topic: &str, json: bool, quiet: bool, elapsed: Duration) -> Result<()> {
         if json {
             let partitions: Vec<_> = self
                 .partitions

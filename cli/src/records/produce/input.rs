@@ -8,15 +8,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::limits::{LimitedSource, Limits};
-use crate::input::table::FileRange;
-use crate::input::{self, InputWarning, Options};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::progress::Progress;
-use leat_terminal::report;
+use crate::records::input::table::FileRange;
+use crate::records::input::{self, InputWarning, Options};
+use crate::terminal::error::{Error, Result};
+use crate::terminal::progress::Progress;
+use crate::terminal::report;
 
 /// What the command reads.
 #[derive(Debug)]
-pub struct Input {
+pub(crate) struct Input {
     /// The input's name in messages: its path, or "standard input".
     pub name: String,
     file: Arc<File>,
@@ -26,7 +26,7 @@ pub struct Input {
 
 impl Input {
     /// Opens `path`, or standard input. A shell's `< FILE` counts as a file.
-    pub fn open(path: Option<&Path>) -> Result<Self> {
+    pub(crate) fn open(path: Option<&Path>) -> Result<Self> {
         let path = path.filter(|path| path.as_os_str() != "-");
         let name = path.map_or_else(|| "standard input".to_owned(), |path| path.display().to_string());
         let opened = match path {
@@ -50,7 +50,7 @@ impl Input {
     }
 
     /// Copies a stream to `temporary`, so that it can be read more than once.
-    pub fn spool(&mut self, mut temporary: File, progress: bool) -> Result<FileRange> {
+    pub(crate) fn spool(&mut self, mut temporary: File, progress: bool) -> Result<FileRange> {
         let (mut stream, progress) = self.read(progress)?;
         let copied = std::io::copy(&mut stream, &mut temporary);
         progress.clear();
@@ -60,12 +60,12 @@ impl Input {
     }
 
     /// The contents of a file, up to its length when it was opened; `None` for a stream.
-    pub fn contents(&self) -> Option<FileRange> {
+    pub(crate) fn contents(&self) -> Option<FileRange> {
         self.range.map(|(start, length)| FileRange::new(self.file.clone(), start, length))
     }
 
     /// Validates a whole file, then seeks back. Does nothing for a stream.
-    pub fn check(&mut self, options: &Options, limits: &Limits, from_line: u64, progress: bool) -> Result<()> {
+    pub(crate) fn check(&mut self, options: &Options, limits: &Limits, from_line: u64, progress: bool) -> Result<()> {
         let Some((start, _)) = self.range else { return Ok(()) };
         let (text, progress) = self.read(progress)?;
         let checked = input::open(text, options.clone())
@@ -79,24 +79,24 @@ impl Input {
     }
 
     /// Whether the input was validated up front.
-    pub fn is_checked(&self) -> bool {
+    pub(crate) fn is_checked(&self) -> bool {
         self.range.is_some()
     }
 
     /// Whether the input is a terminal.
-    pub fn is_interactive(&self) -> bool {
+    pub(crate) fn is_interactive(&self) -> bool {
         std::io::IsTerminal::is_terminal(&*self.file)
     }
 
     /// Returns a reader and its progress bar. The bar is hidden for interactive input.
-    pub fn read(&self, progress: bool) -> Result<(Box<dyn Read + Send>, Progress)> {
+    pub(crate) fn read(&self, progress: bool) -> Result<(Box<dyn Read + Send>, Progress)> {
         let file = self.file.try_clone().map_err(|error| Error::file(&self.name, &error))?;
         let progress = Progress::new(progress && !self.is_interactive(), self.range.map(|(_, length)| length));
         Ok((Box::new(progress.wrap_reader(file)), progress))
     }
 
     /// Prints a warning about suspicious input.
-    pub fn warn(&self, warning: &InputWarning) {
+    pub(crate) fn warn(&self, warning: &InputWarning) {
         report!("note: {}", warning.detail.describe(&self.name));
     }
 }

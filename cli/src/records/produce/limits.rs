@@ -5,20 +5,20 @@
 
 use std::time::UNIX_EPOCH;
 
+use crate::terminal::instant;
+use crate::terminal::output::format_thousands;
 use leat_client::Header;
 use leat_protocol::records::{Builder, HEADER_LEN};
-use leat_terminal::instant;
-use leat_terminal::output::format_thousands;
 
-use crate::input::{BadInput, InputWarning, Source};
-use crate::record::InputRecord;
+use crate::records::input::{BadInput, InputWarning, Source};
+use crate::records::record::InputRecord;
 
 /// A limit, and the end of the message for a record that exceeds it.
-pub type Limit<T> = Option<(T, String)>;
+pub(crate) type Limit<T> = Option<(T, String)>;
 
 /// What a record must satisfy. The default accepts every record.
 #[derive(Clone, Debug, Default)]
-pub struct Limits {
+pub(crate) struct Limits {
     /// The size of a batch with only this record.
     pub batch_bytes: Limit<usize>,
     /// How far a timestamp may be after and before the current time.
@@ -32,7 +32,7 @@ pub struct Limits {
 
 /// Passes on the records of a source from a given line on, and fails at the first that exceeds a
 /// limit.
-pub struct LimitedSource {
+pub(crate) struct LimitedSource {
     source: Box<dyn Source>,
     limits: Limits,
     from_line: u64,
@@ -46,12 +46,12 @@ impl std::fmt::Debug for LimitedSource {
 }
 
 impl LimitedSource {
-    pub fn new(source: Box<dyn Source>, limits: Limits, from_line: u64) -> Self {
+    pub(crate) fn new(source: Box<dyn Source>, limits: Limits, from_line: u64) -> Self {
         LimitedSource { source, limits, from_line, batch_bytes_max: 0 }
     }
 
     /// The size of a batch with only the largest record so far.
-    pub fn batch_bytes_max(&self) -> usize {
+    pub(crate) fn batch_bytes_max(&self) -> usize {
         self.batch_bytes_max
     }
 

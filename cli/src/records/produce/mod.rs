@@ -1,17 +1,17 @@
 //! The send loop of `leat produce` and `leat load`, its input and its summary.
 
-pub mod ack_counts;
-pub mod input;
-pub mod limits;
-pub mod send;
+pub(crate) mod ack_counts;
+pub(crate) mod input;
+pub(crate) mod limits;
+pub(crate) mod send;
 
 use leat_client::{Header, ProducerRecord};
 
-use crate::record::InputRecord;
+use crate::records::record::InputRecord;
 
 /// What the command line sets for every record.
 #[derive(Debug)]
-pub struct Destination {
+pub(crate) struct Destination {
     /// The topic to write to.
     pub topic: String,
     /// Overrides the partition of each record.

@@ -3,19 +3,18 @@
 use std::collections::VecDeque;
 
 use futures_util::FutureExt;
-use futures_util::future::LocalBoxFuture;
 use leat_client::{Delivery, Producer, RecordMetadata};
 use tokio::sync::{Notify, mpsc};
 
 use super::Destination;
 use super::ack_counts::AckedRecordCounts;
 use super::input::Input;
-use crate::input::{BadInput, InputWarning, Source};
-use crate::record::InputRecord;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::progress::Progress;
-use leat_terminal::report;
-use leat_terminal::signals::Signals;
+use crate::records::input::{BadInput, InputWarning, Source};
+use crate::records::record::InputRecord;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::progress::Progress;
+use crate::terminal::report;
+use crate::terminal::signals::Signals;
 
 /// Capacity, in records, of the channel from the reader thread.
 const READER_CHANNEL_CAPACITY: usize = 1024;
@@ -24,7 +23,7 @@ const RECORDS_PER_DELIVERY_CHECK: usize = 256;
 
 /// An item from the reader thread.
 #[derive(Debug)]
-pub enum ReadItem {
+pub(crate) enum ReadItem {
     /// A record and the line where it starts.
     Record(u64, InputRecord),
     Warning(InputWarning),
@@ -32,7 +31,7 @@ pub enum ReadItem {
 
 /// Starts the reader thread, which calls `open`. It stops at the end of the input, at the first bad
 /// line, or when the receiver is dropped.
-pub fn read(
+pub(crate) fn read(
     open: Box<dyn FnOnce() -> Result<Box<dyn Source>, BadInput> + Send>,
 ) -> mpsc::Receiver<Result<ReadItem, BadInput>> {
     let (sender, receiver) = mpsc::channel(READER_CHANNEL_CAPACITY);
@@ -57,7 +56,7 @@ pub fn read(
 
 /// One run of the command.
 #[derive(Debug)]
-pub struct ProduceRun<'a> {
+pub(crate) struct ProduceRun<'a> {
     destination: &'a Destination,
     input: &'a Input,
     producer: &'a Producer,
@@ -76,7 +75,7 @@ pub struct ProduceRun<'a> {
 
 impl<'a> ProduceRun<'a> {
     /// Creates a run with nothing sent yet.
-    pub fn new(
+    pub(crate) fn new(
         destination: &'a Destination,
         input: &'a Input,
         producer: &'a Producer,
@@ -97,17 +96,17 @@ impl<'a> ProduceRun<'a> {
     }
 
     /// The counts of the records that were acknowledged so far.
-    pub fn tally(&self) -> &AckedRecordCounts {
+    pub(crate) fn tally(&self) -> &AckedRecordCounts {
         &self.tally
     }
 
     /// The lowest timestamp in the input.
-    pub fn min_timestamp(&self) -> Option<i64> {
+    pub(crate) fn min_timestamp(&self) -> Option<i64> {
         self.min_timestamp
     }
 
     /// Prints how to resume after a failure.
-    pub fn print_resume_hint(&self) {
+    pub(crate) fn print_resume_hint(&self) {
         let oldest_pending = self.pending.front().map(|(line, _)| (*line, 0));
         let (line, produced_after) = self.first_unproduced.or(oldest_pending).unwrap_or((self.last_sent_line + 1, 0));
         if self.tally.records() == 0 || line == 0 || self.input.is_interactive() {
@@ -123,13 +122,13 @@ impl<'a> ProduceRun<'a> {
 
     /// Sends everything and counts what is acknowledged meanwhile, until the end, the first
     /// failure, or Ctrl-C.
-    pub fn send_all<'b>(
-        &'b mut self,
+    pub(crate) async fn send_all(
+        &mut self,
         records: mpsc::Receiver<Result<ReadItem, BadInput>>,
-        signals: &'b mut Signals,
-        progress: &'b Progress,
-    ) -> LocalBoxFuture<'b, Result<()>> {
-        Box::pin(self.send_loop(records, signals, progress))
+        signals: &mut Signals,
+        progress: &Progress,
+    ) -> Result<()> {
+        self.send_loop(records, signals, progress).await
     }
 
     async fn send_loop(
@@ -198,11 +197,7 @@ impl<'a> ProduceRun<'a> {
 
     /// Waits for everything that was sent; the first failure is returned, the rest is still
     /// counted.
-    pub fn drain(&mut self) -> LocalBoxFuture<'_, Result<()>> {
-        Box::pin(self.drain_loop())
-    }
-
-    async fn drain_loop(&mut self) -> Result<()> {
+    pub(crate) async fn drain(&mut self) -> Result<()> {
         self.producer.flush().await;
         let mut result = Ok(());
         while let Some((line, delivery)) = self.pending.front_mut() {

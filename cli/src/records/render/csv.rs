@@ -5,8 +5,8 @@
 
 use std::borrow::Cow;
 
-use leat_terminal::error::Result;
-use leat_terminal::output::{Out, format_count};
+use crate::terminal::error::Result;
+use crate::terminal::output::{Out, format_count};
 use serde_json::Value as Json;
 
 /// Writes the lines of one result.

@@ -6,11 +6,11 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, HashMap};
 
+use crate::terminal::error::Result;
+use crate::terminal::frame::Frame;
+use crate::terminal::output::{Out, format_count, format_thousands};
+use crate::terminal::table::{Table, TableOptions};
 use leat_client::sql::{Column, SortColumn};
-use leat_terminal::error::Result;
-use leat_terminal::frame::Frame;
-use leat_terminal::output::{Out, format_count, format_thousands};
-use leat_terminal::table::{Table, TableOptions};
 use serde_json::Value as Json;
 
 use super::table::cells;

@@ -10,20 +10,19 @@ mod table;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use futures_util::future::LocalBoxFuture;
 use leat_client::sql::{ChangeEvent, Column, Event, Sql};
 use serde_json::{Map, Value as Json, json};
 
 use self::csv::CsvWriter;
 use self::live::LiveTable;
 use self::table::TableWriter;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::frame::Frame;
-use leat_terminal::output::Out;
-use leat_terminal::progress::RecordProgress;
-use leat_terminal::report;
-use leat_terminal::signals::Signals;
-use leat_terminal::table::TableOptions;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::frame::Frame;
+use crate::terminal::output::Out;
+use crate::terminal::progress::RecordProgress;
+use crate::terminal::report;
+use crate::terminal::signals::Signals;
+use crate::terminal::table::TableOptions;
 
 /// How long to wait for more rows before rendering.
 const RENDER_LINGER: Duration = Duration::from_millis(150);
@@ -39,7 +38,7 @@ const OPERATION_COLUMN: &str = "op";
 
 /// Output format of rows.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum OutputFormat {
+pub(crate) enum OutputFormat {
     /// A human-readable table
     #[default]
     Table,
@@ -53,7 +52,7 @@ pub enum OutputFormat {
 
 /// How results are rendered.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
-pub struct RenderOptions {
+pub(crate) struct RenderOptions {
     /// The output format
     #[arg(short, long, value_name = "FORMAT", default_value = "table")]
     pub output: OutputFormat,
@@ -76,7 +75,7 @@ pub struct RenderOptions {
 
 impl RenderOptions {
     /// Opts in to the events that only a terminal shows. Older brokers ignore these settings.
-    pub fn configure(self, sql: &mut Sql) {
+    pub(crate) fn configure(self, sql: &mut Sql) {
         if std::io::stderr().is_terminal() {
             sql.set("progress", "true");
         }
@@ -92,22 +91,20 @@ impl RenderOptions {
 
 /// Executes statements and renders their results. A signal cancels them with
 /// [`Error::Interrupted`].
-pub fn execute_and_render<'a>(
-    sql: &'a mut Sql,
-    text: &'a str,
+pub(crate) async fn execute_and_render(
+    sql: &mut Sql,
+    text: &str,
     options: RenderOptions,
-    signals: &'a mut Signals,
-) -> LocalBoxFuture<'a, Result<()>> {
-    Box::pin(async move {
-        let mut renderer = Renderer { options, ..Renderer::default() };
-        let result = tokio::select! {
-            result = render_events(sql, text, &mut renderer) => result,
-            _ = signals.next() => Err(Error::Interrupted),
-        };
-        let rewound = if matches!(result, Err(Error::Interrupted)) { rewind_line() } else { Ok(()) };
-        let finished = renderer.finish(result.is_ok());
-        result.and(rewound).and(finished)
-    })
+    signals: &mut Signals,
+) -> Result<()> {
+    let mut renderer = Renderer { options, ..Renderer::default() };
+    let result = tokio::select! {
+        result = render_events(sql, text, &mut renderer) => result,
+        _ = signals.next() => Err(Error::Interrupted),
+    };
+    let rewound = if matches!(result, Err(Error::Interrupted)) { rewind_line() } else { Ok(()) };
+    let finished = renderer.finish(result.is_ok());
+    result.and(rewound).and(finished)
 }
 
 /// Lets the next line overwrite the `^C` that a terminal has echoed.

@@ -1,8 +1,8 @@
 //! Writes a result as a table that grows as its rows arrive.
 
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
-use leat_terminal::table::{Cell, Table, TableOptions, number};
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
+use crate::terminal::table::{Cell, Table, TableOptions, number};
 use serde_json::Value as Json;
 
 /// Up to this many rows are drawn vertically if their columns do not fit side by side.

@@ -21,28 +21,28 @@ const MONTHS: [&str; 12] = [
 
 /// The order of day and month when both are numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DayMonthOrder {
+pub(crate) enum DayMonthOrder {
     DayFirst,
     MonthFirst,
 }
 
 /// A parsed date and time. Without an offset, its zone is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ParsedDate {
+pub(crate) struct ParsedDate {
     pub datetime: DateTime,
     pub offset: Option<Offset>,
 }
 
 /// Why a string is not a date.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DateError {
+pub(crate) enum DateError {
     NotADate,
     /// `01/02/2013` could be in January or in February.
     DayOrMonth,
 }
 
 /// Parses a date with an optional time, which defaults to midnight.
-pub fn read(text: &str, order: Option<DayMonthOrder>) -> Result<ParsedDate, DateError> {
+pub(crate) fn read(text: &str, order: Option<DayMonthOrder>) -> Result<ParsedDate, DateError> {
     let (date, time_of_day) = split_date_and_time(text.trim());
     if date.ends_with(['+', '-']) {
         // 2013-01-15+01:00 has a zone and no time.
@@ -59,7 +59,7 @@ pub fn read(text: &str, order: Option<DayMonthOrder>) -> Result<ParsedDate, Date
 }
 
 /// Parses `20130115`, `201301151300` and `20130115130000`.
-pub fn read_digits(digits: &str) -> Option<DateTime> {
+pub(crate) fn read_digits(digits: &str) -> Option<DateTime> {
     let part = |from: usize, to: usize| digits.get(from..to).map_or(Some(0), |part| part.parse::<i8>().ok());
     if !matches!(digits.len(), 8 | 12 | 14) || !(digits.starts_with("19") || digits.starts_with("20")) {
         return None;

@@ -12,7 +12,7 @@ const SEPARATOR: &str = " │ ";
 
 impl Table {
     /// Draws the pending rows vertically, numbered from `first_number`.
-    pub fn draw_vertical(&mut self, viewport: Viewport, first_number: usize) -> Vec<String> {
+    pub(crate) fn draw_vertical(&mut self, viewport: Viewport, first_number: usize) -> Vec<String> {
         let name_width = self.header.iter().map(|name| name.width()).max().unwrap_or(0).min(viewport.width / 2);
         let value_width = viewport.width - name_width - SEPARATOR.width();
         let mut lines = Vec::new();

@@ -111,9 +111,13 @@ impl World {
         };
         let mut replica =
             Replica::open(initial_state, settings).map_err(|error| format!("node {}: {error}", node_index + 1))?;
-        replica.assigns_offsets_after_step_down = self.options.bug == Some(InjectedBug::OffsetsAssignedAfterStepDown);
-        replica.skips_voter_probe = self.options.bug == Some(InjectedBug::UnsafeReconfiguration);
-        replica.ignores_lag = self.options.bug == Some(InjectedBug::LagIgnored);
+        #[cfg(debug_assertions)]
+        {
+            replica.assigns_offsets_after_step_down =
+                self.options.bug == Some(InjectedBug::OffsetsAssignedAfterStepDown);
+            replica.skips_voter_probe = self.options.bug == Some(InjectedBug::UnsafeReconfiguration);
+            replica.ignores_lag = self.options.bug == Some(InjectedBug::LagIgnored);
+        }
         let mut effects = Effects::default();
         replica.flush(&mut effects);
         hosted.replica = Some(replica);

@@ -7,7 +7,6 @@
 
 use std::collections::HashMap;
 
-use futures_util::future::BoxFuture;
 use leat_controller::health::runs_older_release;
 use leat_controller::{BrokerObservation, Observations, PartitionObservation};
 use leat_node::clock;
@@ -20,12 +19,10 @@ use super::survey::{Survey, survey};
 
 /// Collects the reports of all live brokers, and what this broker knows of leaders. It waits for
 /// no broker that is down or runs an older release, and at most two seconds for any other.
-pub fn observe(server: &Server) -> BoxFuture<'_, Observations> {
-    Box::pin(async move {
-        let request = ReportRequest { includes_replicas: true, includes_problems: false };
-        let observed = survey(server, request, |survey| survey.observations()).await;
-        observed.unwrap_or_else(|| Observations { now_ms: clock::now_ms(), ..Observations::default() })
-    })
+pub async fn observe(server: &Server) -> Observations {
+    let request = ReportRequest { includes_replicas: true, includes_problems: false };
+    let observed = survey(server, request, |survey| survey.observations()).await;
+    observed.unwrap_or_else(|| Observations { now_ms: clock::now_ms(), ..Observations::default() })
 }
 
 impl Survey<'_> {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use futures_util::future::BoxFuture;
 use leat_authorizer::operation::Create;
 use leat_authorizer::{Authorized, Authorizer, Caller, Cluster, TopicName};
 use leat_config::Config;
@@ -26,37 +25,32 @@ impl<'a> Admin<'a> {
     /// Creates the missing topics among `names` that the caller is authorized to create, with
     /// default settings, if `auto.create.topics.enable` is set. Errors are not returned: look the
     /// topics up in the metadata image afterwards.
-    pub fn auto_create_topics(self, caller: &'a Caller, names: &'a [&'a str]) -> BoxFuture<'a, ()> {
-        Box::pin(async move {
-            let config = self.server.config();
-            let entries = self.with_authorizer(caller, |authorizer| authorize(authorizer, &config, names));
-            let build_plan =
-                |image: &_| plan(image, &self.server.peers.writable(), &config, &entries, &mut Uuid::new_v4);
-            // Skip the commit if there is nothing to create: clients poll for topics that cannot be
-            // created, and must not wait behind other metadata changes.
-            if !build_plan(&self.server.image()).records.is_empty() {
-                let mut changes = Changes::default();
-                let results = self.commit(&mut changes, build_plan).await;
-                self.audit(caller, "AutoCreateTopics", entries.iter().map(|topic| topic.0), errors(&results), changes);
-            }
-        })
+    pub async fn auto_create_topics(self, caller: &'a Caller, names: &'a [&'a str]) {
+        let config = self.server.config();
+        let entries = self.with_authorizer(caller, |authorizer| authorize(authorizer, &config, names));
+        let build_plan = |image: &_| plan(image, &self.server.peers.writable(), &config, &entries, &mut Uuid::new_v4);
+        // Skip the commit if there is nothing to create: clients poll for topics that cannot be
+        // created, and must not wait behind other metadata changes.
+        if !build_plan(&self.server.image()).records.is_empty() {
+            let mut changes = Changes::default();
+            let results = self.commit(&mut changes, build_plan).await;
+            self.audit(caller, "AutoCreateTopics", entries.iter().map(|topic| topic.0), errors(&results), changes);
+        }
     }
 
     /// Creates `__consumer_offsets` or `__transaction_state`, unless it exists.
-    pub fn create_coordinator_topic(self, caller: &'a Caller, name: &'a str) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move {
-            let topic: Entry<'_> = self.with_authorizer(caller, |authorizer| authorizer.authorize(TopicName(name)))?;
-            let config = self.server.config();
-            let build_plan = |image: &Image| {
-                let writable_brokers = self.server.peers.writable();
-                let record = coordinators::create_topic(topic.0, image, &writable_brokers, &config, Uuid::new_v4);
-                let record = record.filter(|_| image.topic(topic.0).is_none()).transpose()?;
-                Ok(((), record.into_iter().map(Into::into).collect()))
-            };
-            // Clients poll for a topic that cannot be created, and get the reason without a wait.
-            build_plan(&self.server.image())?;
-            self.commit_one(&mut Changes::default(), build_plan).await
-        })
+    pub async fn create_coordinator_topic(self, caller: &'a Caller, name: &'a str) -> Result<()> {
+        let topic: Entry<'_> = self.with_authorizer(caller, |authorizer| authorizer.authorize(TopicName(name)))?;
+        let config = self.server.config();
+        let build_plan = |image: &Image| {
+            let writable_brokers = self.server.peers.writable();
+            let record = coordinators::create_topic(topic.0, image, &writable_brokers, &config, Uuid::new_v4);
+            let record = record.filter(|_| image.topic(topic.0).is_none()).transpose()?;
+            Ok(((), record.into_iter().map(Into::into).collect()))
+        };
+        // Clients poll for a topic that cannot be created, and get the reason without a wait.
+        build_plan(&self.server.image())?;
+        self.commit_one(&mut Changes::default(), build_plan).await
     }
 }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use leat_authorizer::operation::Create;
 use leat_authorizer::{Authorized, Authorizer, Caller, Cluster};
 use leat_config::{Config, Overrides};
@@ -51,64 +50,59 @@ pub(crate) type Entry<'a> = Result<Authorized<Create, &'a NewTopic<'a>>>;
 impl<'a> Admin<'a> {
     /// Creates topics and waits briefly for their leaders. Needs Create on the cluster or the
     /// topic.
-    pub fn create_topics(
+    pub async fn create_topics(
         self,
         caller: &'a Caller,
         topics: &'a [NewTopic<'a>],
         options: MutationOptions,
-    ) -> BoxFuture<'a, MutationResults<(&'a str, Result<CreatedTopic>)>> {
-        self.create_and_wait(caller, topics, options, LEADER_WAIT_TIMEOUT)
+    ) -> MutationResults<(&'a str, Result<CreatedTopic>)> {
+        self.create_and_wait(caller, topics, options, LEADER_WAIT_TIMEOUT).await
     }
 
-    fn create_and_wait(
+    async fn create_and_wait(
         self,
         caller: &'a Caller,
         topics: &'a [NewTopic<'a>],
         options: MutationOptions,
         leader_timeout: Duration,
-    ) -> BoxFuture<'a, MutationResults<(&'a str, Result<CreatedTopic>)>> {
-        Box::pin(async move {
-            let (names, mut entries) = self.with_authorizer(caller, |authorizer| authorize(authorizer, topics));
-            let config = self.server.config();
-            let throttle_time =
-                self.charge_mutations(caller, options, &mut entries, |_, topic| partition_count(&config, topic));
-            let validate_only = options.validate_only;
-            let build_plan =
-                |image: &_| plan(image, &self.server.peers.writable(), &config, &entries, &mut Uuid::new_v4);
-            let mut changes = Changes::default();
-            let mut results = self.commit(&mut changes, |image| build_plan(image).validate_only(validate_only)).await;
-            for (name, result) in names.iter().zip(&mut results) {
-                let Ok(created) = result else { continue };
-                self.server.wait_for_leaders(name, leader_timeout).await;
-                if !self.with_authorizer(caller, |authorizer| {
-                    authorizer.permits(Operation::DescribeConfigs, Resource::Topic, name)
-                }) {
-                    created.settings = None;
-                }
+    ) -> MutationResults<(&'a str, Result<CreatedTopic>)> {
+        let (names, mut entries) = self.with_authorizer(caller, |authorizer| authorize(authorizer, topics));
+        let config = self.server.config();
+        let throttle_time =
+            self.charge_mutations(caller, options, &mut entries, |_, topic| partition_count(&config, topic));
+        let validate_only = options.validate_only;
+        let build_plan = |image: &_| plan(image, &self.server.peers.writable(), &config, &entries, &mut Uuid::new_v4);
+        let mut changes = Changes::default();
+        let mut results = self.commit(&mut changes, |image| build_plan(image).validate_only(validate_only)).await;
+        for (name, result) in names.iter().zip(&mut results) {
+            let Ok(created) = result else { continue };
+            self.server.wait_for_leaders(name, leader_timeout).await;
+            if !self.with_authorizer(caller, |authorizer| {
+                authorizer.permits(Operation::DescribeConfigs, Resource::Topic, name)
+            }) {
+                created.settings = None;
             }
-            self.audit(caller, "CreateTopics", topics.iter().map(|topic| topic.name), errors(&results), changes);
-            MutationResults { results: names.into_iter().zip(results).collect(), throttle_time }
-        })
+        }
+        self.audit(caller, "CreateTopics", topics.iter().map(|topic| topic.name), errors(&results), changes);
+        MutationResults { results: names.into_iter().zip(results).collect(), throttle_time }
     }
 
     /// Creates one topic, waits up to `leader_timeout` for its leaders, and returns its id. The
     /// mutation quota is charged, but not enforced.
-    pub fn create_topic(
+    pub async fn create_topic(
         self,
         caller: &'a Caller,
         topic: &'a NewTopic<'a>,
         leader_timeout: Duration,
-    ) -> BoxFuture<'a, Result<Uuid>> {
-        Box::pin(async move {
-            let mut created = self
-                .create_and_wait(caller, std::slice::from_ref(topic), MutationOptions::PERMISSIVE, leader_timeout)
-                .await;
-            let id = created.results.remove(0).1?.id;
-            match self.server.image().topic_by_id(id) {
-                Some(_) => Ok(id),
-                None => Err(Error::rejected(ErrorCode::UNKNOWN_TOPIC_ID, "it was deleted concurrently")),
-            }
-        })
+    ) -> Result<Uuid> {
+        let mut created = self
+            .create_and_wait(caller, std::slice::from_ref(topic), MutationOptions::PERMISSIVE, leader_timeout)
+            .await;
+        let id = created.results.remove(0).1?.id;
+        match self.server.image().topic_by_id(id) {
+            Some(_) => Ok(id),
+            None => Err(Error::rejected(ErrorCode::UNKNOWN_TOPIC_ID, "it was deleted concurrently")),
+        }
     }
 }
 

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use futures_util::future::BoxFuture;
 use leat_authorizer::operation::{Delete, Describe};
 use leat_authorizer::{Authorized, Authorizer, Caller, Cluster, HasAclResource, TopicName};
 use leat_config::Config;
@@ -78,35 +77,31 @@ impl<'a> Admin<'a> {
 
     /// Deletes the topics of these names, or none of them if one cannot be deleted. The error comes
     /// with the name of that topic. The mutation quota is charged, but not enforced.
-    pub fn delete_all_topics(
+    pub async fn delete_all_topics(
         self,
         caller: &'a Caller,
         names: &'a [Str],
-    ) -> BoxFuture<'a, std::result::Result<(), (Str, Error)>> {
-        Box::pin(async move {
-            let names: BTreeSet<&Str> = names.iter().collect();
-            let topics: Vec<_> =
-                names.into_iter().map(|name| TopicRef { name: Some(name.clone()), id: None }).collect();
-            // Authorization looks the topics up.
-            self.sync_image().await;
-            let (config, image) = (self.server.config(), self.server.image());
-            let (_, mut entries) =
-                self.with_authorizer(caller, |authorizer| authorize(authorizer, &image, &config, &topics));
-            self.charge_mutations(caller, MutationOptions::PERMISSIVE, &mut entries, partition_count);
-            let mut changes = Changes::default();
-            let results = self.commit(&mut changes, |image| plan(image, &config, &entries).all_or_nothing()).await;
-            self.audit(
-                caller,
-                "DeleteTopics",
-                topics.iter().filter_map(|topic| topic.name.as_deref()),
-                errors(&results),
-                changes,
-            );
-            let mut results = topics.into_iter().zip(results);
-            results.try_for_each(|(topic, result)| {
-                result.map(drop).map_err(|error| (topic.name.unwrap_or_default(), error))
-            })
-        })
+    ) -> std::result::Result<(), (Str, Error)> {
+        let names: BTreeSet<&Str> = names.iter().collect();
+        let topics: Vec<_> = names.into_iter().map(|name| TopicRef { name: Some(name.clone()), id: None }).collect();
+        // Authorization looks the topics up.
+        self.sync_image().await;
+        let (config, image) = (self.server.config(), self.server.image());
+        let (_, mut entries) =
+            self.with_authorizer(caller, |authorizer| authorize(authorizer, &image, &config, &topics));
+        self.charge_mutations(caller, MutationOptions::PERMISSIVE, &mut entries, partition_count);
+        let mut changes = Changes::default();
+        let results = self.commit(&mut changes, |image| plan(image, &config, &entries).all_or_nothing()).await;
+        self.audit(
+            caller,
+            "DeleteTopics",
+            topics.iter().filter_map(|topic| topic.name.as_deref()),
+            errors(&results),
+            changes,
+        );
+        let mut results = topics.into_iter().zip(results);
+        results
+            .try_for_each(|(topic, result)| result.map(drop).map_err(|error| (topic.name.unwrap_or_default(), error)))
     }
 }
 

@@ -1,38 +1,33 @@
 //! Restores a topic from a restore point. That can copy any topic of any cluster in the store, so it
 //! needs Alter on the cluster.
 
-use futures_util::future::BoxFuture;
 use leat_authorizer::operation::Alter;
+use leat_backup::restore::topic::Plan;
 use leat_cluster_api::{RestoreProgress, RestoreTopic, TopicRestore};
 use leat_metadata::record::{ConfigEntry, TopicCreated, TopicRestoreStarted};
 use leat_metadata::topics::{NewTopic, TopicPlanner};
 use leat_metadata::{Kind, LEAT_FEATURE_NAME, TOPIC_RESTORE_LEVEL};
 use leat_protocol::{ErrorCode, Uuid};
-use leat_restore::topic::Plan;
 
 use crate::audit::Changes;
 use crate::{Admin, Caller, Error, Result};
 
 impl<'a> Admin<'a> {
     /// Creates the topic, unless an earlier request has. [`Admin::poll_restore`] then fills it.
-    pub fn restore_topic(self, caller: &'a Caller, request: &'a RestoreTopic) -> BoxFuture<'a, Result<TopicRestore>> {
-        Box::pin(async move {
-            let mut changes = Changes::default();
-            let result = self.start_restore(caller, request, &mut changes).await;
-            let name = request.name.as_ref().unwrap_or(&request.topic);
-            self.audit(caller, "RestoreTopic", [name], result.as_ref().err(), changes);
-            result
-        })
+    pub async fn restore_topic(self, caller: &'a Caller, request: &'a RestoreTopic) -> Result<TopicRestore> {
+        let mut changes = Changes::default();
+        let result = self.start_restore(caller, request, &mut changes).await;
+        let name = request.name.as_ref().unwrap_or(&request.topic);
+        self.audit(caller, "RestoreTopic", [name], result.as_ref().err(), changes);
+        result
     }
 
     /// Continues the restore of a topic, and returns its progress.
-    pub fn poll_restore(self, caller: &'a Caller, topic_id: &'a str) -> BoxFuture<'a, Result<RestoreProgress>> {
-        Box::pin(async move {
-            self.authorize_cluster::<Alter>(caller)?;
-            let topic_id = Uuid::parse_str(topic_id).map_err(|_| Error::invalid("The topic id is not a UUID."))?;
-            let progress = leat_restore::topic::poll(self.server, topic_id).await;
-            progress.map_err(|error| Error::rejected(error.code, error.message))
-        })
+    pub async fn poll_restore(self, caller: &'a Caller, topic_id: &'a str) -> Result<RestoreProgress> {
+        self.authorize_cluster::<Alter>(caller)?;
+        let topic_id = Uuid::parse_str(topic_id).map_err(|_| Error::invalid("The topic id is not a UUID."))?;
+        let progress = leat_backup::restore::topic::poll(self.server, topic_id).await;
+        progress.map_err(|error| Error::rejected(error.code, error.message))
     }
 
     async fn start_restore(
@@ -48,7 +43,7 @@ impl<'a> Admin<'a> {
                 format!("A restore needs {LEAT_FEATURE_NAME} {TOPIC_RESTORE_LEVEL}; see `leat cluster upgrade`.");
             return Err(Error::Unsupported(message.into()));
         }
-        let plan = leat_restore::topic::plan(self.server, request).await.map_err(rejection)?;
+        let plan = leat_backup::restore::topic::plan(self.server, request).await.map_err(rejection)?;
         let Plan { source, replication_factor, configs, description } = plan;
         if !description.topic_id.is_empty() {
             return Ok(description);
@@ -78,11 +73,11 @@ impl<'a> Admin<'a> {
     }
 }
 
-fn rejection(error: leat_restore::Error) -> Error {
+fn rejection(error: leat_backup::restore::Error) -> Error {
     let code = match error {
-        leat_restore::Error::Invalid(_) => ErrorCode::INVALID_REQUEST,
-        leat_restore::Error::NotFound(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-        leat_restore::Error::InUse(_) => ErrorCode::TOPIC_ALREADY_EXISTS,
+        leat_backup::restore::Error::Invalid(_) => ErrorCode::INVALID_REQUEST,
+        leat_backup::restore::Error::NotFound(_) => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+        leat_backup::restore::Error::InUse(_) => ErrorCode::TOPIC_ALREADY_EXISTS,
         _ => ErrorCode::UNKNOWN_SERVER_ERROR,
     };
     Error::rejected(code, error.to_string())

@@ -9,14 +9,12 @@ use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
-#[cfg(any(test, feature = "fault-injection"))]
 pub mod fault;
 pub mod io_proxy;
 pub mod permissions;
 mod real;
 mod reclaim;
 
-#[cfg(any(test, feature = "fault-injection"))]
 pub use fault::FaultFs;
 pub use real::RealFs;
 

@@ -9,21 +9,21 @@ use leat_protocol::messages::api_versions::ApiVersion;
 use leat_protocol::wire::Writer;
 use leat_protocol::{ApiKey, Bytes, ErrorCode};
 
-use crate::Context;
+use crate::admin::Context;
 
 /// The API under which metrics and quotas count these requests.
-pub const ACCOUNTED_AS: ApiKey = ApiKey::DescribeCluster;
+pub(crate) const ACCOUNTED_AS: ApiKey = ApiKey::DescribeCluster;
 
 /// Only a change is larger, so a larger body is parsed only for a caller who can make changes.
 const UNAUTHORIZED_BYTES_MAX: usize = 4096;
 
 #[inline]
-pub fn is_request(header: &RequestHeader) -> bool {
+pub(crate) fn is_request(header: &RequestHeader) -> bool {
     (header.api_key, header.api_version) == (API_KEY, 0)
 }
 
 /// The entry for an ApiVersions response. Other clients see only Kafka's APIs.
-pub fn advertised_to(client_software_name: &str) -> Option<ApiVersion> {
+pub(crate) fn advertised_to(client_software_name: &str) -> Option<ApiVersion> {
     (client_software_name == "leat").then_some(ApiVersion { api_key: API_KEY, min_version: 0, max_version: 0 })
 }
 
@@ -31,7 +31,7 @@ pub(crate) async fn handle(context: Context, correlation_id: i32, body: Bytes) -
     let response = run(&context, &body).await;
     let response =
         response.unwrap_or_else(|error| Response::Error { code: error.code().0, message: error.to_string() });
-    context.throttle.finish_request(ACCOUNTED_AS);
+    context.connection.finish_request(ACCOUNTED_AS);
     let mut writer = Writer::new();
     writer.i32(0);
     writer.i32(correlation_id);

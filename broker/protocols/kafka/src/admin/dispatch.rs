@@ -7,18 +7,20 @@ use leat_protocol::header::RequestHeader;
 use leat_protocol::wire::Reader;
 use leat_protocol::{ApiKey, Bytes, Message, Request};
 
-use crate::adapters::{Session, acls, cluster, configs, quotas, records, tokens, topics, users};
-use crate::describe::authorization::Authorize;
-use crate::describe::{
+use crate::admin::adapters::{Session, acls, cluster, configs, quotas, records, tokens, topics, users};
+use crate::admin::describe::authorization::Authorize;
+use crate::admin::describe::{
     alter_replica_log_dirs, describe_cluster, describe_log_dirs, describe_producers, describe_quorum,
     describe_topic_partitions, list_config_resources, list_partition_reassignments,
 };
-use crate::{Context, Decision, cluster_api, encode};
+use crate::admin::{Context, cluster_api};
+use crate::decision::Decision;
+use crate::response::encode;
 
 type Response = LocalBoxFuture<'static, Result<Reply, CloseReason>>;
 
 /// Serves a request whose version is supported.
-pub fn dispatch(context: Context, api: ApiKey, header: &RequestHeader, body: Bytes) -> Response {
+pub(crate) fn dispatch(context: Context, api: ApiKey, header: &RequestHeader, body: Bytes) -> Response {
     if cluster_api::is_request(header) {
         return Box::pin(cluster_api::handle(context, header.correlation_id, body));
     }
@@ -75,7 +77,7 @@ impl Call {
         Box::pin(async move {
             let (context, version) = (&self.context, self.version);
             let session =
-                Session { admin: context.admin(), caller: &context.caller, throttle: &*context.throttle, version };
+                Session { admin: context.admin(), caller: &context.caller, meter: &context.connection.meter, version };
             let response = adapter(&session, self.decode()?).await;
             self.encode(R::KEY, response)
         })
@@ -113,7 +115,6 @@ impl Call {
     }
 
     fn encode(&self, api: ApiKey, response: impl Message) -> Result<Reply, CloseReason> {
-        let Context { server, throttle, .. } = &self.context;
-        encode(&server.metrics, &**throttle, api, self.version, self.correlation_id, response)
+        encode(&self.context.connection, api, self.version, self.correlation_id, response)
     }
 }

@@ -34,7 +34,7 @@ pub(super) trait Authorize: Request {
     fn authorize(&mut self, context: &Context, version: i16) -> Decision<Self::Response>;
 }
 
-pub(super) type Decision<R> = leat_kafka_admin::Decision<Context, R>;
+pub(super) type Decision<R> = crate::decision::Decision<Context, R>;
 
 /// Removes and returns the elements that fail `is_allowed`.
 fn extract_denied<T>(list: &mut Vec<T>, mut is_allowed: impl FnMut(&T) -> bool) -> Vec<T> {

@@ -8,7 +8,6 @@ use leat_coordinator::groups::{
     HeartbeatError, Request, StreamsHeartbeat, StreamsHeartbeatResult, describe_streams_group,
     describe_streams_group_error,
 };
-use leat_kafka_admin::Throttle;
 use leat_metadata::GROUP_PROTOCOLS_LEVEL;
 use leat_metadata::acl::{CLUSTER, Operation, Resource};
 use leat_protocol::messages::{
@@ -99,7 +98,7 @@ async fn create_internal_topics(
     });
     let (topics, caller) = (Vec::from_iter(topics), context.caller().clone().with_client_id(Some(client_id)));
     let created = Admin::new(&context.server).create_topics(&caller, &topics, MutationOptions::default()).await;
-    context.throttle(created.throttle_time);
+    context.meter.throttle(created.throttle_time);
     let failures = created.results.iter().filter_map(|(name, result)| {
         // Another member may have created the topic first.
         let error = result.as_ref().err().filter(|error| error.code() != ErrorCode::TOPIC_ALREADY_EXISTS)?;

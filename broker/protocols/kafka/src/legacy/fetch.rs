@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use leat_kafka_admin::Throttle as _;
 use leat_legacy::LegacyVersion;
 use leat_legacy::message_set::DownConverter;
 use leat_net::fetch_session::{Read, failed};

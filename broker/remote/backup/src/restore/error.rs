@@ -20,7 +20,7 @@ pub enum Error {
     #[error("the restore point is inconsistent: {0}")]
     Inconsistent(String),
     #[error(transparent)]
-    Backup(#[from] leat_backup::Error),
+    Backup(#[from] crate::Error),
     #[error(transparent)]
     Store(#[from] leat_object_store::Error),
     #[error(transparent)]

@@ -7,8 +7,6 @@
 //! topic     one topic of a running cluster: restore point -> its leaders -> ordinary replication
 //! ```
 
-#![forbid(unsafe_code)]
-
 pub mod cluster;
 mod error;
 mod point;

@@ -1,9 +1,9 @@
 //! Selects a restore point among those in a store.
 
-use leat_backup::Manifest;
+use crate::Manifest;
 use leat_object_store::Store;
 
-use crate::{Error, Result};
+use crate::restore::{Error, Result};
 
 /// Selects the same restore point as no id.
 pub(crate) const LATEST: &str = "latest";
@@ -19,9 +19,9 @@ pub(crate) async fn find(
     let point = point.filter(|point| *point != LATEST);
     let (url, mut candidates) = (store.url(), Vec::new());
     // `source` only selects among the listed ids, so it cannot name another prefix.
-    let clusters = leat_backup::clusters(store).await?;
+    let clusters = crate::clusters(store).await?;
     for cluster in clusters.iter().filter(|cluster| source.is_none_or(|source| source == *cluster)) {
-        let mut points = leat_backup::list(store, cluster).await?.into_iter();
+        let mut points = crate::list(store, cluster).await?.into_iter();
         let found = points.rfind(|id| point.is_none_or(|point| point == id.to_string()));
         candidates.extend(found.map(|id| (cluster.as_str(), id)));
     }
@@ -29,7 +29,7 @@ pub(crate) async fn find(
         candidates = vec![own];
     }
     match (&candidates[..], source, point) {
-        ([(cluster, id)], ..) => Ok(leat_backup::load(store, cluster, *id).await?),
+        ([(cluster, id)], ..) => Ok(crate::load(store, cluster, *id).await?),
         ([], ..) if clusters.is_empty() => Err(Error::NotFound(format!(
             "{url} has no restore points; it must be the leat.remote.url of a cluster that has taken a backup, \
              without the cluster's id"

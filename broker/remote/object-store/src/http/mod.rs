@@ -1,7 +1,7 @@
 //! The HTTP/1.1 client under the `object_store` crate, for the store and its credential services.
 //!
 //! It reads each response to its end, and turns failures into a [`Failure`]. So the per-byte work is
-//! done here, in optimized code, and no error body, which can echo credentials, gets any further.
+//! done here, and no error body, which can echo credentials, gets any further.
 
 mod connection;
 mod status;

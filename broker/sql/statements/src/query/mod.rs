@@ -18,7 +18,6 @@ mod writer_watermark;
 
 use std::sync::Arc;
 
-use futures_util::future::LocalBoxFuture;
 use leat_metadata::ErrorKind;
 use leat_pipeline::plan::Source;
 use leat_planner::compile::{Action, Dialect};
@@ -59,18 +58,8 @@ pub(super) fn is_continuous(action: &Action) -> bool {
     matches!(action, Action::Push { .. } | Action::Query(_)) && !is_bounded(action, false)
 }
 
-/// Runs an `Action::Push` or `Action::Query`. The future is boxed so that the per-row loop is
-/// compiled, and optimized, in this crate.
-pub(super) fn run<'a>(
-    pipelines: &'a Pipelines,
-    query: Action,
-    options: Options,
-    out: &'a EventSender,
-) -> LocalBoxFuture<'a, Result<(), ScriptError>> {
-    Box::pin(send_rows(pipelines, query, options, out))
-}
-
-async fn send_rows(
+/// Runs an `Action::Push` or `Action::Query`.
+pub(super) async fn run(
     pipelines: &Pipelines,
     query: Action,
     Options { until_end, reports_progress }: Options,

@@ -3,8 +3,8 @@
 use std::time::Instant;
 
 use super::{Dir, STOP_TIMEOUT};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::{Out, format_count};
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::{Out, format_count};
 
 /// Stop all nodes cleanly, and keep their data
 #[derive(Debug, clap::Args)]

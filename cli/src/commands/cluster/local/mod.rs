@@ -12,8 +12,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use crate::cluster::{Cluster, DEFAULT_DIR, Node, Readiness, readiness};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::report;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::report;
 
 /// How long to wait for a broker to become ready. That usually takes under a second, but recovery
 /// can take longer.

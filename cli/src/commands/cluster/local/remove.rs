@@ -12,8 +12,8 @@ use crate::cluster::Cluster;
 use crate::commands::cluster::remote::Goal;
 use crate::retried;
 use crate::session;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::{Out, format_count};
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::{Out, format_count};
 
 /// The feature level from which a cluster decommissions a broker by itself.
 const DECOMMISSION_LEVEL: u32 = 4;

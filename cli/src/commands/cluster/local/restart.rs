@@ -8,9 +8,9 @@ use super::{Dir, POLL_INTERVAL, READY_TIMEOUT, STOP_TIMEOUT, forget_removed_node
 use crate::cluster::{Cluster, Node};
 use crate::commands::cluster::remote::{Deadline, restart_is_safe, watch};
 use crate::session;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
-use leat_terminal::report;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
+use crate::terminal::report;
 
 /// How long the first node waits until its restart is safe. It is then restarted anyway, since that
 /// may be the fix for what is wrong.

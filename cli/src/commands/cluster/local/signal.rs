@@ -4,8 +4,8 @@ use rustix::process::Signal;
 
 use super::{Dir, STOP_TIMEOUT};
 use crate::cluster::Process;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
 
 /// Selects nodes of a cluster.
 #[derive(Debug, clap::Args)]

@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use super::Dir;
 use crate::cluster::{BrokerStatus, Cluster, Node, Readiness, readiness, status};
 use crate::commands::cluster::format_size;
-use leat_terminal::error::Result;
-use leat_terminal::output::Out;
-use leat_terminal::report;
-use leat_terminal::table::{Table, TableOptions, number};
+use crate::terminal::error::Result;
+use crate::terminal::output::Out;
+use crate::terminal::report;
+use crate::terminal::table::{Table, TableOptions, number};
 
 /// Show the state of the nodes, their addresses and partitions
 #[derive(Debug, clap::Args)]

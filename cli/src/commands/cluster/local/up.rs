@@ -7,10 +7,10 @@ use super::{Dir, forget_removed_nodes, status, wait_ready};
 use crate::cluster::{Cluster, Node};
 use crate::console_url::console_url;
 use crate::session::{block_on, key_value};
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
-use leat_terminal::report;
-use leat_terminal::table::TableOptions;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
+use crate::terminal::report;
+use crate::terminal::table::TableOptions;
 
 /// Default size of a new cluster: it tolerates one failure.
 const DEFAULT_NODES: u32 = 3;

@@ -9,7 +9,7 @@ use leat_client::cluster_api::Assignment;
 use leat_client::cluster_api::wire::REQUEST_BYTES_MAX;
 use serde::Deserialize;
 
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 const EXAMPLE: &str = r#"{"version":1,"partitions":[{"topic":"orders","partition":0,"replicas":[2,3,4]}]}"#;
 

@@ -7,9 +7,9 @@ use super::change::{ChangeOptions, follow};
 use super::goal::Goal;
 use super::plan;
 use crate::operation_error::convert;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::{Out, format_count};
-use leat_terminal::report;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::{Out, format_count};
+use crate::terminal::report;
 
 /// Show the state and the plan of automatic balancing, or turn it on or off
 #[derive(Debug, clap::Args)]

@@ -4,7 +4,7 @@ use leat_client::cluster_api::Change;
 
 use super::change::ChangeOptions;
 use super::non_negative;
-use leat_terminal::error::Result;
+use crate::terminal::error::Result;
 
 /// Take a broker out of service for a while
 #[derive(Debug, clap::Subcommand)]

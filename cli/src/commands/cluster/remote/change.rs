@@ -7,11 +7,11 @@ use super::goal::Goal;
 use super::plan;
 use super::target::{Target, TargetOptions, quote};
 use crate::operation_error::convert;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
-use leat_terminal::report;
-use leat_terminal::signals::Signals;
-use leat_terminal::table::TableOptions;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
+use crate::terminal::report;
+use crate::terminal::signals::Signals;
+use crate::terminal::table::TableOptions;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ChangeOptions {

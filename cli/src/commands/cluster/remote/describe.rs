@@ -10,10 +10,10 @@ use super::balance::describe_balancer;
 use super::target::TargetOptions;
 use crate::commands::cluster::format_size;
 use crate::operation_error::convert;
-use leat_terminal::error::Result;
-use leat_terminal::output::{Out, format_count, format_thousands};
-use leat_terminal::report;
-use leat_terminal::table::{Table, TableOptions, number};
+use crate::terminal::error::Result;
+use crate::terminal::output::{Out, format_count, format_thousands};
+use crate::terminal::report;
+use crate::terminal::table::{Table, TableOptions, number};
 
 /// Show the brokers, the metadata quorum and the feature level
 #[derive(Debug, clap::Args)]

@@ -13,8 +13,8 @@ use tokio::time::timeout;
 use super::watch::{Deadline, Observation, Pending, watch};
 use crate::commands::cluster::format_size;
 use crate::operation_error::convert;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::format_count;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::format_count;
 
 /// How long to try another broker, after a poll has failed.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -9,9 +9,9 @@ use super::target::{Target, TargetOptions};
 use super::watch::{Deadline, Observation, Pending, watch};
 use crate::commands::cluster::format_since;
 use crate::operation_error::convert;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::{Out, format_count};
-use leat_terminal::table::TableOptions;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::{Out, format_count};
+use crate::terminal::table::TableOptions;
 
 /// Show what is wrong with a cluster, since when, and how to fix it
 #[derive(Debug, clap::Args)]

@@ -32,7 +32,7 @@ pub(super) use self::goal::{Goal, restart_is_safe};
 pub(super) use self::watch::{Deadline, watch};
 
 use crate::session;
-use leat_terminal::error::Result;
+use crate::terminal::error::Result;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum Command {

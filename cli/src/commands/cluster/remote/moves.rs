@@ -9,9 +9,9 @@ use super::plan::{MOVE_ROWS_MAX, format_ids, omitted_note};
 use super::target::TargetOptions;
 use crate::commands::cluster::format_size;
 use crate::operation_error::convert;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::{Out, format_count};
-use leat_terminal::table::{Table, TableOptions, number};
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::{Out, format_count};
+use crate::terminal::table::{Table, TableOptions, number};
 
 /// Show the progress of the partitions that are moving
 #[derive(Debug, clap::Args)]

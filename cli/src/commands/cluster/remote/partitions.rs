@@ -4,7 +4,7 @@ use leat_client::cluster_api::Change;
 
 use super::change::ChangeOptions;
 use super::non_negative;
-use leat_terminal::error::Result;
+use crate::terminal::error::Result;
 
 /// The partitions that a change applies to.
 #[derive(Debug, clap::Args)]

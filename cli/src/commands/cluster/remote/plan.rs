@@ -3,10 +3,10 @@
 use leat_client::cluster_api::{BrokerPlan, Move, Plan};
 
 use crate::commands::cluster::format_size;
-use leat_terminal::error::Result;
-use leat_terminal::output::{Out, format_count, format_thousands};
-use leat_terminal::report;
-use leat_terminal::table::{Table, TableOptions, number};
+use crate::terminal::error::Result;
+use crate::terminal::output::{Out, format_count, format_thousands};
+use crate::terminal::report;
+use crate::terminal::table::{Table, TableOptions, number};
 
 /// More rows would push the summary off the screen.
 pub(super) const MOVE_ROWS_MAX: usize = 30;

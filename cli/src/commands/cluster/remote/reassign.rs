@@ -8,7 +8,7 @@ use leat_client::cluster_api::{Assignment, Change};
 use super::change::ChangeOptions;
 use super::partitions::Selection;
 use super::{assignment_file, non_negative};
-use leat_terminal::error::{Result, unknown_topic};
+use crate::terminal::error::{Result, unknown_topic};
 
 /// Move partitions to other brokers
 #[derive(Debug, clap::Args)]

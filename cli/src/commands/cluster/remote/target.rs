@@ -8,7 +8,7 @@ use leat_client::{Admin, AdminConfig};
 
 use crate::cluster::{Cluster, DEFAULT_DIR};
 use crate::session::Connection;
-use leat_terminal::error::{Error, Result};
+use crate::terminal::error::{Error, Result};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct TargetOptions {

@@ -3,7 +3,7 @@
 use leat_client::cluster_api::Change;
 
 use super::change::ChangeOptions;
-use leat_terminal::error::Result;
+use crate::terminal::error::Result;
 
 /// Finish an upgrade by raising the feature level
 #[derive(Debug, clap::Args)]

@@ -6,9 +6,9 @@ use super::goal::restart_is_safe;
 use super::target::TargetOptions;
 use super::watch::{Deadline, watch};
 use super::{non_negative, plan};
+use crate::terminal::error::{Error, Result};
+use crate::terminal::output::Out;
 use leat_client::cluster_api::RestartCheck;
-use leat_terminal::error::{Error, Result};
-use leat_terminal::output::Out;
 
 const DEFAULT_WAIT: Duration = Duration::from_secs(600);
 

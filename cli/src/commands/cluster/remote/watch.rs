@@ -3,9 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use leat_terminal::error::{Error, Result};
-use leat_terminal::progress::TaskProgress;
-use leat_terminal::report;
+use crate::terminal::error::{Error, Result};
+use crate::terminal::progress::TaskProgress;
+use crate::terminal::report;
 
 /// Polls start quickly, for small changes, and slow down: each makes a broker query all others.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(100);

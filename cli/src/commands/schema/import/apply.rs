@@ -12,9 +12,9 @@ use leat_client::schema_registry::{Deleted, SchemaRegistry, SubjectVersion, Vers
 
 use super::plan::{Plan, Step};
 use super::snapshot::Config;
-use leat_terminal::error::{Context, Error, Result};
-use leat_terminal::report;
-use leat_terminal::signals::Signals;
+use crate::terminal::error::{Context, Error, Result};
+use crate::terminal::report;
+use crate::terminal::signals::Signals;
 
 /// Runs the steps, and restores the modes even after a failure or a signal.
 pub(super) async fn apply(plan: &Plan<'_>, target: &SchemaRegistry) -> Result<()> {

@@ -15,9 +15,9 @@ use self::plan::Plan;
 use self::snapshot::Snapshot;
 use super::RegistryConnection;
 use crate::registry;
-use leat_terminal::error::{Context, Error, Result};
-use leat_terminal::output::{Out, format_count};
-use leat_terminal::report;
+use crate::terminal::error::{Context, Error, Result};
+use crate::terminal::output::{Out, format_count};
+use crate::terminal::report;
 
 /// Copy another registry's schemas with their ids, so that existing records stay readable
 #[derive(Debug, clap::Args)]

@@ -7,7 +7,7 @@ use leat_client::schema_registry::{Deleted, SchemaDefinition, SchemaRegistry, Su
 
 use super::super::list::{self, is_missing};
 use super::snapshot::{Config, Entry, Snapshot, Subject};
-use leat_terminal::error::{Context, Result};
+use crate::terminal::error::{Context, Result};
 
 #[derive(Debug)]
 pub(super) enum Step<'a> {

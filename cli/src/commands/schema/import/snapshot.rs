@@ -6,8 +6,8 @@ use leat_client::schema_registry::{Deleted, SchemaRegistry, SubjectVersion, Vers
 use serde_json::{Map, Value};
 
 use super::super::list;
-use leat_terminal::error::{Context, Result};
-use leat_terminal::report;
+use crate::terminal::error::{Context, Result};
+use crate::terminal::report;
 
 pub(super) type Config = Map<String, Value>;
 

@@ -312,7 +312,7 @@ impl Splitter {
 }
 
 /// Whether `text` is the part of an access log's time before its offset: `[15/Jan/2013:08:00:00`.
-pub(in crate::input) fn is_log_time(text: &[u8]) -> bool {
+pub(in crate::records::input) fn is_log_time(text: &[u8]) -> bool {
     matches!(text, [b'[', _, _, b'/', _, _, _, b'/', _, _, _, _, b':', _, _, b':', _, _, b':', _, _])
 }
 

@@ -1,6 +1,6 @@
 //! Tells a header from a row by the types of the cells below it, as DuckDB does.
 
-use leat_terminal::instant::date::DayMonthOrder;
+use crate::terminal::instant::date::DayMonthOrder;
 
 use super::super::moment::Moment;
 use super::super::number;
@@ -90,7 +90,7 @@ mod tests {
             ("country,1/22/20\nChad,6\n", FirstLine::Header),
         ] {
             assert_eq!(
-                classify(&first_rows(text.as_bytes(), true, b',', &crate::input::CsvOptions::default())),
+                classify(&first_rows(text.as_bytes(), true, b',', &crate::records::input::CsvOptions::default())),
                 expected,
                 "{text}"
             );

@@ -22,7 +22,7 @@ use self::table::{CsvTable, HeaderDefault};
 use super::number::CellValue;
 use super::text::TextReader;
 use super::{BadInput, InputWarning, Options, Source, names, write_json_string};
-use crate::record::InputRecord;
+use crate::records::record::InputRecord;
 
 /// The rows of a CSV file.
 pub(super) struct CsvRecordSource {

@@ -2,7 +2,7 @@
 
 /// The layout of a CSV file, as far as the user has specified it.
 #[derive(Clone, Debug, Default, clap::Args)]
-pub struct CsvOptions {
+pub(crate) struct CsvOptions {
     /// The column delimiter (csv) [default: detected from the header]
     #[arg(long, visible_alias = "delimiter", value_name = "CHAR", value_parser = delimiter)]
     pub csv_delimiter: Option<u8>,
@@ -38,11 +38,11 @@ pub struct CsvOptions {
 
 /// The character that quotes a cell; `None` if cells are not quoted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Quote(Option<u8>);
+pub(crate) struct Quote(Option<u8>);
 
 impl CsvOptions {
     /// The name of an option that is set, if any.
-    pub fn first_set(&self) -> Option<&'static str> {
+    pub(crate) fn first_set(&self) -> Option<&'static str> {
         let options = [
             (self.csv_delimiter.is_some(), "csv-delimiter"),
             (self.quote.is_some(), "quote"),

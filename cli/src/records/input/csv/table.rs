@@ -2,7 +2,7 @@
 
 use std::io::BufRead;
 
-use leat_terminal::output::format_count;
+use crate::terminal::output::format_count;
 
 use super::super::text::TextReader;
 use super::super::{BadInput, InputWarning, head, names};
@@ -13,7 +13,7 @@ use super::options::CsvOptions;
 
 /// Whether the first line is a header if no option says that it is a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::input) enum HeaderDefault {
+pub(in crate::records::input) enum HeaderDefault {
     /// It is, with a warning if it looks like a row.
     Present,
     /// It is, because the user has said so.
@@ -23,7 +23,7 @@ pub(in crate::input) enum HeaderDefault {
 }
 
 /// A cursor over the rows of a CSV file.
-pub(in crate::input) struct CsvTable {
+pub(in crate::records::input) struct CsvTable {
     reader: CsvRowReader<TextReader>,
     row: Row,
     options: CsvOptions,
@@ -50,7 +50,7 @@ pub(in crate::input) struct CsvTable {
 
 impl CsvTable {
     /// Reads up to the first row; `None` if the input is empty.
-    pub(in crate::input) fn open(
+    pub(in crate::records::input) fn open(
         mut input: TextReader,
         options: &CsvOptions,
         header: HeaderDefault,
@@ -122,52 +122,52 @@ impl CsvTable {
     }
 
     /// The names of the columns, which may be empty or repeated.
-    pub(in crate::input) fn names(&self) -> &[String] {
+    pub(in crate::records::input) fn names(&self) -> &[String] {
         &self.names
     }
 
-    pub(in crate::input) fn delimiter(&self) -> u8 {
+    pub(in crate::records::input) fn delimiter(&self) -> u8 {
         self.delimiter
     }
 
-    pub(in crate::input) fn header_line(&self) -> Option<u64> {
+    pub(in crate::records::input) fn header_line(&self) -> Option<u64> {
         self.header_line
     }
 
     /// The line where the current row starts.
-    pub(in crate::input) fn line(&self) -> u64 {
+    pub(in crate::records::input) fn line(&self) -> u64 {
         self.row.line
     }
 
-    pub(in crate::input) fn cell_count(&self) -> usize {
+    pub(in crate::records::input) fn cell_count(&self) -> usize {
         self.row.len()
     }
 
     /// A cell of the current row, trimmed unless it is quoted.
-    pub(in crate::input) fn cell(&self, column: usize) -> &str {
+    pub(in crate::records::input) fn cell(&self, column: usize) -> &str {
         self.row.cell(column)
     }
 
     /// A cell of the current row, as it is.
-    pub(in crate::input) fn raw(&self, column: usize) -> &str {
+    pub(in crate::records::input) fn raw(&self, column: usize) -> &str {
         self.row.raw(column)
     }
 
-    pub(in crate::input) fn is_quoted(&self, column: usize) -> bool {
+    pub(in crate::records::input) fn is_quoted(&self, column: usize) -> bool {
         self.row.is_quoted(column)
     }
 
-    pub(in crate::input) fn is_row_of_totals(&self) -> bool {
+    pub(in crate::records::input) fn is_row_of_totals(&self) -> bool {
         self.totals_row_line.is_some()
     }
 
     /// The first quoted cell that seems to contain whole rows, unless the user has chosen a quote.
-    pub(in crate::input) fn swallowed_rows(&self) -> Option<&BadInput> {
+    pub(in crate::records::input) fn swallowed_rows(&self) -> Option<&BadInput> {
         self.swallowed_rows.as_ref()
     }
 
     /// Moves to the next row; false at the end.
-    pub(in crate::input) fn advance(&mut self) -> Result<bool, BadInput> {
+    pub(in crate::records::input) fn advance(&mut self) -> Result<bool, BadInput> {
         loop {
             if let Some(row) = self.next_row.take() {
                 self.row = row;
@@ -255,7 +255,7 @@ impl CsvTable {
     }
 
     /// Notes about the rows read so far.
-    pub(in crate::input) fn warnings(&self) -> Vec<InputWarning> {
+    pub(in crate::records::input) fn warnings(&self) -> Vec<InputWarning> {
         let mut notes = self.notes.clone();
         if self.row_count == 0 {
             notes.push(BadInput::new(self.header_line.unwrap_or(0), "there is no row below the header"));
@@ -280,7 +280,7 @@ impl CsvTable {
 }
 
 /// Whether `head` has a header and rows, all with the same number of columns and more than one.
-pub(in crate::input) fn is_table(head: &[u8]) -> bool {
+pub(in crate::records::input) fn is_table(head: &[u8]) -> bool {
     let options = CsvOptions::default();
     let Some(dialect) = dialect::detect(head, true, &options) else { return false };
     let rows = table_rows(head, false, dialect, &options);

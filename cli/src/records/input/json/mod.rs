@@ -13,7 +13,7 @@ use super::lines::Lines;
 use super::text::{self, TextReader};
 use super::time::TimeError;
 use super::{BadInput, Format, InputWarning, Options, Source, head};
-use crate::record::InputRecord;
+use crate::records::record::InputRecord;
 
 /// JSON Lines, multi-line documents, or the elements of an array.
 pub(super) struct Documents {
@@ -167,7 +167,8 @@ mod tests {
             with_fields(),
         );
         let at = Some(1_358_254_800_000);
-        let value = |key, text| crate::record::InputRecord { timestamp: at, ..input_record(Some(key), Some(text)) };
+        let value =
+            |key, text| crate::records::record::InputRecord { timestamp: at, ..input_record(Some(key), Some(text)) };
         assert_eq!(
             read,
             [

@@ -16,9 +16,9 @@ const NAMES_MAX: usize = 100;
 
 /// An array inside a document.
 #[derive(Clone, Debug, Default)]
-pub(in crate::input) struct Array {
+pub(in crate::records::input) struct Array {
     /// The fields that lead to it, separated by dots.
-    pub(in crate::input) path: String,
+    pub(in crate::records::input) path: String,
     /// The position and the line of its `[`.
     pub(super) offset: u64,
     pub(super) line: u64,
@@ -29,7 +29,7 @@ pub(in crate::input) struct Array {
 
 /// Returns the array at `path`. Without a path, it returns the largest array of objects or arrays,
 /// if the input is a single object and that array is at least a quarter of it.
-pub(in crate::input) fn find(mut input: TextReader, path: Option<&str>) -> Result<Option<Array>, BadInput> {
+pub(in crate::records::input) fn find(mut input: TextReader, path: Option<&str>) -> Result<Option<Array>, BadInput> {
     let mut scanner = Scanner { wanted: path, line: 1, ..Scanner::default() };
     let mut is_single_object = true;
     while is_single_object {

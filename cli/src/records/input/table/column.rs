@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use leat_terminal::instant::date::DayMonthOrder;
+use crate::terminal::instant::date::DayMonthOrder;
 
 use super::super::moment::{self, Moment};
 use super::super::time::Format;

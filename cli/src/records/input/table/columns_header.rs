@@ -2,7 +2,7 @@
 //! from a sample, in which a sparse column may have no value.
 
 use super::column::{Column, Type};
-use crate::record::InputRecord;
+use crate::records::record::InputRecord;
 
 const NAME: &str = "leat.columns";
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
 
-use leat_terminal::output::format_count;
+use crate::terminal::output::format_count;
 
 use super::super::csv::table::{CsvTable, HeaderDefault};
 use super::super::text::TextReader;

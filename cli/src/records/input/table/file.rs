@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use leat_terminal::progress::Progress;
+use crate::terminal::progress::Progress;
 
 use super::super::json::Documents;
 use super::super::json::wrapper::{self, Array};
@@ -18,7 +18,7 @@ const HEAD_BYTES: u64 = 64 * 1024;
 
 /// The format of a file of rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum TableFormat {
+pub(crate) enum TableFormat {
     /// Cells separated by a comma, semicolon, tab or pipe.
     Csv,
     /// Cells separated by a tab.
@@ -34,7 +34,7 @@ pub enum TableFormat {
 
 /// A file whose format is known.
 #[derive(Clone, Debug)]
-pub struct TableFile {
+pub(crate) struct TableFile {
     /// The file's name in messages.
     pub name: String,
     contents: FileRange,
@@ -45,7 +45,7 @@ pub struct TableFile {
 
 impl TableFile {
     /// Picks the format of `contents`.
-    pub fn open(name: &str, contents: FileRange, options: &TableOptions) -> Result<Self, BadInput> {
+    pub(crate) fn open(name: &str, contents: FileRange, options: &TableOptions) -> Result<Self, BadInput> {
         let format = match options.format {
             Some(format) => format,
             None => detect(name, &contents, options)?,
@@ -73,7 +73,7 @@ impl TableFile {
     }
 
     /// The size in bytes.
-    pub fn size(&self) -> u64 {
+    pub(crate) fn size(&self) -> u64 {
         self.contents.remaining()
     }
 
@@ -92,7 +92,7 @@ impl TableFile {
 }
 
 /// Whether the lines of a file are probably not what the user wants as records.
-pub fn looks_like_table(name: &str, contents: &FileRange) -> bool {
+pub(crate) fn looks_like_table(name: &str, contents: &FileRange) -> bool {
     let options = TableOptions::default();
     match (detect(name, contents, &options), read_head(contents, &options)) {
         (Ok(TableFormat::Csv | TableFormat::Tsv), Ok(head)) => {

@@ -29,15 +29,15 @@ use encoding_rs::Encoding;
 
 use super::time::TimeParser;
 use super::{BadInput, CsvOptions, InputWarning};
-pub use file::{TableFile, TableFormat, looks_like_table};
-pub use range::FileRange;
-pub use schema::Schema;
-pub use survey::{FileSummary, Survey};
+pub(crate) use file::{TableFile, TableFormat, looks_like_table};
+pub(crate) use range::FileRange;
+pub(crate) use schema::Schema;
+pub(crate) use survey::{FileSummary, Survey};
 use value::Fields;
 
 /// What the user has specified about the files. Everything else is detected.
 #[derive(Clone, Debug, Default)]
-pub struct TableOptions {
+pub(crate) struct TableOptions {
     pub format: Option<TableFormat>,
     /// The encoding of text without a byte-order mark; UTF-8 by default.
     pub encoding: Option<&'static Encoding>,
@@ -65,7 +65,7 @@ pub struct TableOptions {
 
 /// A type that the user can give to a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DeclaredType {
+pub(crate) enum DeclaredType {
     Varchar,
     Timestamp,
 }

@@ -1,6 +1,6 @@
 //! Collects notes about columns. A note that applies to several columns is shown once.
 
-use leat_terminal::table::escape_controls;
+use crate::terminal::table::escape_controls;
 
 use super::super::names;
 

@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use leat_terminal::instant::date::{self, DayMonthOrder};
+use crate::terminal::instant::date::{self, DayMonthOrder};
 
 use super::super::moment::{self, Moment};
 use super::super::time::{self, Format, TimeParser};

@@ -7,19 +7,19 @@ use std::sync::Arc;
 
 /// A reader of a range of bytes. A clone has its own position.
 #[derive(Clone, Debug)]
-pub struct FileRange {
+pub(crate) struct FileRange {
     file: Arc<File>,
     start: u64,
     length: u64,
 }
 
 impl FileRange {
-    pub fn new(file: Arc<File>, start: u64, length: u64) -> Self {
+    pub(crate) fn new(file: Arc<File>, start: u64, length: u64) -> Self {
         FileRange { file, start, length }
     }
 
     /// The number of unread bytes.
-    pub fn remaining(&self) -> u64 {
+    pub(crate) fn remaining(&self) -> u64 {
         self.length
     }
 

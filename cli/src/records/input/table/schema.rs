@@ -2,18 +2,18 @@
 
 use std::sync::Arc;
 
-use leat_terminal::progress::Progress;
+use crate::terminal::progress::Progress;
 
 use super::super::{BadInput, InputWarning, Source, truncate, write_json_string};
 use super::column::{self, Column, Type};
 use super::columns_header::ColumnsHeader;
 use super::value::Value;
 use super::{Rows, TableFile, TableOptions, profile};
-use crate::record::InputRecord;
+use crate::records::record::InputRecord;
 
 /// The columns of the files, with their types.
 #[derive(Debug)]
-pub struct Schema {
+pub(crate) struct Schema {
     pub(super) row: Column,
     /// Its key and timestamp are exact paths.
     pub(super) options: TableOptions,
@@ -23,7 +23,7 @@ pub struct Schema {
 
 impl Schema {
     /// The name and the SQL type of each column.
-    pub fn columns(&self) -> impl ExactSizeIterator<Item = (&str, &'static str)> {
+    pub(crate) fn columns(&self) -> impl ExactSizeIterator<Item = (&str, &'static str)> {
         self.row.fields.iter().map(|column| {
             let type_name = match column.data_type {
                 Type::Boolean => "BOOLEAN",
@@ -40,17 +40,17 @@ impl Schema {
     }
 
     /// What is converted, and why a column does not have the type that it seems to have.
-    pub fn notes(&self) -> &[String] {
+    pub(crate) fn notes(&self) -> &[String] {
         &self.notes
     }
 
     /// An upper bound on the size of a record's value and header.
-    pub fn value_bytes_max(&self) -> usize {
+    pub(crate) fn value_bytes_max(&self) -> usize {
         self.value_bytes_max + ColumnsHeader::new(&self.row).bytes_max()
     }
 
     /// The records of one of the surveyed files.
-    pub fn records(self: Arc<Self>, file: &TableFile, progress: &Progress) -> Result<Box<dyn Source>, BadInput> {
+    pub(crate) fn records(self: Arc<Self>, file: &TableFile, progress: &Progress) -> Result<Box<dyn Source>, BadInput> {
         let (rows, header) = (file.rows(&self.options, progress)?, ColumnsHeader::new(&self.row));
         Ok(Box::new(Records { rows, schema: self, last_bytes: 0, header, lookahead: None }))
     }

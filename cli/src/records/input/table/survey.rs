@@ -2,8 +2,8 @@
 
 use std::collections::HashSet;
 
-use leat_terminal::progress::Progress;
-use leat_terminal::table::escape_controls;
+use crate::terminal::progress::Progress;
+use crate::terminal::table::escape_controls;
 
 use super::super::moment::Moment;
 use super::super::{BadInput, InputWarning, names};
@@ -31,7 +31,7 @@ const PATTERNS: [&str; 10] = [
 
 /// The first pass. Columns of different files are matched by name.
 #[derive(Debug)]
-pub struct Survey {
+pub(crate) struct Survey {
     options: TableOptions,
     row: Column,
     totals: Totals,
@@ -42,7 +42,7 @@ pub struct Survey {
 
 /// What the first pass has found in one file.
 #[derive(Debug)]
-pub struct FileSummary {
+pub(crate) struct FileSummary {
     /// The format and its layout.
     pub format: String,
     pub rows: u64,
@@ -50,7 +50,7 @@ pub struct FileSummary {
 }
 
 impl Survey {
-    pub fn new(options: TableOptions) -> Self {
+    pub(crate) fn new(options: TableOptions) -> Self {
         Survey {
             options,
             row: Column::row(),
@@ -62,7 +62,7 @@ impl Survey {
     }
 
     /// Reads all of `file`.
-    pub fn read(&mut self, file: &TableFile, progress: &Progress) -> Result<FileSummary, BadInput> {
+    pub(crate) fn read(&mut self, file: &TableFile, progress: &Progress) -> Result<FileSummary, BadInput> {
         let mut rows = file.rows(&self.options, progress)?;
         let (mut row_count, known_columns) = (0, self.row.fields.len());
         while let Some((line, fields)) = rows.next()? {
@@ -89,7 +89,7 @@ impl Survey {
     }
 
     /// Picks the types. The error has a line for each option that is missing or wrong.
-    pub fn finish(mut self) -> Result<Schema, String> {
+    pub(crate) fn finish(mut self) -> Result<Schema, String> {
         let locale = Locale {
             decimal: self.agreed_reading(|profile| profile.has_cells.then_some(&profile.numbers)),
             order: self.agreed_reading(|profile| Some(&profile.moments)),

@@ -1,7 +1,7 @@
 use std::io::Write;
 use std::sync::Arc;
 
-use leat_terminal::progress::Progress;
+use crate::terminal::progress::Progress;
 
 use super::super::time;
 use super::*;

@@ -15,13 +15,13 @@ pub(crate) mod users;
 use leat_admin::{Admin, Caller, Result};
 use leat_protocol::{ErrorCode, Str};
 
-use crate::Throttle;
+use crate::throttling::QuotaMeter;
 
 /// The context of one admin request. An adapter has access to nothing else.
 pub(crate) struct Session<'a> {
     pub(crate) admin: Admin<'a>,
     pub(crate) caller: &'a Caller,
-    pub(crate) throttle: &'a dyn Throttle,
+    pub(crate) meter: &'a QuotaMeter,
     /// The request's version.
     pub(crate) version: i16,
 }

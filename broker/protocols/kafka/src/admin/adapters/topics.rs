@@ -23,7 +23,7 @@ pub(crate) async fn create(session: &Session<'_>, request: CreateTopicsRequest) 
     let permissive_quota = session.version < CREATE_QUOTA_VERSION;
     let options = MutationOptions { validate_only: request.validate_only, permissive_quota };
     let created = session.admin.create_topics(session.caller, &topics, options).await;
-    session.throttle.throttle(created.throttle_time);
+    session.meter.throttle(created.throttle_time);
     let topics = created.results.into_iter().map(|(name, result)| creation_result(name, result));
     CreateTopicsResponse { topics: topics.collect(), ..Default::default() }
 }
@@ -81,7 +81,7 @@ pub(crate) async fn delete(session: &Session<'_>, request: DeleteTopicsRequest) 
     let topics: Vec<_> = by_name.chain(request.topics.into_iter().map(to_topic_ref)).collect();
     let options = MutationOptions { validate_only: false, permissive_quota: session.version < DELETE_QUOTA_VERSION };
     let deleted = session.admin.delete_topics(session.caller, &topics, options).await;
-    session.throttle.throttle(deleted.throttle_time);
+    session.meter.throttle(deleted.throttle_time);
     let responses = deleted.results.into_iter().map(|(topic, result)| deletion_result(session.version, topic, &result));
     DeleteTopicsResponse { responses: responses.collect(), ..Default::default() }
 }
@@ -110,7 +110,7 @@ pub(crate) async fn create_partitions(
     let permissive_quota = session.version < PARTITIONS_QUOTA_VERSION;
     let options = MutationOptions { validate_only: request.validate_only, permissive_quota };
     let created = session.admin.create_partitions(session.caller, &topics, options).await;
-    session.throttle.throttle(created.throttle_time);
+    session.meter.throttle(created.throttle_time);
     let results = created.results.into_iter().map(|(name, result)| {
         let (error_code, message) = error_fields(&result);
         let error_message = message.filter(|_| !matches!(result, Err(Error::Denied(_))));

@@ -7,7 +7,7 @@ use leat_protocol::messages::alter_replica_log_dirs::{
 };
 use leat_protocol::{ErrorCode, Str};
 
-use crate::Context;
+use crate::admin::Context;
 
 pub(crate) async fn handle(
     context: &Context,

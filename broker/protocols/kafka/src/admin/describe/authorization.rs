@@ -10,9 +10,9 @@ use leat_protocol::{ErrorCode, Request, Str};
 
 use super::alter_replica_log_dirs;
 use super::describe_topic_partitions::invalid_cursor_response;
-use crate::Context;
+use crate::admin::Context;
 
-type Decision<R> = crate::Decision<Context, R>;
+type Decision<R> = crate::decision::Decision<Context, R>;
 
 const CLUSTER_DENIED: ErrorCode = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
 const TOPIC_DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;

@@ -7,7 +7,7 @@ use leat_protocol::messages::describe_log_dirs::{
     DescribeLogDirsTopic,
 };
 
-use crate::Context;
+use crate::admin::Context;
 
 pub(crate) async fn handle(
     context: &Context,

@@ -10,7 +10,7 @@ use leat_protocol::messages::describe_producers::{
 use leat_protocol::{ErrorCode, Str, Uuid};
 use leat_replica::producers::ActiveProducer;
 
-use crate::Context;
+use crate::admin::Context;
 
 pub(crate) async fn handle(
     context: &Context,

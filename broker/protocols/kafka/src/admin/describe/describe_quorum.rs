@@ -12,7 +12,7 @@ use leat_protocol::messages::{
 use leat_protocol::{ErrorCode, Str};
 use leat_storage::GroupId;
 
-use crate::Context;
+use crate::admin::Context;
 use leat_metadata::ApiError;
 
 /// The error message that Kafka sends on success.

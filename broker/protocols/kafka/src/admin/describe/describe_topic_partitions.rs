@@ -11,7 +11,7 @@ use leat_protocol::messages::describe_topic_partitions::{
     DescribeTopicPartitionsResponseTopic,
 };
 
-use crate::Context;
+use crate::admin::Context;
 
 pub(crate) async fn handle(
     context: &Context,

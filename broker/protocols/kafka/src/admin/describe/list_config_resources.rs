@@ -8,7 +8,7 @@ use leat_protocol::messages::list_config_resources::{
     ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
 
-use crate::Context;
+use crate::admin::Context;
 
 /// Resource types with one resource per broker.
 const BROKER_TYPES: [ResourceType; 2] = [ResourceType::BrokerLogger, ResourceType::Broker];

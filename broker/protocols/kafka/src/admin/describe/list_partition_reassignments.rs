@@ -9,7 +9,7 @@ use leat_protocol::messages::{
     OngoingTopicReassignment,
 };
 
-use crate::Context;
+use crate::admin::Context;
 
 pub(crate) async fn handle(
     context: &Context,

@@ -2,13 +2,13 @@
 
 use std::collections::HashMap;
 
+use crate::Error as BackupError;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use leat_backup::Error as BackupError;
 use leat_object_store::layout;
 use leat_storage::{Chunk, GroupId};
 
 use super::Context;
-use crate::Result;
+use crate::restore::Result;
 
 const CONCURRENT_COPIES: usize = 16;
 

@@ -8,7 +8,7 @@
 use leat_object_store::Store;
 use leat_protocol::Uuid;
 
-use crate::{Error, Result};
+use crate::restore::{Error, Result};
 
 const DIRECTORY_FIELD: &str = "directory ";
 

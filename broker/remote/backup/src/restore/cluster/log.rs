@@ -3,9 +3,9 @@
 
 use std::path::PathBuf;
 
+use crate::{PartitionSnapshot, read_piece};
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, StreamExt as _};
-use leat_backup::{PartitionSnapshot, read_piece};
 use leat_node::cluster::METADATA_TOPIC;
 use leat_protocol::records;
 use leat_protocol::records::entry::{self, EntryKind};
@@ -17,7 +17,7 @@ use leat_storage::{
 };
 
 use super::Context;
-use crate::Result;
+use crate::restore::Result;
 
 const READ_AHEAD_PIECES: usize = 4;
 

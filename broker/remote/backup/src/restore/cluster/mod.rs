@@ -16,7 +16,7 @@ mod partitions;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use leat_backup::Manifest;
+use crate::Manifest;
 use leat_metadata::{Broker, Image, Topic};
 use leat_node::server::Server;
 use leat_object_store::Store;
@@ -26,8 +26,8 @@ use leat_storage::{BootstrapInfo, DataDir, Env, GroupId, InitialVoter};
 use tokio::runtime::{Builder, Runtime};
 
 use self::claim::Claim;
-use crate::point::{self, LATEST};
-use crate::{Error, Result};
+use crate::restore::point::{self, LATEST};
+use crate::restore::{Error, Result};
 
 const CLUSTER_ID_BYTES_MAX: usize = 64;
 

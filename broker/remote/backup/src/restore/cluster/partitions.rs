@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use leat_backup::PartitionEntry;
+use crate::PartitionEntry;
 use leat_metadata::Partition;
 use leat_replica::{TERMS_SKIPPED_PER_LOSS, encode_membership, members};
 use leat_storage::{GroupId, LogIdentity};
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::log::{self, Destination};
 use super::{Context, chunks, runtime};
-use crate::{Error, Result};
+use crate::restore::{Error, Result};
 
 /// Each thread holds a few pieces in memory.
 const THREADS: usize = 8;

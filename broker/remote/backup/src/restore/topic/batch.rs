@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use leat_protocol::records::{self, BatchHeader, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP};
 
-use crate::Result;
+use crate::restore::Result;
 
 /// The most offsets of one empty batch. A segment spans fewer than 2^31.
 const GAP_OFFSETS_MAX: i64 = 1 << 30;

@@ -14,7 +14,6 @@ mod source;
 mod transactions;
 mod workers;
 
-use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt as _};
 use leat_cluster_api::{RestoreProgress, RestoreTopic, TopicRestore};
 use leat_config::Overrides;
@@ -29,7 +28,7 @@ use leat_storage::GroupId;
 
 use self::source::Source;
 pub use self::workers::{handle_request, install};
-use crate::{Error, Result, point};
+use crate::restore::{Error, Result, point};
 
 /// The number of leaders that a poll queries at a time.
 const CONCURRENT_CALLS: usize = 64;
@@ -48,54 +47,50 @@ pub struct Plan {
 }
 
 /// Finds the topic of `request` in the store. Changes nothing.
-pub fn plan<'a>(server: &'a Server, request: &'a RestoreTopic) -> BoxFuture<'a, Result<Plan>> {
-    Box::pin(async move {
-        let (store, image) = (store_of(server)?, server.image());
-        let name = request.name.as_ref().unwrap_or(&request.topic);
-        if is_internal(name) {
-            return Err(Error::Invalid(format!(
-                "{name} is an internal topic; restore it under another name, with --as"
+pub async fn plan(server: &Server, request: &RestoreTopic) -> Result<Plan> {
+    let (store, image) = (store_of(server)?, server.image());
+    let name = request.name.as_ref().unwrap_or(&request.topic);
+    if is_internal(name) {
+        return Err(Error::Invalid(format!("{name} is an internal topic; restore it under another name, with --as")));
+    }
+    let existing = image.topic(name);
+    let manifest = match existing.map(|topic| image.restore_source(topic.id)) {
+        None => {
+            let (source, point) = (request.source.as_deref(), request.point.as_deref());
+            point::find(store, source, point, Some(&server.cluster_id)).await?
+        }
+        Some(Some(source)) if continues(request, source) => source::load_manifest(store, source).await?,
+        Some(Some(RestoreSource { topic, point, .. })) => {
+            return Err(Error::InUse(format!(
+                "topic {name} is being restored from {topic} in restore point {point}; delete it to start again"
             )));
         }
-        let existing = image.topic(name);
-        let manifest = match existing.map(|topic| image.restore_source(topic.id)) {
-            None => {
-                let (source, point) = (request.source.as_deref(), request.point.as_deref());
-                point::find(store, source, point, Some(&server.cluster_id)).await?
-            }
-            Some(Some(source)) if continues(request, source) => source::load_manifest(store, source).await?,
-            Some(Some(RestoreSource { topic, point, .. })) => {
-                return Err(Error::InUse(format!(
-                    "topic {name} is being restored from {topic} in restore point {point}; delete it to start again"
-                )));
-            }
-            Some(None) => {
-                return Err(Error::InUse(format!(
-                    "topic {name} already exists; delete it, or restore under another name with --as"
-                )));
-            }
-        };
-        let source = Source::new(store, manifest, &request.topic).await?;
-        let (cluster_id, point) = (source.manifest.cluster_id.clone(), source.manifest.id.to_string());
-        let replicas = source.topic.partitions.first().map_or(1, |first| first.intended_replica_count());
-        let brokers = leat_metadata::Placer::new(&image, |_| true).brokers();
-        let mut configs = source.topic.configs.clone();
-        configs.extend(request.configs.clone());
-        let description = TopicRestore {
-            topic: name.clone(),
-            topic_id: existing.map(|topic| topic.id.to_string()).unwrap_or_default(),
-            source: cluster_id.clone(),
-            point: point.clone(),
-            partitions: source.topic.partition_count(),
-            offsets: source.entries.iter().map(|entry| entry.end_offset.unsigned_abs()).fold(0, u64::saturating_add),
-        };
-        Ok(Plan {
-            source: RestoreSource { cluster_id, point, topic: request.topic.clone() },
-            replication_factor: (request.replication_factor)
-                .unwrap_or_else(|| i16::try_from(replicas.min(brokers)).unwrap_or(i16::MAX)),
-            configs,
-            description,
-        })
+        Some(None) => {
+            return Err(Error::InUse(format!(
+                "topic {name} already exists; delete it, or restore under another name with --as"
+            )));
+        }
+    };
+    let source = Source::new(store, manifest, &request.topic).await?;
+    let (cluster_id, point) = (source.manifest.cluster_id.clone(), source.manifest.id.to_string());
+    let replicas = source.topic.partitions.first().map_or(1, |first| first.intended_replica_count());
+    let brokers = leat_metadata::Placer::new(&image, |_| true).brokers();
+    let mut configs = source.topic.configs.clone();
+    configs.extend(request.configs.clone());
+    let description = TopicRestore {
+        topic: name.clone(),
+        topic_id: existing.map(|topic| topic.id.to_string()).unwrap_or_default(),
+        source: cluster_id.clone(),
+        point: point.clone(),
+        partitions: source.topic.partition_count(),
+        offsets: source.entries.iter().map(|entry| entry.end_offset.unsigned_abs()).fold(0, u64::saturating_add),
+    };
+    Ok(Plan {
+        source: RestoreSource { cluster_id, point, topic: request.topic.clone() },
+        replication_factor: (request.replication_factor)
+            .unwrap_or_else(|| i16::try_from(replicas.min(brokers)).unwrap_or(i16::MAX)),
+        configs,
+        description,
     })
 }
 
@@ -112,26 +107,22 @@ fn store_of(server: &Server) -> Result<&Store> {
 
 /// Lets the leader of each partition of a topic continue, and opens the topic to producers if all
 /// are complete.
-pub fn poll(server: &Server, topic_id: Uuid) -> BoxFuture<'_, std::result::Result<RestoreProgress, ApiError>> {
-    Box::pin(async move {
-        server.refresh_image().await?;
-        let image = server.image();
-        let deleted =
-            || ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the topic was deleted during its restore");
-        let topic = image.topic_by_id(topic_id).ok_or_else(deleted)?;
-        if image.restore_source(topic_id).is_none() {
-            let completed_partitions = topic.partition_count();
-            return Ok(RestoreProgress { is_complete: true, completed_partitions, ..RestoreProgress::default() });
-        }
-        let mut progress = poll_leaders(server, topic).await?;
-        if progress.completed_partitions == topic.partition_count() {
-            let completed =
-                Kind::TopicRestoreCompleted(TopicRestoreCompleted { topic_id: topic_id.as_bytes().to_vec() });
-            let outcomes = server.commit_records(vec![completed.into()]).await?;
-            progress.is_complete = matches!(outcomes[..], [Ok(_)]);
-        }
-        Ok(progress)
-    })
+pub async fn poll(server: &Server, topic_id: Uuid) -> std::result::Result<RestoreProgress, ApiError> {
+    server.refresh_image().await?;
+    let image = server.image();
+    let deleted = || ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the topic was deleted during its restore");
+    let topic = image.topic_by_id(topic_id).ok_or_else(deleted)?;
+    if image.restore_source(topic_id).is_none() {
+        let completed_partitions = topic.partition_count();
+        return Ok(RestoreProgress { is_complete: true, completed_partitions, ..RestoreProgress::default() });
+    }
+    let mut progress = poll_leaders(server, topic).await?;
+    if progress.completed_partitions == topic.partition_count() {
+        let completed = Kind::TopicRestoreCompleted(TopicRestoreCompleted { topic_id: topic_id.as_bytes().to_vec() });
+        let outcomes = server.commit_records(vec![completed.into()]).await?;
+        progress.is_complete = matches!(outcomes[..], [Ok(_)]);
+    }
+    Ok(progress)
 }
 
 async fn poll_leaders(server: &Server, topic: &Topic) -> std::result::Result<RestoreProgress, ApiError> {

@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use super::batch;
 use super::source::Source;
 use super::transactions::Uncommitted;
-use crate::{Error, Result};
+use crate::restore::{Error, Result};
 
 /// Limits on the batches that are proposed and not yet committed.
 const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use crate::{Manifest, PartitionEntry, PartitionSnapshot, read_piece};
 use bytes::Bytes;
 use futures_util::stream::{self, Stream, StreamExt as _};
-use leat_backup::{Manifest, PartitionEntry, PartitionSnapshot, read_piece};
 use leat_metadata::Topic;
 use leat_metadata::record::RestoreSource;
 use leat_object_store::{Store, layout};
@@ -13,7 +13,7 @@ use leat_protocol::records::{self, BatchHeader};
 use leat_storage::{Chunk, GroupId};
 use tokio::sync::OnceCell;
 
-use crate::{Error, Result};
+use crate::restore::{Error, Result};
 
 /// With chunks of 64 MiB, a partition's restore holds at most 192 MiB.
 const READ_AHEAD_OBJECTS: usize = 2;
@@ -31,7 +31,7 @@ pub(super) struct Source {
 }
 
 pub(super) async fn load_manifest(store: &Store, source: &RestoreSource) -> Result<Manifest> {
-    Ok(leat_backup::load(store, &source.cluster_id, source.point.parse()?).await?)
+    Ok(crate::load(store, &source.cluster_id, source.point.parse()?).await?)
 }
 
 impl Source {
@@ -77,7 +77,7 @@ impl Source {
         let name = layout::chunk(&self.manifest.cluster_id, group, chunk);
         let bytes = self.store.get_range(&name, 0..chunk.len.into()).await?;
         let frames = leat_storage::remote::verify_chunk(chunk, &bytes);
-        Ok(frames.map_err(|error| leat_backup::Error::Damaged { name, reason: error.to_string() })?)
+        Ok(frames.map_err(|error| crate::Error::Damaged { name, reason: error.to_string() })?)
     }
 }
 

@@ -12,7 +12,7 @@ use leat_replica::producers::{AbortedList, ProducerState};
 use leat_storage::Checkpoint;
 
 use super::source::Source;
-use crate::{Error, Result};
+use crate::restore::{Error, Result};
 
 /// A coordinator writes no larger batch.
 const STATE_BATCH_BYTES_MAX: usize = 256 << 20;

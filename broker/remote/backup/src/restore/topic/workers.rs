@@ -18,7 +18,7 @@ use tokio::sync::OnceCell;
 
 use super::source::{Source, load_manifest};
 use super::{FAILED, partition, store_of};
-use crate::{Error, Result};
+use crate::restore::{Error, Result};
 
 /// The most partitions that a broker restores at a time. Each has a thread, because verifying a
 /// chunk would stall a shard.

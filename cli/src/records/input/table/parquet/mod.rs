@@ -20,7 +20,7 @@ mod thrift;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use leat_terminal::progress::Progress;
+use crate::terminal::progress::Progress;
 
 use self::footer::{Field, Footer, Shape};
 use self::logical::Loss;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use crate::terminal::progress::Progress;
 use bytes::Bytes;
-use leat_terminal::progress::Progress;
 
 use super::ParquetError::{self, Corrupt, Limit, Unsupported};
 use super::compression::decompress;

@@ -7,8 +7,8 @@ use super::footer::PhysicalType;
 use super::pages::Budget;
 
 /// Written by `fixtures/make.py`.
-const DICTIONARY: &[u8] = include_bytes!("../../../../fixtures/dictionary.parquet");
-const DELTAS: &[u8] = include_bytes!("../../../../fixtures/deltas.parquet");
+const DICTIONARY: &[u8] = include_bytes!("../../../../../fixtures/dictionary.parquet");
+const DELTAS: &[u8] = include_bytes!("../../../../../fixtures/deltas.parquet");
 
 #[test]
 fn every_encoding_yields_the_same_rows() {
