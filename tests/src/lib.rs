@@ -20,10 +20,12 @@ pub mod history;
 mod model;
 pub mod object_store;
 pub mod operator;
+pub mod port;
 pub mod skip;
 #[cfg(test)]
 mod tests;
 pub mod tier;
+pub mod wait;
 
 pub use anomaly::{Anomaly, Kind};
 pub use history::{Event, History, Isolation, Outcome, Start};

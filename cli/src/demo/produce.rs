@@ -51,10 +51,6 @@ pub(crate) async fn producer(bootstrap: &str) -> Result<Producer> {
 
 /// Sends `flights` and waits for every acknowledgement.
 pub(crate) async fn send_all(producer: &Producer, topic: &str, flights: &[ScheduledFlight]) -> Result<ProduceStats> {
-    send_loop(producer, topic, flights).await
-}
-
-async fn send_loop(producer: &Producer, topic: &str, flights: &[ScheduledFlight]) -> Result<ProduceStats> {
     let started = Instant::now();
     let mut produced = ProduceStats::default();
     let mut deliveries = Vec::with_capacity(flights.len());

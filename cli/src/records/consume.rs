@@ -90,7 +90,30 @@ impl Printer {
         partitions: &[TopicPartition],
         bounded: bool,
     ) -> Result<()> {
-        write_and_commit(consumer, partitions, bounded, self).await
+        let mut has_backlog = false;
+        while self.remaining != Some(0)
+            && (has_backlog || !bounded || !has_reached_ends(consumer, partitions, self).await?)
+        {
+            let mut written: Vec<ConsumerRecord> = Vec::new();
+            let records = consumer.poll(POLL_TIMEOUT).await?;
+            // Skip the end check while records arrive in bulk.
+            has_backlog = records.len() >= BACKLOG_POLL_RECORDS;
+            for record in records {
+                let partition = TopicPartition::new(record.topic.clone(), record.partition);
+                let is_before_end = |end: &i64| record.offset < *end;
+                if self.remaining == Some(0) || bounded && !self.end_offsets.get(&partition).is_some_and(is_before_end)
+                {
+                    continue;
+                }
+                self.write(&record).await?;
+                written.push(record);
+            }
+            self.out.flush()?;
+            if !written.is_empty() {
+                consumer.commit_records(&written).await?;
+            }
+        }
+        self.check_decoded()
     }
 
     /// Writes incoming records until the count is reached.
@@ -181,39 +204,6 @@ impl Printer {
         }
         Ok(())
     }
-}
-
-async fn write_and_commit(
-    consumer: &Consumer,
-    partitions: &[TopicPartition],
-    bounded: bool,
-    printer: &mut Printer,
-) -> Result<()> {
-    let mut has_backlog = false;
-    while printer.remaining != Some(0)
-        && (has_backlog || !bounded || !has_reached_ends(consumer, partitions, printer).await?)
-    {
-        let mut written: Vec<ConsumerRecord> = Vec::new();
-        let records = consumer.poll(POLL_TIMEOUT).await?;
-        // Skip the end check while records arrive in bulk.
-        has_backlog = records.len() >= BACKLOG_POLL_RECORDS;
-        for record in records {
-            let partition = TopicPartition::new(record.topic.clone(), record.partition);
-            let is_before_end = |end: &i64| record.offset < *end;
-            if printer.remaining == Some(0)
-                || bounded && !printer.end_offsets.get(&partition).is_some_and(is_before_end)
-            {
-                continue;
-            }
-            printer.write(&record).await?;
-            written.push(record);
-        }
-        printer.out.flush()?;
-        if !written.is_empty() {
-            consumer.commit_records(&written).await?;
-        }
-    }
-    printer.check_decoded()
 }
 
 /// Whether the group as a whole has committed up to the end offsets. Empty partitions count as

@@ -17,8 +17,8 @@ use leat_node::shard::{Command, ShardHandle};
 /// Time between checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A shard is considered hung if it does not respond within this time. A busy shard responds within
-/// milliseconds.
+/// A shard is considered hung if it does not respond within this time, or within the liveness
+/// timeout if that is longer. A busy shard responds within milliseconds.
 const SHARD_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why a shard failed its health check.
@@ -64,7 +64,7 @@ pub fn start(
     let monitor = async move {
         loop {
             sleep(CHECK_INTERVAL).await;
-            let health = check_shards(&server, SHARD_TIMEOUT).await;
+            let health = check_shards(&server, SHARD_TIMEOUT.max(server.peers.liveness_timeout)).await;
             match health {
                 Err(fault @ ShardFault::Exited(_)) => return server.fail(&fault.to_string()),
                 Err(fault @ ShardFault::Hung { .. }) if !server.peers.has_suspended_heartbeats() => {

@@ -518,6 +518,18 @@ broker_keys! {
         "The initial brokers of the cluster, including this one, as the HOST:PORT of each one's \
          `leat.peer.listen`. The list must be the same on all of them.",
         "A broker without a list forms a single-broker cluster.";
+    leat_election_timeout_ms: u64 = "leat.election.timeout.ms", Kind::Int(500, 60_000), Ms, Some("1000"), Start,
+        "A follower that does not hear from an active leader for one to two times this long starts an election, and a \
+         leader without a majority steps down. Rounded up to 100 ms. Use the same value on all brokers.",
+        "Ten Raft heartbeats. Raise it if slow networks or overloaded machines cause elections.";
+    leat_liveness_timeout_ms: u64 = "leat.liveness.timeout.ms", Kind::Int(500, 60_000), Ms, Some("1500"), Start,
+        "A broker that sends no heartbeat for this long counts as down, and its partitions elect other leaders. A \
+         broker whose process has exited counts as down at once. Use the same value on all brokers.",
+        "Brokers send a heartbeat every 200 ms, so several can be late.";
+    auto_leader_rebalance_enable: bool = "auto.leader.rebalance.enable", Kind::Bool, None, Some("true"), Start,
+        "Whether this broker returns the partitions that it leads to their preferred leaders, checking every 10 seconds. \
+         If not, `leat cluster elect-leaders` or Kafka's ElectLeaders does so on request.",
+        "As Kafka.";
     leader_replication_throttled_rate: u64 = "leader.replication.throttled.rate", long(1), Bytes, Some("134217728"), Dynamic,
         "The maximum total bytes per second that this broker sends to new replicas and to replicas that need \
          a snapshot. Voters that replicate entry by entry are not throttled.",

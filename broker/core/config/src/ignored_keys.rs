@@ -40,7 +40,6 @@ pub(super) const IGNORED_KAFKA_KEYS: &[Key] = &[
     define("add.partitions.to.txn.retry.backoff.ms", int(1), Some("20")),
     define("alter.log.dirs.replication.quota.window.num", int(1), Some("11")),
     define("alter.log.dirs.replication.quota.window.size.seconds", int(1), Some("1")),
-    define("auto.leader.rebalance.enable", Kind::Bool, Some("true")),
     dynamic("background.threads", int(1), Some("10")),
     define("broker.heartbeat.interval.ms", INT, Some("2000")),
     define("broker.session.timeout.ms", INT, Some("9000")),

@@ -5,7 +5,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::frame::TERM_MAX;
 use super::liveness_ack::HUNG_DISK_TICKS;
-use super::{ELECTION_TICKS, Replica, membership};
+use super::{Replica, membership};
 
 /// Whether a message may be sent before anything is synced. True for pre-vote requests and granted
 /// pre-votes, which promise nothing.
@@ -23,8 +23,9 @@ impl<T> Replica<T> {
     /// tests.
     pub(super) fn randomize_election_timeout(&mut self) {
         let raft = &mut self.node.raft;
-        let jitter = splitmix64(splitmix64(self.settings.election_seed ^ raft.id) ^ raft.term) % ELECTION_TICKS as u64;
-        raft.set_randomized_election_timeout(ELECTION_TICKS + jitter as usize);
+        let timeout = raft.election_timeout();
+        let jitter = splitmix64(splitmix64(self.settings.election_seed ^ raft.id) ^ raft.term) % timeout as u64;
+        raft.set_randomized_election_timeout(timeout + jitter as usize);
     }
 
     /// Starts an election, if this replica may campaign.

@@ -7,14 +7,14 @@
 
 use raft::eraftpb::{Message, MessageType};
 
-use super::{ELECTION_TICKS, Replica};
+use super::Replica;
 
 /// The default of Kafka's `replica.lag.time.max.ms`, 30 s.
-const LAG_TICKS_MAX: usize = 30 * ELECTION_TICKS;
+const LAG_TICKS_MAX: usize = 300;
 
 /// A follower that lags by at most this many ticks can join the in-sync set, and can take over
 /// leadership without a long pause.
-const CAUGHT_UP_TICKS: usize = ELECTION_TICKS;
+const CAUGHT_UP_TICKS: usize = 10;
 
 /// The followers that have responded to this leader since their nodes were last down. A `Vec`,
 /// because there are few.

@@ -86,9 +86,8 @@ use self::store::{Kind, Store, StoreInit};
 use self::write_acks::WriteProgress;
 use crate::producers::ProducerState;
 
-/// The minimum election timeout in ticks, and the interval at which a leader checks its quorum. A
-/// follower waits up to twice as long before it campaigns.
-const ELECTION_TICKS: usize = 10;
+/// The time between two [`Event::Tick`]s.
+pub const TICK_MS: u64 = 100;
 
 /// A member of one Raft group. `T` identifies a proposal to its caller.
 pub struct Replica<T> {
@@ -176,9 +175,9 @@ impl<T> Replica<T> {
         });
         let config = raft::Config {
             id: initial.replica_id,
-            election_tick: ELECTION_TICKS,
-            min_election_tick: ELECTION_TICKS,
-            max_election_tick: 2 * ELECTION_TICKS,
+            election_tick: settings.election_ticks,
+            min_election_tick: settings.election_ticks,
+            max_election_tick: 2 * settings.election_ticks,
             heartbeat_tick: 1,
             applied: initial.applied,
             max_size_per_msg: 1 << 20,
@@ -397,7 +396,7 @@ impl<T> Replica<T> {
             Event::LeaderLost { rank } => self.on_leader_lost(rank, effects),
             Event::Campaign => {
                 self.wake();
-                self.campaign_retry_ticks = ELECTION_TICKS;
+                self.campaign_retry_ticks = self.node.raft.election_timeout();
                 self.campaign();
                 self.flush(effects);
             }

@@ -16,7 +16,7 @@ const CAMPAIGN_STAGGER_TICKS: usize = 3;
 
 /// How long a follower does not quiesce after its leader was lost. Messages that the leader sent
 /// earlier may still arrive in that time.
-const LOST_LEADER_TICKS: usize = 10 * super::ELECTION_TICKS;
+const LOST_LEADER_ELECTION_TIMEOUTS: usize = 10;
 
 /// The context of a leader's final heartbeat before it quiesces.
 const QUIESCE_CONTEXT: &[u8] = b"rest";
@@ -90,7 +90,7 @@ impl<T> Replica<T> {
         }
         self.randomize_election_timeout();
         let raft = &mut self.node.raft;
-        self.quiescence.lost_leader = (raft.term, LOST_LEADER_TICKS);
+        self.quiescence.lost_leader = (raft.term, LOST_LEADER_ELECTION_TIMEOUTS * raft.election_timeout());
         // This also expires the old leader's lease.
         let elapsed = raft.randomized_election_timeout().saturating_sub(rank * CAMPAIGN_STAGGER_TICKS);
         raft.election_elapsed = elapsed.max(raft.election_timeout());
@@ -200,7 +200,7 @@ mod tests {
         replica.step(Event::LeaderLost { rank: 1 }, &mut Effects::default());
         assert!(!receive_final(&mut replica), "it waits for a new leader");
         let mut effects = Effects::default();
-        (0..3 * crate::ELECTION_TICKS).for_each(|_| replica.step(Event::Tick, &mut effects));
+        (0..3 * replica.settings.election_ticks).for_each(|_| replica.step(Event::Tick, &mut effects));
         assert!(effects.messages.iter().any(|message| message.get_msg_type() == MessageType::MsgRequestPreVote));
     }
 }

@@ -15,6 +15,9 @@ pub struct Settings {
     pub unapplied_bytes_max: u64,
     /// `producer.id.expiration.ms`.
     pub producer_expiration_ms: u64,
+    /// The minimum election timeout, and the interval at which a leader checks its quorum. A
+    /// follower waits up to twice as long before it campaigns. Read only when the replica opens.
+    pub election_ticks: usize,
     /// The election timeout is derived from this seed, the replica's id and its term.
     pub election_seed: u64,
     /// `min.insync.replicas`.
@@ -30,6 +33,7 @@ impl Default for Settings {
             entry_cache_bytes_max: 1 << 20,
             unapplied_bytes_max: 32 << 20,
             producer_expiration_ms: 86_400_000,
+            election_ticks: 10,
             election_seed: 0,
             min_insync_replicas: 1,
         }

@@ -223,7 +223,7 @@ mod tests {
     /// Runs a test with links to a node, that node's listener, and a group.
     async fn with_links(test: impl AsyncFnOnce(Links, TcpListener, GroupId)) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let peers = Peers::new(local_node(2));
+        let peers = Peers::new(local_node(2), Duration::MAX);
         peers.set_address(1, &listener.local_addr().unwrap().to_string());
         let group = GroupId { topic_id: Uuid::nil(), partition: 0 };
         let local = LocalSet::new();

@@ -86,6 +86,8 @@ pub enum AppendOutcome {
 #[derive(Debug)]
 pub struct Peers {
     pub local: LocalNode,
+    /// A node counts as down after this long without a heartbeat.
+    pub liveness_timeout: Duration,
     addresses: Mutex<Addresses>,
     addresses_changed: Notify,
     /// The live nodes and their incarnations, including this node.
@@ -138,7 +140,7 @@ struct OutgoingCall {
 }
 
 impl Peers {
-    pub fn new(local: LocalNode) -> Arc<Peers> {
+    pub fn new(local: LocalNode, liveness_timeout: Duration) -> Arc<Peers> {
         // A node that bootstrapped its cluster standalone had no address. It reports one when it
         // connects.
         let mut addresses = Addresses::default();
@@ -148,6 +150,7 @@ impl Peers {
         let alive = ArcSwap::from_pointee(LiveNodes::from([(local.node_id, local.incarnation)]));
         Arc::new(Peers {
             local,
+            liveness_timeout,
             addresses: Mutex::new(addresses),
             addresses_changed: Notify::new(),
             alive,
@@ -432,7 +435,7 @@ impl Peers {
     }
 
     fn expire_liveness(&self) {
-        if self.local.liveness.lock().expire(Instant::now()) {
+        if self.local.liveness.lock().expire(Instant::now(), self.liveness_timeout) {
             self.publish_alive();
         }
     }

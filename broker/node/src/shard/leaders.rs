@@ -70,7 +70,7 @@ impl Shard {
             let Some(driver) = self.slots[slot].as_mut() else { continue };
             if driver.partition.is_local_leader() {
                 // Moving the metadata leader spreads no load, and fails a backup in progress.
-                if driver.partition.group == GroupId::METADATA {
+                if driver.partition.group == GroupId::METADATA || !self.context.rebalances_leaders {
                     continue;
                 }
                 let is_stable = |node| {

@@ -70,6 +70,9 @@ pub struct ShardContext {
     pub is_same_boot: bool,
     /// Bytes of log between two checkpoints of a partition.
     pub checkpoint_interval_bytes: u64,
+    pub election_timeout_ms: u64,
+    /// Whether leadership returns to the preferred leaders without a request.
+    pub rebalances_leaders: bool,
     pub producer_expiration_ms: Arc<AtomicU64>,
     pub machine_factory: MachineFactory,
     pub report_membership: MembershipReporter,
@@ -146,7 +149,7 @@ impl Shard {
     /// Processes commands until it receives `Stop`.
     pub async fn run(mut self) {
         let mut commands = Vec::with_capacity(COMMAND_BATCH_MAX);
-        let mut ticks = tokio::time::interval(Duration::from_millis(100));
+        let mut ticks = tokio::time::interval(Duration::from_millis(leat_replica::TICK_MS));
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let needs_ticks = self.context.peers.is_clustered();
         let mut stop_reply: Option<oneshot::Sender<()>> = None;

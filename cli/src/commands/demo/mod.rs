@@ -76,6 +76,11 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: Args) -> Result<()> {
     logging::start("warn", logging::Format::Text)?;
+    if cfg!(debug_assertions) {
+        report!(
+            "This is an unoptimized build, which is many times slower. `cargo install --locked --path cli` installs an optimized one.\n"
+        );
+    }
     if args.live {
         return session::block_on(async {
             let mut signals = Signals::catch()?;

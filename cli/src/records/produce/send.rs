@@ -124,15 +124,6 @@ impl<'a> ProduceRun<'a> {
     /// failure, or Ctrl-C.
     pub(crate) async fn send_all(
         &mut self,
-        records: mpsc::Receiver<Result<ReadItem, BadInput>>,
-        signals: &mut Signals,
-        progress: &Progress,
-    ) -> Result<()> {
-        self.send_loop(records, signals, progress).await
-    }
-
-    async fn send_loop(
-        &mut self,
         mut records: mpsc::Receiver<Result<ReadItem, BadInput>>,
         signals: &mut Signals,
         progress: &Progress,

@@ -93,6 +93,7 @@ impl World {
             entry_cache_bytes_max: 300,
             unapplied_bytes_max: 32 << 20,
             producer_expiration_ms: 86_400_000,
+            election_ticks: 10,
             election_seed,
             min_insync_replicas: 1,
         };

@@ -3,9 +3,6 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-/// A node counts as down after this long without a heartbeat, which tolerates several late ones.
-const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(1500);
-
 #[derive(Debug, Clone, Copy)]
 struct LastHeartbeat {
     incarnation: u64,
@@ -56,10 +53,9 @@ impl Liveness {
     }
 
     /// Marks nodes as down whose heartbeats have timed out. Returns whether there were any.
-    pub fn expire(&mut self, now: Instant) -> bool {
-        let is_expired = |last: &&mut LastHeartbeat| {
-            last.is_alive && now.saturating_duration_since(last.received_at) >= HEARTBEAT_TIMEOUT
-        };
+    pub fn expire(&mut self, now: Instant, timeout: Duration) -> bool {
+        let is_expired =
+            |last: &&mut LastHeartbeat| last.is_alive && now.saturating_duration_since(last.received_at) >= timeout;
         self.0.values_mut().filter(is_expired).map(|last| last.is_alive = false).count() > 0
     }
 
@@ -82,16 +78,17 @@ mod tests {
     #[expect(clippy::disallowed_methods, reason = "an `Instant` has no other constructor")]
     fn timeouts_and_exits_are_detected() {
         let (mut liveness, start) = (Liveness::default(), Instant::now());
+        let timeout = Duration::from_millis(1500);
         let after = |ms: u64| start + Duration::from_millis(ms);
         assert!(liveness.on_heartbeat(1, 10, after(0)));
         assert!(!liveness.on_heartbeat(1, 10, after(200)));
         assert!(liveness.on_heartbeat(1, 11, after(300)));
         assert_eq!(liveness.alive(), BTreeMap::from([(1, 11)]));
         assert!(!liveness.on_exit(1, 10), "an older process");
-        assert!(!liveness.expire(after(1700)));
-        assert!(liveness.expire(after(1800)));
+        assert!(!liveness.expire(after(1700), timeout));
+        assert!(liveness.expire(after(1800), timeout));
         assert!(liveness.alive().is_empty());
-        assert!(!liveness.expire(after(1900)), "it has already expired");
+        assert!(!liveness.expire(after(1900), timeout), "it has already expired");
         assert_eq!((liveness.last_heartbeat_at(1), liveness.last_heartbeat_at(2)), (Some(after(300)), None));
         liveness.on_heartbeat(2, 1, after(1900));
         assert!(liveness.on_exit(2, 1));

@@ -26,7 +26,7 @@ use self::decision::Verdict;
 pub use self::decision::{Roster, WaitReason};
 pub use self::report::{Condition, Position, Report};
 use super::frame::TERM_MAX;
-use super::{ELECTION_TICKS, Effects, Event, Replica};
+use super::{Effects, Event, Replica};
 
 /// How many terms a group skips for each loss of votes, if it resumes without a barrier from a
 /// leader. This avoids reusing a forgotten term: each leader starts with an entry, so forgotten
@@ -37,9 +37,9 @@ pub const TERMS_SKIPPED_PER_LOSS: u64 = 1 << 16;
 /// yet.
 const POLL_INTERVAL_TICKS: usize = 5;
 
-/// Ticks without a leader after which a replica that is catching up polls again: the log that it is
-/// catching up with may be gone.
-const LEADERLESS_TICKS_MAX: usize = 10 * ELECTION_TICKS;
+/// How long a replica that is catching up goes without a leader before it polls again: the log that
+/// it is catching up with may be gone.
+const LEADERLESS_ELECTION_TIMEOUTS_MAX: usize = 10;
 
 /// The most replicas that are polled only because they have sent a message.
 const POLLED_SENDERS_MAX: usize = 16;
@@ -158,7 +158,7 @@ impl<T> Replica<T> {
             }
             Event::Tick => {
                 recovery.ticks = if self.node.raft.leader_id == self.node.raft.id { 0 } else { recovery.ticks + 1 };
-                if recovery.ticks < LEADERLESS_TICKS_MAX {
+                if recovery.ticks < LEADERLESS_ELECTION_TIMEOUTS_MAX * self.node.raft.election_timeout() {
                     return Some(event);
                 }
                 self.start_recovery(effects);

@@ -1,0 +1,60 @@
+//! The port allocator of all Rust tests, for servers that cannot bind port 0 because they restart
+//! at the same address or must know each other's in advance.
+//!
+//! A process owns a block of ports while it holds the abstract Unix socket `leat-test-ports-FIRST`.
+//! The Python and JavaScript tests do the same, so concurrent runs never share a port.
+
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{self, UnixListener};
+use std::sync::{Mutex, PoisonError};
+
+use tokio::net::TcpSocket;
+
+/// Below the ephemeral range, so that no outgoing connection takes the port of a stopped server.
+const PORTS: Range<u16> = 12_000..32_000;
+const BLOCK_PORTS: u16 = 100;
+
+/// Allocates a port. It is not handed out again while this process lives.
+pub fn free_port() -> u16 {
+    free_ports(1)
+}
+
+/// Allocates `count` consecutive ports, and returns the first.
+///
+/// # Panics
+///
+/// If `count` is above 100, or all ports are allocated.
+pub fn free_ports(count: u16) -> u16 {
+    static UNUSED: Mutex<Range<u16>> = Mutex::new(0..0);
+    assert!((1..=BLOCK_PORTS).contains(&count), "{count} ports do not fit in a block");
+    let mut unused = UNUSED.lock().unwrap_or_else(PoisonError::into_inner);
+    loop {
+        if unused.len() < count.into() {
+            *unused = reserve_block();
+        }
+        let first = unused.start;
+        unused.start += count;
+        if (first..unused.start).all(is_free) {
+            return first;
+        }
+    }
+}
+
+fn reserve_block() -> Range<u16> {
+    let reserve = |first: &u16| {
+        let name = net::SocketAddr::from_abstract_name(format!("leat-test-ports-{first}"));
+        name.and_then(|name| UnixListener::bind_addr(&name)).map(std::mem::forget).is_ok()
+    };
+    let first = PORTS.step_by(BLOCK_PORTS.into()).find(reserve).expect("an unreserved block of ports");
+    first..first + BLOCK_PORTS
+}
+
+/// Tests a port without listening on it. A process that another thread spawns would inherit the
+/// listener, and keep the port in use until it calls `exec`.
+fn is_free(port: u16) -> bool {
+    let socket = TcpSocket::new_v4().expect("a socket");
+    socket.set_reuseaddr(true).expect("SO_REUSEADDR");
+    socket.bind(SocketAddr::from(([127, 0, 0, 1], port))).is_ok()
+}
