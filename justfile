@@ -25,17 +25,17 @@ check:
     cargo deny --locked check bans licenses sources
     cargo test --locked --workspace
 
-# The full tier: every check before a release
+# The full tier: every check, with fresh seeds; `just ci openapi` runs one stage
 [group('check')]
-ci:
-    bash .ci/run --full
+ci *STAGES:
+    bash .ci/run --full "$@"
 
 # Run tests with small counts: `just test --test it fetch::`
 [group('check')]
 test *ARGS:
     cargo test --workspace "$@"
 
-# Run tests with the counts that CI uses
+# Run tests with the counts of the full tier
 [group('check')]
 test-full *ARGS:
     LEAT_TEST_FULL=1 cargo test --workspace "$@"
@@ -73,7 +73,8 @@ semver:
 # Run the model tests with many more cases
 [group('long tests')]
 model CASES="20000":
-    PROPTEST_CASES={{ CASES }} cargo test --release --workspace model
+    LEAT_TEST_TIMEOUT=0 PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-$(date +%s)}" PROPTEST_CASES={{ CASES }} \
+        cargo test --release --workspace model
 
 # Trace one simulation seed (`just sim 42`), or search for a failing one (`just sim --for 10m`)
 [group('long tests')]
@@ -84,14 +85,14 @@ sim *ARGS:
 [group('long tests')]
 kills COUNT="10000" *ARGS="kills::": _release
     LEAT_BIN={{ quote(release_leat) }} LEAT_TEST_FULL=1 LEAT_TEST_KILLS={{ COUNT }} \
-        cargo test --workspace --test it {{ ARGS }} -- --nocapture --test-threads 1
+        LEAT_TEST_TIMEOUT=0 cargo test --workspace --test it {{ ARGS }} -- --include-ignored --nocapture --test-threads 1
 
 # Run COUNT random operator sequences on real brokers; `just operator 1 SEED` repeats one
 [group('long tests')]
 operator COUNT="200" SEED=`date +%s` JOBS="6": _release
     LEAT_BIN={{ quote(release_leat) }} LEAT_TEST_FULL=1 LEAT_TEST_OPERATOR_SEED={{ SEED }} \
         LEAT_TEST_OPERATOR_SEQUENCES={{ COUNT }} LEAT_TEST_OPERATOR_JOBS={{ JOBS }} \
-        cargo test --workspace --test it operator::random:: -- --nocapture
+        LEAT_TEST_TIMEOUT=0 cargo test --workspace --test it operator::random:: -- --nocapture
 
 # Soak-test ten consumer groups while members and the broker are killed
 [group('long tests')]
@@ -171,7 +172,7 @@ sql-flink *ARGS:
 
 # Upgrade three brokers of a release (a commit or a binary) under load, roll back, and upgrade again
 [group('compatibility')]
-upgrade RELEASE="b81221a":
+upgrade RELEASE="be43a59":
     {{ tools }} release upgrade "$@"
 
 # Archive the data directories of a release: `just keep v1.0 [path/to/leat]`
@@ -244,4 +245,4 @@ deb *ARGS:
 
 # Run the demo
 demo:
-    cargo run --release -- demo
+    cargo run -- demo

@@ -5,7 +5,7 @@ WORKDIR /leat
 COPY . .
 # Cache mounts are not part of a layer, so the binary is copied out of the target directory.
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/leat/target \
-    cargo build --release --locked -p leat && cp target/release/leat /usr/bin/leat
+    cargo build --profile dist --locked -p leat && cp target/dist/leat /usr/bin/leat
 RUN mkdir /data
 
 # The C library, time zones and certificates, without a shell or packages.

@@ -5,12 +5,15 @@ on:
     branches: [main]
     tags: ["v*"]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 env:
@@ -19,7 +22,7 @@ env:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 330
     steps:
       - uses: actions/checkout@v4
         with:
@@ -32,13 +35,16 @@ jobs:
           path: |
             ~/.cache/leat-compat
             ~/.cache/leat-tools
-          key: tools-${{ hashFiles('.ci/run', 'tests/compat/**', 'tests/engines/**', 'tests/python/**') }}
+          key: tools-${{ hashFiles('.ci/**', 'tests/compat/**', 'tests/engines/**', 'tests/python/**') }}
           restore-keys: tools-
       # Root is needed for the tests that mount file systems, create networks and trace processes.
       - name: Run .ci/run
+        env:
+          # Each change gets the default stages. Nightly runs, manual runs and releases get all.
+          TIER: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag') && '--full' || '' }}
         run: |
           git config --global --add safe.directory '*'
-          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash .ci/run --full
+          sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" bash .ci/run ${TIER:+"$TIER"}
       - name: Make the caches readable
         if: always()
         run: sudo chown -R "$USER" ~/.cache
@@ -62,11 +68,11 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - run: cargo build --release --locked
+      - run: cargo build --profile dist --locked
       - name: Package
         run: |
-          packaging/deb --binary target/release/leat --output dist
-          tar --create --gzip --file "dist/leat-$GITHUB_REF_NAME-$(uname -m)-linux.tar.gz" LICENSE -C target/release leat
+          packaging/deb --binary target/dist/leat --output dist
+          tar --create --gzip --file "dist/leat-$GITHUB_REF_NAME-$(uname -m)-linux.tar.gz" LICENSE -C target/dist leat
       - uses: actions/upload-artifact@v4
         with:
           name: dist-${{ matrix.runner }}
