@@ -2,6 +2,7 @@
 //! `LEAT_TEST_FULL=1`, which `.ci/run --full` sets, they run with their full counts.
 
 use std::env;
+use std::ops::Range;
 
 /// Whether tests run with their full counts.
 pub fn is_full() -> bool {
@@ -19,7 +20,16 @@ pub fn cases(full: u32) -> u32 {
     pick(full.div_ceil(16), full)
 }
 
-/// The number of seeds of a simulation test: `full`, or a sixteenth of it in the quick tier.
-pub fn seeds(full: u64) -> u64 {
-    pick(full.div_ceil(16), full)
+/// The seeds of a randomized test: `full` of them, or a sixteenth of that in the quick tier.
+pub fn seeds(full: u64) -> Range<u64> {
+    first_seed()..first_seed() + pick(full.div_ceil(16), full)
+}
+
+/// `LEAT_TEST_SEED`, which `.ci/run --full` draws anew for each run, or else 0.
+///
+/// # Panics
+///
+/// If the variable is not a number.
+pub fn first_seed() -> u64 {
+    env::var("LEAT_TEST_SEED").map_or(0, |seed| seed.parse().expect("LEAT_TEST_SEED is a number"))
 }

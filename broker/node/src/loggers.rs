@@ -17,7 +17,7 @@ use tracing::level_filters::LevelFilter;
 const ROOT_LOGGER: &str = "root";
 
 /// Top-level log targets. Each has children, such as `leat_node::peers`. `leat_rights` is the name
-/// that 0.2.0 had for `leat_authorizer`.
+/// that 0.2.0 had for `leat_authorizer`, and `leat_peer_api` was a crate of 0.3.0.
 const LOGGERS: [&str; 20] = [
     "leat_admin",
     "leat_authorizer",

@@ -1,13 +1,10 @@
 //! Tests that reach into a running broker.
 
-use std::time::Instant;
-
 use crate::{Broker, Config};
 use leat_http::health::check_liveness;
 use leat_node::server::Server;
 use leat_node::shard::Command;
-use std::thread;
-use std::time::Duration;
+use leat_tests::wait::wait_until;
 
 #[test]
 fn hung_shard_suspends_heartbeats_and_exited_shard_fails_the_broker() {
@@ -16,24 +13,17 @@ fn hung_shard_suspends_heartbeats_and_exited_shard_fails_the_broker() {
     let sets = [("log.dirs", data), ("listeners", "PLAINTEXT://127.0.0.1:0"), ("leat.http.listen", "")];
     let sets = sets.map(|(key, value)| (key.to_owned(), value.to_owned()));
     let broker = Broker::start(Config::load(None, [], &sets).unwrap()).unwrap();
-    let eventually = |what: &str, condition: &dyn Fn() -> bool| {
-        let started = Instant::now();
-        while !condition() {
-            assert!(started.elapsed() < Duration::from_secs(60), "not yet: {what}");
-            thread::sleep(Duration::from_millis(10));
-        }
-    };
     let shard = &broker.server.shards()[0];
     let (resume, blocked) = std::sync::mpsc::channel::<()>();
     shard.send(Command::Run(Box::new(move || {
         let _ = blocked.recv();
     })));
-    eventually("heartbeats are suspended", &|| broker.server.peers.has_suspended_heartbeats());
+    wait_until("heartbeats are suspended", || broker.server.peers.has_suspended_heartbeats());
     drop(resume);
-    eventually("heartbeats resume", &|| !broker.server.peers.has_suspended_heartbeats());
+    wait_until("heartbeats resume", || !broker.server.peers.has_suspended_heartbeats());
     assert_eq!(broker.failure(), None);
     shard.send(Command::Run(Box::new(|| panic!("on purpose"))));
-    eventually("the broker fails", &|| broker.failure().is_some());
+    wait_until("the broker fails", || broker.failure().is_some());
 }
 
 /// Returns what `/healthz` reports after `inject_fault` has run on a broker.
@@ -46,14 +36,10 @@ fn liveness_error_after(inject_fault: impl FnOnce(&Server)) -> String {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     runtime.block_on(check_liveness(&broker.server)).unwrap();
     inject_fault(&broker.server);
-    runtime.block_on(async {
-        loop {
-            match check_liveness(&broker.server).await.map_err(|error| error.to_string()) {
-                // A panicking thread takes a while to exit, because it prints a backtrace.
-                Err(reason) if !reason.contains("has not responded") => break reason,
-                _ => tokio::time::sleep(Duration::from_millis(1)).await,
-            }
-        }
+    // A panicking thread takes a while to exit, because it prints a backtrace.
+    wait_until("the check fails", || {
+        let reason = runtime.block_on(check_liveness(&broker.server)).err()?.to_string();
+        (!reason.contains("has not responded")).then_some(reason)
     })
 }
 

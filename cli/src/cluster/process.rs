@@ -117,6 +117,8 @@ fn state(directory: &Path) -> Option<char> {
 mod tests {
     use std::process::{Command, Stdio};
 
+    use leat_tests::wait::wait_until;
+
     use super::*;
 
     /// A script whose main thread exits when its input closes, while another thread keeps running.
@@ -126,24 +128,18 @@ threading.Thread(target=time.sleep, args=(600,)).start()
 ctypes.CDLL(None).pthread_exit(None)";
 
     #[test]
+    #[ignore = "needs python3"]
     fn a_process_has_exited_when_its_last_thread_has() {
         let directory = tempfile::tempdir().unwrap();
         fs::write(directory.path().join("broker"), MAIN_THREAD_EXITS_SCRIPT).unwrap();
         let mut python = Command::new("python3");
         python.args(["broker", "--data-dir", "data"]).current_dir(directory.path()).stdin(Stdio::piped());
-        let Ok(mut child) = python.spawn() else { return crate::terminal::report!("skipped, there is no python3") };
+        let mut child = python.spawn().unwrap();
         let pid = i32::try_from(child.id()).unwrap();
-        let process = loop {
-            // `python3` may be a wrapper script that has yet to exec the interpreter.
-            match Process::find(pid, Path::new("data")) {
-                Some(process) => break process,
-                None => sleep(POLL_INTERVAL),
-            }
-        };
+        // `python3` may be a wrapper script that has yet to exec the interpreter.
+        let process = wait_until("Python runs", || Process::find(pid, Path::new("data")));
         drop(child.stdin.take());
-        while state(Path::new(&process.proc_path(""))) != Some('Z') {
-            sleep(POLL_INTERVAL);
-        }
+        wait_until("the main thread exits", || state(Path::new(&process.proc_path(""))) == Some('Z'));
         assert!(!process.wait_for_exit(Duration::from_millis(50)));
         process.signal(Signal::KILL).unwrap();
         assert!(process.wait_for_exit(Duration::from_secs(60)));

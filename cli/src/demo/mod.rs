@@ -8,6 +8,6 @@ pub(crate) mod shop;
 mod totals;
 pub(crate) mod windows;
 
-pub(crate) use flights::{Flight, FlightDataError, ScheduledFlight, read_flights};
+pub(crate) use flights::{Flight, ScheduledFlight, read_flights};
 pub(crate) use replay::{ReplayResult, Replayer};
 pub(crate) use totals::{FlightTotals, PartitionFlightTotals};

@@ -11,5 +11,3 @@ pub(crate) mod produce;
 mod record;
 pub(crate) mod render;
 pub(crate) mod template;
-
-pub(crate) use record::InputRecord;

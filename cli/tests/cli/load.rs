@@ -139,7 +139,7 @@ fn the_format_is_picked_from_the_content() {
 #[test]
 fn parquet_is_loaded_with_its_types() {
     let load = Load::new();
-    let output = client_with_input(&["load", &load.topic], include_bytes!("../../records/fixtures/dictionary.parquet"));
+    let output = client_with_input(&["load", &load.topic], include_bytes!("../../fixtures/dictionary.parquet"));
     assert_mentions(
         &output.failed(0),
         &["Parquet, 3 rows", "price DOUBLE", "day DATE", "at TIMESTAMP", "place STRUCT"],

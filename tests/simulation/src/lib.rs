@@ -135,6 +135,17 @@ fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
+/// The seeds of a test: only `LEAT_SIM_SEED`, or `LEAT_SIM_SEEDS` of them, or the tier's share of
+/// `count`.
+fn seeds(count: u64) -> std::ops::Range<u64> {
+    let default = leat_tests::tier::seeds(count);
+    match (env_number("LEAT_SIM_SEED"), env_number("LEAT_SIM_SEEDS")) {
+        (Some(seed), _) => seed..seed + 1,
+        (None, Some(count)) => default.start..default.start + count,
+        (None, None) => default,
+    }
+}
+
 /// Returns a seed that detects an injected bug, and the violation. `known_failing_seed` has
 /// detected it before, but a code change can alter what a seed generates, so `seeds` are tried
 /// after it.

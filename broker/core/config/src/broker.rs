@@ -563,6 +563,10 @@ broker_keys! {
         "How long a partition that is not in the metadata stays quarantined before it is deleted; -1 retains \
          it forever. Only time during which the broker runs with intact metadata counts.",
         "A week to notice that something is missing. `leat strays` lists, restores and removes such partitions.";
+    leat_sql_default_rules: Option<u32> = "leat.sql.default.rules", Kind::Int(1, 3), None, None, Start,
+        "The [rules version](sql/rules.md) of new statements in sessions without `SET 'rules'`: 2 runs scripts as \
+         release 0.2.0 did. Use the same value on all brokers.",
+        "Not set: the newest version that the cluster's feature level allows.";
     leat_pipeline_base_bytes: u64 = "leat.pipeline.base.bytes", long(4096), Bytes, Some("16777216"), Dynamic,
         "Bytes of a partition's log after which a pipeline writes a state snapshot to the log. For a state \
          larger than this, the interval is the size of the state.",

@@ -114,15 +114,12 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs a file system with fallocate and free space"]
     fn the_reserve_is_released_once_and_refilled() {
         let temp = tempfile::tempdir().unwrap();
         let env = Env::default();
         env.init_reserve(temp.path());
         let path = temp.path().join("reserve");
-        if !path.exists() {
-            leat_tests::skip::unsupported("needs a file system with fallocate and free space");
-            return;
-        }
         assert!(!env.is_reserve_released() && std::fs::metadata(&path).unwrap().len() > 0);
         assert!(env.release_reserve() && env.is_reserve_released() && !path.exists());
         assert!(!env.release_reserve(), "the reserve is released only once");

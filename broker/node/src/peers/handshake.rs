@@ -500,15 +500,14 @@ mod tests {
     /// A dead switch or machine sends nothing, not even a FIN. The kernel would retransmit for 15
     /// minutes.
     #[test]
+    #[ignore = "needs `ip` and permission to create network namespaces"]
     fn a_network_partition_closes_a_connection_within_seconds() {
         if std::env::var_os(IN_NAMESPACE).is_none() {
             let mut unshare = std::process::Command::new("unshare");
-            unshare.args(["--map-root-user", "--net"]);
-            if !unshare.arg("true").status().is_ok_and(|status| status.success()) || !ip(&["-V"]) {
-                return leat_tests::skip::unsupported("needs `ip` and permission to create network namespaces");
-            }
-            let mut unshare = std::process::Command::new("unshare");
-            unshare.args(["--map-root-user", "--net"]).arg(std::env::current_exe().unwrap()).arg("--exact");
+            unshare
+                .args(["--map-root-user", "--net"])
+                .arg(std::env::current_exe().unwrap())
+                .args(["--ignored", "--exact"]);
             unshare.arg("peers::handshake::tests::a_network_partition_closes_a_connection_within_seconds");
             assert!(unshare.env(IN_NAMESPACE, "").status().unwrap().success());
             return;

@@ -34,7 +34,7 @@ use encoding_rs::Encoding;
 
 use crate::records::record::InputRecord;
 use crate::terminal::table::escape_controls;
-pub(crate) use csv::options::{CsvOptions, Quote};
+pub(crate) use csv::options::CsvOptions;
 use encode::Encoders;
 use time::TimeParser;
 

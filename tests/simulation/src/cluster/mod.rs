@@ -54,7 +54,7 @@ use leat_tests::tier;
 use self::summary::Summary;
 use self::world::{Clients, Options, World};
 use super::random::Random;
-use super::{InjectedBug, env_number, find_failing_seed};
+use super::{InjectedBug, env_number, find_failing_seed, seeds};
 
 /// Whether enough seeds run that every kind of fault and event must have occurred.
 fn expects_coverage() -> bool {
@@ -105,7 +105,7 @@ fn clusters_uphold_all_invariants() {
 #[test]
 fn pipeline_output_matches_a_fault_free_run() {
     let mut total = Summary::default();
-    for seed in 0..tier::seeds(60) {
+    for seed in seeds(60) {
         match run(
             seed,
             Options { with_pipeline: true, steps: 6000, batches_per_producer: 40, ..options_for_seed(seed) },
@@ -127,7 +127,7 @@ fn pipeline_output_matches_a_fault_free_run() {
 #[test]
 fn graph_output_matches_a_fault_free_run() {
     let mut total = Summary::default();
-    for seed in 0..tier::seeds(30) {
+    for seed in seeds(30) {
         let options = Options {
             with_pipeline: true,
             with_graph: true,
@@ -146,12 +146,10 @@ fn graph_output_matches_a_fault_free_run() {
 
 /// Runs many seeds with the given kind of clients, which a search picks only rarely.
 /// `LEAT_SIM_SEED=42` runs one seed and prints its trace.
-fn run_with(clients: Clients, seeds: u64, has_coverage: impl Fn(&Summary) -> bool) {
+fn run_with(clients: Clients, seed_count: u64, has_coverage: impl Fn(&Summary) -> bool) {
     let mut total = Summary::default();
     let single_seed = env_number("LEAT_SIM_SEED");
-    let seeds =
-        single_seed.map_or(0..env_number("LEAT_SIM_SEEDS").unwrap_or(tier::seeds(seeds)), |seed| seed..seed + 1);
-    for seed in seeds {
+    for seed in seeds(seed_count) {
         match run(
             seed,
             Options {
@@ -186,7 +184,7 @@ fn every_streams_task_runs_once() {
 fn operator_actions_lose_no_acknowledged_record() {
     let mut total = Summary::default();
     let single_seed = env_number("LEAT_SIM_SEED");
-    for seed in single_seed.map_or(0..env_number("LEAT_SIM_SEEDS").unwrap_or(tier::seeds(60)), |seed| seed..seed + 1) {
+    for seed in seeds(60) {
         match run(
             seed,
             Options { with_operator: true, steps: 8000, verbose: single_seed.is_some(), ..Options::default() },
@@ -206,6 +204,7 @@ fn operator_actions_lose_no_acknowledged_record() {
 /// Each failing seed must pass without its bug, which shows that the operator's actions alone do
 /// not cause the violation.
 #[test]
+#[cfg_attr(not(debug_assertions), ignore = "needs the injected bugs of a debug build")]
 fn injected_recovery_bugs_are_found() {
     let operator_options = Options { with_operator: true, steps: 6000, ..Options::default() };
     let options_preferring = |action| Options { preferred_action: Some(action), ..operator_options };
@@ -237,7 +236,7 @@ fn injected_recovery_bugs_are_found() {
 #[test]
 fn nodes_on_real_files_repair_corrupt_logs() {
     let mut total = Summary::default();
-    for seed in 0..env_number("LEAT_SIM_SEEDS").unwrap_or(tier::seeds(32)) {
+    for seed in seeds(32) {
         match run(seed, Options { real_files: true, steps: 3000, ..Options::default() }) {
             Ok(summary) => total.add(&summary),
             Err(violation) => panic!("seed {seed}: {violation}"),
@@ -257,6 +256,7 @@ fn the_same_seed_gives_the_same_trace() {
 }
 
 #[test]
+#[cfg_attr(not(debug_assertions), ignore = "needs the injected bugs of a debug build")]
 fn injected_bugs_are_found() {
     let bugs = [
         (12, InjectedBug::SyncAckedButSkipped),

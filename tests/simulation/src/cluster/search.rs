@@ -21,7 +21,7 @@ pub(super) struct SearchReport {
 /// Runs seeds starting at `LEAT_SIM_FROM`: for `LEAT_SIM_SECONDS` if that is set, otherwise
 /// `LEAT_SIM_SEEDS` of them, or `default_seed_count` if neither is set.
 pub(super) fn search(default_seed_count: u64) -> SearchReport {
-    let first_seed = env_number("LEAT_SIM_FROM").unwrap_or(0);
+    let first_seed = env_number("LEAT_SIM_FROM").unwrap_or_else(leat_tests::tier::first_seed);
     let deadline = env_number("LEAT_SIM_SECONDS").map(|seconds| Instant::now() + Duration::from_secs(seconds));
     let end_seed = if deadline.is_some() {
         u64::MAX

@@ -17,14 +17,7 @@ mod world;
 
 use self::summary::Summary;
 use self::world::{Options, run};
-use super::{InjectedBug, env_number, find_failing_seed};
-
-fn seeds(count: u64) -> Vec<u64> {
-    match env_number("LEAT_SIM_SEED") {
-        Some(seed) => vec![seed],
-        None => (0..env_number("LEAT_SIM_SEEDS").unwrap_or(leat_tests::tier::seeds(count))).collect(),
-    }
-}
+use super::{InjectedBug, env_number, find_failing_seed, seeds};
 
 fn run_seeds(options: Options, seed_count: u64) -> Summary {
     let voters = options.voters;
@@ -42,7 +35,7 @@ fn run_seeds(options: Options, seed_count: u64) -> Summary {
 fn three_voters_uphold_invariants() {
     let total = run_seeds(Options::default(), 80);
     eprintln!("{total:?}");
-    if seeds(80).len() > 20 {
+    if seeds(80).count() > 20 {
         assert!(total.power_losses > 50 && total.kills > 50, "{total:?}");
         assert!(total.elections > 100, "{total:?}");
         assert!(total.truncations > 20, "too few log truncations: {total:?}");
@@ -55,7 +48,7 @@ fn three_voters_uphold_invariants() {
 fn three_quiescent_voters_uphold_invariants() {
     let total = run_seeds(Options { quiescent: true, steps: 8000, ..Options::default() }, 40);
     eprintln!("{total:?}");
-    if seeds(40).len() > 20 {
+    if seeds(40).count() > 20 {
         assert!(total.power_losses > 20 && total.kills > 20, "{total:?}");
         assert!(total.quiescent_observations > 200, "too few quiescent replicas: {total:?}");
     }
@@ -72,7 +65,7 @@ fn three_voters_with_backpressure_uphold_invariants() {
 fn three_voters_of_a_relaxed_topic_uphold_invariants() {
     let total = run_seeds(Options { relaxed_durability: true, ..Options::default() }, 60);
     eprintln!("{total:?}");
-    if seeds(60).len() > 20 {
+    if seeds(60).count() > 20 {
         assert!(total.kills > 200 && total.elections > 100, "{total:?}");
         assert!(total.truncations > 20 && total.producer_retries > 100, "{total:?}");
     }
@@ -89,7 +82,7 @@ fn reconfiguration_of_a_relaxed_topic_upholds_invariants() {
 fn one_voter_upholds_invariants() {
     let total = run_seeds(Options { voters: 1, ..Options::default() }, 200);
     eprintln!("{total:?}");
-    if seeds(200).len() > 20 {
+    if seeds(200).count() > 20 {
         assert!(total.power_losses > 50 && total.kills > 50, "{total:?}");
         assert!(total.producer_retries > 50, "{total:?}");
     }
@@ -113,7 +106,7 @@ fn three_voters_on_real_files_uphold_invariants() {
 fn reconfiguration_upholds_invariants() {
     let total = run_seeds(Options { spare_nodes: 2, steps: 12_000, ..Options::default() }, 30);
     eprintln!("{total:?}");
-    if seeds(30).len() > 20 {
+    if seeds(30).count() > 20 {
         assert!(total.completed_reassignments > 50 && total.cancelled_reassignments > 50, "{total:?}");
         assert!(total.power_losses > 50 && total.kills > 50, "{total:?}");
     }

@@ -13,17 +13,14 @@ mod uploads;
 mod world;
 
 use self::world::{Options, run};
-use super::{InjectedBug, env_number, find_failing_seed};
+use super::{InjectedBug, find_failing_seed, seeds};
 
 /// How often something happened, by name.
 type Counts = std::collections::BTreeMap<&'static str, u64>;
 
 /// Runs the seeds, and checks that they exercise each of `expected`.
 fn run_seeds(options: Options, count: u64, expected: &[&str]) {
-    let seeds = match env_number("LEAT_SIM_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..env_number("LEAT_SIM_SEEDS").unwrap_or(leat_tests::tier::seeds(count)),
-    };
+    let seeds = seeds(count);
     let mut total = Counts::new();
     for seed in seeds.clone() {
         let counts = run(seed, options).unwrap_or_else(|violation| panic!("LEAT_SIM_SEED={seed}: {violation}"));

@@ -24,7 +24,7 @@ const RESTART_SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same for a status, which can do with an outdated image.
 const STATUS_SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A broker that sends no heartbeat for this long is down.
+/// How long a restart check waits for a broker's next heartbeat.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 
 const HEARTBEAT_POLL_INTERVAL: Duration = Duration::from_millis(25);

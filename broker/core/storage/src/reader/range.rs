@@ -336,6 +336,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs a disk-backed temporary directory and block I/O accounting"]
     fn read_once_does_not_pollute_the_page_cache() {
         let temp = tempfile::tempdir().unwrap();
         let mut log = create(&Env::default(), &temp.path().join("t-0"));
@@ -351,10 +352,7 @@ mod tests {
             blocks_read() > blocks
         };
         file_of(&range).drop_page_cache().unwrap();
-        if !is_cold() {
-            leat_tests::skip::unsupported("needs a disk-backed temporary directory and block I/O accounting");
-            return;
-        }
+        assert!(is_cold(), "no block I/O was counted");
         assert!(range.is_resident());
         file_of(&range).drop_page_cache().unwrap();
         range.read_once().unwrap();
@@ -362,6 +360,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs a disk-backed temporary directory and block I/O accounting"]
     fn chunks_match_the_entries_and_do_not_pollute_the_page_cache() {
         let temp = tempfile::tempdir().unwrap();
         let mut log =
@@ -389,10 +388,7 @@ mod tests {
         file_of(&range).drop_page_cache().unwrap();
         let blocks = blocks_read();
         file_of(&range).read_at(&mut [0], range.position + u64::from(range.len) - 1).unwrap();
-        if blocks_read() == blocks {
-            leat_tests::skip::unsupported("needs a disk-backed temporary directory and block I/O accounting");
-            return;
-        }
+        assert!(blocks_read() > blocks, "no block I/O was counted");
         assert!(read_all(), "the caller is notified before disk reads");
         let blocks = blocks_read();
         file_of(&range).read_at(&mut [0], u64::from(range.len) / 2).unwrap();

@@ -210,12 +210,8 @@ fn a_failing_store_is_a_retryable_error_and_frees_the_budget() {
         assert_eq!((fixture.stats().used_bytes, fixture.stats().download_errors), (0, 1));
         assert!(!fixture.reader.is_corrupt());
         *fixture.source.objects.lock() = objects;
-        let slice = loop {
-            match fixture.load(|reader| read_one(reader, 0)) {
-                Ok(slice) => break slice,
-                Err(_) => std::thread::sleep(Duration::from_millis(10)),
-            }
-        };
+        let slice =
+            leat_tests::wait::wait_until("the download is retried", || fixture.load(|reader| read_one(reader, 0)));
         assert_eq!(bytes_of(&slice), frames[0]);
     }
 }

@@ -49,7 +49,7 @@ fn damaged_requests_are_rejected_or_stay_small() {
     let query = [&[0, 0, 0, 0][..], &5_i64.to_be_bytes(), &[0, 0, 0, 9]].concat();
     let list_offsets_body = [&[255, 255, 255, 255, 0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 2][..], &query, &query].concat();
     let (mut accepted, mut rejected) = (0, 0);
-    for seed in 0..tier::seeds(3200) {
+    for seed in tier::seeds(3200) {
         let mut random = Random(seed);
         let mut count = |body: &Bytes, upgraded_len: Option<usize>| match upgraded_len {
             Some(len) => {
@@ -94,7 +94,7 @@ fn wrap(format: Format, codec: Compression, value: &[u8]) -> Vec<u8> {
 fn damaged_message_sets_are_rejected_or_become_valid_batches() {
     let sets = message_sets();
     let (mut accepted, mut rejected) = (0, 0);
-    for seed in 0..tier::seeds(1600) {
+    for seed in tier::seeds(1600) {
         let mut random = Random(seed);
         for (format, codec, set) in &sets {
             let mut damaged = random.damage(set);
@@ -157,7 +157,7 @@ fn compact(batch: Bytes, random: &mut Random) -> Bytes {
 
 #[test]
 fn a_consumer_gets_every_record_once_within_its_limit() {
-    for seed in 0..tier::seeds(640) {
+    for seed in tier::seeds(640) {
         let mut random = Random(seed);
         let log = random_log(&mut random);
         let format = [Format::V0, Format::V1][random.below(2)];

@@ -32,7 +32,7 @@ use super::{BadInput, CsvOptions, InputWarning};
 pub(crate) use file::{TableFile, TableFormat, looks_like_table};
 pub(crate) use range::FileRange;
 pub(crate) use schema::Schema;
-pub(crate) use survey::{FileSummary, Survey};
+pub(crate) use survey::Survey;
 use value::Fields;
 
 /// What the user has specified about the files. Everything else is detected.

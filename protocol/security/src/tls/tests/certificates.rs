@@ -14,8 +14,9 @@ const INTERMEDIATE: &str = "openssl genpkey $P256 -out sub.key; echo basicConstr
                             issue sub -extfile ca.ext";
 
 #[test]
+#[ignore = "needs OpenSSL 3"]
 fn a_chain_is_sent_in_order_whatever_its_order_in_the_file() {
-    let Some(tools) = Tools::new(false) else { return };
+    let tools = Tools::new();
     tools.run(&format!(
         "{INTERMEDIATE}; issue tls -CA sub.crt -CAkey sub.key; cat tls.key tls.crt sub.crt ca.crt > ordered"
     ));
@@ -42,8 +43,9 @@ fn issue_version_1(tools: &Tools, issuer: &str) {
 }
 
 #[test]
+#[ignore = "needs OpenSSL 3"]
 fn a_version_1_certificate_of_a_trusted_ca_is_accepted_at_both_ends() {
-    let Some(tools) = Tools::new(false) else { return };
+    let tools = Tools::new();
     for key in ["$P256", "-algorithm RSA"] {
         tools.run(&format!("openssl genpkey {key} -out old.key"));
         issue_version_1(&tools, "ca");
@@ -64,8 +66,9 @@ fn a_version_1_certificate_of_a_trusted_ca_is_accepted_at_both_ends() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL 3"]
 fn a_version_1_certificate_needs_the_signature_of_a_trusted_ca() {
-    let Some(tools) = Tools::new(false) else { return };
+    let tools = Tools::new();
     tools.run(&format!(
         "{INTERMEDIATE}
          openssl genpkey $P256 -out namesake.key; openssl req -x509 -key namesake.key -subj /CN=ca -out namesake.crt
@@ -86,8 +89,9 @@ fn a_version_1_certificate_needs_the_signature_of_a_trusted_ca() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL 3"]
 fn a_version_1_certificate_is_useless_without_its_key() {
-    let Some(tools) = Tools::new(false) else { return };
+    let tools = Tools::new();
     issue_version_1(&tools, "ca");
     let server = tools.load(&format!("{TLS} client.auth=required")).unwrap();
     for protocol in ["TLSv1.2", "TLSv1.3"] {
@@ -100,8 +104,9 @@ fn a_version_1_certificate_is_useless_without_its_key() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL 3"]
 fn a_ca_certificate_is_accepted_if_trusted_or_reissued() {
-    let Some(tools) = Tools::new(false) else { return };
+    let tools = Tools::new();
     tools.run(
         "cp tls.key old.key; cp old.key key.pem; cp ca.crt ca.pem; cp ca.key ca-key.pem
          openssl req -x509 -key old.key -subj /CN=old -addext subjectAltName=DNS:localhost -out certificate.pem",
@@ -114,8 +119,9 @@ fn a_ca_certificate_is_accepted_if_trusted_or_reissued() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL 3"]
 fn a_trusted_certificate_that_is_not_a_ca_cannot_sign_others() {
-    let Some(tools) = Tools::new(false) else { return };
+    let tools = Tools::new();
     tools.run(
         "openssl genpkey $P256 -out ann.key; issue ann; cat ann.crt tls.crt > leaves.crt
          openssl genpkey $P256 -out sub.key; openssl req -x509 -key sub.key -subj /CN=other | cat - leaves.crt > mixed.crt
@@ -136,8 +142,9 @@ fn a_trusted_certificate_that_is_not_a_ca_cannot_sign_others() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL 3"]
 fn an_unsupported_signature_or_ca_key_is_explained() {
-    let Some(tools) = Tools::new(false) else { return };
+    let tools = Tools::new();
     for digest in ["sha1", "sha512"] {
         tools.run(&format!("issue tls -{digest}"));
         let error = tools.connect(TLS, TLS).unwrap_err();

@@ -9,8 +9,9 @@ const SEPARATE: &str = "key.location=tls.key certificate.location=tls.crt";
 const LEGACY: &str = "-provider legacy -provider default";
 
 #[test]
+#[ignore = "needs OpenSSL 3"]
 fn every_supported_key_works_in_every_encoding() {
-    let Some(tools) = Tools::new(false) else { return };
+    let tools = Tools::new();
     let keys = ["RSA", "EC -pkeyopt ec_paramgen_curve:P-256", "EC -pkeyopt ec_paramgen_curve:P-384", "ED25519"];
     for key in keys {
         tools.run(&format!(
@@ -33,8 +34,9 @@ fn every_supported_key_works_in_every_encoding() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL 3"]
 fn an_unsupported_key_is_named_with_the_command_for_a_new_one() {
-    let Some(tools) = Tools::new(false) else { return };
+    let tools = Tools::new();
     let mut error = String::new();
     for (key, name) in [
         ("RSA -pkeyopt rsa_keygen_bits:1024", "RSA key of 1024 bits"),
@@ -53,8 +55,9 @@ fn an_unsupported_key_is_named_with_the_command_for_a_new_one() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL 3"]
 fn an_encrypted_key_works_with_its_password_only() {
-    let Some(tools) = Tools::new(false) else { return };
+    let tools = Tools::new();
     for scheme in [
         "",
         "-outform DER",
@@ -77,8 +80,9 @@ fn an_encrypted_key_works_with_its_password_only() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL 3"]
 fn a_key_with_other_encryption_is_converted_by_the_suggested_command() {
-    let Some(tools) = Tools::new(false) else { return };
+    let tools = Tools::new();
     for command in [
         "pkey -traditional -aes256",
         "pkey -traditional -des3",
@@ -104,8 +108,9 @@ fn a_key_with_other_encryption_is_converted_by_the_suggested_command() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL 3"]
 fn pkcs12_files_of_openssl_work_or_are_converted() {
-    let Some(tools) = Tools::new(false) else { return };
+    let tools = Tools::new();
     let export = |options: &str| {
         tools.run(&format!(
             "openssl pkcs12 -export -inkey tls.key -in tls.crt -certfile ca.crt -passout $P -out store {options}"
@@ -135,8 +140,9 @@ fn pkcs12_files_of_openssl_work_or_are_converted() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL 3 and keytool"]
 fn stores_of_keytool_work_or_are_converted() {
-    let Some(tools) = Tools::new(true) else { return };
+    let tools = Tools::new();
     tools.run(&format!(
         "generate() {{ keytool -genkeypair -keyalg EC -dname CN=java -ext san=dns:localhost -storepass {PASSWORD} \"$@\"; }}
          generate -keystore ec.p12 -storetype pkcs12
@@ -162,8 +168,9 @@ fn stores_of_keytool_work_or_are_converted() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL 3 and keytool"]
 fn a_jks_truststore_does_not_trust_the_issuers_of_its_key() {
-    let Some(tools) = Tools::new(true) else { return };
+    let tools = Tools::new();
     tools.run(&format!(
         "openssl pkcs12 -export -inkey tls.key -in tls.crt -certfile ca.crt -passout $P -out store.p12
          keytool -importkeystore -srckeystore store.p12 -srcstorepass {PASSWORD} \\
@@ -178,8 +185,9 @@ fn a_jks_truststore_does_not_trust_the_issuers_of_its_key() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL 3"]
 fn certificates_work_in_every_encoding_or_are_converted() {
-    let Some(tools) = Tools::new(false) else { return };
+    let tools = Tools::new();
     tools.run(
         r"for name in tls ca; do
               openssl x509 -in $name.crt -outform DER -out $name.der
@@ -204,8 +212,9 @@ fn certificates_work_in_every_encoding_or_are_converted() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL 3"]
 fn a_wrong_file_is_named_with_the_remedy() {
-    let Some(tools) = Tools::new(false) else { return };
+    let tools = Tools::new();
     tools.run("touch empty; openssl genpkey -algorithm ED25519 -out ed.key");
     for (settings, expected) in [
         ("key.location=ca.key certificate.location=tls.crt", "ca.key: the key belongs to another certificate"),
@@ -225,8 +234,9 @@ fn a_wrong_file_is_named_with_the_remedy() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL 3"]
 fn corrupt_files_never_panic() {
-    let Some(tools) = Tools::new(false) else { return };
+    let tools = Tools::new();
     tools.run(
         "openssl pkcs12 -export -legacy -inkey tls.key -in tls.crt -passout $P -noiter -nomac -certpbe NONE -out store
          openssl pkcs8 -topk8 -in tls.key -passout $P -iter 1 -outform DER -out pbkdf2

@@ -25,32 +25,22 @@ issue() {
 pub(super) struct Tools(TempDir);
 
 impl Tools {
-    /// Reports a skip and returns `None` if OpenSSL 3, or `keytool` if it is needed, is missing.
-    pub(super) fn new(needs_keytool: bool) -> Option<Self> {
+    pub(super) fn new() -> Self {
         let tools = Self(tempfile::tempdir().unwrap());
-        let probe = if needs_keytool { "command -v keytool" } else { "true" };
-        if tools.try_run(&format!("{probe}; openssl list -providers -provider legacy")).is_err() {
-            leat_tests::skip::unsupported("needs OpenSSL 3 with its legacy provider, and possibly keytool");
-            return None;
-        }
         tools.run(
             "echo subjectAltName=DNS:localhost > host.ext
              openssl genpkey $P256 -out ca.key; openssl req -x509 -key ca.key -subj /CN=ca -days 2 -out ca.crt
              openssl genpkey $P256 -out tls.key; issue tls",
         );
-        Some(tools)
+        tools
     }
 
     #[track_caller]
     pub(super) fn run(&self, script: &str) {
-        self.try_run(script).unwrap_or_else(|output| panic!("{script}: {output}"));
-    }
-
-    fn try_run(&self, script: &str) -> Result<(), String> {
         let mut shell = Command::new("sh");
         shell.args(["-c", &format!("{PRELUDE}{script}")]).current_dir(self.0.path()).stdin(Stdio::null());
         let output = shell.env("P", format!("pass:{PASSWORD}")).output().unwrap();
-        if output.status.success() { Ok(()) } else { Err(String::from_utf8_lossy(&output.stderr).into_owned()) }
+        assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
     }
 
     /// Runs the command that `error` suggests. Arguments stand in for the passwords that a user

@@ -48,7 +48,7 @@ fn grown(random: &mut Random) -> Fixture {
 
 #[test]
 fn no_plan_breaks_a_constraint() {
-    for seed in 0..tier::seeds(3200) {
+    for seed in tier::seeds(3200) {
         let mut random = Random(seed);
         let mut fixture = arbitrary(&mut random);
         let node = random.below(fixture.nodes.len());
@@ -91,7 +91,7 @@ fn no_plan_breaks_a_constraint() {
 
 #[test]
 fn any_cluster_converges_despite_noise_and_partial_execution() {
-    for seed in 0..tier::seeds(1600) {
+    for seed in tier::seeds(1600) {
         let mut random = Random(seed);
         let mut fixture = arbitrary(&mut random);
         fixture.noise = 0.01;
@@ -107,7 +107,8 @@ fn any_cluster_converges_despite_noise_and_partial_execution() {
 
 #[test]
 fn growing_ends_even_and_copies_little_more_than_it_must() {
-    let (seeds, mut within_five_percent) = (tier::seeds(640), 0);
+    // Fixed seeds: the bounds describe a heuristic on these clusters, and are not invariants.
+    let (seeds, mut within_five_percent) = (u64::from(tier::cases(640)), 0);
     let (mut worst, mut worst_copy, mut sum_copy) = (0f64, 0f64, 0.0);
     for seed in 0..seeds {
         let mut random = Random(seed);
@@ -142,7 +143,7 @@ fn growing_ends_even_and_copies_little_more_than_it_must() {
 
 #[test]
 fn an_executed_plan_leaves_nothing_to_do_and_growing_again_moves_nothing_back() {
-    for seed in 0..tier::seeds(640) {
+    for seed in tier::seeds(640) {
         let mut fixture = grown(&mut Random(seed));
         fixture.execute(&fixture.plan(balance));
         assert_eq!(fixture.plan(continue_balancing), [], "seed {seed}");

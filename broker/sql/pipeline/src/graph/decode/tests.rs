@@ -168,7 +168,7 @@ fn decode(decoder: &mut RowDecoder, record: &RecordRef<'_>) -> Result<Vec<Vec<u8
 #[test]
 fn rows_and_errors_equal_those_of_the_general_decoder() {
     let (mut valid, mut direct) = (0, 0);
-    for seed in 0..leat_tests::tier::seeds(6_400) {
+    for seed in leat_tests::tier::seeds(6_400) {
         let samples = &mut Samples(seed);
         let source = source(samples);
         let Ok(mut decoder) = RowDecoder::new(&source, &Schemas::default(), 3, false) else { continue };

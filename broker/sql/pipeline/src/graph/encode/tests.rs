@@ -6,7 +6,7 @@ use crate::plan::KeySource;
 
 #[test]
 fn keys_and_values_equal_those_of_the_general_encoder() {
-    for seed in 0..leat_tests::tier::seeds(6_400) {
+    for seed in leat_tests::tier::seeds(6_400) {
         let samples = &mut Samples(seed);
         let output = Output {
             key_format: samples.format(),

@@ -115,7 +115,7 @@ impl Generator {
 
 #[test]
 fn results_and_failures_equal_those_of_expressions() {
-    for seed in 0..leat_tests::tier::seeds(16_000) {
+    for seed in leat_tests::tier::seeds(16_000) {
         let mut generator = Generator { samples: Samples(seed), columns: Vec::new() };
         let of = if seed % 2 == 0 { Type::Boolean } else { generator.samples.data_type(1) };
         let expr = generator.expr(&of, 3);
@@ -154,7 +154,7 @@ fn a_constant_is_folded_unless_it_fails() {
 /// adjacent.
 #[test]
 fn a_projection_equals_its_expressions_one_by_one() {
-    for seed in 0..leat_tests::tier::seeds(8_000) {
+    for seed in leat_tests::tier::seeds(8_000) {
         let mut generator = Generator { samples: Samples(seed), columns: Vec::new() };
         let inner = Type::Struct((0..3).map(|index| (format!("f{index}"), generator.samples.data_type(1))).collect());
         generator.columns = vec![Type::BigInt, Type::Struct(vec![("a".into(), inner), ("b".into(), Type::String)])];
