@@ -6,8 +6,8 @@ import { closeBrowser, Pages } from "./harness/browser.js";
 import { Cluster } from "./harness/cluster.js";
 
 export { screenshot } from "./harness/browser.js";
-export { freePort } from "./harness/cluster.js";
 export { eventually } from "./harness/eventually.js";
+export { freePort } from "./harness/ports.js";
 
 const TEST_TIMEOUT_MS = 180_000;
 

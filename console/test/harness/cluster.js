@@ -1,12 +1,12 @@
-// A cluster of three brokers in a temporary directory, started with `leat cluster up`.
+// The cluster rig of all JavaScript tests: brokers in a temporary directory, started with `leat cluster up`.
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync } from "node:fs";
-import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
+import { freePort } from "./ports.js";
 
 export const BINARY = resolve(
   process.env.LEAT_BIN ?? fileURLToPath(new URL("../../../target/debug/leat", import.meta.url)),
@@ -15,8 +15,15 @@ export const ENVIRONMENT = Object.fromEntries(
   Object.entries(process.env).filter(([name]) => !name.startsWith("LEAT_")),
 );
 const TIMEOUT_MS = 90_000;
-/** The client, peer and HTTP ports of three brokers. */
-const PORT_OFFSETS = [0, 1, 2, 100, 101, 102, 200, 201, 202];
+const SETTINGS = [
+  "group.initial.rebalance.delay.ms=0",
+  // Neither the machine's free space nor the balancer may change what a test sees.
+  "leat.disk.low.percent=0",
+  "leat.balancer.delay.ms=86400000",
+  // An unoptimized broker on a busy machine stalls for longer than the defaults.
+  "leat.election.timeout.ms=5000",
+  "leat.liveness.timeout.ms=7500",
+];
 
 function run(args, input) {
   return new Promise((resolve, reject) => {
@@ -27,27 +34,12 @@ function run(args, input) {
   });
 }
 
-function isFree(port) {
-  return new Promise((resolve) => {
-    const server = createServer().on("error", () => resolve(false));
-    server.listen(port, "127.0.0.1", () => server.close(() => resolve(true)));
-  });
-}
-
-/** Finds a port that is free at each of `offsets`, below the range of ephemeral ports. */
-export async function freePort(offsets = [0]) {
-  const first = Number(process.env.CONSOLE_PORT ?? 10_000 + Math.floor(Math.random() * 20_000));
-  for (let base = first; base < first + 90; base += 3) {
-    if ((await Promise.all(offsets.map((offset) => isFree(base + offset)))).every(Boolean)) return base;
-  }
-  throw new Error(`no free ports from ${first}: set CONSOLE_PORT`);
-}
-
 /** Starts a process that removes the cluster when its input closes, even if this process is killed. */
-function startWatchdog(directory) {
-  const script = 'read -r _; for node in 1 2 3; do "$0" cluster kill "$node" --dir "$1/cluster"; done; rm -rf "$1"';
+function startWatchdog(directory, brokers) {
+  const script =
+    'read -r _; for node in $(seq "$2"); do "$0" cluster kill "$node" --dir "$1/cluster"; done; rm -rf "$1"';
   const options = { env: ENVIRONMENT, detached: true, stdio: ["pipe", "ignore", "ignore"] };
-  return spawn("sh", ["-c", script, BINARY, directory], options);
+  return spawn("sh", ["-c", script, BINARY, directory, `${brokers}`], options);
 }
 
 export class Cluster {
@@ -57,12 +49,13 @@ export class Cluster {
   passwords = {};
   directory = mkdtempSync(join(tmpdir(), "leat-console-"));
   #stopped = new AbortController();
-  #watchdog = startWatchdog(this.directory);
+  #watchdog;
 
-  static async start(kind) {
+  /** `kind` is "open" or "secured". `racks` are assigned in turn. Each of `settings` is KEY=VALUE. */
+  static async start(kind, { brokers = 3, racks = [], settings = [] } = {}) {
     const cluster = new Cluster();
     try {
-      await cluster.#start(kind);
+      await cluster.#start(kind, brokers, racks, settings);
     } catch (error) {
       await cluster.stop();
       throw error;
@@ -70,17 +63,16 @@ export class Cluster {
     return cluster;
   }
 
-  async #start(kind) {
+  async #start(kind, brokers, racks, settings) {
     this.kind = kind;
     this.secured = kind === "secured";
-    const options = ["--base-port", `${await freePort(PORT_OFFSETS)}`, "--json", ...(this.secured ? ["--secure"] : [])];
-    // Neither the machine's free space nor the balancer may change what a test sees.
-    const settings = [
-      "group.initial.rebalance.delay.ms=0",
-      "leat.disk.low.percent=0",
-      "leat.balancer.delay.ms=86400000",
-    ];
-    const output = await this.control("up", ...options, ...settings.flatMap((it) => ["--set", it]));
+    this.#watchdog = startWatchdog(this.directory, brokers);
+    // Peer ports are 100 above the client ports, and HTTP ports 200.
+    const options = ["--nodes", `${brokers}`, "--base-port", `${await freePort(200 + brokers)}`, "--json"];
+    const rack = (_, index) => `${index + 1}:broker.rack=${racks[index % racks.length]}`;
+    const all = [...SETTINGS, ...Array.from({ length: racks.length > 0 ? brokers : 0 }, rack), ...settings];
+    if (this.secured) options.push("--secure");
+    const output = await this.control("up", ...options, ...all.flatMap((it) => ["--set", it]));
     this.nodes = output.trim().split("\n").map(JSON.parse);
     this.url = `http://${this.nodes[0].http}`;
     this.bootstrap = this.nodes[0].bootstrap;

@@ -1,7 +1,8 @@
 """Tests Kafka Connect in distributed mode: its three internal topics, two workers, and the bundled
 file source and sink. CLASSPATH must contain Connect."""
 
-from checks import Checks, equal, eventually
+from checks import Checks, equal
+from leat_tools.wait import wait_until
 from stage import Stage
 from worker import WAIT, Worker
 
@@ -17,7 +18,7 @@ def running(worker, among):
         states = [worker.state(c) for c in (source, sink)]
         return all(s and set(s) <= addresses for s in states)
 
-    eventually("both connectors run", so, WAIT)
+    wait_until("both connectors run", so)
 
 
 def write(first, last):
@@ -32,7 +33,7 @@ def arrived(count):
     def lines():
         return (stage.directory / "out").read_text().splitlines() if (stage.directory / "out").exists() else []
 
-    eventually(f"{count} lines", lambda: set(want) <= set(lines()), WAIT)
+    wait_until(f"{count} lines", lambda: set(want) <= set(lines()))
     return lines()
 
 
@@ -42,7 +43,7 @@ def committed(worker, connector, ready):
         about = worker.call_api(f"/connectors/{connector}/offsets")
         return about and about["offsets"] and ready(about["offsets"][0]["offset"])
 
-    eventually(f"offsets of {connector}: {worker.call_api(f'/connectors/{connector}/offsets')}", so, WAIT)
+    wait_until(f"offsets of {connector}: {worker.call_api(f'/connectors/{connector}/offsets')}", so)
 
 
 def settled(worker, count):
@@ -56,9 +57,9 @@ source, sink, workers = f"{name}-source", f"{name}-sink", []
 with Stage(checks) as stage:
     with check("two workers create their topics and form a group"):
         workers.append(Worker(stage, 1))
-        eventually("the first serves", workers[0].serves, WAIT)
+        wait_until("the first serves", workers[0].serves)
         workers.append(Worker(stage, 2))
-        eventually("the second serves", workers[1].serves, WAIT)
+        wait_until("the second serves", workers[1].serves)
     one, two = workers
     with check("a file source and a file sink: every line arrives once, in order"):
         write(0, 500)
@@ -83,14 +84,14 @@ with Stage(checks) as stage:
         left.kill()
         write(800, 1000)
         workers.append(Worker(stage, 3))
-        eventually("the third serves", workers[2].serves, WAIT)
+        wait_until("the third serves", workers[2].serves)
         running(workers[2], workers[2:])
         equal(arrived(1000), [f"line {i}" for i in range(1000)])
     with check("stop, reset of offsets, resume: the sink reads all again"):
         last = workers[2]
         settled(last, 1000)
         last.request(f"/connectors/{sink}/stop", "PUT")
-        eventually("it is stopped", lambda: (last.call_api(f"/connectors/{sink}/status") or {}).get("tasks") == [], WAIT)
+        wait_until("it is stopped", lambda: (last.call_api(f"/connectors/{sink}/status") or {}).get("tasks") == [])
         last.request(f"/connectors/{sink}/offsets", "DELETE")
         (stage.directory / "out").unlink()
         last.request(f"/connectors/{sink}/resume", "PUT")
@@ -98,7 +99,7 @@ with Stage(checks) as stage:
     with check("delete the connectors; the worker ends"):
         for connector in (source, sink):
             last.delete(connector)
-        eventually("they are gone", lambda: last.call_api("/connectors") == [], WAIT)
+        wait_until("they are gone", lambda: last.call_api("/connectors") == [])
         last.process.terminate()
         last.process.wait(WAIT)
 checks.finish()

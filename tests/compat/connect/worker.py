@@ -7,9 +7,10 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
-from checks import eventually
+from leat_tools.ports import free_port
+from leat_tools.wait import wait_until
 from login import CONNECT
-from stage import Stage, free_port
+from stage import Stage
 
 WAIT = 60
 PACKAGE = "org.apache.kafka.connect"
@@ -70,7 +71,7 @@ class Worker:
 
     def request(self, path: str, method: str, body: object = None) -> None:
         """Repeats a request until the worker accepts it."""
-        eventually(f"{method} {path} is accepted", lambda: self.call_api(path, method, body) is not None, WAIT)
+        wait_until(f"{method} {path} is accepted", lambda: self.call_api(path, method, body) is not None)
 
     def delete(self, connector: str) -> None:
         """Repeats the request until the connector is gone, because one that fails may have taken effect."""
@@ -79,7 +80,7 @@ class Worker:
             connectors = self.call_api("/connectors")
             return connectors is not None and connector not in connectors
 
-        eventually(f"{connector} is deleted", is_gone, WAIT)
+        wait_until(f"{connector} is deleted", is_gone)
 
     def serves(self) -> bool:
         assert self.process.poll() is None, f"the worker ended with {self.process.poll()}"

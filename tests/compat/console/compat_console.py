@@ -7,11 +7,12 @@ import re
 import subprocess
 import tempfile
 import time
+from typing import Any
 
 import login
 import sample
-from checks import Checks, equal, eventually
-from serves import JOIN_GROUP, serves
+from checks import Checks, equal
+from leat_tools.wait import wait_until
 
 WAIT = 20
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
@@ -58,11 +59,11 @@ def run(name, args, text, logged_in=login.TOOLS):
 
 def tool(name, *args, text="", fails=False):
     """Returns a run's stdout and stderr. kafka-consumer-groups exits with 0 even if it fails."""
-    done = run(name, args, text)
-    while sample.KILLS and not fails and "Unknown broker id" in done["output"]:
-        # A target broker of the assignment is currently down.
-        time.sleep(1)
+    def attempt() -> dict[str, Any] | None:
         done = run(name, args, text)
+        return None if sample.KILLS and not fails and "Unknown broker id" in done["output"] else done
+
+    done = wait_until("the brokers of the assignment are up", attempt, interval_s=1)
     assert (done["code"] != 0) == fails, f"exit {done['code']} of {name} {args}: {done['output']}"
     return done["output"]
 
@@ -106,7 +107,7 @@ with check("kafka-broker-api-versions, kafka-cluster: the versions, an id"):
 with check("kafka-cluster: each broker's address; an unknown broker cannot be unregistered"):
     endpoints = lambda: [line.split() for line in tool("kafka-cluster", "list-endpoints").splitlines()]
     equal(endpoints()[0][:3], ["ID", "HOST", "PORT"])
-    eventually("all are listed", lambda: set(checks.bootstrap.split(",")) <= {f"{row[1]}:{row[2]}" for row in endpoints()[1:]})
+    wait_until("all are listed", lambda: set(checks.bootstrap.split(",")) <= {f"{row[1]}:{row[2]}" for row in endpoints()[1:]})
     assert "54321" in tool("kafka-cluster", "unregister", "--id", 54321, fails=True)
 with check("kafka-features: each is at a level that the broker has"):
     pattern = r"Feature: (\S+)\s+SupportedMinVersion: (\S+)\s+SupportedMaxVersion: (\S+)\s+FinalizedVersionLevel: (\S+)"
@@ -128,7 +129,7 @@ with check("kafka-topics: create, list, describe, create again"):
     about = describe()
     assert "PartitionCount: 3" in about and "retention.ms=-1" in about, about
     led = lambda: re.findall(r"Leader: (\d+|none)\s+Replicas: ([\d,]+)\s+Isr: ([\d,]*)", describe())
-    eventually("all three have a leader", lambda: len(led()) == 3)
+    wait_until("all three have a leader", lambda: len(led()) == 3)
     for leader, replicas, in_sync in led():
         assert leader in in_sync.split(",") and set(in_sync.split(",")) <= set(replicas.split(",")), about
     assert "already exists" in tool("kafka-topics", "--create", "--topic", topic, fails=True)
@@ -137,9 +138,9 @@ with check("kafka-configs: set, described, back to the default; an unknown one i
     tool("kafka-configs", *entity, "--alter", "--add-config", "max.message.bytes=123456,cleanup.policy=[delete]")
     # Brokers other than the one that handled the request may see the change slightly later.
     described_configs = lambda: tool("kafka-configs", *entity, "--describe")
-    eventually("it is described", lambda: "max.message.bytes=123456 " in described_configs())
+    wait_until("it is described", lambda: "max.message.bytes=123456 " in described_configs())
     tool("kafka-configs", *entity, "--alter", "--delete-config", "max.message.bytes")
-    eventually("it is gone", lambda: "max.message.bytes" not in described_configs())
+    wait_until("it is gone", lambda: "max.message.bytes" not in described_configs())
     assert "no.such" in tool("kafka-configs", *entity, "--alter", "--add-config", "no.such=1", fails=True)
 with check("kafka-configs: all of a broker's"):
     broker = re.search(r"Leader: (\d+)", tool("kafka-topics", "--describe", "--topic", topic)).group(1)
@@ -170,14 +171,14 @@ with check("kafka-reassign-partitions: to one broker at a bounded rate, verified
     for replicas in [before[-1:], before[-1:] + before[:-1]]:
         with moves(replicas) as file:
             assert "Successfully started partition reassignment" in reassign(file, "--execute", "--throttle", 10**9)
-            eventually("it is verified", lambda: f"{topic}-0 is completed" in reassign(file, "--verify"))
+            wait_until("it is verified", lambda: f"{topic}-0 is completed" in reassign(file, "--verify"))
             equal(held()[1], replicas)
             assert "None of the specified partition moves are active" in reassign(file, "--cancel")
     assert "No partition reassignments found" in tool("kafka-reassign-partitions", "--list")
 with check("kafka-leader-election: the first replica leads"):
-    eventually("all are in sync", lambda: sorted(held()[2]) == sorted(before))
+    wait_until("all are in sync", lambda: sorted(held()[2]) == sorted(before))
     tool("kafka-leader-election", "--election-type", "preferred", "--topic", topic, "--partition", 0)
-    eventually("it leads", lambda: held()[0] == held()[1][0])
+    wait_until("it leads", lambda: held()[0] == held()[1][0])
     output = tool("kafka-leader-election", "--election-type", "preferred", "--topic", topic, "--partition", 0)
     assert "Valid replica already elected" in output, output
 
@@ -234,14 +235,14 @@ def in_groups():
         member = subprocess.Popen([*JVM, CLASSES["kafka-console-consumer"], *args],
                                   stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         try:
-            eventually("the member has joined", lambda: [r["#PARTITIONS"] for r in described("--members")] == ["3"])
+            wait_until("the member has joined", lambda: [r["#PARTITIONS"] for r in described("--members")] == ["3"])
             equal([r["STATE"] for r in described("--state")], ["Stable"])
             assert "inactive" in groups("--reset-offsets", "--group", group, "--topic", topic, "--to-earliest", "--execute")
-            eventually("the member has caught up", lambda: {r["LAG"] for r in described()} == {"0"})
+            wait_until("the member has caught up", lambda: {r["LAG"] for r in described()} == {"0"})
         finally:
             member.terminate()  # the member leaves
             member.wait(WAIT)
-        eventually("it left", lambda: [r["STATE"] for r in described("--state")] == ["Empty"])
+        wait_until("it left", lambda: [r["STATE"] for r in described("--state")] == ["Empty"])
         equal(sum(int(r["LAG"]) for r in described()), 0, "lag")
     with check("kafka-consumer-groups: reset to an offset, by a shift, to a time; a dry run changes nothing"):
         equal(reset("--to-earliest"), dict.fromkeys(ends, 0))
@@ -308,10 +309,7 @@ with check("kafka-configs: the log level"):
     tool("kafka-configs", "--alter", "--entity-type", "broker-loggers", "--entity-name", 0, "--add-config", "root=INFO")
 if login.TOOLS:
     with_tokens()
-if serves(checks.bootstrap, JOIN_GROUP):
-    in_groups()
-else:
-    print("skipped: groups, which the broker does not serve")
+in_groups()
 
 with check("kafka-delete-records: the new start"):
     with tempfile.NamedTemporaryFile("w", suffix=".json") as file:
@@ -324,7 +322,7 @@ with check("kafka-topics: more partitions, fewer are rejected; delete"):
     assert "PartitionCount: 5" in tool("kafka-topics", "--describe", "--topic", topic)
     tool("kafka-topics", "--alter", "--topic", topic, "--partitions", 2, fails=True)
     tool("kafka-topics", "--delete", "--topic", topic)
-    eventually("it is gone", lambda: topic not in tool("kafka-topics", "--list").splitlines())
+    wait_until("it is gone", lambda: topic not in tool("kafka-topics", "--list").splitlines())
 
 jvm.stdin.close()
 checks.finish()

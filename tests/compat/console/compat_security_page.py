@@ -7,7 +7,9 @@ import subprocess
 from pathlib import Path
 
 from checks import Checks, equal
-from stage import WAIT, Stage, free_port, poll_until
+from leat_tools.ports import free_address
+from leat_tools.wait import wait_until
+from stage import WAIT, Stage
 
 PAGE = Path(__file__).resolve().parents[3] / "docs/security.md"
 # The main class that the script runs.
@@ -19,7 +21,7 @@ def main() -> None:
     quick_start = PAGE.read_text().partition("## Quick start")[2].partition("\n##")[0]
     start, *commands = re.findall(r"(?m)^\$ (.*)$", quick_start)
     (consume,) = re.findall(r"(?s)```sh\n(.*?)```", quick_start)
-    address = f"127.0.0.1:{free_port()}"
+    address = free_address()
     leat = Path(os.environ["LEAT"]).resolve()
     for name in [name for name in os.environ if name.startswith("LEAT_")]:
         del os.environ[name]
@@ -28,7 +30,7 @@ def main() -> None:
         os.environ["PATH"] = f"{stage.directory}:{os.environ['PATH']}"
         os.chdir(stage.directory)
         stage.start("broker", *start.split(), LEAT_LISTENERS=address, LEAT_HTTP_LISTEN="")
-        poll_until("the broker is ready", lambda: "bootstrap=" in Path("broker.log").read_text())
+        wait_until("the broker is ready", lambda: "bootstrap=" in Path("broker.log").read_text(), WAIT)
         consume = consume.replace("kafka-console-consumer.sh", CONSOLE_CONSUMER).replace("127.0.0.1:9092", address)
         script = "\n".join(["{", *commands, "} >&2", consume])
         done = subprocess.run(["bash", "-ec", script], capture_output=True, text=True, timeout=WAIT)

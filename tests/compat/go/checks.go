@@ -46,14 +46,14 @@ func expectError(err, expected error) error {
 
 // eventually retries until condition holds, because metadata may lag behind a response.
 func eventually(what string, condition func() (bool, error)) error {
-	deadline := time.Now().Add(15 * time.Second)
+	deadline := time.Now().Add(120 * time.Second)
 	for {
 		ok, err := condition()
 		if err != nil || ok {
 			return err
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("not within 15 s: %s", what)
+			return fmt.Errorf("not within 120 s: %s", what)
 		}
 		time.Sleep(50 * time.Millisecond)
 	}

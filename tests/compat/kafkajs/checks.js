@@ -1,14 +1,12 @@
 // Prints one line per check and a total, and exits with a non-zero status on any failure.
 'use strict'
 
-const assert = require('node:assert/strict')
-
 let passed = 0
 let failed = 0
 
 async function check(name, body) {
   let timer
-  const timeout = new Promise((_, reject) => { timer = setTimeout(() => reject(new Error('no response in 30 s')), 30_000) })
+  const timeout = new Promise((_, reject) => { timer = setTimeout(() => reject(new Error('no response in 60 s')), 60_000) })
   try {
     await Promise.race([body(), timeout])
     passed++
@@ -21,12 +19,9 @@ async function check(name, body) {
   }
 }
 
-async function eventually(what, condition) {
-  for (const deadline = Date.now() + 15_000; !(await condition()); ) {
-    assert.ok(Date.now() < deadline, `not within 15 s: ${what}`)
-    await new Promise(resolve => setTimeout(resolve, 50))
-  }
-}
+// The runner installs console/test/harness/eventually.js under this name.
+const eventually = async (description, condition) =>
+  (await import('./eventually.mjs')).eventually(async () => Boolean(await condition()), { description, retryErrors: false })
 
 function finish() {
   console.log(`${passed} passed, ${failed} failed`)

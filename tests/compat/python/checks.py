@@ -10,10 +10,6 @@ from contextlib import contextmanager
 from sample import KILLS
 
 
-# Allows for a broker that was killed, and for the start of a JVM on a busy machine.
-TIMEOUT_S = 60
-
-
 class Checks:
     def __init__(self, client, **more):
         """`more` holds additional argparse arguments."""
@@ -87,12 +83,3 @@ def change(is_applied):
 
 def equal(got, expected, what="the result"):
     assert got == expected, f"{what} is {got!r}, not {expected!r}"
-
-
-def eventually(what, condition, seconds=TIMEOUT_S, pause=0.05):
-    """Retries until `condition` holds or time runs out, because metadata may lag behind a
-    response."""
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
-        time.sleep(pause)

@@ -8,7 +8,8 @@ import sample
 from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition, errors
 from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic, RecordsToDelete
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
-from checks import Checks, RetryingClient, change, equal, eventually, one_of
+from checks import Checks, RetryingClient, change, equal, one_of
+from leat_tools.wait import wait_until
 
 WAIT = 20
 logging.getLogger("aiokafka").setLevel(logging.CRITICAL)
@@ -125,17 +126,17 @@ with check("describe cluster: a controller among the brokers"):
         cluster = admin.describe_cluster()
         return cluster["controller_id"] in [b["node_id"] for b in cluster["brokers"]]
 
-    eventually("a controller", controlled)
+    wait_until("a controller", controlled)
 with check("create topics, with settings"):
     create(topic, len(sample.CODECS), sample.TOPIC_CONFIG)
     create(scratch, 2)
 with check("create topic again: TopicAlreadyExistsError"):
     assert_rejected(errors.TopicAlreadyExistsError, lambda: admin.create_topics([NewTopic(topic, 1, 1)]))
 with check("list and describe topics"):
-    eventually("both are listed", lambda: {topic, scratch} <= set(admin.list_topics()))
+    wait_until("both are listed", lambda: {topic, scratch} <= set(admin.list_topics()))
     described = lambda: admin.describe_topics([topic])[0]["partitions"]
     equal([p["partition"] for p in described()], list(range(len(sample.CODECS))))
-    eventually("each has a leader in sync", lambda: all(p["leader"] in p["isr"] and p["leader"] in p["replicas"] for p in described()))
+    wait_until("each has a leader in sync", lambda: all(p["leader"] in p["isr"] and p["leader"] in p["replicas"] for p in described()))
 with check("describe configs: what was set at creation, and a default"):
     for name, value in sample.TOPIC_CONFIG.items():
         equal(topic_config(name), value, name)
@@ -143,7 +144,7 @@ with check("describe configs: what was set at creation, and a default"):
 with check("alter configs as a whole: omitted keys revert to their defaults"):
     for more, value in (({"max.message.bytes": "123456"}, "123456"), ({}, "1048588")):
         admin.alter_configs([ConfigResource(ConfigResourceType.TOPIC, topic, configs={**sample.TOPIC_CONFIG, **more})])
-        eventually(f"max.message.bytes is {value}", lambda: topic_config("max.message.bytes") == value)
+        wait_until(f"max.message.bytes is {value}", lambda: topic_config("max.message.bytes") == value)
 
 for partition, codec in enumerate(sample.CODECS):
     records = [sample.record(partition, i, null=b"") for i in range(sample.RECORDS)]
@@ -185,13 +186,13 @@ with check("delete records: new low watermark, and nothing else is lost"):
 with check("a record over max.message.bytes: MessageSizeTooLargeError"):
     small = scratch + "-small"
     create(small, 1, {"max.message.bytes": "2000"})
-    eventually("it is listed", lambda: small in admin.list_topics())
+    wait_until("it is listed", lambda: small in admin.list_topics())
     big = [sample.Record(sample.EPOCH_MS, None, bytes(5000), [])]
     assert_rejected(errors.MessageSizeTooLargeError, lambda: run(produce(small, big, 0)))
 with check("add partitions, and write to a new one"):
     with change(one_of(errors.InvalidPartitionsError)):
         admin.create_partitions({scratch: NewPartitions(4)})
-    eventually("four partitions", lambda: partitions(scratch) == 4)
+    wait_until("four partitions", lambda: partitions(scratch) == 4)
     run(produce(scratch, some, 3))
     equal(len(read(TopicPartition(scratch, 3), 0, len(some))), len(some))
 with check("fewer partitions: InvalidPartitionsError"):
@@ -199,7 +200,7 @@ with check("fewer partitions: InvalidPartitionsError"):
 with check("delete topics: gone from the list; again: UnknownTopicOrPartitionError"):
     with change(one_of(errors.UnknownTopicOrPartitionError)):
         admin.delete_topics([scratch, small])
-    eventually("they are gone", lambda: not {scratch, small} & set(admin.list_topics()))
+    wait_until("they are gone", lambda: not {scratch, small} & set(admin.list_topics()))
     assert_rejected(errors.UnknownTopicOrPartitionError, lambda: admin.delete_topics([scratch]))
 
 admin.close()

@@ -6,11 +6,12 @@ from concurrent.futures import Future
 
 import login
 import sample
-from checks import Checks, RetryingClient, change, equal, eventually
+from checks import Checks, RetryingClient, change, equal
 from confluent_kafka import (OFFSET_BEGINNING, OFFSET_END, TIMESTAMP_CREATE_TIME, TIMESTAMP_LOG_APPEND_TIME, Consumer,
                              KafkaError, KafkaException, Producer, TopicCollection, TopicPartition)
 from confluent_kafka.admin import (AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic,
                                    OffsetSpec, ResourceType)
+from leat_tools.wait import wait_until
 
 WAIT = 20
 checks = Checks("confluent-kafka")
@@ -52,7 +53,7 @@ def code_of(call):
 def create(name, count, config=None):
     with change(coded(KafkaError.TOPIC_ALREADY_EXISTS)):
         admin.create_topics([NewTopic(name, count, config=config or {})])
-    eventually(f"{name} is listed", lambda: name in admin.list_topics(timeout=WAIT).topics)
+    wait_until(f"{name} is listed", lambda: name in admin.list_topics(timeout=WAIT).topics)
 
 
 def produce(to, records, partition, **settings):
@@ -128,7 +129,7 @@ with check("create topic, unknown setting: INVALID_CONFIG"):
 with check("list topics: partitions, leaders, replicas, in-sync replicas"):
     partitions = lambda: admin.list_topics(topic, timeout=WAIT).topics[topic].partitions
     equal(sorted(partitions()), list(range(len(sample.CODECS))))
-    eventually("each has a leader in sync", lambda: all(p.leader in p.replicas and p.leader in p.isrs for p in partitions().values()))
+    wait_until("each has a leader in sync", lambda: all(p.leader in p.replicas and p.leader in p.isrs for p in partitions().values()))
 with check("describe topic: id, not internal"):
     described = only(admin.describe_topics(TopicCollection([topic])))
     equal((described.name, described.is_internal, len(described.partitions)), (topic, False, len(sample.CODECS)))
@@ -144,7 +145,7 @@ with check("alter configs incrementally: set, then back to the default"):
     for op, value in [(AlterConfigOpType.SET, "123456"), (AlterConfigOpType.DELETE, "1048588")]:
         entry = ConfigEntry("max.message.bytes", "123456", incremental_operation=op)
         only(admin.incremental_alter_configs([ConfigResource(ResourceType.TOPIC, topic, incremental_configs=[entry])]))
-        eventually(f"max.message.bytes is {value}",
+        wait_until(f"max.message.bytes is {value}",
                    lambda: only(admin.describe_configs([resource]))["max.message.bytes"].value == value)
 with check("alter configs, bad value: INVALID_CONFIG"):
     entry = ConfigEntry("retention.ms", "soon", incremental_operation=AlterConfigOpType.SET)
@@ -249,7 +250,7 @@ with check("transactions: what is aborted is not read, and offsets are committed
 with check("add partitions, and write to a new one"):
     with change(coded(KafkaError.INVALID_PARTITIONS)):
         admin.create_partitions([NewPartitions(scratch, 4)])
-    eventually("four partitions", lambda: len(admin.list_topics(scratch, timeout=WAIT).topics[scratch].partitions) == 4)
+    wait_until("four partitions", lambda: len(admin.list_topics(scratch, timeout=WAIT).topics[scratch].partitions) == 4)
     produce(scratch, some, 3)
     equal(len(read(scratch, 3, 0, len(some))), len(some))
 with check("fewer partitions: INVALID_PARTITIONS"):
@@ -258,7 +259,7 @@ with check("delete topics: gone from the list"):
     for name in [scratch, scratch + "-small", scratch + "-flow"]:
         with change(coded(KafkaError.UNKNOWN_TOPIC_OR_PART)):
             admin.delete_topics([name])
-    eventually("scratch is gone", lambda: scratch not in admin.list_topics(timeout=WAIT).topics)
+    wait_until("scratch is gone", lambda: scratch not in admin.list_topics(timeout=WAIT).topics)
 with check("delete topic again: UNKNOWN_TOPIC_OR_PART"):
     equal(code_of(lambda: only(admin.delete_topics([scratch]))), KafkaError.UNKNOWN_TOPIC_OR_PART)
 

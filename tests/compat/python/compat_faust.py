@@ -19,7 +19,8 @@ from aiokafka import AIOKafkaConsumer, AIOKafkaProducer, TopicPartition
 from aiokafka.admin import AIOKafkaAdminClient, NewTopic
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType
 from aiokafka.errors import GroupCoordinatorNotAvailableError, KafkaConnectionError, NodeNotReadyError
-from checks import Checks, equal, eventually
+from checks import Checks, equal
+from leat_tools.wait import wait_until
 from sample import EPOCH_MS, KILLS, REPLICAS
 
 WAIT = 60
@@ -76,16 +77,8 @@ def admin():
 
 def call_with_retry(what, *about):
     """Retries after a lost broker, which aiokafka's admin client leaves to the application."""
-    def attempt():
-        try:
-            response.append(run(what(*about)))
-        except (GroupCoordinatorNotAvailableError, KafkaConnectionError, NodeNotReadyError):
-            return False
-        return True
-
-    response = []
-    eventually("a broker responds", attempt, WAIT)
-    return response[0]
+    transient = (GroupCoordinatorNotAvailableError, KafkaConnectionError, NodeNotReadyError)
+    return wait_until("a broker responds", lambda: [run(what(*about))], retry_on=transient)[0]
 
 
 async def write(count):
@@ -184,7 +177,7 @@ try:
         call_with_retry(topics)
         one = start("one")
         run(write(300))
-        eventually("the changelog is created", lambda: call_with_retry(made), WAIT)
+        wait_until("the changelog is created", lambda: call_with_retry(made))
         counted(exactly=True)
     with check("the changelog is compacted, and its old windows are deleted"):
         equal(set(call_with_retry(config, changelog, "cleanup.policy").split(",")), {"compact", "delete"})
@@ -194,7 +187,7 @@ try:
     # it.
     with check("a second worker shares the work, and the first is killed: at most one event per partition is lost"):
         two = start("two")
-        eventually("two members", lambda: call_with_retry(members) == 2, WAIT)
+        wait_until("two members", lambda: call_with_retry(members) == 2)
         run(write(200))
         counted(PARTITIONS)
         kill(one)

@@ -6,9 +6,10 @@ import time
 
 import login
 import sample
-from checks import Checks, RetryingClient, change, equal, eventually, one_of
+from checks import Checks, RetryingClient, change, equal, one_of
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition, errors
 from kafka.admin import ConfigResource, KafkaAdminClient, OffsetSpec
+from leat_tools.wait import wait_until
 
 WAIT = 20
 logging.getLogger("kafka").setLevel(logging.ERROR)
@@ -86,7 +87,7 @@ def assert_result(what, query, want):
             return query() == want
         except KeyError:
             return False
-    eventually(what, matches)
+    wait_until(what, matches)
 
 
 def topic_config(name):
@@ -111,7 +112,7 @@ with check("list and describe topics"):
     assert {topic, scratch} <= set(admin.list_topics())
     partitions = lambda: admin.describe_topics([topic])[0]["partitions"]
     equal([p["partition_index"] for p in partitions()], list(range(len(sample.CODECS))))
-    eventually("each has a leader in sync",
+    wait_until("each has a leader in sync",
                lambda: all(p["leader_id"] in p["isr_nodes"] and p["leader_id"] in p["replica_nodes"] for p in partitions()))
 with check("describe topic partitions, page by page"):
     pages = admin.describe_topic_partitions([topic], response_partition_limit=2)
@@ -122,9 +123,9 @@ with check("describe configs: what was set at creation, and a default"):
     equal(topic_config("cleanup.policy")["value"], "delete")
 with check("alter configs incrementally: set, then back to the default"):
     admin.alter_configs([ConfigResource("TOPIC", topic, {"max.message.bytes": "123456"})])
-    eventually("it is set", lambda: topic_config("max.message.bytes")["value"] == "123456")
+    wait_until("it is set", lambda: topic_config("max.message.bytes")["value"] == "123456")
     admin.reset_configs([ConfigResource("TOPIC", topic, ["max.message.bytes"])])
-    eventually("it is the default", lambda: topic_config("max.message.bytes")["value"] == "1048588")
+    wait_until("it is the default", lambda: topic_config("max.message.bytes")["value"] == "1048588")
 with check("alter configs as a whole, the older API"):
     admin.alter_configs([ConfigResource("TOPIC", scratch, {"retention.bytes": "1000000"})], incremental=False)
 
@@ -188,7 +189,7 @@ with check("a record over max.message.bytes: MessageSizeTooLargeError"):
 with check("add partitions, and write to a new one"):
     with change(one_of(errors.InvalidPartitionsError)):
         admin.create_partitions({scratch: 4})
-    eventually("four partitions", lambda: len(admin.describe_topics([scratch])[0]["partitions"]) == 4)
+    wait_until("four partitions", lambda: len(admin.describe_topics([scratch])[0]["partitions"]) == 4)
     produce(scratch, some, 3)
     equal(len(read(TopicPartition(scratch, 3), 0, len(some))), len(some))
 with check("fewer partitions: InvalidPartitionsError"):
@@ -196,7 +197,7 @@ with check("fewer partitions: InvalidPartitionsError"):
 with check("delete topics: gone from the list"):
     with change(one_of(errors.UnknownTopicOrPartitionError)):
         admin.delete_topics([scratch, scratch + "-small"])
-    eventually("scratch is gone", lambda: scratch not in admin.list_topics())
+    wait_until("scratch is gone", lambda: scratch not in admin.list_topics())
 with check("delete topic again: UnknownTopicOrPartitionError"):
     assert_rejected(errors.UnknownTopicOrPartitionError, lambda: admin.delete_topics([scratch]))
 

@@ -7,7 +7,8 @@ import time
 
 import login
 import sample
-from checks import Checks, equal, eventually
+from checks import Checks, equal
+from leat_tools.wait import wait_until
 
 WAIT = 20
 COUNT = 300
@@ -58,8 +59,8 @@ for codec in sample.CODECS:
 
 topic = f"{checks.topic}-lz4"
 with check("list: the topic, its leader and in-sync replicas"):
-    eventually("topic is listed", lambda: listed(topic))
-    eventually("each partition has a leader in sync",
+    wait_until("topic is listed", lambda: listed(topic))
+    wait_until("each partition has a leader in sync",
                lambda: all(p["leader"] in [r["id"] for r in p["isrs"]] for p in listed(topic)["partitions"]))
 with check("read the last five, and from an offset"):
     equal([m["offset"] for m in read(topic, "-p", 0, "-o", -5)], list(range(COUNT - 5, COUNT)))
@@ -79,7 +80,7 @@ with check("read between two times"):
 with check("produce with acks=0 and acks=1, without idempotence"):
     for acks in (0, 1):
         kcat("-P", "-t", topic, "-p", 0, "-X", f"acks={acks}", text="one\ntwo\n")
-    eventually("all four exist", lambda: len(read(topic, "-p", 0, "-o", COUNT)) == 4)
+    wait_until("all four exist", lambda: len(read(topic, "-p", 0, "-o", COUNT)) == 4)
 with check("an unknown partition is an error"):
     kcat("-C", "-t", topic, "-p", 999, "-o", "beginning", "-e", fails=True)
 

@@ -1,6 +1,5 @@
 """Tests the `leat` program, and so the client crate. Java reads back what it writes, field by
-field. READER is the command that prints a topic's digest (java/src/Reader.java). Without it, that
-check is omitted."""
+field. READER is the command that prints a topic's digest (java/src/Reader.java)."""
 
 import json
 import os
@@ -8,12 +7,13 @@ import subprocess
 
 import login
 import sample
-from checks import Checks, equal, eventually
+from checks import Checks, equal
+from leat_tools.wait import wait_until
 
 WAIT = 60
 checks = Checks("leat")
 check, topic = checks.check, checks.topic
-reader = os.environ.get("READER", "").split()
+reader = os.environ["READER"].split()
 partitions = range(len(sample.CODECS))
 
 
@@ -74,14 +74,13 @@ for partition, codec in enumerate(sample.CODECS):
         for i, line in enumerate(got):
             different = sample.difference(written[partition][i], as_record(line))
             assert different is None, f"offset {i}: {different}"
-if reader:
-    with check("Java reads the same records in the same order"):
-        digest = 0
-        for records in written:
-            digest = sample.digest(enumerate(records), digest)
-        done = subprocess.run([*reader, "--bootstrap", checks.bootstrap, "--topic", topic],
-                              capture_output=True, text=True, timeout=WAIT)
-        equal(done.stdout.strip(), f"records={len(partitions) * sample.RECORDS} digest={digest:08x}", "what Java found")
+with check("Java reads the same records in the same order"):
+    digest = 0
+    for records in written:
+        digest = sample.digest(enumerate(records), digest)
+    done = subprocess.run([*reader, "--bootstrap", checks.bootstrap, "--topic", topic],
+                          capture_output=True, text=True, timeout=WAIT)
+    equal(done.stdout.strip(), f"records={len(partitions) * sample.RECORDS} digest={digest:08x}", "what Java found")
 with check("offsets: earliest and latest"):
     equal(ends(), {(0, sample.RECORDS)})
 with check("offsets at a time: exact, in every codec"):
@@ -105,9 +104,9 @@ with check("topic alter: more partitions, another setting; topic delete"):
     scratch = topic + "-scratch"
     leat("topic", "create", scratch, "--partitions", 2)
     leat("topic", "alter", scratch, "--partitions", 4, "--config", "max.message.bytes=123456")
-    eventually("four partitions", lambda: len(lines("offsets", scratch, "--json")) == 4)
-    eventually("the new setting", lambda: "123456" in leat("topic", "describe", scratch))
+    wait_until("four partitions", lambda: len(lines("offsets", scratch, "--json")) == 4)
+    wait_until("the new setting", lambda: "123456" in leat("topic", "describe", scratch))
     leat("topic", "delete", scratch)
-    eventually("it is gone", lambda: scratch not in leat("topic", "list"))
+    wait_until("it is gone", lambda: scratch not in leat("topic", "list"))
 
 checks.finish()

@@ -13,13 +13,15 @@ from http.client import HTTPConnection, HTTPResponse
 from pathlib import Path
 
 import sample
-from checks import Checks, equal, eventually
+from checks import Checks, equal
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from leat_tools.ports import free_port
+from leat_tools.wait import wait_until
 from pykafka import KafkaClient, ManagedBalancedConsumer, SimpleConsumer, Topic
 from pykafka.common import CompressionType
 from sample import Record
-from stage import Stage, free_port
+from stage import Stage
 
 WAIT = 60
 # The message format for each `broker_version`. From 0.10 on, pykafka sends ApiVersions and chooses
@@ -43,7 +45,7 @@ def create(topic: str) -> None:
         partitions = admin.list_topics(timeout=WAIT).topics.get(topic)
         return partitions is not None and sum(one.leader >= 0 for one in partitions.partitions.values()) == len(PARTITIONS)
 
-    eventually(f"{topic} has leaders", has_leaders, WAIT)
+    wait_until(f"{topic} has leaders", has_leaders)
 
 
 def records(partition: int) -> list[Record]:
@@ -139,7 +141,7 @@ def check_records() -> None:
         equal(sorted(topic.partitions), list(PARTITIONS))
         assert all(partition.leader in partition.isr for partition in topic.partitions.values())
         # A retry would reorder records.
-        eventually("the leaders serve", lambda: not any(one.err for one in topic.latest_available_offsets().values()), WAIT)
+        wait_until("the leaders serve", lambda: not any(one.err for one in topic.latest_available_offsets().values()))
     for partition, codec in enumerate(CODECS):
         expected = records(partition)
         with check(f"{version}, {codec}: pykafka writes; it and confluent-kafka read every field back"):
@@ -177,12 +179,12 @@ def check_group() -> None:
 
     with check(f"{version}: two balanced consumers share the partitions, and one resumes where the other left"):
         one, two = join(), join()
-        eventually("each has two partitions", lambda: is_assigned(one, 2) and is_assigned(two, 2), WAIT)
+        wait_until("each has two partitions", lambda: is_assigned(one, 2) and is_assigned(two, 2))
         equal(sorted([*one.partitions, *two.partitions]), list(PARTITIONS), "the assignment")
         take(two, 300)
         two.commit_offsets()
         two.stop()
-        eventually("the other has all partitions", lambda: is_assigned(one, len(PARTITIONS)), WAIT)
+        wait_until("the other has all partitions", lambda: is_assigned(one, len(PARTITIONS)))
         equal(sum(committed(group, name)), 300, "the sum of the committed offsets")
         take(one, len(PARTITIONS) * sample.RECORDS - 300)
         one.commit_offsets()
@@ -209,12 +211,12 @@ def check_page(stage: Stage) -> None:
                 return bool(request("GET", "/").read())
             return False
 
-        eventually("the application serves", serves, WAIT)
+        wait_until("the application serves", serves)
         return process
 
     def assert_page(messages: list[str]) -> None:
         listed = lambda: sorted(re.findall("<li>(.*?)</li>", request("GET", "/").read().decode()))
-        eventually(f"the page lists {len(messages)} messages", lambda: len(listed()) >= len(messages), WAIT)
+        wait_until(f"the page lists {len(messages)} messages", lambda: len(listed()) >= len(messages))
         equal(listed(), messages, "the page")
 
     posted, later = ([f"{source} {i}" for i in range(10)] for source in ("posted", "written"))

@@ -10,8 +10,8 @@ from unittest.mock import ANY
 
 import sample
 from checks import Checks, equal
-from member_process import WAIT, Member, CommandError, eventually, offsets_of
-from serves import JOIN_GROUP, serves
+from leat_tools.wait import wait_until
+from member_process import WAIT, Member, CommandError, offsets_of
 
 PARTITIONS = 6
 # The minimum that brokers allow by default.
@@ -194,7 +194,7 @@ def spread(*members):
         counts = [len(m.assigned) for m in members]
         return sorted(p for m in members for p in m.assigned) == list(range(PARTITIONS)) and max(counts) - min(counts) <= 1
 
-    eventually(lambda: f"all partitions spread, but {[(m.assigned, m.errors) for m in members]}", so)
+    wait_until(lambda: f"all partitions spread, but {[(m.assigned, m.errors) for m in members]}", so)
 
 
 def read(records, *members):
@@ -202,7 +202,7 @@ def read(records, *members):
     def missing():
         return records - {r for m in members for r in m.records}
 
-    eventually(lambda: f"{len(missing())} records are missing, one is {min(missing())}", lambda: not missing())
+    wait_until(lambda: f"{len(missing())} records are missing, one is {min(missing())}", lambda: not missing())
 
 
 def described(admin, group):
@@ -216,7 +216,7 @@ def described(admin, group):
 def settled(admin, group, strategy, *members):
     """Waits until the group is described as stable, with the assignments that the members
     report."""
-    eventually(lambda: f"{described(admin, group)}, the members have {[m.assigned for m in members]}",
+    wait_until(lambda: f"{described(admin, group)}, the members have {[m.assigned for m in members]}",
                lambda: described(admin, group) == ("stable", strategy, sorted(m.assigned for m in members)))
 
 
@@ -293,7 +293,7 @@ class Lifecycle:
             self.read(records, *members)
         with check("the admin lists and describes the group: stable, with its assignments"):
             # Older Java admin clients omit the groups of a broker that is down.
-            eventually(lambda: "it is not listed", lambda: self.group in self.admin.send_command("list"), WAIT if sample.KILLS else 0)
+            wait_until(lambda: "it is not listed", lambda: self.group in self.admin.send_command("list"), WAIT if sample.KILLS else 0)
             settled(self.admin, self.group, self.strategy, *members)
 
     def commits(self):
@@ -309,8 +309,8 @@ class Lifecycle:
                 def all_read():
                     return member.query_offsets("commit", how) == {p: ends[p] for p in member.assigned}
 
-                eventually(lambda: f"commits of {member.assigned}, which end at {ends}", all_read)
-            eventually(self.offsets, lambda: self.offsets() == ends)
+                wait_until(lambda: f"commits of {member.assigned}, which end at {ends}", all_read)
+            wait_until(self.offsets, lambda: self.offsets() == ends)
         with check("lag: what is read and not committed"):
             more = self.topic.write(60)
             self.read(more, *members)
@@ -321,7 +321,7 @@ class Lifecycle:
 
     def is_emptied(self):
         """A member that lost its broker while leaving is removed when its session expires."""
-        eventually(lambda: described(self.admin, self.group), lambda: described(self.admin, self.group)[0] == "empty")
+        wait_until(lambda: described(self.admin, self.group), lambda: described(self.admin, self.group)[0] == "empty")
 
     def uncommitted(self, member):
         return {r for r in self.read_uncommitted if r[0] in member.assigned}
@@ -354,7 +354,7 @@ class Lifecycle:
                 self.a.send_command("commit", "sync")
                 return self.offsets() == self.topic.ends()
 
-            eventually(self.offsets, through)
+            wait_until(self.offsets, through)
             self.a.send_command("leave")
             more = self.topic.write(60)
             self.c.records.clear()
@@ -385,11 +385,11 @@ class Lifecycle:
         with check("the admin sets an offset: a member starts there"):
             # kafkajs joins the group to do this, and reports success if it has just lost the
             # coordinator.
-            eventually(self.offsets, lambda: self.sets_offset(3, 7) or not sample.KILLS)
+            wait_until(self.offsets, lambda: self.sets_offset(3, 7) or not sample.KILLS)
             equal(self.offsets()[3], 7, "offset")
             self.a.records.clear()
             self.join(self.a)
-            eventually(lambda: self.a.records, lambda: (3, 7) in self.a.records)
+            wait_until(lambda: self.a.records, lambda: (3, 7) in self.a.records)
             equal(min(o for p, o in self.a.records if p == 3), 7, "first offset")
             self.a.send_command("leave")
             self.is_emptied()
@@ -451,7 +451,7 @@ class Lifecycle:
             had = list(one.assigned)
             one.kill()
             join_as("one", again)
-            eventually(lambda: f"it had {had}, it has {again.assigned}", lambda: again.assigned == had)
+            wait_until(lambda: f"it had {had}, it has {again.assigned}", lambda: again.assigned == had)
             equal(two.changes[mark:], [], "what the other noticed")
             settled(self.admin, group, self.strategy, again, two)
         with check("a second member of the same instance id fences the first: FENCED_INSTANCE_ID"):
@@ -460,15 +460,15 @@ class Lifecycle:
                 # Otherwise the first could rejoin between the twin's JoinGroup and SyncGroup, and fence the twin.
                 with again.paused():
                     join_as("one", twin)
-                    eventually(lambda: f"it had {had}, the twin got {twin.changes} and reported {twin.errors}",
+                    wait_until(lambda: f"it had {had}, the twin got {twin.changes} and reported {twin.errors}",
                                lambda: ("assigned", had) in twin.changes)
-                eventually(lambda: "nothing happened to the first", lambda: again.changes[mark:] or self.is_rejected(again))
+                wait_until(lambda: "nothing happened to the first", lambda: again.changes[mark:] or self.is_rejected(again))
                 return
             join_as("one", twin)
-            eventually(lambda: f"it had {had}, the twin has {twin.assigned}", lambda: twin.assigned == had)
+            wait_until(lambda: f"it had {had}, the twin has {twin.assigned}", lambda: twin.assigned == had)
             if self.client.reports_fencing:
                 # Some clients also report a lost broker.
-                eventually(lambda: f"it has {again.assigned} and reported {again.errors}",
+                wait_until(lambda: f"it has {again.assigned} and reported {again.errors}",
                            lambda: self.client.fenced in [name for name, *_ in again.errors])
             else:
                 assert_rejected(self.client.fenced, again, "commit", "sync")
@@ -496,9 +496,6 @@ def mixed(strategy, names):
         topic.delete()
 
 
-if not serves(checks.bootstrap, JOIN_GROUP):
-    print("groups: skipped, the broker does not serve them")
-    checks.finish()
 if not set(commands) <= set(CLIENTS):
     sys.exit(f"unknown: {set(commands) - set(CLIENTS)}")
 # Stops all child processes however this program exits.

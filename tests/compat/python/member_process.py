@@ -6,7 +6,6 @@ import shlex
 import signal
 import subprocess
 import threading
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -96,11 +95,3 @@ class Member:
 
 def offsets_of(words):
     return {int(p): int(o) for p, o in (word.split(":") for word in words)}
-
-
-def eventually(what, condition, seconds=WAIT):
-    """Waits until `condition` holds. `what` describes the actual state on failure."""
-    deadline = time.monotonic() + seconds
-    while not condition():
-        assert time.monotonic() < deadline, f"not within {seconds} s: {what()}"
-        time.sleep(0.02)

@@ -7,13 +7,13 @@ Each NAME=COMMAND is a client with its own group. The last group mixes them."""
 
 import signal
 import sys
-import time
 
 from checks import Checks
 from confluent_kafka import ConsumerGroupType
 from confluent_kafka.admin import AdminClient, NewTopic
+from leat_tools.wait import wait_until
 from login import LIBRDKAFKA
-from member_process import Member, CommandError, eventually
+from member_process import Member, CommandError
 from writer import Writer
 
 PARTITIONS, MEMBERS = 6, 3
@@ -131,7 +131,7 @@ class Group:
             self.commit()
             return condition()
 
-        eventually(lambda: f"{what}; members have {[m.assigned for m in self.members]}, committed is {self.committed}", done, TIMEOUT_S)
+        wait_until(lambda: f"{what}; members have {[m.assigned for m in self.members]}, committed is {self.committed}", done, interval_s=0.1)
 
     def commit(self):
         for at, member in enumerate(self.members):
@@ -149,7 +149,6 @@ class Group:
             except CommandError:
                 # Its partitions were reassigned, or its broker is down.
                 self.rejected += 1
-        time.sleep(0.1)
 
 
 # Stops all child processes however this program exits.

@@ -13,12 +13,14 @@ import tempfile
 import threading
 import time
 from collections import Counter, defaultdict
+from contextlib import suppress
 from pathlib import Path
 
 from kafka.admin import KafkaAdminClient
 from leat_tools.leat import Leat
+from leat_tools.ports import free_address
+from leat_tools.wait import Timeout, wait_until
 from member_process import Member, CommandError
-from stage import free_port
 from writer import Writer
 
 TOPIC, PARTITIONS = "soak", 6
@@ -60,7 +62,7 @@ class Broker:
 
     def __init__(self, directory):
         self.directory, self.peaks, self.lives = directory, [], 0
-        self.bootstrap = f"127.0.0.1:{free_port()}"
+        self.bootstrap = free_address()
         self.start()
 
     def start(self):
@@ -268,11 +270,8 @@ def main(directory):
             time.sleep(0.5)
         stopping.set()
         ends = writer.stop()
-        deadline = time.monotonic() + STUCK_S
-        while any([group.committed[p] for p in range(PARTITIONS)] != ends for group in groups):
-            if time.monotonic() > deadline:
-                break
-            time.sleep(0.5)
+        with suppress(Timeout):  # reported below, by group
+            wait_until("all is committed", lambda: all([it.committed[p] for p in range(PARTITIONS)] == ends for it in groups), STUCK_S)
         for group in groups:
             at, missing = [group.committed[p] for p in range(PARTITIONS)], group.delivered.missing(ends)
             log_event(f"{group.group}: {group.delivered.count} delivered of {sum(ends)}, stalled for {group.longest_s:.0f} s at most")

@@ -1,29 +1,20 @@
 """A program's directory for state and logs, and its child processes, which never outlive it."""
 
 import os
-import random
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
-from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Self
 
-from checks import Checks, eventually
+from checks import Checks
 
+# Other systems take minutes to start.
 WAIT = 420
-# Below the ephemeral range, so that no outgoing connection takes a port before its server binds it.
-UNUSED_PORTS = iter(random.sample(range(20_000, 32_768), 1000))
-
-
-def poll_until(what: str, condition: Callable[[], bool]) -> None:
-    """Polls slowly, for conditions that take long and are expensive to check."""
-    eventually(what, condition, WAIT, pause=0.5)
 
 
 class Stage:
@@ -70,10 +61,3 @@ class Stage:
             os.killpg(process.pid, self.processes[process])
             process.wait(10)
         self.kill(process)
-
-
-def free_port() -> int:
-    for port in UNUSED_PORTS:
-        with suppress(OSError), socket.create_server(("127.0.0.1", port)):
-            return port
-    raise RuntimeError("found no free port between 20000 and 32767")

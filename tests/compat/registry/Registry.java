@@ -244,7 +244,7 @@ public final class Registry {
             consumer.assign(partitions);
             consumer.seekToBeginning(partitions);
             List<byte[]> payloads = new ArrayList<>();
-            Checks.eventually(topic + " has its records", 60, () -> {
+            Checks.eventually(topic + " has its records", () -> {
                 consumer.poll(Duration.ofMillis(100)).forEach(record -> payloads.add(record.value()));
                 return payloads.size() >= count;
             });

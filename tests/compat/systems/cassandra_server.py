@@ -6,7 +6,9 @@ import os
 from pathlib import Path
 
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile, NoHostAvailable, Session
-from stage import Stage, free_port, poll_until
+from leat_tools.ports import free_port
+from leat_tools.wait import wait_until
+from stage import WAIT as START_TIMEOUT_S, Stage
 from topics import WAIT
 
 # Cassandra uses the JDK's internals. Its start script, which is not on Maven Central, opens them.
@@ -59,7 +61,7 @@ class Cassandra:
             f"-Dcassandra.config={(directory / 'cassandra.yaml').as_uri()}", f"-Dcassandra.storagedir={directory}",
             f"-Dlogback.configurationFile={directory / 'logback.xml'}", "-Dcassandra-foreground=yes",
             "-Dcassandra.skip_wait_for_gossip_to_settle=0", "org.apache.cassandra.service.CassandraDaemon")
-        poll_until("Cassandra serves", self._serves)
+        wait_until("Cassandra serves", self._serves, START_TIMEOUT_S)
 
     def _serves(self) -> bool:
         assert self._process.poll() is None, f"Cassandra exited with status {self._process.returncode}"

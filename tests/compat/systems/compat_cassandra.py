@@ -7,7 +7,8 @@ from pathlib import Path
 
 from cassandra_server import Cassandra, connect
 from checks import Checks, equal
-from stage import Stage, poll_until
+from leat_tools.wait import wait_until
+from stage import WAIT, Stage
 from topics import Topics
 
 PARTITIONS = 4
@@ -44,7 +45,7 @@ with Stage(checks) as stage:
         topics.create(PARTITIONS, name)
         one = start("one")
         write(0, CHUNK)
-        poll_until("the offsets are committed", lambda: topics.committed(name, name) == CHUNK)
+        wait_until("the offsets are committed", lambda: topics.committed(name, name) == CHUNK, WAIT)
         equal(writers(), dict.fromkeys(range(CHUNK), "one"))
     with check("a second joins, and the first is killed while events arrive: every event has its row"):
         start("two")
@@ -52,7 +53,7 @@ with Stage(checks) as stage:
             write(first, first + CHUNK)
             if first == EVENTS // 2:
                 stage.kill(one)
-        poll_until("the offsets are committed", lambda: topics.committed(name, name) == EVENTS)
+        wait_until("the offsets are committed", lambda: topics.committed(name, name) == EVENTS, WAIT)
         rows = sorted(session.execute("SELECT sensor, id, value FROM compat.readings"), key=lambda row: row.id)
         equal([row._asdict() for row in rows], [reading(i) for i in range(EVENTS)], "the table")
     with check("the second resumed from the committed offsets"):

@@ -7,8 +7,9 @@ import os
 from collections import Counter
 
 from checks import Checks, equal
+from leat_tools.wait import wait_until
 from postgres import Postgres
-from stage import Stage, poll_until
+from stage import WAIT, Stage
 from topics import Topics
 from worker import PACKAGE, Worker
 
@@ -43,7 +44,7 @@ with Stage(checks) as stage:
 
     def start(number: int) -> Worker:
         worker = Worker(stage, number, SETTINGS)
-        poll_until("the worker serves", worker.serves)
+        wait_until("the worker serves", worker.serves, WAIT)
         return worker
 
     def replicated() -> None:
@@ -54,7 +55,7 @@ with Stage(checks) as stage:
             changes[:] = [json.loads(value) for value in topics.read(f"{name}.public.orders")]
             return len(changes) >= made.total()
 
-        poll_until(f"{made.total()} changes", so)
+        wait_until(f"{made.total()} changes", so, WAIT)
         rows: dict[int, tuple[str, int]] = {}
         for one in changes:
             if one["op"] == "d":
@@ -86,7 +87,7 @@ with Stage(checks) as stage:
             # Deletes emit no tombstone.
             "tombstones.on.delete": "false",
         }
-        poll_until("the connector is created", lambda: worker.call_api(f"/connectors/{name}/config", "PUT", connector))
+        wait_until("the connector is created", lambda: worker.call_api(f"/connectors/{name}/config", "PUT", connector), WAIT)
         replicated()
     with check("rows are inserted, updated and deleted: the topic has every change once"):
         change(ROWS + 1, ROWS + 300)

@@ -8,7 +8,9 @@ from collections import Counter
 from pathlib import Path
 
 from checks import Checks, equal
-from stage import Stage, free_port, poll_until
+from leat_tools.ports import free_port
+from leat_tools.wait import wait_until
+from stage import WAIT, Stage
 from topics import Topics
 
 LINES = 5000
@@ -42,7 +44,7 @@ with Stage(checks) as stage:
                 assert process.poll() is None, f"{process.args!r} exited with status {process.returncode}"
             return topics.committed(f"{name}-lines", f"{name}-lines") == lines and counted().total() >= expected.total()
 
-        poll_until(f"{lines} lines are counted", is_complete)
+        wait_until(f"{lines} lines are counted", is_complete, WAIT)
         equal(counted(), expected, "the counts")
 
     with check("every word of a topic is counted exactly once"):

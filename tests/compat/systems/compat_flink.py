@@ -13,7 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from checks import Checks, equal
-from stage import WAIT, Stage, free_port, poll_until
+from leat_tools.ports import free_port
+from leat_tools.wait import wait_until
+from stage import WAIT, Stage
 from topics import Topics
 
 START_TIME = datetime(2025, 3, 1)
@@ -101,7 +103,7 @@ with Stage(checks) as stage:
             assert job.poll() is None, f"Flink ended with {job.returncode}"
             return len(read("copies")) >= count // 2
 
-        poll_until(f"{count} orders are copied", so)
+        wait_until(f"{count} orders are copied", so, WAIT)
 
     def savepoint(job: subprocess.Popen[bytes]) -> Path:
         """Stops the job with a savepoint, through Flink's REST API."""
@@ -130,7 +132,7 @@ with Stage(checks) as stage:
         state = max(stage.directory.glob("checkpoints/*/chk-*/_metadata"), key=lambda file: file.stat().st_mtime).parent
         job = start(JOB, state)
         eventually_read(job, written)
-        poll_until("the offsets of its group are committed", lambda: topics.committed(name, f"{name}-orders") == written)
+        wait_until("the offsets of its group are committed", lambda: topics.committed(name, f"{name}-orders") == written, WAIT)
         savepoint(job)
         orders = [order(i) for i in range(written)]
         equal(Counter(row["id"] for row in read("copies")), Counter(o["id"] for o in orders if o["amount"] > 4), "what is copied")

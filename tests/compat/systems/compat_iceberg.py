@@ -6,8 +6,9 @@ import os
 from collections import Counter
 
 from checks import Checks, equal
+from leat_tools.wait import wait_until
 from pyiceberg.table import StaticTable
-from stage import Stage, poll_until
+from stage import WAIT, Stage
 from topics import Topics
 from worker import PACKAGE, Worker
 
@@ -26,7 +27,7 @@ with Stage(checks) as stage:
 
     def start(number: int) -> Worker:
         worker = Worker(stage, number, SETTINGS)
-        poll_until("the worker serves", worker.serves)
+        wait_until("the worker serves", worker.serves, WAIT)
         return worker
 
     def rows() -> list[tuple[int, str, int]]:
@@ -39,7 +40,7 @@ with Stage(checks) as stage:
         return [(row["id"], row["product"], row["amount"]) for row in found]
 
     def arrived(count: int) -> None:
-        poll_until(f"{count} rows", lambda: len(rows()) >= count)
+        wait_until(f"{count} rows", lambda: len(rows()) >= count, WAIT)
         equal(Counter(rows()), Counter((i, f"product {i % 7}", i % 10) for i in range(count)), "what the table has")
 
     with check("the sink creates a table, which gets every record of a topic"):
@@ -59,7 +60,7 @@ with Stage(checks) as stage:
             "iceberg.control.commit.interval-ms": 2000,
             "iceberg.control.commit.timeout-ms": 5000,
         }
-        poll_until("the sink is created", lambda: worker.call_api(f"/connectors/{name}/config", "PUT", connector))
+        wait_until("the sink is created", lambda: worker.call_api(f"/connectors/{name}/config", "PUT", connector), WAIT)
         arrived(2000)
     with check("the worker is killed while records arrive: a new one resumes, and the table has every row once"):
         for first in range(2000, 5000, 100):

@@ -7,8 +7,9 @@ from collections import Counter
 from pathlib import Path
 
 from checks import Checks, equal
+from leat_tools.wait import wait_until
 from postgres import Postgres
-from stage import Stage, poll_until
+from stage import WAIT, Stage
 from topics import Topics
 
 PARTITIONS = 4
@@ -37,11 +38,11 @@ with Stage(checks) as stage:
         for first in range(0, EVENTS, 500):
             topics.write(name, (json.dumps({"id": i}) for i in range(first, first + 500)))
             if first == EVENTS // 2:
-                poll_until("a quarter is stored", lambda: stored() >= EVENTS // 4)
+                wait_until("a quarter is stored", lambda: stored() >= EVENTS // 4, WAIT)
                 stage.kill(one)
     with check("the other and a third store the rest: every event is stored exactly once"):
         start("three")
-        poll_until("all events are stored", lambda: stored() >= EVENTS)
+        wait_until("all events are stored", lambda: stored() >= EVENTS, WAIT)
         sql.execute("SELECT id FROM events")
         equal(Counter(i for i, in sql.fetchall()) - Counter(range(EVENTS)), Counter(), "duplicates")
         equal(stored(), EVENTS, "the number of events")

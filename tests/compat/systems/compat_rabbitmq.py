@@ -8,8 +8,10 @@ from collections import Counter
 
 import pika
 from checks import Checks, equal
+from leat_tools.ports import free_port
+from leat_tools.wait import wait_until
 from pika.adapters.blocking_connection import BlockingChannel
-from stage import WAIT, Stage, free_port, poll_until
+from stage import WAIT, Stage
 from topics import Topics
 
 MESSAGES = 2000
@@ -49,7 +51,7 @@ with Stage(checks) as stage:
                            "--concurrency", str(PROCESSES), BOOTSTRAP=checks.bootstrap)
 
     with check("a queue's messages go to a topic, and are acknowledged once it has them"):
-        poll_until("RabbitMQ serves", connected)
+        wait_until("RabbitMQ serves", connected, WAIT)
         channel.queue_declare(name, durable=True)
         channel.confirm_delivery()
         for i in range(MESSAGES):
@@ -74,11 +76,11 @@ with Stage(checks) as stage:
         first = worker(1)
         for i in range(TASKS):
             record.delay(f"{name}-tasks", str(i))
-        poll_until("a part of the tasks is done", lambda: read(f"{name}-tasks").total() > TASKS // 10)
+        wait_until("a part of the tasks is done", lambda: read(f"{name}-tasks").total() > TASKS // 10, WAIT)
         stage.kill(first)
         assert read(f"{name}-tasks").total() < TASKS, "all was done when it was killed"
         worker(2)
-        poll_until("every task is done", lambda: len(read(f"{name}-tasks")) == TASKS)
+        wait_until("every task is done", lambda: len(read(f"{name}-tasks")) == TASKS, WAIT)
         again = (read(f"{name}-tasks") - Counter(range(TASKS))).total()
         assert again <= PROCESSES, f"{again} tasks were done again"
 checks.finish()

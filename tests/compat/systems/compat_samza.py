@@ -7,7 +7,8 @@ from collections import Counter
 from pathlib import Path
 
 from checks import Checks, equal
-from stage import Stage, poll_until
+from leat_tools.wait import wait_until
+from stage import WAIT, Stage
 from topics import Topics
 
 LINES = 10_000
@@ -35,7 +36,7 @@ with Stage(checks) as stage:
         topics.create(3, f"{name}-lines", f"{name}-words")
         write(0, LINES)
         samza = start()
-        poll_until("all words", lambda: words().total() >= 2 * LINES)
+        wait_until("all words", lambda: words().total() >= 2 * LINES, WAIT)
         equal(words(), Counter(range(2 * LINES)))
     with check("it is killed while lines arrive, and resumes from its checkpoint: every word appears, later ones possibly twice"):
         for first in range(LINES, 2 * LINES, 500):
@@ -43,7 +44,7 @@ with Stage(checks) as stage:
         stage.kill(samza)
         write(2 * LINES, 3 * LINES)
         start()
-        poll_until("all words", lambda: len(words()) == 6 * LINES)
+        wait_until("all words", lambda: len(words()) == 6 * LINES, WAIT)
         found = words()
         equal([word for word in range(LINES) if found[word] > 1], [], "what was read again though it was long committed")
 checks.finish()

@@ -9,9 +9,10 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from checks import Checks, equal
+from leat_tools.wait import wait_until
 from pyspark.sql import functions as f
 from spark_app import session
-from stage import Stage, poll_until
+from stage import WAIT, Stage
 from topics import Topics
 
 EVENTS = 6000
@@ -52,7 +53,7 @@ with Stage(checks) as stage:
             assert application.poll() is None, f"the application ended with {application.returncode}"
             return results("once").total() >= count
 
-        poll_until(f"{count} results", so)
+        wait_until(f"{count} results", so, WAIT)
 
     with check("a stream is counted by windows, and the application is killed while it writes them"):
         topics.create(3, f"{name}-events", f"{name}-sink", f"{name}-once")

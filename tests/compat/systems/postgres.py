@@ -7,8 +7,10 @@ import signal
 import subprocess
 
 import psycopg2
+from leat_tools.ports import free_port
+from leat_tools.wait import wait_until
 from psycopg2.extensions import connection
-from stage import Stage, free_port, poll_until
+from stage import WAIT, Stage
 
 
 class Postgres:
@@ -25,7 +27,7 @@ class Postgres:
         # On SIGTERM it would wait for its clients, and a later SIGKILL would leak shared memory.
         stage.start("postgres", "postgres", "-D", data, "-h", "127.0.0.1", "-p", str(self.port), "-c", "unix_socket_directories=",
                     "-c", "wal_level=logical", user=user, ends_by=signal.SIGINT)
-        poll_until("PostgreSQL serves", self._serves)
+        wait_until("PostgreSQL serves", self._serves, WAIT)
 
     def _serves(self) -> bool:
         try:

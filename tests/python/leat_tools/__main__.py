@@ -27,6 +27,7 @@ SUBCOMMANDS = {
     "console": ("console", "lint the web console, and test it in headless Chromium"),
     "deployment": ("deployment.launcher", "validate the Helm chart and the Compose file, and run them in namespaces"),
     "tiering": ("tiering.launcher", "restore a large tiered topic after the loss of every disk, and compare it"),
+    "cluster-check": ("cluster_check", "test the cluster rig: five brokers in racks, with faults"),
     "sim": ("simulation", "trace one simulation seed, or search for a failing one"),
     "release": ("releases", "archive the data of a release, or test an upgrade from it"),
     "semver": ("semver", "check the public crates against the APIs of all releases"),

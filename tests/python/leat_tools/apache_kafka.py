@@ -3,19 +3,18 @@
 
 import argparse
 import os
-import random
 import signal
 import socket
 import subprocess
-import time
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from .cache import run_quietly
 from .java import kafka_classpath
+from .ports import free_port
+from .wait import Timeout, wait_until
 
-CONTROLLER_PORT_OFFSET = 10_000
 API_VERSIONS_V0 = bytes.fromhex("0000000a 0012 0000 00000001 ffff")
 PROPERTIES = """\
 process.roles=broker,controller
@@ -43,12 +42,6 @@ def running_pid(directory: Path) -> int | None:
     return None
 
 
-def _is_free(port: int) -> bool:
-    with suppress(OSError), socket.create_server(("127.0.0.1", port)):
-        return True
-    return False
-
-
 def _serves(port: int) -> bool:
     """The broker listens before it serves, so this waits for a response to ApiVersions."""
     with suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=2) as connection:
@@ -64,10 +57,9 @@ def start(directory: Path, settings: Sequence[str] = (), port: int | None = None
     directory.mkdir(parents=True, exist_ok=True)
     if running_pid(directory):
         raise SystemExit(f"a broker is already running in {directory}")
-    candidates = random.sample(range(10_000, 20_000), 100)
-    port = port or next(port for port in candidates if _is_free(port) and _is_free(port + CONTROLLER_PORT_OFFSET))
+    port = port or free_port()
     properties = directory / "server.properties"
-    defaults = PROPERTIES.format(port=port, controller=port + CONTROLLER_PORT_OFFSET, directory=directory)
+    defaults = PROPERTIES.format(port=port, controller=free_port(), directory=directory)
     properties.write_text(defaults + "".join(f"{setting}\n" for setting in settings))
     if not (directory / "data/meta.properties").exists():
         tool = ["java", "-Xmx256M", "-cp", classpath, "kafka.tools.StorageTool"]
@@ -80,12 +72,10 @@ def start(directory: Path, settings: Sequence[str] = (), port: int | None = None
             ["java", "-Xmx512M", "-Xms128M", "-XX:+UseSerialGC", "-cp", classpath, "kafka.Kafka", properties],
             stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True)
     (directory / "pid").write_text(f"{process.pid}\n")
-    for _ in range(600):
-        if _serves(port):
+    with suppress(Timeout):
+        wait_until("Apache Kafka serves", lambda: process.poll() is not None or _serves(port), interval_s=0.1)
+        if process.returncode is None:
             return f"127.0.0.1:{port}"
-        if process.poll() is not None:
-            break
-        time.sleep(0.1)
     stop(directory)
     raise SystemExit("\n".join(["Apache Kafka did not start:", *log.read_text().splitlines()[-20:]]))
 
@@ -93,10 +83,9 @@ def start(directory: Path, settings: Sequence[str] = (), port: int | None = None
 def stop(directory: Path, kill: bool = False) -> None:
     if pid := running_pid(directory):
         os.kill(pid, signal.SIGKILL if kill else signal.SIGTERM)
-        deadline = time.monotonic() + 20
-        while running_pid(directory) and time.monotonic() < deadline:
-            time.sleep(0.1)
-        if running_pid(directory):
+        try:
+            wait_until("Apache Kafka has stopped", lambda: not running_pid(directory), 20, interval_s=0.1)
+        except Timeout:
             os.kill(pid, signal.SIGKILL)
     (directory / "pid").unlink(missing_ok=True)
 

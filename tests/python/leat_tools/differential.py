@@ -10,6 +10,7 @@ from pathlib import Path
 from . import apache_kafka
 from .leat import Leat, require_binary
 from .process import raise_file_limit
+from .seed import choose_seed
 from .workspace import leat_binary
 
 KAFKA_VERSION = "4.4.0"
@@ -43,17 +44,18 @@ def main() -> int:
     parser.add_argument("--kafka", metavar="HOST:PORT", help=f"use this Kafka {KAFKA_VERSION}, started with --kafka-settings")
     parser.add_argument("--kafka-settings", action="store_true", help="print Kafka's settings as flags of `apache-kafka start`")
     parser.add_argument("--driver", type=Path, help="the `leat-differential` binary (default: next to the `leat` binary)")
+    parser.add_argument("--seed", type=int, help="the first seed (default: LEAT_TEST_SEED, or 1)")
     args, driver_args = parser.parse_known_args()
     kafka_settings = [f"{key}={value}" for key, value in KAFKA_SETTINGS.items()]
     if args.kafka_settings:
         print(*(f"--set {setting}" for setting in kafka_settings))
         return 0
     driver = require_binary(args.driver or leat_binary().with_name("leat-differential"))
+    driver_args += ["--seed", str(choose_seed(args.seed))]
     raise_file_limit()
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="leat-differential-")))
-        leat = Leat(directory / "leat", settings=SETTINGS).wait_ready()
-        stack.callback(leat.stop, kill=True)
+        leat = stack.enter_context(Leat(directory / "leat", settings=SETTINGS))
         if not (kafka := args.kafka):
             stack.callback(apache_kafka.stop, directory / "kafka", kill=True)
             kafka = apache_kafka.start(directory / "kafka", kafka_settings, version=KAFKA_VERSION)

@@ -8,6 +8,8 @@ from .cache import checksum, compat_cache, require, run_quietly, stamped
 from .workspace import COMPAT, ROOT
 
 ENGINES = ROOT / "tests/engines"
+# Maven and javac finish before the optimizing compiler pays off.
+SHORT_LIVED_JVM: dict[str, object] = {"JAVA_TOOL_OPTIONS": f"{os.environ.get('JAVA_TOOL_OPTIONS', '')} -XX:TieredStopAtLevel=1"}
 
 
 def kafka_classpath(client_version: str | None = None, kafka_version: str | None = None) -> str:
@@ -49,7 +51,7 @@ def fetch_jars(directory: Path, pom: Path, *options: str) -> str:
         if is_stale:
             # A running JVM may use the old jars, so they stay until the new ones are complete.
             shutil.rmtree(staging, ignore_errors=True)
-            run_quietly("mvn", "-q", "-B", "-f", pom, *options, f"-Dout={staging}", "dependency:copy-dependencies")
+            run_quietly("mvn", "-q", "-B", "-f", pom, *options, f"-Dout={staging}", "dependency:copy-dependencies", env=SHORT_LIVED_JVM)
             shutil.rmtree(libs, ignore_errors=True)
             staging.rename(libs)
     return f"{libs}/*"
@@ -60,5 +62,5 @@ def compile_classes(classes: Path, sources: list[Path], jars: str, jars_version:
     with stamped(classes, *sources, jars_version) as is_stale:
         if is_stale:
             shutil.rmtree(classes, ignore_errors=True)
-            run_quietly("javac", "-proc:none", *options, "-d", classes, "-cp", jars, *sources)
+            run_quietly("javac", "-proc:none", *options, "-d", classes, "-cp", jars, *sources, env=SHORT_LIVED_JVM)
     return f"{classes}:{jars}"

@@ -29,13 +29,9 @@ def main() -> int:
         print(f"{PAGE} must install exactly the packages of {REQUIREMENTS}")
         return 1
     python = virtualenv("python-page", REQUIREMENTS)
-    with tempfile.TemporaryDirectory() as directory:
-        broker = Leat(Path(directory) / "data", http=ANY_PORT).wait_ready()
-        try:
-            code = blocks(page, "python").replace("127.0.0.1:9092", broker.bootstrap).replace("127.0.0.1:9644", broker.http)
-            result = subprocess.run([str(python), "-"], input=code, stdout=subprocess.PIPE, text=True, timeout=TIMEOUT_S)
-        finally:
-            broker.stop()
+    with tempfile.TemporaryDirectory() as directory, Leat(Path(directory) / "data", http=ANY_PORT) as broker:
+        code = blocks(page, "python").replace("127.0.0.1:9092", broker.bootstrap).replace("127.0.0.1:9644", broker.http)
+        result = subprocess.run([str(python), "-"], input=code, stdout=subprocess.PIPE, text=True, timeout=TIMEOUT_S)
     difference = list(difflib.unified_diff(blocks(page, "text").splitlines(), result.stdout.splitlines(), "page", "actual", lineterm=""))
     if result.returncode != 0 or difference:
         print(f"{PAGE}: its code exited with status {result.returncode}", *difference, sep="\n")

@@ -15,7 +15,7 @@ from .workspace import ROOT, target_dir
 # The tool must support the rustdoc JSON format of the Rust toolchain in use.
 TOOL_VERSION = "0.51.0"
 # Oldest first.
-RELEASES = ("b63ded3", "b81221a")
+RELEASES = ("b63ded3", "b81221a", "be43a59")
 CRATES = ("leat_protocol", "leat_client", "leat_broker")
 # The tool cannot follow re-exports from other crates, and reports them as removed. These items are
 # checked by compiling tests/api/leat_broker.rs instead.

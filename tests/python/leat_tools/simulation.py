@@ -6,6 +6,7 @@ import re
 import subprocess
 import time
 
+from .seed import choose_seed
 from .workspace import ROOT
 
 
@@ -20,10 +21,11 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     mode = parser.add_mutually_exclusive_group(required=True)
     mode.add_argument("seed", nargs="?", type=int, help="print every event of this seed")
-    mode.add_argument("--for", dest="duration", type=duration, help="search for this long, from LEAT_SIM_FROM or a time-based seed")
+    mode.add_argument("--for", dest="duration", type=duration, help="search for this long, from LEAT_SIM_FROM, LEAT_TEST_SEED or the time")
     args = parser.parse_args()
     if args.seed is None:
-        env = {"LEAT_SIM_FROM": str(int(time.time()) * 1000), **os.environ, "LEAT_SIM_SECONDS": str(args.duration)}
+        first = os.environ.get("LEAT_SIM_FROM") or choose_seed(None, int(time.time()) * 1000)
+        env = {**os.environ, "LEAT_SIM_FROM": str(first), "LEAT_SIM_SECONDS": str(args.duration)}
     else:
         env = {**os.environ, "LEAT_SIM_SEED": str(args.seed)}
     command = ["cargo", "test", "--quiet", "--release", "-p", "leat-simulation", "--lib", "cluster::clusters_", "--", "--nocapture"]

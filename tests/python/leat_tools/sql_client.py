@@ -5,10 +5,10 @@ import http.client
 import json
 import subprocess
 import tempfile
-import time
 from pathlib import Path
 
 from .leat import ANY_PORT, Leat
+from .wait import Timeout, wait_until
 from .workspace import target_dir
 
 
@@ -27,13 +27,12 @@ def millis(value):
 class BrokerClient:
     """Starts a broker in a temporary directory. Sends statements over HTTP, and records through `leat`."""
 
-    def __init__(self, settings: dict[str, object] | None = None, port: int = 0) -> None:
+    def __init__(self, settings: dict[str, object] | None = None) -> None:
         self.directory = tempfile.TemporaryDirectory(prefix="leat-sql-")
         settings = {"leat.pipeline.flush.rows": 20, **(settings or {})}
-        listen, http_listen = (f"127.0.0.1:{port}", f"127.0.0.1:{port + 1}") if port else (ANY_PORT, ANY_PORT)
         data_dir = Path(self.directory.name, "data")
-        self.broker = Leat(data_dir, listen=listen, http=http_listen, settings=settings, log_level="warn").wait_ready()
-        self.bootstrap = self.broker.bootstrap
+        self.broker = Leat(data_dir, http=ANY_PORT, settings=settings, log_level="warn").wait_ready()
+        self.bootstrap, self.command = self.broker.bootstrap, self.broker.command
         self.http = http.client.HTTPConnection(self.broker.http, timeout=60)
 
     def stop(self) -> None:
@@ -57,13 +56,6 @@ class BrokerClient:
                 notices.append(event["notice"])
         return rows, notices
 
-    def command(self, *words, text=None):
-        command = [self.broker.binary, *words, "-b", self.bootstrap]
-        done = subprocess.run(command, input=text, capture_output=True, text=True, timeout=60)
-        if done.returncode != 0:
-            raise RuntimeError(f"leat {' '.join(words)}: {done.stderr}")
-        return done.stdout
-
     def produce(self, topic, records, compression):
         """Produces records, in order, to the partitions that they name."""
         lines = "".join(json.dumps(record) + "\n" for record in records)
@@ -75,15 +67,14 @@ class BrokerClient:
 
     def settle(self, table):
         """Waits until a table's pipeline has processed all records and the ADVANCE after them."""
-        until = time.monotonic() + 10
-        while True:
-            rows, _ = self.sql(f"DESCRIBE {table} EXTENDED;")
-            stages = [row for row in rows if len(row) > 6]
-            if stages and all(row[2].startswith("2100-") and row[4] in (0, "0") for row in stages):
-                return
-            if time.monotonic() > until:
-                raise StatementError(f"{table} did not finish: {stages}")
-            time.sleep(0.01)
+        def is_settled() -> bool:
+            stages = [row for row in self.sql(f"DESCRIBE {table} EXTENDED;")[0] if len(row) > 6]
+            return bool(stages) and all(row[2].startswith("2100-") and row[4] in (0, "0") for row in stages)
+
+        try:
+            wait_until(lambda: self.sql(f"DESCRIBE {table} EXTENDED;")[0], is_settled)
+        except Timeout as timeout:
+            raise StatementError(f"{table} did not finish: {timeout}") from None
 
 
 class InMemoryClient:

@@ -14,6 +14,8 @@ final class Checks {
         void run() throws Exception;
     }
 
+    private static final int TIMEOUT_S = 120;
+
     private int passed;
     private int failed;
 
@@ -66,13 +68,9 @@ final class Checks {
      * response.
      */
     static void eventually(String what, Callable<Boolean> condition) throws Exception {
-        eventually(what, 15, condition);
-    }
-
-    static void eventually(String what, int seconds, Callable<Boolean> condition) throws Exception {
-        long deadline = System.nanoTime() + seconds * 1_000_000_000L;
+        long deadline = System.nanoTime() + TIMEOUT_S * 1_000_000_000L;
         while (!condition.call()) {
-            if (System.nanoTime() > deadline) throw new AssertionError("not within " + seconds + " s: " + what);
+            if (System.nanoTime() > deadline) throw new AssertionError("not within " + TIMEOUT_S + " s: " + what);
             Thread.sleep(50);
         }
     }

@@ -139,7 +139,7 @@ public final class WordCount {
             Checks.equal(config(changelog, "cleanup.policy"), "compact", "cleanup.policy of the changelog");
         });
         checks.check("the group has the members of both instances, each with a task", () ->
-            Checks.eventually("four members with partitions", TIMEOUT_S, () -> {
+            Checks.eventually("four members with partitions", () -> {
                 if (protocol.equals("streams")) {
                     var description = get(admin.describeStreamsGroups(List.of(name)).all()).get(name);
                     return description.groupState().toString().equals("Stable") && description.members().size() == 4
@@ -157,7 +157,7 @@ public final class WordCount {
         }
         checks.check("what is counted is deleted from the repartition topic", () -> {
             write(100);
-            Checks.eventually("its records are gone", TIMEOUT_S, () -> offsets(repartition, OffsetSpec.earliest()).values().stream()
+            Checks.eventually("its records are gone", () -> offsets(repartition, OffsetSpec.earliest()).values().stream()
                 .anyMatch(start -> start > 0));
             awaitExactCounts();
         });
@@ -174,7 +174,7 @@ public final class WordCount {
         });
         checks.check("killed while processing and restarted: nothing is lost", () -> {
             write(20_000);
-            Checks.eventually("it is running", TIMEOUT_S, () -> {
+            Checks.eventually("it is running", () -> {
                 read();
                 return counted.get("leat") > expected.get("leat") / 2;
             });
@@ -185,7 +185,7 @@ public final class WordCount {
                 awaitExactCounts();
                 return;
             }
-            Checks.eventually("all is counted", TIMEOUT_S, this::isCaughtUp);
+            Checks.eventually("all is counted", this::isCaughtUp);
             // At least once: records that were uncommitted at the kill may be counted twice.
             for (String word : WORDS) {
                 Checks.equal(counted.get(word) >= expected.get(word), true, word + " is " + counted.get(word) + ", enough");
@@ -196,7 +196,7 @@ public final class WordCount {
             instances.get(3).waitFor(TIMEOUT_S, TimeUnit.SECONDS);
             // Streams members stay in the group until their session expires, so that a restart
             // keeps its tasks.
-            Checks.eventually("the group is empty", TIMEOUT_S, () -> protocol.equals("streams")
+            Checks.eventually("the group is empty", () -> protocol.equals("streams")
                 ? get(admin.describeStreamsGroups(List.of(name)).all()).get(name).members().isEmpty()
                 : get(admin.describeConsumerGroups(List.of(name)).all()).get(name).members().isEmpty());
             if (protocol.equals("streams")) {
@@ -276,11 +276,11 @@ public final class WordCount {
     }
 
     private void awaitExactCounts() throws Exception {
-        Checks.eventually("the totals, " + expected, TIMEOUT_S, () -> {
+        Checks.eventually("the totals, " + expected, () -> {
             read();
             return counted.equals(expected);
         });
-        Checks.eventually("all is committed", TIMEOUT_S, this::isCaughtUp);
+        Checks.eventually("all is committed", this::isCaughtUp);
         Checks.equal(counted, expected, "what is counted");
     }
 

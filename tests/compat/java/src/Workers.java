@@ -102,12 +102,14 @@ public final class Workers {
                 write(jobs, jobs + 200);
                 Thread.sleep(1000);
             }
-            long deadline = System.nanoTime() + TIMEOUT_S * 1_000_000_000L;
-            while ((remainingJobs(jobs) > 0 || !hasNoLag()) && System.nanoTime() < deadline) Thread.sleep(50);
-            done.set(true);
-            for (Thread thread : threads) thread.join();
-            if (!failures.isEmpty()) throw new AssertionError(failures.get(0));
-            Checks.equal(remainingJobs(jobs), 0L, "the number of jobs that no worker has done");
+            int written = jobs;
+            try {
+                Checks.eventually("every job is done", () -> remainingJobs(written) == 0 && hasNoLag());
+            } finally {
+                done.set(true);
+                for (Thread thread : threads) thread.join();
+                if (!failures.isEmpty()) throw new AssertionError(failures.get(0));
+            }
             Checks.equal(redelivered, Set.of(), "records redelivered after confirmation");
             System.out.println("     " + jobs + " jobs, " + unconfirmed.size() + " of them without a confirmation");
         });

@@ -13,5 +13,5 @@ def main() -> None:
     if "--install" in sys.argv:
         return
     if "--memory" in sys.argv:
-        subprocess.run(["cargo", "build", "--quiet", "-p", "leat-sql-tests", "--example", "in_memory_sql"], cwd=ROOT, check=True)
+        subprocess.run(["cargo", "build", "--quiet", "--workspace", "--example", "in_memory_sql"], cwd=ROOT, check=True)
     os.execv(python, [python, "-m", "leat_tools.batch.runner", *sys.argv[1:]])

@@ -15,7 +15,9 @@ from decimal import Decimal
 
 import duckdb
 
+from ..seed import choose_seed
 from ..sql_client import BrokerClient, InMemoryClient, StatementError, millis
+from ..wait import wait_until
 from . import cases, changing, over, render
 
 STATEMENTS = 6
@@ -141,19 +143,19 @@ class Batch:
 
     def newest(self, table, reported, name, keys, how, theirs):
         """Polls a table until its rows match, because nothing signals that they are final."""
-        until = time.monotonic() + TIMEOUT_S
-        while True:
-            try:
-                rows, _ = self.leat.sql(f"SELECT * FROM {name};")
-                ours = {tuple(row[:keys]): row[keys:] for row in rows}
-                if len(ours) != len(rows):
-                    raise Mismatch("duplicate group")
-                return compare(how, ours, theirs)
-            except Mismatch as mismatch:
-                if time.monotonic() > until or isinstance(self.leat, InMemoryClient):
-                    statements = "\n".join(text for _, text in table.statements)
-                    raise Mismatch(f"{statements}\nquery: {reported}\n{mismatch}") from None
-                time.sleep(0.05)
+        def matches() -> bool:
+            rows, _ = self.leat.sql(f"SELECT * FROM {name};")
+            ours = {tuple(row[:keys]): row[keys:] for row in rows}
+            if len(ours) != len(rows):
+                raise Mismatch("duplicate group")
+            compare(how, ours, theirs)
+            return True
+
+        try:
+            wait_until(f"{name} matches", matches, 0 if isinstance(self.leat, InMemoryClient) else TIMEOUT_S, retry_on=Mismatch)
+        except Mismatch as mismatch:
+            statements = "\n".join(text for _, text in table.statements)
+            raise Mismatch(f"{statements}\nquery: {reported}\n{mismatch}") from None
 
     def source(self, data, statement, at, made):
         if not statement.flink:
@@ -217,22 +219,17 @@ class Batch:
         return ours
 
     def table(self, statement, table, late):
-        until = time.monotonic() + TIMEOUT_S
-        while True:
-            try:
-                reported = self.reported_late(table)
-                if reported != set(late):
-                    due = set(late)
-                    raise Mismatch(f"late in Leat only: {reported - due}\nby the definition only: {due - reported}")
-                ours = self.results(statement, table)
-                # Excludes the rows that Leat reports as late, not those that it should report.
-                compare(how(statement), ours, self.batch(statement, sorted(reported)))
-                return ours
-            except Mismatch:
-                # The pipeline has finished, but its output may not have been written yet.
-                if time.monotonic() > until:
-                    raise
-                time.sleep(0.02)
+        def matching_results() -> tuple[object]:
+            reported, due = self.reported_late(table), set(late)
+            if reported != due:
+                raise Mismatch(f"late in Leat only: {reported - due}\nby the definition only: {due - reported}")
+            ours = self.results(statement, table)
+            # Excludes the rows that Leat reports as late, not those that it should report.
+            compare(how(statement), ours, self.batch(statement, sorted(reported)))
+            return (ours,)  # true even if there are none
+
+        # The pipeline has finished, but its output may not have been written yet.
+        return wait_until(f"{table} matches", matching_results, TIMEOUT_S, retry_on=Mismatch)[0]
 
     def results(self, statement, table):
         """Returns the latest value of each window and group, which must be marked as final."""
@@ -278,16 +275,16 @@ def main():
     parser.add_argument("--install", action="store_true", help="only install DuckDB")
     parser.add_argument("--memory", action="store_true", help="run without a broker, about ten times faster")
     parser.add_argument("--cases", type=int, default=300, help="statements to run")
-    parser.add_argument("--from", dest="first", type=int, default=1, help="the first seed")
+    parser.add_argument("--from", dest="first", type=int, help="the first seed (default: LEAT_TEST_SEED, or 1)")
     parser.add_argument("--seed", type=int, help="only this data set")
     args = parser.parse_args()
+    args.first = choose_seed(args.first if args.seed is None else args.seed)
     # Stops the broker on SIGTERM too.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     leat, started, failed, seed = InMemoryClient() if args.memory else BrokerClient(), time.monotonic(), 0, args.first
     try:
         batch = Batch(leat)
         while batch.statements + failed < args.cases:
-            seed = seed if args.seed is None else args.seed
             try:
                 batch.data_set(seed)
                 batch.changing_set(seed)

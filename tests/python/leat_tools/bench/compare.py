@@ -10,6 +10,7 @@ import subprocess
 import tempfile
 from pathlib import Path
 
+from ..ports import free_address
 from ..workspace import release_dir
 from .kafka import KafkaPeer
 from .leat_peer import LeatPeer
@@ -45,16 +46,12 @@ def certificates(directory: Path) -> tuple[Path, Path]:
 class Turn:
     """One of the compared brokers, and its results."""
 
-    def __init__(self, name: str, directory: Path, port: int, certificate: Path | None) -> None:
+    def __init__(self, name: str, directory: Path, certificate: Path | None) -> None:
         self.name = name
         self.found: dict[str, list[float]] = {}
-        self.broker: KafkaPeer | LeatPeer
-        if name == "kafka":
-            self.broker = KafkaPeer(directory, port)
-        else:
-            self.broker = LeatPeer(directory / str(port), port, binary=Path(name).resolve())
-        self.tls = f"127.0.0.1:{port + 50}" if certificate else None
-        self.settings = self._secured(port, certificate) if certificate else {}
+        self.broker: KafkaPeer | LeatPeer = KafkaPeer(directory) if name == "kafka" else LeatPeer(directory, binary=Path(name).resolve())
+        self.tls = free_address() if certificate else None
+        self.settings = self._secured(self.broker.port, certificate) if certificate else {}
 
     def _secured(self, port: int, certificate: Path) -> dict[str, object]:
         """Adds a TLS listener. Topics are created through the plaintext one."""
@@ -97,7 +94,7 @@ def main() -> None:
     with memory_held(), tempfile.TemporaryDirectory(prefix="leat-turns-") as name:
         directory = Path(name)
         certificate, client = certificates(directory) if options.tls else (None, directory)
-        turns = [Turn(name, directory, 28000 + 100 * at, certificate) for at, name in enumerate(options.brokers)]
+        turns = [Turn(name, directory / str(at), certificate) for at, name in enumerate(options.brokers)]
         try:
             for turn in turns:
                 first_acknowledged(turn.broker.start("data", turn.settings), turn.broker.port, [("first", 0)])

@@ -14,7 +14,8 @@ import time
 from pathlib import Path
 
 from .. import apache_kafka
-from ..leat import ANY_PORT, Leat
+from ..leat import Leat
+from ..ports import free_address
 from ..workspace import leat_binary, release_dir
 
 LEAT, GROUPS = leat_binary(), release_dir() / "groups"
@@ -28,12 +29,12 @@ class LeatTarget:
 
     def __init__(self, directory: Path, settings: list[str]) -> None:
         self.directory = self.data = directory / "leat"
-        self.settings, self.address = dict(setting.split("=", 1) for setting in COMMON + settings), ANY_PORT
+        self.settings, self.address = dict(setting.split("=", 1) for setting in COMMON + settings), free_address()
         self.start()
 
     def start(self) -> None:
         self.broker = Leat(self.data, listen=self.address, settings=self.settings, binary=LEAT).wait_ready()
-        self.address, self.pid = self.broker.bootstrap, self.broker.pid
+        self.pid = self.broker.pid
 
     def stop(self, kill: bool = False) -> None:
         self.broker.stop(kill)

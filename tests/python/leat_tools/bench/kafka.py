@@ -5,6 +5,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from ..ports import free_port
 from ..process import Server
 from ..workspace import ROOT
 from .machine import BROKER_CPU, cache_dir, log_progress
@@ -39,8 +40,9 @@ class KafkaPeer:
     # Set by `start`.
     server: Server
 
-    def __init__(self, root, port=29092, cpu=BROKER_CPU):
-        self.root, self.port, self.cpu = Path(root) / "kafka", port, cpu
+    def __init__(self, root, cpu=BROKER_CPU):
+        # The controller has the second port.
+        self.root, self.port, self.cpu = Path(root) / "kafka", free_port(2), cpu
         self.libs = install()
 
     def _java(self, *args):

@@ -5,11 +5,13 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from ..leat import Leat
+from ..ports import free_port
 from ..workspace import ROOT, leat_binary
 from .machine import BROKER_CPU, log_progress
 
 # The address for SQL statements and metrics, in benchmarks that need them.
-HTTP = "127.0.0.1:29193"
+HTTP_PORT = free_port()
+HTTP = f"127.0.0.1:{HTTP_PORT}"
 
 
 def build() -> None:
@@ -23,9 +25,9 @@ class LeatPeer:
     # Set by `start`.
     server: Leat
 
-    def __init__(self, root: Path | str, port: int = 29192, http: str = "", binary: Path | None = None, cpu: str | None = BROKER_CPU) -> None:
-        self.root, self.port, self.http, self.cpu = Path(root) / "leat", port, http, cpu
-        self.bootstrap = f"127.0.0.1:{port}"
+    def __init__(self, root: Path | str, http: str = "", binary: Path | None = None, cpu: str | None = BROKER_CPU) -> None:
+        self.root, self.port, self.http, self.cpu = Path(root) / "leat", free_port(), http, cpu
+        self.bootstrap = f"127.0.0.1:{self.port}"
         self.binary = binary or leat_binary()
 
     @property

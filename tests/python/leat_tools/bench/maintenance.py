@@ -11,6 +11,7 @@ import time
 from pathlib import Path
 
 from ..process import pinned
+from ..wait import wait_until
 from ..workspace import release_dir
 from .clusters import BOUNDED, SYNCED, LeatCluster, cpu, create, leat, partitions, running
 from .machine import cache_dir, log_progress
@@ -80,7 +81,7 @@ def failover(kind, sizes):
             waits.append(latency["max"])
             others.append(worst)
             failed_count += failed + others_failed
-            cluster.servers[leader] = cluster.start(leader)
+            cluster.launch(leader)
             time.sleep(3)
     log_progress(f"{kind.name}, kill -9 of a leader: this workspace's client {spread(waits)}; librdkafka {spread(others)}; {failed_count} records failed")
 
@@ -97,7 +98,7 @@ def restart(kind, sizes):
                 load = Load(cluster, "load", seconds=30)
                 time.sleep(3)
                 cluster.servers[node].stop()
-                cluster.servers[node] = cluster.start(node)
+                cluster.launch(node)
                 latency, failed = load.end()
                 waits.append(latency["max"])
                 p99.append(latency["p99"])
@@ -115,17 +116,14 @@ def catch_up(kind, sizes):
         time.sleep(5)
         alone, _ = Load(cluster, "load", seconds=15).end()
         cluster.servers.pop(3).stop(kill=True)
-        shutil.rmtree(cluster.root / "node-3")
+        shutil.rmtree(cluster.directory / "node-3")
         # A Leat node id is tied to one incarnation of its disk.
         node = 4 if kind is LeatCluster else 3
         time.sleep(2)
         load = Load(cluster, "load", seconds=30)
         started = time.monotonic()
-        cluster.servers[node] = cluster.start(node)
-        while not all(node in one["in_sync"] for one in partitions(cluster, "load")):
-            if time.monotonic() - started > 300:
-                raise RuntimeError("the node did not catch up")
-            time.sleep(0.1)
+        cluster.launch(node)
+        wait_until("the node catches up", lambda: all(node in one["in_sync"] for one in partitions(cluster, "load")), 300, interval_s=0.1)
         seconds = time.monotonic() - started
         beside, failed_count = load.end()
     size = sizes.records * 1024 / 1e6

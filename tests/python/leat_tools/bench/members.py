@@ -24,12 +24,12 @@ def main() -> None:
     print(describe(), flush=True)
     raise_file_limit()
     with tempfile.TemporaryDirectory(prefix="leat-members-") as directory:
-        for kind, port in ((KafkaPeer, 28400), (LeatPeer, 28450)):
-            broker = kind(directory, port)
+        for kind in (KafkaPeer, LeatPeer):
+            broker = kind(directory)
             server = broker.start(settings=SETTINGS)
             try:
-                first_acknowledged(server, port, [("first", 0)])
-                with Connection(port) as connection:
+                first_acknowledged(server, broker.port, [("first", 0)])
+                with Connection(broker.port) as connection:
                     for topic, partitions in (("some", 10), ("wide", 2000), ("records", 8)):
                         connection.create_topic(topic, partitions, None)
                 common = ["-b", broker.bootstrap, "--broker-pid", server.pid]

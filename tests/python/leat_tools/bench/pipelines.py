@@ -2,13 +2,19 @@
 
 import json
 import subprocess
-import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
 
+from ..leat import Leat
+from ..wait import wait_until
 from ..workspace import release_dir
 from .leat_peer import HTTP, LeatPeer
 from .machine import run_client
 
 PARTITIONS = 4
+# Of waits whose duration is measured.
+TIMEOUT_S, POLL_S = 240, 0.02
 # Leat's default. Pipelines read only synced records, and a relaxed topic is synced only
 # occasionally.
 SYNCED = {"log.flush.interval.messages": 1}
@@ -42,34 +48,17 @@ def settled(table):
     return bool(each) and all(row["watermark"].startswith("2100-") and int(row["lag"]) == 0 for row in each)
 
 
-def wait_for(what, seconds=240):
-    until = time.monotonic() + seconds
-    while not (found := what()):
-        if time.monotonic() > until:
-            raise RuntimeError(f"timed out after {seconds} s: {what.__name__}")
-        time.sleep(0.02)
-    return found
-
-
 def drop(table):
     run_client([release_dir() / "leat", "sql", "--http", HTTP, "-e", f"DROP TABLE {table} DELETE TOPIC;"])
 
 
-class RunningLeat:
-    def __init__(self, directory, settings=None):
-        self.broker = LeatPeer(directory, http=HTTP)
-        self.server = self.broker.start(settings={**SYNCED, **INFINITE_RETENTION, **(settings or {})})
-
-    def __enter__(self):
-        try:
-            wait_for(lambda: is_serving(self.broker, self.server), 60)
-        except BaseException:
-            self.server.stop()
-            raise
-        return self.broker, self.server
-
-    def __exit__(self, *_):
-        self.server.stop()
+@contextmanager
+def running_leat(directory: Path) -> Iterator[tuple[LeatPeer, Leat]]:
+    broker = LeatPeer(directory, http=HTTP)
+    with broker.start(settings={**SYNCED, **INFINITE_RETENTION}) as server:
+        wait_until("Leat serves", lambda: is_serving(broker, server))
+        yield broker, server
+        server.stop()
 
 
 def is_serving(broker, server):

@@ -9,13 +9,12 @@ import json
 import statistics
 import subprocess
 import tempfile
-import time
-from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Any
 
 from ..leat import ANY_PORT, Leat
+from ..wait import wait_until
 
 FORMATS = ("JSON", "AVRO", "PROTOBUF")
 COLUMNS = "id BIGINT, userid VARCHAR, pageid VARCHAR, amount DOUBLE, referrer VARCHAR, at BIGINT"
@@ -39,14 +38,6 @@ def sql(broker: Leat, text: str) -> list[list[Any]]:
     return [event["row"] for event in events if "row" in event]
 
 
-def wait_until(is_done: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + TIMEOUT_S
-    while not is_done():
-        if time.monotonic() > deadline:
-            raise RuntimeError(f"a pipeline did not finish within {TIMEOUT_S} s")
-        time.sleep(0.1)
-
-
 def declare(name: str, value_format: str) -> str:
     return (f"CREATE STREAM {name} ({COLUMNS}) WITH (kafka_topic='{name}', value_format='{value_format}', partitions=1, "
             "retention_ms=-1, timestamp='at', idle='never', future='never');")
@@ -68,7 +59,7 @@ def fill(broker: Leat, rows: int) -> None:
         raise RuntimeError("the rows were not produced")
     for name in FORMATS:
         sql(broker, f"INSERT INTO events_{name} SELECT * FROM events;")
-        wait_until(partial(has_offset, broker, f"events_{name}", rows - 1))
+        wait_until("the rows are copied", partial(has_offset, broker, f"events_{name}", rows - 1), TIMEOUT_S)
     sql(broker, "TERMINATE ALL;")
 
 
@@ -83,7 +74,7 @@ def measure(broker: Leat, value_format: str, rows: int) -> tuple[float, list[lis
     before = broker.usage().cpu
     sql(broker, f"CREATE TABLE sums WITH (value_format='JSON') AS {WINDOW.format(source)}; "
                 f"ADVANCE {source} TO TIMESTAMP '2100-01-01 00:00:00';")
-    wait_until(is_settled)
+    wait_until("the pipeline finishes", is_settled, TIMEOUT_S, interval_s=0.1)
     seconds = broker.usage().cpu - before
     results = sql(broker, "SELECT n, total FROM sums; DROP TABLE sums DELETE TOPIC;")
     if (counted := sum(row[0] for row in results)) != rows:
@@ -97,18 +88,14 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=5, help="measurements of each format, interleaved")
     options = parser.parse_args()
     costs: dict[str, list[float]] = {name: [] for name in FORMATS}
-    with tempfile.TemporaryDirectory(prefix="leat-formats-") as directory:
-        broker = Leat(Path(directory, "data"), http=ANY_PORT, log_level="warn").wait_ready()
-        try:
-            fill(broker, options.rows)
-            for _ in range(options.rounds):
-                measured = {name: measure(broker, name, options.rows) for name in FORMATS}
-                for name, (cost, results) in measured.items():
-                    if [row[0] for row in results] != [row[0] for row in measured["JSON"][1]]:
-                        raise RuntimeError(f"the counts over {name} differ from those over JSON")
-                    costs[name].append(cost)
-        finally:
-            broker.stop()
+    with tempfile.TemporaryDirectory(prefix="leat-formats-") as directory, Leat(Path(directory, "data"), http=ANY_PORT, log_level="warn") as broker:
+        fill(broker, options.rows)
+        for _ in range(options.rounds):
+            measured = {name: measure(broker, name, options.rows) for name in FORMATS}
+            for name, (cost, results) in measured.items():
+                if [row[0] for row in results] != [row[0] for row in measured["JSON"][1]]:
+                    raise RuntimeError(f"the counts over {name} differ from those over JSON")
+                costs[name].append(cost)
     print("| format | CPU s per million rows | range | relative to JSON |\n|---|--:|--:|--:|")
     for name, values in costs.items():
         median = statistics.median(values)

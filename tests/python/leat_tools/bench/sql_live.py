@@ -15,10 +15,11 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
+from ..wait import wait_until
 from ..workspace import release_dir
 from . import clusters
 from .machine import cache_dir, describe, log_progress, run_client
-from .pipelines import HTTP, INFINITE_RETENTION, STREAM, SYNCED, RunningLeat, drop, fill, sql, stages, topic, wait_for
+from .pipelines import HTTP, INFINITE_RETENTION, POLL_S, STREAM, SYNCED, TIMEOUT_S, drop, fill, running_leat, sql, stages, topic
 
 SUMS = "SELECT userid, COUNT(*) AS n, SUM(amount) AS total FROM {} WINDOW TUMBLING (SIZE {}, GRACE PERIOD {}) GROUP BY userid EMIT FINAL"
 CLOSING = ("CREATE STREAM live (userid VARCHAR, amount DOUBLE) WITH (kafka_topic='live', value_format='JSON', idle='never', "
@@ -35,7 +36,7 @@ def tool(name, *words):
 
 
 def closing(args, directory):
-    with RunningLeat(directory) as (broker, server):
+    with running_leat(directory) as (broker, server):
         unpin(server)
         topic(broker, "live", 1)
         sql(CLOSING.format(""))
@@ -74,7 +75,7 @@ def pairs(args, what, broker, begin, end):
 
 
 def beside(args, directory):
-    with RunningLeat(directory) as (broker, server):
+    with running_leat(directory) as (broker, server):
         unpin(server)
         topic(broker, "beside", 1)
         fill(broker, "events", args.rows, 1000)
@@ -101,7 +102,7 @@ def evict(log: Path) -> None:
 
 
 def following(args: argparse.Namespace, directory: Path) -> None:
-    with RunningLeat(directory) as (broker, server):
+    with running_leat(directory) as (broker, server):
         unpin(server)
         topic(broker, "beside", 1)
         # Rows arrive whether or not a pipeline reads them.
@@ -127,7 +128,7 @@ def at_end(table, rows):
 
 
 def state(args, directory):
-    with RunningLeat(directory) as (broker, server):
+    with running_leat(directory) as (broker, server):
         unpin(server)
         # Twice as many rows as users, so that most users have one.
         rows = args.keys * 2
@@ -137,7 +138,7 @@ def state(args, directory):
         # Emits on every row, so the merge stage also holds the groups while the window stays open.
         select = SUMS.format("events", "100 DAYS", "1 SECOND").replace("FINAL", "CHANGES")
         sql(f"CREATE TABLE sums WITH (partitions=4) AS {select};")
-        each = wait_for(at_end("sums", rows))
+        each = wait_until("all rows are applied", at_end("sums", rows), TIMEOUT_S, interval_s=POLL_S)
         bytes_of = {stage: sum(int(row["state bytes"]) for row in each if row["stage"] == stage) for stage in ("source", "merge")}
         groups = args.keys * (1 - 2.718281828 ** -2)
         print(f"state of {groups:,.0f} groups: {bytes_of['source'] / groups:.0f} bytes each in the source stage, "
@@ -149,20 +150,12 @@ def state(args, directory):
         server = broker.start(settings={**SYNCED, **INFINITE_RETENTION})
         unpin(server)
         try:
-            again = wait_for(lambda: retried(at_end("sums", rows)))
+            again = wait_until("the state is recovered", at_end("sums", rows), TIMEOUT_S, retry_on=RuntimeError, interval_s=POLL_S)
             seconds = time.monotonic() - started
             size = sum(int(row["state bytes"]) for row in again)
             print(f"kill -9 and start with {before / 1e6:.0f} MB of state: recovered after {seconds:.2f} s ({size / 1e6:.0f} MB)", flush=True)
         finally:
             server.stop(kill=True)
-
-
-def retried(what):
-    try:
-        return what()
-    except RuntimeError:
-        # The broker is not serving yet.
-        return None
 
 
 def quiet(servers):
@@ -184,16 +177,15 @@ def survive(args, directory, standby):
     waits, used = [], []
     cluster = clusters.LeatCluster(directory, {**INFINITE_RETENTION, "leat.pipeline.standby": standby})
     servers, bootstrap = cluster.servers, cluster.bootstrap
-    create = [release_dir() / "leat", "topic", "create", "live", "--partitions", "1", "--replication-factor", "3", "-b", bootstrap]
     try:
-        wait_for(lambda: subprocess.run(create, capture_output=True).returncode == 0, 60)
+        clusters.create(cluster, "live", partitions=1)
         for turn in range(args.failovers):
             if turn:
                 drop("closed")
                 drop("held")
                 tool("leat", "sql", "--http", HTTP, "-e", "DROP STREAM live DELETE TOPIC;")
                 time.sleep(1)
-                run_client(create, cpu=None)
+                clusters.create(cluster, "live", partitions=1)
             tool("windows", "fill", "live", "-b", bootstrap, "-n", args.held, "--keys", args.held)
             before = quiet(servers.values())
             # State proportional to the number of users, in the partition where windows close.
@@ -204,17 +196,16 @@ def survive(args, directory, standby):
             time.sleep(5)
             # A partition's task runs on its leader.
             led = json.loads(tool("leat", "topic", "describe", "live", "--json", "-b", bootstrap).out)["partitions"][0]["leader"]
-            servers[led].stop(kill=True)
+            cluster.kill(led)
             out, _ = load.communicate(timeout=60)
             waits.append(json.loads(out)["longest_from_due_us"] / 1e6)
-            servers[led] = cluster.start(led)
+            cluster.launch(led)
             time.sleep(3)
         print(f"kill -9 of the source's leader among three, {len(waits)} times, {args.held:,} groups open, leat.pipeline.standby={standby}: the "
               f"longest from a row that closes a window to its result, median {statistics.median(waits):.2f} s, worst {max(waits):.2f} s; CPU "
               f"time of the three for these groups, median {statistics.median(used):.1f} s", flush=True)
     finally:
-        for server in servers.values():
-            server.stop(kill=True)
+        cluster.close()
 
 
 MEASUREMENTS = {"closing": closing, "beside": beside, "following": following, "state": state, "failover": failover}

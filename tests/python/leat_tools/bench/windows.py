@@ -11,23 +11,25 @@ import time
 from pathlib import Path
 
 from ..java import flink_classpath, streams_classpath
+from ..wait import wait_until
 from . import clusters
 from .kafka import RESOURCES, VERSION, KafkaPeer
 from .machine import CLIENT_CPU, cache_dir, log_progress, run_client
 from .pipelines import (
     INFINITE_RETENTION,
     PARTITIONS,
+    POLL_S,
     STREAM,
     SYNCED,
-    RunningLeat,
+    TIMEOUT_S,
     drop,
     fill,
     is_serving,
+    running_leat,
     settled,
     sql,
     stages,
     topic,
-    wait_for,
 )
 
 SUMS = "userid, COUNT(*) AS n, SUM(amount) AS total FROM {} WINDOW"
@@ -95,7 +97,7 @@ def pipeline(cpu, select, source, rows):
     before, started = cpu(), time.monotonic()
     sql(f"CREATE TABLE {table} WITH (partitions={PARTITIONS}) AS SELECT {select.format(source)}; "
         f"ADVANCE {source} TO TIMESTAMP '2100-01-01 00:00:00';")
-    wait_for(lambda: settled(table))
+    wait_until(f"{table} finishes", lambda: settled(table), TIMEOUT_S, interval_s=POLL_S)
     measured = Measured(rows, time.monotonic() - started, cpu() - before)
     applied = sum(int(row["applied"]) for row in stages(table) if row["stage"] == "source")
     if applied != rows:
@@ -106,7 +108,7 @@ def pipeline(cpu, select, source, rows):
 
 def shape(sizes, directory, name):
     keys, select = SHAPES[name]
-    with RunningLeat(directory) as (broker, server):
+    with running_leat(directory) as (broker, server):
         return few_and_many(broker, lambda source, rows: pipeline(lambda: server.usage().cpu, select, source, rows), sizes, keys, True)
 
 
@@ -154,7 +156,7 @@ def peer(sizes, directory, run, *words):
     kafka = KafkaPeer(directory)
     server = kafka.start(settings=INFINITE_RETENTION)
     try:
-        wait_for(lambda: is_serving(kafka, server), 60)
+        wait_until("Kafka serves", lambda: is_serving(kafka, server))
         return run(sizes, kafka, directory, *words)
     finally:
         server.stop(kill=True)

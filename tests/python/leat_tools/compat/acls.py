@@ -9,6 +9,7 @@ import tempfile
 from pathlib import Path
 
 from .. import apache_kafka
+from ..seed import choose_seed
 from ..workspace import ROOT
 
 SETTINGS = [
@@ -39,4 +40,5 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("sets", nargs="?", type=int, default=10_000, help="number of ACL sets (default: %(default)s)")
     env = os.environ | {"LEAT_TEST_RULE_SETS": str(parser.parse_args().sets)}
+    env["LEAT_TEST_RULE_SEED"] = env.get("LEAT_TEST_RULE_SEED") or str(choose_seed(None, 0x1EA7))
     return max(abs(compare(test, env)) for test in TESTS)

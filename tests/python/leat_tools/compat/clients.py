@@ -11,13 +11,13 @@ import subprocess
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from functools import cache, partial
+from functools import cache
 from pathlib import Path
 
 from ..cache import Unavailable, compat_cache, require, run_quietly, stamped, virtualenv
 from ..java import kafka_classpath
 from ..leat import require_binary
-from ..workspace import COMPAT
+from ..workspace import COMPAT, ROOT
 
 PYTHON = COMPAT / "python"
 # Slowest first, so that no slow client runs alone at the end.
@@ -39,15 +39,9 @@ class Program:
     env: dict[str, object] = field(default_factory=dict)
 
 
-def optional(install: Callable[[], str], what: str) -> list[str]:
-    """Omits a part of a client's checks if it cannot run, unless `LEAT_TEST_NO_SKIP` is set."""
-    try:
-        return [install()]
-    except Unavailable as error:
-        if "LEAT_TEST_NO_SKIP" in os.environ:
-            raise
-        print(f"SKIPPED: {what}: {error}", flush=True)
-        return []
+def python_path(*directories: Path) -> str:
+    """The module path of a program outside tests/compat/python."""
+    return os.pathsep.join(map(str, (os.environ["PYTHONPATH"], PYTHON, *directories)))
 
 
 @cache
@@ -61,7 +55,7 @@ def kcat(script: str) -> list[object]:
 
 
 def java(*arguments: str) -> Program:
-    return Program(["java", "-Xmx512M", "-cp", kafka_classpath(), *arguments])
+    return Program(["java", "-Xmx512M", "-XX:TieredStopAtLevel=1", "-cp", kafka_classpath(), *arguments])
 
 
 def java_member(version: str | None = None) -> list[object]:
@@ -70,7 +64,7 @@ def java_member(version: str | None = None) -> list[object]:
 
 def java_driver(script: str, **env: object) -> Program:
     """A Python script that runs Kafka's own tools."""
-    return Program([sys.executable, COMPAT / script], {"CLASSPATH": kafka_classpath(), "PYTHONPATH": PYTHON, **env})
+    return Program([sys.executable, COMPAT / script], {"CLASSPATH": kafka_classpath(), "PYTHONPATH": python_path(), **env})
 
 
 @cache
@@ -103,6 +97,7 @@ def npm_install(name: str, rebuild_env: dict[str, object] | None = None) -> Path
                 run_quietly("npm", "rebuild", cwd=directory, env=rebuild_env)
     for script in (COMPAT / "kafkajs/checks.js", COMPAT / "kafkajs/sample.js", *source.glob("*.js")):
         shutil.copy(script, directory)
+    shutil.copy(ROOT / "console/test/harness/eventually.js", directory / "eventually.mjs")
     return directory
 
 
@@ -143,8 +138,7 @@ def rust() -> Path:
 
 def leat() -> Program:
     """The `leat` program, and so the client crate. Java's consumer reads back what it wrote."""
-    reader = optional(kafka_classpath, "reading Leat's records with Java")
-    env: dict[str, object] = {"READER": f"java -Xmx512M -cp {reader[0]} Reader"} if reader else {}
+    env: dict[str, object] = {"READER": f"java -Xmx512M -cp {kafka_classpath()} Reader"}
     return Program([sys.executable, PYTHON / "compat_leat.py", "--tool", require_binary()], env)
 
 
@@ -157,7 +151,7 @@ def leat_member() -> list[object]:
 
 def rolling() -> Program:
     """Groups that change their protocol one member at a time."""
-    return Program([python(), PYTHON / "rolling.py", *member_arguments("java-4.4", "confluent-kafka", "franz-go")])
+    return Program([python(), PYTHON / "rolling.py", *map(member_argument, ("java-4.4", "confluent-kafka", "franz-go"))])
 
 
 def pykafka() -> list[Program]:
@@ -224,17 +218,10 @@ def member_argument(name: str) -> str:
     return f"{name}={shlex.join(map(str, MEMBERS[name]()))}"
 
 
-def member_arguments(required: str, *others: str) -> list[str]:
-    arguments = [member_argument(required)]
-    for name in others:
-        arguments += optional(partial(member_argument, name), f"group members of {name}")
-    return arguments
-
-
 def programs(name: str) -> list[Program]:
     """Installs a client. Returns its own programs, then its group checks."""
     own = PROGRAMS[name]() if name in PROGRAMS else []
     steps = own if isinstance(own, list) else [own]
     if members := MIXED_GROUPS.get(name, (name,) if name in MEMBERS else ()):
-        steps.append(Program([sys.executable, PYTHON / "groups.py", *member_arguments(*members)]))
+        steps.append(Program([sys.executable, PYTHON / "groups.py", *map(member_argument, members)]))
     return steps

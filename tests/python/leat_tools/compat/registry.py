@@ -22,8 +22,8 @@ from ..cache import compat_cache, require, virtualenv
 from ..java import compile_classes, fetch_jars
 from ..leat import ANY_PORT, Leat, require_binary
 from ..workspace import COMPAT
-from .brokers import SETTINGS, add_users, leat
-from .clients import PYTHON, go, npm_install
+from .brokers import SETTINGS, add_users
+from .clients import go, npm_install, python_path
 
 SOURCES = COMPAT / "registry"
 ORDERS = json.loads((SOURCES / "orders.json").read_text())
@@ -98,7 +98,7 @@ class Site:
 
     def __init__(self, work_dir: Path, is_secured: bool) -> None:
         self.name, self.work_dir, self.is_secured = "secured" if is_secured else "open", work_dir, is_secured
-        self.env = {"PYTHONPATH": str(PYTHON)}
+        self.env = {"PYTHONPATH": python_path()}
         self.admin: list[object] = []
         settings: dict[str, object] = dict(SETTINGS)
         if is_secured:
@@ -115,9 +115,6 @@ class Site:
         """Creates the users and the clients' topics, and has pipelines write the orders in each format."""
         self.broker.wait_ready()
         if self.is_secured:
-            while not (self.work_dir / "data-secure/client.properties").exists():
-                self.broker.check()
-                time.sleep(0.01)
             self.env |= add_users(self.broker.data_dir, self.work_dir)
             self.admin = ["--command-config", self.work_dir / "data-secure/client.properties"]
         scheme = "https" if self.is_secured else "http"
@@ -142,7 +139,7 @@ class Site:
         return f"CREATE TABLE {name} ({FLINK_COLUMNS}) WITH ('connector' = 'kafka', {options})"
 
     def leat(self, *arguments: object) -> str:
-        return leat(*arguments, "-b", self.broker.bootstrap, *self.admin)
+        return self.broker.command(*arguments, *self.admin)
 
     def sql(self, *statements: str) -> str:
         return self.leat("sql", "--http", self.broker.http, "--output", "json", "-e", "; ".join(statements))

@@ -1,8 +1,8 @@
 """Runs the compatibility programs, each with an unmodified third-party client, against a broker.
-Dependencies are installed in a cache outside the repository. A client whose toolchain is missing
-is reported as skipped, or as failed if LEAT_TEST_NO_SKIP is set."""
+Dependencies are installed in a cache outside the repository. A client whose toolchain is missing fails."""
 
 import argparse
+import math
 import os
 import re
 import signal
@@ -17,6 +17,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from ..cache import Unavailable
+from ..cluster import Cluster
+from ..wait import wait_until
 from . import brokers, clients, systems
 from .clients import Program
 
@@ -100,8 +102,7 @@ def install(names: list[str], summary: Summary) -> dict[str, list[Program]]:
         try:
             installed[name] = (systems if name in systems.DEFINITIONS else clients).programs(name)
         except Unavailable as error:
-            print(f"SKIPPED: {name}: {error}", flush=True)
-            summary.add("failed" if "LEAT_TEST_NO_SKIP" in os.environ else "skipped", name, f"skipped: {error}")
+            summary.add("failed", name, str(error))
         except subprocess.CalledProcessError as error:
             summary.add("failed", name, "could not be installed", [str(error), *(error.output or "").splitlines()[-6:]])
     return installed
@@ -114,8 +115,8 @@ def run_all(installed: dict[str, list[Program]], bootstrap: str, work_dir: Path,
         while queue or running:
             while queue and len(running) < JOBS:
                 running.append(Job(*queue.pop(0), bootstrap, work_dir))
-            time.sleep(0.1)
-            for job in [job for job in running if job.poll()]:
+            # Each job has its own deadline.
+            for job in wait_until("a client finishes", lambda: [job for job in running if job.poll()], math.inf):
                 running.remove(job)
                 job.report(summary)
     finally:
@@ -163,15 +164,15 @@ def main() -> int:
     with ExitStack() as cleanup:
         work_dir = Path(cleanup.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True)))
         data_dir = (args.data or work_dir / "data").absolute()
-        bootstrap, broker, killer = args.bootstrap, None, None
+        bootstrap, servers, killer = args.bootstrap, {}, None
         if args.cluster:
-            cleanup.callback(brokers.stop_cluster, data_dir)
-            bootstrap = brokers.start_cluster(data_dir)
+            # With long timeouts, an election could outlast the time between two kills.
+            cluster = cleanup.enter_context(Cluster(data_dir, settings=brokers.SETTINGS, default_timeouts=bool(args.kill_every)))
+            bootstrap, servers = cluster.bootstrap, cluster.servers
             os.environ["COMPAT_REPLICAS"] = "3"
         elif not bootstrap:
-            broker = brokers.start_broker(data_dir, work_dir, args.secure)
-            cleanup.callback(broker.stop, timeout_s=10)
-            bootstrap = broker.bootstrap
+            broker = cleanup.enter_context(brokers.start_broker(data_dir, work_dir, args.secure))
+            bootstrap, servers = broker.bootstrap, {1: broker}
         if args.secure:
             os.environ.update(brokers.add_users(data_dir, work_dir))
         print(f"broker at {bootstrap}", flush=True)
@@ -179,19 +180,21 @@ def main() -> int:
         installed = install(args.clients, summary)
         if args.kill_every:
             os.environ["COMPAT_KILLS"] = "yes"
-            killer = brokers.BrokerKiller(data_dir, args.kill_every)
+            killer = brokers.BrokerKiller(cluster, args.kill_every)
             killer.start()
             cleanup.callback(killer.stop)
         run_all(installed, bootstrap, work_dir, summary)
 
-        if broker and broker.process.poll() is not None:
-            summary.add("failed", "the broker", f"exited:\n{broker.output()[-3000:]}")
-        if killer and killer.error:
-            summary.add("failed", "a broker", f"did not restart:\n{killer.error}")
-        elif killer:
+        if killer:
+            killer.stop()
             summary.lines.append(f"brokers were killed and restarted {killer.restarts} times")
+            if killer.error:
+                summary.add("failed", "a broker", f"did not restart:\n{killer.error}")
+        for node, server in servers.items():
+            if server.process.poll() is not None:
+                summary.add("failed", f"broker {node}", f"exited:\n{server.output()[-3000:]}")
+            server.stop(timeout_s=10)
 
     print("\n== summary", *summary.lines, *summary.failures, sep="\n")
-    print("{passed} passed, {failed} failed, {skipped} skipped".format_map(summary.counts))
-    # A run in which every client was skipped proves nothing.
-    return int(summary.counts["failed"] > 0 or summary.counts["passed"] == 0)
+    print("{passed} passed, {failed} failed".format_map(summary.counts))
+    return int(summary.counts["failed"] > 0)

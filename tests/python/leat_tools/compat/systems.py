@@ -9,7 +9,7 @@ from pathlib import Path
 from ..cache import compat_cache, require, run_quietly, stamped, virtualenv
 from ..java import flink_classpath, kafka_classpath
 from ..workspace import COMPAT
-from .clients import PYTHON, Program, python
+from .clients import Program, python, python_path
 
 SYSTEMS = COMPAT / "systems"
 
@@ -57,5 +57,5 @@ def programs(name: str) -> list[Program]:
     os.environ["PATH"] = os.pathsep.join(["/usr/lib/rabbitmq/bin", os.environ["PATH"], *postgres])
     required, interpreter, environment = DEFINITIONS[name]
     require(**required)
-    modules = os.pathsep.join(map(str, (PYTHON, COMPAT / "connect", SYSTEMS)))
+    modules = python_path(COMPAT / "connect", SYSTEMS)
     return [Program([interpreter(), SYSTEMS / f"compat_{name}.py"], {"PYTHONPATH": modules, **environment()})]

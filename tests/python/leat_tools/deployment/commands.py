@@ -1,13 +1,9 @@
-"""Running commands and waiting for conditions, both with a timeout."""
+"""Running commands with a timeout."""
 
 import subprocess
-import threading
-import time
 from collections.abc import Callable, Mapping
 
 TIMEOUT_S = 120
-# Longer waits are reported.
-SLOW_S = 5
 # Options of `leat`. A former address of a broker drops all packets, so a client must give up on it early and retry.
 CLIENT_TIMEOUTS = ("--timeout", "100", "-X", "request.timeout.ms=5000", "-X", "socket.connection.setup.timeout.ms=3000")
 
@@ -33,18 +29,3 @@ def expect_failure(action: Callable[[], object], message: str) -> None:
         assert message in output, f"expected {message!r} from {error}"
     else:
         raise AssertionError(f"expected a failure with {message!r}")
-
-
-def wait_until(description: str, condition: Callable[[], object]) -> None:
-    """A command that fails counts as a condition that does not hold yet."""
-    started, failure = time.monotonic(), None
-    while time.monotonic() < started + TIMEOUT_S:
-        try:
-            if condition():
-                if (seconds := time.monotonic() - started) > SLOW_S:
-                    print(f"{threading.current_thread().name}: waited {seconds:.0f} s until {description}", flush=True)
-                return
-        except Failed as error:
-            failure = error
-        time.sleep(0.1)
-    raise TimeoutError(f"waited {TIMEOUT_S} s until {description}") from failure

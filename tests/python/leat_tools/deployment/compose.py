@@ -9,8 +9,9 @@ from pathlib import Path
 from typing import Any
 
 from ..process import broker_environment
+from ..wait import wait_until
 from ..workspace import ROOT, leat_binary
-from .commands import CLIENT_TIMEOUTS, expect_failure, run, wait_until
+from .commands import CLIENT_TIMEOUTS, Failed, expect_failure, run
 from .container import IMAGE_USER, Container, Mount
 from .load import TOPIC, Load
 from .network import Network, publish
@@ -62,7 +63,7 @@ class Project:
 
     def wait_healthy(self) -> None:
         for name in self.containers:
-            wait_until(f"{name} is healthy", partial(self.healthcheck, name))
+            wait_until(f"{name} is healthy", partial(self.healthcheck, name), retry_on=Failed)
 
     def _target(self, name: str, port: int) -> tuple[str, int]:
         return self._addresses.get(name, self.network.gateway), port
@@ -104,4 +105,4 @@ def scenario(directory: Path) -> None:
     client = Container(directory, project.network, "client")
     inside = client.execute("leat", *consume, "--bootstrap-server", "leat-1:9092", *CLIENT_TIMEOUTS)
     assert sorted(inside.split()) == sorted(load.leat(*consume).split())
-    wait_until("the cluster is healthy", lambda: project.containers["leat-1"].execute("leat", "cluster", "health"))
+    wait_until("the cluster is healthy", lambda: project.containers["leat-1"].execute("leat", "cluster", "health"), retry_on=Failed)

@@ -12,8 +12,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from ..wait import wait_until
 from ..workspace import ROOT, leat_binary
-from .commands import run, wait_until
+from .commands import run
 from .network import Network
 
 # The user of distroless images with the tag `nonroot`.

@@ -12,8 +12,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from ..wait import wait_until
 from .chart import NAMESPACE, Values, render
-from .commands import TIMEOUT_S, wait_until
+from .commands import TIMEOUT_S, Failed
 from .container import Container, Mount
 from .network import Network
 
@@ -121,10 +122,10 @@ class Kubernetes:
         return list(self.pods.values())
 
     def wait_started(self) -> None:
-        wait_until("all pods pass their startup probes", lambda: all(pod.has_started for pod in self.probe()))
+        wait_until("all pods pass their startup probes", lambda: all(pod.has_started for pod in self.probe()), retry_on=Failed)
 
     def wait_ready(self) -> None:
-        wait_until("all pods are ready", lambda: all(pod.is_ready for pod in self.probe()))
+        wait_until("all pods are ready", lambda: all(pod.is_ready for pod in self.probe()), retry_on=Failed)
 
     def _variable(self, variable: Any, earlier: Mapping[str, str], fields: Mapping[str, str]) -> str:
         match variable.get("valueFrom"):

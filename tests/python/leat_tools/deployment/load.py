@@ -7,7 +7,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from .commands import CLIENT_TIMEOUTS, TIMEOUT_S, run, wait_until
+from ..wait import wait_until
+from .commands import CLIENT_TIMEOUTS, TIMEOUT_S, Failed, run
 
 TOPIC = "orders"
 PARTITIONS = 6
@@ -40,7 +41,7 @@ class Load:
             assert self._producer.poll() is None, f"the producer exited with status {self._producer.returncode}"
             return sum(partition["latest"] or 0 for partition in self.partitions()) > sent
 
-        wait_until(f"more than {sent} records are committed", is_committed)
+        wait_until(f"more than {sent} records are committed", is_committed, retry_on=Failed)
 
     def verify(self) -> None:
         """Stops the producer. Every record must be acknowledged, and exist once and in order."""

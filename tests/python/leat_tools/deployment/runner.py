@@ -1,7 +1,6 @@
 """Runs the checks concurrently, inside the namespaces that the launcher has created."""
 
 import sys
-import threading
 import time
 import traceback
 from collections.abc import Callable
@@ -23,7 +22,6 @@ LOG_LINES = 25
 
 def check(directory: Path) -> bool:
     started = time.monotonic()
-    threading.current_thread().name = directory.name
     directory.mkdir()
     try:
         CHECKS[directory.name](directory)

@@ -7,9 +7,10 @@ import socket
 import ssl
 from pathlib import Path
 
+from ..wait import wait_until
 from . import chart
 from .chart import Values
-from .commands import CLIENT_TIMEOUTS, expect_failure, run, wait_until
+from .commands import CLIENT_TIMEOUTS, Failed, expect_failure, run
 from .container import Container, Mount
 from .kubernetes import DOMAIN, RESOLVER, Kubernetes, zone
 from .load import TOPIC, Load
@@ -53,7 +54,8 @@ class Release:
 
     def wait_brokers(self, *ids: int) -> None:
         racks = lambda: {broker["id"]: broker["rack"] for broker in json.loads(self.leat("cluster", "describe", "--json"))["brokers"]}
-        wait_until(f"the brokers are {ids}, each with its zone as its rack", lambda: racks() == {node: zone(node) for node in ids})
+        wait_until(f"the brokers are {ids}, each with its zone as its rack", lambda: racks() == {node: zone(node) for node in ids},
+                   retry_on=Failed)
 
     def install(self, order: list[int]) -> None:
         """Each pod must pass its startup probe, but not be ready, before the next one exists."""
@@ -86,7 +88,7 @@ class Release:
         assert self.upgrade(config={"num.partitions": 2}) == [2, 1, 0]
         self.leat("topic", "create", "defaults", "--if-not-exists")
         partitions = lambda: json.loads(self.leat("topic", "describe", "defaults", "--json"))["partitions"]
-        wait_until("a new topic has two partitions", lambda: len(partitions()) == 2)
+        wait_until("a new topic has two partitions", lambda: len(partitions()) == 2, retry_on=Failed)
 
     def fill(self, topic: str) -> None:
         """Creates a topic that takes a while to copy, so that a pod that is ready too early is noticed."""
@@ -113,7 +115,8 @@ class Release:
         self.cluster.wait_exited(0)
         assert self.upgrade(replicas=3, firstBrokerId=1) == []
         self.cluster.delete_claim(0)
-        wait_until("brokers 1 to 3 have all replicas", lambda: all(sorted(it["replicas"]) == [1, 2, 3] for it in self.load.partitions()))
+        wait_until("brokers 1 to 3 have all replicas", lambda: all(sorted(it["replicas"]) == [1, 2, 3] for it in self.load.partitions()),
+                   retry_on=Failed)
         assert self.upgrade(replicas=4) == []
         self.wait_brokers(1, 2, 3, 4)
 
@@ -164,13 +167,13 @@ def sasl(directory: Path) -> None:
     credentials = f"sasl.mechanism=SCRAM-SHA-512\nsasl.username=admin\nsasl.password={PASSWORD}\n"
     release = Release(directory, chart.SASL, f"security.protocol=SASL_SSL\n{TRUSTSTORE}{credentials}")
     release.install([0, 2, 1])
-    wait_until("nothing is exposed", lambda: release.leat("doctor"))
+    wait_until("nothing is exposed", lambda: release.leat("doctor"), retry_on=Failed)
     expect_failure(lambda: release.leat("topic", "list", "-X", "sasl.password=wrong"), "uthentication")
     release.scrape_by_service_monitor()
     release.roll()
     release.lose_volume(1)
     release.crash_all()
-    wait_until("the cluster is healthy", lambda: release.leat("cluster", "health"))
+    wait_until("the cluster is healthy", lambda: release.leat("cluster", "health"), retry_on=Failed)
     release.load.verify()
 
 

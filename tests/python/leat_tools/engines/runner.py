@@ -12,7 +12,9 @@ import tempfile
 import time
 
 from ..java import flink_classpath, streams_classpath
+from ..seed import choose_seed
 from ..sql_client import BrokerClient, StatementError, millis
+from ..wait import wait_until
 from . import rows, statements
 
 FLINK_S = 240
@@ -188,19 +190,19 @@ class Seed:
         for kind, ms in self.streams_windows().items():
             def run(kind=kind, ms=ms):
                 found, _ = self.leat.sql(statements.stream_query(self.topic, kind, ms), until_end=True)
-                ours, until = by_window(found, 3), time.monotonic() + STREAMS_S
-                while True:
-                    try:
-                        compare(ours, self.streams_results(kind), statements.TOTALS_COMPARED, "Streams")
-                        return f"{len(ours)} windows"
-                    except Mismatch:
-                        # Streams never finishes, so its results count as final once they stop
-                        # changing.
-                        if time.monotonic() > until or process.poll() is not None:
-                            log.seek(0)
-                            print(log.read()[-2000:])
-                            raise
-                        time.sleep(0.2)
+                ours = by_window(found, 3)
+
+                def matches() -> str:
+                    compare(ours, self.streams_results(kind), statements.TOTALS_COMPARED, "Streams")
+                    return f"{len(ours)} windows"
+
+                try:
+                    # Streams never finishes, so nothing signals that its results are final.
+                    return wait_until("Streams matches", matches, STREAMS_S if process.poll() is None else 0, retry_on=Mismatch)
+                except Mismatch:
+                    log.seek(0)
+                    print(log.read()[-2000:])
+                    raise
             checks.check(f"{self.topic}, Kafka Streams: {kind} {ms}", run)
 
     def streams_results(self, kind):
@@ -234,11 +236,12 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--install", action="store_true", help="only install Flink and Kafka Streams")
     parser.add_argument("--seeds", type=int, default=2, help="number of seeds to run")
-    parser.add_argument("--from", dest="first", type=int, default=1, help="the first seed")
+    parser.add_argument("--from", dest="first", type=int, help="the first seed (default: LEAT_TEST_SEED, or 1)")
     args = parser.parse_args()
     flink_jars, streams_jars = flink_classpath(), streams_classpath()
     if args.install:
         return
+    args.first = choose_seed(args.first)
     checks, started, leat = Checks(), time.monotonic(), BrokerClient()
     try:
         with tempfile.TemporaryDirectory(prefix="leat-peers-") as directory:

@@ -1,11 +1,11 @@
 """Runs a script, and compares what Leat has written with what DuckDB expects."""
 
 import json
-import time
 from collections import Counter
 from collections.abc import Callable, Sequence
 
 from ..sql_client import millis
+from ..wait import wait_until
 from . import counts
 from .case import Produce, Row, Script, Sink
 from .engines import Engine, Failure, Fields, Interrupted, Refused
@@ -49,15 +49,14 @@ class Checker:
         self._retry(attempt, *retriable, *([] if statement.startswith("INSERT") else [Interrupted]))
 
     def _retry(self, attempt: Callable[[], None], *retriable: type[Failure]) -> None:
-        deadline, pause_s = time.monotonic() + self.timeout_s, 0.02
-        while True:
-            try:
-                return attempt()
-            except retriable as failure:
-                if self.engine.is_synchronous or time.monotonic() > deadline:
-                    raise Failure("timeout", str(failure)) if isinstance(failure, Interrupted) else failure from None
-            time.sleep(pause_s)
-            pause_s = min(1, pause_s * 2)
+        def succeeds() -> bool:
+            attempt()
+            return True
+
+        try:
+            wait_until("the step succeeds", succeeds, 0 if self.engine.is_synchronous else self.timeout_s, retry_on=retriable)
+        except retriable as failure:
+            raise Failure("timeout", str(failure)) if isinstance(failure, Interrupted) else failure from None
 
     def _check(self, script: Script) -> None:
         """The results are read only once no stage lags and every row that was sent has arrived. A

@@ -4,20 +4,21 @@ import http.client
 import json
 import select
 import subprocess
-import time
 from collections.abc import Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 from random import Random
 from typing import Any, Protocol
 
-from ..process import broker_environment
+from ..cluster import Cluster
+from ..leat import CommandError
+from ..wait import wait_until
 from .case import Script
 from .sources import Record
 
 # A result row by column name.
 Fields = dict[str, Any]
-CLEANUP_ATTEMPTS = 5
+CLEANUP_TIMEOUT_S = 5
 
 
 class Failure(Exception):
@@ -119,9 +120,9 @@ class Brokers:
 
     is_synchronous = False
 
-    def __init__(self, binary: Path, bootstrap: str, http_addresses: Sequence[str], timeout_s: int) -> None:
-        self.binary, self.bootstrap, self.http_addresses, self.timeout_s = binary, bootstrap, http_addresses, timeout_s
-        self.rng = Random()
+    def __init__(self, cluster: Cluster, timeout_s: int) -> None:
+        self.cluster, self.timeout_s, self.rng = cluster, timeout_s, Random()
+        self.http_addresses = [server.http for server in cluster.servers.values()]
 
     def _connect(self) -> http.client.HTTPConnection:
         for address in self.rng.sample(self.http_addresses, len(self.http_addresses)):
@@ -156,11 +157,10 @@ class Brokers:
 
     def _command(self, *words: str, input: str = "") -> list[Any]:
         """Runs `leat`, and returns the JSON on each line of its output."""
-        command = [str(self.binary), *words, "-b", self.bootstrap, "--timeout", str(self.timeout_s)]
-        result = subprocess.run(command, input=input, env=broker_environment(), capture_output=True, encoding="utf-8")
-        if result.returncode != 0:
-            raise Interrupted(f"leat {' '.join(words)}: {result.stderr.strip()}")
-        return [json.loads(line) for line in result.stdout.splitlines()]
+        try:
+            return [json.loads(line) for line in self.cluster.command(*words, "--timeout", self.timeout_s, text=input).splitlines()]
+        except CommandError as error:
+            raise Interrupted(str(error)) from None
 
     def produce(self, topic: str, records: Sequence[Record]) -> None:
         lines = "".join(f"{json.dumps(record)}\n" for record in records)
@@ -178,17 +178,19 @@ class Brokers:
     def end(self, script: Script) -> None:
         """Frees what a case has created. It may have stopped at any step, and faults go on."""
         prefix = f"{script.prefix}_"
-        for _ in range(CLEANUP_ATTEMPTS):
-            with suppress(Failure):
-                for row in self.sql("SHOW PIPELINES;"):
-                    if row["writes"].startswith(prefix) and row["pipeline"] not in script.objects:
-                        self.sql(f"TERMINATE {row['pipeline']};")
-                self.sql(" ".join(f"DROP {kind} IF EXISTS {name};" for name, kind in reversed(script.objects.items())))
-                sides = [f"{output}-{side}" for output in script.outputs for side in ("late", "rejected", "partials")]
-                sources = [name.removesuffix("_topic") for name in script.objects if name.endswith("_topic")]
-                self._command("topic", "delete", "--if-exists", "--json", *{*sources, *script.outputs, *sides})
-                return
-            time.sleep(0.5)
+
+        def drop() -> bool:
+            for row in self.sql("SHOW PIPELINES;"):
+                if row["writes"].startswith(prefix) and row["pipeline"] not in script.objects:
+                    self.sql(f"TERMINATE {row['pipeline']};")
+            self.sql(" ".join(f"DROP {kind} IF EXISTS {name};" for name, kind in reversed(script.objects.items())))
+            sides = [f"{output}-{side}" for output in script.outputs for side in ("late", "rejected", "partials")]
+            sources = [name.removesuffix("_topic") for name in script.objects if name.endswith("_topic")]
+            self._command("topic", "delete", "--if-exists", "--json", *{*sources, *script.outputs, *sides})
+            return True
+
+        with suppress(Failure):
+            wait_until("the case is dropped", drop, CLEANUP_TIMEOUT_S, retry_on=Failure, interval_s=0.5)
 
     def close(self) -> None:
         pass

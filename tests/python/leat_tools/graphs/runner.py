@@ -18,8 +18,9 @@ from pathlib import Path
 import duckdb
 
 from ..cache import Unavailable
-from ..leat import require_binary
+from ..cluster import Cluster
 from ..process import raise_file_limit
+from ..seed import choose_seed
 from ..workspace import ROOT, target_dir
 from . import case, faults
 from .case import Case, Reference, Script
@@ -136,18 +137,19 @@ def run_in_memory(run: Run) -> list[str]:
 
 def run_on_brokers(run: Run) -> list[str]:
     """Returns the problems that belong to no case."""
-    args, binary = run.args, require_binary()
+    args = run.args
     raise_file_limit()
     with ExitStack() as stack:
-        cluster = faults.Cluster(args.dir or Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="leat-graphs-")), "cluster"))
-        stack.callback(cluster.stop)
-        cluster.start(args.brokers, faults.SETTINGS | (faults.SMALL_STATE if args.small_state else {}))
+        directory = args.dir or Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="leat-graphs-")))
+        settings = faults.SETTINGS | (faults.SMALL_STATE if args.small_state else {})
+        # A pause must outlast the timeouts to move leaders.
+        cluster = stack.enter_context(Cluster(directory, args.brokers, settings=settings, default_timeouts=bool(args.faults)))
         injector = faults.Faults(cluster, args.faults or 0, args.first)
         with ExitStack() as injecting:
             if args.faults:
                 injector.start()
                 injecting.callback(injector.stop)
-            run_all(run, args.jobs or 8, lambda: Brokers(binary, cluster.bootstrap, cluster.http_addresses, args.timeout))
+            run_all(run, args.jobs or 8, lambda: Brokers(cluster, args.timeout))
         if args.faults:
             print(f"faults: {dict(injector.counts)}; {run.totals['restarted']} cases started anew after an interrupted request")
         return [*injector.errors, *cluster.panics()]
@@ -156,7 +158,7 @@ def run_on_brokers(run: Run) -> list[str]:
 def parse_args() -> argparse.Namespace:
     parser = argparse.ArgumentParser("leat_tools graphs", description=__doc__)
     parser.add_argument("--cases", type=int, default=300, help="how many seeds to run")
-    parser.add_argument("--from", dest="first", type=int, default=1, help="the first seed")
+    parser.add_argument("--from", dest="first", type=int, help="the first seed (default: LEAT_TEST_SEED, or 1)")
     parser.add_argument("--seed", type=int, help="only this seed")
     parser.add_argument("--depth", type=int, default=4, choices=range(1, 5), help="the maximum depth of a tree")
     parser.add_argument("--operators", nargs="+", default=OPERATORS, choices=OPERATORS, metavar="NAME", help=f"of {', '.join(OPERATORS)}")
@@ -169,7 +171,7 @@ def parse_args() -> argparse.Namespace:
     parser.add_argument("--example", type=Path, metavar="PATH", help="use this `in_memory_sql` instead of building it")
     parser.add_argument("--timeout", type=int, default=60, metavar="SECONDS", help="for each request, and for the final result")
     brokers = parser.add_argument_group("on brokers instead of in memory")
-    brokers.add_argument("--brokers", type=int, choices=(1, 3), help="how many to start")
+    brokers.add_argument("--brokers", type=int, choices=(1, 3, 5), help="how many to start")
     brokers.add_argument("--faults", type=float, metavar="SECONDS", help="kill, restart or pause brokers about this often")
     brokers.add_argument("--small-state", action="store_true", help="snapshot state often, and keep little of it in memory")
     brokers.add_argument("--dir", type=Path, help="keep the brokers' data and logs in this new directory")
@@ -178,6 +180,7 @@ def parse_args() -> argparse.Namespace:
         parser.error("--faults, --small-state and --dir need --brokers")
     if args.seed is not None:
         args.first, args.cases = args.seed, 1
+    args.first = choose_seed(args.first)
     return args
 
 

@@ -4,13 +4,13 @@ No request may cause a server error, every response must match the document, and
 rejected. Afterwards the broker must be healthy. hooks.py lists how generated requests are adjusted."""
 
 import argparse
-import http.client
 import os
 import subprocess
 from pathlib import Path
 
 from ..cache import virtualenv
 from ..leat import require_binary
+from ..seed import choose_seed
 from ..sql_client import BrokerClient
 from ..workspace import ROOT
 from . import fixtures
@@ -42,12 +42,10 @@ def broker_problems(client: BrokerClient) -> list[str]:
     client.broker.check()
     problems = [line for line in client.broker.output().splitlines() if "panicked at" in line]
     for path in ("/healthz", "/readyz"):
-        connection = http.client.HTTPConnection(client.broker.http, timeout=60)
-        connection.request("GET", path)
-        response = connection.getresponse()
-        if response.status != 200:
-            problems.append(f"{path} responds with {response.status}: {response.read().decode()}")
-        connection.close()
+        try:
+            client.broker.get(path)
+        except OSError as error:
+            problems.append(str(error))
     client.command("topic", "create", "afterwards")
     client.command("produce", "afterwards", text="intact\n")
     if (read := client.command("consume", "afterwards", "--from", "earliest", "--count", "1")) != "intact\n":
@@ -57,16 +55,16 @@ def broker_problems(client: BrokerClient) -> list[str]:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, epilog="Other options, such as --include-tag, go to schemathesis.")
-    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--seed", type=int, help="default: LEAT_TEST_SEED, or 1")
     parser.add_argument("--examples", type=int, default=10, help="random requests for each operation, besides boundary values")
-    parser.add_argument("--port", type=int, default=0, help="the broker's Kafka port; HTTP uses the next. By default, any free ports")
     arguments, options = parser.parse_known_args()
+    seed = choose_seed(arguments.seed)
     require_binary()
     python = virtualenv("openapi", REQUIREMENTS)
-    client = BrokerClient(SETTINGS, arguments.port)
+    client = BrokerClient(SETTINGS)
     try:
         fixtures.create(client)
-        status = run_schemathesis(python, client, ["--seed", str(arguments.seed), "--max-examples", str(arguments.examples), *options])
+        status = run_schemathesis(python, client, ["--seed", str(seed), "--max-examples", str(arguments.examples), *options])
         problems = broker_problems(client)
     finally:
         client.stop()

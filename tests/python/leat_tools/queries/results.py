@@ -10,9 +10,10 @@ from pathlib import Path
 
 import duckdb
 
+from ..leat import ANY_PORT, CommandError, Leat
+from ..seed import choose_seed
 from ..workspace import ROOT
-from .broker import CommandError, running_broker
-from .rows import difference
+from .rows import difference, query_rows
 
 AIRPORTS = ["EWR", "JFK", "LGA", "SFO", "ORD", "DEN"]
 
@@ -45,20 +46,20 @@ def queries() -> list[tuple[str, str]]:
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="leat_tools queries", description=__doc__)
-    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--seed", type=int, help="default: LEAT_TEST_SEED, or 1")
     parser.add_argument("--rows", type=int, default=5000)
     args = parser.parse_args()
     failures, database = 0, duckdb.connect()
     # So little memory that sorts, joins and groups use the disk.
     settings: dict[str, object] = {"leat.pipeline.memory.bytes": 1 << 18}
-    with tempfile.TemporaryDirectory(prefix="leat-queries-") as name, running_broker(Path(name), settings) as broker:
-        for file in write_files(Path(name), args.seed, args.rows):
+    with tempfile.TemporaryDirectory(prefix="leat-queries-") as name, Leat(Path(name, "data"), http=ANY_PORT, settings=settings) as broker:
+        for file in write_files(Path(name), choose_seed(args.seed), args.rows):
             broker.command("load", file.stem, file, "--partitions", 3)
             database.execute(f"CREATE TABLE {file.stem} AS FROM read_csv(?)", [str(file)])
         for ours, theirs in queries():
             try:
                 is_ordered = "ORDER BY" in ours.rsplit(")", 1)[-1]
-                problem = difference(broker.rows(ours), database.execute(theirs).fetchall(), is_ordered)
+                problem = difference(query_rows(broker, ours), database.execute(theirs).fetchall(), is_ordered)
             except CommandError as error:
                 problem = str(error)
             if problem:

@@ -1,12 +1,23 @@
-"""Compares the rows of Leat and DuckDB."""
+"""Reads Leat's rows, and compares them with DuckDB's."""
 
 import datetime
 import decimal
+import json
 import math
 from collections.abc import Sequence
 from typing import Any
 
-from .broker import Row
+from ..leat import CommandError, Leat, run_leat
+
+Row = list[Any]
+
+
+def query_rows(broker: Leat, query: str) -> list[Row]:
+    """Runs a query through `leat sql`. A notice, such as one about dropped rows, is an error."""
+    done = run_leat("sql", "--http", broker.http, "--output", "json", "-e", query, "-b", broker.bootstrap)
+    if done.stderr:
+        raise CommandError(done.stderr.strip())
+    return [list(json.loads(line).values()) for line in done.stdout.splitlines()]
 
 
 def comparable(value: Any) -> Any:

@@ -12,8 +12,8 @@ from pathlib import Path
 
 import duckdb
 
-from .broker import Broker, running_broker
-from .rows import difference
+from ..leat import ANY_PORT, Leat
+from .rows import difference, query_rows
 
 RECORDS = """
     SELECT i AS id, strftime(TIMESTAMP '2025-01-01' + to_seconds(i * 3 + (hash(i) % 600)::BIGINT), '%Y-%m-%dT%H:%M:%SZ') AS time,
@@ -43,10 +43,10 @@ def children_cpu() -> float:
     return usage.ru_utime + usage.ru_stime
 
 
-def measure(broker: Broker, database: duckdb.DuckDBPyConnection, query: str) -> tuple[float, float]:
+def measure(broker: Leat, database: duckdb.DuckDBPyConnection, query: str) -> tuple[float, float]:
     """The CPU seconds of the broker with its client, and of DuckDB. Fails if their results differ."""
     before = broker.usage().cpu + children_cpu()
-    ours = broker.rows(query)
+    ours = query_rows(broker, query)
     our_cpu, before = broker.usage().cpu + children_cpu() - before, time.process_time()
     theirs = database.execute(query).fetchall()
     their_cpu = time.process_time() - before
@@ -65,7 +65,7 @@ def main() -> int:
     signal.signal(signal.SIGTERM, lambda received, _: sys.exit(128 + received))
     # One thread is DuckDB's lowest CPU time.
     database = duckdb.connect(config={"threads": 1})
-    with tempfile.TemporaryDirectory(prefix="leat-queries-") as name, running_broker(Path(name), {}) as broker:
+    with tempfile.TemporaryDirectory(prefix="leat-queries-") as name, Leat(Path(name, "data"), http=ANY_PORT, log_level="warn") as broker:
         file = Path(name, "events.jsonl")
         database.execute(f"COPY ({RECORDS}) TO '{file}' (FORMAT json)", [args.records])
         database.execute(f"CREATE VIEW events AS FROM read_json('{file}', columns = {COLUMNS})")

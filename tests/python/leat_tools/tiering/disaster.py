@@ -5,9 +5,7 @@ import argparse
 import json
 import os
 import random
-import select
 import shutil
-import signal
 import subprocess
 import sys
 import tempfile
@@ -17,8 +15,9 @@ from pathlib import Path
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 
-from ..leat import require_binary, set_flags
-from ..process import broker_environment
+from ..cluster import Cluster, Ports
+from ..leat import run_leat
+from ..ports import free_port
 from . import minio
 
 TOPIC, PARTITIONS, RECORD_BYTES = "events", 4, 50_000
@@ -32,40 +31,10 @@ def value(partition: int, offset: int) -> bytes:
     return b"%4d%12d" % (partition, offset) + POOL[start : start + RECORD_BYTES - 16]
 
 
-def leat(*arguments: object) -> str:
-    command = [str(word) for word in (require_binary(), *arguments)]
-    return subprocess.run(command, env=broker_environment() | minio.CREDENTIALS, check=True, stdout=subprocess.PIPE, text=True).stdout
-
-
-def kill(pid: int) -> None:
-    """Waits for the exit, since a broker keeps its ports until its last sync has returned."""
-    descriptor = os.pidfd_open(pid)
-    os.kill(pid, signal.SIGKILL)
-    select.select([descriptor], [], [], STALL_TIMEOUT_S)
-    os.close(descriptor)
-
-
-class Cluster:
-    def __init__(self, directory: Path, *flags: object) -> None:
-        self.directory = directory
-        self.up(*flags)
-
-    def up(self, *flags: object) -> None:
-        self.nodes = [json.loads(line) for line in leat("cluster", "up", "--dir", self.directory, "--json", *flags).splitlines()]
-        self.bootstrap = ",".join(node["bootstrap"] for node in self.nodes)
-
-    def kill_and_restart(self, index: int) -> None:
-        kill(self.nodes[index % len(self.nodes)]["pid"])
-        self.up()
-
-    def largest_directory_bytes(self) -> int:
-        lines = leat("cluster", "up", "--dir", self.directory, "--json").splitlines()
-        return max(json.loads(line)["disk_bytes"] or 0 for line in lines)
-
-
-def stop(directory: Path) -> None:
-    if (directory / "cluster.json").exists():
-        leat("cluster", "down", "--dir", directory)
+def largest_directory_bytes(cluster: Cluster) -> int:
+    # `du` fails if a segment is deleted meanwhile, but still prints the totals.
+    totals = subprocess.run(["du", "-sB1", *(server.data_dir for server in cluster.servers.values())], capture_output=True).stdout
+    return max(int(line.split()[0]) for line in totals.splitlines())
 
 
 def produce(cluster: Cluster, per_partition: int, kills: int) -> int:
@@ -80,8 +49,10 @@ def produce(cluster: Cluster, per_partition: int, kills: int) -> int:
     kill_interval, largest = max(per_partition // (kills + 1), 1), 0
     for offset in range(per_partition):
         if offset % kill_interval == 0 and 0 < offset // kill_interval <= kills:
-            largest = max(largest, cluster.largest_directory_bytes())
-            cluster.kill_and_restart(offset // kill_interval)
+            largest = max(largest, largest_directory_bytes(cluster))
+            node = cluster.nodes[offset // kill_interval % len(cluster.nodes)]
+            cluster.kill(node)
+            cluster.start(node)
         for partition in range(PARTITIONS):
             while not failures:
                 try:
@@ -91,7 +62,7 @@ def produce(cluster: Cluster, per_partition: int, kills: int) -> int:
                     producer.poll(0.005)
     if producer.flush(STALL_TIMEOUT_S) or failures:
         raise RuntimeError(f"records were not delivered: {failures[:3]}")
-    return max(largest, cluster.largest_directory_bytes())
+    return max(largest, largest_directory_bytes(cluster))
 
 
 def compare(cluster: Cluster, per_partition: int) -> None:
@@ -124,8 +95,8 @@ def main() -> int:
     parser.add_argument("--kills", type=int, default=10)
     parser.add_argument("--restored-brokers", type=int, default=3)
     parser.add_argument("--minio", action="store_true", help="use MinIO, which needs twice --gb of disk, instead of a directory")
-    parser.add_argument("--base-port", type=int, default=28100)
     options = parser.parse_args()
+    os.environ.update(minio.CREDENTIALS)
     per_partition, started = int(options.gb * 1e9 / RECORD_BYTES / PARTITIONS), time.monotonic()
 
     def report(step: str) -> None:
@@ -136,27 +107,26 @@ def main() -> int:
         (root / "bucket").mkdir()
         store = {"url": str(root / "bucket")}
         if options.minio:
-            stack.enter_context(minio.running(root, options.base_port + 50))
-            store = {"url": f"s3://{minio.BUCKET}/cluster", "endpoint": f"http://127.0.0.1:{options.base_port + 50}"}
+            stack.enter_context(minio.running(root, port := free_port()))
+            store = {"url": f"s3://{minio.BUCKET}/cluster", "endpoint": f"http://127.0.0.1:{port}"}
         settings = {f"leat.remote.{key}": setting for key, setting in store.items()} | {"remote.log.manager.task.interval.ms": "1000"}
-        for name in ("lost", "restored"):
-            stack.callback(stop, root / name)
-        cluster = Cluster(root / "lost", "--base-port", options.base_port, *set_flags(settings))
+        cluster = stack.enter_context(Cluster(root / "lost", settings=settings))
         local_bytes = int(options.local_gb * 1e9 / PARTITIONS)
         configs = ["remote.storage.enable=true", "retention.ms=-1", f"local.retention.bytes={local_bytes}",
                    f"segment.bytes={max(local_bytes // 4, 1 << 20)}", f"min.insync.replicas={min(options.replicas, 2)}"]
-        leat("topic", "create", TOPIC, "-b", cluster.bootstrap, "-p", PARTITIONS, "-r", options.replicas, *(f"-c{c}" for c in configs))
+        cluster.command("topic", "create", TOPIC, "-p", PARTITIONS, "-r", options.replicas, *(f"-c{c}" for c in configs))
         largest = produce(cluster, per_partition, options.kills)
         report(f"produced {per_partition * PARTITIONS} records with {options.kills} kills; largest data directory {largest / 1e9:.1f} GB")
-        leat("backup", "-b", cluster.bootstrap)
+        cluster.command("backup")
         report("took a restore point")
-        for node in cluster.nodes:
-            kill(node["pid"])
-        stop(root / "lost")
+        cluster.kill(*cluster.nodes)
         shutil.rmtree(root / "lost")
         endpoint = ["--endpoint", store["endpoint"]] if options.minio else []
-        leat("restore", "--from", store["url"], *endpoint, "--brokers", options.restored_brokers, "--dir", root / "restored")
-        cluster = Cluster(root / "restored", *set_flags(settings))
+        cluster = Cluster(root / "restored", options.restored_brokers, settings=settings)
+        run_leat("restore", "--from", store["url"], *endpoint, "--brokers", options.restored_brokers, "--dir", cluster.directory,
+                 "--base-port", free_port(300))
+        cluster.ports = {node["id"]: Ports(**node["ports"]) for node in json.loads((cluster.directory / "cluster.json").read_text())["nodes"]}
+        stack.enter_context(cluster)
         report(f"deleted every data directory, and restored {options.restored_brokers} brokers")
         compare(cluster, per_partition)
         report("every record is at its offset")

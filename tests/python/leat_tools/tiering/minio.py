@@ -1,8 +1,6 @@
 """A MinIO server on loopback, with dummy keys and one bucket."""
 
 import http.client
-import socket
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
@@ -13,6 +11,7 @@ from urllib.parse import quote
 
 from ..cache import require
 from ..process import Server
+from ..wait import wait_until
 
 BUCKET, KEY, SECRET, REGION = "leat", "testkey", "testsecret", "us-east-1"
 CREDENTIALS = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_REGION": REGION, "AWS_EC2_METADATA_DISABLED": "true"}
@@ -31,33 +30,22 @@ def signed_headers(method: str, path: str, port: int) -> dict[str, str]:
     return {**headers, "authorization": f"AWS4-HMAC-SHA256 Credential={KEY}/{scope}, SignedHeaders={names}, Signature={key.hex()}"}
 
 
-def create_bucket(server: Server, port: int) -> None:
-    deadline = time.monotonic() + 60
-    while time.monotonic() < deadline:
-        server.check()
-        try:
-            connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
-            connection.request("PUT", f"/{BUCKET}", headers=signed_headers("PUT", f"/{BUCKET}", port))
-            if connection.getresponse().status == 200:
-                return
-        except OSError:
-            pass
-        time.sleep(0.1)
-    raise RuntimeError(f"MinIO did not create the bucket:\n{server.output()[-2000:]}")
+def create_bucket(server: Server, port: int) -> bool:
+    server.check()
+    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
+    connection.request("PUT", f"/{BUCKET}", headers=signed_headers("PUT", f"/{BUCKET}", port))
+    return connection.getresponse().status == 200
 
 
 @contextmanager
 def running(root: Path, port: int) -> Iterator[Path]:
     """Yields the bucket's directory, in which each object is a directory with the object's name."""
     require(minio="none; conda-forge has minio-server")
-    with socket.socket() as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        probe.bind(("127.0.0.1", port))
     environment = {"MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET}
     command = ["minio", "server", root / "minio", "--address", f"127.0.0.1:{port}", "--certs-dir", root / "certs"]
     server = Server(command, root / "minio.log", env=environment, own_session=True)
     try:
-        create_bucket(server, port)
+        wait_until(lambda: f"MinIO creates the bucket:\n{server.output()[-2000:]}", lambda: create_bucket(server, port), retry_on=OSError)
         yield root / "minio" / BUCKET
     finally:
         server.stop(kill=True)

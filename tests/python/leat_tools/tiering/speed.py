@@ -5,7 +5,6 @@ import argparse
 import http.client
 import json
 import statistics
-import subprocess
 import tempfile
 import threading
 import time
@@ -16,21 +15,17 @@ from os import environ
 from pathlib import Path
 from typing import Any
 
-from ..leat import Leat, require_binary
-from ..process import broker_environment
+from ..leat import Leat
+from ..ports import free_port
+from ..wait import wait_until
 from . import minio
 
 RECORD_BYTES, PARTITIONS, PARALLEL_GETS = 1000, 4, 8
 TIERED = ["remote.storage.enable=true", "local.retention.bytes=1", "local.retention.ms=1000"]
 
 
-def leat(broker: Leat, *arguments: object) -> str:
-    command = [str(word) for word in (require_binary(), *arguments, "-b", broker.bootstrap)]
-    return subprocess.run(command, env=broker_environment(), check=True, stdout=subprocess.PIPE, text=True).stdout
-
-
 def bench(broker: Leat, *arguments: object) -> dict[str, Any]:
-    report = json.loads(leat(broker, "bench", *arguments, "--json"))
+    report = json.loads(broker.command("bench", *arguments, "--json"))
     if report["failed"]:
         raise RuntimeError(f"the benchmark failed: {report['first_error']}")
     return report
@@ -87,37 +82,27 @@ def local_bytes(data_dir: Path) -> int:
     return total
 
 
-def wait_until_remote(data_dir: Path) -> None:
-    deadline = time.monotonic() + 300
-    while local_bytes(data_dir) > 1 << 20:
-        if time.monotonic() > deadline:
-            raise RuntimeError("the local segments were not deleted")
-        time.sleep(0.2)
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--gb", type=float, default=2, help="size of the replayed topic")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=10, help="duration of each latency measurement")
-    parser.add_argument("--port", type=int, default=28150, help="MinIO's port")
-    options = parser.parse_args()
+    options, port = parser.parse_args(), free_port()
     environ.update(minio.CREDENTIALS)
     with ExitStack() as stack:
         root = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="leat-tiering-")))
-        bucket = stack.enter_context(minio.running(root, options.port))
-        settings = {"leat.remote.url": f"s3://{minio.BUCKET}", "leat.remote.endpoint": f"http://127.0.0.1:{options.port}",
+        bucket = stack.enter_context(minio.running(root, port))
+        settings = {"leat.remote.url": f"s3://{minio.BUCKET}", "leat.remote.endpoint": f"http://127.0.0.1:{port}",
                     "remote.log.manager.task.interval.ms": 500, "log.segment.bytes": 64 << 20}
-        broker = Leat(root / "data", settings=settings, own_session=True).wait_ready()
-        stack.callback(broker.stop, kill=True)
+        broker = stack.enter_context(Leat(root / "data", settings=settings, own_session=True))
         topics = {"probe": [], "local": [], "local-writes": [], "tiered": TIERED, "tiered-writes": TIERED[:2]}
         for topic, configs in topics.items():
-            leat(broker, "topic", "create", topic, "-p", PARTITIONS, *(f"-c{config}" for config in configs))
+            broker.command("topic", "create", topic, "-p", PARTITIONS, *(f"-c{config}" for config in configs))
         for topic in ("tiered", "local"):
             bench(broker, "produce", topic, "--records", int(options.gb * 1e9 / RECORD_BYTES), "--size", RECORD_BYTES, "-X", "linger.ms=5")
-        wait_until_remote(root / "data")
+        wait_until("the local segments are deleted", lambda: local_bytes(root / "data") <= 1 << 20, 300)
         paths = [f"/{path.relative_to(bucket.parent)}" for path in sorted(bucket.rglob("*.chunk"))]
-        rates = [(bench(broker, "consume", "tiered")["mb_per_s"], get_rate(options.port, paths)) for _ in range(options.rounds)]
+        rates = [(bench(broker, "consume", "tiered")["mb_per_s"], get_rate(port, paths)) for _ in range(options.rounds)]
         loads = [("tiered", True), ("local", False), ("local", True)]
         latencies = [[produce_p99_ms(broker, *load, options.seconds) for load in loads] for _ in range(options.rounds)]
     comparisons = {

@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import subprocess
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -11,17 +10,10 @@ from pathlib import Path
 
 from ...leat import ANY_PORT, Leat
 from .generator import PARTITIONS, Input
-from .query import AVRO, DIRECTORY, JSON, Failure, Query, Record
+from .query import AVRO, DIRECTORY, JSON, Query, Record
 
 
 class Broker(Leat):
-    def command(self, *words: object) -> str:
-        argv = [str(word) for word in (self.binary, *words, "-b", self.bootstrap)]
-        done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, text=True)
-        if done.returncode != 0:
-            raise Failure(f"{' '.join(argv)}: {done.stderr.strip()}")
-        return done.stdout
-
     def registry(self) -> list[str]:
         return ["--registry", f"http://{self.http}"]
 
@@ -48,15 +40,10 @@ class Broker(Leat):
         return max(segment.stat().st_mtime for segment in self.data_dir.glob("results-*/*.log"))
 
 
-@contextmanager
-def running_broker(binary: Path, data_dir: Path, cpu: str | None = None, settings: Mapping[str, object] | None = None) -> Iterator[Broker]:
+def running_broker(binary: Path, data_dir: Path, cpu: str | None = None, settings: Mapping[str, object] | None = None) -> Broker:
     # The records' timestamps are in the past.
     settings = {"log.retention.ms": -1, **(settings or {})}
-    broker = Broker(data_dir, http=ANY_PORT, settings=settings, binary=binary, log_level="warn", cpu=cpu, own_session=True)
-    try:
-        yield broker.wait_ready()
-    finally:
-        broker.stop(kill=True)
+    return Broker(data_dir, http=ANY_PORT, settings=settings, binary=binary, log_level="warn", cpu=cpu, own_session=True)
 
 
 def copy_synced(source: str, target: str) -> None:

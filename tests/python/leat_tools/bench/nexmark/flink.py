@@ -4,11 +4,12 @@ import json
 import os
 import select
 import subprocess
-import time
 from pathlib import Path
 
 from ...java import flink_classpath
+from ...leat import CommandError
 from ...process import HZ, Usage, pinned
+from ...wait import Timeout, wait_until
 from .broker import Dataset
 from .query import DIRECTORY, Failure, Query, Record
 
@@ -107,16 +108,13 @@ class Flink:
                 if query.has_processing_time_windows:
                     # A bounded job would end without emitting its last windows.
                     self.request("submit", create_events, *others)
-                    deadline = time.monotonic() + self.timeout_s
-                    while query.has_open_windows(broker.results(query), source):
-                        if time.monotonic() > deadline:
-                            raise Failure(f"Flink did not close its windows within {self.timeout_s} s")
-                        time.sleep(0.5)
+                    wait_until("Flink closes its windows", lambda: not query.has_open_windows(broker.results(query), source), self.timeout_s,
+                               interval_s=0.5)
                     self.request("cancel")
                 else:
                     self.request("submit", create_events, "ALTER TABLE events SET ('scan.bounded.mode' = 'latest-offset')", *others)
                     self.request("await")
                 return self.cpu_s() - before, broker.results(query)
-            except Failure:
+            except (Failure, CommandError, Timeout):
                 self.stop()
                 raise

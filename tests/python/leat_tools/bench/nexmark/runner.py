@@ -15,7 +15,9 @@ from collections.abc import Callable
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from ...leat import require_binary
+from ...leat import CommandError, require_binary
+from ...seed import choose_seed
+from ...wait import Timeout
 from . import pipeline
 from .broker import Dataset
 from .flink import JVM_OPTIONS, SETTINGS, Flink
@@ -117,7 +119,7 @@ def check(benchmark: Benchmark, queries: list[Query]) -> int:
     for query in queries:
         try:
             leat, flink = benchmark.run(query)
-        except Failure as failure:
+        except (Failure, CommandError, Timeout) as failure:
             failed += 1
             print(f"FAILED {query.name}: {failure}", flush=True)
         else:
@@ -134,7 +136,7 @@ def measure(benchmark: Benchmark, queries: list[Query]) -> int:
         try:
             outcomes = benchmark.run(query)
             leat, flink = map(benchmark.per_million, outcomes)
-        except Failure as failure:
+        except (Failure, CommandError, Timeout) as failure:
             failures.append(f"FAILED {query.name}: {failure}")
             print(f"| {query.name} | failed | | | |", flush=True)
             continue
@@ -157,7 +159,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--events", type=int, help=f"size of the input (default: {CHECK_EVENTS} to check, {LARGE_EVENTS} to measure)")
     parser.add_argument("--small-events", type=int, help="size of the run that `measure` subtracts (default: a tenth)")
     parser.add_argument("--rounds", type=int, default=1, help="repetitions of each run, of which the median counts")
-    parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--seed", type=int, help="default: LEAT_TEST_SEED, or 1")
     parser.add_argument("--binary", type=Path, help="the `leat` binary (default: LEAT_BIN, or the release build)")
     parser.add_argument("--engine", choices=["both", "leat", "flink"], default="both", help="`flink` also replaces saved outcomes")
     parser.add_argument("--saved", type=Path, metavar="DIRECTORY", help="save Flink's results and times here, and reuse them")
@@ -172,6 +174,7 @@ def parse_arguments() -> argparse.Namespace:
         args.small_events = args.events // 10
     if not 0 < args.small_events < args.events or args.rounds < 1:
         parser.error("--events must exceed --small-events, which like --rounds must be positive")
+    args.seed = choose_seed(args.seed)
     return args
 
 

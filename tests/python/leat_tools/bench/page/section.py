@@ -71,5 +71,5 @@ class Section:
         with self.attempt("kafka"):
             peers["kafka"] = KafkaPeer(self.directory, cpu=cpu)
         if self.baseline:
-            peers["baseline"] = LeatPeer(self.directory / "baseline", 29182, binary=self.baseline, cpu=cpu)
+            peers["baseline"] = LeatPeer(self.directory / "baseline", binary=self.baseline, cpu=cpu)
         return peers | {"leat": LeatPeer(self.directory, binary=self.binary, cpu=cpu)}
