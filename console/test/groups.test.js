@@ -47,7 +47,7 @@ test("lists a group, applies exactly the preview of a reset, and deletes the gro
 
   await page.getByRole("button", { name: "Delete" }).click();
   await dialog.getByRole("button", { name: "Delete group" }).click();
-  await page.getByRole("heading", { name: "Groups", level: 1 }).waitFor();
+  await page.getByRole("heading", { name: "Groups", exact: true, level: 1 }).waitFor();
   assert.equal((await cluster.fetch("GET", `/v1/groups/${encodeURIComponent(name)}`)).status, 404);
 });
 

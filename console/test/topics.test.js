@@ -72,7 +72,7 @@ test("creates a topic, changes its settings and partitions, and deletes it", asy
   assert.ok(await dialog.getByRole("button", { name: "Delete topic" }).isDisabled());
   await dialog.getByLabel(`Type ${name} to confirm`).fill(name);
   await click(dialog, "Delete topic");
-  await page.getByRole("heading", { name: "Topics", level: 1 }).waitFor();
+  await page.getByRole("heading", { name: "Topics", exact: true, level: 1 }).waitFor();
   await page.goBack();
   await page.getByText(`There is no topic ${name}`).waitFor();
 });
