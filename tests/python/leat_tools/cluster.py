@@ -90,6 +90,10 @@ class Cluster:
         """Starts brokers, and waits until they are ready."""
         for node in nodes:
             self.launch(node)
+        self.wait_ready(*nodes)
+
+    def wait_ready(self, *nodes: int) -> None:
+        """Raises if one of the brokers has exited."""
         for node in nodes:
             wait_until(f"broker {node} is ready", partial(self._is_ready, node), retry_on=OSError)
 
@@ -115,11 +119,6 @@ class Cluster:
 
     def resume(self, *nodes: int) -> None:
         self._signal(nodes, signal.SIGCONT)
-
-    def check(self) -> None:
-        """Raises if a broker has exited."""
-        for server in self.servers.values():
-            server.check()
 
     def panics(self) -> list[str]:
         """What the brokers have logged about panics, in all their runs."""

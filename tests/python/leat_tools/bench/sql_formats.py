@@ -76,6 +76,8 @@ def measure(broker: Leat, value_format: str, rows: int) -> tuple[float, list[lis
                 f"ADVANCE {source} TO TIMESTAMP '2100-01-01 00:00:00';")
     wait_until("the pipeline finishes", is_settled, TIMEOUT_S, interval_s=0.1)
     seconds = broker.usage().cpu - before
+    # The pipeline has finished, but its output may not have been written yet.
+    wait_until("all windows are written", lambda: sum(n for (n,) in sql(broker, "SELECT n FROM sums;")) >= rows)
     results = sql(broker, "SELECT n, total FROM sums; DROP TABLE sums DELETE TOPIC;")
     if (counted := sum(row[0] for row in results)) != rows:
         raise RuntimeError(f"{value_format}: the windows have {counted} of {rows} rows")

@@ -88,7 +88,7 @@ class BrokerKiller(threading.Thread):
             for node in itertools.cycle(self.cluster.nodes):
                 if self._stopping.wait(self.interval_s):
                     return
-                self.cluster.check()
+                self.cluster.wait_ready(*self.cluster.nodes)
                 self.cluster.kill(node)
                 self._stopping.wait(1)
                 self.cluster.start(node)

@@ -25,7 +25,7 @@ class Faults(threading.Thread):
     def run(self) -> None:
         while not self._stopping.wait(self.interval_s * self.rng.uniform(0.5, 1.5)):
             try:
-                self.cluster.check()
+                self.cluster.wait_ready(*self.cluster.nodes)
                 self._inject()
             except Exception as error:
                 self.errors.append(str(error))
