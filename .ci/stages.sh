@@ -9,7 +9,7 @@ source .ci/tools.sh
 DEFAULT_STAGES=(format:2 scripts:5 dependencies:5 clippy:20 build:40 tests:45 ignored-tests:30 clients:20 browser:20)
 # shellcheck disable=SC2034
 FULL_STAGES=(
-  long-tests:150 scalar-json:40 graphs:30 tests-on-kafka:50 rustdoc:30 client-features:20 codecs:20 external-crate:20
+  long-tests:150 scalar-json:40 python-rig:30 graphs:30 tests-on-kafka:50 rustdoc:30 client-features:20 codecs:20 external-crate:20
   semver:60 release:60 all-clients:70 segments:30 registry-clients:50 killed-brokers:50 differential:60 python-page:50
   openapi:50 console:60 deployment:50 sql-duckdb:50 queries-duckdb:50 graphs-faults:50 sql-peers:50 upgrade:90 package:90
 )
@@ -73,9 +73,9 @@ stage_tests() { cargo_test; }
 
 stage_ignored_tests() { cargo_test --tests -- --ignored "${NOT_THIS_RELEASE[@]}"; }
 
-stage_clients() { debug_tool compat java confluent; }
+stage_clients() { debug_tool compat java confluent-kafka; }
 
-stage_browser() { debug_tool console topics; }
+stage_browser() { debug_tool console shell topics; }
 
 # ---- With --full
 
@@ -86,6 +86,8 @@ stage_scalar_json() {
   LEAT_TEST_FULL=1 SCALAR_JSON=1 cargo_test --lib --test it -- format:: stage:: cases:: pipeline_output_matches \
     pipelines::exactly_once pipelines::leaders --skip fast_paths_match_the_general_path
 }
+
+stage_python_rig() { debug_tool cluster-check; }
 
 stage_graphs() { debug_tool graphs --cases 500 --example "$debug/examples/in_memory_sql"; }
 

@@ -44,7 +44,8 @@ pub fn free_ports(count: u16) -> u16 {
 
 fn reserve_block() -> Range<u16> {
     let reserve = |first: &u16| {
-        let name = net::SocketAddr::from_abstract_name(format!("leat-test-ports-{first}"));
+        // The name fills the address, because Node pads a shorter one.
+        let name = net::SocketAddr::from_abstract_name(format!("leat-test-ports-{first:.<91}"));
         name.and_then(|name| UnixListener::bind_addr(&name)).map(std::mem::forget).is_ok()
     };
     let first = PORTS.step_by(BLOCK_PORTS.into()).find(reserve).expect("an unreserved block of ports");
