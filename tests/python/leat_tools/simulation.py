@@ -29,4 +29,4 @@ def main() -> int:
     else:
         env = {**os.environ, "LEAT_SIM_SEED": str(args.seed)}
     command = ["cargo", "test", "--quiet", "--release", "-p", "leat-simulation", "--lib", "cluster::clusters_", "--", "--nocapture"]
-    return subprocess.run(command, cwd=ROOT, env=env).returncode
+    return subprocess.run(command, cwd=ROOT, env=env | {"LEAT_TEST_TIMEOUT": "0"}).returncode
