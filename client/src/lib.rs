@@ -330,10 +330,13 @@ mod leaders;
 mod net;
 mod offsets;
 mod producer;
+mod random;
 #[cfg(feature = "schema-registry")]
 pub mod schema_registry;
 mod serialization;
 mod share;
+#[cfg(test)]
+mod simulation;
 pub mod sql;
 mod statistics;
 mod topic_name;

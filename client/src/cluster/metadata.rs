@@ -8,13 +8,14 @@ use leat_protocol::messages::MetadataResponse;
 use leat_protocol::messages::metadata::{MetadataResponsePartition, MetadataResponseTopic};
 use leat_protocol::{ErrorCode, Str, Uuid};
 
+use crate::random::RandomState;
 use crate::{Error, TopicPartition};
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Metadata {
     pub(crate) cluster_id: Option<Str>,
     pub(crate) controller: Option<i32>,
-    brokers: HashMap<i32, Broker>,
+    brokers: HashMap<i32, Broker, RandomState>,
     topics: HashMap<Str, Result<Arc<Topic>, Error>>,
     topic_names: HashMap<Uuid, Str>,
 }
@@ -110,7 +111,7 @@ impl Metadata {
         let mut next = Self {
             cluster_id: response.cluster_id.clone().or_else(|| self.cluster_id.clone()),
             controller: (response.controller_id >= 0).then_some(response.controller_id),
-            brokers: HashMap::new(),
+            brokers: HashMap::default(),
             topics: self.topics.clone(),
             topic_names: HashMap::new(),
         };

@@ -25,6 +25,7 @@ pub(crate) use refresh::fetch_metadata;
 
 use crate::config::CommonConfig;
 use crate::net::{Backoff, Connection, ConnectionSecurity};
+use crate::random::{self, RandomState};
 use crate::{Error, TopicPartition};
 
 /// How long a call for any broker waits for a new connection before it uses an open one.
@@ -53,7 +54,7 @@ pub(crate) struct Cluster {
     topics: Mutex<TrackedTopics>,
     /// Connection state per broker address and connection kind. A broker whose address changes gets
     /// a new `Peer`.
-    peers: Mutex<HashMap<(String, ConnectionKind), Arc<Peer>>>,
+    peers: Mutex<HashMap<(String, ConnectionKind), Arc<Peer>, RandomState>>,
     /// Counts metadata refreshes, successful or not, and carries the last error.
     refreshes: watch::Sender<RefreshStatus>,
     refresh_requested: Arc<Notify>,
@@ -141,6 +142,8 @@ impl Cluster {
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Result<T, Error> {
+        #[cfg(test)]
+        let work = crate::simulation::delay_task(work);
         self.runtime.spawn(work).await.map_err(|_| Error::Closed)
     }
 
@@ -292,11 +295,11 @@ impl Cluster {
         let mut addresses = metadata.addresses();
         if self.may_be_stale.load(Ordering::Relaxed) {
             addresses.extend(self.config.bootstrap_servers.iter().cloned());
-            addresses.shuffle(&mut rand::rng());
+            addresses.shuffle(&mut random::rng());
         } else if let Some(open_connection) = self.any_open_connection() {
             return Ok(open_connection);
         } else {
-            addresses.shuffle(&mut rand::rng());
+            addresses.shuffle(&mut random::rng());
             addresses.extend(self.config.bootstrap_servers.iter().cloned());
         }
         // A broker that drops packets uses up the caller's timeout, so such brokers come last, in turn.

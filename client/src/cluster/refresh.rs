@@ -16,8 +16,9 @@ use crate::Error;
 /// Runs until the cluster is closed or dropped.
 pub(super) async fn run(cluster: Weak<Cluster>, refresh_requested: Arc<Notify>, closed: watch::Receiver<bool>) {
     tokio::select! {
-        () = refresh_loop(cluster, &refresh_requested) => {}
+        biased;
         () = until_closed(closed) => {}
+        () = refresh_loop(cluster, &refresh_requested) => {}
     }
 }
 
@@ -66,6 +67,7 @@ async fn refresh_loop(cluster: Weak<Cluster>, refresh_requested: &Notify) {
             tokio::time::sleep_until(earliest_refresh).await;
         };
         tokio::select! {
+            biased;
             () = requested_refresh => {}
             () = tokio::time::sleep_until(latest_refresh) => {}
         }

@@ -23,7 +23,7 @@ impl Backoff {
             return Duration::ZERO;
         }
         let doubled = self.initial.saturating_mul(1_u32.checked_shl(failures.min(31) - 1).unwrap_or(u32::MAX));
-        doubled.min(self.max).mul_f64(rand::rng().random_range(0.8..=1.2))
+        doubled.min(self.max).mul_f64(crate::random::rng().random_range(0.8..=1.2))
     }
 }
 

@@ -36,6 +36,10 @@ async fn establish(
 ) -> Result<Arc<Connection>, Error> {
     let connection_error = |reason: String| Error::Connection { address: address.to_owned(), reason };
     let connected = async {
+        #[cfg(test)]
+        if let Some(simulation) = crate::simulation::Simulation::current() {
+            return simulation.connect(address).await.map_err(|error| connection_error(error.to_string()));
+        }
         let stream = connect(address, config).await.map_err(|error| connection_error(error.to_string()))?;
         security.wrap_stream(stream, address).await
     };

@@ -39,7 +39,7 @@ pub(super) async fn authenticate(connection: &Connection, login: Arc<Login>, tim
     let exchange = Exchange { connection, login: &login, timeout };
     let lifetime = exchange.run().await?;
     connection.schedule_reauthentication(lifetime.map(|lifetime| {
-        let at = Instant::now() + lifetime.mul_f64(rand::rng().random_range(REAUTH_LIFETIME_FRACTION));
+        let at = Instant::now() + lifetime.mul_f64(crate::random::rng().random_range(REAUTH_LIFETIME_FRACTION));
         Reauthentication { at, login, timeout }
     }));
     Ok(())

@@ -1,4 +1,4 @@
-//! The read and write halves of a connection, in plaintext or over TLS.
+//! The read and write halves of a connection, in plaintext, over TLS, or in memory for unit tests.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -18,6 +18,8 @@ pub(crate) enum ReadHalf {
     Plain(OwnedReadHalf),
     #[cfg(feature = "tls")]
     Tls(tls::ReadHalf),
+    #[cfg(test)]
+    Memory(tokio::io::DuplexStream),
 }
 
 /// The write half of a connection.
@@ -26,6 +28,8 @@ pub(crate) enum WriteHalf {
     Plain(OwnedWriteHalf),
     #[cfg(feature = "tls")]
     Tls(tls::WriteHalf),
+    #[cfg(test)]
+    Memory(crate::simulation::RequestWriter),
 }
 
 /// Splits a plaintext stream into its halves.
@@ -50,6 +54,8 @@ impl WriteHalf {
             Self::Plain(socket) => socket.try_write_vectored(parts),
             #[cfg(feature = "tls")]
             Self::Tls(writer) => writer.try_write_vectored(parts),
+            #[cfg(test)]
+            Self::Memory(writer) => writer.try_write_vectored(parts),
         }
     }
 
@@ -59,6 +65,8 @@ impl WriteHalf {
             Self::Plain(_) => Ok(()),
             #[cfg(feature = "tls")]
             Self::Tls(writer) => writer.try_flush(),
+            #[cfg(test)]
+            Self::Memory(_) => Ok(()),
         }
     }
 
@@ -72,6 +80,8 @@ impl WriteHalf {
             Self::Plain(socket) => socket.as_ref(),
             #[cfg(feature = "tls")]
             Self::Tls(writer) => writer.socket(),
+            #[cfg(test)]
+            Self::Memory(_) => unreachable!("an in-memory connection is never full"),
         }
     }
 
@@ -93,6 +103,8 @@ impl AsyncRead for ReadHalf {
             Self::Plain(socket) => Pin::new(socket).poll_read(cx, buf),
             #[cfg(feature = "tls")]
             Self::Tls(reader) => reader.poll_read(cx, buf),
+            #[cfg(test)]
+            Self::Memory(reader) => Pin::new(reader).poll_read(cx, buf),
         }
     }
 }
@@ -112,6 +124,8 @@ impl AsyncWrite for WriteHalf {
             // Both halves are dropped together, which closes the connection.
             #[cfg(feature = "tls")]
             Self::Tls(_) => Poll::Ready(Ok(())),
+            #[cfg(test)]
+            Self::Memory(_) => Poll::Ready(Ok(())),
         }
     }
 }

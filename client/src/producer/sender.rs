@@ -141,9 +141,10 @@ impl Sender {
                 }
             };
             tokio::select! {
+                biased;
+                _ = refreshes.changed() => self.apply_metadata(),
                 () = self.wake.notified() => {}
                 () = timer => {}
-                _ = refreshes.changed() => self.apply_metadata(),
             }
         }
     }

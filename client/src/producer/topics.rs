@@ -257,7 +257,7 @@ impl TopicQueues {
     /// Chooses the next sticky partition, preferring one with a leader. `locked_queue` is the index
     /// and length of a queue that this task has locked.
     fn choose_sticky(&self, sender: &Sender, locked_queue: Option<(usize, usize)>) -> usize {
-        let random = rand::rng().random::<u32>() & 0x7fff_ffff;
+        let random = crate::random::rng().random::<u32>() & 0x7fff_ffff;
         let adaptive = sender.config.partitioner_adaptive;
         let metadata = sender.cluster.metadata();
         let topic = self.partitions.get(0).and_then(|first| metadata.topic(&first.id.topic)?.as_ref().ok().cloned());

@@ -380,3 +380,21 @@ where
         None
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use leat_protocol::ApiKey;
+    use leat_protocol::messages::LeaveGroupRequest;
+
+    use super::*;
+    use crate::simulation::Simulation;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leave_request_is_sent_even_if_its_future_is_never_polled() {
+        let simulation = Simulation::start(0);
+        let consumer = simulation.consumer().build().await.unwrap();
+        drop(leave(consumer.inner.group.clone().unwrap(), LeaveGroupRequest::default(), Duration::from_secs(1)));
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert_eq!(simulation.requests(ApiKey::LeaveGroup).len(), 1);
+    }
+}
