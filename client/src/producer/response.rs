@@ -112,15 +112,15 @@ impl Sender {
 
     /// Completes a batch that was written.
     pub(super) fn complete_batch(&self, sent: SentBatch, outcome: Outcome) {
-        if let Some(transactions) = &self.transactions {
-            transactions.count_delivered(sent.batch.record_count);
-        }
         self.finish_in_flight(&sent, outcome, true, Queue::on_acknowledged);
     }
 
     /// Fails a batch permanently.
     pub(super) fn fail_batch(&self, sent: SentBatch, mut outcome: Outcome) {
-        if let Some(transactions) = &self.transactions {
+        // The transaction of an expired batch cannot commit, and the next one may have begun.
+        if let Some(transactions) = &self.transactions
+            && !sent.batch.completion.is_set()
+        {
             if let Outcome::Failed(error) | Outcome::Rejected { other_records_error: error, .. } = &mut outcome {
                 *error = transactions.set_abort_only(error.clone());
             }
@@ -144,7 +144,13 @@ impl Sender {
         let wakers = {
             let mut queue = sent.partition.queue.lock();
             remove_from_queue(&mut queue, &sent.batch);
-            self.release_batch(&sent.batch, is_written && !completion.is_set());
+            // An expired batch has failed for good. If it counted, it could stand in for a lost
+            // batch of the next transaction.
+            let is_delivered = is_written && !completion.is_set();
+            if is_delivered && let Some(transactions) = &self.transactions {
+                transactions.count_delivered(sent.batch.record_count);
+            }
+            self.release_batch(&sent.batch, is_delivered);
             completion.set_without_waking(outcome)
         };
         wakers.into_iter().for_each(Waker::wake);

@@ -52,6 +52,7 @@ impl Producer {
             }
             Phase::Fatal(error) => return Err(error.clone()),
         }
+        state.number += 1;
         Ok(())
     }
 
@@ -112,20 +113,20 @@ impl Producer {
 
     async fn commit(&self) -> Result<(), Error> {
         let transactions = self.transactions()?;
-        // In this order, because the commit of a dropped call can start between the two checks.
-        match transactions.check_open() {
-            Ok(()) => {
+        let (number, phase) = transactions.current();
+        match phase {
+            Phase::InTransaction => {
                 self.flush().await;
                 transactions.wait_until_added().await;
             }
-            Err(_) if transactions.is_committing_or_ended() => {}
-            Err(error) => return Err(error),
+            Phase::Committing | Phase::Ended { .. } => {}
+            Phase::Ready | Phase::AbortableError(_) | Phase::Fatal(_) => return phase.check_open(),
         }
         // Keep the producer alive until the transaction has ended.
         let producer = self.clone();
         self.sender
             .cluster
-            .run_to_completion(async move { producer.transactions()?.commit(&producer.sender).await })
+            .run_to_completion(async move { producer.transactions()?.commit(number, &producer.sender).await })
             .await??;
         transactions.clear_ended();
         Ok(())
@@ -149,10 +150,11 @@ impl Producer {
 
     async fn abort(&self) -> Result<(), Error> {
         let transactions = self.transactions()?;
+        let (number, _) = transactions.current();
         let producer = self.clone();
         self.sender
             .cluster
-            .run_to_completion(async move { producer.transactions()?.abort(&producer.sender).await })
+            .run_to_completion(async move { producer.transactions()?.abort(number, &producer.sender).await })
             .await??;
         transactions.clear_ended();
         Ok(())

@@ -15,16 +15,23 @@ impl TransactionManager {
         matches!(self.state.lock().phase, Phase::Committing | Phase::Ended { .. })
     }
 
+    /// The number and the phase of the current transaction.
+    pub(super) fn current(&self) -> (u64, Phase) {
+        let state = self.state.lock();
+        (state.number, state.phase.clone())
+    }
+
     /// Commits the transaction, provided that all its records were delivered.
-    pub(super) async fn commit(&self, sender: &Sender) -> Result<(), Error> {
+    pub(super) async fn commit(&self, number: u64, sender: &Sender) -> Result<(), Error> {
         let _end_guard = self.end_lock.lock().await;
         {
             let mut state = self.state.lock();
+            state.check_current(number)?;
             match &state.phase {
                 Phase::Ended { committed: true } => return Ok(()),
                 Phase::Committing => {}
                 _ => {
-                    state.check_open()?;
+                    state.phase.check_open()?;
                     if state.records_sent != state.records_delivered {
                         let (sent, delivered) = (state.records_sent, state.records_delivered);
                         let reason = format!("{} of {sent} records were not delivered", sent.saturating_sub(delivered));
@@ -56,10 +63,11 @@ impl TransactionManager {
     }
 
     /// Aborts the open transaction. Pending deliveries fail.
-    pub(super) async fn abort(&self, sender: &Arc<Sender>) -> Result<(), Error> {
+    pub(super) async fn abort(&self, number: u64, sender: &Arc<Sender>) -> Result<(), Error> {
         let _end_guard = self.end_lock.lock().await;
         let mut is_clean = {
             let mut state = self.state.lock();
+            state.check_current(number)?;
             let is_clean = match &state.phase {
                 Phase::Ready => return Err(Error::Invalid("no transaction is open".to_owned())),
                 Phase::Fatal(error) => return Err(error.clone()),
@@ -120,11 +128,11 @@ impl TransactionManager {
     /// Called when the producer is closed: completes a commit in progress, or aborts an open
     /// transaction.
     pub(in super::super) async fn close(&self, sender: &Arc<Sender>) {
-        let phase = self.state.lock().phase.clone();
+        let (number, phase) = self.current();
         let result = match phase {
             Phase::Ready | Phase::Ended { .. } | Phase::Fatal(_) => Ok(()),
-            Phase::Committing => self.commit(sender).await,
-            Phase::InTransaction | Phase::AbortableError(_) => self.abort(sender).await,
+            Phase::Committing => self.commit(number, sender).await,
+            Phase::InTransaction | Phase::AbortableError(_) => self.abort(number, sender).await,
         };
         if let Err(error) = result {
             tracing::warn!(%error, id = %self.id(), "a transaction could not be ended before the producer was closed");

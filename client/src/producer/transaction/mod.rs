@@ -53,6 +53,8 @@ struct State {
     /// and EndTxn bumps the producer epoch.
     is_v2: bool,
     phase: Phase,
+    /// Counts the transactions that have begun, and so identifies the current one.
+    number: u64,
     /// Partitions that are in the open transaction.
     added_partitions: HashSet<TopicPartition>,
     /// Partitions that still have to be added to the transaction.
@@ -85,9 +87,9 @@ enum Phase {
     Fatal(Error),
 }
 
-impl State {
+impl Phase {
     fn check_open(&self) -> Result<(), Error> {
-        match &self.phase {
+        match self {
             Phase::InTransaction => Ok(()),
             Phase::Ready | Phase::Ended { .. } => Err(Error::Invalid(
                 "a producer with a transactional.id sends only in transactions: call begin_transaction first"
@@ -98,6 +100,17 @@ impl State {
                 Err(Error::Invalid("the transaction is being committed: wait for commit_transaction".to_owned()))
             }
             Phase::Fatal(error) => Err(error.clone()),
+        }
+    }
+}
+
+impl State {
+    /// The task of a dropped call can run so late that the next transaction has begun.
+    fn check_current(&self, number: u64) -> Result<(), Error> {
+        if self.number == number {
+            Ok(())
+        } else {
+            Err(Error::Invalid("another call has ended the transaction".to_owned()))
         }
     }
 
@@ -114,8 +127,8 @@ impl State {
     /// Clears the state of the transaction, which has ended.
     fn mark_ended(&mut self, committed: bool) {
         let phase = Phase::Ended { committed };
-        let State { producer, is_v2, is_adding, .. } = *self;
-        *self = State { producer, is_v2, is_adding, phase, ..State::default() };
+        let State { producer, is_v2, number, is_adding, .. } = *self;
+        *self = State { producer, is_v2, number, is_adding, phase, ..State::default() };
     }
 }
 
@@ -139,7 +152,7 @@ impl TransactionManager {
     /// Counts a record that is about to be queued. Fails if no transaction is open.
     pub(super) fn count_send(&self) -> Result<(), Error> {
         let mut state = self.state.lock();
-        state.check_open()?;
+        state.phase.check_open()?;
         state.records_sent += 1;
         Ok(())
     }

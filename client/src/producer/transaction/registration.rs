@@ -52,7 +52,7 @@ impl TransactionManager {
         sender: &Arc<Sender>,
     ) -> Result<(), Error> {
         let mut state = self.state.lock();
-        state.check_open()?;
+        state.phase.check_open()?;
         state.pending_offsets.push_back(offsets);
         self.spawn_add_task(&mut state, sender);
         Ok(())

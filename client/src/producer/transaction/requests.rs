@@ -167,7 +167,7 @@ impl TransactionManager {
 
     /// Fails unless the transaction is open, because nothing may be added to it otherwise.
     pub(super) fn check_open(&self) -> Result<(), Error> {
-        self.state.lock().check_open()
+        self.state.lock().phase.check_open()
     }
 
     /// Returns the error code of a request that starts the transaction, and marks the transaction
