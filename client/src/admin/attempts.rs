@@ -26,12 +26,16 @@ impl Attempts {
         connection.call(request, timeout).await
     }
 
+    pub(super) fn count(&self) -> u32 {
+        self.0.load(Ordering::Relaxed)
+    }
+
     /// Marks a rejection that [an earlier attempt may have caused](Error::may_have_been_applied).
     /// `already_applied` is the code with which a broker rejects a repetition of the change.
     pub(super) fn annotate<T>(&self, already_applied: ErrorCode, mut result: Result<T, Error>) -> Result<T, Error> {
         if let Err(error) = &mut result
             && error.code() == Some(already_applied)
-            && self.0.load(Ordering::Relaxed) > 1
+            && self.count() > 1
         {
             error.set_may_have_been_applied();
         }

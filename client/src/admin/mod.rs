@@ -125,8 +125,21 @@ impl Admin {
         request: &R,
         check: impl Fn(&R::Response) -> Result<(), Error>,
     ) -> Result<R::Response, Error> {
+        self.call_with_retry_request(attempts, target, request, request, check).await
+    }
+
+    /// Like [`Self::call_counted`], but all attempts after the first send `retry_request`.
+    async fn call_with_retry_request<R: Request>(
+        &self,
+        attempts: &Attempts,
+        target: Target,
+        first_request: &R,
+        retry_request: &R,
+        check: impl Fn(&R::Response) -> Result<(), Error>,
+    ) -> Result<R::Response, Error> {
         let mut retry = self.retry(R::KEY.name());
         loop {
+            let request = if attempts.count() == 0 { first_request } else { retry_request };
             let result = match self.connection(target).await {
                 Ok(connection) => attempts.send(&connection, request, self.cluster.config().request_timeout).await,
                 Err(error) => Err(error),

@@ -182,7 +182,9 @@ impl Admin {
         self.create_topics(&[topic], false).await?.pop().unwrap_or_else(|| missing("CreateTopics", "the topic"))
     }
 
-    /// Deletes topics with all their records.
+    /// Deletes topics with all their records. A retry identifies the topics by the ids that they had
+    /// at the start of the call, so it does not delete one that was recreated meanwhile. Brokers
+    /// before Kafka 2.8 have no topic ids.
     ///
     /// # Errors
     /// No broker responded within `default.api.timeout.ms`. Each topic has its own result.
@@ -198,15 +200,37 @@ impl Admin {
             },
             timeout_ms: self.timeout_ms(),
         };
+        // The first attempt uses names, because the listing may be stale. Metadata is not requested
+        // by name, because that would start the pipeline of a view.
+        let listed = if supports_topic_ids { self.list_topics().await? } else { Vec::new() };
+        let id_of = |name: &str| {
+            let index = listed.binary_search_by(|topic| (*topic.name).cmp(name)).ok()?;
+            Some(listed[index].id).filter(|id| !id.is_nil())
+        };
+        let mut retry_request = request.clone();
+        for topic in &mut retry_request.topics {
+            if let Some(topic_id) = topic.name.as_deref().and_then(id_of) {
+                *topic = DeleteTopicState { name: None, topic_id };
+            }
+        }
         let check = |response: &leat_protocol::messages::DeleteTopicsResponse| {
             check_controller(response.responses.iter().map(|t| t.error_code))
         };
         let attempts = Attempts::default();
-        let response = self.call_counted(&attempts, Target::Controller, &request, check).await?;
+        let response =
+            self.call_with_retry_request(&attempts, Target::Controller, &request, &retry_request, check).await?;
         let to_result = |name: &&str| {
-            let result = response.responses.iter().find(|result| result.name.as_deref() == Some(*name));
+            let id = id_of(name);
+            let result = response
+                .responses
+                .iter()
+                .find(|result| result.name.as_deref() == Some(*name) || Some(result.topic_id) == id);
             let Some(result) = result else { return missing("DeleteTopics", name) };
-            let deleted = check_item(result.error_code, &result.error_message, || format!("delete topic {name}"));
+            let code = match result.error_code {
+                ErrorCode::UNKNOWN_TOPIC_ID => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+                code => code,
+            };
+            let deleted = check_item(code, &result.error_message, || format!("delete topic {name}"));
             attempts.annotate(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, deleted)
         };
         Ok(names.iter().map(to_result).collect())
