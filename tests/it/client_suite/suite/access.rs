@@ -1,14 +1,14 @@
 //! ACLs, quotas and SCRAM credentials. A broker that lacks one of these must report that.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
 use leat_client::{
     Acl, AclFilter, AclOperation, AclPatternFilter, AclResource, Error, ErrorCode, QuotaChange, QuotaEntity,
     QuotaFilter, QuotaKind, QuotaMatch, ScramChange, ScramMechanism,
 };
+use leat_tests::wait::wait_until_async;
 
-use super::{TIMEOUT, admin, unique};
+use super::{admin, unique};
 
 /// `None` if the broker reports that the feature is unsupported or disabled.
 pub(super) fn if_supported<T>(result: Result<T, Error>) -> Option<T> {
@@ -23,15 +23,11 @@ pub(super) fn if_supported<T>(result: Result<T, Error>) -> Option<T> {
 
 /// Polls until `query` returns the expected value: a broker may lag behind the controller.
 async fn eventually_eq<T: PartialEq + std::fmt::Debug>(expected: T, query: impl AsyncFn() -> T) {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
+    wait_until_async(&format!("the result is {expected:?}"), async || {
         let result = query().await;
-        if result == expected {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{result:?} is not {expected:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        if result == expected { Ok(()) } else { Err(result) }
+    })
+    .await;
 }
 
 pub(crate) async fn admin_manages_acls(bootstrap: &str) {

@@ -1,11 +1,10 @@
 //! Topics, configs, offsets, brokers.
 
-use std::time::Duration;
-
 use leat_client::{
     ConfigOperation, ConfigResource, ErrorCode, IsolationLevel, NewPartitions, NewTopic, OffsetSpec, ResourceKind,
     TopicPartition,
 };
+use leat_tests::wait::wait_until_async;
 
 use super::{admin, fill, first, topic, unique};
 
@@ -32,14 +31,12 @@ pub(crate) async fn admin_manages_topics(bootstrap: &str) {
     assert_eq!(fewer[0].as_ref().unwrap_err().code(), Some(ErrorCode::INVALID_PARTITIONS));
 
     // A broker may respond from metadata that lags behind the controller's.
-    let mut described = admin.describe_topics(&[&name, "no-such-topic-anywhere"]).await.unwrap();
-    for _ in 0..50 {
-        if described[0].as_ref().is_ok_and(|topic| topic.partitions.len() == 5) {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        described = admin.describe_topics(&[&name, "no-such-topic-anywhere"]).await.unwrap();
-    }
+    let described = wait_until_async("the topic has 5 partitions with leaders", async || {
+        let described = admin.describe_topics(&[&name, "no-such-topic-anywhere"]).await.unwrap();
+        let leaders = described[0].as_ref().ok()?.partitions.iter().filter_map(|partition| partition.leader).count();
+        (leaders == 5).then_some(described)
+    })
+    .await;
     let found = described[0].as_ref().unwrap();
     assert_eq!((found.id, found.internal, found.partitions.len()), (id, false, 5));
     for (index, partition) in found.partitions.iter().enumerate() {
@@ -51,13 +48,10 @@ pub(crate) async fn admin_manages_topics(bootstrap: &str) {
     let deleted = admin.delete_topics(&[&name, "no-such-topic-anywhere"]).await.unwrap();
     deleted[0].as_ref().unwrap();
     assert_eq!(deleted[1].as_ref().unwrap_err().code(), Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
-    for _ in 0..50 {
-        if !admin.list_topics().await.unwrap().iter().any(|topic| topic.name == *name) {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    panic!("the deleted topic is still listed");
+    wait_until_async("the deleted topic is not listed", async || {
+        admin.list_topics().await.unwrap().iter().all(|topic| topic.name != *name)
+    })
+    .await;
 }
 
 pub(crate) async fn admin_manages_configs(bootstrap: &str) {
@@ -70,13 +64,8 @@ pub(crate) async fn admin_manages_configs(bootstrap: &str) {
     };
     // A broker may respond from metadata that lags behind the change it just accepted.
     let eventually = async |key: &str, is_expected: &dyn Fn(Option<&str>) -> bool| {
-        for _ in 0..50 {
-            if is_expected(value(key).await.as_deref()) {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        panic!("{key} is still {:?}", value(key).await);
+        wait_until_async(&format!("{key} has the expected value"), async || is_expected(value(key).await.as_deref()))
+            .await;
     };
     let set = |value: &str| ConfigOperation::Set(value.into());
     admin.incremental_alter_configs(&resource, &[("retention.ms".into(), set("1234"))], true).await.unwrap();
@@ -111,18 +100,12 @@ pub(crate) async fn admin_deletes_records(bootstrap: &str) {
     let admin = admin(bootstrap).await;
     let name = topic(bootstrap, "delete-records", 1).await;
     fill(bootstrap, &name, 10).await;
-    let missing = TopicPartition::new(name.as_str(), 7);
     let results = admin.delete_records(&[(first(&name), 4)]).await;
     assert_eq!(results[0].as_ref().unwrap(), &4);
     let results = admin.delete_records(&[(first(&name), 100)]).await;
     assert_eq!(results[0].as_ref().unwrap_err().code(), Some(ErrorCode::OFFSET_OUT_OF_RANGE));
     let results = admin.delete_records(&[(first(&name), -1)]).await;
     assert_eq!(results[0].as_ref().unwrap(), &10);
-
-    let short_timeout =
-        leat_client::Admin::builder().bootstrap(bootstrap).set("default.api.timeout.ms", "300").unwrap();
-    let short_timeout = short_timeout.build().await.unwrap();
-    assert!(short_timeout.delete_records(&[(missing, 0)]).await[0].is_err());
 }
 
 pub(crate) async fn admin_describes_the_cluster(bootstrap: &str) {

@@ -1,11 +1,12 @@
 //! Consumer guarantees.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use leat_client::{Compression, Consumer, Error, Producer, ProducerRecord, Start, TopicPartition};
+use leat_tests::wait::wait_until_async;
 
-use super::{TIMEOUT, admin, consumer, fill, first, numbers, producer, read, topic};
+use super::{NEVER, TIMEOUT, admin, consumer, fill, first, numbers, producer, read, topic};
 
 pub(crate) async fn replay_from_earliest_latest_offset_timestamp_and_last(bootstrap: &str) {
     let topic = topic(bootstrap, "replay", 1).await;
@@ -37,16 +38,14 @@ pub(crate) async fn seeking_while_polling_takes_effect_at_once(bootstrap: &str) 
     let topic = topic(bootstrap, "seek", 1).await;
     fill(bootstrap, &topic, 2000).await;
     let builder = Consumer::builder().bootstrap(bootstrap).set("max.poll.records", "10").unwrap();
-    let consumer = builder.set("fetch.max.wait.ms", "60000").unwrap().build().await.unwrap();
+    let consumer = builder.set("fetch.max.wait.ms", NEVER.as_millis().to_string()).unwrap().build().await.unwrap();
     consumer.assign(&[first(&topic)]).await.unwrap();
     for from in [0, 1500, 3, 700, 2000, 5] {
         consumer.seek(&first(&topic), Start::Offset(from)).await.unwrap();
-        let started = Instant::now();
         if from < 2000 {
+            // This times out if it waits for a fetch that is parked at the end of the log.
             let records = consumer.poll(TIMEOUT).await.unwrap();
             assert_eq!(records[0].offset, from);
-            // A fetch parked at the end of the log must not delay the seek by its one-minute wait.
-            assert!(started.elapsed() < Duration::from_secs(30), "{:?}", started.elapsed());
         } else {
             assert!(consumer.poll(Duration::from_millis(300)).await.unwrap().is_empty());
         }
@@ -134,11 +133,9 @@ pub(crate) async fn prefetch_is_bounded(bootstrap: &str) {
     let consumer = builder.build().await.unwrap();
     consumer.assign(&[first(&topic)]).await.unwrap();
     consumer.seek_all(Start::Earliest).await.unwrap();
-    while consumer.buffered_bytes() < 200_000 {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    // Give it time to overfetch.
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    wait_until_async("records are prefetched", async || consumer.buffered_bytes() >= 200_000).await;
+    // Another consumer reads the whole topic, in which time this one could too.
+    read(&super::consumer(bootstrap, &topic, Start::Earliest).await, 3000).await;
     // One fetch may exceed the bound by this much.
     assert!(consumer.buffered_bytes() <= 1_000 * 1024 + 200_000 + 10_100, "{}", consumer.buffered_bytes());
     let records = read(&consumer, 3000).await;
@@ -174,7 +171,7 @@ pub(crate) async fn a_position_within_a_batch_is_exact(bootstrap: &str) {
     for codec in [Compression::None, Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
         let topic = topic(bootstrap, "within", 1).await;
         let builder = Producer::builder().bootstrap(bootstrap).compression(codec).batch_size(1 << 20);
-        let producer = builder.linger(Duration::from_secs(60)).build().await.unwrap();
+        let producer = builder.linger(NEVER).build().await.unwrap();
         for i in 0..100 {
             drop(
                 producer
@@ -206,13 +203,14 @@ pub(crate) async fn deleted_records_are_skipped_by_reset(bootstrap: &str) {
 pub(crate) async fn a_live_consumer_sees_records_soon(bootstrap: &str) {
     let topic = topic(bootstrap, "live", 2).await;
     // Longer than a poll, so that a record that waits for the end of a fetch is missed.
-    let builder = Consumer::builder().bootstrap(bootstrap).set("fetch.max.wait.ms", "100000").unwrap();
+    let builder =
+        Consumer::builder().bootstrap(bootstrap).set("fetch.max.wait.ms", NEVER.as_millis().to_string()).unwrap();
     let consumer = builder.build().await.unwrap();
     consumer.assign(&consumer.partitions(&topic).await.unwrap()).await.unwrap();
     consumer.seek_all(Start::Latest).await.unwrap();
     let producer = Producer::builder().bootstrap(bootstrap).linger(Duration::ZERO).build().await.unwrap();
     for i in 0..50 {
         drop(producer.send(ProducerRecord::to(topic.as_str()).value(i.to_string())).await.unwrap());
-        assert_eq!(numbers(&consumer.poll(Duration::from_secs(60)).await.unwrap()), [i]);
+        assert_eq!(numbers(&consumer.poll(TIMEOUT).await.unwrap()), [i]);
     }
 }

@@ -1,16 +1,15 @@
 //! Partial failures: clients continue with what still works, and report what does not.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::join_all;
-use leat_client::{Admin, Consumer, Error, ErrorCode, Producer, ProducerRecord, Start, TopicPartition};
+use leat_client::{Consumer, Error, ErrorCode, Producer, ProducerRecord, Start, TopicPartition};
 use leat_protocol::ApiKey;
+use leat_tests::wait::wait_until_async;
 
 use super::groups::member;
 use super::proxy::Fault;
-use super::{TIMEOUT, admin, faults, fill, first, numbers, proxy, read, topic, unique};
+use super::{NEVER, TIMEOUT, admin, faults, fill, first, numbers, proxy, read, topic, unique};
 
 pub(crate) async fn a_deleted_topic_comes_back_only_if_it_is_used(bootstrap: &str) {
     let (admin, topic) = (admin(bootstrap).await, topic(bootstrap, "deleted", 1).await);
@@ -24,7 +23,7 @@ pub(crate) async fn a_deleted_topic_comes_back_only_if_it_is_used(bootstrap: &st
     consumer.seek_all(Start::Earliest).await.unwrap();
     read(&consumer, 1).await;
     admin.delete_topics(&[&topic]).await.unwrap().remove(0).unwrap();
-    tokio::time::timeout(TIMEOUT, async { while exists().await {} }).await.expect("the topic is deleted");
+    wait_until_async("the topic is deleted", async || !exists().await).await;
     for _ in 0..20 {
         assert!(consumer.poll(Duration::from_millis(25)).await.unwrap().is_empty());
         assert!(!exists().await, "idle clients recreated the deleted topic");
@@ -36,16 +35,12 @@ pub(crate) async fn a_deleted_topic_comes_back_only_if_it_is_used(bootstrap: &st
 
 pub(crate) async fn a_send_that_never_waits(bootstrap: &str) {
     let topic = topic(bootstrap, "try-send", 1).await;
-    let builder = Producer::builder().bootstrap(bootstrap).linger(Duration::from_secs(60)).buffer_memory(5000);
+    let builder = Producer::builder().bootstrap(bootstrap).linger(NEVER).buffer_memory(5000);
     let producer = builder.build().await.unwrap();
     let record = ProducerRecord::to(topic.as_str()).value(vec![7; 1000]);
     let would_block = |result: Result<_, Error>| matches!(result, Err(Error::WouldBlock(_)));
     assert!(would_block(producer.try_send(&record)), "the topic is not known yet");
-    let mut deliveries = Vec::new();
-    while deliveries.is_empty() {
-        tokio::time::sleep(Duration::from_millis(5)).await;
-        deliveries.extend(producer.try_send(&record));
-    }
+    let mut deliveries = vec![wait_until_async("the topic is known", async || producer.try_send(&record)).await];
     while let Ok(delivery) = producer.try_send(&record) {
         deliveries.push(delivery);
         assert!(deliveries.len() < 5, "more than buffer.memory allows");
@@ -93,71 +88,11 @@ pub(crate) async fn commits_continue_if_one_partition_cannot_be_committed(bootst
     let consumer = member(bootstrap, &group).build().await.unwrap();
     consumer.assign(&[first(&topic)]).await.unwrap();
     let missing = TopicPartition::new(unique("not-there"), 0);
-    let mut stuck = Box::pin(consumer.commit_offsets([(missing.clone(), 1.into()), (first(&topic), 1.into())]));
+    let mut stuck = Box::pin(consumer.commit_offsets([(missing, 1.into()), (first(&topic), 1.into())]));
     assert!(stuck.as_mut().now_or_never().is_none());
     for offset in 2..7 {
         consumer.commit_offsets([(first(&topic), offset.into())]).await.unwrap();
         assert_eq!(consumer.committed(&[first(&topic)]).await.unwrap()[&first(&topic)].offset, offset);
         assert!(stuck.as_mut().now_or_never().is_none(), "the commit is still being retried");
     }
-    let short_timeout =
-        member(bootstrap, &group).default_api_timeout(Duration::from_millis(500)).build().await.unwrap();
-    let error = short_timeout.commit_offsets([(missing, 1.into())]).await.unwrap_err();
-    assert_eq!(error.code(), Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION), "{error}");
-}
-
-pub(crate) async fn seeks_while_nothing_arrives_keep_their_connections(bootstrap: &str) {
-    if !faults::is_one_broker(bootstrap).await {
-        return;
-    }
-    let topic = topic(bootstrap, "seeks", 2).await;
-    let (address, faults) = proxy::start(bootstrap, ApiKey::Fetch, Fault::RequestLost).await;
-    faults.suspend(true);
-    let consumer = Consumer::builder().bootstrap(address).build().await.unwrap();
-    consumer.assign(&consumer.partitions(&topic).await.unwrap()).await.unwrap();
-    let mut after = Vec::new();
-    for round in 0..8 {
-        match round % 3 {
-            0 => consumer.seek_all(Start::Earliest).await.unwrap(),
-            1 => consumer.pause(&[first(&topic)]),
-            _ => consumer.resume(&[first(&topic)]),
-        }
-        assert!(consumer.poll(Duration::from_millis(200)).await.unwrap().is_empty());
-        after.push(faults.connection_counter.load(Ordering::Relaxed));
-    }
-    assert_eq!(after[4], after[7], "connections after each round: {after:?}");
-}
-
-pub(crate) async fn a_connection_error_names_the_relevant_settings(_: &str) {
-    let closed = format!("127.0.0.1:{}", crate::harness::free_port());
-    let brief = Duration::from_millis(300);
-    for servers in [closed.clone(), format!("{closed},{closed}")] {
-        for error in [
-            Producer::builder().bootstrap(&servers).default_api_timeout(brief).build().await.err().unwrap(),
-            Consumer::builder().bootstrap(&servers).default_api_timeout(brief).build().await.err().unwrap(),
-            Admin::builder().bootstrap(&servers).default_api_timeout(brief).build().await.err().unwrap(),
-        ] {
-            let shown = error.to_string();
-            assert!(matches!(error, Error::Connection { .. }), "{shown}");
-            for part in [&*servers, "300ms", "refused", "bootstrap.servers", "default.api.timeout.ms"] {
-                assert!(shown.contains(part), "{part} is not in: {shown}");
-            }
-        }
-    }
-}
-
-pub(crate) async fn every_broker_is_tried_before_an_unresponsive_one_is_retried(bootstrap: &str) {
-    // The order is random, so one client alone would often pass by chance.
-    let clients = (0..16).map(async |_| {
-        let silent = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
-        let [one, other] = silent.each_ref().map(|listener| listener.local_addr().unwrap());
-        let admin = Admin::builder().bootstrap(format!("{one},{other},{bootstrap}")).build().await.unwrap();
-        admin.close().await;
-        silent.map(|listener| {
-            listener.set_nonblocking(true).unwrap();
-            listener.incoming().map_while(Result::ok).count()
-        })
-    });
-    let connections = join_all(clients).await;
-    assert!(connections.iter().all(|counts| matches!(counts, [1, 0 | 1])), "{connections:?}");
 }

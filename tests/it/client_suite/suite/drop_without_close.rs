@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use leat_client::{Consumer, GroupProtocol, Producer, ProducerRecord};
 
 use super::groups::member;
-use super::{TIMEOUT, fill, first, read, topic, unique};
+use super::{NEVER, TIMEOUT, fill, first, read, topic, unique};
 
 /// Much longer than the test, so the group can proceed only if the dropped consumer leaves
 /// explicitly.
@@ -55,7 +55,7 @@ async fn a_dropped_consumer_leaves(
 
 pub(crate) async fn a_dropped_producer_fails_what_it_has_not_delivered(bootstrap: &str) {
     let topic = topic(bootstrap, "dropped-producer", 1).await;
-    let producer = Producer::builder().bootstrap(bootstrap).linger(Duration::from_secs(60)).build().await.unwrap();
+    let producer = Producer::builder().bootstrap(bootstrap).linger(NEVER).build().await.unwrap();
     let delivery = producer.send(ProducerRecord::to(topic.as_str())).await.unwrap();
     assert_eq!(producer.statistics().waiting, 1);
     drop(producer);

@@ -5,6 +5,7 @@ use leat_client::{
 };
 
 use super::groups::member;
+use super::memberships::until;
 use super::{admin, fill, read, topic, unique};
 
 pub(crate) async fn a_partitioner_decides_unless_the_record_does(bootstrap: &str) {
@@ -60,15 +61,9 @@ pub(crate) async fn a_custom_assignor_assigns_the_partitions(bootstrap: &str) {
     };
     let b = join("b").await;
     // Otherwise `a` could own all partitions only because `b` has not joined yet.
-    while b.assignment().len() < 3 {
-        b.poll(std::time::Duration::from_millis(10)).await.unwrap();
-    }
+    until(&[&b], || b.assignment().len() == 3).await;
     let a = join("a").await;
-    while a.assignment().len() < 3 || !b.assignment().is_empty() {
-        for member in [&a, &b] {
-            member.poll(std::time::Duration::from_millis(10)).await.unwrap();
-        }
-    }
+    until(&[&a, &b], || a.assignment().len() == 3 && b.assignment().is_empty()).await;
     let described = admin(bootstrap).await.describe_groups(&[&group]).await.remove(0).unwrap();
     assert_eq!(described.assignor, "first-takes-all");
     a.seek_all(leat_client::Start::Earliest).await.unwrap();

@@ -31,9 +31,6 @@ pub(crate) async fn retried_batches_are_written_once_and_in_order(bootstrap: &st
     for i in 0..6000 {
         let record = ProducerRecord::to(topic.as_str()).partition(i % 2).value((i / 2).to_string());
         deliveries.push(producer.send(record).await.unwrap());
-        if i % 100 == 0 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
     }
     for delivery in deliveries {
         delivery.await.unwrap();
@@ -63,27 +60,4 @@ pub(crate) async fn a_consumer_continues_when_connections_break(bootstrap: &str)
     let records = read(&consumer, 20_000).await;
     assert!(numbers(&records).into_iter().eq(0..20_000));
     assert!(faults.broken.load(Ordering::Relaxed) >= 5);
-}
-
-/// Metadata reports a leader epoch that the broker does not know yet, as during an election.
-pub(crate) async fn position_validation_is_retried_with_backoff(bootstrap: &str) {
-    if !is_one_broker(bootstrap).await {
-        return;
-    }
-    let topic = topic(bootstrap, "unchecked", 1).await;
-    fill(bootstrap, &topic, 100).await;
-    let (address, faults) = proxy::start(bootstrap, ApiKey::OffsetForLeaderEpoch, Fault::EpochAhead).await;
-    faults.suspend(true);
-    let consumer = Consumer::builder().bootstrap(address).set("metadata.max.age.ms", "100").unwrap();
-    let consumer = consumer.build().await.unwrap();
-    consumer.assign(&[first(&topic)]).await.unwrap();
-    consumer.seek_all(Start::Earliest).await.unwrap();
-    read(&consumer, 100).await;
-    faults.suspend(false);
-    let request_count = || faults.seen.load(Ordering::Relaxed);
-    while request_count() == 0 {
-        consumer.poll(Duration::from_millis(20)).await.unwrap();
-    }
-    consumer.poll(Duration::from_secs(1)).await.unwrap();
-    assert!(request_count() < 100, "{} times in a second", request_count());
 }

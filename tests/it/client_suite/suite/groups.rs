@@ -1,11 +1,12 @@
 //! Offset commits, and where a group resumes.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leat_client::{CommittedOffset, Consumer, ConsumerConfig, Error, ErrorCode, Start, TopicPartition};
+use leat_tests::wait::wait_until_async;
 
-use super::{TIMEOUT, admin, fill, first, numbers, read, topic, unique};
+use super::{admin, fill, first, numbers, read, topic, unique};
 
 /// The config of a group member that starts at the earliest record.
 pub(super) fn member(bootstrap: &str, group: &str) -> ConsumerConfig {
@@ -53,11 +54,11 @@ pub(crate) async fn positions_are_committed_in_the_background_and_on_close(boots
     read(&consumer, 50).await;
     let paused = [first(&topic)];
     consumer.pause(&paused);
-    let deadline = Instant::now() + TIMEOUT;
-    while committed(&consumer, &topic).await != Some(50) {
-        assert!(Instant::now() < deadline, "nothing is committed in the background");
+    wait_until_async("the position is committed in the background", async || {
         assert!(consumer.poll(Duration::from_millis(20)).await.unwrap().is_empty());
-    }
+        committed(&consumer, &topic).await == Some(50)
+    })
+    .await;
     consumer.resume(&paused);
     read(&consumer, 20).await;
     consumer.close().await;

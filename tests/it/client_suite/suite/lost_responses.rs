@@ -3,10 +3,10 @@
 
 use std::process::{Command, Output};
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use leat_client::{Admin, Error, ErrorCode, NewPartitions, NewTopic};
 use leat_protocol::ApiKey;
+use leat_tests::wait::wait_until_async;
 use tokio::task::JoinHandle;
 
 use super::faults::is_one_broker;
@@ -115,13 +115,37 @@ pub(crate) async fn a_retried_create_does_not_claim_the_topic_of_another_client(
         let name = unique("raced");
         let (address, faults) = proxy::start(bootstrap, ApiKey::CreateTopics, Fault::RequestLost).await;
         let command = start_command(&address, &format!("create {name} {settings}"));
-        while faults.broken.load(Ordering::Relaxed) == 0 && !command.is_finished() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        wait_until_async("a request is lost", async || {
+            faults.broken.load(Ordering::Relaxed) > 0 || command.is_finished()
+        })
+        .await;
         create(bootstrap, NewTopic::new(&*name).partitions(1)).await;
         faults.suspend(true);
         let output = command.await.unwrap();
         let is_rejected = String::from_utf8_lossy(&output.stderr).contains("TOPIC_ALREADY_EXISTS");
         assert!(!output.status.success() && is_rejected, "{settings}: {output:?}");
+    }
+}
+
+pub(crate) async fn a_retried_delete_removes_only_the_original_topic(bootstrap: &str) {
+    if !is_one_broker(bootstrap).await {
+        return;
+    }
+    for is_recreated in [false, true] {
+        let (name, other) = (topic(bootstrap, "recreated", 1).await, admin(bootstrap).await);
+        let delete = async |admin: &Admin| admin.delete_topics(&[&name]).await.unwrap().remove(0);
+        let (address, faults) = proxy::start(bootstrap, ApiKey::DeleteTopics, Fault::RequestLost).await;
+        let client = admin(&address).await;
+        let between_attempts = async {
+            wait_until_async("a request is lost", async || faults.broken.load(Ordering::Relaxed) > 0).await;
+            if is_recreated {
+                delete(&other).await.unwrap();
+                create(bootstrap, NewTopic::new(&*name).partitions(1)).await;
+            }
+            faults.suspend(true);
+        };
+        let (result, ()) = tokio::join!(delete(&client), between_attempts);
+        assert_eq!(result.is_err(), is_recreated, "{result:?}");
+        assert_eq!(delete(&other).await.is_ok(), is_recreated);
     }
 }

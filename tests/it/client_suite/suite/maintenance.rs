@@ -1,15 +1,16 @@
 //! Cluster maintenance: elections, reassignments, stuck members and transactions, features.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leat_client::{
     Election, Error, ErrorCode, FeatureUpdate, MemberName, ProducerState, QuorumListener, TopicPartition,
     TransactionFilter, Uuid,
 };
+use leat_tests::wait::wait_until_async;
 
 use super::groups::member;
 use super::transactions::{send, transactional};
-use super::{TIMEOUT, admin, fill, first, read, topic, unique};
+use super::{admin, fill, first, read, topic, unique};
 
 pub(crate) async fn admin_elects_leaders(bootstrap: &str) {
     let admin = admin(bootstrap).await;
@@ -56,9 +57,11 @@ pub(crate) async fn admin_removes_members_from_a_group(bootstrap: &str) {
             consumer.commit().await.unwrap();
         }
         // A member that is still joining would rejoin after its removal.
-        while members().await.iter().all(|member| member.assignment.is_empty()) {
+        wait_until_async("the member has joined", async || {
             consumer.poll(Duration::from_millis(50)).await.unwrap();
-        }
+            members().await.iter().any(|member| !member.assignment.is_empty())
+        })
+        .await;
         let name = match is_static {
             true => MemberName::Instance("press".into()),
             false => MemberName::Id(members().await.remove(0).id),
@@ -137,11 +140,7 @@ pub(crate) async fn admin_aborts_a_transaction_in_its_partition(bootstrap: &str)
         assert_eq!(rejected.code(), Some(ErrorCode::INVALID_PRODUCER_EPOCH));
     }
     admin.abort_transaction(&first(&topic), &open).await.unwrap();
-    let deadline = Instant::now() + TIMEOUT;
-    while state().await.transaction_start.is_some() {
-        assert!(Instant::now() < deadline, "the transaction is still open");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    wait_until_async("the transaction has ended", async || state().await.transaction_start.is_none()).await;
     producer.close().await;
 }
 

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leat_client::{
     Assignor, Consumer, ConsumerConfig, ConsumerRecord, ErrorCode, GroupProtocol, NewPartitions, NewTopic,
     ProducerRecord, RebalanceListener, TopicPartition,
 };
 use leat_protocol::ApiKey;
+use leat_tests::wait::wait_until_async;
 
 use super::groups::member;
 use super::{TIMEOUT, admin, faults, fill, fill_partitions, first, numbers, producer, proxy, read, topic, unique};
@@ -55,16 +56,18 @@ fn partitions(topic: &str, count: i32) -> Vec<TopicPartition> {
 }
 
 /// Polls all members until `done`, or panics on timeout. Returns the records received.
-async fn until(members: &[&Consumer], done: impl Fn() -> bool) -> Vec<ConsumerRecord> {
-    let deadline = Instant::now() + TIMEOUT;
+pub(super) async fn until(members: &[&Consumer], done: impl Fn() -> bool) -> Vec<ConsumerRecord> {
     let mut records = Vec::new();
-    while !done() {
-        let now: Vec<_> = members.iter().map(|member| member.assignment()).collect();
-        assert!(Instant::now() < deadline, "not done; assigned: {now:?}");
+    wait_until_async("the members have the expected state", async || {
+        if done() {
+            return Ok(());
+        }
         for member in members {
             records.extend(member.poll(Duration::from_millis(10)).await.unwrap());
         }
-    }
+        done().then_some(()).ok_or_else(|| members.iter().map(|member| member.assignment()).collect::<Vec<_>>())
+    })
+    .await;
     records
 }
 
@@ -206,14 +209,14 @@ pub(crate) async fn a_listener_commits_before_partitions_move(bootstrap: &str) {
         }
         let b = builder().build().await.unwrap();
         b.subscribe(&[&topic]).await.unwrap();
-        let deadline = Instant::now() + TIMEOUT;
-        while seen.len() < 200 {
-            assert!(Instant::now() < deadline, "only {} records came", seen.len());
+        wait_until_async("all records are read", async || {
             let records = a.poll(Duration::from_millis(5)).await.unwrap();
             commits.0.lock().unwrap().extend(records.iter().cloned());
             seen.extend(records);
             seen.extend(b.poll(Duration::from_millis(5)).await.unwrap());
-        }
+            seen.len() >= 200
+        })
+        .await;
         let all: BTreeSet<_> = seen.iter().map(|record| (record.partition, record.offset)).collect();
         assert_eq!(all.len(), 200, "{assignor:?}: some record came twice");
         a.close().await;
@@ -265,14 +268,11 @@ pub(crate) async fn a_second_static_member_of_the_same_name_fences_the_first(boo
     let a = join().await;
     settle(&[&a], &partitions(&topic, 1), &[1]).await;
     let b = join().await;
-    let deadline = Instant::now() + TIMEOUT;
-    let error = loop {
-        assert!(Instant::now() < deadline, "the first member is not fenced");
-        match a.poll(Duration::from_millis(50)).await {
-            Ok(_) => _ = b.poll(Duration::from_millis(50)).await.unwrap(),
-            Err(error) => break error,
-        }
-    };
+    let error = wait_until_async("the first member is fenced", async || {
+        b.poll(Duration::from_millis(50)).await.unwrap();
+        a.poll(Duration::from_millis(50)).await.err()
+    })
+    .await;
     assert_eq!(error.code(), Some(ErrorCode::FENCED_INSTANCE_ID));
     assert_eq!(
         a.poll(Duration::ZERO).await.unwrap_err().code(),
@@ -393,10 +393,8 @@ pub(crate) async fn a_group_survives_broken_connections(bootstrap: &str) {
             );
             next += records.len() as i64;
             // A round can be shorter than the heartbeat interval.
-            let deadline = Instant::now() + TIMEOUT;
-            while api == ApiKey::Heartbeat && broken.broken.load(Ordering::Relaxed) == 0 {
-                assert!(Instant::now() < deadline, "no heartbeat broke");
-                tokio::time::sleep(Duration::from_millis(5)).await;
+            if api == ApiKey::Heartbeat {
+                wait_until_async("a heartbeat is lost", async || broken.broken.load(Ordering::Relaxed) > 0).await;
             }
             consumer.commit().await.unwrap();
             consumer.close().await;

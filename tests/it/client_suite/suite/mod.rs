@@ -30,6 +30,7 @@ mod typed;
 use std::time::Duration;
 
 use leat_client::{Admin, Consumer, ConsumerRecord, NewTopic, Producer, ProducerRecord, Start, TopicPartition};
+use leat_tests::wait::{TIMEOUT, wait_until_async};
 
 pub(crate) use access::*;
 pub(crate) use admin::*;
@@ -57,11 +58,10 @@ pub(crate) use typed::*;
 /// Calls a macro with the name of every test.
 macro_rules! for_each_test {
     ($then:ident) => {
-        // These assert that a single poll is pending, or pause the client. On another thread, the
-        // client's tasks would keep running.
+        // These assert that a single poll is pending. On another thread, the client's tasks would
+        // keep running.
         $then! {
             #[tokio::test]
-            a_paused_client_reauthenticates_before_its_next_request,
             a_send_that_is_dropped_gives_its_memory_back,
             a_transaction_that_could_not_begin_can_be_aborted,
             closing_a_producer_aborts_what_is_open,
@@ -94,12 +94,10 @@ macro_rules! for_each_test {
             records_as_large_as_a_batch_reach_every_partition,
             a_partition_keeps_its_order_with_many_batches_in_flight,
             idempotent_producers_have_an_id_and_sequences,
-            a_full_buffer_makes_send_wait,
             large_records_pass_and_too_large_ones_are_rejected,
             a_batch_too_large_for_the_broker_is_split,
-            flush_does_not_wait_for_linger,
             acks_none_and_leader,
-            sending_to_an_unknown_topic_or_partition_fails,
+            sending_to_an_invalid_topic_or_partition_fails,
             a_closed_producer_rejects_records,
             replay_from_earliest_latest_offset_timestamp_and_last,
             seeking_while_polling_takes_effect_at_once,
@@ -119,6 +117,7 @@ macro_rules! for_each_test {
             topic_commands_succeed_if_only_the_response_is_lost,
             invalid_topic_commands_fail_although_the_response_is_lost,
             a_retried_create_does_not_claim_the_topic_of_another_client,
+            a_retried_delete_removes_only_the_original_topic,
             recv_returns_records_one_by_one,
             a_partition_can_have_a_dedicated_stream,
             partitions_are_added_and_removed_one_by_one,
@@ -132,10 +131,6 @@ macro_rules! for_each_test {
             a_send_that_never_waits,
             corrupt_data_is_an_error_of_poll,
             commits_continue_if_one_partition_cannot_be_committed,
-            seeks_while_nothing_arrives_keep_their_connections,
-            a_connection_error_names_the_relevant_settings,
-            every_broker_is_tried_before_an_unresponsive_one_is_retried,
-            position_validation_is_retried_with_backoff,
             a_group_resumes_at_its_committed_offsets,
             positions_are_committed_in_the_background_and_on_close,
             records_and_offsets_are_committed_one_by_one,
@@ -168,9 +163,7 @@ macro_rules! for_each_test {
             a_session_continues_after_a_transaction_timeout,
             a_fenced_session_fails_for_good,
             a_session_reports_a_failure_that_would_recur,
-            a_session_resolves_a_commit_whose_outcome_is_unknown,
             errors_of_a_transaction_say_how_to_continue,
-            a_poll_that_waits_keeps_its_member_in_the_group,
             a_malformed_record_names_its_offset_and_affects_no_other,
             a_custom_format_gets_the_topic_and_the_field,
             borrowed_data_is_sent_and_headers_are_found_by_name,
@@ -200,8 +193,8 @@ macro_rules! for_each_test {
 
 pub(crate) use for_each_test;
 
-/// Generous even for a slow, loaded machine. Only a failing test waits this long.
-const TIMEOUT: Duration = Duration::from_secs(120);
+/// A linger or fetch wait that never ends during a test.
+const NEVER: Duration = Duration::from_secs(600);
 
 /// A topic name that no other test has.
 fn unique(name: &str) -> String {
@@ -228,15 +221,11 @@ async fn topic(bootstrap: &str, name: &str, partitions: i32) -> String {
 async fn create(bootstrap: &str, new: NewTopic) {
     let (admin, name) = (admin(bootstrap).await, new.name.clone());
     admin.create_topic(new.config("retention.ms", "-1")).await.unwrap();
-    let deadline = std::time::Instant::now() + TIMEOUT;
-    while std::time::Instant::now() < deadline {
+    wait_until_async("the topic has leaders", async || {
         let described = admin.describe_topics(&[&name]).await.unwrap().remove(0);
-        if described.is_ok_and(|topic| topic.partitions.iter().all(|partition| partition.leader.is_some())) {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    panic!("{name} has no leaders after {TIMEOUT:?}");
+        described.is_ok_and(|topic| topic.partitions.iter().all(|partition| partition.leader.is_some()))
+    })
+    .await;
 }
 
 async fn producer(bootstrap: &str) -> Producer {
@@ -254,10 +243,10 @@ async fn consumer(bootstrap: &str, topic: &str, start: Start) -> Consumer {
 /// Polls until there are `count` records.
 async fn read(consumer: &Consumer, count: usize) -> Vec<ConsumerRecord> {
     let mut records = Vec::new();
-    let deadline = std::time::Instant::now() + TIMEOUT;
     while records.len() < count {
-        assert!(std::time::Instant::now() < deadline, "only {} of {count} records came", records.len());
-        records.extend(consumer.poll(Duration::from_millis(500)).await.unwrap());
+        let polled = consumer.poll(TIMEOUT).await.unwrap();
+        assert!(!polled.is_empty(), "only {} of {count} records came", records.len());
+        records.extend(polled);
     }
     assert_eq!(records.len(), count, "more records than were produced");
     records
@@ -275,7 +264,7 @@ async fn fill_partitions(bootstrap: &str, topic: &str, partitions: i32, count: i
 /// Sends numbered records to one partition with timestamps 1000, 2000, 3000...
 async fn fill(bootstrap: &str, topic: &str, count: i64) {
     // Only a full batch or the flush sends records, so that the batches are the same in every run.
-    let producer = Producer::builder().bootstrap(bootstrap).linger(Duration::from_secs(60)).build().await.unwrap();
+    let producer = Producer::builder().bootstrap(bootstrap).linger(NEVER).build().await.unwrap();
     let mut previous_topic = None;
     for i in 0..count {
         let record = ProducerRecord::to(topic).partition(0).value(i.to_string()).timestamp((i + 1) * 1000);

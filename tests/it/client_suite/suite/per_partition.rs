@@ -45,8 +45,9 @@ pub(crate) async fn a_partition_can_have_a_dedicated_stream(bootstrap: &str) {
     let rest = read(&consumer, 50).await;
     assert!(rest.iter().map(|record| (record.partition, record.offset)).eq((50..100).map(|offset| (0, offset))));
     let mut last = consumer.split(&second(&topic)).unwrap();
-    let end = tokio::spawn(async move { last.next().await });
-    tokio::time::sleep(Duration::from_millis(20)).await;
+    let (polled_sender, polled) = tokio::sync::oneshot::channel();
+    let end = tokio::spawn(async move { tokio::join!(biased; last.next(), async { polled_sender.send(()) }).0 });
+    polled.await.unwrap();
     consumer.incremental_unassign(&[second(&topic)]).await.unwrap();
     assert!(
         tokio::time::timeout(TIMEOUT, end).await.unwrap().unwrap().is_none(),

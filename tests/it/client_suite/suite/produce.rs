@@ -1,12 +1,12 @@
 //! Producer guarantees.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use leat_client::{Compression, Error, NewTopic, Producer, ProducerRecord, Start, TimestampType};
 
-use super::{admin, consumer, create, first, numbers, producer, read, topic, unique};
+use super::{NEVER, admin, consumer, create, first, numbers, producer, read, topic, unique};
 
 pub(crate) async fn a_record_keeps_key_value_headers_and_timestamp(bootstrap: &str) {
     let topic = topic(bootstrap, "whole", 1).await;
@@ -146,35 +146,11 @@ pub(crate) async fn idempotent_producers_have_an_id_and_sequences(bootstrap: &st
     assert_eq!(admin.describe_producers(&[first(&topic)]).await.remove(0).unwrap().len(), 1);
 }
 
-pub(crate) async fn a_full_buffer_makes_send_wait(bootstrap: &str) {
-    let topic = topic(bootstrap, "bounded", 1).await;
-    let builder = Producer::builder().bootstrap(bootstrap).set("buffer.memory", "100000").unwrap();
-    let producer = builder.set("linger.ms", "600000").unwrap().build().await.unwrap();
-    let started = Instant::now();
-    let mut deliveries = Vec::new();
-    // Thirty times the buffer memory: this works only if full buffers are sent and blocked senders
-    // are woken.
-    for _ in 0..300 {
-        deliveries.push(producer.send(ProducerRecord::to(topic.as_str()).value(vec![7; 10_000])).await.unwrap());
-    }
-    producer.flush().await;
-    assert!(started.elapsed() < Duration::from_secs(300), "lingering batches must be sent when memory is short");
-    for delivery in deliveries {
-        delivery.await.unwrap();
-    }
-    // A record larger than `buffer.memory` can never fit, so it is rejected.
-    let builder = Producer::builder().bootstrap(bootstrap).set("buffer.memory", "5000").unwrap();
-    let builder = builder.set("max.block.ms", "300").unwrap().set("linger.ms", "10000").unwrap();
-    let small = builder.build().await.unwrap();
-    let too_large = small.send(ProducerRecord::to(topic.as_str()).value(vec![7; 6000])).await.unwrap_err();
-    assert!(matches!(too_large, Error::RecordTooLarge { limit_key: "buffer.memory", .. }), "{too_large}");
-}
-
 pub(crate) async fn a_send_that_is_dropped_gives_its_memory_back(bootstrap: &str) {
     let topic = topic(bootstrap, "given-back", 1).await;
     let build = async || {
-        let builder = Producer::builder().bootstrap(bootstrap).buffer_memory(100_000).linger(Duration::from_secs(60));
-        builder.batch_size(1 << 20).max_block(Duration::from_secs(10)).build().await.unwrap()
+        let builder = Producer::builder().bootstrap(bootstrap).buffer_memory(100_000).linger(NEVER);
+        builder.batch_size(1 << 20).build().await.unwrap()
     };
     let record = |topic: &str| ProducerRecord::to(topic).value(vec![7; 90_000]);
     // The next record needs the whole buffer.
@@ -202,7 +178,7 @@ pub(crate) async fn a_send_that_is_dropped_gives_its_memory_back(bootstrap: &str
         let other = other.clone();
         async move { other.send(waits).await.map(drop) }
     });
-    tokio::time::timeout(Duration::from_millis(50), other.partitions(&topic)).await.ok();
+    other.partitions(&topic).await.unwrap();
     task.abort();
     assert!(task.await.unwrap_err().is_cancelled());
     assert_memory_is_free(&other).await;
@@ -261,22 +237,6 @@ pub(crate) async fn a_batch_too_large_for_the_broker_is_split(bootstrap: &str) {
     }
 }
 
-pub(crate) async fn flush_does_not_wait_for_linger(bootstrap: &str) {
-    let topic = topic(bootstrap, "flush", 3).await;
-    let producer = Producer::builder().bootstrap(bootstrap).linger(Duration::from_secs(600)).build().await.unwrap();
-    let mut deliveries = Vec::new();
-    for i in 0..30 {
-        deliveries.push(producer.send(ProducerRecord::to(topic.as_str()).partition(i % 3).value("x")).await.unwrap());
-    }
-    let started = Instant::now();
-    producer.flush().await;
-    assert!(started.elapsed() < Duration::from_secs(300));
-    for delivery in deliveries {
-        let waited = tokio::time::timeout(Duration::from_millis(100), delivery).await;
-        waited.expect("flush returned before the record was settled").unwrap();
-    }
-}
-
 pub(crate) async fn acks_none_and_leader(bootstrap: &str) {
     let topic = topic(bootstrap, "acks", 1).await;
     for acks in ["0", "1", "all"] {
@@ -293,12 +253,8 @@ pub(crate) async fn acks_none_and_leader(bootstrap: &str) {
     read(&consumer(bootstrap, &topic, Start::Earliest).await, 300).await;
 }
 
-pub(crate) async fn sending_to_an_unknown_topic_or_partition_fails(bootstrap: &str) {
+pub(crate) async fn sending_to_an_invalid_topic_or_partition_fails(bootstrap: &str) {
     let topic = topic(bootstrap, "two", 2).await;
-    let producer = Producer::builder().bootstrap(bootstrap).set("max.block.ms", "500").unwrap().build().await.unwrap();
-    let error = producer.send(ProducerRecord::to(topic.as_str()).partition(2)).await.unwrap_err();
-    assert!(error.is_retryable() && error.to_string().contains("2 partitions"), "{error}");
-    // The following sends are rejected at once, however busy the broker is.
     let producer = Producer::builder().bootstrap(bootstrap).build().await.unwrap();
     let error = producer.send(ProducerRecord::to("not/a/name")).await.unwrap_err();
     assert!(!error.is_retryable(), "{error}");

@@ -51,8 +51,6 @@ pub(crate) enum Fault {
     FirstResponseLost,
     /// The proxy rejects the request in the broker's place.
     Rejected(ErrorCode),
-    /// The request passes, but metadata reports a leader epoch that the broker does not have yet.
-    EpochAhead,
 }
 
 /// The fault configuration, and counts of the requests seen and broken.
@@ -63,8 +61,6 @@ pub(crate) struct Faults {
     suspended: AtomicBool,
     pub(crate) seen: AtomicU64,
     pub(crate) broken: AtomicU64,
-    /// Number of client connections so far.
-    pub(crate) connection_counter: AtomicU64,
 }
 
 impl Faults {
@@ -94,21 +90,20 @@ impl Faults {
 pub(crate) async fn start(upstream: &str, api: ApiKey, fault: Fault) -> (String, Arc<Faults>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let [seen, broken, connection_counter] = [0; 3].map(AtomicU64::new);
-    let faults = Arc::new(Faults { api, fault, suspended: AtomicBool::new(false), seen, broken, connection_counter });
+    let [seen, broken] = [0; 2].map(AtomicU64::new);
+    let faults = Arc::new(Faults { api, fault, suspended: AtomicBool::new(false), seen, broken });
     let (upstream, all) = (upstream.to_owned(), faults.clone());
     tokio::spawn(async move {
         while let Ok((client, _)) = listener.accept().await {
             let Ok(server) = TcpStream::connect(&upstream).await else { continue };
-            all.connection_counter.fetch_add(1, Ordering::Relaxed);
             let (from_client, to_client) = client.into_split();
             let (from_server, to_server) = server.into_split();
             let overrides = Overrides::default();
-            let (request_overrides, faults, others) = (overrides.clone(), all.clone(), all.clone());
+            let (request_overrides, faults) = (overrides.clone(), all.clone());
             tokio::spawn(async move {
                 // When either direction ends, both connections close.
                 let forward_requests = requests(from_client, to_server, request_overrides, &faults);
-                let forward_responses = responses(from_server, to_client, overrides, address.port(), &others);
+                let forward_responses = responses(from_server, to_client, overrides, address.port());
                 tokio::select! {
                     _ = forward_requests => {}
                     _ = forward_responses => {}
@@ -138,7 +133,7 @@ async fn requests(
             overrides.lock().await.insert(id, Override::WithoutFeatures(version));
         }
         match (key == faults.api as i16).then(|| faults.next_fault()).flatten() {
-            None | Some(Fault::EpochAhead) => to.write_all(&frame).await?,
+            None => to.write_all(&frame).await?,
             Some(Fault::Rejected(code)) => {
                 overrides.lock().await.insert(id, Override::Frame(rejection(&frame, code)));
                 // Send a harmless request instead, so that its response keeps the order.
@@ -155,21 +150,14 @@ async fn requests(
     }
 }
 
-async fn responses(
-    mut from: OwnedReadHalf,
-    mut to: OwnedWriteHalf,
-    overrides: Overrides,
-    port: u16,
-    faults: &Faults,
-) -> io::Result<()> {
+async fn responses(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, overrides: Overrides, port: u16) -> io::Result<()> {
     loop {
         let frame = frame(&mut from).await?;
         let id = (&frame[4..8]).get_i32();
         match overrides.lock().await.remove(&id) {
             None => to.write_all(&frame).await?,
             Some(Override::Redirected(version)) => {
-                let ahead = faults.fault == Fault::EpochAhead && !faults.suspended.load(Ordering::Relaxed);
-                to.write_all(&redirected(&frame, version, id, port, i32::from(ahead))).await?;
+                to.write_all(&redirected(&frame, version, id, port)).await?;
             }
             Some(Override::WithoutFeatures(version)) => to.write_all(&without_features(&frame, version, id)).await?,
             Some(Override::Frame(frame)) => to.write_all(&frame).await?,
@@ -188,18 +176,14 @@ fn without_features(frame: &Bytes, version: i16, id: i32) -> Bytes {
     bytes(encode_response(ApiKey::ApiVersions, version, id, &response).unwrap())
 }
 
-/// Rewrites a Metadata response to advertise this proxy as every broker, and adds `ahead` to the
-/// leader epochs.
-pub(super) fn redirected(frame: &Bytes, version: i16, id: i32, port: u16, ahead: i32) -> Bytes {
+/// Rewrites a Metadata response to advertise this proxy as every broker.
+pub(super) fn redirected(frame: &Bytes, version: i16, id: i32, port: u16) -> Bytes {
     let mut reader = Reader::new(frame.slice(4..));
     ResponseHeader::decode(&mut reader, ApiKey::Metadata, version).unwrap();
     let mut response = MetadataResponse::decode(&mut reader, version).unwrap();
     for broker in &mut response.brokers {
         broker.host = Str::from_static("127.0.0.1");
         broker.port = i32::from(port);
-    }
-    for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-        partition.leader_epoch += ahead;
     }
     bytes(encode_response(ApiKey::Metadata, version, id, &response).unwrap())
 }

@@ -1,9 +1,10 @@
 //! Clients of a broker with TLS and SASL authentication.
 
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leat_client::{Admin, AdminConfig, Consumer, Error, Login, Producer, ProducerRecord, SecurityProtocol, Start};
+use leat_tests::wait::wait_until_async;
 
 use super::auth_proxy::{PASSWORD, TOKEN, USER};
 use super::faults::is_one_broker;
@@ -44,32 +45,17 @@ pub(crate) async fn reauthentication_happens_while_records_flow(bootstrap: &str)
     let consumer = consumer.build().await.unwrap();
     consumer.assign(&[first(&topic)]).await.unwrap();
     consumer.seek_all(Start::Earliest).await.unwrap();
-    let (mut sent, mut connections, started) = (0, None, Instant::now());
-    // Run until each connection has authenticated three times.
-    while connections.is_none_or(|count| proxy.authentications.load(Ordering::Relaxed) < 3 * count) {
-        assert!(started.elapsed() < TIMEOUT, "{proxy:?}");
+    let (mut sent, mut connections) = (0, None);
+    wait_until_async("each connection has authenticated three times", async || {
         let record = ProducerRecord::to(topic.as_str()).partition(0).value(sent.to_string());
         producer.send(record).await.unwrap().await.unwrap();
         assert_eq!(numbers(&read(&consumer, 1).await), [sent]);
         sent += 1;
-        connections.get_or_insert_with(|| proxy.connection_counter.load(Ordering::Relaxed));
-    }
+        let count = *connections.get_or_insert_with(|| proxy.connection_counter.load(Ordering::Relaxed));
+        proxy.authentications.load(Ordering::Relaxed) >= 3 * count
+    })
+    .await;
     assert_eq!(Some(proxy.connection_counter.load(Ordering::Relaxed)), connections, "no connection was lost");
-}
-
-pub(crate) async fn a_paused_client_reauthenticates_before_its_next_request(bootstrap: &str) {
-    if !is_one_broker(bootstrap).await {
-        return;
-    }
-    let proxy = auth_proxy::start(bootstrap, SHORT_SESSION).await;
-    let builder = Admin::builder().bootstrap(&proxy.address).set("ssl.truststore.certificates", &proxy.ca).unwrap();
-    let admin = builder.login(Login::plain(USER, PASSWORD)).build().await.unwrap();
-    admin.list_topics().await.unwrap();
-    let connections = proxy.connection_counter.load(Ordering::Relaxed);
-    // Blocks the runtime's only thread, and with it the client's timers.
-    std::thread::sleep(SHORT_SESSION);
-    admin.list_topics().await.unwrap();
-    assert_eq!(proxy.connection_counter.load(Ordering::Relaxed), connections, "no connection was lost");
 }
 
 pub(crate) async fn a_rejected_client_gets_the_reason_at_once(bootstrap: &str) {

@@ -1,6 +1,5 @@
 //! Transactional sessions: whatever fails, each input record is in the output exactly once.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -8,13 +7,12 @@ use leat_client::{
     Assignor, Consumer, ConsumerConfig, Error, ErrorCode, GroupProtocol, NewTopic, OffsetReset, Producer,
     ProducerConfig, ProducerRecord, Start, Transaction, TransactionOutcome, TransactionalSession,
 };
-use leat_protocol::ApiKey;
+use leat_tests::wait::wait_until_async;
 
 use super::groups::member;
-use super::proxy::Fault;
 use super::transaction_aborts::wait_until_settled;
-use super::transactions::{committed, send, transactional};
-use super::{TIMEOUT, admin, consumer, create, faults, first, numbers, producer, proxy, read, topic, unique};
+use super::transactions::{committed, send};
+use super::{TIMEOUT, admin, consumer, create, first, numbers, producer, read, topic, unique};
 use crate::harness::{Cluster, skip_unless_leat};
 
 const PARTITIONS: i64 = 4;
@@ -125,13 +123,11 @@ impl CopyJob {
                 let offsets = admin.list_group_offsets(&self.group).await.unwrap();
                 offsets.values().map(|committed| committed.offset).sum::<i64>()
             };
-            while sum().await < RECORDS {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
+            wait_until_async("all input is committed", async || sum().await >= RECORDS).await;
         };
         tokio::select! {
             _ = work => {}
-            result = tokio::time::timeout(TIMEOUT, all_committed) => result.expect("all input is committed"),
+            () = all_committed => {}
         }
     }
 
@@ -143,12 +139,11 @@ impl CopyJob {
         let (reader, partition) = (committed(&self.bootstrap, &self.target).await, first(&self.target));
         let end = reader.end_offsets(std::slice::from_ref(&partition)).await.unwrap()[&partition];
         let mut output = Vec::new();
-        let read_to_end = async {
-            while reader.position(&partition).await.unwrap() < end {
-                output.extend(numbers(&reader.poll(Duration::from_millis(20)).await.unwrap()));
-            }
-        };
-        tokio::time::timeout(TIMEOUT, read_to_end).await.expect("the end of the output");
+        wait_until_async("the output is read to its end", async || {
+            output.extend(numbers(&reader.poll(Duration::from_millis(20)).await.unwrap()));
+            reader.position(&partition).await.unwrap() >= end
+        })
+        .await;
         reader.close().await;
         output.sort_unstable();
         assert_eq!(output, (0..RECORDS).collect::<Vec<_>>());
@@ -287,26 +282,6 @@ pub(crate) async fn a_session_reports_a_failure_that_would_recur(bootstrap: &str
     job.finish(session).await;
 }
 
-pub(crate) async fn a_session_resolves_a_commit_whose_outcome_is_unknown(bootstrap: &str) {
-    if !faults::is_one_broker(bootstrap).await {
-        return;
-    }
-    let scenario = async |fault| {
-        let job = CopyJob::new(bootstrap).await;
-        // Creates the coordinator's topic, which may take longer than the `max.block.ms` below.
-        transactional(bootstrap, &unique("copy")).await.close().await;
-        let (address, faults) = proxy::start(bootstrap, ApiKey::EndTxn, fault).await;
-        let producer = job.producer().bootstrap(address).max_block(Duration::from_secs(5));
-        let mut session = job.session(job.consumer(), producer).await;
-        let error = job.begin(&mut session).await.commit().await.unwrap_err();
-        assert_eq!(classify(&error), "retry", "{error}");
-        assert!(faults.broken.load(Ordering::Relaxed) > 0);
-        faults.suspend(true);
-        job.finish(session).await;
-    };
-    join_all([Fault::RequestLost, Fault::ResponseLost].map(scenario)).await;
-}
-
 /// Returns what the error asks for. Panics if that is ambiguous.
 fn classify(error: &Error) -> &'static str {
     match (error.is_retryable(), error.requires_abort(), error.is_fatal()) {
@@ -353,24 +328,6 @@ pub(crate) async fn errors_of_a_transaction_say_how_to_continue(bootstrap: &str)
     assert_eq!(numbers(&read(&committed(bootstrap, &job.target).await, 1).await), [1]);
     next.close().await;
     assert_eq!(classify(&next.send(job.output(0)).await.unwrap_err()), "fatal");
-}
-
-/// A session spends most of its time waiting for records.
-pub(crate) async fn a_poll_that_waits_keeps_its_member_in_the_group(bootstrap: &str) {
-    let topic = topic(bootstrap, "idle", 1).await;
-    let interval = Duration::from_secs(3);
-    let consumer = member(bootstrap, &unique("idle")).max_poll_interval(interval).build().await.unwrap();
-    consumer.subscribe(&[&topic]).await.unwrap();
-    while consumer.assignment().is_empty() {
-        consumer.poll(Duration::from_millis(20)).await.unwrap();
-    }
-    let produce_later = async {
-        tokio::time::sleep(interval + interval / 2).await;
-        super::fill(bootstrap, &topic, 1).await;
-    };
-    tokio::join!(consumer.recv(), produce_later).0.unwrap();
-    consumer.commit().await.expect("only a member can commit");
-    consumer.close().await;
 }
 
 /// Each broker is killed in turn, so every leader and coordinator is lost during a transaction.

@@ -8,6 +8,7 @@ use leat_client::{
     Acknowledgement, ConfigOperation, ConfigResource, Error, ErrorCode, ShareConsumer, ShareConsumerConfig, ShareRecord,
 };
 use leat_protocol::ApiKey;
+use leat_tests::wait::wait_until_async;
 
 use super::proxy::Fault;
 use super::{TIMEOUT, admin, fill, first, proxy, topic, unique};
@@ -66,29 +67,26 @@ pub(crate) async fn workers_share_one_partition(bootstrap: &str) {
     let group = group(bootstrap, &[LONG_LOCK]).await;
     let (mut workers, mut tasks) = (Vec::new(), Vec::new());
     let done = Arc::new(Mutex::new(Vec::new()));
+    let active = tokio::sync::watch::Sender::new(BTreeSet::new());
     for number in 0..3 {
         let worker = Arc::new(worker(bootstrap, &group, &topic).await);
         // Each worker has two tasks.
         for _ in 0..2 {
-            let (worker, done) = (worker.clone(), done.clone());
+            let (worker, done, active) = (worker.clone(), done.clone(), active.clone());
             tasks.push(tokio::spawn(async move {
                 while let Ok(record) = worker.recv().await {
                     worker.acknowledge(&record, Acknowledgement::Accept).unwrap();
                     done.lock().unwrap().push((record.offset, record.delivery_count, number));
-                    // Let the other workers get the next records.
-                    tokio::time::sleep(Duration::from_millis(1)).await;
+                    // Leave the next records to the workers that have had none.
+                    active.send_modify(|active| _ = active.insert(number));
+                    active.subscribe().wait_for(|active| active.len() == 3).await.unwrap();
                 }
             }));
         }
         workers.push(worker);
     }
     fill(bootstrap, &topic, 300).await;
-    let all = async {
-        while done.lock().unwrap().len() < 300 {
-            tokio::time::sleep(Duration::from_millis(10)).await
-        }
-    };
-    tokio::time::timeout(TIMEOUT, all).await.expect("all jobs are done");
+    wait_until_async("all jobs are done", async || done.lock().unwrap().len() >= 300).await;
     for worker in workers {
         worker.close().await;
     }

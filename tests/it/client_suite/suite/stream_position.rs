@@ -1,9 +1,10 @@
 //! Records that a stream has not yielded do not count as consumed.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::{FutureExt as _, StreamExt as _};
 use leat_client::{Consumer, Start};
+use leat_tests::wait::wait_until_async;
 
 use super::groups::member;
 use super::{TIMEOUT, fill, first, numbers, read, topic, unique};
@@ -11,7 +12,7 @@ use super::{TIMEOUT, fill, first, numbers, read, topic, unique};
 /// Takes `count` records from a new stream, drops it, and returns their numbers.
 async fn next(consumer: &Consumer, count: usize) -> Vec<i64> {
     let records = consumer.stream().take(count).map(Result::unwrap).collect::<Vec<_>>();
-    numbers(&tokio::time::timeout(Duration::from_secs(30), records).await.expect("records that were not yielded"))
+    numbers(&tokio::time::timeout(TIMEOUT, records).await.expect("records that were not yielded"))
 }
 
 async fn committed(consumer: &Consumer, topic: &str) -> Option<i64> {
@@ -38,12 +39,12 @@ pub(crate) async fn a_stream_consumes_only_what_it_has_yielded(bootstrap: &str) 
 
     // Auto-commit covers only yielded records.
     let mut stream = consumer.stream();
-    let deadline = Instant::now() + TIMEOUT;
     let mut yielded = 5;
-    while committed(&consumer, &topic).await == Some(5) {
-        assert!(Instant::now() < deadline, "nothing is committed in the background");
+    wait_until_async("the position is committed in the background", async || {
         yielded = stream.next().await.unwrap().unwrap().offset + 1;
-    }
+        committed(&consumer, &topic).await != Some(5)
+    })
+    .await;
     assert!(committed(&consumer, &topic).await <= Some(yielded));
 
     // A seek and a pause take effect at the next record.

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use leat_client::{NewTopic, Producer, ProducerRecord, Start, TraceContext};
+use leat_tests::wait::wait_until_async;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::subscriber::NoSubscriber;
@@ -16,7 +16,7 @@ use tracing_subscriber::registry::LookupSpan;
 
 use super::groups::member;
 use super::transactions::transactional;
-use super::{TIMEOUT, consumer, create, first, producer, read, topic, unique};
+use super::{consumer, create, first, producer, read, topic, unique};
 
 const TRACEPARENT: &str = "00-000000000000000000000000000000ab-00000000000000cd-01";
 
@@ -55,12 +55,12 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for EndedSpans {
 impl EndedSpans {
     /// Waits until a span with all these fields has ended.
     async fn expect(&self, expected: &[(&str, &str)]) {
-        let deadline = Instant::now() + TIMEOUT;
         let matches = |span: &Fields| expected.iter().all(|(key, value)| span.0.get(key).is_some_and(|v| v == value));
-        while !self.0.lock().unwrap().iter().any(matches) {
-            assert!(Instant::now() < deadline, "no {expected:?} in {:#?}", self.0.lock().unwrap());
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        wait_until_async(&format!("a span with {expected:?} has ended"), async || {
+            let spans = self.0.lock().unwrap();
+            spans.iter().any(matches).then_some(()).ok_or_else(|| format!("{spans:?}"))
+        })
+        .await;
     }
 }
 

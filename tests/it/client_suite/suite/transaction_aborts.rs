@@ -1,16 +1,16 @@
 //! Aborting transactions that failed or were left open.
 
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use leat_client::{Consumer, ErrorCode, NewTopic, Producer, ProducerRecord, Start};
 use leat_protocol::ApiKey;
+use leat_tests::wait::wait_until_async;
 
 use super::groups::member;
 use super::proxy::Fault;
 use super::transactions::{committed, send, transactional};
-use super::{TIMEOUT, consumer, create, faults, first, numbers, proxy, read, topic, unique};
+use super::{NEVER, consumer, create, faults, first, numbers, proxy, read, topic, unique};
 
 /// Waits until no transaction is open in the topic's first partition. The coordinator would abort
 /// one on its own after a minute.
@@ -18,11 +18,10 @@ pub(super) async fn wait_until_settled(bootstrap: &str, topic: &str) {
     let partition = [first(topic)];
     let all = consumer(bootstrap, topic, Start::Earliest).await;
     let stable = committed(bootstrap, topic).await;
-    let deadline = Instant::now() + TIMEOUT;
-    while stable.end_offsets(&partition).await.unwrap() != all.end_offsets(&partition).await.unwrap() {
-        assert!(Instant::now() < deadline, "a transaction is still open");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    wait_until_async("no transaction is open", async || {
+        stable.end_offsets(&partition).await.unwrap() == all.end_offsets(&partition).await.unwrap()
+    })
+    .await;
 }
 
 /// A consumer whose offsets are committed only through a producer.
@@ -69,9 +68,7 @@ pub(crate) async fn a_transaction_that_could_not_begin_can_be_aborted(bootstrap:
             } else {
                 assert!(producer.commit_offsets(&worker, [(first(&topic), 1.into())]).now_or_never().is_none());
             }
-            while faults.broken.load(Ordering::Relaxed) == broken {
-                tokio::time::sleep(Duration::from_millis(1)).await;
-            }
+            wait_until_async("the fault occurs", async || faults.broken.load(Ordering::Relaxed) > broken).await;
             if matches!(fault, Fault::Rejected(_)) {
                 assert!(producer.commit_transaction().await.is_err(), "{api}, {fault:?}");
             }
@@ -96,7 +93,7 @@ pub(crate) async fn closing_a_producer_aborts_what_is_open(bootstrap: &str) {
     let offsets = || [(first(&topic), 1.into())];
     let begin = async || {
         let builder = Producer::builder().bootstrap(bootstrap).transactional_id(unique("left-open"));
-        let producer = builder.linger(Duration::from_secs(60)).build().await.unwrap();
+        let producer = builder.linger(NEVER).build().await.unwrap();
         producer.begin_transaction().unwrap();
         producer
     };

@@ -8,10 +8,11 @@ use futures_util::future::{BoxFuture, join_all};
 use futures_util::{FutureExt as _, StreamExt as _};
 use leat_client::{Consumer, Error, ErrorCode, IsolationLevel, NewTopic, Producer, ProducerRecord, Start};
 use leat_protocol::ApiKey;
+use leat_tests::wait::wait_until_async;
 
 use super::groups::member;
 use super::proxy::Fault;
-use super::{admin, create, faults, fill, first, numbers, proxy, read, topic, unique};
+use super::{TIMEOUT, admin, create, faults, fill, first, numbers, proxy, read, topic, unique};
 
 pub(super) async fn transactional(bootstrap: &str, id: &str) -> Producer {
     Producer::builder().bootstrap(bootstrap).transactional_id(id.to_owned()).build().await.unwrap()
@@ -65,19 +66,17 @@ pub(crate) async fn consume_transform_produce_is_exactly_once(bootstrap: &str) {
         let builder = builder.isolation_level(IsolationLevel::ReadCommitted).max_poll_records(20);
         let consumer = builder.set("auto.offset.reset", "earliest").unwrap().build().await.unwrap();
         consumer.assign(&[first(&source)]).await.unwrap();
-        let mut delivery_complete_count = 0;
-        while delivery_complete_count < 40 {
-            let records = consumer.poll(Duration::from_millis(500)).await.unwrap();
-            if records.is_empty() {
-                break;
-            }
-            delivery_complete_count += records.len();
+        let mut processed = 0;
+        while processed < 40 && consumer.position(&first(&source)).await.unwrap() < 100 {
+            let records = consumer.poll(TIMEOUT).await.unwrap();
+            assert!(!records.is_empty());
+            processed += records.len();
             producer.begin_transaction().unwrap();
             for record in &records {
                 drop(producer.send(ProducerRecord::to(&*target).value(record.value.clone().unwrap())).await.unwrap());
             }
             producer.commit_records(&consumer, &records).await.unwrap();
-            if instance % 2 == 0 && delivery_complete_count >= 40 {
+            if instance % 2 == 0 && processed >= 40 {
                 producer.flush().await;
                 break;
             }
@@ -224,9 +223,7 @@ pub(crate) async fn fetching_committed_offsets_waits_for_an_open_transaction(boo
         })
     };
     let ends = async {
-        while faults.seen.load(Ordering::Relaxed) < 5 {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
+        wait_until_async("all consumers fetch offsets", async || faults.seen.load(Ordering::Relaxed) >= 5).await;
         producer.commit_transaction().await.unwrap();
     };
     let (actual, ()) = tokio::join!(join_all((0..5).map(resume)), ends);

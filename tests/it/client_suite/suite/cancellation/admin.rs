@@ -7,10 +7,11 @@ use leat_client::{
     NewPartitions, NewTopic, OffsetSpec, QuotaChange, QuotaEntity, QuotaFilter, ResourceKind, ScramChange,
     ScramMechanism, TopicPartition, TransactionFilter, Uuid,
 };
+use leat_tests::wait::wait_until_async;
 
 use super::super::access::if_supported;
 use super::super::{admin, fill, first, topic, unique};
-use super::{at_every_point, cases, drop_at, eventually};
+use super::{at_every_point, cases, drop_at};
 
 cases! {
     AdminConfig::build => build,
@@ -327,7 +328,10 @@ async fn delete_records(bootstrap: String) {
         let specs = partitions.map(|partition| (partition, OffsetSpec::Earliest));
         let start_offsets = async || admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await.unwrap();
         let expected = Some(if point == 0 { 0 } else { 60 });
-        eventually(async || start_offsets().await.iter().all(|found| found.offset == expected)).await;
+        wait_until_async("the call has taken effect", async || {
+            start_offsets().await.iter().all(|found| found.offset == expected)
+        })
+        .await;
         deleted
     })
     .await;
@@ -389,7 +393,10 @@ async fn delete_groups(bootstrap: String) {
         let deleted = drop_at(point, admin.delete_groups(&both.each_ref().map(String::as_str))).await;
         let expected = if point == 0 { "Empty" } else { "Dead" };
         let described = async || admin.describe_groups(&both.each_ref().map(String::as_str)).await;
-        eventually(async || described().await.iter().all(|group| &*group.as_ref().unwrap().state == expected)).await;
+        wait_until_async("the call has taken effect", async || {
+            described().await.iter().all(|group| &*group.as_ref().unwrap().state == expected)
+        })
+        .await;
         deleted
     })
     .await;
@@ -449,8 +456,10 @@ async fn fence_producers(bootstrap: String) {
         let both = both.each_ref().map(String::as_str);
         let fenced = drop_at(point, admin.fence_producers(&both)).await;
         // Fencing creates the transactional id.
-        eventually(async || admin.describe_transactions(&both).await.iter().all(|found| found.is_ok() == (point > 0)))
-            .await;
+        wait_until_async("the call has taken effect", async || {
+            admin.describe_transactions(&both).await.iter().all(|found| found.is_ok() == (point > 0))
+        })
+        .await;
         fenced
     })
     .await;

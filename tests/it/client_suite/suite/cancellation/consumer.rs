@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use leat_client::{Consumer, Error, Start, TopicPartition};
+use leat_tests::wait::wait_until_async;
 
 use super::super::groups::member;
 use super::super::{TIMEOUT, admin, consumer, fill, first, read, topic, unique};
-use super::{at_every_point, cases, drop_at, eventually};
+use super::{at_every_point, cases, drop_at};
 
 cases! {
     ConsumerConfig::build => build,
@@ -215,7 +216,7 @@ async fn close(bootstrap: String) {
             let described = admin.describe_groups(&[&group]).await.remove(0).unwrap();
             offsets.get(&first(&topic)).is_some_and(|committed| committed.offset == 5) && described.members.is_empty()
         };
-        eventually(is_done).await;
+        wait_until_async("the call has taken effect", is_done).await;
         closed
     })
     .await;

@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use leat_client::{Consumer, ConsumerRecord, Error, RebalanceListener, TopicPartition};
+use leat_tests::wait::wait_until_async;
 
 use super::super::groups::member;
 use super::super::{admin, fill, first, read, topic, unique};
-use super::{at_every_point, cases, drop_at, eventually};
+use super::{at_every_point, cases, drop_at};
 
 cases! {
     Consumer::subscribe => subscribe,
@@ -88,7 +89,10 @@ async fn unsubscribe(bootstrap: String) {
             consumer.commit().await.unwrap();
             consumer.unsubscribe().await.unwrap();
         }
-        eventually(async || admin.describe_groups(&[&group]).await[0].as_ref().unwrap().members.is_empty()).await;
+        wait_until_async("the call has taken effect", async || {
+            admin.describe_groups(&[&group]).await[0].as_ref().unwrap().members.is_empty()
+        })
+        .await;
         left
     })
     .await
@@ -108,7 +112,10 @@ async fn check_commit(bootstrap: String, commit: impl AsyncFn(&Consumer, &Consum
         let record = read(&consumer, 1).await.remove(0);
         let done = drop_at(point, commit(&consumer, &record)).await;
         let expected = (point > 0).then_some(record.offset + 1);
-        eventually(async || committed().await.map(|committed| committed.offset) == expected).await;
+        wait_until_async("the call has taken effect", async || {
+            committed().await.map(|committed| committed.offset) == expected
+        })
+        .await;
         done
     })
     .await

@@ -19,12 +19,10 @@ mod windows;
 
 use std::future::poll_fn;
 use std::task::Poll;
-use std::time::{Duration, Instant};
 
 use futures_util::future::LocalBoxFuture;
+use leat_tests::wait::wait_until_async;
 use tokio::runtime::Handle;
-
-use super::TIMEOUT;
 
 /// Drops one of the client's futures at every point, and checks the resulting state.
 type Case = fn(String) -> LocalBoxFuture<'static, ()>;
@@ -94,11 +92,7 @@ async fn run(address: &str, cases: &[(&str, Case)]) {
 /// Each case must close or drop everything it created.
 async fn assert_no_task_leaks(name: &str) {
     let tasks = || Handle::current().metrics().num_alive_tasks();
-    let deadline = Instant::now() + TIMEOUT;
-    while tasks() > 0 {
-        assert!(Instant::now() < deadline, "{name}: {} tasks are left", tasks());
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    wait_until_async(&format!("the tasks of {name} have ended"), async || tasks() == 0).await;
 }
 
 /// Polls a future up to a point and drops it there: at 0 before the first poll, at 1 after it, at 2
@@ -127,13 +121,4 @@ async fn at_every_point<T>(mut attempt: impl AsyncFnMut(usize) -> Option<T>) -> 
         }
     }
     panic!("the future never completes");
-}
-
-/// Waits for background work to complete.
-async fn eventually(is_done: impl AsyncFn() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !is_done().await {
-        assert!(Instant::now() < deadline, "the background work did not complete");
-        tokio::time::sleep(Duration::from_millis(2)).await;
-    }
 }

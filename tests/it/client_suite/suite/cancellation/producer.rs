@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use leat_client::{Producer, ProducerConfig, ProducerRecord, Start};
 
-use super::super::{consumer, read, topic, unique};
+use super::super::{NEVER, consumer, read, topic, unique};
 use super::{at_every_point, cases, drop_at};
 
 cases! {
@@ -18,7 +18,7 @@ cases! {
 
 /// A long linger, so that nothing is sent until it has to be.
 fn builder(bootstrap: &str) -> ProducerConfig {
-    Producer::builder().bootstrap(bootstrap).linger(Duration::from_secs(60)).max_block(Duration::from_secs(20))
+    Producer::builder().bootstrap(bootstrap).linger(NEVER)
 }
 
 async fn build(bootstrap: String) {

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use leat_client::{Acknowledgement, ShareConsumer, ShareRecord, TopicPartition};
+use leat_tests::wait::wait_until_async;
 
 use super::super::shares::{group, worker};
 use super::super::{TIMEOUT, admin, fill, first, topic};
 use super::admin::check_query;
-use super::{at_every_point, cases, drop_at, eventually};
+use super::{at_every_point, cases, drop_at};
 
 cases! {
     ShareConsumerConfig::build => build,
@@ -75,7 +76,11 @@ async fn commit(bootstrap: String) {
     let admin = admin(&bootstrap).await;
     let current_lag =
         async || admin.list_share_group_offsets(&group).await.unwrap().get(&first(&topic)).map(|it| it.lag);
-    eventually(async || matches!(current_lag().await, Some(lag) if lag.is_none_or(|lag| lag == 100 - accepted))).await;
+    wait_until_async(
+        "the call has taken effect",
+        async || matches!(current_lag().await, Some(lag) if lag.is_none_or(|lag| lag == 100 - accepted)),
+    )
+    .await;
     member.close().await;
     admin.close().await;
 }
@@ -89,7 +94,10 @@ async fn close(bootstrap: String) {
         drop(member.poll(Duration::ZERO).await);
         let closed = drop_at(point, member.close()).await;
         drop(member);
-        eventually(async || admin.describe_groups(&[&group]).await.remove(0).unwrap().members.is_empty()).await;
+        wait_until_async("the call has taken effect", async || {
+            admin.describe_groups(&[&group]).await.remove(0).unwrap().members.is_empty()
+        })
+        .await;
         closed
     })
     .await;

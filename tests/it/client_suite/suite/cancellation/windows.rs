@@ -6,6 +6,7 @@ use futures_util::StreamExt as _;
 use leat_client::sql::Sql;
 use leat_client::windows::{Aggregation, Definition, Pipelines, Window, WindowedTable, count, record_key};
 use leat_client::{Admin, AdminConfig, NewTopic, Producer, ProducerRecord, Start};
+use leat_tests::wait::wait_until_async;
 use serde_json::{Value as Json, json};
 
 use super::super::unique;
@@ -99,7 +100,10 @@ async fn delete(bootstrap: String) {
         pipelines.create(&definition(&topic, &name)).await.unwrap();
         let deleted = drop_at(point, pipelines.delete(&name)).await;
         pipelines.delete(&name).await.unwrap();
-        super::eventually(async || admin.list_topics().await.unwrap().iter().all(|topic| *topic.name != *name)).await;
+        wait_until_async("the call has taken effect", async || {
+            admin.list_topics().await.unwrap().iter().all(|topic| *topic.name != *name)
+        })
+        .await;
         deleted
     })
     .await
