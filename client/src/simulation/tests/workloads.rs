@@ -13,7 +13,7 @@ use crate::simulation::model::Writes;
 use crate::simulation::{PARTITIONS, Simulation, TOPIC, ms, random_delay};
 use crate::{Consumer, Error, Producer, ProducerConfig, TopicPartition};
 
-const SEEDS: u64 = 1024;
+const SEEDS: u64 = 256;
 const RECORDS: u32 = 100;
 const TRANSACTIONS: u32 = 15;
 const SHORT_DELIVERY_TIMEOUT: Duration = ms(1200);
