@@ -9,17 +9,10 @@ use std::process::{Command, Stdio};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::harness::{leat_command, skip_unless_leat, wait_until};
+use crate::harness::{CommandOutput, TIMEOUT_SETTINGS, free_base_port, leat_command, skip_unless_leat, wait_until};
 
 /// A cluster's directory. Dropping it stops the cluster.
-struct ClusterDir(TempDir);
-
-/// A command's exit code, stdout and stderr.
-struct CommandOutput {
-    code: Option<i32>,
-    out: String,
-    err: String,
-}
+pub(crate) struct ClusterDir(TempDir);
 
 /// The columns of a node's row in `status`.
 #[derive(Debug, PartialEq, Eq)]
@@ -30,7 +23,7 @@ struct StatusRow {
 }
 
 impl ClusterDir {
-    fn new() -> ClusterDir {
+    pub(crate) fn new() -> ClusterDir {
         ClusterDir(tempfile::tempdir().expect("a directory"))
     }
 
@@ -41,19 +34,16 @@ impl ClusterDir {
     fn run(&self, args: &[&str]) -> CommandOutput {
         let mut command = leat_command();
         command.arg("cluster").args(args).arg("--dir").arg(self.dir());
-        let output = command.output().expect("the leat binary");
-        CommandOutput {
-            code: output.status.code(),
-            out: String::from_utf8_lossy(&output.stdout).into_owned(),
-            err: String::from_utf8_lossy(&output.stderr).into_owned(),
+        if args[0] == "up" && !self.dir().join("cluster.json").exists() {
+            command.args(["--base-port", &free_base_port().to_string()]);
+            command.args(TIMEOUT_SETTINGS.iter().flat_map(|setting| ["--set", setting]));
         }
+        command.output().expect("the leat binary").into()
     }
 
     #[track_caller]
-    fn ok(&self, args: &[&str]) -> String {
-        let CommandOutput { code, out, err } = self.run(args);
-        assert_eq!(code, Some(0), "{args:?}: {err}");
-        out
+    pub(crate) fn ok(&self, args: &[&str]) -> String {
+        self.run(args).ok()
     }
 
     #[track_caller]
@@ -88,7 +78,7 @@ impl Drop for ClusterDir {
         if self.dir().join("cluster.json").exists() {
             let down = self.run(&["down"]);
             // Do not panic again in a test that has already failed.
-            assert!(down.code == Some(0) || std::thread::panicking(), "{}", down.err);
+            assert!(down.code == 0 || std::thread::panicking(), "{}", down.err);
         }
     }
 }
@@ -99,7 +89,7 @@ fn cluster_keeps_its_data_across_kill_pause_and_restart() {
         return;
     }
     let cluster = ClusterDir::new();
-    assert_eq!(cluster.run(&["status"]).code, Some(4), "there is none yet");
+    assert_eq!(cluster.run(&["status"]).code, 4, "there is none yet");
     let up = cluster.ok(&["up", "--nodes", "1", "--set", "num.partitions=3"]);
     let first = cluster.status();
     assert_eq!(first.state, "ready");
@@ -111,14 +101,14 @@ fn cluster_keeps_its_data_across_kill_pause_and_restart() {
 
     cluster.ok(&["pause", "1"]);
     assert_eq!(cluster.status().state, "paused");
-    assert_eq!(cluster.run(&["up"]).code, Some(1), "a paused node would never become ready");
+    assert_eq!(cluster.run(&["up"]).code, 1, "a paused node would never become ready");
     cluster.ok(&["resume", "1"]);
     assert_eq!(cluster.status(), first);
 
     cluster.ok(&["kill", "1"]);
     assert_eq!(cluster.status().state, "down");
-    assert_eq!(cluster.run(&["kill", "1"]).code, Some(1), "it is not running");
-    assert_eq!(cluster.run(&["pause", "2"]).code, Some(4), "there is no such node");
+    assert_eq!(cluster.run(&["kill", "1"]).code, 1, "it is not running");
+    assert_eq!(cluster.run(&["pause", "2"]).code, 4, "there is no such node");
 
     cluster.ok(&["up"]);
     let second = cluster.status();
@@ -137,7 +127,7 @@ fn cluster_keeps_its_data_across_kill_pause_and_restart() {
     assert!(cluster.rows().iter().map(|row| &*row.state).eq(["ready"; 3]));
     let topics = cluster.client(&["topic", "list"]);
     assert!(topics.lines().any(|line| line.split_whitespace().take(2).eq(["kept", "3"])), "{topics}");
-    assert_eq!(cluster.run(&["up", "--nodes", "2"]).code, Some(2), "it has three nodes");
+    assert_eq!(cluster.run(&["up", "--nodes", "2"]).code, 2, "it has three nodes");
 }
 
 #[test]
@@ -178,11 +168,11 @@ fn removing_a_node_moves_its_partitions_to_the_others() {
     assert!(output.contains("node 1 is out of the cluster: 3 partitions moved"), "{output}");
     assert_eq!(cluster.rows().len(), 2);
     cluster.ok(&["remove", "3"]);
-    assert_eq!(cluster.run(&["remove", "2"]).code, Some(2), "it is the only one");
+    assert_eq!(cluster.run(&["remove", "2"]).code, 2, "it is the only one");
     cluster.ok(&["restart"]);
     cluster.ok(&["up", "--nodes", "3"]);
     assert!(cluster.rows().iter().all(|row| row.state == "ready"));
-    assert_eq!(cluster.run(&["kill", "1"]).code, Some(4), "node ids are not reused");
+    assert_eq!(cluster.run(&["kill", "1"]).code, 4, "node ids are not reused");
     let consumed = cluster.client(&["consume", "kept", "--until", "latest"]);
     assert_eq!(consumed.lines().count(), 3, "{consumed}");
 }
@@ -199,7 +189,7 @@ fn per_node_settings_apply_and_replicas_span_all_racks() {
     let up: Vec<_> = ["up", "--nodes", "4", "--set", "broker.rack=everywhere"].into_iter().chain(up).collect();
     cluster.ok(&up);
     let unknown = cluster.run(&["up", "--set", "5:broker.rack=d"]);
-    assert!(unknown.code == Some(2) && unknown.err.contains("no node"), "{}", unknown.err);
+    assert!(unknown.code == 2 && unknown.err.contains("no node"), "{}", unknown.err);
     cluster.client(&["topic", "create", "spread", "--partitions", "8"]);
     let described = cluster.client(&["topic", "describe", "spread", "--json"]);
     let described: Value = serde_json::from_str(&described).expect("JSON");
@@ -292,7 +282,7 @@ fn unrelated_process_with_a_nodes_pid_is_not_killed() {
     unrelated.kill().expect("a process to kill");
     unrelated.wait().expect("the process exits");
     assert_eq!((&*down.state, &*down.pid), ("down", "-"));
-    assert_eq!(kill.code, Some(1), "{}", kill.err);
+    assert_eq!(kill.code, 1, "{}", kill.err);
     assert!(running, "the unrelated process was killed");
     assert_eq!(cluster.status().state, "ready");
 }
@@ -304,7 +294,7 @@ fn failed_node_start_reports_the_reason() {
     }
     let cluster = ClusterDir::new();
     let failed = cluster.run(&["up", "--nodes", "1", "--set", "num.partitions=none"]);
-    assert_eq!(failed.code, Some(1));
+    assert_eq!(failed.code, 1);
     assert!(failed.err.contains("node 1 has exited") && failed.err.contains("num.partitions"), "{}", failed.err);
     assert!(failed.out.is_empty(), "{}", failed.out);
     // The last value given for a key wins.

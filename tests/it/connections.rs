@@ -12,7 +12,7 @@ use leat_protocol::messages::{ApiVersionsRequest, OffsetFetchRequest, ProduceReq
 
 use crate::harness::{
     Connection, Member, Partition, Process, Target, batch, create_topic, frame, log_of, raise_open_file_limit,
-    skip_unless_leat, start, target,
+    skip_unless_leat, start, target, wait_until,
 };
 
 #[test]
@@ -64,13 +64,11 @@ fn there_is_a_limit_to_connections() {
     assert!(!matches!(fourth.read(&mut [0; 1]), Ok(1..)));
     drop(fourth);
     connections.pop();
-    let served = (0..100).any(|_| {
-        thread::sleep(Duration::from_millis(20));
+    wait_until("a slot is free", || {
         let mut connection = target.connect();
         connection.try_send_bytes(&frame(0, 1, &ApiVersionsRequest::default()));
         connection.receive_frame().is_some()
     });
-    assert!(served, "a slot was freed");
 }
 
 #[test]
@@ -202,11 +200,10 @@ fn thousand_stalled_connections_use_little_memory_and_close_when_idle_or_on_shut
     let parent = tempfile::tempdir().unwrap();
     let idle_ms = ["connections.max.idle.ms=3000"];
     let process = Process::start(&parent.path().join("idle"), "127.0.0.1:0", &idle_ms);
-    let mut active = process.target.connect();
-    active.call(0, &ApiVersionsRequest::default());
+    process.target.connect().call(0, &ApiVersionsRequest::default());
     let before = process.resident_bytes();
     let mut connections = open_stalled_connections(&process.target);
-    active.call(0, &ApiVersionsRequest::default());
+    process.target.connect().call(0, &ApiVersionsRequest::default());
     let memory_growth = process.resident_bytes().saturating_sub(before);
     assert!(memory_growth < 32 << 20, "{} KiB for each", memory_growth / 1024 / CONNECTION_COUNT as u64);
     for connection in &mut connections {
@@ -230,7 +227,8 @@ fn a_client_that_is_rejected_again_and_again_does_not_fill_the_log() {
     }
     let parent = tempfile::tempdir().unwrap();
     let data = parent.path().join("data");
-    let process = Process::start_verbose(&data);
+    let mut process = Process::launch(crate::harness::leat(), &data, "127.0.0.1:0", &[]);
+    process.wait_until_serving();
     let partition = Partition::with_configs(&process.target, "refused", &[]);
     let rejected: [Vec<u8>; 5] = [
         // An API that does not exist, a version that is not served, a header that is cut off, a

@@ -97,8 +97,7 @@ fn every_test_that_the_page_names_exists() {
         let file =
             Some(module.with_extension("rs")).filter(|file| file.exists()).unwrap_or_else(|| module.join("mod.rs"));
         let source = fs::read_to_string(&file).unwrap_or_else(|error| panic!("{name}: {}: {error}", file.display()));
-        let exists =
-            source.contains(&format!("#[test]\nfn {test}()")) || source.contains(&format!("async fn {test}()"));
+        let exists = source.contains(&format!("]\nfn {test}()")) || source.contains(&format!("]\nasync fn {test}()"));
         assert!(exists, "{name} is not in {}", file.display());
     }
 }

@@ -3,12 +3,11 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::time::Duration;
 
 use leat_protocol::ErrorCode;
 use leat_protocol::messages::{ApiVersionsRequest, FeatureUpdateKey, UpdateFeaturesRequest, UpdateFeaturesResponse};
 
-use crate::harness::{Cluster, Connection, skip_unless_leat, target};
+use crate::harness::{Cluster, Connection, TIMEOUT, skip_unless_leat, target};
 
 const FEATURE_NAME: &str = "leat.version";
 
@@ -95,7 +94,7 @@ fn broker_without_the_clusters_level_gets_the_reason_and_remedy() {
     }
     let cluster = Cluster::start(1, &[]);
     let mut peer = TcpStream::connect(cluster.peer_address(1)).expect("a connection");
-    peer.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
+    peer.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     peer.write_all(&peer_hello_frame(1)).expect("the broker reads");
     let mut response = Vec::new();
     peer.read_to_end(&mut response).expect("a response, then EOF");

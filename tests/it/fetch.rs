@@ -10,7 +10,7 @@ use leat_protocol::{ErrorCode, Records, Str, Uuid};
 
 use crate::harness::{
     FOREVER_MS, Partition, batch, create_topic, delete_topic, describe_topic, fetched_batches, is_leat, target,
-    topic_id, unique, values,
+    topic_id, unique, values, wait_until,
 };
 
 fn use_topic_id(request: &mut FetchRequest, id: Uuid) {
@@ -257,12 +257,10 @@ fn recreated_topic_has_a_new_id() {
     let first = topic_id(&mut partition.connection, &partition.topic);
     let name = partition.topic.clone();
     assert_eq!(delete_topic(&mut partition.connection, &name), ErrorCode::NONE);
-    let created = (0..100).find_map(|_| {
+    let second = wait_until("the name is free again", || {
         let created = create_topic(&mut partition.connection, &name, 1, &[]);
-        thread::sleep(Duration::from_millis(20));
-        (created.error_code == ErrorCode::NONE).then_some(created)
+        (created.error_code == ErrorCode::NONE).then_some(created.topic_id)
     });
-    let second = created.expect("the name is free again").topic_id;
     assert_ne!(first, second);
     assert_eq!(fetch_by_topic_id(&mut partition, first).error_code, ErrorCode::UNKNOWN_TOPIC_ID);
     assert_eq!(fetched_batches(&fetch_by_topic_id(&mut partition, second)).len(), 0);
@@ -316,12 +314,11 @@ fn many_partitions_share_one_fetch() {
     for index in 0..8 {
         let mut request = partition.produce_request(-1, batch(&["x"]));
         request.topic_data[0].partition_data[0].index = index;
-        let response = (0..200).find_map(|_| {
+        let response = wait_until("the partition has a leader", || {
             let response = partition.connection.call(9, &request).responses.remove(0).partition_responses.remove(0);
-            thread::sleep(Duration::from_millis(if response.error_code == ErrorCode::NONE { 0 } else { 10 }));
             (response.error_code == ErrorCode::NONE).then_some(response)
         });
-        assert_eq!(response.expect("a leader").base_offset, 0);
+        assert_eq!(response.base_offset, 0);
     }
     let mut request = partition.fetch_request(0);
     let one = request.topics[0].partitions[0].clone();

@@ -10,7 +10,8 @@ use leat_protocol::records::{BatchHeader, split};
 use leat_protocol::{ErrorCode, Records, Str, Uuid};
 
 use crate::harness::{
-    Connection, FOREVER_MS, batch, create_topic, fetched_batches, random, skip_unless_leat, target, unique, wait_until,
+    Connection, FOREVER_MS, TIMEOUT_MS, batch, create_topic, fetched_batches, random, skip_unless_leat, target, unique,
+    wait_until,
 };
 
 const PARTITIONS: i32 = 8;
@@ -129,7 +130,7 @@ fn write(topic: &str) {
         let data = PartitionProduceData { index, records: Some(Records::from(batch(&["x"]))) };
         let topic_data =
             vec![TopicProduceData { name: topic.into(), topic_id: Uuid::nil(), partition_data: vec![data] }];
-        let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 10_000, topic_data };
+        let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: TIMEOUT_MS, topic_data };
         let response = connection.call(9, &request).responses.remove(0).partition_responses.remove(0);
         assert_eq!(response.error_code, ErrorCode::NONE);
         if random(8) == 0 {

@@ -10,7 +10,7 @@ use std::{env, process};
 use leat_client::{Admin, Consumer, NewTopic, Start};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::harness::{target, wait_until};
+use crate::harness::{next_records, target, wait_until, wait_until_async};
 
 /// Selects the example that a child process runs instead of the test.
 const EXAMPLE_ENV: &str = "LEAT_TEST_EXAMPLE";
@@ -134,10 +134,11 @@ async fn run_guide() {
     let admin = Admin::builder().bootstrap(target().bootstrap()).build().await.unwrap();
     // An earlier run against the same broker may have left these topics behind.
     let topics = ["orders", "receipts", "customers", "payments"];
-    while admin.list_topics().await.unwrap().iter().any(|topic| topics.contains(&&*topic.name)) {
+    wait_until_async("the topics are deleted", async || {
         _ = admin.delete_topics(&topics).await;
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+        !admin.list_topics().await.unwrap().iter().any(|topic| topics.contains(&&*topic.name))
+    })
+    .await;
     admin.delete_groups(&["billing", "audit", "receipts", "packers"]).await;
 
     assert!(run("admin", 2).iter().all(|line| line.starts_with("created ")));
@@ -176,8 +177,11 @@ async fn run_guide() {
     consumer.seek_all(Start::Earliest).await.unwrap();
     let mut receipts = BTreeSet::new();
     while receipts.len() < 1000 {
-        assert!(receipts.insert(consumer.recv().await.unwrap().value.unwrap()), "a receipt came twice");
+        for record in next_records(&consumer).await {
+            assert!(receipts.insert(record.value.unwrap()), "a receipt came twice");
+        }
     }
+    assert_eq!(receipts.len(), 1000);
     again.stop();
     assert!(consumer.poll(Duration::from_millis(500)).await.unwrap().is_empty(), "there are more receipts than orders");
 }

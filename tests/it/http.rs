@@ -6,14 +6,13 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::thread;
-use std::time::Duration;
 
 use leat_broker::Broker;
 use leat_protocol::ErrorCode;
 use tempfile::TempDir;
 
 use crate::harness::{
-    Cluster, FAST_GROUP_SETTINGS, Member, Partition, Target, batch, skip_unless_leat, start, wait_until,
+    Cluster, FAST_GROUP_SETTINGS, Member, Partition, TIMEOUT, Target, batch, skip_unless_leat, start, wait_until,
 };
 use crate::security::SecuredBroker;
 use crate::tiering::fixture::{TieredBroker, fill};
@@ -21,7 +20,7 @@ use crate::tiering::fixture::{TieredBroker, fill};
 /// Sends a raw request on its own connection and returns the status and the full response.
 pub(crate) fn send_request(address: SocketAddr, request: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).expect("a connection");
-    stream.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
     let request = request.replacen("\r\n", "\r\nConnection: close\r\n", 1);
     stream.write_all(request.as_bytes()).expect("the broker reads");
     let mut response = String::new();
@@ -161,7 +160,7 @@ fn clients_that_are_slow_or_many_are_closed_and_the_others_served() {
     let (_broker, http, _directory) = start_with_http(&[]);
     let slow = |sent: &str| {
         let mut stream = TcpStream::connect(http).expect("a connection");
-        stream.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         stream.write_all(sent.as_bytes()).expect("the broker reads");
         stream
     };

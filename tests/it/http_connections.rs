@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use serde_json::Value;
 
-use crate::harness::{Partition, TIMEOUT, Target, batch, create_topic, skip_unless_leat};
+use crate::harness::{EXPIRY_MS, Partition, TIMEOUT, Target, batch, create_topic, skip_unless_leat};
 use crate::http::{get, start_with_http};
 
 /// A connection that is used for several requests.
@@ -133,7 +133,7 @@ fn an_idle_connection_is_closed() {
     if skip_unless_leat("an_idle_connection_is_closed") {
         return;
     }
-    let (_broker, http, _directory) = start_with_http(&[("connections.max.idle.ms", "200")]);
+    let (_broker, http, _directory) = start_with_http(&[("connections.max.idle.ms", &EXPIRY_MS.to_string())]);
     let mut connection = HttpConnection::open(http);
     assert_eq!(connection.request("GET /healthz", "", "").status, 200);
     assert!(connection.is_closed());

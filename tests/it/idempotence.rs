@@ -1,9 +1,6 @@
 //! Idempotent producers over the wire. Unit tests cover the individual rules; these tests check
 //! that Produce enforces them.
 
-use std::thread;
-use std::time::Duration;
-
 use leat_protocol::messages::describe_producers::{DescribeProducersRequest, TopicRequest};
 use leat_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, ProduceRequest};
 use leat_protocol::{ErrorCode, Str};
@@ -21,14 +18,11 @@ fn producer_id(connection: &mut Connection) -> i64 {
 }
 
 fn init_producer_id(connection: &mut Connection, version: i16) -> InitProducerIdResponse {
-    loop {
+    wait_until("the broker has producer ids", || {
         let response = connection.call(version, &InitProducerIdRequest::default());
         // Kafka returns this error while it fetches a block of ids.
-        if response.error_code != ErrorCode::COORDINATOR_LOAD_IN_PROGRESS {
-            return response;
-        }
-        thread::sleep(Duration::from_millis(20));
-    }
+        (response.error_code != ErrorCode::COORDINATOR_LOAD_IN_PROGRESS).then_some(response)
+    })
 }
 
 /// Sends a batch and returns its offset or the error.

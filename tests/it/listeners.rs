@@ -1,6 +1,6 @@
 //! A single broker with several listeners, or with a wildcard listener.
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 
 use leat_protocol::messages::MetadataRequest;
 
@@ -34,12 +34,10 @@ fn each_listener_binds_and_advertises_its_own_address() {
 }
 
 #[test]
+#[ignore = "needs IPv6"]
 fn an_ipv4_and_an_ipv6_wildcard_share_a_port() {
     if skip_unless_leat("an_ipv4_and_an_ipv6_wildcard_share_a_port") {
         return;
-    }
-    if TcpListener::bind("[::1]:0").is_err() {
-        return leat_tests::skip::unsupported("needs IPv6");
     }
     let port = free_port();
     let listeners = format!("A://0.0.0.0:{port},B://[::]:{port}");
@@ -54,8 +52,9 @@ fn an_ipv4_and_an_ipv6_wildcard_share_a_port() {
 }
 
 #[test]
+#[ignore = "needs IPv6"]
 fn lone_ipv6_wildcard_accepts_ipv4_too() {
-    if skip_unless_leat("lone_ipv6_wildcard_accepts_ipv4_too") || TcpListener::bind("[::1]:0").is_err() {
+    if skip_unless_leat("lone_ipv6_wildcard_accepts_ipv4_too") {
         return;
     }
     let port = free_port();

@@ -25,6 +25,7 @@
 //! security     ACLs, quotas, and regressions known from other brokers
 //! released     the data of earlier releases
 //! documents    references in the documentation; architecture: the dependency rules of ARCHITECTURE.md
+//! cli          the commands of the binary, and those in the documentation
 //! cluster_command   `leat cluster`: brokers that outlive the command that started them
 //! client_suite the client crate's own suite; guide: the programs in its documentation
 //! ```
@@ -38,6 +39,7 @@ mod api_versions;
 mod architecture;
 mod backup;
 mod bad_input;
+mod cli;
 mod client_suite;
 mod cluster;
 mod cluster_command;

@@ -41,9 +41,9 @@ fn log_recovers_once_descriptors_are_available() {
 
 /// A single shard serves both clients.
 #[test]
+#[ignore = "needs strace and permission to trace"]
 fn slow_file_opens_block_only_their_readers() {
-    const TEST: &str = "slow_file_opens_block_only_their_readers";
-    if skip_unless_leat(TEST) {
+    if skip_unless_leat("slow_file_opens_block_only_their_readers") {
         return;
     }
     let parent = tempfile::tempdir().unwrap();
@@ -60,7 +60,7 @@ fn slow_file_opens_block_only_their_readers() {
     let (mut reader, mut writer) = (partition.reconnect(&process.target), partition.reconnect(&process.target));
     assert_eq!(writer.append(batch(&["a"])), 4);
 
-    let Some(slow) = SlowDisk::delay_syscalls(TEST, process.id(), "openat", 5000) else { return };
+    let slow = SlowDisk::delay_syscalls(process.id(), "openat", 5000);
     let request = reader.fetch_request(0);
     reader.connection.send(12, &request);
     assert_eq!(writer.append(batch(&["b"])), 5);

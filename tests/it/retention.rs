@@ -20,16 +20,14 @@ fn assert_log_start_advances(configs: &[(&str, &str)], append: impl Fn(&mut Part
     let log_end = partition.list_offset(-1).offset;
     wait_until("the log start moves", || partition.list_offset(EARLIEST).offset > 0);
     // The log start may advance between the two requests, which invalidates the fetch result.
-    let log_start = loop {
+    let (log_start, data) = wait_until("the log start is stable", || {
         let log_start = partition.list_offset(EARLIEST).offset;
         assert!(log_start <= log_end);
         let data = partition.fetch(log_start);
-        if partition.list_offset(EARLIEST).offset == log_start {
-            assert_eq!(data.error_code, ErrorCode::NONE);
-            assert!(log_start == log_end || values(&fetched_batches(&data))[0].0 == log_start);
-            break log_start;
-        }
-    };
+        (partition.list_offset(EARLIEST).offset == log_start).then_some((log_start, data))
+    });
+    assert_eq!(data.error_code, ErrorCode::NONE);
+    assert!(log_start == log_end || values(&fetched_batches(&data))[0].0 == log_start);
     assert_eq!(partition.append(batch(&["after"])), log_end);
     broker.stop();
     let broker = start(directory.path(), &[]).unwrap();

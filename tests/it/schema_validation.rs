@@ -182,7 +182,7 @@ fn validation_applies_from_when_it_is_enabled_and_to_sql(http: SocketAddr, mut p
 
 #[test]
 fn a_broker_that_lags_behind_the_metadata_does_not_reject_a_new_schema() {
-    let cluster = Cluster::start_with_proxies(3, &[]);
+    let cluster = Cluster::builder(3).proxies().timeouts(2_000, 3_000).start();
     let mut partition = Partition { topic: "lagging".to_owned(), connection: cluster.connect(3) };
     let topic = CreatableTopic {
         name: "lagging".into(),

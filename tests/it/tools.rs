@@ -22,7 +22,7 @@ use leat_protocol::messages::{
 use leat_protocol::{ErrorCode, Str, Uuid};
 
 use crate::configs::{BROKER, DELETE, SET, TOPIC, describe};
-use crate::harness::{Connection, find_coordinator, target, unique, wait_until};
+use crate::harness::{Connection, TIMEOUT_MS, find_coordinator, target, unique, wait_until};
 
 const NONE: ErrorCode = ErrorCode::NONE;
 
@@ -57,7 +57,7 @@ impl Tool {
             configs: configs.iter().map(config).collect(),
             ..CreatableTopic::default()
         };
-        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, validate_only: false };
+        let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
         self.connection.call(version, &request).topics[0].error_code
     }
 
@@ -117,7 +117,7 @@ impl Tool {
 
     fn create_partitions(&mut self, version: i16, count: i32) -> ErrorCode {
         let topics = vec![CreatePartitionsTopic { name: self.name(), count, assignments: None }];
-        let request = CreatePartitionsRequest { topics, timeout_ms: 30_000, validate_only: false };
+        let request = CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false };
         self.connection.call(version, &request).results[0].error_code
     }
 
@@ -126,7 +126,7 @@ impl Tool {
         let name = self.name();
         let topics =
             partitions.map(|partition_indexes| vec![ListPartitionReassignmentsTopics { name, partition_indexes }]);
-        let listed = self.connection.call(0, &ListPartitionReassignmentsRequest { topics, timeout_ms: 30_000 });
+        let listed = self.connection.call(0, &ListPartitionReassignmentsRequest { topics, timeout_ms: TIMEOUT_MS });
         assert_eq!(listed.error_code, NONE);
         listed.topics.iter().filter(|topic| *topic.name == *self.topic).count()
     }
@@ -134,7 +134,7 @@ impl Tool {
     fn delete(&mut self, version: i16) -> ErrorCode {
         let by_name = DeleteTopicState { name: Some(self.name()), topic_id: Uuid::nil() };
         let (topics, topic_names) = if version >= 6 { (vec![by_name], vec![]) } else { (vec![], vec![self.name()]) };
-        let request = DeleteTopicsRequest { topics, topic_names, timeout_ms: 30_000 };
+        let request = DeleteTopicsRequest { topics, topic_names, timeout_ms: TIMEOUT_MS };
         self.connection.call(version, &request).responses[0].error_code
     }
 

@@ -11,15 +11,15 @@ use leat_protocol::messages::{
 use leat_protocol::{ErrorCode, Uuid};
 
 use crate::harness::{
-    Connection, Partition, Target, batch, create_topic, delete_topic, describe_topic, skip_unless_leat, start, target,
-    unique, wait_until,
+    Connection, Partition, TIMEOUT_MS, Target, batch, create_topic, delete_topic, describe_topic, skip_unless_leat,
+    start, target, unique, wait_until,
 };
 
 /// Deletes the records of partition 0 below `offset`: the new log start, or the error.
 pub(crate) fn delete_records(connection: &mut Connection, topic: &str, offset: i64) -> Result<i64, ErrorCode> {
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
     let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions }];
-    let response = connection.call(2, &DeleteRecordsRequest { topics, timeout_ms: 10_000 });
+    let response = connection.call(2, &DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS });
     let reply = &response.topics[0].partitions[0];
     match reply.error_code {
         ErrorCode::NONE => Ok(reply.low_watermark),

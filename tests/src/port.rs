@@ -25,14 +25,13 @@ pub fn free_port() -> u16 {
 ///
 /// # Panics
 ///
-/// If `count` is above 100, or all ports are allocated.
+/// If all ports are allocated.
 pub fn free_ports(count: u16) -> u16 {
     static UNUSED: Mutex<Range<u16>> = Mutex::new(0..0);
-    assert!((1..=BLOCK_PORTS).contains(&count), "{count} ports do not fit in a block");
     let mut unused = UNUSED.lock().unwrap_or_else(PoisonError::into_inner);
     loop {
         if unused.len() < count.into() {
-            *unused = reserve_block();
+            *unused = reserve_blocks(count.div_ceil(BLOCK_PORTS));
         }
         let first = unused.start;
         unused.start += count;
@@ -42,14 +41,16 @@ pub fn free_ports(count: u16) -> u16 {
     }
 }
 
-fn reserve_block() -> Range<u16> {
-    let reserve = |first: &u16| {
-        // The name fills the address, because Node pads a shorter one.
-        let name = net::SocketAddr::from_abstract_name(format!("leat-test-ports-{first:.<91}"));
-        name.and_then(|name| UnixListener::bind_addr(&name)).map(std::mem::forget).is_ok()
+fn reserve_blocks(count: u16) -> Range<u16> {
+    // The name fills the address, because Node pads a shorter one.
+    let lock =
+        |first| UnixListener::bind_addr(&net::SocketAddr::from_abstract_name(format!("leat-test-ports-{first:.<91}"))?);
+    let reserve = |ports: &Range<u16>| {
+        let locks: Result<Vec<_>, _> = ports.clone().step_by(BLOCK_PORTS.into()).map(lock).collect();
+        locks.map(std::mem::forget).is_ok()
     };
-    let first = PORTS.step_by(BLOCK_PORTS.into()).find(reserve).expect("an unreserved block of ports");
-    first..first + BLOCK_PORTS
+    let ranges = PORTS.step_by(BLOCK_PORTS.into()).map(|first| first..first + count * BLOCK_PORTS);
+    ranges.filter(|ports| ports.end <= PORTS.end).find(reserve).expect("unreserved blocks of ports")
 }
 
 /// Tests a port without listening on it. A process that another thread spawns would inherit the

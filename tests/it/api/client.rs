@@ -2,11 +2,12 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::Value;
+
+use crate::harness::TIMEOUT;
 
 /// The body of a response, which is null if it is empty; or its `error_code`.
 pub(crate) type ApiResult = Result<Value, u64>;
@@ -35,7 +36,7 @@ impl Api {
     /// Returns when the header of the response has arrived.
     pub(crate) fn open(&self, method: &str, path: &str, body: &str) -> Response {
         let mut stream = TcpStream::connect(self.address).expect("a connection");
-        stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a timeout");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         let (headers, length) = (&self.headers, body.len());
         let head = format!("{method} {path} HTTP/1.1\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n");
         stream.write_all(format!("{head}\r\n{body}").as_bytes()).expect("the broker reads");

@@ -11,6 +11,7 @@ const PAGE: &str = include_str!("../../../docs/http.md");
 const PRELUDE: &str = r#"curl() { command curl -q --noproxy '*' --fail-with-body --max-time 60 "$@"; }"#;
 
 #[test]
+#[ignore = "needs bash and curl"]
 fn the_examples_of_the_http_page_succeed() {
     if skip_unless_leat("the_examples_of_the_http_page_succeed") {
         return;

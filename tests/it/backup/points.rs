@@ -83,7 +83,7 @@ fn a_backup_uploads_only_what_is_new_and_can_be_read_without_a_broker() {
     assert_eq!((listed.len(), &listed[0], &listed[2]), (4, &first, &grown));
     let offsets = |name: &str| &described[0].topics.iter().find(|topic| topic.name == name).expect("a topic").offsets;
     assert_eq!((offsets(&log.topic), offsets(&empty.topic)), (&vec![(0, 42)], &vec![(0, 0)]));
-    broker.kill();
+    broker.cluster.kill(1);
     let url = broker.bucket.path().to_str().expect("UTF-8");
     assert_eq!(points(&bootstrap, &["list", "--from", url]), listed);
     assert_eq!(points(&bootstrap, &["describe", &grown.id, "--from", url]), described);
@@ -133,7 +133,7 @@ fn verify_names_damaged_and_missing_objects_and_a_later_backup_avoids_them() {
     assert!(code == 1 && err.contains(&tiered.topic) && err.contains("is missing"), "{err}");
     assert_eq!((broker.metric("leat_backup_failures_total"), points(&bootstrap, &["list"]).len()), (1.0, 2));
 
-    broker.settings.push("leat.backup.interval.ms=100".to_owned());
+    broker.cluster.overrides.push("leat.backup.interval.ms=100".to_owned());
     broker.restart();
     wait_until("the health check reports it", || broker.has_problem("failing_backups"));
     let remedy = err.split('`').nth(1).expect("a command").split(' ').skip(1);
@@ -194,7 +194,7 @@ fn scheduled_points_expire_and_leave_only_what_others_use() {
         manifests.extend(objects(&bucket, "manifest"));
         manifests.len() > 5
     });
-    broker.settings.retain(|setting| !setting.starts_with("leat.backup.interval.ms"));
+    broker.cluster.overrides.retain(|setting| !setting.starts_with("leat.backup.interval.ms"));
     broker.restart();
     wait_until("two scheduled points remain", || objects(&bucket, "manifest").len() == 3);
     for point in points(&bootstrap, &["list"]) {
@@ -222,7 +222,7 @@ fn a_backup_that_is_killed_leaves_no_restore_point_and_no_objects() {
     std::thread::scope(|scope| {
         let client = scope.spawn(|| run(&bootstrap, &["--timeout", "60"]));
         wait_until("the backup has started", || !objects(&bucket, "piece").is_empty());
-        broker.settings.retain(|setting| !setting.contains("copy.max.bytes"));
+        broker.cluster.overrides.retain(|setting| !setting.contains("copy.max.bytes"));
         broker.restart();
         let (code, _, err) = client.join().expect("a client");
         assert!(code == 1 && err.contains("restarted"), "{err}");

@@ -32,7 +32,7 @@ fn decompression_bombs_are_rejected_and_use_little_memory() {
     }
     let parent = tempfile::tempdir().unwrap();
     let process = Process::start(&parent.path().join("data"), "127.0.0.1:0", &[]);
-    let bombs = [bomb(1), bomb(400), bomb(400_000)];
+    let bombs = [bomb(1), bomb(400), bomb(leat_tests::tier::pick(40_000, 400_000))];
     let before = process.resident_bytes();
     for configs in [&[][..], &[("compression.type", "lz4")], &[("cleanup.policy", "compact")]] {
         let partition = Partition::with_configs(&process.target, "bombs", configs);

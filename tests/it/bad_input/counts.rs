@@ -16,16 +16,19 @@ use leat_protocol::{Bytes, ErrorCode, Str};
 
 use crate::harness::{Member, Partition, Process, skip_unless_leat, target};
 
-const ENTRY_COUNT: usize = 100_000;
 const MEMORY_GROWTH_BYTES_MAX: u64 = 192 << 20;
 
+fn entry_count() -> usize {
+    leat_tests::tier::pick(10_000, 100_000)
+}
+
 fn build_entries<T>(build: impl Fn(usize) -> T) -> Vec<T> {
-    (0..ENTRY_COUNT).map(build).collect()
+    (0..entry_count()).map(build).collect()
 }
 
 #[test]
-fn requests_with_100_000_entries_are_served() {
-    if skip_unless_leat("requests_with_100_000_entries_are_served") {
+fn requests_with_very_many_entries_are_served() {
+    if skip_unless_leat("requests_with_very_many_entries_are_served") {
         return;
     }
     let parent = tempfile::tempdir().unwrap();
@@ -38,28 +41,28 @@ fn requests_with_100_000_entries_are_served() {
     let before = process.resident_bytes();
     let names = || build_entries(|i| Str::from(format!("group-{i}")));
     let request = FindCoordinatorRequest { coordinator_keys: names(), ..FindCoordinatorRequest::default() };
-    assert_eq!(member.connection.call(4, &request).coordinators.len(), ENTRY_COUNT);
+    assert_eq!(member.connection.call(4, &request).coordinators.len(), entry_count());
     let request = DescribeGroupsRequest { groups: names(), ..DescribeGroupsRequest::default() };
-    assert_eq!(member.connection.call(5, &request).groups.len(), ENTRY_COUNT);
-    assert_eq!(member.connection.call(2, &DeleteGroupsRequest { groups_names: names() }).results.len(), ENTRY_COUNT);
+    assert_eq!(member.connection.call(5, &request).groups.len(), entry_count());
+    assert_eq!(member.connection.call(2, &DeleteGroupsRequest { groups_names: names() }).results.len(), entry_count());
 
     let members =
         build_entries(|i| MemberIdentity { member_id: Str::from(format!("member-{i}")), ..Default::default() });
     let request = LeaveGroupRequest { group_id: member.group.clone(), members, ..Default::default() };
     let leave_results = member.connection.call(5, &request).members;
     assert!(
-        leave_results.len() == ENTRY_COUNT
+        leave_results.len() == entry_count()
             && leave_results.iter().all(|one| one.error_code == ErrorCode::UNKNOWN_MEMBER_ID)
     );
     let partitions = build_entries(|i| OffsetDeleteRequestPartition { partition_index: i as i32 });
     let topics = vec![OffsetDeleteRequestTopic { name: topic.as_str().into(), partitions }];
     let request = OffsetDeleteRequest { group_id: member.group.clone(), topics };
-    assert_eq!(member.connection.call(0, &request).topics[0].partitions.len(), ENTRY_COUNT);
+    assert_eq!(member.connection.call(0, &request).topics[0].partitions.len(), entry_count());
 
     // The same partition many times: the last entry wins.
     let mut commit = member.commit_request(&topic, 7);
     let one = commit.topics[0].partitions[0].clone();
-    commit.topics[0].partitions = vec![one; ENTRY_COUNT];
+    commit.topics[0].partitions = vec![one; entry_count()];
     let code = member.connection.call(9, &commit).topics[0].partitions[0].error_code;
     assert_ne!(code, ErrorCode::UNKNOWN_SERVER_ERROR);
     let mut sync = member.sync_request(&[]);

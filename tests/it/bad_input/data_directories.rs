@@ -64,16 +64,18 @@ fn a_directory_in_use_by_a_live_process() {
 }
 
 #[test]
+#[ignore = "needs permission to mount"]
 fn a_directory_that_is_read_only() {
-    let Some(mount) = Mount::new("a_directory_that_is_read_only", "8m") else { return };
+    let mount = Mount::new("8m");
     mount.set_read_only();
     let message = start_error(mount.path(), &[]);
     assert!(message.contains("read-only") && message.contains("writ"), "{message}");
 }
 
 #[test]
+#[ignore = "needs permission to mount"]
 fn a_directory_on_a_full_disk_keeps_serving_reads_and_recovers() {
-    let Some(mount) = Mount::new("a_directory_on_a_full_disk_keeps_serving_reads_and_recovers", "24m") else { return };
+    let mount = Mount::new("24m");
     let data = mount.path().join("data");
     let broker = start(&data, &[("log.segment.bytes", "1048576")]).unwrap();
     let mut partition = Partition::with_configs(&Target::of(&broker), "full", &[]);
@@ -100,8 +102,9 @@ fn a_directory_on_a_full_disk_keeps_serving_reads_and_recovers() {
 /// Whoever filled the disk, Leat can delete its own records, although that requires a log entry and
 /// a checkpoint.
 #[test]
+#[ignore = "needs permission to mount"]
 fn a_full_disk_is_freed_by_deleting_records_and_a_broker_starts_on_it() {
-    let Some(mount) = Mount::new("a_full_disk_is_freed_by_deleting_records", "64m") else { return };
+    let mount = Mount::new("64m");
     let (data, sets) = (mount.path().join("data"), [("log.segment.bytes", "1048576")]);
     let broker = start(&data, &sets).unwrap();
     let mut partition = Partition::with_configs(&Target::of(&broker), "freed", &[]);

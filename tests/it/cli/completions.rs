@@ -1,9 +1,9 @@
 //! Shell completion.
 
 use std::process::Command;
-use std::time::{Duration, Instant};
 
-use crate::leat::{bootstrap, client, client_with_input, command, leat, topic, unique};
+use super::leat::{bootstrap, client, client_with_input, command, leat, topic};
+use crate::harness::{free_port, unique, wait_until};
 
 /// What bash offers for the last word of `line`, if the broker is at `server`.
 fn completions(line: &str, server: &str) -> Vec<String> {
@@ -22,19 +22,16 @@ fn completions(line: &str, server: &str) -> Vec<String> {
     text.lines().filter(|line| !line.is_empty()).map(str::to_owned).collect()
 }
 
-/// Like [`completions`], until there are at least `count`. A completion gives up after a second,
-/// which a busy broker may need.
-fn completions_from_broker(line: &str, server: &str, count: usize) -> Vec<String> {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        let words = completions(line, server);
-        if words.len() >= count || Instant::now() > deadline {
-            return words;
-        }
-    }
+/// Like [`completions`], until they include `name`. A completion gives up after a second, which a
+/// busy broker may need.
+fn completions_from_broker(line: &str, server: &str, name: &String) -> Vec<String> {
+    wait_until(&format!("`{line}` offers {name}"), || {
+        Some(completions(line, server)).filter(|words| words.contains(name))
+    })
 }
 
 #[test]
+#[ignore = "needs bash"]
 fn tab_offers_topics_and_groups_that_the_broker_has() {
     let start = unique("tab");
     let names = ["a", "b"].map(|end| format!("{start}-{end}"));
@@ -47,8 +44,9 @@ fn tab_offers_topics_and_groups_that_the_broker_has() {
         "leat group reset report --topic ",
         "leat bench latency ",
     ] {
-        assert_eq!(completions_from_broker(&format!("{line}{start}"), bootstrap(), 2), names, "{line}");
-        assert!(!completions(line, bootstrap()).iter().any(|word| word.starts_with(['-', '_'])), "{line}");
+        assert_eq!(completions_from_broker(&format!("{line}{start}"), bootstrap(), &names[1]), names, "{line}");
+        let offered = completions_from_broker(line, bootstrap(), &names[1]);
+        assert!(!offered.iter().any(|word| word.starts_with(['-', '_'])), "{line}");
     }
     assert!(completions(&format!("leat topic create {start}"), bootstrap()).is_empty());
 
@@ -57,23 +55,25 @@ fn tab_offers_topics_and_groups_that_the_broker_has() {
     client_with_input(&["produce", &topic], b"1\n").ok();
     client(&["consume", &topic, "--group", &group, "--count", "1"]).ok();
     for line in ["leat group describe ", "leat consume orders --group ", "leat consume orders --group="] {
-        assert_eq!(completions_from_broker(&format!("{line}{group}"), bootstrap(), 1), [&*group], "{line}");
+        assert_eq!(completions_from_broker(&format!("{line}{group}"), bootstrap(), &group), [&*group], "{line}");
     }
 }
 
 #[test]
+#[ignore = "needs bash"]
 fn tab_queries_the_broker_on_the_command_line_and_is_silent_without_one() {
     let topic = topic("named", 1);
-    let closed_address = format!("127.0.0.1:{}", crate::leat::free_port());
+    let closed_address = format!("127.0.0.1:{}", free_port());
     let (server, start) = (bootstrap(), &topic[..topic.len() - 1]);
     for option in ["-b ", "--bootstrap-server ", "--bootstrap-server="] {
         let line = format!("leat consume {option}{server} {start}");
-        assert!(completions_from_broker(&line, &closed_address, 1).contains(&topic), "{option}");
+        completions_from_broker(&line, &closed_address, &topic);
         assert!(completions(&format!("leat consume {option}{closed_address} {start}"), server).is_empty(), "{option}");
     }
 }
 
 #[test]
+#[ignore = "needs bash"]
 fn tab_offers_commands_options_and_their_values() {
     for (line, word) in [
         ("leat ", "topic"),

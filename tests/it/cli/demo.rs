@@ -1,12 +1,11 @@
 //! The demo's figures match those that `data/make.py` computed from the data set without Leat.
 
-use std::process::Stdio;
-use std::time::{Duration, Instant};
-
+use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::leat::{BrokerProcess, CommandOutput, command, signal};
-use crate::terminal::{CTRL_C, Terminal, assert_fits, table_rows};
+use super::leat::{command, start_broker};
+use super::terminal::{CTRL_C, Terminal, assert_fits, table_rows};
+use crate::harness::{CommandOutput, Process, wait_until};
 
 #[test]
 fn demo_totals_match_independently_computed_ones() {
@@ -17,7 +16,8 @@ fn demo_totals_match_independently_computed_ones() {
 
     let mut actual: Value = serde_json::from_slice(&output.stdout).unwrap();
     actual.as_object_mut().unwrap().remove("seconds").unwrap();
-    let mut expected: Value = serde_json::from_str(include_str!("../../data/flights-2013-01.totals.json")).unwrap();
+    let mut expected: Value =
+        serde_json::from_str(include_str!("../../../cli/data/flights-2013-01.totals.json")).unwrap();
     // The demo writes the same instant with New York's offset.
     assert_eq!(expected.as_object_mut().unwrap().remove("instant").unwrap(), "2013-01-15T13:00:00Z");
     assert_eq!(actual, expected);
@@ -28,20 +28,15 @@ fn demo_totals_match_independently_computed_ones() {
 
 #[test]
 fn an_interrupted_demo_leaves_nothing_behind() {
-    for name in ["INT", "TERM"] {
+    for signal in [Signal::INT, Signal::TERM] {
         let temp = tempfile::tempdir().unwrap();
-        let mut child = command(&["demo"]).env("TMPDIR", temp.path()).stdout(Stdio::null()).spawn().unwrap();
-        let started = Instant::now();
-        while std::fs::read_dir(temp.path()).unwrap().count() == 0 && started.elapsed() < Duration::from_secs(10) {
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        // Let it get past the start of its broker.
-        std::thread::sleep(Duration::from_millis(300));
-        signal(&child, name);
-        let code = child.wait().unwrap().code();
-        assert!(matches!(code, Some(130 | 0)), "SIG{name}: {code:?}");
-        let left: Vec<_> = std::fs::read_dir(temp.path()).unwrap().collect();
-        assert!(left.is_empty(), "SIG{name} left behind: {left:?}");
+        let demo = Process::spawn(command(&["demo"]).env("TMPDIR", temp.path()), None);
+        let entries = || std::fs::read_dir(temp.path()).unwrap().map(|entry| entry.unwrap().path());
+        wait_until("the demo has created its topic", || entries().any(|data| data.join("flights-0").exists()));
+        demo.signal(signal);
+        let output = demo.finish();
+        assert!(matches!(output.code, 130 | 0), "{signal:?}: {output:?}");
+        assert_eq!(entries().next(), None, "left behind after {signal:?}");
     }
 }
 
@@ -51,15 +46,16 @@ fn a_retained_demo_directory_can_be_served_again() {
     let output = command(&["demo", "--keep", "--json"]).env("TMPDIR", temp.path()).output().unwrap();
     assert!(output.status.success());
     let data_dir = std::fs::read_dir(temp.path()).unwrap().next().unwrap().unwrap().path();
-    let broker = BrokerProcess::start(&["--data-dir", data_dir.to_str().unwrap(), "--listen", "127.0.0.1:0"]);
+    let broker = start_broker(&["--data-dir", data_dir.to_str().unwrap(), "--listen", "127.0.0.1:0"]);
     let args = ["consume", "flights", "--from", "2013-01-15T08:00-05:00", "--until", "latest", "--format", "%p\\n"];
     let replayed = command(&args).env("LEAT_BOOTSTRAP_SERVER", &broker.bootstrap).output().unwrap();
     assert_eq!(replayed.stdout.iter().filter(|byte| **byte == b'\n').count(), 14_656);
 }
 
 #[test]
+#[ignore = "needs script of util-linux"]
 fn the_live_demo_shows_closed_windows_and_its_suggestions_work() {
-    let Some(mut demo) = Terminal::start(&["demo", "--live", "--port", "0"]) else { return };
+    let mut demo = Terminal::start(&["demo", "--live", "--port", "0"]);
     let screen = demo.wait_until(|screen| table_rows(screen).iter().any(|row| row.contains(",books,")));
     assert_fits(&screen);
     let export = screen.lines().find_map(|line| line.strip_prefix("  export ")).unwrap();

@@ -1,17 +1,14 @@
 //! `leat doctor`, and the warnings that a broker logs at startup.
 
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
-use std::process::Stdio;
-
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::leat::{BrokerProcess, CommandOutput, command, free_port, leat};
+use super::leat::{command, leat};
+use crate::harness::{CommandOutput, Process, free_port, wait_until};
 
 const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
 
-/// A directory with a broker's data and its log.
+/// A directory with a broker's data and credentials.
 struct Site(TempDir);
 
 impl Site {
@@ -23,29 +20,26 @@ impl Site {
         self.0.path().join(name).to_str().unwrap().to_owned()
     }
 
-    /// Starts the broker on loopback. Its log replaces the previous one.
-    fn start(&self, flags: &[&str], settings: &[&str]) -> BrokerProcess {
+    /// Runs `leat broker` on loopback, with a log in JSON.
+    fn start(&self, flags: &[&str], settings: &[&str]) -> Process {
         let mut broker = command(&["broker", "--data-dir", &self.path("data"), "--log-format", "json"]);
         broker.env("LEAT_LISTENERS", "127.0.0.1:0").env("LEAT_HTTP_LISTEN", format!("127.0.0.1:{}", free_port()));
         broker.args(flags).args(settings.iter().flat_map(|setting| ["--set", setting]));
-        let mut child = broker.stdout(Stdio::piped()).stderr(File::create(self.path("log")).unwrap()).spawn().unwrap();
-        let line = BufReader::new(child.stdout.take().unwrap()).lines().next();
-        let line = line.unwrap_or_else(|| panic!("{}", fs::read_to_string(self.path("log")).unwrap())).unwrap();
-        BrokerProcess { child, bootstrap: line.strip_prefix("bootstrap=").unwrap().to_owned() }
-    }
-
-    /// The fields of each warning in the log.
-    fn warnings(&self) -> Vec<Value> {
-        let log = fs::read_to_string(self.path("log")).unwrap();
-        let complete = &log[..log.rfind('\n').unwrap_or(0)];
-        let lines = json_lines(complete).into_iter().filter(|line| line["level"] == "WARN");
-        lines.map(|line| line["fields"].clone()).collect()
+        Process::serve(&mut broker)
     }
 
     /// Runs a command with the credentials in a file.
     fn run_as(&self, file: &str, args: &[&str]) -> CommandOutput {
         leat(&[args, &["--command-config", &self.path(file)]].concat())
     }
+}
+
+/// The fields of each warning in the log.
+fn warnings(broker: &Process) -> Vec<Value> {
+    let log = broker.log();
+    let complete = &log[..log.rfind('\n').unwrap_or(0)];
+    let lines = json_lines(complete).into_iter().filter(|line| line["level"] == "WARN");
+    lines.map(|line| line["fields"].clone()).collect()
 }
 
 const ADMIN: &str = "data-secure/client.properties";
@@ -68,12 +62,12 @@ fn a_default_broker_and_a_secured_one_are_quiet() {
     let broker = site.start(&[], &[]);
     assert_eq!(leat(&["doctor", "-b", &broker.bootstrap]).ok(), "Nothing is exposed on 1 broker.\n");
     assert_eq!(leat(&["doctor", "--json", "-b", &broker.bootstrap]).ok(), "");
-    assert_eq!(site.warnings(), [] as [Value; 0]);
+    assert_eq!(warnings(&broker), [] as [Value; 0]);
 
     let site = Site::new();
-    let _broker = site.start(&["--secure"], &[]);
+    let broker = site.start(&["--secure"], &[]);
     assert_eq!(site.run_as(ADMIN, &["doctor"]).ok(), "Nothing is exposed on 1 broker.\n");
-    assert_eq!(site.warnings(), [] as [Value; 0]);
+    assert_eq!(warnings(&broker), [] as [Value; 0]);
 }
 
 #[test]
@@ -89,7 +83,7 @@ fn the_log_and_the_doctor_list_the_same_exposures() {
     ];
     let broker = site.start(&[], &settings);
     let output = leat(&["doctor", "--json", "-b", &broker.bootstrap]);
-    let (reported, logged) = (json_lines(&output.out), site.warnings());
+    let (reported, logged) = (json_lines(&output.out), warnings(&broker));
     assert_eq!(output.failed(1), "leat: something is exposed on broker 0\n");
     let expected = [
         "ignored-key ssl.allow.dn.changes",
@@ -133,10 +127,10 @@ fn an_ignored_setting_is_listed_but_is_no_failure() {
 #[test]
 fn users_acls_and_pipelines_are_checked_too() {
     let site = Site::new();
-    let check = |broker: &BrokerProcess, expected: &[&str]| {
+    let check = |broker: &Process, expected: &[&str]| {
         let reported = json_lines(&leat(&["doctor", "--json", "-b", &broker.bootstrap]).out);
         assert_eq!(names(&reported), expected);
-        assert_eq!(names(&site.warnings()), expected);
+        assert_eq!(names(&warnings(broker)), expected);
     };
     let broker = site.start(&["--secure"], &[]);
     site.run_as(ADMIN, &["acl", "add", "*", "--allow", "describe,describe-configs", "--cluster"]).ok();
@@ -175,31 +169,20 @@ fn the_doctor_needs_both_permissions_on_the_cluster() {
     }
 }
 
-/// Stops the cluster in a directory when dropped.
-struct LocalCluster(String);
-
-impl Drop for LocalCluster {
-    fn drop(&mut self) {
-        leat(&["cluster", "down", "--dir", &self.0]);
-    }
-}
-
 #[test]
 fn every_broker_is_checked_and_one_that_is_down_is_named() {
-    let site = Site::new();
-    let cluster = LocalCluster(site.path("cluster"));
-    let ignored = ["--set", "2:super.users=User:admin", "--set", "3:super.users=User:admin"];
-    let up = leat(&[&["cluster", "up", "--dir", &cluster.0], &ignored[..]].concat()).ok();
+    let cluster = crate::cluster_command::ClusterDir::new();
+    let up = cluster.ok(&["up", "--set", "2:super.users=User:admin", "--set", "3:super.users=User:admin"]);
     let bootstrap = up.lines().next().unwrap().strip_prefix("bootstrap=").unwrap();
     let doctor = || leat(&["doctor", "-b", bootstrap, "--timeout", "3"]);
     // A broker learns of the others' registrations with a delay.
     let is_complete = |output: &CommandOutput| output.out.ends_with("Nothing is exposed on 3 brokers.\n");
-    let text = std::iter::repeat_with(doctor).take(100).find(is_complete).unwrap().ok();
+    let text = wait_until("all brokers are checked", || Some(doctor()).filter(is_complete)).ok();
     assert!(text.starts_with("IGNORED super.users (brokers 2, 3)\n") && text.lines().count() == 4, "{text}");
 
-    leat(&["cluster", "kill", "3", "--dir", &cluster.0]).ok();
+    cluster.ok(&["kill", "3"]);
     let has_others = |output: &CommandOutput| output.out.contains("(broker 2)");
-    let output = std::iter::repeat_with(doctor).take(20).find(has_others).unwrap();
+    let output = wait_until("the other brokers are checked", || Some(doctor()).filter(has_others));
     assert!(!output.out.contains("Nothing is exposed"), "{output:?}");
     let error = output.failed(3);
     assert!(error.contains("broker 3 was not checked"), "{error}");

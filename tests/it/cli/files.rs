@@ -6,7 +6,8 @@ use std::path::PathBuf;
 
 use tempfile::TempDir;
 
-use crate::leat::{CommandOutput, client, client_with_input, topic, unique};
+use super::leat::{client, client_with_input, topic};
+use crate::harness::{CommandOutput, unique};
 
 const SALES_CSV: &str = "id,name,price,sold\n1,Zoë,12.50,2026-11-03T08:15Z\n2,\"Lee, Jin\",7,2026-11-04T09:30Z\n";
 

@@ -4,52 +4,14 @@
 use std::fs;
 use std::io::Write;
 use std::net::TcpListener;
-use std::process::{Child, Stdio};
 use std::thread;
 
-use tempfile::TempDir;
-
-use crate::leat::{CommandOutput, client, command, free_port, leat, topic, unique};
-
-/// A broker that also serves HTTP; killed when dropped.
-pub(crate) struct HttpBroker {
-    child: Child,
-    pub(crate) bootstrap: String,
-    _directory: TempDir,
-}
-
-impl HttpBroker {
-    pub(crate) fn start() -> HttpBroker {
-        let directory = tempfile::tempdir().unwrap();
-        // The broker reports its configured HTTP port to clients, so it cannot be 0.
-        let port = free_port();
-        let file = directory.path().join("port");
-        let data = directory.path().join("data");
-        let mut broker = command(&["broker", "--listen", "127.0.0.1:0", "--http-listen", &format!("127.0.0.1:{port}")]);
-        broker.arg("--data-dir").arg(data).arg("--port-file").arg(&file).env("LEAT_LOG", "error").stdout(Stdio::null());
-        let child = broker.spawn().unwrap();
-        while !file.exists() {
-            thread::sleep(std::time::Duration::from_millis(10));
-        }
-        let bootstrap = format!("127.0.0.1:{}", fs::read_to_string(&file).unwrap().trim());
-        HttpBroker { child, bootstrap, _directory: directory }
-    }
-
-    pub(crate) fn run(&self, args: &[&str]) -> CommandOutput {
-        command(args).env("LEAT_BOOTSTRAP_SERVER", &self.bootstrap).output().unwrap().into()
-    }
-}
-
-impl Drop for HttpBroker {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
+use super::leat::{HttpBroker, client, command, leat, topic};
+use crate::harness::{CommandOutput, free_port, unique};
 
 #[test]
 fn a_wrong_address_is_reported_with_the_remedy() {
-    let closed_address = format!("127.0.0.1:{}", crate::leat::free_port());
+    let closed_address = format!("127.0.0.1:{}", free_port());
     let closes = TcpListener::bind("127.0.0.1:0").unwrap();
     let web = TcpListener::bind("127.0.0.1:0").unwrap();
     let (closing, website) = (closes.local_addr().unwrap().to_string(), web.local_addr().unwrap().to_string());
@@ -122,7 +84,8 @@ fn a_table_query_reflects_all_earlier_writes() {
         CREATE STREAM loud AS SELECT UCASE(who) AS who FROM votes;
         CREATE TABLE tally AS SELECT who, COUNT(*) AS n FROM loud GROUP BY who;";
     broker.run(&["sql", "-e", statements]).ok();
-    let lines = broker._directory.path().join("votes");
+    let directory = tempfile::tempdir().unwrap();
+    let lines = directory.path().join("votes");
     for round in 1..=5 {
         fs::write(&lines, "{\"who\":\"ann\"}\n{\"who\":\"bob\"}\n".repeat(500)).unwrap();
         broker.run(&["produce", "votes", "--input", "json", "--key", "who", lines.to_str().unwrap()]).ok();

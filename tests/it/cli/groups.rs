@@ -6,7 +6,8 @@ use std::process::Stdio;
 use leat_client::{ConfigOperation, ConfigResource, ShareConsumer};
 use serde_json::Value;
 
-use crate::leat::{bootstrap, client, client_with_input, command, signal, topic, unique};
+use super::leat::{bootstrap, client, client_with_input, command, terminate, topic};
+use crate::harness::unique;
 
 fn json_lines(text: &str) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
@@ -85,7 +86,7 @@ fn an_active_member_is_shown_blocks_reset_and_leaves_when_interrupted() {
     assert!(error.contains("has 1 member: stop"), "{error}");
     assert!(client(&["group", "delete", &group]).failed(1).contains("NON_EMPTY_GROUP"));
 
-    signal(&child, "TERM");
+    terminate(&child);
     assert_eq!(child.wait().unwrap().code(), Some(130));
     let described: Value = serde_json::from_str(&client(&["group", "describe", &group, "--json"]).ok()).unwrap();
     assert_eq!((&described["state"], &described["partitions"][0]["committed"]), (&"Empty".into(), &2.into()));

@@ -5,9 +5,8 @@ use std::process::Stdio;
 
 use tempfile::TempDir;
 
-use crate::leat::{
-    BrokerProcess, CommandOutput, bootstrap, client, client_with_input, command, free_port, leat, signal, topic, unique,
-};
+use super::leat::{HttpBroker, bootstrap, client, client_with_input, command, leat, terminate, topic};
+use crate::harness::{CommandOutput, unique};
 
 const WEATHER: &str = "origin,day,rain\nEWR,1/15/2013,0\nJFK,1/2/2013,0.25\nLGA,1/3/2013,NA\n";
 const WEATHER_RECORDS: &str = r#"{"origin":"EWR","day":"2013-01-15","rain":0.0}
@@ -83,9 +82,7 @@ fn a_file_becomes_a_topic_that_retains_typed_rows() {
 #[test]
 fn sql_counts_the_loaded_rows_by_day() {
     let load = Load::new();
-    let (data, http) = (load.directory.path().join("data"), format!("leat.http.listen=127.0.0.1:{}", free_port()));
-    let broker =
-        BrokerProcess::start(&["--data-dir", data.to_str().unwrap(), "--listen", "127.0.0.1:0", "--set", &http]);
+    let broker = HttpBroker::start();
     let run = |args: &[&str]| leat(&[args, &["-b", &broker.bootstrap]].concat());
     let visits =
         load.file("visits.csv", "at,page\n1/16/2013 1:05 PM,/home\n1/15/2013 9:00 AM,/docs\n1/15/2013 8:00 AM,/\n");
@@ -100,9 +97,7 @@ fn sql_counts_the_loaded_rows_by_day() {
 #[test]
 fn sql_has_the_loaded_types_of_sparse_columns_without_reading_all_rows() {
     let load = Load::new();
-    let (data, http) = (load.directory.path().join("data"), format!("leat.http.listen=127.0.0.1:{}", free_port()));
-    let broker =
-        BrokerProcess::start(&["--data-dir", data.to_str().unwrap(), "--listen", "127.0.0.1:0", "--set", &http]);
+    let broker = HttpBroker::start();
     let run = |args: &[&str]| leat(&[args, &["-b", &broker.bootstrap]].concat());
     // Only row 100, which the sample skips, has a value in the sparse column.
     let load_and_describe = |column: &str, value: &str, option: &str| {
@@ -139,7 +134,7 @@ fn the_format_is_picked_from_the_content() {
 #[test]
 fn parquet_is_loaded_with_its_types() {
     let load = Load::new();
-    let output = client_with_input(&["load", &load.topic], include_bytes!("../../fixtures/dictionary.parquet"));
+    let output = client_with_input(&["load", &load.topic], include_bytes!("../../../cli/fixtures/dictionary.parquet"));
     assert_mentions(
         &output.failed(0),
         &["Parquet, 3 rows", "price DOUBLE", "day DATE", "at TIMESTAMP", "place STRUCT"],
@@ -261,7 +256,7 @@ fn an_interrupt_before_the_rows_are_validated_changes_nothing() {
     let _input = child.stdin.take();
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
     assert!(lines.any(|line| line.unwrap().contains("3 rows")));
-    signal(&child, "TERM");
+    terminate(&child);
     assert!(!child.wait().unwrap().success());
     assert_eq!(client(&["consume", &name, "--until", "latest"]).ok(), "kept\n");
 }
@@ -294,9 +289,7 @@ fn a_topic_that_rules_out_an_option_is_not_changed() {
 #[test]
 fn other_columns_and_a_pipeline_on_the_topic_are_reported() {
     let load = Load::new();
-    let (data, http) = (load.directory.path().join("data"), format!("leat.http.listen=127.0.0.1:{}", free_port()));
-    let broker =
-        BrokerProcess::start(&["--data-dir", data.to_str().unwrap(), "--listen", "127.0.0.1:0", "--set", &http]);
+    let broker = HttpBroker::start();
     let run = |args: &[&str]| leat(&[args, &["-b", &broker.bootstrap]].concat());
     let (first, second) = (load.file("1.csv", "id,zip,n\n1,a,2\n"), load.file("2.csv", "ID,zip,town\n1,7,Ulm\n"));
     run(&["load", "towns", &first]).ok();

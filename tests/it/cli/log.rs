@@ -1,12 +1,12 @@
 //! `leat log dump` and `leat log verify`, on what a broker has written.
 
-use crate::leat::{BrokerProcess, command, leat};
+use super::leat::{command, leat, start_broker};
 
 #[test]
 fn a_log_is_dumped_and_verified_and_corruption_is_detected() {
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("data");
-    let broker = BrokerProcess::start(&["--data-dir", data.to_str().unwrap(), "--listen", "127.0.0.1:0"]);
+    let broker = start_broker(&["--data-dir", data.to_str().unwrap(), "--listen", "127.0.0.1:0"]);
     let input = directory.path().join("lines");
     std::fs::write(&input, "one\ntwo\nthree\n").unwrap();
     for args in [&["topic", "create", "t"][..], &["produce", "t", input.to_str().unwrap()]] {

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::leat::leat;
+use super::leat::leat;
 
 #[test]
 fn each_command_has_a_manual_page() {

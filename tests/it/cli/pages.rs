@@ -5,30 +5,27 @@
 //! too. `LEAT_WRITE_DOCS=1` writes the actual outputs into the pages.
 
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::process::Command;
 use std::time::Duration;
 
 use tempfile::TempDir;
 
+use crate::harness::{Process, free_base_port, free_port, shell_command, wait_until};
+
 /// The ports in the pages: a broker's Kafka and HTTP ports, and those of a three-node cluster.
 const DOCUMENTED_PORTS: [u16; 11] = [9092, 9644, 19092, 19093, 19094, 19192, 19193, 19194, 19292, 19293, 19294];
-
-/// Optional programs. Commands that need a missing one are skipped.
-const OPTIONAL_PROGRAMS: [&str; 4] = ["curl", "jq", "kcat", "zcat"];
 
 /// The retention check interval.
 const RETENTION_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A simulated terminal session, in a copy of the repository's pages and data.
 struct DocSession {
+    brokers: Vec<Process>,
     directory: TempDir,
     /// The actual ports that replace [`DOCUMENTED_PORTS`].
     ports: Vec<u16>,
-    brokers: Vec<Child>,
 }
 
 fn root() -> PathBuf {
@@ -36,21 +33,13 @@ fn root() -> PathBuf {
 }
 
 /// Free ports, spaced like those in the pages.
-fn free_ports() -> Vec<u16> {
-    let first = u16::try_from(std::process::id() % 15_000).unwrap();
-    let near = |base: u16| -> Vec<u16> {
-        let own = [base, base + 1].into_iter();
-        own.chain(DOCUMENTED_PORTS[2..].iter().map(|port| port - DOCUMENTED_PORTS[2] + base + 2)).collect()
-    };
-    // The tour prints 27004 as a count, which must not be taken for a port.
-    let is_free = |ports: &Vec<u16>| ports.iter().all(|port| *port != 27_004 && crate::leat::is_port_free(*port));
-    // Never reuse a step: a port that one test found free is about to be used.
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let steps = std::iter::repeat_with(|| NEXT.fetch_add(1, Ordering::Relaxed) % 80);
-    steps.map(|step| near(12_000 + (first + step * 211) % 18_000)).find(is_free).unwrap()
+fn allocate_ports() -> Vec<u16> {
+    let base_port = free_base_port();
+    let cluster = DOCUMENTED_PORTS[2..].iter().map(|port| port - DOCUMENTED_PORTS[2] + base_port);
+    [free_port(), free_port()].into_iter().chain(cluster).collect()
 }
 
-/// Replaces the ports `from` with the ports `to`.
+/// Replaces the ports `from` with the ports `to`. A count that equals a port stays.
 fn replace_ports(text: &str, from: &[u16], to: &[u16]) -> String {
     let mut out = String::new();
     let mut rest = text;
@@ -58,6 +47,7 @@ fn replace_ports(text: &str, from: &[u16], to: &[u16]) -> String {
         let end = rest[at..].find(|char: char| !char.is_ascii_digit()).map_or(rest.len(), |length| at + length);
         let known = rest[at..end].parse().ok().and_then(|port: u16| from.iter().position(|known| *known == port));
         out.push_str(&rest[..at]);
+        let known = known.filter(|_| ["127.0.0.1:", "localhost:", "port "].iter().any(|prefix| out.ends_with(prefix)));
         out.push_str(&known.map_or_else(|| rest[at..end].to_owned(), |known| to[known].to_string()));
         rest = &rest[end..];
     }
@@ -86,12 +76,10 @@ fn normalize(line: &str) -> Vec<&str> {
 impl DocSession {
     fn new() -> DocSession {
         let directory = tempfile::tempdir().unwrap();
-        fs::create_dir(directory.path().join("bin")).unwrap();
-        symlink(env!("CARGO_BIN_EXE_leat"), directory.path().join("bin/leat")).unwrap();
         for shown in ["cli", "docs"] {
             symlink(root().join(shown), directory.path().join(shown)).unwrap();
         }
-        DocSession { directory, ports: free_ports(), brokers: Vec::new() }
+        DocSession { brokers: Vec::new(), directory, ports: allocate_ports() }
     }
 
     /// A shell that inherits the variables exported by earlier ones.
@@ -100,30 +88,25 @@ impl DocSession {
         let command = replace_ports(command, &DOCUMENTED_PORTS, &self.ports);
         let script =
             format!("[ -f {env_file} ] && . {env_file}; {command}\nended=$?; export -p > {env_file}; exit $ended");
-        let mut shell = Command::new("bash");
-        shell.args(["-c", &script]).current_dir(self.directory.path().join(working_dir)).stdin(Stdio::null());
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("LEAT_")) {
-            shell.env_remove(name);
-        }
-        let path = format!("{}:{}", self.directory.path().join("bin").display(), std::env::var("PATH").unwrap());
-        shell.env("PATH", path).env("LEAT_BOOTSTRAP_SERVER", format!("127.0.0.1:{}", self.ports[0]));
+        let mut shell = shell_command("sh", self.directory.path());
+        shell.args(["-c", &script]).current_dir(self.directory.path().join(working_dir));
+        shell.env("LEAT_BOOTSTRAP_SERVER", format!("127.0.0.1:{}", self.ports[0]));
         shell
     }
 
     /// Runs a command and returns its output. Retries an incomplete query, since a busy machine may
     /// exceed the query's wait time.
     fn run(&mut self, working_dir: &str, command: &str) -> String {
-        let mut text = self.run_once(working_dir, command);
-        while text.contains(" is not complete. Pipeline ") {
-            text = self.run_once(working_dir, command);
-        }
-        text
+        wait_until(&format!("`{command}` is complete"), || {
+            Some(self.run_once(working_dir, command)).filter(|text| !text.contains(" is not complete. Pipeline "))
+        })
     }
 
     fn run_once(&mut self, working_dir: &str, command: &str) -> String {
         if command.starts_with("leat broker") {
             return self.start(&format!("exec {command}"));
         }
+        // Gives retention the time to delete what it must not.
         std::thread::sleep(2 * RETENTION_INTERVAL);
         let output = self.shell(working_dir, &format!("{{ {command}\n}} 2>&1")).output().unwrap();
         let text = String::from_utf8(output.stdout).unwrap();
@@ -138,12 +121,12 @@ impl DocSession {
         shell
             .env("LEAT_LOG_RETENTION_CHECK_INTERVAL_MS", RETENTION_INTERVAL.as_millis().to_string())
             .env("LEAT_LOG", "warn");
-        let mut child = shell.stdout(Stdio::piped()).spawn().unwrap();
+        let broker = Process::serve(&mut shell);
         // A secured broker also prints two example commands.
         let count = if command.contains("--secure") { 5 } else { 3 };
-        let lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap).take(count);
-        let text: String = lines.map(|line| line + "\n").collect();
-        self.brokers.push(child);
+        wait_until("the broker has printed its hints", || broker.output().matches('\n').count() >= count);
+        let text: String = broker.output().split_inclusive('\n').take(count).collect();
+        self.brokers.push(broker);
         replace_ports(&text, &self.ports, &DOCUMENTED_PORTS)
     }
 
@@ -169,15 +152,7 @@ impl DocSession {
                     while let Some(line) = lines.next_if(|line| !line.starts_with("$ ") && !line.starts_with("```")) {
                         shown += &format!("{line}\n");
                     }
-                    let is_installed = |program: &&str| Command::new(program).arg("--version").output().is_ok();
-                    let actual = match OPTIONAL_PROGRAMS
-                        .iter()
-                        .filter(|program| command.contains(**program))
-                        .all(is_installed)
-                    {
-                        true => self.run(working_dir, command),
-                        false => shown.clone(),
-                    };
+                    let actual = self.run(working_dir, command);
                     let is_same = shown.lines().map(normalize).eq(actual.lines().map(normalize));
                     read += if is_same { &shown } else { &actual };
                 }
@@ -202,10 +177,6 @@ impl DocSession {
 
 impl Drop for DocSession {
     fn drop(&mut self) {
-        for broker in &mut self.brokers {
-            _ = broker.kill();
-            _ = broker.wait();
-        }
         if self.directory.path().join("leat-cluster/cluster.json").exists() {
             _ = self.shell("", "leat cluster down").output();
         }
@@ -213,6 +184,7 @@ impl Drop for DocSession {
 }
 
 #[test]
+#[ignore = "needs curl, grep, jq and kcat"]
 fn the_tour_matches_actual_output() {
     DocSession::new().check("docs/tour.md", "", false);
 }

@@ -5,7 +5,8 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use crate::leat::{RecordedBroker, leat_in};
+use super::leat::{leat_in, start_broker_in};
+use crate::harness::free_base_port;
 
 fn mode(path: &Path) -> u32 {
     fs::metadata(path).unwrap().permissions().mode() & 0o7777
@@ -27,7 +28,7 @@ fn produce(directory: &Path, connection: &str) {
 #[test]
 fn a_new_data_directory_is_private() {
     let directory = tempfile::tempdir().unwrap();
-    let broker = RecordedBroker::start(directory.path(), "--secure");
+    let broker = start_broker_in(directory.path(), "--secure");
     produce(directory.path(), "--command-config data-secure/client.properties");
     broker.stop();
     assert!(directory.path().join("data/flights-0").is_dir());
@@ -39,7 +40,7 @@ fn a_new_data_directory_is_private() {
 #[test]
 fn a_cluster_directory_is_private() {
     let directory = tempfile::tempdir().unwrap();
-    let up = leat_in(directory.path(), "cluster up --secure --nodes 2");
+    let up = leat_in(directory.path(), &format!("cluster up --secure --nodes 2 --base-port {}", free_base_port()));
     leat_in(directory.path(), "cluster down").ok();
     up.ok();
     assert_eq!(Vec::from_iter(modes_below(&directory.path().join("leat-cluster"))), ["600", "700"]);
@@ -58,8 +59,8 @@ fn an_existing_directory_keeps_only_the_group_access_that_was_chosen() {
         let data = directory.path().join("data");
         fs::create_dir(&data).unwrap();
         fs::set_permissions(&data, Permissions::from_mode(before)).unwrap();
-        let broker = RecordedBroker::start(directory.path(), "");
-        produce(directory.path(), &format!("-b {}", broker.bootstrap()));
+        let broker = start_broker_in(directory.path(), "");
+        produce(directory.path(), &format!("-b {}", broker.bootstrap));
         let log = broker.stop().err;
         assert_eq!(
             (mode(&data), log.contains("restricted a directory")),

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::process::Stdio;
 
-use crate::leat::{bootstrap, client_with_input, command, topic};
+use super::leat::{bootstrap, client_with_input, command, topic};
 
 #[test]
 fn a_broken_pipe_is_not_an_error() {

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use leat_client::{AdminConfig, ConsumerConfig, ProducerConfig};
 
-use crate::leat::{BrokerProcess, CommandOutput, client, client_with_input, command, free_port, leat, topic};
+use super::leat::{client, client_with_input, command, leat, start_broker, topic};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Client {
@@ -16,6 +16,8 @@ enum Client {
 }
 
 use Client::{Admin, Consumer, Producer};
+
+use crate::harness::{CommandOutput, Process, free_port};
 
 /// Exit codes.
 const OK: i32 = 0;
@@ -123,7 +125,7 @@ fn commands_with_properties(words: &[&str]) -> BTreeSet<String> {
     commands
 }
 
-fn run(broker: &BrokerProcess, directory: &Path, line: &str, properties: &BTreeMap<&str, String>) -> CommandOutput {
+fn run(broker: &Process, directory: &Path, line: &str, properties: &BTreeMap<&str, String>) -> CommandOutput {
     let mut command = command(&line.split_whitespace().collect::<Vec<_>>());
     command.args(properties.iter().map(|(key, value)| format!("--property={key}={value}")));
     command.current_dir(directory).env("LEAT_BOOTSTRAP_SERVER", &broker.bootstrap).output().unwrap().into()
@@ -157,7 +159,7 @@ fn a_command_accepts_the_properties_of_its_clients_and_no_others() {
     ];
     let mut args = vec!["--data-dir", data.to_str().unwrap(), "--listen", "127.0.0.1:0"];
     args.extend(settings.iter().flat_map(|setting| ["--set", setting]));
-    let broker = BrokerProcess::start(&args);
+    let broker = start_broker(&args);
 
     for (words, args, clients, code) in COMMANDS {
         let line = format!("{words} {args}");

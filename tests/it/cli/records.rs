@@ -3,7 +3,8 @@
 
 use serde_json::Value;
 
-use crate::leat::{client, client_with_input, topic, unique};
+use super::leat::{client, client_with_input, topic};
+use crate::harness::unique;
 
 const FLIGHTS: &[u8] = b"carrier,flight,departed\n\
     UA,1545,2013-01-01T10:17Z\nAA,1141,2013-01-01T10:42Z\nUA,1714,2013-01-01T10:33Z\nB6,725,1357036740000\n";

@@ -4,13 +4,13 @@
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::process::Stdio;
 
 use leat_broker::TestBroker;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::leat::{BrokerProcess, CommandOutput, command, free_port, leat_in};
+use super::leat::{command, leat_in};
+use crate::harness::{CommandOutput, Process, free_port, wait_until};
 
 const ORDER: &str = r#"{"type":"record","name":"Order","fields":[
     {"name":"code","type":"string"},{"name":"count","type":"int"},
@@ -40,16 +40,16 @@ const FILES: [(&str, &str); 8] = [
 ];
 
 /// A broker, and a directory with [`FILES`] in which commands run.
-struct Cluster {
+struct Fixture {
     broker: TestBroker,
     directory: TempDir,
 }
 
-impl Cluster {
-    fn start() -> Cluster {
-        let cluster = Cluster { broker: TestBroker::start(), directory: tempfile::tempdir().unwrap() };
-        FILES.iter().for_each(|(name, text)| cluster.write(name, text));
-        cluster
+impl Fixture {
+    fn start() -> Fixture {
+        let fixture = Fixture { broker: TestBroker::start(), directory: tempfile::tempdir().unwrap() };
+        FILES.iter().for_each(|(name, text)| fixture.write(name, text));
+        fixture
     }
 
     fn write(&self, name: &str, text: &str) {
@@ -90,82 +90,82 @@ fn json_lines(text: &str) -> Vec<Value> {
 
 #[test]
 fn subjects_are_registered_checked_configured_and_deleted() {
-    let cluster = Cluster::start();
-    assert!(cluster.run("schema check a/b order.avsc").failed(4).contains("nothing was compared"));
-    assert_eq!(cluster.json("schema check a/b order.avsc --allow-new --json")[0]["new"], true);
-    assert_eq!(cluster.run("schema register a/b order.avsc").ok(), "a/b version 1 has schema id 1\n");
-    assert_eq!(cluster.run("schema check a/b order.avsc").ok(), "the schema is compatible with a/b\n");
-    assert_eq!(cluster.json("schema show a/b")[0]["name"], "Order");
-    assert_eq!(cluster.json("schema show --id 1 --json")[0]["type"], "AVRO");
-    cluster.run("schema show --id 9").failed(4);
-    let mut completion = command(&["--", "leat", "schema", "show", "-b", &cluster.broker.bootstrap(), "a"]);
+    let fixture = Fixture::start();
+    assert!(fixture.run("schema check a/b order.avsc").failed(4).contains("nothing was compared"));
+    assert_eq!(fixture.json("schema check a/b order.avsc --allow-new --json")[0]["new"], true);
+    assert_eq!(fixture.run("schema register a/b order.avsc").ok(), "a/b version 1 has schema id 1\n");
+    assert_eq!(fixture.run("schema check a/b order.avsc").ok(), "the schema is compatible with a/b\n");
+    assert_eq!(fixture.json("schema show a/b")[0]["name"], "Order");
+    assert_eq!(fixture.json("schema show --id 1 --json")[0]["type"], "AVRO");
+    fixture.run("schema show --id 9").failed(4);
+    let mut completion = command(&["--", "leat", "schema", "show", "-b", &fixture.broker.bootstrap(), "a"]);
     completion.env("_LEAT_COMPLETE", "fish");
     // A completion gives up after a second, which a busy broker may need.
-    assert!((0..60).any(|_| completion.output().unwrap().stdout == b"a/b\n"));
+    wait_until("the subject is completed", || completion.output().unwrap().stdout == b"a/b\n");
 
-    cluster.write("next.json", &ORDER.replace(r#""int""#, r#""boolean""#));
-    let checked = cluster.run("schema check a/b next.json");
+    fixture.write("next.json", &ORDER.replace(r#""int""#, r#""boolean""#));
+    let checked = fixture.run("schema check a/b next.json");
     assert!(checked.code == 1 && checked.out.contains("count"), "{checked:?}");
-    assert!(cluster.run("schema register a/b next.json").failed(1).contains("count"));
-    assert_eq!(cluster.run("schema compatibility a/b --set none").ok(), "NONE\n");
-    assert_eq!(cluster.run("schema mode a/b --set readonly").ok(), "READONLY\n");
-    assert!(cluster.run("schema register a/b next.json").failed(1).contains("42205"));
-    assert_eq!(cluster.run("schema mode a/b --reset").ok(), "READWRITE\n");
+    assert!(fixture.run("schema register a/b next.json").failed(1).contains("count"));
+    assert_eq!(fixture.run("schema compatibility a/b --set none").ok(), "NONE\n");
+    assert_eq!(fixture.run("schema mode a/b --set readonly").ok(), "READONLY\n");
+    assert!(fixture.run("schema register a/b next.json").failed(1).contains("42205"));
+    assert_eq!(fixture.run("schema mode a/b --reset").ok(), "READWRITE\n");
     assert_eq!(
-        cluster.json("schema register a/b next.json --json"),
+        fixture.json("schema register a/b next.json --json"),
         [json!({"subject": "a/b", "version": 2, "id": 2})]
     );
-    assert_eq!(cluster.run("schema compatibility a/b --reset").ok(), "BACKWARD\n");
+    assert_eq!(fixture.run("schema compatibility a/b --reset").ok(), "BACKWARD\n");
 
-    assert_eq!(cluster.run("schema delete a/b --version 2").ok(), "a/b version 2 soft-deleted\n");
+    assert_eq!(fixture.run("schema delete a/b --version 2").ok(), "a/b version 2 soft-deleted\n");
     let row = |version, deleted| json!({"subject": "a/b", "version": version, "id": version, "type": "AVRO", "deleted": deleted});
-    assert_eq!(cluster.json("schema list --json"), [row(1, false)]);
-    assert_eq!(cluster.json("schema list a/b --deleted --json"), [row(1, false), row(2, true)]);
-    cluster.run("schema delete a/b --version 2 --permanent").ok();
-    assert_eq!(cluster.run("schema delete a/b --permanent").ok(), "a/b version 1 permanently deleted\n");
-    assert_eq!(cluster.run("schema list --deleted --json").ok(), "");
-    cluster.run("schema delete a/b --permanent").failed(4);
+    assert_eq!(fixture.json("schema list --json"), [row(1, false)]);
+    assert_eq!(fixture.json("schema list a/b --deleted --json"), [row(1, false), row(2, true)]);
+    fixture.run("schema delete a/b --version 2 --permanent").ok();
+    assert_eq!(fixture.run("schema delete a/b --permanent").ok(), "a/b version 1 permanently deleted\n");
+    assert_eq!(fixture.run("schema list --deleted --json").ok(), "");
+    fixture.run("schema delete a/b --permanent").failed(4);
 }
 
 #[test]
 fn every_input_is_encoded_and_decoded_in_every_format() {
-    let cluster = Cluster::start();
+    let fixture = Fixture::start();
     for args in
         ["key key.proto", "id id.avsc", "name name.avsc", "price price.avsc", "avro order.avsc", "json order.json"]
     {
-        cluster.run(&format!("schema register {args}")).ok();
+        fixture.run(&format!("schema register {args}")).ok();
     }
-    cluster.run("schema register protobuf order.proto --reference key.proto=key").ok();
+    fixture.run("schema register protobuf order.proto --reference key.proto=key").ok();
     for (topic, schema) in [("avro", "avro"), ("json", "json"), ("protobuf", "protobuf --message Order")] {
         let options = format!("--input csv --subject {schema} --key code --key-subject key");
-        cluster.produce(topic, &options, FILES[7].1).ok();
-        let records = cluster.decoded(topic);
+        fixture.produce(topic, &options, FILES[7].1).ok();
+        let records = fixture.decoded(topic);
         assert_eq!(records[0], json!([{"code": "007"}, {"code": "007", "count": 2, "note": "fragile"}]), "{topic}");
         assert_eq!((&records[1][1]["count"], &records[1][1]["note"]), (&json!(3), &Value::Null), "{topic}");
 
-        cluster.write("bad.csv", "code,count\na,1\nb,many\n");
-        let error = cluster.run(&format!("produce {topic} bad.csv {options}")).failed(1);
+        fixture.write("bad.csv", "code,count\na,1\nb,many\n");
+        let error = fixture.run(&format!("produce {topic} bad.csv {options}")).failed(1);
         assert!(error.contains("line 3") && error.contains("field count") && error.contains("nothing was"), "{error}");
     }
 
     let order = json!({"code": "a", "count": 7, "note": null});
-    cluster.produce("documents", "--input json -s avro --key count --key-subject id", &format!("{order:#}")).ok();
-    assert_eq!(cluster.decoded("documents"), [json!([7, order])]);
+    fixture.produce("documents", "--input json -s avro --key count --key-subject id", &format!("{order:#}")).ok();
+    assert_eq!(fixture.decoded("documents"), [json!([7, order])]);
     let lines = format!("12\t{order}\nann\tNULL\n");
-    cluster.produce("keyed", "--input keyed --schema-id 5 --key-subject name --null NULL", &lines).ok();
-    assert_eq!(cluster.decoded("keyed"), [json!(["12", order]), json!(["ann", null])]);
-    let formatted = cluster.run("consume keyed -e --decode --decode-key --format %k=%s;").ok();
+    fixture.produce("keyed", "--input keyed --schema-id 5 --key-subject name --null NULL", &lines).ok();
+    assert_eq!(fixture.decoded("keyed"), [json!(["12", order]), json!(["ann", null])]);
+    let formatted = fixture.run("consume keyed -e --decode --decode-key --format %k=%s;").ok();
     assert_eq!(formatted, format!(r#""12"={order};"ann"=;"#));
-    cluster.produce("prices", "--input csv -s price --decimal ,", "code;size;amount\n1.234;1,5;1.234\n").ok();
-    let price = &cluster.json("consume prices -e --decode")[0];
+    fixture.produce("prices", "--input csv -s price --decimal ,", "code;size;amount\n1.234;1,5;1.234\n").ok();
+    let price = &fixture.json("consume prices -e --decode")[0];
     assert_eq!((price["code"].as_str(), price["amount"].as_f64()), (Some("1.234"), Some(1234.0)));
     assert!(price["size"].to_string().contains(r#""1,5""#), "{price}");
 
     // Decoded records can be produced again, but never by accident as plain JSON.
-    let records = cluster.run("consume keyed -e --json --decode --decode-key").ok();
-    assert!(cluster.produce("plain", "--input records", &records).failed(1).contains("--key-subject"));
-    cluster.produce("copy", "--input records -s avro --key-subject name", &records).ok();
-    let raw = |topic| cluster.run(&format!("consume {topic} -e --format %k%s"));
+    let records = fixture.run("consume keyed -e --json --decode --decode-key").ok();
+    assert!(fixture.produce("plain", "--input records", &records).failed(1).contains("--key-subject"));
+    fixture.produce("copy", "--input records -s avro --key-subject name", &records).ok();
+    let raw = |topic| fixture.run(&format!("consume {topic} -e --format %k%s"));
     let original = raw("keyed");
     assert!(original.err.contains("--decode shows") && original.err.contains("--decode-key shows"), "{original:?}");
     assert_eq!(raw("copy").ok(), original.ok());
@@ -177,8 +177,8 @@ fn every_input_is_encoded_and_decoded_in_every_format() {
         json!({"value": "\0\0\0\0\u{3}\u{8}a"}),
         json!({"value": "\u{2}a", "headers": [{"key": "__value_schema_id", "value": "\0\0\0\0\u{3}"}]}),
     ];
-    cluster.produce("mixed", "--input records", &mixed.each_ref().map(Value::to_string).join("\n")).ok();
-    let output = cluster.run("consume mixed -e --json --decode");
+    fixture.produce("mixed", "--input records", &mixed.each_ref().map(Value::to_string).join("\n")).ok();
+    let output = fixture.run("consume mixed -e --json --decode");
     let records = json_lines(&output.out);
     for (offset, record) in records[..3].iter().enumerate() {
         assert!(record["value"] == mixed[offset]["value"] && record["value_error"].is_string(), "{record}");
@@ -190,7 +190,7 @@ fn every_input_is_encoded_and_decoded_in_every_format() {
 
 #[test]
 fn an_import_keeps_ids_and_versions_and_can_be_repeated() {
-    let [source, target] = [Cluster::start(), Cluster::start()];
+    let [source, target] = [Fixture::start(), Fixture::start()];
     for args in [
         "register gone price.avsc",
         "register z key.proto",
@@ -206,10 +206,10 @@ fn an_import_keeps_ids_and_versions_and_can_be_repeated() {
     ] {
         source.run(&format!("schema {args}")).ok();
     }
-    let contents = |cluster: &Cluster| {
+    let contents = |fixture: &Fixture| {
         let commands =
             ["list --deleted", "list b --deleted", "show a", "compatibility", "compatibility b", "mode", "mode a"];
-        commands.map(|args| cluster.json(&format!("schema {args} --json")))
+        commands.map(|args| fixture.json(&format!("schema {args} --json")))
     };
     let import = format!("schema import {} --json", source.url());
     assert_eq!(target.json(&format!("{import} --dry-run"))[0]["imported"], 5);
@@ -244,9 +244,7 @@ fn the_credentials_of_a_cluster_reach_only_its_own_registry() {
     let (directory, http) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", free_port()));
     let mut broker =
         command(&["broker", "--data-dir", "data", "--secure", "--listen", "127.0.0.1:0", "--http-listen", &http]);
-    let child = broker.current_dir(directory.path()).stdout(Stdio::piped()).spawn().unwrap();
-    let mut broker = BrokerProcess { child, bootstrap: String::new() };
-    BufReader::new(broker.child.stdout.as_mut().unwrap()).read_line(&mut broker.bootstrap).unwrap();
+    let _broker = Process::serve(broker.current_dir(directory.path()));
     let run = |args: &str| {
         leat_in(directory.path(), &format!("schema {args} --command-config data-secure/client.properties"))
     };

@@ -3,8 +3,9 @@
 
 use std::fs;
 
-use crate::certificates::issue_certificate;
-use crate::leat::{BrokerProcess, RecordedBroker, free_port, leat, leat_in};
+use super::certificates::issue_certificate;
+use super::leat::{leat, leat_in, start_broker, start_broker_in};
+use crate::harness::{free_base_port, free_port};
 
 const AS_ADMIN: &str = "--command-config data-secure/client.properties";
 
@@ -28,7 +29,7 @@ fn every_listener_is_secured_whatever_its_name_and_protocol() {
         let listeners = listeners.join(",");
         let mut args = vec!["--secure", "--data-dir", data.to_str().unwrap(), "--listen", &listeners];
         args.extend(settings.iter().flat_map(|setting| ["--set", setting]));
-        let _broker = BrokerProcess::start(&args);
+        let _broker = start_broker(&args);
         for address in &addresses {
             let error = leat(&["topic", "list", "-b", address]).failed(3);
             assert!(error.contains("requires TLS"), "{listeners}: {error}");
@@ -44,8 +45,7 @@ fn a_listener_that_requires_client_certificates_keeps_its_protocol() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
     let (listener, required) = ("SSL://127.0.0.1:0", "listener.name.ssl.ssl.client.auth=required");
-    let broker =
-        BrokerProcess::start(&["--secure", "--data-dir", &path("data"), "--listen", listener, "--set", required]);
+    let broker = start_broker(&["--secure", "--data-dir", &path("data"), "--listen", listener, "--set", required]);
     let trusted = format!("ssl.truststore.location={}", path("data-secure/ca.pem"));
     let mut list = vec!["topic", "list", "-b", &broker.bootstrap];
     list.extend(["--property", "security.protocol=SSL", "--property", &trusted]);
@@ -60,8 +60,9 @@ fn a_listener_that_requires_client_certificates_keeps_its_protocol() {
 fn a_secured_cluster_rejects_an_open_listener() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = directory.path().to_str().unwrap();
+    let port = free_base_port().to_string();
     for setting in ["listener.security.protocol.map=SASL_SSL:PLAINTEXT", "1:listeners=PLAINTEXT://127.0.0.1:0"] {
-        let (cluster, port) = (format!("{cluster}/{}", setting.len()), free_port().to_string());
+        let cluster = format!("{cluster}/{}", setting.len());
         let up =
             ["cluster", "up", "--secure", "--nodes", "1", "--dir", &cluster, "--base-port", &port, "--set", setting];
         let output = leat(&up);
@@ -79,13 +80,13 @@ fn the_configuration_file_keeps_its_certificate_mechanisms_and_users() {
     let config = "ssl.key.location=tls.key\nssl.certificate.location=tls.crt\nssl.truststore.location=ca.crt\n\
                   sasl.enabled.mechanisms=PLAIN\nsuper.users=User:ops\nleat.bootstrap.user=ops:secret\n";
     fs::write(directory.path().join("server.properties"), config).unwrap();
-    let broker = RecordedBroker::start(directory.path(), "--secure --config server.properties");
+    let broker = start_broker_in(directory.path(), "--secure --config server.properties");
     // Only a super user can list users.
     run(&format!("user list {AS_ADMIN}")).ok();
     let as_ops = format!(
         "user list -b {} -X security.protocol=SASL_SSL -X ssl.ca.location=ca.crt -X sasl.username=ops \
          -X sasl.password=secret",
-        broker.bootstrap()
+        broker.bootstrap
     );
     run(&format!("{as_ops} -X sasl.mechanism=PLAIN")).ok();
     run(&format!("{as_ops} -X sasl.mechanism=SCRAM-SHA-512")).failed(1);
@@ -103,7 +104,7 @@ fn disabling_the_authorizer_takes_set_and_is_never_silent() {
         ("--config leat.toml", 1, "--secure overrides authorizer.class.name= of the configuration file"),
         ("--set authorizer.class.name=", 0, "--set authorizer.class.name= overrides --secure"),
     ] {
-        let broker = RecordedBroker::start(directory.path(), &format!("--secure {option}"));
+        let broker = start_broker_in(directory.path(), &format!("--secure {option}"));
         run(&format!("user add ann --write ann {AS_ADMIN}")).ok();
         assert_eq!(run("user list --command-config ann").code, code);
         let output = broker.stop();
@@ -115,27 +116,27 @@ fn disabling_the_authorizer_takes_set_and_is_never_silent() {
 fn the_admin_is_created_beside_other_users_and_its_password_is_never_reset() {
     let directory = tempfile::tempdir().unwrap();
     let run = |args: &str| leat_in(directory.path(), args);
-    let broker = RecordedBroker::start(directory.path(), "");
-    run(&format!("user add ann -b {}", broker.bootstrap())).ok();
+    let broker = start_broker_in(directory.path(), "");
+    run(&format!("user add ann -b {}", broker.bootstrap)).ok();
     broker.stop();
 
-    let broker = RecordedBroker::start(directory.path(), "--secure");
+    let broker = start_broker_in(directory.path(), "--secure");
     fs::copy(directory.path().join("data-secure/client.properties"), directory.path().join("old")).unwrap();
     run(&format!("user remove admin {AS_ADMIN}")).ok();
     assert!(broker.stop().out.contains(AS_ADMIN));
 
-    let broker = RecordedBroker::start(directory.path(), "--secure");
-    run(&format!("topic list --command-config old -b {}", broker.bootstrap())).failed(1);
+    let broker = start_broker_in(directory.path(), "--secure");
+    run(&format!("topic list --command-config old -b {}", broker.bootstrap)).failed(1);
     run(&format!("user add admin --write new {AS_ADMIN}")).ok();
     assert!(broker.stop().err.contains("created the super user admin"));
 
-    let broker = RecordedBroker::start(directory.path(), "--secure");
-    run(&format!("user list --command-config new -b {}", broker.bootstrap())).ok();
+    let broker = start_broker_in(directory.path(), "--secure");
+    run(&format!("user list --command-config new -b {}", broker.bootstrap)).ok();
     let output = broker.stop();
-    assert!(output.out.is_empty() && output.err.contains("the user has another password"), "{output:?}");
+    assert!(output.out.lines().count() == 1 && output.err.contains("the user has another password"), "{output:?}");
 
     fs::rename(directory.path().join("new"), directory.path().join("data-secure/client.properties")).unwrap();
-    let broker = RecordedBroker::start(directory.path(), "--secure");
+    let broker = start_broker_in(directory.path(), "--secure");
     run(&format!("user list {AS_ADMIN}")).ok();
     assert!(broker.stop().out.contains(AS_ADMIN));
 }
@@ -153,8 +154,9 @@ fn commands_are_printed_only_if_they_work() {
     ] {
         let directory = tempfile::tempdir().unwrap();
         issue_certificate(directory.path(), "one.example");
-        let broker = RecordedBroker::start(directory.path(), &format!("--secure {options}"));
-        let works = leat_in(directory.path(), &format!("user list --timeout 5 {AS_ADMIN}")).code == 0;
+        let broker = start_broker_in(directory.path(), &format!("--secure {options}"));
+        let timeout = if problem.is_none() { 60 } else { 5 };
+        let works = leat_in(directory.path(), &format!("user list --timeout {timeout} {AS_ADMIN}")).code == 0;
         let output = broker.stop();
         assert_eq!((works, output.out.contains(AS_ADMIN)), (problem.is_none(), problem.is_none()), "{output:?}");
         assert!(problem.is_none_or(|problem| output.err.contains(problem)), "{output:?}");
@@ -166,7 +168,8 @@ fn a_secured_cluster_combines_its_settings_and_prints_only_commands_that_work() 
     let directory = tempfile::tempdir().unwrap();
     let run = |args: &str| leat_in(directory.path(), args);
     let as_admin = "--command-config leat-cluster/secure/client.properties";
-    let first = run("cluster up --secure --nodes 1 --set super.users=User:ops --set sasl.enabled.mechanisms=PLAIN");
+    let settings = "--set super.users=User:ops --set sasl.enabled.mechanisms=PLAIN";
+    let first = run(&format!("cluster up --secure --nodes 1 --base-port {} {settings}", free_base_port()));
     let changed = run(&format!("user add admin {as_admin}"));
     let second = run("cluster up");
     run("cluster down").ok();
@@ -179,7 +182,7 @@ fn a_secured_cluster_combines_its_settings_and_prints_only_commands_that_work() 
 fn an_unwritable_audit_file_is_reported_at_startup() {
     for (file, is_reported) in [("missing/audit.log", true), (".", true), ("audit.log", false)] {
         let directory = tempfile::tempdir().unwrap();
-        let output = RecordedBroker::start(directory.path(), &format!("--set leat.audit.file={file}")).stop();
+        let output = start_broker_in(directory.path(), &format!("--set leat.audit.file={file}")).stop();
         assert_eq!(output.err.contains("leat.audit.file cannot be written"), is_reported, "{output:?}");
     }
 }
@@ -192,7 +195,7 @@ fn a_missing_kcat_command_is_explained() {
     ] {
         let directory = tempfile::tempdir().unwrap();
         issue_certificate(directory.path(), "127.0.0.1");
-        let output = RecordedBroker::start(directory.path(), &format!("--secure {options}")).stop();
+        let output = start_broker_in(directory.path(), &format!("--secure {options}")).stop();
         assert!(!output.out.contains("kcat") && output.err.contains(reason), "{output:?}");
     }
 }

@@ -3,21 +3,23 @@
 use std::io::{Read, Write};
 use std::net::TcpListener;
 
-use crate::first_use::HttpBroker;
-use crate::terminal::{CTRL_C, Terminal, assert_fits, table_rows};
+use super::leat::HttpBroker;
+use super::terminal::{CTRL_C, Terminal, assert_fits, table_rows};
+use crate::harness::TIMEOUT;
 
 const PROMPT: &str = "leat>";
 
-fn open_shell(connection: [&str; 2]) -> Option<Terminal> {
-    let mut shell = Terminal::start(&["sql", connection[0], connection[1]])?;
+fn open_shell(connection: [&str; 2]) -> Terminal {
+    let mut shell = Terminal::start(&["sql", connection[0], connection[1]]);
     shell.wait_until(|screen| screen.ends_with(PROMPT));
-    Some(shell)
+    shell
 }
 
 #[test]
+#[ignore = "needs script of util-linux"]
 fn the_prompt_shows_what_a_statement_still_needs() {
     let broker = HttpBroker::start();
-    let Some(mut shell) = open_shell(["-b", &broker.bootstrap]) else { return };
+    let mut shell = open_shell(["-b", &broker.bootstrap]);
     assert_eq!(table_rows(&shell.enter("select 1 AS a; -- x\r", PROMPT)), ["a", "1"]);
     shell.enter("select 2 AS b, -- not yet;\r", "\n   ->");
     shell.enter("'x;\r", "\n   '>");
@@ -39,13 +41,14 @@ fn the_prompt_shows_what_a_statement_still_needs() {
 }
 
 #[test]
+#[ignore = "needs script of util-linux"]
 fn tab_completes_names_after_any_text() {
     let broker = HttpBroker::start();
     broker.run(&["topic", "create", "web-logs"]).ok();
     broker
         .run(&["sql", "-e", "CREATE STREAM trips (größe INT, `Cost Total` INT) WITH (kafka_topic='t', partitions=1)"])
         .ok();
-    let Some(mut shell) = open_shell(["-b", &broker.bootstrap]) else { return };
+    let mut shell = open_shell(["-b", &broker.bootstrap]);
     for (keys, completed) in [
         ("SELECT '€\t' €\t", "SELECT '€' €"),
         ("SELE\t", "SELECT"),
@@ -60,10 +63,11 @@ fn tab_completes_names_after_any_text() {
 }
 
 #[test]
+#[ignore = "needs script of util-linux"]
 fn a_batch_query_shows_progress_and_ctrl_c_cancels_it() {
     // A broker whose query never gets past its first report.
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let Some(mut shell) = open_shell(["--http", &listener.local_addr().unwrap().to_string()]) else { return };
+    let mut shell = open_shell(["--http", &listener.local_addr().unwrap().to_string()]);
     shell.press("SELECT COUNT(*) AS n FROM large;\r");
     let (mut connection, mut request) = (listener.accept().unwrap().0, Vec::new());
     while !request.ends_with(b"\"until_end\":false}") {
@@ -78,6 +82,6 @@ fn a_batch_query_shows_progress_and_ctrl_c_cancels_it() {
 
     let screen = shell.enter(CTRL_C, PROMPT);
     assert!(screen.contains("Cancelled.") && !screen.contains("0 rows"), "{screen}");
-    connection.set_read_timeout(Some(std::time::Duration::from_secs(60))).unwrap();
+    connection.set_read_timeout(Some(TIMEOUT)).unwrap();
     assert_eq!(connection.read(&mut [0]).unwrap(), 0, "closing the connection cancels the query");
 }

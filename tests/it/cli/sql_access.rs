@@ -2,27 +2,22 @@
 //! its check for pipelines.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::Stdio;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use leat_security::authority::{CertificateAuthority, Validity};
 
-use crate::leat::{BrokerProcess, CommandOutput, command, free_port, leat};
+use super::leat::{command, leat};
+use crate::harness::{CommandOutput, Process, free_port};
 
 /// Starts a broker with its data in `directory`, and returns its HTTP address too.
-fn start(directory: &Path, args: &[&str]) -> (BrokerProcess, String) {
+fn start(directory: &Path, args: &[&str]) -> (Process, String) {
     // The broker reports its configured HTTP port to clients, so it cannot be 0.
     let http = format!("127.0.0.1:{}", free_port());
     let mut broker = command(&["broker", "--http-listen", &http]);
-    let child = broker.arg("--data-dir").arg(directory.join("data")).args(args).stdout(Stdio::piped()).spawn().unwrap();
-    let mut broker = BrokerProcess { child, bootstrap: String::new() };
-    let mut line = String::new();
-    BufReader::new(broker.child.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
-    broker.bootstrap = line.trim_end().strip_prefix("bootstrap=").expect("a started broker").to_owned();
-    (broker, http)
+    (Process::serve(broker.arg("--data-dir").arg(directory.join("data")).args(args)), http)
 }
 
 fn as_user(file: &Path, args: &[&str]) -> CommandOutput {

@@ -1,7 +1,7 @@
 //! The output of `leat sql`: CSV, wide results, live tables, and data that has escape codes.
 
-use crate::first_use::HttpBroker;
-use crate::terminal::{CTRL_C, HEIGHT, Terminal, assert_fits, table_rows};
+use super::leat::HttpBroker;
+use super::terminal::{CTRL_C, HEIGHT, Terminal, assert_fits, table_rows};
 
 fn sql(broker: &HttpBroker, statements: &str) -> String {
     broker.run(&["sql", "-e", statements]).ok()
@@ -64,6 +64,7 @@ fn pipelines_and_wide_rows_fit_80_columns() {
 }
 
 #[test]
+#[ignore = "needs script of util-linux"]
 fn escape_codes_in_data_do_not_reach_the_terminal() {
     let broker = HttpBroker::start();
     let record = "{\"n\":\"\\u001b[31m\u{9b}31m\"}\n";
@@ -83,7 +84,7 @@ fn escape_codes_in_data_do_not_reach_the_terminal() {
         &["consume", "plain", "-e", "--json"],
         &["consume", "plain", "-e", "--format", "%s\\n"],
     ] {
-        let Some(mut terminal) = Terminal::start(&[args, &["-b", &broker.bootstrap]].concat()) else { return };
+        let mut terminal = Terminal::start(&[args, &["-b", &broker.bootstrap]].concat());
         let (screen, output) = (terminal.wait().1, terminal.output());
         assert!(
             screen.contains("[31m") && !output.contains("\x1b[31m") && !output.contains('\u{9b}'),
@@ -101,7 +102,7 @@ fn assert_live(query: &str, steps: &[(&str, &[&str])]) {
         "CREATE STREAM votes (who VARCHAR, n INT, at BIGINT) WITH (kafka_topic='votes', partitions=1, timestamp='at', idle='never');
          CREATE TABLE tally AS SELECT who, SUM(n) AS n FROM votes GROUP BY who HAVING SUM(n) > 0",
     );
-    let Some(mut terminal) = Terminal::start(&["sql", "-b", &broker.bootstrap, "-e", query]) else { return };
+    let mut terminal = Terminal::start(&["sql", "-b", &broker.bootstrap, "-e", query]);
     for (values, rows) in steps {
         sql(&broker, &format!("INSERT INTO votes (who, n, at) VALUES {values}"));
         terminal.wait_until(|screen| table_rows(screen) == *rows);
@@ -111,6 +112,7 @@ fn assert_live(query: &str, steps: &[(&str, &[&str])]) {
 }
 
 #[test]
+#[ignore = "needs script of util-linux"]
 fn a_live_table_replaces_and_removes_groups() {
     let steps: [(&str, &[&str]); 3] = [
         ("('bob', 1, 0), ('ann', 1, 0)", &["who,n", "ann,1", "bob,1"]),
@@ -122,6 +124,7 @@ fn a_live_table_replaces_and_removes_groups() {
 }
 
 #[test]
+#[ignore = "needs script of util-linux"]
 fn a_live_table_keeps_a_row_for_each_window_even_without_its_key() {
     assert_live(
         "SELECT SUM(n) AS n FROM votes WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY who EMIT CHANGES",
@@ -130,6 +133,7 @@ fn a_live_table_keeps_a_row_for_each_window_even_without_its_key() {
 }
 
 #[test]
+#[ignore = "needs script of util-linux"]
 fn a_live_table_follows_order_by() {
     assert_live(
         "SELECT who, SUM(n) AS n FROM votes GROUP BY who ORDER BY n DESC LIMIT 2 EMIT CHANGES",
@@ -141,6 +145,7 @@ fn a_live_table_follows_order_by() {
 }
 
 #[test]
+#[ignore = "needs script of util-linux"]
 fn a_live_table_fits_the_screen_and_a_pipe_gets_every_update() {
     let broker = HttpBroker::start();
     produce(&broker, "ids", "json", &(0..100).map(|id| format!("{{\"id\":{id}}}\n")).collect::<String>());
@@ -149,7 +154,7 @@ fn a_live_table_fits_the_screen_and_a_pipe_gets_every_update() {
     let piped = sql(&broker, &format!("{query} LIMIT 3"));
     assert!(!piped.contains('\x1b') && table_rows(&piped)[0] == "id,n", "{piped}");
 
-    let Some(mut terminal) = Terminal::start(&["sql", "-b", &broker.bootstrap, "-e", query]) else { return };
+    let mut terminal = Terminal::start(&["sql", "-b", &broker.bootstrap, "-e", query]);
     let screen = terminal.wait_until(|screen| screen.ends_with("of 100 rows: changed last"));
     assert_eq!(screen.matches('┌').count(), 1, "{screen}");
     assert!(screen[screen.find('┌').unwrap()..].lines().count() < HEIGHT, "{screen}");

@@ -1,19 +1,17 @@
 //! Runs the binary on a pseudo-terminal of 80 by 24 characters, and emulates the screen.
 
 use std::io::{Read, Write};
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{self, Receiver};
-use std::time::{Duration, Instant};
+use std::process::{Child, Stdio};
+use std::sync::mpsc::{self, Receiver, TryRecvError};
 
 use tempfile::TempDir;
 
-use crate::leat::command;
+use super::leat::command;
+use crate::harness::{clean_command, wait_until};
 
 pub(crate) const WIDTH: usize = 80;
 pub(crate) const HEIGHT: usize = 24;
 pub(crate) const CTRL_C: &str = "\x03";
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A running `leat`; its terminal is closed when it is dropped.
 pub(crate) struct Terminal {
@@ -25,24 +23,18 @@ pub(crate) struct Terminal {
 }
 
 impl Terminal {
-    /// Runs `leat` with `args`. Skips the test if util-linux's `script` is missing.
-    pub(crate) fn start(args: &[&str]) -> Option<Terminal> {
+    /// Runs `leat` with `args`. Needs util-linux's `script`.
+    pub(crate) fn start(args: &[&str]) -> Terminal {
         let leat = command(args);
         let words = std::iter::once(leat.get_program()).chain(leat.get_args());
         let words: Vec<String> =
             words.map(|word| format!("'{}'", word.to_str().unwrap().replace('\'', r"'\''"))).collect();
         let directory = tempfile::tempdir().unwrap();
-        let mut script = Command::new("script");
+        let mut script = clean_command("script");
         script.args(["-qefc", &format!("stty cols {WIDTH} rows {HEIGHT}; exec {}", words.join(" ")), "/dev/null"]);
         script.envs([("SHELL", "/bin/sh"), ("TERM", "xterm")]).env_remove("NO_COLOR");
         script.envs([("HOME", directory.path()), ("TMPDIR", directory.path())]);
-        for (name, _) in leat.get_envs() {
-            script.env_remove(name);
-        }
-        let Ok(mut child) = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn() else {
-            leat_tests::skip::unsupported("needs `script` of util-linux");
-            return None;
-        };
+        let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("`script` of util-linux");
         let (mut stdout, (sender, chunks)) = (child.stdout.take().unwrap(), mpsc::channel());
         std::thread::spawn(move || {
             let mut buffer = [0; 4096];
@@ -50,7 +42,7 @@ impl Terminal {
                 _ = sender.send(buffer[..length].to_vec());
             }
         });
-        Some(Terminal { child, chunks, output: Vec::new(), directory })
+        Terminal { child, chunks, output: Vec::new(), directory }
     }
 
     pub(crate) fn press(&mut self, keys: &str) {
@@ -65,17 +57,20 @@ impl Terminal {
     /// Waits until the screen, including the lines that have scrolled off, meets a condition.
     #[track_caller]
     pub(crate) fn wait_until(&mut self, condition: impl Fn(&str) -> bool) -> String {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            let screen = emulate(&self.output());
-            if condition(&screen) {
-                return screen;
+        wait_until("the screen is as expected", || {
+            // Each state of the screen is checked, because the next chunk may erase it.
+            loop {
+                let screen = emulate(&self.output());
+                if condition(&screen) {
+                    return Ok(screen);
+                }
+                match self.chunks.try_recv() {
+                    Ok(chunk) => self.output.extend(chunk),
+                    Err(TryRecvError::Empty) => return Err(screen),
+                    Err(TryRecvError::Disconnected) => panic!("the program has exited; the screen shows:\n{screen}"),
+                }
             }
-            match self.chunks.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-                Ok(chunk) => self.output.extend(chunk),
-                Err(error) => panic!("{error}; the screen shows:\n{screen}"),
-            }
-        }
+        })
     }
 
     /// Presses keys, and waits until the screen changes and ends with `end`.
@@ -88,12 +83,9 @@ impl Terminal {
 
     /// Waits for the program to exit. Returns its exit code and the screen.
     pub(crate) fn wait(&mut self) -> (i32, String) {
-        let deadline = Instant::now() + TIMEOUT;
-        while let Ok(chunk) = self.chunks.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
-            self.output.extend(chunk);
-        }
-        assert!(Instant::now() < deadline, "still running:\n{}", self.output());
-        (self.child.wait().unwrap().code().unwrap_or(-1), emulate(&self.output()))
+        let status = wait_until("the program exits", || self.child.try_wait().unwrap());
+        self.output.extend(self.chunks.iter().flatten());
+        (status.code().unwrap_or(-1), emulate(&self.output()))
     }
 }
 

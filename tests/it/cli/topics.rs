@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::leat::{client, client_with_input, topic, unique};
+use super::leat::{client, client_with_input, topic};
+use crate::harness::unique;
 
 fn json_lines(text: &str) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()

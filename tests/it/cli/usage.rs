@@ -1,6 +1,7 @@
 //! Help, errors and exit codes.
 
-use crate::leat::{command, leat};
+use super::leat::{command, leat};
+use crate::harness::free_port;
 
 const COMMANDS: &[&[&str]] = &[
     &[],
@@ -114,7 +115,7 @@ fn an_invalid_command_line_exits_with_2_and_a_hint() {
 #[test]
 fn an_unreachable_broker_exits_with_3_and_names_the_address() {
     // A port that was free a moment ago.
-    let address = format!("127.0.0.1:{}", crate::leat::free_port());
+    let address = format!("127.0.0.1:{}", free_port());
     let commands: &[&[&str]] = &[
         &["topic", "list"],
         &["topic", "describe", "t"],

@@ -5,7 +5,8 @@ use std::io::Write;
 use std::path::Path;
 use std::process::Stdio;
 
-use crate::leat::{BrokerProcess, CommandOutput, RecordedBroker, command, leat_in};
+use super::leat::{command, leat_in, start_broker, start_broker_in};
+use crate::harness::CommandOutput;
 
 fn as_user(file: &Path, args: &[&str]) -> CommandOutput {
     command(args).env("LEAT_COMMAND_CONFIG", file).output().unwrap().into()
@@ -25,7 +26,7 @@ fn produce(file: &Path, topic: &str) -> CommandOutput {
 fn a_user_has_only_the_granted_permissions() {
     let directory = tempfile::tempdir().unwrap();
     let (data, ann) = (directory.path().join("data"), directory.path().join("ann.properties"));
-    let broker = BrokerProcess::start(&["--data-dir", data.to_str().unwrap(), "--listen", "127.0.0.1:0", "--secure"]);
+    let broker = start_broker(&["--data-dir", data.to_str().unwrap(), "--listen", "127.0.0.1:0", "--secure"]);
     let admin = directory.path().join("data-secure/client.properties");
     as_user(&admin, &["topic", "create", "flights", "archive"]).ok();
 
@@ -65,7 +66,7 @@ fn a_credentials_file_is_replaced_only_after_success() {
     let directory = tempfile::tempdir().unwrap();
     let run = |args: &str| leat_in(directory.path(), args);
     // The written files must use the one mechanism that is enabled.
-    let _broker = RecordedBroker::start(directory.path(), "--secure --set sasl.enabled.mechanisms=SCRAM-SHA-256");
+    let _broker = start_broker_in(directory.path(), "--secure --set sasl.enabled.mechanisms=SCRAM-SHA-256");
     let as_admin = "--command-config data-secure/client.properties";
     run(&format!("user add ann --write ann {as_admin}")).ok();
     let file_count = || fs::read_dir(directory.path()).unwrap().count();

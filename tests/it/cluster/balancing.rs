@@ -1,6 +1,6 @@
 //! Automatic balancing and decommissioning.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leat_client::cluster_api::{BalancerState, BrokerMode, Change, ClusterStatus};
 use leat_client::{
@@ -8,8 +8,8 @@ use leat_client::{
 };
 
 use super::history::{Load, read};
-use super::{admin, partition_description, wait_until};
-use crate::harness::{Cluster, TIMEOUT, skip_unless_leat};
+use super::{admin, partition_description};
+use crate::harness::{Cluster, skip_unless_leat, wait_until, wait_until_async};
 use crate::released::archive;
 
 const SETTINGS: [&str; 2] = ["leat.balancer.delay.ms=1000", "leat.balancer.moves.max=3"];
@@ -20,14 +20,11 @@ pub(super) async fn wait_for_status(
     description: &str,
     condition: impl Fn(&ClusterStatus) -> bool,
 ) -> ClusterStatus {
-    let started = Instant::now();
-    loop {
-        match admin.cluster_status(None).await {
-            Ok(status) if condition(&status) => return status,
-            last => assert!(started.elapsed() < TIMEOUT, "timed out waiting for: {description}: {last:#?}"),
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    wait_until_async(description, async || match admin.cluster_status(None).await {
+        Ok(status) if condition(&status) => Ok(status),
+        other => Err(other),
+    })
+    .await
 }
 
 /// The replicas of each partition of these topics.
@@ -190,7 +187,8 @@ async fn a_cancelled_decommission_returns_the_broker_to_service() {
     if skip_unless_leat("a_cancelled_decommission_returns_the_broker_to_service") {
         return;
     }
-    let mut cluster = Cluster::start(4, &[SETTINGS[1], "leat.balancer.enable=false"]);
+    let mut cluster =
+        Cluster::start(4, &[SETTINGS[1], "leat.balancer.enable=false", "auto.leader.rebalance.enable=true"]);
     let admin = admin(&cluster.bootstrap()).await;
     let topic = FilledTopic::create(&cluster, "kept", 20, 3).await;
     throttle(&admin, 1).await;
@@ -253,5 +251,5 @@ async fn an_upgraded_cluster_balances_only_once_it_is_turned_on() {
     admin.execute_change(&Change::SetBalancing { enabled: true }).await.unwrap();
     wait_for_status(&admin, "broker 4 has replicas", |status| status.brokers[3].replicas > 0).await;
     let has_directory = |partition| cluster.directory(4).join(format!("spread-{partition}")).exists();
-    wait_until("broker 4 has a log", || (0..12).any(has_directory)).await;
+    wait_until("broker 4 has a log", || (0..12).any(has_directory));
 }

@@ -5,8 +5,8 @@ use std::process::Command;
 
 use leat_client::{Consumer, NewTopic, Producer, ProducerRecord, TopicPartition};
 
-use super::{admin, wait_for_leader, wait_in_sync};
-use crate::harness::{Cluster, TIMEOUT, skip_unless_leat};
+use super::{admin, elect_preferred, wait_in_sync};
+use crate::harness::{Cluster, skip_unless_leat, wait_until_async};
 
 /// An `LD_PRELOAD` shim that moves the wall clock one year ahead.
 const CLOCK_SHIM_SOURCE: &str = "
@@ -21,17 +21,13 @@ int clock_gettime(clockid_t clock, struct timespec *now) {
 }
 ";
 
-/// Builds a wrapper script that runs `leat` with its clock one year ahead.
-fn build_clock_skew_wrapper(directory: &Path, leat: &Path) -> PathBuf {
-    let (source, shim, program) =
-        (directory.join("clock.c"), directory.join("clock.so"), directory.join("leat-next-year"));
+/// Compiles [`CLOCK_SHIM_SOURCE`].
+fn build_clock_shim(directory: &Path) -> PathBuf {
+    let (source, shim) = (directory.join("clock.c"), directory.join("clock.so"));
     std::fs::write(&source, CLOCK_SHIM_SOURCE).unwrap();
     let compiled = Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&shim, &source]).arg("-ldl").status();
     assert!(compiled.expect("a C compiler").success());
-    let script = format!("#!/bin/sh\nLD_PRELOAD='{}' exec '{}' \"$@\"\n", shim.display(), leat.display());
-    std::fs::write(&program, script).unwrap();
-    std::fs::set_permissions(&program, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
-    program
+    shim
 }
 
 async fn log_start_offset(consumer: &Consumer, topic: &str) -> i64 {
@@ -60,22 +56,17 @@ async fn a_leader_whose_clock_is_a_year_ahead_deletes_nothing_early() {
     assert_eq!(send("week").await, 0);
 
     cluster.terminate(1);
-    let (directory, original_binary) = (tempfile::tempdir().unwrap(), cluster.leat.clone());
-    cluster.leat = build_clock_skew_wrapper(directory.path(), &original_binary);
-    cluster.restart(1);
+    let directory = tempfile::tempdir().unwrap();
+    cluster.launch_command(1, cluster.command(1).env("LD_PRELOAD", build_clock_shim(directory.path())));
+    cluster.wait_until_serving();
     for topic in ["week", "second"] {
         wait_in_sync(&cluster.bootstrap(), topic, 0).await;
-        wait_for_leader(&cluster.bootstrap(), topic, 0, 1).await;
+        elect_preferred(&cluster, topic, 1).await;
     }
     // The leader deletes the expired records and no others.
     let last_offset = send("second").await;
     let consumer = Consumer::builder().bootstrap(cluster.bootstrap()).build().await.expect("a consumer");
-    let wait_for_deletion = async {
-        while log_start_offset(&consumer, "second").await <= last_offset {
-            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, wait_for_deletion).await.expect("retention");
+    wait_until_async("retention applies", async || log_start_offset(&consumer, "second").await > last_offset).await;
     assert_eq!(log_start_offset(&consumer, "week").await, 0);
     consumer.close().await;
     producer.close().await;

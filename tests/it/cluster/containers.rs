@@ -10,10 +10,12 @@ use std::process::Output;
 use tempfile::TempDir;
 
 use crate::harness::networks::{Machine, create_network, rerun_in_namespace, run};
-use crate::harness::{Process, leat_command, log_of, skip_unless_leat, wait_until};
+use crate::harness::{Cluster, broker_command, leat_command, log_of, skip_unless_leat, wait_until};
 
 /// The pods by ordinal. Each has an address 10.1.0.HOST, and they share a hosts file.
 struct Pods {
+    /// The node of a pod is its ordinal plus one.
+    cluster: Cluster,
     running: BTreeMap<usize, Pod>,
     /// The number of machines so far, which names their links.
     machine_count: usize,
@@ -21,7 +23,6 @@ struct Pods {
 }
 
 struct Pod {
-    process: Process,
     host: usize,
     link: String,
     _machine: Machine,
@@ -31,7 +32,8 @@ impl Pods {
     fn new() -> Pods {
         create_network("pods");
         run("ip", "address add 10.1.0.254/24 dev pods");
-        let pods = Pods { running: BTreeMap::new(), machine_count: 0, directory: tempfile::tempdir().unwrap() };
+        let (cluster, directory) = (Cluster::builder(5).build(), tempfile::tempdir().unwrap());
+        let pods = Pods { cluster, running: BTreeMap::new(), machine_count: 0, directory };
         // No machine has this address, so a name that is not in the hosts file hangs the resolver.
         fs::write(pods.directory.path().join("resolv.conf"), "nameserver 10.1.0.253\noptions timeout:2 attempts:1\n")
             .unwrap();
@@ -73,25 +75,27 @@ impl Pods {
         fs::set_permissions(&script_path, fs::Permissions::from_mode(0o755)).unwrap();
         let volume = self.volume(ordinal);
         fs::create_dir_all(volume.join("lost+found")).unwrap();
-        let process = Process::launch(&script_path, &volume, &format!("10.1.0.{host}:9092"), &settings);
-        self.running.insert(ordinal, Pod { process, host, link: format!("pods-{name}"), _machine: machine });
+        let mut command = broker_command(&script_path, &volume, &format!("10.1.0.{host}:9092"), &settings);
+        self.cluster.launch_command(ordinal + 1, &mut command);
+        self.running.insert(ordinal, Pod { host, link: format!("pods-{name}"), _machine: machine });
     }
 
     fn volume(&self, ordinal: usize) -> PathBuf {
-        self.directory.path().join(format!("volume-{ordinal}"))
+        self.cluster.directory(ordinal + 1)
     }
 
     /// Kills a pod without closing its connections.
     fn lose(&mut self, ordinal: usize) {
         run("ip", &format!("link set {} down", self.running[&ordinal].link));
+        self.cluster.kill(ordinal + 1);
         self.running.remove(&ordinal);
     }
 
     /// Waits until `leat broker probe` with these options reports `expected`.
     fn wait_for_probe(&mut self, ordinal: usize, options: &[&str], expected: &str) {
-        let pod = self.running.get_mut(&ordinal).unwrap();
+        let pod = &self.running[&ordinal];
         wait_until(&format!("pod {ordinal} reports {expected:?}"), || {
-            assert_eq!(pod.process.exit_status(), None, "pod {ordinal} has exited");
+            self.cluster.assert_none_exited();
             let mut probe = leat_command();
             probe.args(["broker", "probe", "--http", &format!("10.1.0.{}:9644", pod.host)]).args(options);
             let Output { status, stdout, stderr } = probe.output().unwrap();
@@ -117,15 +121,8 @@ impl Pods {
     }
 }
 
-impl Drop for Pods {
-    fn drop(&mut self) {
-        for ordinal in self.running.keys().filter(|_| std::thread::panicking()) {
-            eprintln!("the log of pod {ordinal}:\n{}", log_of(&self.volume(*ordinal)));
-        }
-    }
-}
-
 #[test]
+#[ignore = "needs ip, unshare and user namespaces"]
 fn pods_find_each_other_through_changes_of_address_and_lost_volumes() {
     const NAME: &str = "cluster::containers::pods_find_each_other_through_changes_of_address_and_lost_volumes";
     if skip_unless_leat(NAME) || !rerun_in_namespace(NAME) {
@@ -171,8 +168,8 @@ fn pods_find_each_other_through_changes_of_address_and_lost_volumes() {
     pods.publish_names();
     pods.wait_until_in_sync();
     for ordinal in (0..3).rev() {
-        let (status, _) = pods.running.remove(&ordinal).unwrap().process.terminate();
-        assert!(status.success());
+        pods.cluster.terminate(ordinal + 1);
+        pods.running.remove(&ordinal);
         pods.start(ordinal, 30 + ordinal, 5);
         pods.publish_names();
         pods.wait_until_in_sync();

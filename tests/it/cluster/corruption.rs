@@ -8,8 +8,8 @@ use leat_client::NewTopic;
 
 use super::faults::wait_for_acks;
 use super::history::{self, Load};
-use super::{admin, create, elect_preferred, leader, partition_description, wait_in_sync, wait_until};
-use crate::harness::{Cluster, skip_unless_leat};
+use super::{admin, create, elect_preferred, leader, partition_description, wait_in_sync};
+use crate::harness::{Cluster, skip_unless_leat, wait_until};
 use crate::http::{get, sample};
 
 /// The `.log` files of a partition's segments, oldest first.
@@ -46,7 +46,7 @@ async fn corrupt_and_recover(topic: &str, is_killed: bool, pick_segment: impl Fn
     wait_for_acks(&load, 400).await;
     // The size of the log depends on how the records were batched.
     let directory = cluster.directory(2).join(format!("{topic}-0"));
-    wait_until("the replica has three segments", || directory.exists() && segments(&directory).len() > 2).await;
+    wait_until("the replica has three segments", || directory.exists() && segments(&directory).len() > 2);
     if is_killed {
         cluster.kill(2)
     } else {
@@ -60,7 +60,7 @@ async fn corrupt_and_recover(topic: &str, is_killed: bool, pick_segment: impl Fn
     elect_preferred(&cluster, topic, 2).await;
     // The corruption may only be detected by this read.
     history::read(&cluster.bootstrap(), topic, 0).await;
-    wait_until("the snapshot is fetched", || snapshots_fetched(&cluster, 2) > 0.0).await;
+    wait_until("the snapshot is fetched", || snapshots_fetched(&cluster, 2) > 0.0);
     elect_preferred(&cluster, topic, 2).await;
     load.finish(&cluster.bootstrap()).await;
     assert_eq!(leader(&cluster.address(1), topic, 0, None).await, 2, "the recovered replica served all records");

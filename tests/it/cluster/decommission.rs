@@ -4,11 +4,11 @@ use leat_client::NewTopic;
 use leat_protocol::ErrorCode;
 use leat_protocol::messages::UnregisterBrokerRequest;
 
+use super::admin;
 use super::history::Load;
 use super::members::{connect, create_topic_on, wait_for_replicas};
 use super::quorum::describe_quorum_via;
-use super::{admin, wait_until};
-use crate::harness::{Cluster, Process, skip_unless_leat};
+use crate::harness::{Cluster, Process, skip_unless_leat, wait_until};
 use crate::http::get;
 use crate::reassignments::reassign;
 
@@ -52,11 +52,10 @@ async fn a_cluster_of_five_shrinks_to_one_under_load() {
         wait_until("the voter set changes", || {
             let voters = voter_ids(&cluster, via_node);
             voters.len() == (remaining.len() - 1) / 2 * 2 + 1 && !voters.contains(&(removed as i32))
-        })
-        .await;
+        });
         if remaining.len() < 4 {
             let http = cluster.http_address(removed).parse().unwrap();
-            wait_until("the removed broker is not ready", || get(http, "/readyz").1.contains("was removed")).await;
+            wait_until("the removed broker is not ready", || get(http, "/readyz").1.contains("was removed"));
             cluster.kill(removed);
         }
         create_and_delete_topic(&cluster, via_node as i32).await;

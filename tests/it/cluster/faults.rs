@@ -9,11 +9,13 @@ use leat_protocol::ErrorCode;
 use super::history::{self, Load};
 use super::members::{connect, create_topic_on, wait_for_replicas};
 use super::{admin, create, elect_preferred, leader, rounds, wait_in_sync};
-use crate::harness::{Cluster, Partition, batch, describe_topic, log_of, skip_unless_leat, wait_until};
-use crate::reassignments::{elect, reassign};
+use crate::harness::{
+    Cluster, Partition, batch, describe_topic, log_of, skip_unless_leat, wait_until, wait_until_async,
+};
+use crate::reassignments::reassign;
 
 /// Produces one record directly to `node`. Returns the error code and the offset.
-fn produce_to_node(cluster: &Cluster, node: usize, topic: &str, acks: i16, value: &str) -> (ErrorCode, i64) {
+pub(super) fn produce_to_node(cluster: &Cluster, node: usize, topic: &str, acks: i16, value: &str) -> (ErrorCode, i64) {
     let mut partition = Partition { topic: topic.to_owned(), connection: connect(cluster, node) };
     let mut request = partition.produce_request(acks, batch(&[value]));
     request.timeout_ms = 1500;
@@ -22,28 +24,18 @@ fn produce_to_node(cluster: &Cluster, node: usize, topic: &str, acks: i16, value
 }
 
 /// Waits until a broker reports no leader, which makes its clients query other brokers.
-async fn wait_for_no_leader(cluster: &Cluster, node: usize, topic: &str) {
+fn wait_for_no_leader(cluster: &Cluster, node: usize, topic: &str) {
     let mut connection = connect(cluster, node);
-    for _ in 0..600 {
-        let partition = describe_topic(&mut connection, topic).partitions.remove(0);
-        if partition.leader_id == -1 {
-            assert_eq!(partition.error_code, ErrorCode::LEADER_NOT_AVAILABLE);
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    panic!("broker {node} still reports a leader of {topic}");
+    let partition = wait_until(&format!("broker {node} reports no leader"), || {
+        describe_topic(&mut connection, topic).partitions.into_iter().find(|partition| partition.leader_id == -1)
+    });
+    assert_eq!(partition.error_code, ErrorCode::LEADER_NOT_AVAILABLE);
 }
 
+/// Waits until the load has completed this many further records.
 pub(super) async fn wait_for_acks(load: &Load, records: usize) {
     let target_count = load.completed() + records;
-    for _ in 0..1200 {
-        if load.completed() >= target_count {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    panic!("{} records are acknowledged after a minute, expected {target_count}", load.completed());
+    wait_until_async("more records are acknowledged", async || load.completed() >= target_count).await;
 }
 
 /// Creates a topic on these brokers and starts a continuous produce and consume load on it.
@@ -61,7 +53,7 @@ async fn an_isolated_leader_acknowledges_nothing_and_truncates_when_it_rejoins()
     if skip_unless_leat("an_isolated_leader_acknowledges_nothing_and_truncates_when_it_rejoins") {
         return;
     }
-    let cluster = Cluster::start_with_proxies(3, &[]);
+    let cluster = Cluster::builder(3).proxies().timeouts(2_000, 3_000).start();
     create_topic_on(&cluster, "cut", &[1, 2, 3]).await;
     let load = Load::start(&cluster.bootstrap(), "cut", 0).await;
     let mut unreplicated = Vec::new();
@@ -96,9 +88,7 @@ async fn an_isolated_leader_acknowledges_nothing_and_truncates_when_it_rejoins()
         .collect();
     assert_eq!(reassign(&mut connect(&cluster, 1), "cut", 0, Some(replicas.clone())), ErrorCode::NONE);
     wait_for_replicas(&cluster, 1, "cut", &replicas).await;
-    while leader(&cluster.bootstrap(), "cut", 0, None).await != last_isolated_leader {
-        elect(&mut connect(&cluster, 1), 0, "cut", &[0]);
-    }
+    elect_preferred(&cluster, "cut", last_isolated_leader).await;
     report.check(&cluster.bootstrap()).await;
     let records = history::read(&cluster.bootstrap(), "cut", 0).await;
     for (_, offset) in unreplicated {
@@ -115,21 +105,19 @@ async fn five_nodes_split_evenly_acknowledge_nothing_until_one_half_has_a_majori
     if skip_unless_leat("five_nodes_split_evenly_acknowledge_nothing_until_one_half_has_a_majority") {
         return;
     }
-    let mut cluster = Cluster::start_with_proxies(5, &[]);
+    let mut cluster = Cluster::builder(5).proxies().timeouts(2_000, 3_000).start();
     let load = create_topic_with_load(&cluster, "split", &[1, 2, 3, 4, 5]).await;
     // It returns in the half without a metadata quorum, where it could not learn of the topic.
     let replica = || Partition { topic: "split".to_owned(), connection: connect(&cluster, 5) };
-    super::wait_until("broker 5 has records", || replica().fetch(0).high_watermark > 0).await;
+    wait_until("broker 5 has records", || replica().fetch(0).high_watermark > 0);
     cluster.kill(5);
     cluster.net().cut(&[1, 2], &[3, 4]);
     // Records that three replicas already had may still be acknowledged.
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    let completed_before = load.completed();
+    let sent_before = load.sent();
+    (1..=4).for_each(|node| wait_for_no_leader(&cluster, node, "split"));
+    // Each half has the time for an election.
     tokio::time::sleep(Duration::from_secs(3)).await;
-    assert_eq!(load.completed(), completed_before, "neither half commits");
-    for node in 1..=4 {
-        wait_for_no_leader(&cluster, node, "split").await;
-    }
+    assert!(load.completed() <= sent_before, "neither half commits");
     // The fifth node rejoins one of the halves.
     cluster.net().restore();
     cluster.net().cut(&[1, 2], &[3, 4, 5]);
@@ -160,8 +148,10 @@ async fn min_insync_of_all_replicas_blocks_acks_while_one_is_down() {
     let killed_follower = leader_id % 3 + 1;
     cluster.kill(killed_follower);
     // Records accepted before the leader notices the failure wait for the missing replica.
-    let error_code = (0..20).map(|_| write(&cluster, -1)).find(|code| *code != ErrorCode::REQUEST_TIMED_OUT);
-    assert_eq!(error_code, Some(ErrorCode::NOT_ENOUGH_REPLICAS));
+    let error_code = wait_until("the leader notices the failure", || {
+        Some(write(&cluster, -1)).filter(|code| *code != ErrorCode::REQUEST_TIMED_OUT)
+    });
+    assert_eq!(error_code, ErrorCode::NOT_ENOUGH_REPLICAS);
     assert_eq!(write(&cluster, 1), ErrorCode::NONE);
     cluster.restart(killed_follower);
     wait_in_sync(&cluster.address(leader_id), "all-three", 0).await;
@@ -251,13 +241,13 @@ async fn a_wiped_broker_is_replaced_by_a_new_one() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs permission to mount"]
 async fn leader_with_a_full_disk_hands_over_leadership() {
-    const TEST: &str = "leader_with_a_full_disk_hands_over_leadership";
-    if skip_unless_leat(TEST) {
+    if skip_unless_leat("leader_with_a_full_disk_hands_over_leadership") {
         return;
     }
     let overrides = ["log.segment.bytes=1048576"];
-    let Some(mut cluster) = Cluster::start_with_disks(TEST, 3, "24m", &overrides) else { return };
+    let mut cluster = Cluster::builder(3).disks("24m").set(&overrides).start();
     let load = create_topic_with_load(&cluster, "full", &[1, 2, 3]).await;
     let full_node = leader(&cluster.bootstrap(), "full", 0, None).await;
     cluster.disk(full_node).fill(0);
@@ -281,13 +271,13 @@ async fn leader_with_a_full_disk_hands_over_leadership() {
 /// In the log, the entry that deletes records comes after all the entries that do not fit on the
 /// follower's disk.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs permission to mount"]
 async fn follower_with_a_full_disk_frees_space_when_the_leader_deletes() {
-    const TEST: &str = "follower_with_a_full_disk_frees_space_when_the_leader_deletes";
-    if skip_unless_leat(TEST) {
+    if skip_unless_leat("follower_with_a_full_disk_frees_space_when_the_leader_deletes") {
         return;
     }
     let overrides = ["log.segment.bytes=1048576"];
-    let Some(mut cluster) = Cluster::start_with_disks(TEST, 3, "48m", &overrides) else { return };
+    let mut cluster = Cluster::builder(3).disks("48m").set(&overrides).start();
     create_topic_on(&cluster, "small", &[1, 2, 3]).await;
     let leader_id: usize = 1;
     elect_preferred(&cluster, "small", leader_id).await;
@@ -319,9 +309,9 @@ async fn follower_with_a_full_disk_frees_space_when_the_leader_deletes() {
 
 /// Two of three disks suffice for an acknowledgement, whichever replica has the slow one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs strace and permission to trace"]
 async fn one_slow_disk_on_a_follower_or_the_leader_does_not_block_writes() {
-    const TEST: &str = "one_slow_disk_on_a_follower_or_the_leader_does_not_block_writes";
-    if skip_unless_leat(TEST) {
+    if skip_unless_leat("one_slow_disk_on_a_follower_or_the_leader_does_not_block_writes") {
         return;
     }
     let mut cluster = Cluster::start(3, &[]);
@@ -329,7 +319,7 @@ async fn one_slow_disk_on_a_follower_or_the_leader_does_not_block_writes() {
     for is_leader in [false, true] {
         let leader_id = leader(&cluster.bootstrap(), "slow", 0, None).await;
         let node = if is_leader { leader_id } else { leader_id % 3 + 1 };
-        let Some(slow_disk) = cluster.slow_disk(TEST, node, 300) else { return };
+        let slow_disk = cluster.slow_disk(node, 300);
         wait_for_acks(&load, 1000).await;
         drop(slow_disk);
         wait_in_sync(&cluster.bootstrap(), "slow", 0).await;

@@ -10,6 +10,8 @@ use leat_tests::{History, Isolation, Outcome, Start};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
+use crate::harness::wait_until_async;
+
 /// Sends records numbered from 0 to one partition, and consumes that partition, until it is
 /// stopped.
 pub(crate) struct Load {
@@ -174,9 +176,17 @@ pub(crate) async fn read(bootstrap: &str, topic: &str, partition: i32) -> Vec<(i
     let end_offset = consumer.position(&partition).await.unwrap();
     consumer.seek(&partition, leat_client::Start::Earliest).await.unwrap();
     let mut records = Vec::new();
-    while consumer.position(&partition).await.unwrap() < end_offset {
-        records.extend(consumer.poll(Duration::from_secs(10)).await.unwrap().iter().map(offset_and_number));
-    }
+    wait_until_async("the partition is read to its end", async || {
+        while consumer.position(&partition).await.unwrap() < end_offset {
+            let polled = consumer.poll(Duration::from_secs(1)).await.unwrap();
+            if polled.is_empty() {
+                return false;
+            }
+            records.extend(polled.iter().map(offset_and_number));
+        }
+        true
+    })
+    .await;
     consumer.close().await;
     records
 }

@@ -98,7 +98,10 @@ async fn every_response_uses_the_clients_listener() {
     admin.close().await;
     let (mut internal, mut external) = (connect(inside[0]), connect(outside[0]));
     for (topic, node) in [("one", 1), ("two", 2), ("three", 3)] {
-        wait_until("the preferred leaders lead", || metadata(&mut internal, 12, topic).1.leader_id == node);
+        wait_until("the preferred leaders lead", || {
+            crate::reassignments::elect(&mut internal, 0, topic, &[0]);
+            metadata(&mut internal, 12, topic).1.leader_id == node
+        });
     }
 
     wait_until("all brokers are seen", || describe_cluster_endpoints(&mut internal) == inside_endpoints);

@@ -15,7 +15,7 @@ async fn a_broker_in_maintenance_keeps_its_replicas_but_does_not_lead() {
     if skip_unless_leat("a_broker_in_maintenance_keeps_its_replicas_but_does_not_lead") {
         return;
     }
-    let mut cluster = Cluster::start(5, &["leat.replica.repair.after.ms=3000"]);
+    let mut cluster = Cluster::start(5, &["leat.replica.repair.after.ms=3000", "auto.leader.rebalance.enable=true"]);
     let admin = admin(&cluster.bootstrap()).await;
     let status = wait_for_status(&admin, "the metadata has a leader", |status| status.controller.is_some()).await;
     let broker = status.controller.unwrap();

@@ -1,14 +1,15 @@
 //! Partition reassignment under write load.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leat_client::{ConfigOperation, ConfigResource, Consumer, NewTopic, Producer, ProducerRecord, TopicPartition};
 use leat_protocol::ErrorCode;
 use leat_protocol::messages::{ListPartitionReassignmentsRequest, OngoingPartitionReassignment};
 
+use super::faults::wait_for_acks;
 use super::history::Load;
-use super::{admin, create, leader, partition_description, wait_for_leader, wait_in_sync, wait_until};
-use crate::harness::{Cluster, Connection, TIMEOUT, skip_unless_leat};
+use super::{admin, create, leader, partition_description, wait_for_leader, wait_in_sync};
+use crate::harness::{Cluster, Connection, TIMEOUT_MS, next_records, skip_unless_leat, wait_until, wait_until_async};
 use crate::reassignments::{elect, reassign};
 
 pub(super) fn connect(cluster: &Cluster, node: usize) -> Connection {
@@ -17,7 +18,7 @@ pub(super) fn connect(cluster: &Cluster, node: usize) -> Connection {
 
 /// The ongoing reassignments.
 fn list_ongoing_reassignments(connection: &mut Connection) -> Vec<OngoingPartitionReassignment> {
-    let request = ListPartitionReassignmentsRequest { topics: None, timeout_ms: 10_000 };
+    let request = ListPartitionReassignmentsRequest { topics: None, timeout_ms: TIMEOUT_MS };
     connection.call(0, &request).topics.into_iter().flat_map(|topic| topic.partitions).collect()
 }
 
@@ -29,19 +30,13 @@ async fn reassign_and_wait(cluster: &Cluster, node: usize, topic: &str, replicas
 }
 
 pub(super) async fn wait_for_replicas(cluster: &Cluster, node: usize, topic: &str, replicas: &[i32]) {
-    let started = Instant::now();
-    while started.elapsed() < TIMEOUT {
-        let mut connection = connect(cluster, node);
+    wait_until_async(&format!("{topic} is on {replicas:?}"), async || {
+        let ongoing = list_ongoing_reassignments(&mut connect(cluster, node));
         // The node may not have applied the change yet.
-        if list_ongoing_reassignments(&mut connection).is_empty()
-            && partition_description(&cluster.address(node), topic, 0).await.replicas == replicas
-        {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    let ongoing = list_ongoing_reassignments(&mut connect(cluster, node));
-    panic!("{topic} is not on {replicas:?}: {ongoing:?}");
+        let current = partition_description(&cluster.address(node), topic, 0).await.replicas;
+        (ongoing.is_empty() && current == replicas).then_some(()).ok_or((current, ongoing))
+    })
+    .await;
 }
 
 pub(super) async fn create_topic_on(cluster: &Cluster, topic: &str, replicas: &[i32]) {
@@ -63,13 +58,13 @@ async fn a_partition_is_reassigned_under_load_and_leaves_nothing_behind() {
     let mut cluster = Cluster::start(4, &[]);
     create_topic_on(&cluster, "moves", &[1, 2, 3]).await;
     let load = Load::start(&cluster.bootstrap(), "moves", 0).await;
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    wait_for_acks(&load, 100).await;
     // Each move replaces one replica, starting with the leader.
     for replicas in [[4, 2, 3], [1, 4, 2], [3, 1, 2]] {
         reassign_and_wait(&cluster, 2, "moves", &replicas).await;
         let removed_node = (1..=4).find(|node| !replicas.contains(node)).unwrap() as usize;
-        wait_until("the directory is removed", || !has_partition_directory(&cluster, removed_node, "moves")).await;
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        wait_until("the directory is removed", || !has_partition_directory(&cluster, removed_node, "moves"));
+        wait_for_acks(&load, 50).await;
     }
     let report = load.finish(&cluster.address(4)).await;
     // The partition recovers without any knowledge of its former replicas.
@@ -87,13 +82,13 @@ async fn a_partition_grows_to_three_replicas_and_shrinks_to_another_one() {
     let mut cluster = Cluster::start(3, &[]);
     create_topic_on(&cluster, "grows", &[1]).await;
     let load = Load::start(&cluster.bootstrap(), "grows", 0).await;
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    wait_for_acks(&load, 100).await;
     for replicas in [&[2, 1, 3][..], &[3], &[1], &[1, 2]] {
         reassign_and_wait(&cluster, 1, "grows", replicas).await;
         assert!(
             (1..=3).all(|node| !replicas.contains(&node) || has_partition_directory(&cluster, node as usize, "grows"))
         );
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        wait_for_acks(&load, 50).await;
     }
     reassign_and_wait(&cluster, 3, "grows", &[3]).await;
     let report = load.finish(&cluster.address(1)).await;
@@ -102,8 +97,7 @@ async fn a_partition_grows_to_three_replicas_and_shrinks_to_another_one() {
     report.check(&cluster.bootstrap()).await;
     wait_until("the directories are removed", || {
         !has_partition_directory(&cluster, 1, "grows") && !has_partition_directory(&cluster, 2, "grows")
-    })
-    .await;
+    });
 }
 
 /// Sets what kafka-reassign-partitions sets for `--throttle`.
@@ -137,7 +131,7 @@ async fn reassignment_is_throttled_and_can_be_cancelled() {
     throttle(&cluster, "1").await;
     let mut connection = connect(&cluster, 2);
     assert_eq!(reassign(&mut connection, "slow", 0, Some(vec![4, 2, 3])), ErrorCode::NONE);
-    wait_until("the new replica has started", || has_partition_directory(&cluster, 4, "slow")).await;
+    wait_until("the new replica has started", || has_partition_directory(&cluster, 4, "slow"));
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(
         list_ongoing_reassignments(&mut connection).len(),
@@ -146,7 +140,7 @@ async fn reassignment_is_throttled_and_can_be_cancelled() {
     );
     assert_eq!(reassign(&mut connection, "slow", 0, None), ErrorCode::NONE);
     wait_for_replicas(&cluster, 2, "slow", &[1, 2, 3]).await;
-    wait_until("the directory is removed", || !has_partition_directory(&cluster, 4, "slow")).await;
+    wait_until("the directory is removed", || !has_partition_directory(&cluster, 4, "slow"));
     assert_eq!(reassign(&mut connection, "slow", 0, Some(vec![4, 2, 3])), ErrorCode::NONE);
     throttle(&cluster, "1000000000").await;
     wait_for_replicas(&cluster, 2, "slow", &[4, 2, 3]).await;
@@ -167,7 +161,7 @@ async fn reassignment_to_a_dead_broker_can_be_cancelled() {
     let reassignment = list_ongoing_reassignments(&mut connection).remove(0);
     assert_eq!(reassignment.replicas, [1, 4, 2, 3]);
     assert_eq!((reassignment.adding_replicas, reassignment.removing_replicas), (vec![4], vec![3]));
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    wait_for_acks(&load, 100).await;
     assert_eq!(reassign(&mut connection, "back", 0, None), ErrorCode::NONE);
     wait_for_replicas(&cluster, 2, "back", &[1, 2, 3]).await;
     assert_eq!(reassign(&mut connection, "back", 0, None), ErrorCode::NO_REASSIGNMENT_IN_PROGRESS);
@@ -185,14 +179,14 @@ async fn reassignment_resumes_after_all_brokers_are_killed() {
     let mut cluster = Cluster::start(4, &[]);
     create_topic_on(&cluster, "on", &[1, 2, 3]).await;
     let load = Load::start(&cluster.bootstrap(), "on", 0).await;
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    wait_for_acks(&load, 100).await;
     cluster.kill(4);
     assert_eq!(reassign(&mut connect(&cluster, 1), "on", 0, Some(vec![2, 3, 4])), ErrorCode::NONE);
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    wait_for_acks(&load, 100).await;
     (1..=3).for_each(|node| cluster.kill(node));
     cluster.restart_all();
     wait_for_replicas(&cluster, 3, "on", &[2, 3, 4]).await;
-    wait_until("the directory is removed", || !has_partition_directory(&cluster, 1, "on")).await;
+    wait_until("the directory is removed", || !has_partition_directory(&cluster, 1, "on"));
     load.finish(&cluster.address(1)).await;
 }
 
@@ -212,9 +206,7 @@ async fn preferred_leader_is_elected_on_request() {
     assert_eq!(elect(&mut connect(&cluster, other_node), 1, "elected", &[0]), [ErrorCode::ELECTION_NOT_NEEDED]);
     cluster.restart(preferred);
     wait_in_sync(&cluster.address(other_node), "elected", 0).await;
-    // Automatic leader rebalancing may already have elected it.
-    let codes = elect(&mut connect(&cluster, other_node), 0, "elected", &[0]);
-    assert!([ErrorCode::NONE, ErrorCode::ELECTION_NOT_NEEDED].contains(&codes[0]), "{codes:?}");
+    assert_eq!(elect(&mut connect(&cluster, other_node), 0, "elected", &[0]), [ErrorCode::NONE]);
     assert_eq!(leader(&cluster.address(other_node), "elected", 0, None).await, preferred);
 }
 
@@ -223,9 +215,10 @@ async fn an_election_waits_for_a_preferred_replica_that_lags() {
     if skip_unless_leat("an_election_waits_for_a_preferred_replica_that_lags") {
         return;
     }
-    let mut cluster = Cluster::start_with_proxies(3, &[]);
+    // The throttled link must not look like a failure.
+    let mut cluster = Cluster::builder(3).proxies().start();
     create_topic_on(&cluster, "lagging", &[3, 1, 2]).await;
-    cluster.kill(3);
+    cluster.terminate(3);
     leader(&cluster.address(1), "lagging", 0, Some(3)).await;
     cluster.restart(3);
     wait_in_sync(&cluster.address(1), "lagging", 0).await;
@@ -242,9 +235,7 @@ async fn an_election_waits_for_a_preferred_replica_that_lags() {
     tokio::time::sleep(Duration::from_millis(300)).await;
     cluster.net().restore();
     let codes = election.await.unwrap();
-    // Automatic leader rebalancing may already have elected it.
-    assert!([ErrorCode::NONE, ErrorCode::ELECTION_NOT_NEEDED].contains(&codes[0]), "{codes:?}");
-    assert_eq!(codes[0], codes[1], "a partition that is named twice has one election");
+    assert_eq!(codes, [ErrorCode::NONE; 2], "a partition that is named twice has one election");
     wait_for_leader(&cluster.address(1), "lagging", 0, 3).await;
 }
 
@@ -267,7 +258,7 @@ async fn group_follows_its_offsets_partition() {
     for node in [1, 2, 1, 3] {
         let round_end_offset = next_offset + 50;
         while next_offset < round_end_offset {
-            for record in consumer.poll(Duration::from_secs(30)).await.unwrap() {
+            for record in next_records(&consumer).await {
                 assert_eq!(record.offset, next_offset, "each record once, in order");
                 next_offset += 1;
             }
@@ -293,7 +284,7 @@ async fn cluster_grows_from_one_to_five_and_outlives_its_initial_voter() {
         assert_eq!(cluster.add(), node);
     }
     reassign_and_wait(&cluster, 5, "first", &[4, 5, 2]).await;
-    wait_until("the directory is removed", || !has_partition_directory(&cluster, 1, "first")).await;
+    wait_until("the directory is removed", || !has_partition_directory(&cluster, 1, "first"));
     // The metadata log now has five voters, so losing the initial voter changes nothing.
     cluster.kill(1);
     create(&cluster, "later", 4).await;

@@ -11,6 +11,7 @@ mod health;
 pub(crate) mod history;
 mod leader_hints;
 mod leaderless;
+mod leadership;
 mod listeners;
 mod maintenance;
 mod members;
@@ -29,8 +30,12 @@ use leat_client::{
 use leat_protocol::messages::{MetadataRequest, MetadataRequestTopic};
 use leat_protocol::{ErrorCode, Uuid};
 
+use self::faults::wait_for_acks;
 use self::history::Load;
-use crate::harness::{Cluster, Connection, Partition, Process, TIMEOUT, batch, skip_unless_leat};
+use crate::harness::{
+    Cluster, Connection, Partition, Process, TIMEOUT, batch, next_records, skip_unless_leat, wait_until,
+    wait_until_async,
+};
 use crate::http::{get, sample};
 use crate::reassignments::elect;
 
@@ -55,15 +60,14 @@ pub(crate) async fn create(cluster: &Cluster, topic: &str, partitions: i32) {
 
 /// A topic as one broker describes it. Waits until that broker has applied the topic's creation.
 async fn topic_description(bootstrap: &str, topic: &str) -> TopicDescription {
-    let (admin, started) = (admin(bootstrap).await, Instant::now());
-    loop {
+    let admin = admin(bootstrap).await;
+    let described = wait_until_async(&format!("{topic} is known"), async || {
         let described = admin.describe_topics(&[topic]).await.unwrap().remove(0);
-        if !matches!(described, Err(Error::UnknownTopic(_))) || started.elapsed() > TIMEOUT {
-            admin.close().await;
-            return described.unwrap();
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        (!matches!(described, Err(Error::UnknownTopic(_)))).then_some(described)
+    })
+    .await;
+    admin.close().await;
+    described.unwrap()
 }
 
 /// A partition as one broker describes it.
@@ -73,51 +77,36 @@ async fn partition_description(bootstrap: &str, topic: &str, partition: usize) -
 
 /// Waits for a leader other than `except` and returns it.
 pub(crate) async fn leader(bootstrap: &str, topic: &str, partition: usize, except: Option<usize>) -> usize {
-    let started = Instant::now();
-    while started.elapsed() < TIMEOUT {
-        let leader =
-            partition_description(bootstrap, topic, partition).await.leader.and_then(|node| usize::try_from(node).ok());
-        match leader {
-            Some(leader) if Some(leader) != except => return leader,
-            _ => tokio::time::sleep(Duration::from_millis(50)).await,
-        }
-    }
-    panic!("{topic}-{partition} has no leader");
+    wait_until_async(&format!("{topic}-{partition} has a leader other than {except:?}"), async || {
+        let leader = partition_description(bootstrap, topic, partition).await.leader?;
+        usize::try_from(leader).ok().filter(|&leader| Some(leader) != except)
+    })
+    .await
 }
 
 /// Waits until `node` is the partition's leader.
 async fn wait_for_leader(bootstrap: &str, topic: &str, partition: usize, node: usize) {
-    let started = Instant::now();
-    while leader(bootstrap, topic, partition, None).await != node {
-        assert!(started.elapsed() < TIMEOUT, "node {node} does not lead {topic}-{partition}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let is_leader = async || leader(bootstrap, topic, partition, None).await == node;
+    wait_until_async(&format!("node {node} leads {topic}-{partition}"), is_leader).await;
 }
 
 /// Triggers preferred leader elections until `node`, the preferred leader, leads partition 0.
-/// Leader rebalancing then leaves the partition alone. Node 1 must be running.
+/// Node 1 must be running.
 async fn elect_preferred(cluster: &Cluster, topic: &str, node: usize) {
-    for _ in 0..600 {
+    wait_until_async(&format!("node {node} leads {topic}"), async || {
         elect(&mut cluster.connect(1), 0, topic, &[0]);
-        if leader(&cluster.address(1), topic, 0, None).await == node {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    panic!("node {node} does not lead {topic}");
+        leader(&cluster.address(1), topic, 0, None).await == node
+    })
+    .await;
 }
 
 /// Waits until a partition has all its replicas in sync.
 pub(crate) async fn wait_in_sync(bootstrap: &str, topic: &str, partition: usize) {
-    let started = Instant::now();
-    while started.elapsed() < TIMEOUT {
+    wait_until_async(&format!("{topic}-{partition} is in sync"), async || {
         let described = partition_description(bootstrap, topic, partition).await;
-        if described.in_sync.len() == described.replicas.len() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    panic!("{topic}-{partition} is not in sync");
+        (described.in_sync.len() == described.replicas.len()).then_some(()).ok_or(described)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -141,7 +130,7 @@ async fn three_brokers_are_one_cluster() {
             wait_in_sync(&cluster.address(1), &topic, partition).await;
         }
         let load = Load::start(&cluster.address(node), &topic, 1).await;
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        wait_for_acks(&load, 50).await;
         load.finish(&cluster.address(node % 3 + 1)).await;
     }
 }
@@ -185,18 +174,17 @@ async fn metadata_after_a_kill_names_the_next_leader() {
     cluster.kill(killed_leader);
     let topic = MetadataRequestTopic { name: Some("led".into()), topic_id: Uuid::nil() };
     let request = MetadataRequest { topics: Some(vec![topic]), ..MetadataRequest::default() };
-    loop {
+    let (response, waited) = wait_until("the broker knows of the failure", || {
         let sent_at = Instant::now();
         let response = survivor_connection.call(12, &request);
-        if response.brokers.len() == 2 {
-            let leaders: Vec<i32> = response.topics[0].partitions.iter().map(|partition| partition.leader_id).collect();
-            // The wait is bounded, in case the machine is too busy to hold the election.
-            let wait_expired = sent_at.elapsed() >= Duration::from_secs(1);
-            let all_leaders_are_live =
-                leaders.iter().all(|leader| response.brokers.iter().any(|broker| broker.node_id == *leader));
-            return assert!(wait_expired || all_leaders_are_live, "{leaders:?}");
-        }
-    }
+        (response.brokers.len() == 2).then(|| (response, sent_at.elapsed()))
+    });
+    let leaders: Vec<i32> = response.topics[0].partitions.iter().map(|partition| partition.leader_id).collect();
+    // The wait is bounded, in case the machine is too busy to hold the election.
+    let wait_expired = waited >= Duration::from_secs(1);
+    let all_leaders_are_live =
+        leaders.iter().all(|leader| response.brokers.iter().any(|broker| broker.node_id == *leader));
+    assert!(wait_expired || all_leaders_are_live, "{leaders:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -216,13 +204,12 @@ async fn admin_client_survives_a_controller_kill() {
 /// Repeatedly kills the leader of partition 0 of `topic` under write load.
 async fn kill_leaders(cluster: &mut Cluster, topic: &str) {
     let load = Load::start(&cluster.bootstrap(), topic, 0).await;
-    for _ in 0..3 {
-        tokio::time::sleep(Duration::from_millis(300)).await;
+    for _ in 0..leat_tests::tier::pick(2, 3) {
+        wait_for_acks(&load, 100).await;
         let node = leader(&cluster.bootstrap(), topic, 0, None).await;
         cluster.kill(node);
-        tokio::time::sleep(Duration::from_millis(300)).await;
         leader(&cluster.bootstrap(), topic, 0, Some(node)).await;
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        wait_for_acks(&load, 100).await;
         cluster.restart(node);
         wait_in_sync(&cluster.bootstrap(), topic, 0).await;
     }
@@ -269,14 +256,15 @@ async fn a_leader_that_hangs_is_replaced_and_follows_later() {
     if skip_unless_leat("a_leader_that_hangs_is_replaced_and_follows_later") {
         return;
     }
-    let cluster = Cluster::start(3, &[]);
+    let cluster = Cluster::builder(3).timeouts(2_000, 3_000).start();
     create(&cluster, "hangs", 1).await;
     let load = Load::start(&cluster.bootstrap(), "hangs", 0).await;
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    wait_for_acks(&load, 100).await;
     let node = leader(&cluster.bootstrap(), "hangs", 0, None).await;
     cluster.pause(node);
     let others: Vec<String> = (1..=3).filter(|&other| other != node).map(|other| cluster.address(other)).collect();
     leader(&others[0], "hangs", 0, Some(node)).await;
+    // The load goes on for a while. Its producer may still be waiting for the paused broker.
     tokio::time::sleep(Duration::from_millis(500)).await;
     cluster.resume(node);
     wait_in_sync(&others[1], "hangs", 0).await;
@@ -295,7 +283,9 @@ async fn a_rolling_restart_causes_no_client_errors() {
         loads.push(Load::start(&cluster.bootstrap(), "rolling", partition).await);
     }
     for node in (1..=3).cycle().take(3 * rounds(leat_tests::tier::pick(1, 10))) {
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        for load in &loads {
+            wait_for_acks(load, 50).await;
+        }
         cluster.terminate(node);
         cluster.restart(node);
         for partition in 0..3 {
@@ -318,15 +308,15 @@ async fn a_controlled_shutdown_takes_one_election() {
     create(&cluster, "moved", 12).await;
     cluster.terminate(2);
     cluster.restart(2);
-    // Only partitions whose preferred leader is node 1: others may move back to node 2 meanwhile.
     let mut before = Vec::new();
     for partition in 0..12 {
         wait_in_sync(&cluster.address(3), "moved", partition).await;
-        if partition_description(&cluster.address(3), "moved", partition).await.replicas[0] == 1 {
-            wait_for_leader(&cluster.address(3), "moved", partition, 1).await;
-            before.push((partition, partition_description(&cluster.address(3), "moved", partition).await));
+        let described = partition_description(&cluster.address(3), "moved", partition).await;
+        if described.leader == Some(1) {
+            before.push((partition, described));
         }
     }
+    assert!(!before.is_empty(), "node 1 leads nothing");
     cluster.terminate(1);
     for (partition, before) in before {
         leader(&cluster.address(3), "moved", partition, Some(1)).await;
@@ -349,11 +339,12 @@ async fn leadership_does_not_return_to_a_stopping_broker() {
     non_reader.follow_leader();
     non_reader.append_at(0, batch(&[&"x".repeat(900_000)]));
     wait_in_sync(&cluster.address(other_node), "stopping", 0).await;
+    elect_preferred(&cluster, "stopping", preferred).await;
     wait_for_leader(&cluster.address(other_node), "stopping", 0, preferred).await;
     non_reader.connection = cluster.connect(preferred);
     let request = non_reader.fetch_request(0);
     (0..50).for_each(|_| non_reader.connection.send(12, &request));
-    crate::harness::wait_until("the broker is responding", || non_reader.connection.has_response());
+    wait_until("the broker is responding", || non_reader.connection.has_response());
 
     cluster.begin_shutdown(preferred);
     leader(&cluster.address(other_node), "stopping", 0, Some(preferred)).await;
@@ -371,7 +362,7 @@ async fn all_brokers_killed_at_once_come_back_with_everything() {
     let mut cluster = Cluster::start(3, &[]);
     create(&cluster, "all", 2).await;
     let load = Load::start(&cluster.bootstrap(), "all", 1).await;
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    wait_for_acks(&load, 100).await;
     (1..=3).for_each(|node| cluster.kill(node));
     cluster.restart_all();
     load.finish(&cluster.bootstrap()).await;
@@ -385,7 +376,7 @@ async fn nothing_is_acknowledged_until_a_majority_returns() {
     let mut cluster = Cluster::start(3, &[]);
     create(&cluster, "minority", 1).await;
     let load = Load::start(&cluster.bootstrap(), "minority", 0).await;
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    wait_for_acks(&load, 100).await;
     let survivor = leader(&cluster.bootstrap(), "minority", 0, None).await;
     let killed_nodes: Vec<usize> = (1..=3).filter(|&node| node != survivor).collect();
     killed_nodes.iter().for_each(|&node| cluster.kill(node));
@@ -418,7 +409,7 @@ async fn replica_that_fell_too_far_behind_gets_a_snapshot() {
     let partition = TopicPartition::new("deleted", 0);
     let log_start_offset = admin_client.delete_records(&[(partition, 2000)]).await.remove(0).unwrap();
     assert!(log_start_offset == 2000 && last_replicated_offset < log_start_offset);
-    wait_until("compaction", || std::fs::exists(cluster.directory(1).join("compacted-0/manifest")).unwrap()).await;
+    wait_until("compaction", || std::fs::exists(cluster.directory(1).join("compacted-0/manifest")).unwrap());
     cluster.restart(2);
     for topic in ["deleted", "compacted"] {
         wait_in_sync(&cluster.bootstrap(), topic, 0).await;
@@ -426,9 +417,8 @@ async fn replica_that_fell_too_far_behind_gets_a_snapshot() {
         wait_in_sync(&cluster.bootstrap(), topic, 0).await;
     }
     let compacted = history::read(&cluster.bootstrap(), "compacted", 0).await;
-    // Node 2 is the preferred leader, so it eventually leads again.
     for topic in ["deleted", "compacted"] {
-        wait_for_leader(&cluster.bootstrap(), topic, 0, 2).await;
+        elect_preferred(&cluster, topic, 2).await;
     }
     let records = history::read(&cluster.bootstrap(), "deleted", 0).await;
     assert!(records.iter().map(|(offset, number)| (*offset, *number as i64)).eq((2000..3100).map(|n| (n, n))));
@@ -458,14 +448,6 @@ pub(crate) async fn write(bootstrap: &str, topic: &str, numbers: std::ops::Range
     last_offset
 }
 
-async fn wait_until(description: &str, condition: impl Fn() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(started.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?} waiting for: {description}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn group_survives_a_coordinator_kill() {
     if skip_unless_leat("group_survives_a_coordinator_kill") {
@@ -483,7 +465,7 @@ async fn group_survives_a_coordinator_kill() {
     for _ in 0..3 {
         let round_end_offset = next_offset + 100;
         while next_offset < round_end_offset {
-            for record in consumer.poll(Duration::from_secs(30)).await.unwrap() {
+            for record in next_records(&consumer).await {
                 assert_eq!(record.offset, next_offset, "each record once, in order");
                 next_offset += 1;
             }
@@ -515,7 +497,7 @@ fn broker_without_the_secret_is_rejected() {
     assert!(message.contains("leat.peer.listen"), "{message}");
     let mut stream = std::net::TcpStream::connect(cluster.peer_address(1)).unwrap();
     std::io::Write::write_all(&mut stream, &[0xff; 64]).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut response = Vec::new();
     assert_eq!(
         std::io::Read::read_to_end(&mut stream, &mut response).unwrap_or(0),

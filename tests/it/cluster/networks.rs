@@ -6,7 +6,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use crate::harness::networks::{Machine, create_network, rerun_in_namespace};
-use crate::harness::{Process, skip_unless_leat};
+use crate::harness::{Cluster, TIMEOUT_SETTINGS, broker_command, skip_unless_leat};
 
 const PARTITIONS: usize = 6;
 const RECORDS: usize = 200;
@@ -23,6 +23,7 @@ fn run_leat(machine: &Machine, bootstrap: &str, args: &[&str], input: &str) -> S
 }
 
 #[test]
+#[ignore = "needs ip, unshare and user namespaces"]
 fn clients_on_two_networks_reach_every_partition() {
     if skip_unless_leat("clients_on_two_networks_reach_every_partition")
         || !rerun_in_namespace("cluster::networks::clients_on_two_networks_reach_every_partition")
@@ -42,7 +43,7 @@ fn clients_on_two_networks_reach_every_partition() {
     let internal = Machine::new(directory.path(), "within", &[("inside", "10.1.0.9")]);
     let external = Machine::new(directory.path(), "without", &[("outside", "10.2.0.9")]);
 
-    let start = |node: usize| {
+    let command = |node: usize| {
         let [(_, internal_ip), (_, external_ip)] = addresses(node);
         let overrides = [
             "listener.security.protocol.map=INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT",
@@ -55,12 +56,11 @@ fn clients_on_two_networks_reach_every_partition() {
         ];
         let data_dir = directory.path().join(format!("node-{node}"));
         let listen = "INSIDE://0.0.0.0:9092,OUTSIDE://0.0.0.0:9093";
-        Process::start_with_binary(&machines[node - 1].leat, &data_dir, listen, &overrides)
+        broker_command(&machines[node - 1].leat, &data_dir, listen, &[&overrides[..], &TIMEOUT_SETTINGS].concat())
     };
-    let _brokers: Vec<Process> = std::thread::scope(|scope| {
-        let starting: Vec<_> = (1..=3).map(|node| scope.spawn(move || start(node))).collect();
-        starting.into_iter().map(|broker| broker.join().expect("a broker")).collect()
-    });
+    let mut cluster = Cluster::builder(3).build();
+    (1..=3).for_each(|node| cluster.launch_command(node, &mut command(node)));
+    cluster.wait_until_serving();
 
     let clients = [(&internal, "10.1.0.1:9092", "within"), (&external, "10.2.0.2:9093", "without")];
     let partitions = PARTITIONS.to_string();

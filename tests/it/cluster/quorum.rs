@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use leat_protocol::ErrorCode;
 use leat_protocol::messages::{QuorumPartition, QuorumReplica};
 
-use super::{create, wait_until};
-use crate::harness::{Cluster, skip_unless_leat};
+use super::create;
+use crate::harness::{Cluster, skip_unless_leat, wait_until};
 use crate::quorum::quorum;
 
 /// The metadata quorum and its voters' ids. Waits for the end of an election that is in progress.
 pub(super) fn describe_quorum_via(cluster: &Cluster, node: usize) -> (QuorumPartition, Vec<i32>) {
     let mut connection = cluster.connect(node);
     let mut described = (QuorumPartition::default(), Vec::new());
-    crate::harness::wait_until("the metadata has a leader", || {
+    wait_until("the metadata has a leader", || {
         described = quorum(&mut connection, 2);
         described.0.error_code == ErrorCode::NONE
     });
@@ -54,9 +54,8 @@ async fn every_broker_reports_the_metadata_quorum_state() {
     assert_eq!(cluster.add(), 4);
     wait_until("it observes", || {
         describe_quorum_via(&cluster, 4).0.observers.iter().any(|observer| observer.replica_id == 4)
-    })
-    .await;
-    wait_until("the observer catches up", || lag(&describe_quorum_via(&cluster, 1).0, 4) == 0).await;
+    });
+    wait_until("the observer catches up", || lag(&describe_quorum_via(&cluster, 1).0, 4) == 0);
     assert_eq!(describe_quorum_via(&cluster, 1).0.current_voters.len(), 3);
 
     // A node that is down lags, and its last caught-up timestamp stops advancing.
@@ -65,7 +64,7 @@ async fn every_broker_reports_the_metadata_quorum_state() {
     cluster.kill(killed);
     create(&cluster, "two", 1).await;
     create(&cluster, "three", 1).await;
-    wait_until("it lags", || lag(&describe_quorum_via(&cluster, via_node).0, killed) >= 2).await;
+    wait_until("it lags", || lag(&describe_quorum_via(&cluster, via_node).0, killed) >= 2);
     let lagging = replica(&describe_quorum_via(&cluster, via_node).0, killed);
     assert!(lagging.last_caught_up_timestamp > 0, "{lagging:?}");
     create(&cluster, "four", 1).await;
@@ -75,7 +74,7 @@ async fn every_broker_reports_the_metadata_quorum_state() {
         "{lagging:?} {still_lagging:?}"
     );
     cluster.restart(killed);
-    wait_until("the restarted node catches up", || lag(&describe_quorum_via(&cluster, killed).0, killed) == 0).await;
+    wait_until("the restarted node catches up", || lag(&describe_quorum_via(&cluster, killed).0, killed) == 0);
     let caught_up = replica(&describe_quorum_via(&cluster, via_node).0, killed);
     assert!(caught_up.last_caught_up_timestamp > lagging.last_caught_up_timestamp, "{lagging:?} {caught_up:?}");
 
@@ -88,5 +87,5 @@ async fn every_broker_reports_the_metadata_quorum_state() {
             && described.leader_id != leader as i32
             && described.leader_epoch > old_epoch
     };
-    wait_until("a new leader is elected", has_new_leader).await;
+    wait_until("a new leader is elected", has_new_leader);
 }

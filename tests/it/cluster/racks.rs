@@ -6,9 +6,11 @@ use leat_client::{Consumer, Start, TopicPartition};
 use leat_protocol::messages::PartitionData;
 use leat_protocol::{ErrorCode, Records};
 
+use super::balancing::wait_for_status;
+use super::history::Load;
 use super::members::{connect, create_topic_on};
-use super::{admin, elect_preferred, wait_in_sync, wait_until, write};
-use crate::harness::{Cluster, Partition, skip_unless_leat};
+use super::{admin, create, elect_preferred, leader, partition_description, wait_in_sync, write};
+use crate::harness::{Cluster, Partition, next_records, skip_unless_leat, wait_until, wait_until_async};
 use crate::http::{get, sample};
 
 const RACK_AWARE_SELECTOR_SETTING: &str =
@@ -29,14 +31,11 @@ async fn a_consumer_reads_from_the_replica_in_its_rack_and_from_the_leader_witho
     if skip_unless_leat("a_consumer_reads_from_the_replica_in_its_rack_and_from_the_leader_without_one") {
         return;
     }
-    let mut cluster = Cluster::start(
-        3,
-        &["1:broker.rack=rack-1", "2:broker.rack=rack-2", "3:broker.rack=rack-3", RACK_AWARE_SELECTOR_SETTING],
-    );
+    let mut cluster =
+        Cluster::builder(3).racks(&["rack-1", "rack-2", "rack-3"]).set(&[RACK_AWARE_SELECTOR_SETTING]).start();
     create_topic_on(&cluster, "near", &[1, 2, 3]).await;
     write(&cluster.bootstrap(), "near", 0..100).await;
     let (leader_id, same_rack_follower, other_follower) = (1, 2, 3);
-    // Elect the preferred leader now, so that automatic rebalancing does not do it during the test.
     elect_preferred(&cluster, "near", leader_id).await;
     // A new leader redirects consumers only to followers that have responded to it.
     wait_in_sync(&cluster.address(leader_id), "near", 0).await;
@@ -86,16 +85,56 @@ async fn a_consumer_reads_from_the_replica_in_its_rack_and_from_the_leader_witho
     consume_until_offset(&consumer, 200).await;
     wait_until("the leader detects the failure", || {
         fetch_from_rack(&cluster, leader_id, 12, &rack(same_rack_follower)).preferred_read_replica == -1
-    })
-    .await;
+    });
     consumer.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn five_brokers_in_three_racks_serve_every_partition_while_a_rack_is_cut_off() {
+    if skip_unless_leat("five_brokers_in_three_racks_serve_every_partition_while_a_rack_is_cut_off") {
+        return;
+    }
+    let racks = ["a", "b", "c", "b", "a"];
+    let cluster = Cluster::builder(5).racks(&racks).proxies().timeouts(2_000, 3_000).start();
+    let (isolated, connected, via) = ([1, 5], [2, 3, 4], cluster.address(3));
+    let admin = admin(&via).await;
+    wait_for_status(&admin, "all brokers are up", |status| status.brokers.iter().filter(|it| it.alive).count() == 5)
+        .await;
+    admin.close().await;
+    create(&cluster, "spread", 5).await;
+    let (mut loads, mut leaders) = (Vec::new(), Vec::new());
+    for partition in 0..5 {
+        let replicas = partition_description(&via, "spread", partition).await.replicas;
+        let mut replica_racks: Vec<_> = replicas.iter().map(|&node| racks[node as usize - 1]).collect();
+        replica_racks.sort_unstable();
+        assert_eq!(replica_racks, ["a", "b", "c"], "{replicas:?}");
+        wait_in_sync(&via, "spread", partition).await;
+        leaders.push(leader(&via, "spread", partition, None).await);
+        loads.push(Load::start_with_interval(&via, "spread", partition as i32, Duration::from_millis(50)).await);
+    }
+    assert!(leaders.iter().any(|leader| isolated.contains(leader)), "{leaders:?}");
+
+    cluster.net().cut(&isolated, &connected);
+    for (partition, load) in loads.iter().enumerate() {
+        let sent_before = load.sent();
+        wait_until("a record sent after the cut is acknowledged", || load.completed() > sent_before);
+        wait_until_async("another rack leads", async || {
+            connected.contains(&leader(&via, "spread", partition, None).await)
+        })
+        .await;
+    }
+    cluster.net().restore();
+    for (partition, load) in loads.into_iter().enumerate() {
+        wait_in_sync(&via, "spread", partition).await;
+        load.finish(&cluster.address(1)).await;
+    }
 }
 
 /// Consumes until all records before `end_offset` have been received.
 async fn consume_until_offset(consumer: &Consumer, end_offset: i64) {
     let mut next_offset = 0;
     while next_offset < end_offset {
-        let records = consumer.poll(Duration::from_secs(30)).await.unwrap();
+        let records = next_records(consumer).await;
         next_offset = records.last().map_or(next_offset, |record| record.offset + 1);
     }
 }

@@ -1,25 +1,19 @@
 //! Permanently lost brokers, and automatic replica repair.
 
-use std::time::Duration;
-
 use super::faults::{create_topic_with_load, wait_for_acks};
 use super::members::create_topic_on;
 use super::quorum::describe_quorum_via;
-use super::{partition_description, wait_in_sync, wait_until};
-use crate::harness::{Cluster, skip_unless_leat};
+use super::{partition_description, wait_in_sync};
+use crate::harness::{Cluster, skip_unless_leat, wait_until, wait_until_async};
 
 /// Waits until a topic's partition has these replicas, all of them in sync.
 async fn wait_for_repair(cluster: &Cluster, topic: &str, replicas: &[i32]) {
-    for _ in 0..1200 {
-        if partition_description(&cluster.bootstrap(), topic, 0).await.replicas == replicas {
-            return wait_in_sync(&cluster.bootstrap(), topic, 0).await;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    panic!(
-        "{topic} is not on {replicas:?} after a minute: {:?}",
-        partition_description(&cluster.bootstrap(), topic, 0).await
-    );
+    wait_until_async(&format!("{topic} is on {replicas:?}"), async || {
+        let described = partition_description(&cluster.bootstrap(), topic, 0).await;
+        (described.replicas == replicas).then_some(()).ok_or(described)
+    })
+    .await;
+    wait_in_sync(&cluster.bootstrap(), topic, 0).await;
 }
 
 /// The replicas of a lost broker soon move to another one. A broker that is only briefly down keeps
@@ -36,7 +30,7 @@ async fn lost_brokers_replicas_are_reassigned_under_load() {
     wait_for_repair(&cluster, "lost", &[4, 1, 2]).await;
     // The broker returns without the replica, and other assignments are unchanged.
     cluster.restart(3);
-    wait_until("the directory is removed", || !cluster.directory(3).join("lost-0").exists()).await;
+    wait_until("the directory is removed", || !cluster.directory(3).join("lost-0").exists());
     wait_in_sync(&cluster.bootstrap(), "lost", 0).await;
     assert_eq!(partition_description(&cluster.bootstrap(), "other", 0).await.replicas, [4, 1, 2]);
     load.finish(&cluster.address(3)).await;
@@ -78,10 +72,10 @@ async fn lost_metadata_voter_is_replaced() {
     assert_eq!(cluster.add(), 4);
     cluster.kill(4);
     assert_eq!(cluster.add(), 5);
-    wait_until("the fifth follows", || describe_quorum_via(&cluster, 1).0.observers.len() == 2).await;
+    wait_until("the fifth follows", || describe_quorum_via(&cluster, 1).0.observers.len() == 2);
     assert!(has_voters(&cluster, &[1, 2, 3]));
     cluster.kill(3);
-    wait_until("the fifth votes", || has_voters(&cluster, &[1, 2, 5])).await;
+    wait_until("the fifth votes", || has_voters(&cluster, &[1, 2, 5]));
     // The new voter counts towards the quorum: with the first broker it forms a majority.
     cluster.kill(2);
     create_topic_on(&cluster, "decided", &[1]).await;

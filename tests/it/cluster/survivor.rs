@@ -2,13 +2,12 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Child, Stdio};
 
 use leat_protocol::ErrorCode;
 
 use super::members::{connect, create_topic_on, wait_for_replicas};
-use super::{history, wait_in_sync, wait_until, write};
-use crate::harness::{Cluster, Partition, leat_command, skip_unless_leat};
+use super::{history, wait_in_sync, write};
+use crate::harness::{Cluster, Partition, leat_command, skip_unless_leat, wait_until};
 use crate::reassignments::reassign;
 
 /// Runs `leat broker recover`. Returns its output and whether it succeeded.
@@ -24,28 +23,6 @@ fn copy_directory_files(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).expect("a partition's directory") {
         let file = entry.expect("a file");
         fs::copy(file.path(), to.join(file.file_name())).expect("a copied file");
-    }
-}
-
-/// A broker of the old cluster that comes back. It never serves, so the test can only read its log
-/// output.
-struct FormerBroker(Child);
-
-impl FormerBroker {
-    fn start(cluster: &Cluster, node: usize, log: &Path) -> FormerBroker {
-        let mut command = leat_command();
-        command.args(["broker", "--listen", &cluster.address(node), "--data-dir"]).arg(cluster.directory(node));
-        command.args(cluster.settings(node).iter().flat_map(|setting| ["--set", setting]));
-        let log = fs::File::create(log).expect("a log");
-        FormerBroker(command.stdout(Stdio::null()).stderr(log).spawn().expect("leat"))
-    }
-}
-
-impl Drop for FormerBroker {
-    fn drop(&mut self) {
-        // Both calls fail if the process has already exited.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 
@@ -66,7 +43,7 @@ async fn surviving_broker_becomes_a_cluster_with_all_its_data() {
     }
     // A replica that is in sync may still lag.
     let replica = || Partition { topic: "left".to_owned(), connection: connect(&cluster, 1) };
-    wait_until("broker 1 has all records", || replica().fetch(0).high_watermark == 300).await;
+    wait_until("broker 1 has all records", || replica().fetch(0).high_watermark == 300);
     let directory = cluster.directory(1);
     let (output, succeeded) = recover(&directory, &["--execute"]);
     assert!(!succeeded && output.contains("in use"), "{output}");
@@ -101,11 +78,9 @@ async fn surviving_broker_becomes_a_cluster_with_all_its_data() {
     assert_eq!(history::read(&address, "copied", 0).await, expected_records(0..30), "another survivor had it");
 
     // The other brokers have a diverged history.
-    let log = directory.with_extension("returned.log");
-    let output = || fs::read_to_string(&log).unwrap_or_default();
-    let former_broker = FormerBroker::start(&cluster, 2, &log);
-    wait_until("the former member is rejected", || output().contains("node 2 is in cluster")).await;
-    drop(former_broker);
+    cluster.launch(2);
+    wait_until("the former member is rejected", || cluster.log(2).contains("node 2 is in cluster"));
+    cluster.kill(2);
 
     // The new cluster can grow like any other.
     assert_eq!(cluster.add(), 4);

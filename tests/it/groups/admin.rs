@@ -7,7 +7,7 @@ use leat_protocol::messages::{
 };
 use leat_protocol::{ErrorCode, Records, Str, Uuid};
 
-use crate::harness::{Member, batch, create_topic, describe_topic, is_leat, target, unique};
+use crate::harness::{Member, TIMEOUT_MS, batch, create_topic, describe_topic, is_leat, target, unique};
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
@@ -111,12 +111,13 @@ fn offsets_topic_is_internal_and_read_only_for_clients() {
     assert_eq!(topic.partitions.len(), 50);
     let data = PartitionProduceData { index: 0, records: Some(Records::from(batch(&["x"]))) };
     let produced = TopicProduceData { name: OFFSETS_TOPIC.into(), topic_id: Uuid::nil(), partition_data: vec![data] };
-    let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 10_000, topic_data: vec![produced] };
+    let request =
+        ProduceRequest { transactional_id: None, acks: -1, timeout_ms: TIMEOUT_MS, topic_data: vec![produced] };
     let response = member.connection.call(9, &request);
     assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::INVALID_TOPIC_EXCEPTION);
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: -1 }];
     let topics = vec![DeleteRecordsTopic { name: OFFSETS_TOPIC.into(), partitions }];
-    let response = member.connection.call(2, &DeleteRecordsRequest { topics, timeout_ms: 10_000 });
+    let response = member.connection.call(2, &DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS });
     let code = response.topics[0].partitions[0].error_code;
     assert_eq!(code, ErrorCode::INVALID_TOPIC_EXCEPTION, "{}", is_leat());
 }

@@ -64,15 +64,12 @@ impl Consumer {
     }
 
     pub(super) fn call(&mut self, request: &ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
-        loop {
+        wait_until("the coordinator has loaded", || {
             let response = self.connection.call(1, request);
             let is_loading =
                 [ErrorCode::NOT_COORDINATOR, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS].contains(&response.error_code);
-            if !is_loading {
-                return response;
-            }
-            std::thread::sleep(std::time::Duration::from_millis(20));
-        }
+            (!is_loading).then_some(response)
+        })
     }
 
     pub(super) fn heartbeat(&mut self) {
@@ -141,7 +138,7 @@ impl Consumer {
 /// Sends heartbeats until the members' partition counts, in ascending order, are `expected_counts`.
 /// Asserts that no partition ever has two owners.
 pub(super) fn heartbeat_until_stable(members: &mut [&mut Consumer], expected_counts: &[usize]) {
-    for _ in 0..400 {
+    wait_until(&format!("the partition counts are {expected_counts:?}"), || {
         members.iter_mut().for_each(|member| member.heartbeat());
         let mut owned = BTreeSet::new();
         for (topic, owned_partitions) in members.iter().flat_map(|member| &member.assignment) {
@@ -152,15 +149,8 @@ pub(super) fn heartbeat_until_stable(members: &mut [&mut Consumer], expected_cou
         }
         let mut actual: Vec<usize> = members.iter().map(|member| member.partition_count()).collect();
         actual.sort_unstable();
-        if actual == expected_counts {
-            return;
-        }
-        std::thread::sleep(std::time::Duration::from_millis(50));
-    }
-    panic!(
-        "the partition counts are {:?}, expected {expected_counts:?}",
-        members.iter().map(|member| member.partition_count()).collect::<Vec<_>>()
-    );
+        (actual == expected_counts).then_some(()).ok_or(actual)
+    });
 }
 
 #[test]

@@ -115,13 +115,12 @@ fn requests_get_load_in_progress_until_the_group_is_loaded() {
         process = start_with(&data_dir, &overrides);
         let mut connection = process.target.connect();
         let mut load_in_progress_count = 0;
-        let fetched = loop {
+        let fetched = wait_until("the group is loaded", || {
             let fetched = connection.call(9, &request).groups.remove(0);
-            match fetched.error_code {
-                ErrorCode::COORDINATOR_LOAD_IN_PROGRESS => load_in_progress_count += 1,
-                code => break (code, fetched.topics),
-            }
-        };
+            let is_loading = fetched.error_code == ErrorCode::COORDINATOR_LOAD_IN_PROGRESS;
+            load_in_progress_count += usize::from(is_loading);
+            (!is_loading).then_some((fetched.error_code, fetched.topics))
+        });
         assert_eq!((fetched.0, fetched.1[0].partitions[0].committed_offset), (ErrorCode::NONE, round));
         if load_in_progress_count > 0 {
             return;

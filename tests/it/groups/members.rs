@@ -6,7 +6,7 @@ use leat_protocol::messages::{
 };
 use leat_protocol::{Bytes, ErrorCode, Str};
 
-use crate::harness::{Member, create_topic, find_coordinator, target, unique, wait_until};
+use crate::harness::{EXPIRY_MS, Member, create_topic, find_coordinator, target, unique, wait_until};
 
 /// A stable group of two members: the leader and a follower.
 fn stable_group_of_two(prefix: &str) -> (Member, Member) {
@@ -181,7 +181,7 @@ fn pending_member_that_never_joins_expires_after_its_session_timeout() {
     let mut leader = Member::in_new_group(target(), "never");
     leader.join_and_sync();
     let mut pending_member = leader.sibling(target());
-    pending_member.session_timeout_ms = 1_500;
+    pending_member.session_timeout_ms = EXPIRY_MS;
     pending_member.obtain_member_id();
     // The rebalance waits for the pending member, then completes without it.
     let join_response = leader.join();
@@ -250,7 +250,7 @@ fn expired_member_is_removed_and_the_others_rebalance() {
     let mut leader = Member::in_new_group(target(), "silent");
     leader.join_and_sync();
     let mut silent = leader.sibling(target());
-    silent.session_timeout_ms = 1_000;
+    silent.session_timeout_ms = EXPIRY_MS;
     silent.start_join();
     expect_rebalance(&mut leader);
     leader.start_join();

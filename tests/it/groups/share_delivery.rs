@@ -10,11 +10,10 @@ use leat_protocol::messages::{
     ShareAcknowledgement, ShareFetchPartition, ShareFetchRequest, ShareFetchTopic, ShareGroupHeartbeatRequest,
 };
 use leat_protocol::{ErrorCode, Str, Uuid};
-use tempfile::TempDir;
 
 use super::shares::{ACCEPT, RELEASE, set_group_configs};
 use crate::harness::{
-    Connection, Member, Partition, Process, batch, create_topic, skip_unless_leat, topic_id, wait_until,
+    Cluster, Connection, Member, Partition, TIMEOUT_MS, batch, create_topic, skip_unless_leat, topic_id, wait_until,
 };
 
 const GROUP: &str = "workers";
@@ -26,40 +25,29 @@ type RecordPosition = (i32, i64);
 
 /// A broker with one topic and one share group.
 struct Fixture {
-    process: Process,
+    cluster: Cluster,
     admin: Connection,
-    directory: TempDir,
 }
 
 impl Fixture {
     fn start(partitions: i32, configs: &[(&str, &str)]) -> Fixture {
-        let directory = tempfile::tempdir().unwrap();
-        let process = Fixture::start_broker(&directory);
-        let mut admin = Member::of(&process.target, GROUP).connection;
+        let heartbeat_setting = format!("group.share.heartbeat.interval.ms={}", HEARTBEAT_INTERVAL.as_millis());
+        let cluster = Cluster::standalone().set(&["offsets.topic.num.partitions=1", &heartbeat_setting]).start();
+        let mut admin = Member::of(cluster.target(1), GROUP).connection;
         assert_eq!(create_topic(&mut admin, TOPIC, partitions, &[]).error_code, ErrorCode::NONE);
         set_group_configs(&mut admin, GROUP, configs);
-        Fixture { process, admin, directory }
+        Fixture { cluster, admin }
     }
 
-    fn start_broker(directory: &TempDir) -> Process {
-        let heartbeat_setting = format!("group.share.heartbeat.interval.ms={}", HEARTBEAT_INTERVAL.as_millis());
-        Process::start(
-            &directory.path().join("data"),
-            "127.0.0.1:0",
-            &["offsets.topic.num.partitions=1", &heartbeat_setting],
-        )
-    }
-
-    fn restart(self) -> Fixture {
-        self.process.kill();
-        let process = Fixture::start_broker(&self.directory);
-        let admin = Member::of(&process.target, GROUP).connection;
-        Fixture { process, admin, directory: self.directory }
+    fn restart(&mut self) {
+        self.cluster.kill(1);
+        self.cluster.restart(1);
+        self.admin = Member::of(self.cluster.target(1), GROUP).connection;
     }
 
     fn add_partitions(&mut self, count: i32) {
         let topic = CreatePartitionsTopic { name: TOPIC.into(), count, assignments: None };
-        let request = CreatePartitionsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
+        let request = CreatePartitionsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, validate_only: false };
         assert_eq!(self.admin.call(3, &request).results[0].error_code, ErrorCode::NONE);
     }
 
@@ -87,7 +75,7 @@ impl Fixture {
 
     /// Appends one batch of `count` records.
     fn produce(&self, partition_index: i32, count: usize) {
-        let mut topic = Partition { topic: TOPIC.to_owned(), connection: self.process.target.connect() };
+        let mut topic = Partition { topic: TOPIC.to_owned(), connection: self.cluster.connect(1) };
         let mut request = topic.produce_request(-1, batch(&vec!["job"; count]));
         request.topic_data[0].partition_data[0].index = partition_index;
         wait_until("a leader", || {
@@ -98,7 +86,7 @@ impl Fixture {
     /// A new member, which will fetch from these partitions.
     fn join(&mut self, partitions: &[i32]) -> Worker {
         let mut worker = Worker {
-            connection: Member::of(&self.process.target, GROUP).connection,
+            connection: Member::of(self.cluster.target(1), GROUP).connection,
             id: Uuid::new_v4().to_string().into(),
             topic_id: topic_id(&mut self.admin, TOPIC),
             partitions: partitions.to_vec(),
@@ -245,7 +233,7 @@ fn an_added_partition_is_delivered_from_its_first_record() {
     // The group has no member now, and has never fetched from partition 1.
     fixture.add_partitions(4);
     fixture.produce(3, 1);
-    let mut fixture = fixture.restart();
+    fixture.restart();
     let mut worker = fixture.join(&[0, 1, 2, 3]);
     assert_eq!(worker.drain(&[]), [(3, 0)]);
     worker.close();

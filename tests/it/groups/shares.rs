@@ -1,8 +1,5 @@
 //! Share groups (KIP-932), as their members and administrators see them on the wire.
 
-use std::thread;
-use std::time::Duration;
-
 use leat_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use leat_protocol::messages::{
     AcquiredRecords, AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
@@ -16,8 +13,8 @@ use leat_protocol::messages::{
 use leat_protocol::{ErrorCode, Str, Uuid};
 
 use crate::harness::{
-    Connection, Member, Partition, Process, Target, TransactionalProducer, batch, records_of, skip_unless_leat,
-    supports_kafka_4_4, target, unique, wait_until,
+    Connection, EXPIRY_MS, Member, Partition, Process, TIMEOUT_MS, Target, TransactionalProducer, batch, records_of,
+    skip_unless_leat, supports_kafka_4_4, target, unique, wait_until,
 };
 
 const GAP: i8 = 0;
@@ -96,14 +93,11 @@ impl ShareMember {
             subscribed_topic_names: (member_epoch == 0).then(|| vec![self.topic.clone()]),
             ..ShareGroupHeartbeatRequest::default()
         };
-        loop {
+        wait_until("the coordinator has loaded", || {
             let response = self.connection.call(1, &request);
             let retriable = [ErrorCode::NOT_COORDINATOR, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS];
-            if !retriable.contains(&response.error_code) {
-                return response;
-            }
-            thread::sleep(Duration::from_millis(20));
-        }
+            (!retriable.contains(&response.error_code)).then_some(response)
+        })
     }
 
     fn heartbeat(&mut self) -> ShareGroupHeartbeatResponse {
@@ -312,7 +306,7 @@ fn an_added_partition_has_offsets_before_its_first_fetch() {
     let topic = create_topic_with_values(target(), &[]);
     let mut member = ShareMember::new(target(), &topic, &[]);
     let topics = vec![CreatePartitionsTopic { name: member.topic.clone(), count: 2, assignments: None }];
-    let request = CreatePartitionsRequest { topics, timeout_ms: 10_000, validate_only: false };
+    let request = CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false };
     assert_eq!(member.connection.call(3, &request).results[0].error_code, ErrorCode::NONE);
     let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id: member.group.clone(), topics: None }];
     let request = DescribeShareGroupOffsetsRequest { groups };
@@ -448,7 +442,8 @@ fn acceptances_survive_kill_9_and_locks_expire() {
     assert_eq!(one.acknowledge(3, &[ACCEPT]), ErrorCode::NONE);
     process.kill();
 
-    let process = Process::start(&data_dir, "127.0.0.1:0", &["group.share.record.lock.duration.ms=1000"]);
+    let process =
+        Process::start(&data_dir, "127.0.0.1:0", &[&format!("group.share.record.lock.duration.ms={EXPIRY_MS}")]);
     one.connection = Member::of(&process.target, &one.group).connection;
     one.session_epoch = 0;
     one.heartbeat();

@@ -98,14 +98,11 @@ impl Instance {
     }
 
     fn call(&mut self, request: &StreamsGroupHeartbeatRequest) -> StreamsGroupHeartbeatResponse {
-        loop {
+        wait_until("the coordinator has loaded", || {
             let response = self.connection.call(0, request);
             let retriable = [ErrorCode::NOT_COORDINATOR, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS];
-            if !retriable.contains(&response.error_code) {
-                return response;
-            }
-            std::thread::sleep(std::time::Duration::from_millis(20));
-        }
+            (!retriable.contains(&response.error_code)).then_some(response)
+        })
     }
 
     /// Sends a heartbeat and returns the status codes.
@@ -152,7 +149,6 @@ impl Instance {
 /// Asserts that no task is ever active on two instances.
 fn heartbeat_until_stable(instances: &mut [&mut Instance], expected_counts: &[usize]) {
     wait_until("the tasks", || {
-        std::thread::sleep(std::time::Duration::from_millis(50));
         instances.iter_mut().for_each(|instance| drop(instance.heartbeat()));
         let mut running_tasks = BTreeSet::new();
         assert!(
@@ -173,7 +169,6 @@ fn instances_share_tasks_and_the_broker_creates_internal_topics() {
     assert_eq!(create_topic(&mut target().connect(), &source_topic, 3, &[]).error_code, ErrorCode::NONE);
     let mut status_codes = BTreeSet::new();
     wait_until("the application's topics", || {
-        std::thread::sleep(std::time::Duration::from_millis(20));
         status_codes.extend(one.heartbeat());
         status_codes.contains(&MISSING_INTERNAL_TOPICS)
     });

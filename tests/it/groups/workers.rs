@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leat_client::{
     Acknowledgement, Admin, ConfigOperation, ConfigResource, Error, NewTopic, Producer, ProducerRecord, ShareConsumer,
 };
 
-use crate::harness::{Cluster, skip_unless_leat};
+use crate::harness::{Cluster, skip_unless_leat, wait_until_async};
 
 const GROUP: &str = "workers";
 const TOPIC: &str = "jobs";
@@ -16,7 +16,6 @@ const TOPIC: &str = "jobs";
 /// Jobs per round and partition.
 const JOBS_PER_PARTITION: i64 = 100;
 const PARTITIONS: i32 = 2;
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Records by partition and offset.
 type RecordPositions = BTreeSet<(i32, i64)>;
@@ -54,16 +53,8 @@ async fn run_worker(bootstrap: String, progress: Arc<Mutex<Progress>>) {
 }
 
 async fn leader(admin: &Admin) -> usize {
-    let lookup = async {
-        loop {
-            let topic = admin.describe_topics(&[TOPIC]).await.unwrap().remove(0);
-            if let Ok(Some(leader)) = topic.map(|topic| topic.partitions[0].leader) {
-                return leader;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    usize::try_from(tokio::time::timeout(TIMEOUT, lookup).await.expect("a leader")).unwrap()
+    let lookup = async || admin.describe_topics(&[TOPIC]).await.unwrap().remove(0).ok()?.partitions[0].leader;
+    usize::try_from(wait_until_async("the topic has a leader", lookup).await).unwrap()
 }
 
 async fn coordinator(admin: &Admin) -> usize {
@@ -115,8 +106,7 @@ async fn workers_lose_and_repeat_no_job_when_leaders_and_coordinators_fail() {
     let all_jobs: RecordPositions = (0..PARTITIONS)
         .flat_map(|partition| (0..4 * JOBS_PER_PARTITION).map(move |offset| (partition, offset)))
         .collect();
-    let started = Instant::now();
-    loop {
+    wait_until_async("all jobs are done", async || {
         assert!(workers.iter().all(|worker| !worker.is_finished()), "a worker has ended");
         let offsets = admin.list_share_group_offsets(GROUP).await.unwrap();
         let total_lag: Option<i64> = offsets.values().map(|offset| offset.lag).sum();
@@ -127,15 +117,10 @@ async fn workers_lose_and_repeat_no_job_when_leaders_and_coordinators_fail() {
                 .filter(|position| !progress.confirmed.contains(position) && !progress.unconfirmed.contains(position))
                 .count()
         };
-        if total_lag == Some(0) && missing == 0 && offsets.len() == PARTITIONS as usize {
-            break;
-        }
-        assert!(
-            started.elapsed() < TIMEOUT,
-            "{missing} jobs were never delivered; the group's lag is {total_lag:?}: {offsets:?}"
-        );
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        let is_done = total_lag == Some(0) && missing == 0 && offsets.len() == PARTITIONS as usize;
+        is_done.then_some(()).ok_or_else(|| format!("{missing} jobs were never delivered: {offsets:?}"))
+    })
+    .await;
     for worker in workers {
         worker.abort();
         assert!(worker.await.is_err_and(|error| error.is_cancelled()));

@@ -1,21 +1,34 @@
-//! A cluster of broker processes that tests can kill, pause and restart.
+//! The cluster rig: broker processes that tests can kill, pause, disconnect and restart.
+//!
+//! Leaders and replicas move only if a test causes it, however busy the machine is.
+
+mod builder;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus};
 use std::thread;
 
 use rustix::process::Signal;
 use tempfile::TempDir;
 
+use self::builder::ClusterBuilder;
 use super::connection::Connection;
 use super::image::DiskImage;
 use super::mount::Mount;
 use super::net::Net;
-use super::process::{Process, free_port, leat, log_of, wait_until};
+use super::process::print_log_tail;
 use super::slow::SlowDisk;
+use super::{Process, Target, broker_command, free_port, leat, log_of, wait_until};
 
-/// Lines of each broker's log that a failing test prints.
-const LOG_TAIL_LINES: usize = 15;
+/// Timeouts that an unoptimized broker on a busy machine meets. A killed broker is still noticed at
+/// once. The election timeout is the lower one, because a split vote takes that long to resolve.
+pub(crate) const TIMEOUT_SETTINGS: [&str; 2] = ["leat.election.timeout.ms=3000", "leat.liveness.timeout.ms=10000"];
+
+const NO_BALANCING_SETTINGS: [&str; 2] = ["auto.leader.rebalance.enable=false", "leat.balancer.delay.ms=86400000"];
+
+/// Set if the binary under test is that of an earlier release.
+const RELEASE_ENV: &str = "LEAT_TEST_RELEASE";
 
 /// The brokers of one cluster. They are killed on drop.
 #[derive(Debug)]
@@ -30,6 +43,7 @@ pub(crate) struct Cluster {
     /// The binary used for future starts.
     pub(crate) leat: PathBuf,
     brokers: Vec<Option<Process>>,
+    is_standalone: bool,
     net: Option<Net>,
     /// Dedicated file systems that tests can fill up, by node id.
     disks: BTreeMap<usize, Mount>,
@@ -38,78 +52,31 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts `count` brokers with ids from 1, and waits until all serve.
+    /// Describes `count` brokers with ids from 1. Topics have three replicas by default.
+    pub(crate) fn builder(count: usize) -> ClusterBuilder {
+        ClusterBuilder::new(count, false).set(&[
+            "default.replication.factor=3",
+            "min.insync.replicas=2",
+            "group.initial.rebalance.delay.ms=0",
+            "group.min.session.timeout.ms=100",
+        ])
+    }
+
+    /// Describes one broker without a peer port and with the default settings. The rig calls it
+    /// node 1, and its directory is `data`.
+    pub(crate) fn standalone() -> ClusterBuilder {
+        ClusterBuilder::new(1, true)
+    }
+
+    /// Starts `count` brokers, and waits until all serve.
     pub(crate) fn start(count: usize, overrides: &[&str]) -> Cluster {
-        let mut cluster = Cluster::new(count, overrides);
-        cluster.restart_all();
-        cluster
-    }
-
-    /// Like `start`, with a proxy in front of each broker, so that the inter-broker network can be
-    /// partitioned.
-    pub(crate) fn start_with_proxies(count: usize, overrides: &[&str]) -> Cluster {
-        let mut cluster = Cluster::new(count, overrides);
-        cluster.net = Some(Net::in_front_of(&cluster.peer_ports));
-        cluster.restart_all();
-        cluster
-    }
-
-    /// Like `start`, with a dedicated disk of `size` (as tmpfs takes it, such as `24m`) for each
-    /// broker. Returns `None` without permission to mount. `test` names the test in the skip
-    /// notice.
-    pub(crate) fn start_with_disks(test: &str, count: usize, size: &str, overrides: &[&str]) -> Option<Cluster> {
-        let mut cluster = Cluster::new(count, overrides);
-        for node in 1..=count {
-            cluster.disks.insert(node, Mount::new(test, size)?);
-            // The broker logs to another file system, so that it can report a full disk.
-            let log = cluster.directory.path().join(format!("node-{node}.log"));
-            std::os::unix::fs::symlink(log, cluster.directory(node).with_extension("log")).expect("a link");
-        }
-        cluster.restart_all();
-        Some(cluster)
-    }
-
-    /// Like `start`, on disk images that can simulate a power loss. `file_system` is `ext4` or
-    /// `xfs`. Returns `None` without permission to mount.
-    pub(crate) fn start_with_disk_images(
-        test: &str,
-        count: usize,
-        file_system: &str,
-        overrides: &[&str],
-    ) -> Option<Cluster> {
-        let mut cluster = Cluster::new(count, overrides);
-        for node in 1..=count {
-            cluster.disk_images.insert(node, DiskImage::new(test, file_system, &format!("node-{node}"))?);
-        }
-        cluster.restart_all();
-        Some(cluster)
-    }
-
-    fn new(count: usize, overrides: &[&str]) -> Cluster {
-        Cluster::of(tempfile::tempdir().expect("a directory"), count, overrides)
+        Cluster::builder(count).set(overrides).start()
     }
 
     /// A cluster over the data in `node-1` to `node-N` of a directory, at new addresses. No broker
     /// runs yet.
     pub(crate) fn of(directory: TempDir, count: usize, overrides: &[&str]) -> Cluster {
-        let defaults = [
-            "default.replication.factor=3",
-            "min.insync.replicas=2",
-            "group.initial.rebalance.delay.ms=0",
-            "group.min.session.timeout.ms=100",
-        ];
-        Cluster {
-            directory,
-            client_ports: (0..count).map(|_| free_port()).collect(),
-            peer_ports: (0..count).map(|_| free_port()).collect(),
-            http_ports: (0..count).map(|_| free_port()).collect(),
-            overrides: defaults.iter().chain(overrides).map(|setting| (*setting).to_owned()).collect(),
-            leat: leat().to_owned(),
-            brokers: (0..count).map(|_| None).collect(),
-            net: None,
-            disks: BTreeMap::new(),
-            disk_images: BTreeMap::new(),
-        }
+        Cluster::builder(count).directory(directory).set(overrides).build()
     }
 
     /// Starts all brokers in parallel. None may be running.
@@ -119,17 +86,15 @@ impl Cluster {
 
     /// Starts the given brokers in parallel.
     pub(crate) fn restart_nodes(&mut self, nodes: &[usize]) {
-        let started: Vec<Process> = thread::scope(|scope| {
-            let spawn = |node| self.spawn(node);
-            let starting: Vec<_> = nodes.iter().map(|&node| scope.spawn(move || spawn(node))).collect();
-            starting.into_iter().map(|broker| broker.join().expect("a broker")).collect()
-        });
-        for (&node, broker) in nodes.iter().zip(started) {
-            self.brokers[node - 1] = Some(broker);
+        for &node in nodes {
+            self.launch_command(node, self.command(node).env("LEAT_LOG", "warn"));
+        }
+        for &node in nodes {
+            self.brokers[node - 1].as_mut().expect("a running broker").wait_until_serving();
         }
     }
 
-    /// The inter-broker network. Requires `start_with_proxies`.
+    /// The inter-broker network. Requires [`ClusterBuilder::proxies`].
     pub(crate) fn net(&self) -> &Net {
         self.net.as_ref().expect("a cluster with a network")
     }
@@ -141,7 +106,8 @@ impl Cluster {
 
     pub(crate) fn directory(&self, node: usize) -> PathBuf {
         let disk = self.disks.get(&node).map(Mount::path).or(self.disk_images.get(&node).map(DiskImage::path));
-        disk.unwrap_or(self.directory.path()).join(format!("node-{node}"))
+        let name = if self.is_standalone { "data".to_owned() } else { format!("node-{node}") };
+        disk.unwrap_or(self.directory.path()).join(name)
     }
 
     /// The bootstrap servers for clients.
@@ -169,23 +135,27 @@ impl Cluster {
         self.peer_ports.push(free_port());
         self.http_ports.push(free_port());
         self.brokers.push(None);
+        if let Some(net) = &mut self.net {
+            net.add(self.peer_ports[self.brokers.len() - 1]);
+        }
         self.restart(self.brokers.len());
         self.brokers.len()
     }
 
-    fn spawn(&self, node: usize) -> Process {
-        let node_settings = self.settings(node);
-        let overrides: Vec<&str> = node_settings.iter().map(String::as_str).collect();
-        Process::start_with_binary(&self.leat, &self.directory(node), &self.address(node), &overrides)
+    /// The command that starts a broker with its settings.
+    pub(crate) fn command(&self, node: usize) -> Command {
+        broker_command(&self.leat, &self.directory(node), &self.address(node), &self.settings(node))
     }
 
-    /// Starts a broker without waiting until it serves.
+    /// Starts a broker without waiting until it serves. It logs at `info` level.
     pub(crate) fn launch(&mut self, node: usize) {
+        self.launch_command(node, &mut self.command(node));
+    }
+
+    /// Like `launch`, with the test's own command, to which the rig adds no settings.
+    pub(crate) fn launch_command(&mut self, node: usize, command: &mut Command) {
         assert!(!self.is_running(node), "node {node} is already running");
-        let node_settings = self.settings(node);
-        let overrides: Vec<&str> = node_settings.iter().map(String::as_str).collect();
-        self.brokers[node - 1] =
-            Some(Process::launch(&self.leat, &self.directory(node), &self.address(node), &overrides));
+        self.brokers[node - 1] = Some(Process::spawn(command, Some(&self.directory(node))));
     }
 
     /// Starts a second process with a broker's id, on another data directory and at other
@@ -197,17 +167,21 @@ impl Cluster {
             !setting.starts_with("leat.http.listen=") && !setting.starts_with("leat.peer.advertised=")
         });
         node_settings.push(format!("leat.peer.listen={peer_listen_address}"));
-        Process::launch(
-            &self.leat,
-            data_dir,
-            &client_address,
-            &node_settings.iter().map(String::as_str).collect::<Vec<_>>(),
-        )
+        Process::spawn(&mut broker_command(&self.leat, data_dir, &client_address, &node_settings), Some(data_dir))
+    }
+
+    fn process(&self, node: usize) -> &Process {
+        self.brokers[node - 1].as_ref().expect("a running broker")
+    }
+
+    /// A broker that was started with `restart` or by the builder.
+    pub(crate) fn target(&self, node: usize) -> &Target {
+        &self.process(node).target
     }
 
     /// The most memory that a running broker has had.
     pub(crate) fn peak_resident_bytes(&self, node: usize) -> u64 {
-        self.brokers[node - 1].as_ref().expect("a running broker").peak_resident_bytes()
+        self.process(node).peak_resident_bytes()
     }
 
     /// Whether a broker was started, and not stopped since.
@@ -248,18 +222,24 @@ impl Cluster {
         log_of(&self.directory(node))
     }
 
-    /// The settings that a broker is started with.
+    /// The settings that a broker is started with. The last value of a key applies.
     pub(crate) fn settings(&self, node: usize) -> Vec<String> {
         let reachable_address =
             |node| self.net.as_ref().map_or_else(|| self.peer_address(node), |net| net.address(node));
         let seeds: Vec<String> = (1..=self.peer_ports.len()).map(reachable_address).collect();
-        let node_settings = [
-            format!("leat.peer.advertised={}", reachable_address(node)),
-            format!("node.id={node}"),
-            format!("leat.peer.listen={}", self.peer_address(node)),
-            format!("leat.cluster={}", seeds.join(",")),
-            format!("leat.http.listen={}", self.http_address(node)),
-        ];
+        let mut settings = vec![format!("leat.http.listen={}", self.http_address(node))];
+        if !self.is_standalone {
+            settings.extend([
+                format!("leat.peer.advertised={}", reachable_address(node)),
+                format!("node.id={node}"),
+                format!("leat.peer.listen={}", self.peer_address(node)),
+                format!("leat.cluster={}", seeds.join(",")),
+            ]);
+            // Earlier releases reject these keys.
+            if self.leat == leat() && std::env::var_os(RELEASE_ENV).is_none() {
+                settings.extend(TIMEOUT_SETTINGS.into_iter().chain(NO_BALANCING_SETTINGS).map(str::to_owned));
+            }
+        }
         // As in `leat cluster up --set`, a node id before a key limits the setting to that node.
         let applicable = self.overrides.iter().filter_map(|setting| match setting.split_once(':') {
             Some((node_prefix, node_settings)) if node_prefix.parse::<usize>().is_ok() => {
@@ -267,10 +247,8 @@ impl Cluster {
             }
             _ => Some(setting.as_str()),
         });
-        // The balancer must not move a slow test's partitions. Earlier releases do not have the key.
-        let is_delay_set = self.overrides.iter().any(|setting| setting.contains("leat.balancer.delay.ms"));
-        let delay = (self.leat == leat() && !is_delay_set).then_some("leat.balancer.delay.ms=86400000");
-        node_settings.into_iter().chain(applicable.chain(delay).map(str::to_owned)).collect()
+        settings.extend(applicable.map(str::to_owned));
+        settings
     }
 
     /// Sends SIGKILL to a broker and waits for it to exit.
@@ -286,7 +264,7 @@ impl Cluster {
 
     fn signal_kill(&self, nodes: &[usize]) {
         for &node in nodes {
-            self.brokers[node - 1].as_ref().expect("a running broker").signal(Signal::KILL);
+            self.process(node).signal(Signal::KILL);
         }
     }
 
@@ -306,8 +284,7 @@ impl Cluster {
 
     /// Starts a stopped broker and waits until it serves.
     pub(crate) fn restart(&mut self, node: usize) {
-        assert!(self.brokers[node - 1].is_none(), "node {node} is already running");
-        self.brokers[node - 1] = Some(self.spawn(node));
+        self.restart_nodes(&[node]);
     }
 
     /// Sends SIGTERM and waits for the exit.
@@ -318,38 +295,34 @@ impl Cluster {
 
     /// Sends SIGTERM without waiting for the exit.
     pub(crate) fn begin_shutdown(&self, node: usize) {
-        self.brokers[node - 1].as_ref().expect("a running broker").signal(Signal::TERM);
+        self.process(node).signal(Signal::TERM);
     }
 
     /// Waits until a broker exits by itself.
-    pub(crate) fn wait_for_exit(&mut self, node: usize) -> std::process::ExitStatus {
-        let mut broker = self.brokers[node - 1].take().expect("a running broker");
-        wait_until("the broker exits", || broker.exit_status().is_some());
-        broker.exit_status().expect("an exit status")
+    pub(crate) fn wait_for_exit(&mut self, node: usize) -> ExitStatus {
+        self.brokers[node - 1].take().expect("a running broker").wait_for_exit()
     }
 
     /// Sends SIGSTOP: the broker's connections stay open, but it stops responding.
     pub(crate) fn pause(&self, node: usize) {
-        self.brokers[node - 1].as_ref().expect("a running broker").signal(Signal::STOP);
+        self.process(node).signal(Signal::STOP);
     }
 
-    /// Delays each of a broker's fsync calls until the result is dropped. Returns `None` without
-    /// permission to trace the process.
-    pub(crate) fn slow_disk(&self, test: &str, node: usize, delay_ms: u32) -> Option<SlowDisk> {
-        SlowDisk::delay_syncs(test, self.brokers[node - 1].as_ref().expect("a running broker").id(), delay_ms)
+    /// Delays each of a broker's fsync calls until the result is dropped.
+    pub(crate) fn slow_disk(&self, node: usize, delay_ms: u32) -> SlowDisk {
+        SlowDisk::delay_syscalls(self.process(node).id(), "fsync,fdatasync", delay_ms)
     }
 
     pub(crate) fn resume(&self, node: usize) {
-        self.brokers[node - 1].as_ref().expect("a running broker").signal(Signal::CONT);
+        self.process(node).signal(Signal::CONT);
     }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        for node in (1..=self.brokers.len()).filter(|_| thread::panicking()) {
-            let log = self.log(node);
-            let tail: Vec<&str> = log.lines().skip(log.lines().count().saturating_sub(LOG_TAIL_LINES)).collect();
-            eprintln!("the log of node {node} ends with:\n{}", tail.join("\n"));
+        // A running broker prints its own log when it is dropped.
+        for node in (1..=self.brokers.len()).filter(|&node| thread::panicking() && !self.is_running(node)) {
+            print_log_tail(&format!("the log of node {node}"), &self.log(node));
         }
         // Kill the brokers before their directories are removed.
         self.brokers.clear();

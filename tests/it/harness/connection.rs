@@ -3,16 +3,20 @@
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpStream};
-use std::time::Duration;
 
 use leat_protocol::header::{RequestHeader, ResponseHeader, encode_request};
 use leat_protocol::wire::{Part, Reader};
 use leat_protocol::{Bytes, Message, Request, Str};
 use rustix::net::{self, AddressFamily, SocketType};
 
-/// Longer than any operation takes, even on a slow, busy machine. Only a failing test waits this
-/// long.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
+use super::TIMEOUT;
+
+/// The timeout of a request that must not time out. The response still arrives within `TIMEOUT`.
+pub(crate) const TIMEOUT_MS: i32 = 60_000;
+
+/// A session, lock or transaction timeout that a test lets expire, but only after a few further
+/// requests, which a busy machine may delay.
+pub(crate) const EXPIRY_MS: i32 = 4_000;
 
 /// A wait time for requests that is effectively unbounded. It exceeds `TIMEOUT`, so a test fails if
 /// the broker waits for all of it.

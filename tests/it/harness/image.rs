@@ -24,17 +24,8 @@ fn run(program: &str, arguments: &[&Path]) -> Result<(), String> {
 }
 
 impl DiskImage {
-    /// `file_system` is `ext4` or `xfs`. Returns `None`, after a skip notice for `test`, if the
-    /// image cannot be mounted.
-    pub(crate) fn new(test: &str, file_system: &str, mount_point_name: &str) -> Option<Self> {
-        Self::create(file_system, mount_point_name)
-            .inspect_err(|error| {
-                leat_tests::skip::unsupported(format_args!("{test} needs a loop device and xfs_io: {error}"))
-            })
-            .ok()
-    }
-
-    fn create(file_system: &str, mount_point_name: &str) -> Result<Self, String> {
+    /// `file_system` is `ext4` or `xfs`.
+    pub(crate) fn new(file_system: &str, mount_point_name: &str) -> Result<Self, String> {
         run("xfs_io", &["-V".as_ref()])?;
         let directory = tempfile::tempdir().expect("a directory");
         let image = Self { mount_point: directory.path().join(mount_point_name), directory };

@@ -1,8 +1,5 @@
 //! A consumer group member that tests drive one request at a time.
 
-use std::thread;
-use std::time::Duration;
-
 use leat_protocol::consumer_protocol::{self, ConsumerProtocolSubscription};
 use leat_protocol::messages::join_group::JoinGroupRequestProtocol;
 use leat_protocol::messages::leave_group::MemberIdentity;
@@ -17,7 +14,7 @@ use leat_protocol::messages::{
 };
 use leat_protocol::{Bytes, ErrorCode, Str};
 
-use super::{Connection, Target, unique};
+use super::{Connection, Target, unique, wait_until};
 
 /// A classic group member. Its id is empty until it joins.
 #[derive(Debug)]
@@ -208,15 +205,11 @@ impl Member {
 
 /// Waits until a group has a coordinator that has loaded its log.
 pub(crate) fn find_coordinator(connection: &mut Connection, group: &str) {
-    for _ in 0..1000 {
+    wait_until(&format!("{group} has a coordinator"), || {
         let request = FindCoordinatorRequest { coordinator_keys: vec![group.into()], ..Default::default() };
         let error_code = connection.call(4, &request).coordinators[0].error_code;
         let fetch_group = OffsetFetchRequestGroup { group_id: group.into(), topics: None, ..Default::default() };
         let request = OffsetFetchRequest { groups: vec![fetch_group], ..OffsetFetchRequest::default() };
-        if !error_code.is_err() && !connection.call(9, &request).groups[0].error_code.is_err() {
-            return;
-        }
-        thread::sleep(Duration::from_millis(10));
-    }
-    panic!("{group} has no coordinator after 10 s");
+        !error_code.is_err() && !connection.call(9, &request).groups[0].error_code.is_err()
+    });
 }

@@ -3,7 +3,9 @@
 
 mod batch;
 mod cluster;
+mod command;
 mod connection;
+mod consumer;
 mod image;
 mod member;
 mod mount;
@@ -17,19 +19,24 @@ pub(crate) mod slow;
 mod target;
 mod writer;
 
+pub(crate) use leat_tests::port::{free_port, free_ports};
+pub(crate) use leat_tests::wait::{TIMEOUT, wait_until, wait_until_async};
+
 pub(crate) use self::batch::{
     batch, batch_of, keyed_batch, now_ms, patch_with_valid_crc, producer_batch, records_of, values,
 };
-pub(crate) use self::cluster::Cluster;
-pub(crate) use self::connection::{Connection, FOREVER_MS, TIMEOUT, frame};
+pub(crate) use self::cluster::{Cluster, TIMEOUT_SETTINGS};
+pub(crate) use self::command::{
+    CommandOutput, broker_command, clean_command, free_base_port, leat, leat_command, shell_command,
+};
+pub(crate) use self::connection::{Connection, EXPIRY_MS, FOREVER_MS, TIMEOUT_MS, frame};
+pub(crate) use self::consumer::next_records;
 pub(crate) use self::member::{Member, find_coordinator};
 pub(crate) use self::mount::Mount;
 pub(crate) use self::partition::{
     Partition, create_topic, delete_topic, describe_topic, fetched_batches, topic_id, unique,
 };
-pub(crate) use self::process::{
-    Process, free_port, leat, leat_command, log_of, raise_open_file_limit, random, wait_until,
-};
+pub(crate) use self::process::{Process, log_of, raise_open_file_limit, random};
 pub(crate) use self::registry::Registry;
 pub(crate) use self::target::{
     FAST_GROUP_SETTINGS, Target, config, is_leat, skip_unless_leat, start, supports_kafka_4_4, target,

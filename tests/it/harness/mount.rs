@@ -11,15 +11,13 @@ pub(crate) struct Mount {
 }
 
 impl Mount {
-    pub(crate) fn new(test: &str, size: &str) -> Option<Self> {
+    pub(crate) fn new(size: &str) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let mut mount = Command::new("mount");
         mount.args(["-t", "tmpfs", "-o", &format!("size={size}"), "leat-tests"]).arg(directory.path());
-        let mounted = mount.output().is_ok_and(|output| output.status.success());
-        if !mounted {
-            leat_tests::skip::unsupported(format_args!("{test} needs permission to mount a tmpfs"));
-        }
-        mounted.then_some(Self { directory })
+        let output = mount.output().expect("mount");
+        assert!(output.status.success(), "cannot mount a tmpfs: {output:?}");
+        Self { directory }
     }
 
     pub(crate) fn path(&self) -> &Path {

@@ -12,13 +12,13 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use super::process::free_port;
+use super::free_port;
 
 /// Larger than any `Hello`.
 const HELLO_BYTES_MAX: usize = 64 << 10;
 
 /// The proxies in front of nodes 1 to N.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Net {
     ports: Vec<u16>,
     faults: Arc<Faults>,
@@ -41,17 +41,13 @@ struct State {
 }
 
 impl Net {
-    /// Starts a proxy in front of each of these ports.
-    pub(crate) fn in_front_of(peer_ports: &[u16]) -> Net {
-        let (mut ports, faults) = (Vec::new(), Arc::new(Faults::default()));
-        for (index, &node_port) in peer_ports.iter().enumerate() {
-            let port = free_port();
-            let listener = TcpListener::bind(("127.0.0.1", port)).expect("a free port");
-            let faults = faults.clone();
-            thread::spawn(move || accept(&listener, index + 1, node_port, &faults));
-            ports.push(port);
-        }
-        Net { ports, faults }
+    /// Starts a proxy in front of the peer port of the next node.
+    pub(super) fn add(&mut self, peer_port: u16) {
+        let port = free_port();
+        let listener = TcpListener::bind(("127.0.0.1", port)).expect("a free port");
+        self.ports.push(port);
+        let (node, faults) = (self.ports.len(), self.faults.clone());
+        thread::spawn(move || accept(&listener, node, peer_port, &faults));
     }
 
     /// The address at which the other brokers reach a node.

@@ -7,31 +7,23 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::{env, process};
 
-use super::process::{leat, wait_until};
+use super::{CommandOutput, leat, wait_until};
 
 /// Set in the test process that runs in the private namespace.
 const IN_NAMESPACE_ENV: &str = "LEAT_TEST_APART";
 
 /// Reruns a test in a private namespace in which it can create networks. Returns true in that
-/// process, and false in the parent or without the needed permission.
+/// process, and false in the parent.
 pub(crate) fn rerun_in_namespace(test: &str) -> bool {
     if env::var_os(IN_NAMESPACE_ENV).is_some() {
+        run("ip", "link set lo up");
         return true;
     }
-    let unshare = || {
-        let mut unshare = Command::new("unshare");
-        unshare.args(["--map-root-user", "--net"]);
-        unshare
-    };
-    let probe = unshare().args(["ip", "link", "add", "name", "try", "type", "bridge"]).output();
-    if !probe.is_ok_and(|output| output.status.success()) {
-        leat_tests::skip::unsupported("needs `ip` and permission to create network namespaces");
-        return false;
-    }
-    let mut rerun = unshare();
-    rerun.arg(env::current_exe().expect("a path")).args(["--exact", test, "--nocapture"]);
-    let status = rerun.env(IN_NAMESPACE_ENV, "").env("LEAT_BIN", leat()).status().expect("a second process");
-    assert!(status.success(), "{test} failed in its network namespace");
+    let mut rerun = Command::new("unshare");
+    rerun.args(["--map-root-user", "--net"]).arg(env::current_exe().expect("a path"));
+    rerun.args(["--exact", test, "--include-ignored"]).env(IN_NAMESPACE_ENV, "").env("LEAT_BIN", leat());
+    let CommandOutput { code, out, err } = rerun.output().expect("unshare").into();
+    assert!(code == 0 && out.contains(" 1 passed"), "{test} did not pass in its network namespace:\n{out}{err}");
     false
 }
 

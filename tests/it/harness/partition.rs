@@ -1,8 +1,7 @@
 //! Topic helpers, and the single-partition topic that most tests use.
 
+use std::process;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
-use std::{process, thread};
 
 use leat_protocol::messages::fetch::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use leat_protocol::messages::list_offsets::{
@@ -17,7 +16,7 @@ use leat_protocol::messages::{
 };
 use leat_protocol::{Bytes, ErrorCode, Records, Str, Uuid};
 
-use super::{Connection, TIMEOUT, Target, target, wait_until};
+use super::{Connection, TIMEOUT_MS, Target, target, wait_until};
 
 /// A name that no other test uses.
 pub(crate) fn unique(prefix: &str) -> String {
@@ -49,8 +48,11 @@ pub(crate) fn create_topic(
 }
 
 pub(crate) fn delete_topic(connection: &mut Connection, name: &str) -> ErrorCode {
-    let request =
-        DeleteTopicsRequest { topic_names: vec![name.into()], timeout_ms: 10_000, ..DeleteTopicsRequest::default() };
+    let request = DeleteTopicsRequest {
+        topic_names: vec![name.into()],
+        timeout_ms: TIMEOUT_MS,
+        ..DeleteTopicsRequest::default()
+    };
     connection.call(5, &request).responses[0].error_code
 }
 
@@ -130,16 +132,15 @@ impl Partition {
     /// Sends an idempotent request, and repeats it at the current leader if leadership has moved or
     /// a stalled follower has left the ISR.
     pub(crate) fn retry_at_leader<T>(&mut self, mut call: impl FnMut(&mut Self) -> (ErrorCode, T)) -> T {
-        let started = Instant::now();
-        loop {
+        wait_until("the leader responds", || {
             let (code, result) = call(self);
-            if !is_transient(code) || started.elapsed() > TIMEOUT {
-                assert_eq!(code, ErrorCode::NONE);
-                return result;
+            if is_transient(code) {
+                self.follow_leader();
+                return Err(code);
             }
-            thread::sleep(Duration::from_millis(10));
-            self.follow_leader();
-        }
+            assert_eq!(code, ErrorCode::NONE);
+            Ok(result)
+        })
     }
 
     /// The offset that the current leader returns for a timestamp.
@@ -183,7 +184,7 @@ impl Partition {
         let data = PartitionProduceData { index: 0, records: Some(Records::from(records.into())) };
         let topic =
             TopicProduceData { name: self.topic.as_str().into(), topic_id: Uuid::nil(), partition_data: vec![data] };
-        ProduceRequest { transactional_id: None, acks, timeout_ms: 10_000, topic_data: vec![topic] }
+        ProduceRequest { transactional_id: None, acks, timeout_ms: TIMEOUT_MS, topic_data: vec![topic] }
     }
 
     pub(crate) fn fetch_request(&self, offset: i64) -> FetchRequest {
@@ -225,7 +226,7 @@ impl Partition {
         let partition = ListOffsetsPartition { partition_index: 0, current_leader_epoch: -1, timestamp };
         let topic = ListOffsetsTopic { name: self.topic.as_str().into(), partitions: vec![partition] };
         let request =
-            ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics: vec![topic], timeout_ms: 10_000 };
+            ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics: vec![topic], timeout_ms: TIMEOUT_MS };
         self.connection.call(version, &request).topics.remove(0).partitions.remove(0)
     }
 }

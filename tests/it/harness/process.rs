@@ -1,30 +1,29 @@
-//! A `leat broker` child process that tests can kill.
+//! A child process, usually a broker. Its output goes to files, and it is killed on drop.
 
-use std::collections::BTreeSet;
 use std::collections::hash_map::RandomState;
 use std::fs::{self, File};
 use std::hash::{BuildHasher, Hasher};
-use std::io::{BufRead, BufReader};
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Mutex, OnceLock, mpsc};
+use std::process::{Child, Command, ExitStatus};
 use std::time::{Duration, Instant};
-use std::{env, thread};
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, setrlimit};
+use tempfile::TempDir;
 
-use super::{TIMEOUT, Target};
+use super::{CommandOutput, Target, broker_command, leat, wait_until};
 
-/// Overrides the path of the binary under test.
-const BINARY_ENV: &str = "LEAT_BIN";
+/// Lines of each log that a failing test prints.
+const LOG_TAIL_LINES: usize = 15;
 
 #[derive(Debug)]
 pub(crate) struct Process {
     child: Child,
+    /// The address that a broker has printed. Set by `wait_until_serving`.
+    pub(crate) bootstrap: String,
+    /// The broker at `bootstrap`, if that is an IP address.
     pub(crate) target: Target,
-    /// Set once the broker has printed its address.
-    serving: Arc<OnceLock<()>>,
+    log_path: PathBuf,
+    output_directory: TempDir,
 }
 
 impl Process {
@@ -36,59 +35,83 @@ impl Process {
 
     /// Like `start`, with another release's binary.
     pub(crate) fn start_with_binary(leat: &Path, data_dir: &Path, listen: &str, overrides: &[&str]) -> Self {
-        Self::run(command(leat, data_dir, listen, overrides), data_dir)
-    }
-
-    /// Like `start`, but logs at `info` level.
-    pub(crate) fn start_verbose(data_dir: &Path) -> Self {
-        let mut command = command(leat(), data_dir, "127.0.0.1:0", &[]);
-        command.env("LEAT_LOG", "info");
-        Self::run(command, data_dir)
-    }
-
-    fn run(mut command: Command, data_dir: &Path) -> Self {
-        command.stderr(open_log_file(data_dir)).stdout(Stdio::piped());
-        let mut child = command.spawn().expect("the leat binary");
-        let (sender, line) = mpsc::channel();
-        let output = child.stdout.take().expect("its output");
-        thread::spawn(move || {
-            let mut line = String::new();
-            let _ = BufReader::new(output).read_line(&mut line);
-            let _ = sender.send(line);
-        });
-        let Ok(line) = line.recv_timeout(TIMEOUT) else {
-            let _ = child.kill();
-            let _ = child.wait();
-            panic!("leat printed nothing; its log: {}", log_of(data_dir));
-        };
-        let Some(bootstrap) = line.trim().strip_prefix("bootstrap=") else {
-            let _ = child.wait();
-            panic!("leat printed {line:?}; its log: {}", log_of(data_dir));
-        };
-        let address: SocketAddr = bootstrap.parse().expect("an address");
-        Self { child, target: Target::at(address), serving: Arc::new(OnceLock::from(())) }
+        let mut command = broker_command(leat, data_dir, listen, overrides);
+        let mut broker = Self::spawn(command.env("LEAT_LOG", "warn"), Some(data_dir));
+        broker.wait_until_serving();
+        broker
     }
 
     /// Starts a broker that may have to wait for others, and returns immediately. It logs at `info`
     /// level.
     pub(crate) fn launch(leat: &Path, data_dir: &Path, listen: &str, overrides: &[&str]) -> Self {
-        let mut command = command(leat, data_dir, listen, overrides);
-        command.env("LEAT_LOG", "info").stderr(open_log_file(data_dir)).stdout(Stdio::piped());
-        let mut child = command.spawn().expect("the leat binary");
-        let (output, serving) = (child.stdout.take().expect("its output"), Arc::new(OnceLock::new()));
-        let serving_flag = serving.clone();
-        thread::spawn(move || {
-            let mut line = String::new();
-            if BufReader::new(output).read_line(&mut line).is_ok() && line.starts_with("bootstrap=") {
-                serving_flag.get_or_init(|| ());
-            }
-        });
-        Self { child, target: Target::at(listen.parse().expect("an address")), serving }
+        Self::spawn(&mut broker_command(leat, data_dir, listen, overrides), Some(data_dir))
+    }
+
+    /// Runs a command that starts a broker, and waits until it serves.
+    pub(crate) fn serve(command: &mut Command) -> Self {
+        let mut broker = Self::spawn(command, None);
+        broker.wait_until_serving();
+        broker
+    }
+
+    /// Starts a broker that must fail to start, and returns its stderr.
+    pub(crate) fn start_error(data_dir: &Path, overrides: &[&str]) -> String {
+        let mut command = broker_command(leat(), data_dir, "127.0.0.1:0", overrides);
+        let output = Self::spawn(command.env("LEAT_LOG", "warn"), None).finish();
+        assert_ne!(output.code, 0, "leat started although it should have failed");
+        output.err
+    }
+
+    /// Starts any command. With a data directory, its stderr is appended to what [`log_of`] reads.
+    pub(crate) fn spawn(command: &mut Command, data_dir: Option<&Path>) -> Self {
+        let output_directory = tempfile::tempdir().expect("a directory");
+        let log_path = data_dir.map_or_else(|| output_directory.path().join("stderr"), log_path);
+        let open = |path: &Path| File::options().create(true).append(true).open(path).expect("an output file");
+        command.stdout(open(&output_directory.path().join("stdout"))).stderr(open(&log_path));
+        let child = command.spawn().unwrap_or_else(|error| panic!("{command:?}: {error}"));
+        let target = Target::at(([127, 0, 0, 1], 0).into());
+        Self { child, bootstrap: String::new(), target, log_path, output_directory }
+    }
+
+    /// The standard output so far.
+    pub(crate) fn output(&self) -> String {
+        read_text(&self.output_directory.path().join("stdout"))
+    }
+
+    /// The standard error so far.
+    pub(crate) fn log(&self) -> String {
+        read_text(&self.log_path)
+    }
+
+    fn printed_bootstrap(&self) -> Option<String> {
+        Some(self.output().split_once('\n')?.0.strip_prefix("bootstrap=")?.to_owned())
     }
 
     /// Whether the broker has started to serve clients.
     pub(crate) fn is_serving(&self) -> bool {
-        self.serving.get().is_some()
+        self.printed_bootstrap().is_some()
+    }
+
+    #[track_caller]
+    pub(crate) fn wait_until_serving(&mut self) {
+        self.wait_while_running("the broker serves", Self::is_serving);
+        self.bootstrap = self.printed_bootstrap().expect("an address");
+        if let Ok(address) = self.bootstrap.parse() {
+            self.target = Target::at(address);
+        }
+    }
+
+    /// Waits until either stream contains `text`.
+    #[track_caller]
+    pub(crate) fn wait_for_output(&mut self, text: &str) {
+        let has_printed = |process: &Self| process.output().contains(text) || process.log().contains(text);
+        self.wait_while_running(&format!("the process prints `{text}`"), has_printed);
+    }
+
+    #[track_caller]
+    fn wait_while_running(&mut self, description: &str, condition: impl Fn(&Self) -> bool) {
+        wait_until(description, || self.exit_status().is_some() || condition(self));
+        assert!(condition(self), "exited with {:?} before {description}: {}", self.exit_status(), self.output());
     }
 
     /// Returns the exit status, or `None` while the process runs.
@@ -96,11 +119,22 @@ impl Process {
         self.child.try_wait().expect("a child process")
     }
 
-    /// Starts a broker that must fail to start, and returns its stderr.
-    pub(crate) fn start_error(data_dir: &Path, overrides: &[&str]) -> String {
-        let output = command(leat(), data_dir, "127.0.0.1:0", overrides).output().expect("the leat binary");
-        assert!(!output.status.success(), "leat started although it should have failed");
-        String::from_utf8_lossy(&output.stderr).into_owned()
+    #[track_caller]
+    pub(crate) fn wait_for_exit(&mut self) -> ExitStatus {
+        wait_until("the process exits", || self.exit_status())
+    }
+
+    /// Waits for the exit, and returns all output.
+    #[track_caller]
+    pub(crate) fn finish(mut self) -> CommandOutput {
+        let code = self.wait_for_exit().code().unwrap_or(-1);
+        CommandOutput { code, out: self.output(), err: self.log() }
+    }
+
+    /// Sends SIGTERM, waits for the exit, and returns all output.
+    pub(crate) fn stop(self) -> CommandOutput {
+        self.signal(Signal::TERM);
+        self.finish()
     }
 
     /// Sends SIGKILL and waits for the process to exit.
@@ -113,10 +147,7 @@ impl Process {
     pub(crate) fn terminate(mut self) -> (ExitStatus, Duration) {
         let started = Instant::now();
         self.signal(Signal::TERM);
-        let status = self.child.wait().expect("the process exits");
-        let elapsed = started.elapsed();
-        assert!(elapsed < TIMEOUT, "the shutdown took {elapsed:?}");
-        (status, elapsed)
+        (self.wait_for_exit(), started.elapsed())
     }
 
     pub(crate) fn signal(&self, signal: Signal) {
@@ -150,31 +181,19 @@ impl Drop for Process {
         // Both calls fail if the process has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
+        if std::thread::panicking() {
+            print_log_tail(&self.log_path.display().to_string(), &self.log());
+        }
     }
 }
 
-fn command(leat: &Path, data_dir: &Path, listen: &str, overrides: &[&str]) -> Command {
-    let mut command = clean_command(leat);
-    command.arg("broker").arg("--data-dir").arg(data_dir).arg("--listen").arg(listen).args(["--http-listen", ""]);
-    for setting in overrides {
-        command.arg("--set").arg(setting);
-    }
-    command
+pub(super) fn print_log_tail(name: &str, log: &str) {
+    let lines: Vec<&str> = log.lines().collect();
+    eprintln!("{name} ends with:\n{}", lines[lines.len().saturating_sub(LOG_TAIL_LINES)..].join("\n"));
 }
 
-/// A command that runs the binary under test without any inherited `LEAT_` variables.
-pub(crate) fn leat_command() -> Command {
-    clean_command(leat())
-}
-
-fn clean_command(leat: &Path) -> Command {
-    let mut command = Command::new(leat);
-    // The binary treats every `LEAT_` variable as a setting, including those meant for the tests.
-    for (name, _) in env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("LEAT_")) {
-        command.env_remove(name);
-    }
-    command.env("LEAT_LOG", "warn").stdin(Stdio::null());
-    command
+fn read_text(path: &Path) -> String {
+    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
 }
 
 fn log_path(data_dir: &Path) -> PathBuf {
@@ -183,39 +202,7 @@ fn log_path(data_dir: &Path) -> PathBuf {
 
 /// The log output (stderr) of the broker with this data directory.
 pub(crate) fn log_of(data_dir: &Path) -> String {
-    fs::read_to_string(log_path(data_dir)).unwrap_or_default()
-}
-
-fn open_log_file(data_dir: &Path) -> File {
-    File::options().create(true).append(true).open(log_path(data_dir)).expect("a log file")
-}
-
-/// The binary under test: the one in `LEAT_BIN`, or else the one that Cargo built for this test.
-pub(crate) fn leat() -> &'static Path {
-    static LEAT: OnceLock<PathBuf> = OnceLock::new();
-    LEAT.get_or_init(|| env::var_os(BINARY_ENV).unwrap_or_else(|| env!("CARGO_BIN_EXE_leat").into()).into())
-}
-
-/// A free port for a broker that has to restart at the same address. Each port is handed out once
-/// and is below the ephemeral range.
-pub(crate) fn free_port() -> u16 {
-    static ALLOCATED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
-    let mut allocated = ALLOCATED.lock().expect("the port allocation lock");
-    loop {
-        let port = 12_000 + u16::try_from(random(18_000)).expect("a port");
-        if !allocated.contains(&port) && is_port_free(port) {
-            allocated.insert(port);
-            return port;
-        }
-    }
-}
-
-/// Tests a port without listening on it. A process that another thread spawns would inherit the
-/// listener, and keep the port in use until it calls `exec`.
-fn is_port_free(port: u16) -> bool {
-    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
-    socket.set_reuseaddr(true).expect("SO_REUSEADDR");
-    socket.bind(([127, 0, 0, 1], port).into()).is_ok()
+    read_text(&log_path(data_dir))
 }
 
 /// Raises the open file limit to its maximum, for tests that hold many connections.
@@ -227,13 +214,4 @@ pub(crate) fn raise_open_file_limit() {
 /// A random number less than `below`.
 pub(crate) fn random(below: u64) -> u64 {
     RandomState::new().build_hasher().finish() % below
-}
-
-/// Waits until a condition is true.
-pub(crate) fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(started.elapsed() < TIMEOUT, "timed out after {TIMEOUT:?} waiting for: {description}");
-        thread::sleep(Duration::from_millis(20));
-    }
 }

@@ -11,28 +11,18 @@ use rustix::process::{Pid, Signal, kill_process};
 pub(crate) struct SlowDisk(Child);
 
 impl SlowDisk {
-    pub(crate) fn delay_syncs(test: &str, pid: u32, delay_ms: u32) -> Option<SlowDisk> {
-        SlowDisk::delay_syscalls(test, pid, "fsync,fdatasync", delay_ms)
-    }
-
-    /// Delays each of the comma-separated `syscalls` by `delay_ms`. Returns `None` if `strace`
-    /// cannot attach.
-    pub(crate) fn delay_syscalls(test: &str, pid: u32, syscalls: &str, delay_ms: u32) -> Option<SlowDisk> {
+    /// Delays each of the comma-separated `syscalls` by `delay_ms`.
+    pub(crate) fn delay_syscalls(pid: u32, syscalls: &str, delay_ms: u32) -> SlowDisk {
         let (trace, delay) =
             (format!("trace={syscalls}"), format!("inject={syscalls}:delay_enter={}", delay_ms * 1000));
         let mut strace = Command::new("strace");
         strace.args(["-f", "-o", "/dev/null", "-e", &trace, "-e", &delay, "-p", &pid.to_string()]);
         let mut message = String::new();
-        let slow_disk =
-            strace.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().ok().map(|mut child| {
-                let stderr = child.stderr.take().expect("its stderr");
-                let _ = BufReader::new(stderr).read_line(&mut message);
-                SlowDisk(child)
-            });
-        if !message.contains("attached") {
-            leat_tests::skip::unsupported(format_args!("{test} needs strace and permission to trace: {message}"));
-        }
-        slow_disk.filter(|_| message.contains("attached"))
+        strace.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
+        let mut slow_disk = SlowDisk(strace.spawn().expect("strace"));
+        let _ = BufReader::new(slow_disk.0.stderr.take().expect("its stderr")).read_line(&mut message);
+        assert!(message.contains("attached"), "strace cannot attach: {message}");
+        slow_disk
     }
 }
 

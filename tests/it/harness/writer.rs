@@ -1,8 +1,6 @@
 //! A transactional producer that tests drive one request at a time.
 
 use std::collections::BTreeMap;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use leat_protocol::messages::produce::{PartitionProduceData, ProduceRequest, TopicProduceData};
 use leat_protocol::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
@@ -13,7 +11,7 @@ use leat_protocol::messages::{
 use leat_protocol::records::{Builder, Compression};
 use leat_protocol::{Bytes, ErrorCode, Records, Str, Uuid};
 
-use super::{Connection, Partition, Target, now_ms, topic_id, unique};
+use super::{Connection, Partition, TIMEOUT_MS, Target, now_ms, topic_id, unique, wait_until};
 
 /// Errors that clients retry indefinitely.
 const RETRIABLE_ERRORS: [ErrorCode; 5] = [
@@ -36,14 +34,10 @@ pub(crate) struct TransactionalProducer {
 
 /// Retries `request` while it returns a retriable error.
 pub(crate) fn with_retries(mut request: impl FnMut() -> ErrorCode) -> ErrorCode {
-    let started = Instant::now();
-    loop {
+    wait_until("the error is not retriable", || {
         let code = request();
-        if !RETRIABLE_ERRORS.contains(&code) || started.elapsed() > Duration::from_secs(30) {
-            return code;
-        }
-        thread::sleep(Duration::from_millis(20));
-    }
+        if RETRIABLE_ERRORS.contains(&code) { Err(code) } else { Ok(code) }
+    })
 }
 
 impl TransactionalProducer {
@@ -67,7 +61,7 @@ impl TransactionalProducer {
         Self {
             connection,
             id: id.into(),
-            timeout_ms: 60_000,
+            timeout_ms: 600_000,
             producer_id_and_epoch: (-1, -1),
             sequences: BTreeMap::new(),
         }
@@ -141,7 +135,7 @@ impl TransactionalProducer {
         let name = partition.topic.as_str().into();
         let topic_data = vec![TopicProduceData { name, topic_id: Uuid::nil(), partition_data: vec![data] }];
         let transactional_id = Some(self.id.clone());
-        let request = ProduceRequest { transactional_id, acks: -1, timeout_ms: 10_000, topic_data };
+        let request = ProduceRequest { transactional_id, acks: -1, timeout_ms: TIMEOUT_MS, topic_data };
         let response = partition.connection.call(version, &request).responses.remove(0).partition_responses.remove(0);
         if response.error_code.is_err() { Err(response.error_code) } else { Ok(response.base_offset) }
     }

@@ -6,6 +6,7 @@
 
 mod writer;
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,7 +20,7 @@ use tokio::task::JoinHandle;
 
 use self::writer::{RECORDS_PER_BATCH, Writer};
 use crate::cluster::history::{consume_until_stopped, read, to_history_records};
-use crate::harness::{Cluster, TIMEOUT, random, skip_unless_leat, wait_until};
+use crate::harness::{Cluster, random, skip_unless_leat, wait_until};
 
 /// Rounds per history. Each history uses a new topic, so that memory and disk usage stay bounded.
 const ROUNDS_PER_HISTORY: usize = 100;
@@ -69,24 +70,14 @@ impl Load {
         // Wait until all writers make progress again; any time after that will do.
         let before: Vec<usize> = self.writers.iter().map(Writer::acknowledged).collect();
         let in_flight = |load: &Self| load.writers.iter().map(|writer| writer.in_flight().records).sum::<usize>();
-        let started = Instant::now();
-        while self.writers.iter().zip(&before).any(|(writer, before)| writer.acknowledged() == *before) {
-            if started.elapsed() > TIMEOUT / 3 {
-                let stalled =
-                    self.writers.iter().zip(&before).filter(|(writer, before)| writer.acknowledged() == **before);
-                let stalled_lines = stalled.map(|(writer, batches)| {
-                    let (partition, next) = (writer.partition, batches * RECORDS_PER_BATCH);
-                    format!("partition {partition}: {next} records were acknowledged, then only: {}\n", writer.error())
-                });
-                let stalled: String = stalled_lines.collect();
-                fail(cluster, &format!("{} is not written to:\n{stalled}", self.topic));
-            }
-            thread::sleep(Duration::from_millis(1));
-        }
+        wait_until(&format!("all partitions of {} are written to", self.topic), || {
+            let stalled = self.writers.iter().zip(&before).find(|(writer, before)| writer.acknowledged() == **before);
+            stalled.map_or(Ok(()), |(writer, batches)| {
+                Err(format!("partition {} after {batches} batches: {}", writer.partition, writer.error()))
+            })
+        });
         thread::sleep(Duration::from_micros(random(5_000)));
-        while in_flight(self) < 2 * IN_FLIGHT_RECORDS_MIN {
-            thread::yield_now();
-        }
+        wait_until("enough records are in flight", || in_flight(self) >= 2 * IN_FLIGHT_RECORDS_MIN);
         let addresses: Vec<_> = nodes.iter().map(|&node| cluster.address(node).parse().expect("an address")).collect();
         let before: Vec<_> = self.writers.iter().map(Writer::in_flight).collect();
         // A killed broker's idle-priority threads exit only once the CPU is idle.
@@ -132,19 +123,19 @@ impl Load {
             self.history.read_all(partition, &to_history_records(&stored));
         }
         if let Some(report) = self.history.report() {
-            fail(cluster, &report);
+            panic!("{report}");
         }
         records
     }
 }
 
-/// Copies the brokers' directories for debugging, then fails the test.
-fn fail(cluster: &Cluster, reason: &str) -> ! {
+/// Copies the brokers' directories for debugging.
+fn keep_directories(cluster: &Cluster) {
     let saved = tempfile::Builder::new().prefix("leat-kills-").tempdir().expect("a directory").keep();
     for directory in (1..).map(|node| cluster.directory(node)).take_while(|directory| directory.exists()) {
         let _ = Command::new("cp").arg("-a").args([&directory, &directory.with_extension("log")]).arg(&saved).status();
     }
-    panic!("{reason}\nThe brokers' directories and logs are kept in {}", saved.display());
+    eprintln!("The brokers' directories and logs are kept in {}", saved.display());
 }
 
 /// Runs `rounds` rounds. Each injects a fault into the chosen nodes and restarts them.
@@ -165,14 +156,20 @@ fn run(
         runtime.block_on(admin.create_topic(NewTopic::new(topic.as_str()).partitions(partitions))).expect("a topic");
         let mut load = Load::start(&runtime, cluster, &topic, partitions);
         let end_round = rounds.min(first_round + ROUNDS_PER_HISTORY);
-        for round in first_round..end_round {
-            let nodes = choose_nodes(round);
-            let in_flight = load.inject_fault(cluster, &nodes, &inject_fault);
-            assert!(in_flight >= IN_FLIGHT_RECORDS_MIN, "only {in_flight} records were in flight in round {round}");
-            min_in_flight = min_in_flight.min(in_flight);
-            cluster.restart_nodes(&nodes);
-        }
-        records += load.verify(&runtime, cluster);
+        let history = AssertUnwindSafe(|| {
+            for round in first_round..end_round {
+                let nodes = choose_nodes(round);
+                let in_flight = load.inject_fault(cluster, &nodes, &inject_fault);
+                assert!(in_flight >= IN_FLIGHT_RECORDS_MIN, "only {in_flight} records were in flight in round {round}");
+                min_in_flight = min_in_flight.min(in_flight);
+                cluster.restart_nodes(&nodes);
+            }
+            load.verify(&runtime, cluster)
+        });
+        records += catch_unwind(history).unwrap_or_else(|panic| {
+            keep_directories(cluster);
+            resume_unwind(panic)
+        });
         runtime.block_on(admin.delete_topics(&[&topic])).expect("a response").remove(0).expect("the topic is deleted");
         eprintln!("{name}: {end_round} rounds after {:.0?}", started.elapsed());
     }
@@ -203,13 +200,13 @@ fn killing_one_or_all_of_three_nodes_loses_and_duplicates_nothing() {
 }
 
 #[test]
+#[ignore = "needs root, loop devices, e2fsprogs and xfsprogs"]
 fn power_loss_on_three_nodes_loses_and_duplicates_nothing() {
-    let test = "power_loss_on_three_nodes_loses_and_duplicates_nothing";
-    if skip_unless_leat(test) {
+    if skip_unless_leat("power_loss_on_three_nodes_loses_and_duplicates_nothing") {
         return;
     }
     for kind in ["ext4", "xfs"] {
-        let Some(mut cluster) = Cluster::start_with_disk_images(test, 3, kind, &BROKER_OVERRIDES) else { continue };
+        let mut cluster = Cluster::builder(3).disk_images(kind).set(&BROKER_OVERRIDES).start();
         run(kind, &mut cluster, 6, kills(200, 1), |_| vec![1, 2, 3], |cluster, _| cluster.cut_power());
     }
 }

@@ -9,12 +9,12 @@ use crate::harness::{Cluster, delete_topic, skip_unless_leat, wait_until};
 const SETTINGS: [&str; 1] = ["log.segment.bytes=1048576"];
 
 #[test]
+#[ignore = "needs permission to mount"]
 fn a_broker_starts_on_a_full_disk_and_serves_reads() {
-    const TEST: &str = "a_broker_starts_on_a_full_disk_and_serves_reads";
-    if skip_unless_leat(TEST) {
+    if skip_unless_leat("a_broker_starts_on_a_full_disk_and_serves_reads") {
         return;
     }
-    let Some(mut cluster) = Cluster::start_with_disks(TEST, 1, "16m", &SETTINGS) else { return };
+    let mut cluster = Cluster::builder(1).disks("16m").set(&SETTINGS).start();
     let mut topic = Topic::create(&cluster, "events", &[1]);
     let log = topic.verify(&cluster);
     cluster.terminate(1);
@@ -27,12 +27,12 @@ fn a_broker_starts_on_a_full_disk_and_serves_reads() {
 }
 
 #[test]
+#[ignore = "needs permission to mount"]
 fn a_follower_keeps_its_reserved_space_so_that_deleting_a_topic_frees_its_disk() {
-    const TEST: &str = "a_follower_keeps_its_reserved_space_so_that_deleting_a_topic_frees_its_disk";
-    if skip_unless_leat(TEST) {
+    if skip_unless_leat("a_follower_keeps_its_reserved_space_so_that_deleting_a_topic_frees_its_disk") {
         return;
     }
-    let Some(cluster) = Cluster::start_with_disks(TEST, 3, "64m", &SETTINGS) else { return };
+    let cluster = Cluster::builder(3).disks("64m").set(&SETTINGS).start();
     let mut small = Topic::create(&cluster, "small", &[1, 2, 3]);
     let mut large = Topic::create(&cluster, "large", &[1, 2, 3]);
     large.write_bulk(&cluster, 60);

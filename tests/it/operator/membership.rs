@@ -48,11 +48,14 @@ fn a_partition_that_moves_onto_a_paused_broker_keeps_serving_and_can_be_cancelle
     if skip_unless_leat("a_partition_that_moves_onto_a_paused_broker_keeps_serving_and_can_be_cancelled") {
         return;
     }
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::builder(3).timeouts(2_000, 3_000).start();
     let paused = cluster.add();
     let mut shrinking_topic = Topic::create(&cluster, "shrinks", &[1, 2, paused]);
     let mut moving_topic = Topic::create(&cluster, "moves", &[1, 2, 3]);
-    wait_until("the preferred leader leads", || shrinking_topic.leader(&cluster) == Some(1));
+    wait_until("the preferred leader leads", || {
+        crate::reassignments::elect(&mut cluster.connect(1), 0, "shrinks", &[0]);
+        shrinking_topic.leader(&cluster) == Some(1)
+    });
     cluster.pause(paused);
     reassign_and_cancel(&cluster, &mut shrinking_topic, &[1, paused]);
     reassign_and_cancel(&cluster, &mut moving_topic, &[paused]);
@@ -85,7 +88,7 @@ fn a_replica_that_is_far_behind_is_not_in_sync() {
     if skip_unless_leat("a_replica_that_is_far_behind_is_not_in_sync") {
         return;
     }
-    let mut cluster = Cluster::start_with_proxies(3, &[]);
+    let mut cluster = Cluster::builder(3).proxies().timeouts(2_000, 3_000).start();
     let mut topic = Topic::create(&cluster, "events", &[3, 1, 2]);
     cluster.terminate(3);
     // The proxy keeps its port open, so the others detect the failure only after a timeout.
@@ -93,7 +96,6 @@ fn a_replica_that_is_far_behind_is_not_in_sync() {
     topic.write_bulk(&cluster, 60);
     cluster.net().limit_bandwidth(3, 1_000_000);
     cluster.launch(3);
-    let mut checks = 0;
     wait_until("it has been receiving records for a while", || {
         let in_sync = [1, 2].map(|node| topic.describe(&cluster, node).expect("the topic").isr_nodes);
         // Read the size after the ISR, so that it is at least what the replica had when the brokers
@@ -101,8 +103,7 @@ fn a_replica_that_is_far_behind_is_not_in_sync() {
         let replicated_bytes = files::log_bytes(&cluster, 3, "events");
         let is_in_sync_too_early = in_sync.iter().any(|nodes| nodes.contains(&3)) && replicated_bytes < 6_000_000;
         assert!(!is_in_sync_too_early, "in sync with {replicated_bytes} of 6,000,000 bytes: {in_sync:?}");
-        checks += usize::from(replicated_bytes > 500_000);
-        checks == 50
+        replicated_bytes > 2_000_000
     });
     cluster.net().restore();
     cluster.wait_until_serving();

@@ -159,16 +159,7 @@ impl Topic {
     /// Waits until all replicas are in sync, have recovered and serve the same log. Asserts that
     /// this log has every acknowledged record at its offset, and returns it.
     pub(super) fn verify(&self, cluster: &Cluster) -> Log {
-        let (mut outcome, mut last_reason) = (Err(String::new()), String::new());
-        wait_until(&format!("the replicas of {} converge", self.name), || {
-            outcome = self.common_log(cluster);
-            if let Some(reason) = outcome.as_ref().err().filter(|reason| **reason != last_reason) {
-                eprintln!("{}: {reason}", self.name);
-                last_reason.clone_from(reason);
-            }
-            outcome.is_ok()
-        });
-        let log = outcome.expect("a common log");
+        let log = wait_until(&format!("the replicas of {} converge", self.name), || self.common_log(cluster));
         for (offset, value) in &self.acknowledged {
             let stored = log.binary_search_by_key(offset, |(offset, _)| *offset).ok().map(|index| &log[index].1);
             let (name, unpadded) = (&self.name, |value: &String| value.trim().to_owned());

@@ -5,7 +5,7 @@ use leat_client::{Admin, ConfigOperation, ConfigResource, ConsumerRecord, Produc
 use serde_json::json;
 
 use super::{Fixture, fold, read};
-use crate::harness::skip_unless_leat;
+use crate::harness::{skip_unless_leat, wait_until_async};
 
 const GROUPS: i64 = 6_000;
 const STATE_BYTES_CONFIG: &str = "leat.pipeline.state.bytes";
@@ -13,15 +13,11 @@ const STATE_BYTES_CONFIG: &str = "leat.pipeline.state.bytes";
 /// Waits until the pipeline's state starts with `prefix`, and returns the last state seen. Each
 /// stage notices a changed budget on its own, so the state can trail the results.
 async fn wait_for_state(fixture: &mut Fixture, prefix: &str) -> String {
-    let mut state = String::new();
-    for _ in 0..600 {
-        state = fixture.rows("SHOW PIPELINES;").await[0][1].as_str().expect("a state").to_owned();
-        if state.starts_with(prefix) {
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
-    state
+    wait_until_async(&format!("the pipeline's state is `{prefix}`"), async || {
+        let state = fixture.rows("SHOW PIPELINES;").await[0][1].as_str().expect("a state").to_owned();
+        if state.starts_with(prefix) { Ok(state) } else { Err(state) }
+    })
+    .await
 }
 
 /// Waits until the pipeline stops, and checks the reported reason.
@@ -141,12 +137,9 @@ async fn the_limit_holds_for_all_pipelines_together_and_stalls_only_those_that_g
     for delivery in deliveries {
         delivery.await.expect("an acknowledgement");
     }
-    let started = std::time::Instant::now();
     let is_stalled = |row: &Vec<serde_json::Value>| row[1].as_str().is_some_and(|it| it.contains("all pipelines"));
-    while !fixture.rows("SHOW PIPELINES;").await.iter().any(is_stalled) {
-        assert!(started.elapsed() < super::TIMEOUT, "no pipeline is stalled");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+    wait_until_async("a pipeline is stalled", async || fixture.rows("SHOW PIPELINES;").await.iter().any(is_stalled))
+        .await;
     fixture.send("visits", 0, r#"{"who":"one more"}"#).await;
     read(&fixture.broker.bootstrap(), "copies", |records| records.len() > groups).await;
     // The state of a dropped pipeline makes space for the others.

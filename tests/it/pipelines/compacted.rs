@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use leat_client::sql::Sql;
 use leat_client::{Admin, ConfigOperation, ConfigResource, ConsumerRecord, NewTopic, Producer, ProducerRecord};
 use serde_json::{Value as Json, json};
 
 use super::killable::KillableBroker;
-use super::{TIMEOUT, fold, read, text};
-use crate::harness::{Cluster, create_topic, skip_unless_leat};
+use super::{fold, read, text};
+use crate::harness::{Cluster, create_topic, skip_unless_leat, wait_until_async};
 
 const USERS: i64 = 20;
 /// Rows per topic and round.
@@ -42,11 +41,7 @@ fn log_bytes(data: &Path, topic: &str) -> u64 {
 }
 
 async fn wait_until_compacted(data: &Path, topic: &str) {
-    let started = Instant::now();
-    while log_bytes(data, topic) > COMPACTED_BYTES_MAX {
-        assert!(started.elapsed() < TIMEOUT, "{topic} has {} bytes", log_bytes(data, topic));
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    wait_until_async(&format!("{topic} is compacted"), async || log_bytes(data, topic) <= COMPACTED_BYTES_MAX).await;
 }
 
 fn value(record: &ConsumerRecord) -> Json {
@@ -56,8 +51,7 @@ fn value(record: &ConsumerRecord) -> Json {
 /// Checks that each view is joined exactly once, and that new views eventually find a profile
 /// numbered `newest` or later.
 async fn assert_joins_newest(bootstrap: &str, producer: &Producer, view_count: &mut i64, newest: i64) {
-    let started = Instant::now();
-    loop {
+    wait_until_async("the newest profiles arrive", async || {
         produce(producer, "views", *view_count..*view_count + USERS).await;
         *view_count += USERS;
         let joined = read(bootstrap, "joined", |records| records.len() as i64 >= *view_count).await;
@@ -67,11 +61,9 @@ async fn assert_joins_newest(bootstrap: &str, producer: &Producer, view_count: &
         assert!(numbers.into_iter().eq(0..*view_count), "each view once");
         assert!(joined.iter().all(|row| row["profile"].is_i64()), "with a profile");
         let mut last_views = joined.iter().filter(|row| row["n"].as_i64() >= Some(*view_count - USERS));
-        if last_views.all(|row| row["profile"].as_i64() >= Some(newest)) {
-            return;
-        }
-        assert!(started.elapsed() < TIMEOUT, "the newest profiles never arrive");
-    }
+        last_views.all(|row| row["profile"].as_i64() >= Some(newest))
+    })
+    .await;
 }
 
 const SOURCES: &str = "

@@ -8,8 +8,8 @@ use leat_client::{ConsumerRecord, ProducerRecord};
 use serde_json::Value as Json;
 
 use super::killable::KillableBroker;
-use super::{TIMEOUT, read, text};
-use crate::harness::skip_unless_leat;
+use super::{read, text};
+use crate::harness::{skip_unless_leat, wait_until_async};
 
 const PARTITIONS: i64 = 3;
 const ROUNDS: i64 = 4;
@@ -96,18 +96,18 @@ async fn stage_counts(sql: &mut Sql, pipeline: &str, stage: &str) -> BTreeMap<St
 /// Waits until a pipeline has processed `rows` rows and closed all windows, checks that its counts
 /// add up, and returns those of the source stage.
 pub(super) async fn assert_counts_add_up(sql: &mut Sql, pipeline: &str, rows: i64) -> BTreeMap<String, i64> {
-    let started = std::time::Instant::now();
-    let (source, merge) = loop {
+    let (source, merge) = wait_until_async(&format!("{pipeline} has counted {rows} rows"), async || {
         let source = stage_counts(sql, pipeline, "source").await;
         let merge = stage_counts(sql, pipeline, "merge").await;
         let count_of = |counts: &BTreeMap<String, i64>, outcome: &str| counts.get(outcome).copied().unwrap_or(0);
         let expected_closed = count_of(&source, "assigned") - count_of(&source, "window_late");
         if count_of(&source, "rows") == rows && count_of(&merge, "closed") == expected_closed {
-            break (source, merge);
+            Ok((source, merge))
+        } else {
+            Err((source, merge))
         }
-        assert!(started.elapsed() < TIMEOUT, "{pipeline}: {source:?} {merge:?}, of {rows} rows");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    };
+    })
+    .await;
     assert_eq!(source["rows"], source["applied"] + source["late"] + source["filtered"] + source["rejected"]);
     assert_eq!(merge["rows"], source["applied"]);
     assert_eq!(source["assigned"], merge["aggregated"] + source["window_late"]);

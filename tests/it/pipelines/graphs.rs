@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 
 use super::killable::KillableBroker;
 use super::{Fixture, expect_rows, kafka, upsert_kafka};
-use crate::harness::skip_unless_leat;
+use crate::harness::{skip_unless_leat, wait_until_async};
 use crate::http::get;
 
 const CUSTOMERS: i64 = 40;
@@ -182,10 +182,8 @@ async fn a_graph_follows_the_columns_of_a_replaced_pipeline() {
         )
         .await;
     // Each stage switches to the new generation at its own position in the log.
-    let started = std::time::Instant::now();
-    while fixture.rows("INSERT INTO readings VALUES (2); SELECT b FROM second WHERE b = 4;").await.is_empty() {
-        assert!(started.elapsed() < super::TIMEOUT, "the new column never arrived");
-    }
+    let probe = "INSERT INTO readings VALUES (2); SELECT b FROM second WHERE b = 4;";
+    wait_until_async("the new column arrives", async || !fixture.rows(probe).await.is_empty()).await;
     fixture.stop();
 }
 

@@ -1,13 +1,11 @@
 //! Topics are queried without a declaration, and columns are inferred from their records.
 
-use std::time::{Duration, Instant};
-
 use leat_client::sql::{Event, Sql};
 use leat_client::{Admin, Compression, NewTopic, Producer, ProducerRecord, TopicPartition};
 use serde_json::{Value as Json, json};
 
 use super::{Fixture, expect_rows};
-use crate::harness::{Cluster, TIMEOUT, skip_unless_leat};
+use crate::harness::{Cluster, skip_unless_leat, wait_until_async};
 
 const WEATHER: [&str; 3] = [
     r#"{"origin":"EWR","day":"2013-01-02","at":"2013-01-02T07:00:00+01:00","temp":39,"wind":{"from dir":270}}"#,
@@ -257,11 +255,11 @@ async fn every_broker_infers_from_the_committed_records_that_remain() {
 
     for node in 1..=3 {
         // The broker may not know the topic yet, and the last marker may still be on its way.
-        let (started, mut sql) = (Instant::now(), Sql::new(cluster.http_address(node)));
-        while !sql.execute("DESCRIBE events").await.is_ok_and(|notices| notices.concat().contains("is not declared")) {
-            assert!(started.elapsed() < TIMEOUT, "broker {node} infers nothing");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let mut sql = Sql::new(cluster.http_address(node));
+        wait_until_async(&format!("broker {node} infers the columns"), async || {
+            sql.execute("DESCRIBE events").await.is_ok_and(|notices| notices.concat().contains("is not declared"))
+        })
+        .await;
         assert_eq!(describe(&mut sql, "events").await.0, "kept BIGINT", "broker {node}");
     }
     producer.close().await;
@@ -385,11 +383,10 @@ async fn a_query_reports_what_a_pipeline_over_an_inferred_stream_has_rejected() 
 
     fixture.send("inferred", 0, r#"{"k":"a","n":2.5}"#).await;
     for query in ["SELECT * FROM totals", "SELECT MAX(total) FROM totals"] {
-        let started = Instant::now();
-        while !run(&mut fixture.sql, query).await.1.contains("rejected 1 record: see topic totals-rejected") {
-            assert!(started.elapsed() < TIMEOUT, "{query} reports nothing");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        wait_until_async(&format!("{query} reports the record"), async || {
+            run(&mut fixture.sql, query).await.1.contains("rejected 1 record: see topic totals-rejected")
+        })
+        .await;
     }
     assert!(!run(&mut fixture.sql, "SELECT * FROM quiet").await.1.contains("rejected"));
     fixture.stop();
@@ -427,11 +424,8 @@ async fn an_offline_partition_is_named() {
     producer.close().await;
     let topic = admin.describe_topics(&["lone"]).await.expect("metadata").remove(0).expect("the topic");
     let replica = usize::try_from(topic.partitions[0].replicas[0]).expect("a node id");
-    let (started, mut sql) = (Instant::now(), Sql::new(cluster.http_address(replica % 3 + 1)));
-    while sql.execute("DESCRIBE lone").await.is_err() {
-        assert!(started.elapsed() < TIMEOUT, "the broker does not know the topic");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let mut sql = Sql::new(cluster.http_address(replica % 3 + 1));
+    wait_until_async("the broker knows the topic", async || sql.execute("DESCRIBE lone").await).await;
 
     cluster.kill(replica);
     let error = error_of(&mut sql, "DESCRIBE lone").await;

@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 
 use super::killable::KillableBroker;
 use super::{Fixture, read, text};
-use crate::harness::skip_unless_leat;
+use crate::harness::{skip_unless_leat, wait_until_async};
 
 const SOURCES: &str = "
     CREATE STREAM clicks (userid VARCHAR, page VARCHAR, n BIGINT) WITH (kafka_topic='clicks', value_format='JSON', partitions=3);
@@ -60,18 +60,17 @@ async fn a_click_is_joined_with_the_current_profile() {
     // A new click sees the updates only once they reach the internal topic, so keep sending clicks
     // until they do.
     let mut n = 2;
-    loop {
+    let results = wait_until_async("a click sees the updates", async || {
         for user in ["a", "b"] {
             produce(&fixture.producer, "clicks", user, Some(click(n, user))).await;
             n += 1;
         }
         let sent = usize::try_from(n).expect("small");
         let results = by_number(&read(&bootstrap, "left_joined", |records| records.len() >= sent).await);
-        if results[&(n - 2)].1.is_null() && results[&(n - 1)].1 == "Rome" {
-            assert_eq!((&results[&0], &results[&1].1), (&("a".to_owned(), json!("Oslo")), &Json::Null));
-            break;
-        }
-    }
+        (results[&(n - 2)].1.is_null() && results[&(n - 1)].1 == "Rome").then_some(results)
+    })
+    .await;
+    assert_eq!((&results[&0], &results[&1].1), (&("a".to_owned(), json!("Oslo")), &Json::Null));
     let inner = by_number(&read(&bootstrap, "inner_joined", |records| !records.is_empty()).await);
     assert!(inner.values().all(|(user, city)| user == "a" && city == "Oslo"), "{inner:?}");
     let rows =

@@ -7,7 +7,7 @@ use leat_client::Producer;
 use leat_client::sql::Sql;
 use tempfile::TempDir;
 
-use crate::harness::{Connection, Process, free_port};
+use crate::harness::{Cluster, Connection};
 
 /// A broker process with a SQL session and a producer. Its pipelines save snapshots frequently.
 pub(crate) struct KillableBroker {
@@ -15,9 +15,7 @@ pub(crate) struct KillableBroker {
     pub(crate) http: String,
     pub(crate) sql: Sql,
     pub(crate) producer: Producer,
-    overrides: Vec<String>,
-    process: Option<Process>,
-    directory: TempDir,
+    cluster: Cluster,
 }
 
 impl KillableBroker {
@@ -27,51 +25,39 @@ impl KillableBroker {
 
     /// Like [`Self::start`], but uses the existing data in the `data` subdirectory.
     pub(crate) async fn start_in(directory: TempDir, overrides: &[&str]) -> KillableBroker {
-        let [bootstrap, http] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
-        let defaults = [format!("leat.http.listen={http}"), "leat.pipeline.base.bytes=20000".to_owned()];
-        let overrides: Vec<String> =
-            defaults.into_iter().chain(overrides.iter().map(|setting| (*setting).to_owned())).collect();
-        let process = Some(spawn(&directory, &bootstrap, &overrides));
+        let cluster =
+            Cluster::standalone().directory(directory).set(&["leat.pipeline.base.bytes=20000"]).set(overrides).start();
+        let (bootstrap, http) = (cluster.bootstrap(), cluster.http_address(1));
         let producer = Producer::builder().bootstrap(&bootstrap).build().await.expect("a producer");
         let sql = Sql::new(http.as_str());
-        KillableBroker { bootstrap, http, sql, producer, overrides, process, directory }
+        KillableBroker { bootstrap, http, sql, producer, cluster }
     }
 
     /// The broker's data directory.
     pub(crate) fn data(&self) -> PathBuf {
-        self.directory.path().join("data")
+        self.cluster.directory(1)
     }
 
     pub(crate) fn connect(&self) -> Connection {
-        self.process.as_ref().expect("the broker is running").target.connect()
+        self.cluster.connect(1)
     }
 
     /// Kills the broker with SIGKILL and restarts it.
     pub(crate) fn kill(&mut self) {
-        self.kill_process();
-        self.process = Some(spawn(&self.directory, &self.bootstrap, &self.overrides));
+        self.cluster.kill(1);
+        self.cluster.restart(1);
     }
 
     /// Stops the broker with SIGTERM, calls `inspect` with its data directory, and restarts it.
     pub(crate) fn restart(&mut self, inspect: impl FnOnce(&Path)) {
-        let (status, _) = self.process.take().expect("the broker is running").terminate();
-        assert!(status.success(), "{status}");
+        self.cluster.terminate(1);
         inspect(&self.data());
-        self.process = Some(spawn(&self.directory, &self.bootstrap, &self.overrides));
+        self.cluster.restart(1);
     }
 
     /// Closes the producer and kills the broker for good.
     pub(crate) async fn stop(mut self) {
         self.producer.close().await;
-        self.kill_process();
+        self.cluster.kill(1);
     }
-
-    fn kill_process(&mut self) {
-        self.process.take().expect("the broker is running").kill();
-    }
-}
-
-fn spawn(directory: &TempDir, listen: &str, overrides: &[String]) -> Process {
-    let overrides: Vec<&str> = overrides.iter().map(String::as_str).collect();
-    Process::start(&directory.path().join("data"), listen, &overrides)
 }

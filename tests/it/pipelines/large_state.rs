@@ -2,16 +2,15 @@
 //! savepoints and a full disk.
 
 use std::ops::Range;
-use std::time::{Duration, Instant};
 
 use leat_client::sql::Sql;
 use leat_client::{Producer, ProducerRecord};
 use serde_json::Value as Json;
 
 use super::killable::KillableBroker;
-use super::{Fixture, TIMEOUT, read};
+use super::{Fixture, read};
 use crate::cluster::leader;
-use crate::harness::{Cluster, skip_unless_leat, wait_until};
+use crate::harness::{Cluster, TIMEOUT, skip_unless_leat, wait_until, wait_until_async};
 
 /// Each order has a note of this size, so a snapshot of all orders has several parts.
 const NOTE_BYTES: usize = 16 << 10;
@@ -101,9 +100,7 @@ async fn dropping_an_unfinished_savepoint_releases_the_rows_after_its_barriers()
     send(&blocker, "orders", 101..102).await;
     let mut sql = fixture.sql.clone();
     let savepoint = tokio::spawn(async move { sql.execute("SAVEPOINT INSERT_paid_1 'stuck';").await });
-    while fixture.rows("SHOW SAVEPOINTS;").await.is_empty() {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    wait_until_async("the savepoint has started", async || !fixture.rows("SHOW SAVEPOINTS;").await.is_empty()).await;
     // The other three source partitions save their parts when they pass their barriers on.
     read(&bootstrap, "paid-savepoint-stuck", |records| records.len() >= 3).await;
     for topic in ["orders", "payments"] {
@@ -158,15 +155,13 @@ async fn a_join_on_disk_fails_over_within_a_gigabyte_of_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs permission to mount"]
 async fn a_join_stalls_on_a_full_disk_and_loses_nothing() {
-    let (test, settings) = (
-        "a_join_stalls_on_a_full_disk_and_loses_nothing",
-        [LITTLE_MEMORY, "log.segment.bytes=1048576", "default.replication.factor=1"],
-    );
-    if skip_unless_leat(test) {
+    if skip_unless_leat("a_join_stalls_on_a_full_disk_and_loses_nothing") {
         return;
     }
-    let Some(cluster) = Cluster::start_with_disks(test, 1, "128m", &settings) else { return };
+    let settings = [LITTLE_MEMORY, "log.segment.bytes=1048576", "default.replication.factor=1"];
+    let cluster = Cluster::builder(1).disks("128m").set(&settings).start();
     let mut sql = Sql::new(cluster.http_address(1));
     create_join(&mut sql).await;
     sql.execute("PAUSE INSERT_paid_1;").await.expect("a pause");
@@ -194,12 +189,7 @@ async fn a_standby_beyond_the_state_limit_stops_and_logs_why() {
     create_join(&mut Sql::new(cluster.http_address(1))).await;
     let producer = Producer::builder().bootstrap(cluster.bootstrap()).build().await.expect("a producer");
     send(&producer, "orders", 0..ORDERS / 2).await;
-    let started = Instant::now();
-    while !(1..=3)
-        .any(|node| cluster.log(node).contains("stopped a standby: the state exceeds leat.pipeline.state.bytes"))
-    {
-        assert!(started.elapsed() < TIMEOUT, "no standby has stopped");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let reason = "stopped a standby: the state exceeds leat.pipeline.state.bytes";
+    wait_until("a standby stops", || (1..=3).any(|node| cluster.log(node).contains(reason)));
     producer.close().await;
 }

@@ -1,17 +1,16 @@
 //! Three chained pipelines on three brokers. Each round kills the leader of a partition that a
 //! stage reads or writes.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leat_client::Producer;
 use leat_client::sql::Sql;
 
-use super::TIMEOUT;
 use super::counts::assert_counts_add_up;
 use super::exactly_once::{CLOSE_WINDOWS_SQL, ROWS, STATEMENTS, expected, send};
 use super::stages::{DOWNSTREAM_STATEMENTS, check_all, ten_second_windows};
 use crate::cluster::{leader, rounds};
-use crate::harness::{Cluster, skip_unless_leat};
+use crate::harness::{Cluster, skip_unless_leat, wait_until_async};
 
 /// The topics that the stages read and write, in order; each has three partitions.
 const TOPICS: [&str; 7] = ["clicks", "sums-partials", "sums", "tens-partials", "tens", "lasts-partials", "lasts"];
@@ -55,12 +54,8 @@ async fn killed_leaders_of_every_stage_change_nothing_in_three_stages() {
         kill_leader(&mut cluster, round).await;
         load.await.expect("all rows are acknowledged");
     }
-    let started = Instant::now();
     // A partition may be without a leader for a moment.
-    while let Err(error) = sql.execute(CLOSE_WINDOWS_SQL).await {
-        assert!(started.elapsed() < TIMEOUT, "{error}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    wait_until_async("the watermark advances", async || sql.execute(CLOSE_WINDOWS_SQL).await).await;
     // One more kill while the stages close their windows in turn.
     kill_leader(&mut cluster, rounds).await;
     check_all(&cluster.bootstrap()).await;

@@ -33,7 +33,7 @@ mod transactions;
 mod views;
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leat_broker::Broker;
 use leat_client::sql::{Event, Sql};
@@ -41,7 +41,7 @@ use leat_client::{Consumer, ConsumerRecord, Producer, ProducerRecord, Start};
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
-use crate::harness::{TIMEOUT, start};
+use crate::harness::{start, wait_until_async};
 
 /// A broker with HTTP enabled, a SQL session, and a producer.
 struct Fixture {
@@ -122,16 +122,13 @@ fn upsert_kafka(topic: &str, partitions: i32) -> String {
 
 /// Repeats a query over the existing records until it returns these rows, sorted by their JSON.
 async fn expect_rows(sql: &Sql, text: &str, expected: Json) {
-    let (started, mut sql) = (Instant::now(), sql.clone().until_end(true));
-    loop {
+    let mut sql = sql.clone().until_end(true);
+    wait_until_async(&format!("{text} returns {expected}"), async || {
         let mut rows: Vec<Json> = Fixture::rows_of(&mut sql, text).await.into_iter().map(Json::from).collect();
         rows.sort_by_key(Json::to_string);
-        if expected.as_array() == Some(&rows) {
-            return;
-        }
-        assert!(started.elapsed() < TIMEOUT, "{text} returns {}, not {expected}", Json::from(rows));
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        (expected.as_array() == Some(&rows)).then_some(()).ok_or_else(|| Json::from(rows).to_string())
+    })
+    .await;
 }
 
 fn text(bytes: Option<&leat_client::Bytes>) -> String {
@@ -156,11 +153,18 @@ async fn read(bootstrap: &str, topic: &str, is_enough: impl Fn(&[ConsumerRecord]
     let partitions = consumer.partitions(topic).await.expect("partitions");
     consumer.assign(&partitions).await.expect("partitions");
     consumer.seek_all(Start::Earliest).await.expect("a start");
-    let (started, mut records) = (Instant::now(), Vec::new());
-    while !is_enough(&records) {
-        assert!(started.elapsed() < TIMEOUT, "{topic} has only {} records: {:?}", records.len(), records.last());
-        records.extend(consumer.poll(Duration::from_millis(100)).await.expect("records"));
-    }
+    let mut records = Vec::new();
+    wait_until_async(&format!("{topic} has the expected records"), async || {
+        while !is_enough(&records) {
+            let polled = consumer.poll(Duration::from_millis(500)).await.expect("records");
+            if polled.is_empty() {
+                return Err(format!("{} records, up to {:?}", records.len(), records.last()));
+            }
+            records.extend(polled);
+        }
+        Ok(())
+    })
+    .await;
     consumer.close().await;
     records
 }

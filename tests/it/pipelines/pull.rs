@@ -1,12 +1,10 @@
 //! Pull queries: a lookup by key returns the same row as a full scan.
 
-use std::time::{Duration, Instant};
-
 use serde_json::json;
 
 use super::Fixture;
 use super::killable::KillableBroker;
-use crate::harness::skip_unless_leat;
+use crate::harness::{skip_unless_leat, wait_until_async};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_key_lookup_returns_the_newest_row_or_none_after_a_deletion() {
@@ -33,11 +31,10 @@ async fn a_key_lookup_returns_the_newest_row_or_none_after_a_deletion() {
     ];
     for (hour, (who, expected_rows)) in steps.iter().enumerate() {
         fixture.send("votes", 0, &format!(r#"{{"who":"{who}","at":{}}}"#, hour * 3_600_000)).await;
-        let started = Instant::now();
-        while json!(fixture.rows("SELECT who, n FROM tally;").await) != *expected_rows {
-            assert!(started.elapsed() < super::TIMEOUT, "the table never became {expected_rows}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        wait_until_async(&format!("the table is {expected_rows}"), async || {
+            json!(fixture.rows("SELECT who, n FROM tally;").await) == *expected_rows
+        })
+        .await;
         for who in [&a, &ab] {
             let rows_with_key: Vec<_> =
                 expected_rows.as_array().expect("rows").iter().filter(|row| row[0] == *who).collect();
@@ -49,11 +46,8 @@ async fn a_key_lookup_returns_the_newest_row_or_none_after_a_deletion() {
         }
     }
     let hourly_query = "SELECT window_start, n FROM hourly WHERE who = 'a'";
-    let started = Instant::now();
-    while fixture.rows(&format!("{hourly_query};")).await.len() < 3 {
-        assert!(started.elapsed() < super::TIMEOUT, "the three hourly windows never appeared");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    wait_until_async("there are three windows", async || fixture.rows(&format!("{hourly_query};")).await.len() >= 3)
+        .await;
     let rows = fixture.rows(&format!("{hourly_query} AND WINDOWSTART >= '1970-01-01T02:00:00';")).await;
     assert_eq!(rows.iter().map(|row| &row[1]).collect::<Vec<_>>(), [&json!(1), &json!(1)], "{rows:?}");
     fixture.stop();

@@ -8,7 +8,7 @@ use leat_client::{Admin, ConfigOperation, ConfigResource, ConsumerRecord, NewTop
 use serde_json::json;
 
 use super::{Fixture, read};
-use crate::harness::{Cluster, skip_unless_leat};
+use crate::harness::{Cluster, skip_unless_leat, wait_until_async};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_query_reads_what_compaction_has_left() {
@@ -33,9 +33,7 @@ async fn a_query_reads_what_compaction_has_left() {
         let all = read(&fixture.broker.bootstrap(), "prices", |records| records.iter().any(|r| r.offset == 39)).await;
         all.len()
     };
-    while count().await > 6 {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    wait_until_async("the topic is compacted", async || count().await <= 6).await;
     fixture.sql = fixture.sql.clone().until_end(true);
     let rows = fixture
         .rows(
@@ -64,14 +62,9 @@ async fn rows_are_inserted_through_any_node() {
         let mut sql = Sql::new(cluster.http_address(node));
         let rows: Vec<_> = (0..10).map(|row| format!("('{node}-{row}', {row})")).collect();
         let insert = format!("INSERT INTO s (k, n) VALUES {};", rows.join(", "));
-        let (started, mut result) = (std::time::Instant::now(), sql.execute(&insert).await);
         // A node may not know the new stream yet, or the leaders of all its partitions. A failed
         // attempt may then have written some rows.
-        while result.is_err() && started.elapsed() < super::TIMEOUT {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-            result = sql.execute(&insert).await;
-        }
-        result.expect("rows");
+        wait_until_async("the rows are inserted", async || sql.execute(&insert).await).await;
     }
     let keys = |records: &[ConsumerRecord]| -> BTreeSet<_> {
         records.iter().map(|record| super::text(record.key.as_ref())).collect()
@@ -129,9 +122,7 @@ async fn a_query_continues_after_compaction_overtakes_it() {
     let count = async || {
         read(&fixture.broker.bootstrap(), "notes", |all| all.iter().any(|it| it.offset == ROWS as i64 - 1)).await.len()
     };
-    while count().await > 50 {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    wait_until_async("the topic is compacted", async || count().await <= 50).await;
     let (mut rows_seen, mut last) = (1, 0);
     while last < ROWS as u64 - 1 {
         let n = next_number().await;

@@ -1,7 +1,7 @@
 //! A pipeline that starts from a savepoint gives the same results as the original that kept
 //! running.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leat_client::Producer;
 use leat_client::sql::Sql;
@@ -9,8 +9,8 @@ use serde_json::json;
 
 use super::exactly_once::{CLOSE_WINDOWS_SQL, KEYS, ROWS, STATEMENTS, WINDOW_MS, expected, results, send, time};
 use super::killable::KillableBroker;
-use super::{Fixture, TIMEOUT, fold, read};
-use crate::harness::{Cluster, skip_unless_leat};
+use super::{Fixture, fold, read};
+use crate::harness::{Cluster, skip_unless_leat, wait_until_async};
 
 const SUMS: &str = "AS SELECT k, COUNT(*) AS n, SUM(v) AS total FROM clicks
     WINDOW TUMBLING (SIZE 1 SECOND, GRACE PERIOD 10 SECONDS) GROUP BY k EMIT FINAL";
@@ -241,18 +241,11 @@ async fn a_savepoint_survives_the_death_of_a_leader_that_took_it() {
     send(&producer, ROWS / 3..ROWS / 2).await;
     let create = format!("CREATE TABLE IF NOT EXISTS again {SUMS} START FROM SAVEPOINT 'before';");
     let mut sql = Sql::new(cluster.http_address(2));
-    let started = Instant::now();
     // A topic may be without a leader for a moment.
-    while let Err(error) = sql.execute(&create).await {
-        assert!(started.elapsed() < TIMEOUT, "{error}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    wait_until_async("the pipeline is created", async || sql.execute(&create).await).await;
     cluster.restart(1);
     send(&producer, ROWS / 2..ROWS).await;
-    while let Err(error) = sql.execute(CLOSE_WINDOWS_SQL).await {
-        assert!(started.elapsed() < TIMEOUT * 2, "{error}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    wait_until_async("the watermark advances", async || sql.execute(CLOSE_WINDOWS_SQL).await).await;
     assert_resumes(&bootstrap, "again").await;
     super::exactly_once::check(&bootstrap).await;
     producer.close().await;

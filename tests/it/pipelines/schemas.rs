@@ -1,15 +1,13 @@
 //! Formats with a schema: inference, registration, evolution, and ids that are unknown.
 
-use std::time::Instant;
-
 use leat_client::sql::Sql;
 use leat_client::{Producer, ProducerRecord};
 use serde_json::json;
 
 use super::killable::KillableBroker;
-use super::{Fixture, TIMEOUT, expect_rows, read};
+use super::{Fixture, expect_rows, read};
 use crate::cluster::leader;
-use crate::harness::{Cluster, Registry, skip_unless_leat};
+use crate::harness::{Cluster, Registry, skip_unless_leat, wait_until_async};
 
 const V1: &str = r#"{"type":"record","name":"Sale","fields":[{"name":"n","type":"int"}]}"#;
 const V2: &str = r#"{"type":"record","name":"Sale","fields":[
@@ -58,11 +56,7 @@ async fn check_replay(producer: &Producer, bootstrap: &str, sql: &Sql) {
     assert_eq!(values, [1, 4, 8, 16].map(|n| json!({ "n": n }).to_string()));
     read(bootstrap, "sums", |records| super::fold(records).values().any(|sum| sum["total"] == 29)).await;
     // A query has no past, and reads the record.
-    let started = Instant::now();
-    while let Err(error) = sql.clone().execute("SELECT n FROM sales;").await {
-        assert!(started.elapsed() < TIMEOUT, "{error}");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+    wait_until_async("the query succeeds", async || sql.clone().execute("SELECT n FROM sales;").await).await;
     expect_rows(sql, "SELECT SUM(n) FROM sales", json!([[31]])).await;
 }
 

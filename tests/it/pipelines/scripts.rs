@@ -101,7 +101,7 @@ async fn a_script_has_types_variables_and_checks() {
     let hours =
         "SELECT home->street AS street, COUNT(*) AS n FROM people WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY home->street";
     fixture
-        .execute(&format!("CREATE TABLE hours AS {hours}; ASSERT VALUES hours VALUES ('High', 1) TIMEOUT 9 SECONDS;"))
+        .execute(&format!("CREATE TABLE hours AS {hours}; ASSERT VALUES hours VALUES ('High', 1) TIMEOUT 60 SECONDS;"))
         .await;
     assert_eq!(fixture.rows("SHOW TABLES;").await[0][4], "TUMBLING");
     assert_eq!(fixture.rows("DESCRIBE hours;").await[0][2], "Key(0), window type TUMBLING");

@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::time::Duration;
 
 use leat_client::{ConsumerRecord, ProducerRecord};
 use serde_json::Value as Json;
 
 use super::{Fixture, fold, read};
-use crate::harness::skip_unless_leat;
+use crate::harness::{skip_unless_leat, wait_until_async};
 
 const ROWS: i64 = 8_000;
 
@@ -55,9 +54,10 @@ async fn feed(fixture: &mut Fixture, count_queries: &[&str]) {
             delivery.await.expect("an acknowledgement");
         }
         for count in count_queries {
-            while fixture.rows(count).await.iter().filter_map(|row| row[0].as_i64()).sum::<i64>() < first + 500 {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
+            wait_until_async("the rows are counted", async || {
+                fixture.rows(count).await.iter().filter_map(|row| row[0].as_i64()).sum::<i64>() >= first + 500
+            })
+            .await;
         }
     }
 }

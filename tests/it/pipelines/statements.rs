@@ -6,7 +6,7 @@ use leat_protocol::ErrorCode;
 use serde_json::json;
 
 use super::Fixture;
-use crate::harness::{Target, skip_unless_leat, wait_until};
+use crate::harness::{Target, skip_unless_leat, wait_until, wait_until_async};
 use crate::topics::delete_records;
 
 const PAGE_VIEWS: &str = "CREATE STREAM page_views (
@@ -88,16 +88,11 @@ async fn page_views_are_counted_as_they_come() {
     let views: i64 = newest.values().map(|value| value["view_count"].as_i64().expect("a count")).sum();
     let pages: Vec<_> = newest.keys().map(|key| key.contains(r#""pageid":"home""#)).collect();
     assert!(views <= 3 && pages.contains(&true) && pages.contains(&false), "{newest:?}");
-    let mut total = 0;
-    for _ in 0..100 {
+    wait_until_async("three views are counted", async || {
         let rows = fixture.rows("SELECT pageid, view_count FROM page_view_counts;").await;
-        total = rows.iter().map(|row| row[1].as_i64().expect("a count")).sum();
-        if total == 3 {
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
-    assert_eq!(total, 3);
+        (rows.iter().map(|row| row[1].as_i64().expect("a count")).sum::<i64>() == 3).then_some(()).ok_or(rows)
+    })
+    .await;
     fixture.stop();
 }
 

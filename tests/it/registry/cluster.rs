@@ -54,7 +54,7 @@ fn every_broker_reads_what_was_acknowledged_and_ids_survive_kills() {
     if skip_unless_leat("every_broker_reads_what_was_acknowledged_and_ids_survive_kills") {
         return;
     }
-    let mut cluster = Cluster::start_with_proxies(3, &[]);
+    let mut cluster = Cluster::builder(3).proxies().timeouts(2_000, 3_000).start();
     let registries = [1, 2, 3].map(|node| Registry::at(cluster.http_address(node).parse().expect("an address")));
     let at = |node: usize| &registries[(node - 1) % 3];
     let mut acknowledged = Acknowledged::default();

@@ -9,7 +9,7 @@ use leat_protocol::{ErrorCode, Records, Str};
 use tempfile::TempDir;
 
 use super::*;
-use crate::harness::{Target, batch, create_topic, describe_topic, start};
+use crate::harness::{TIMEOUT_MS, Target, batch, create_topic, describe_topic, start};
 
 const CLIENT_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
 
@@ -104,7 +104,8 @@ fn delete_without_describe_permission_reveals_no_topic() {
         AclCreation { permission_type: DENY, host: CLIENT_HOST.to_string().into(), ..allow(TOPIC, "*", DESCRIBE) };
     create(&mut admin, vec![allow(TOPIC, "*", DELETE), deny_describe]);
     for name in ["hidden", "absent"] {
-        let request = DeleteTopicsRequest { topic_names: vec![name.into()], timeout_ms: 10_000, ..Default::default() };
+        let request =
+            DeleteTopicsRequest { topic_names: vec![name.into()], timeout_ms: TIMEOUT_MS, ..Default::default() };
         assert_eq!(client.call(5, &request).responses[0].error_code, ErrorCode::TOPIC_AUTHORIZATION_FAILED, "{name}");
     }
     assert_eq!(describe_topic(&mut admin, "hidden").error_code, ErrorCode::NONE);
@@ -129,7 +130,12 @@ fn produce(transactional_id: Option<Str>, topics: &[(&str, bytes::Bytes)]) -> Pr
         partition_data: vec![PartitionProduceData { index: 0, records: Some(Records::from(batch.clone())) }],
         ..TopicProduceData::default()
     };
-    ProduceRequest { transactional_id, acks: -1, timeout_ms: 10_000, topic_data: topics.iter().map(topic).collect() }
+    ProduceRequest {
+        transactional_id,
+        acks: -1,
+        timeout_ms: TIMEOUT_MS,
+        topic_data: topics.iter().map(topic).collect(),
+    }
 }
 
 fn transactional() -> bytes::Bytes {

@@ -6,7 +6,7 @@ use leat_protocol::records::{Builder, Compression};
 use leat_protocol::{ApiKey, ErrorCode, Records, Request, Str};
 
 use super::*;
-use crate::harness::{Connection, batch};
+use crate::harness::{Connection, TIMEOUT_MS, batch};
 
 /// Whether the client is authorized, given the operation, the resource type and the resource name.
 pub(super) type IsAuthorized<'a> = &'a dyn Fn(i8, i8, &str) -> bool;
@@ -69,7 +69,7 @@ pub(super) fn send_request(
     let produce = |batch, transactional_id| ProduceRequest {
         transactional_id,
         acks: 1,
-        timeout_ms: 10_000,
+        timeout_ms: TIMEOUT_MS,
         topic_data: vec![TopicProduceData {
             name: topic.clone(),
             partition_data: vec![PartitionProduceData { index: 0, records: Some(Records::from(batch)) }],
@@ -220,7 +220,7 @@ pub(super) fn send_request(
             let can_describe = is_allowed(DESCRIBE, TOPIC, &name);
             row!(
                 5,
-                DeleteTopicsRequest { topic_names: vec![name], timeout_ms: 10_000, ..Default::default() },
+                DeleteTopicsRequest { topic_names: vec![name], timeout_ms: TIMEOUT_MS, ..Default::default() },
                 [either(on_cluster(DELETE), (can_describe, E::TOPIC_AUTHORIZATION_FAILED))],
                 |response| response.responses[0].error_code
             )
@@ -228,9 +228,9 @@ pub(super) fn send_request(
         18 => {
             let partitions = vec![DeleteRecordsPartition { partition_index: 99, offset: 0 }];
             let topics = vec![DeleteRecordsTopic { name: topic.clone(), partitions }];
-            row!(2, DeleteRecordsRequest { topics, timeout_ms: 10_000 }, [on_topic(DELETE)], |response| response.topics
-                [0]
-            .partitions[0]
+            row!(2, DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS }, [on_topic(DELETE)], |response| response
+                .topics[0]
+                .partitions[0]
                 .error_code)
         }
         19 => {
@@ -349,7 +349,7 @@ pub(super) fn send_request(
             let topics = vec![CreatePartitionsTopic { name: topic.clone(), count: 1, assignments: None }];
             row!(
                 3,
-                CreatePartitionsRequest { topics, timeout_ms: 10_000, validate_only: true },
+                CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: true },
                 [on_topic(ALTER)],
                 |response| response.results[0].error_code
             )

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use super::fixture::{Fixture, audit_until, login};
 use super::*;
 use crate::harness::{
-    FAST_GROUP_SETTINGS, Member, Partition, Target, batch, create_topic, fetched_batches, skip_unless_leat, start,
-    values, wait_until,
+    FAST_GROUP_SETTINGS, Member, Partition, TIMEOUT_MS, Target, batch, create_topic, fetched_batches, skip_unless_leat,
+    start, values, wait_until,
 };
 
 #[test]
@@ -64,7 +64,7 @@ fn denials_and_changes_are_written_to_a_file_and_to_a_topic() {
 
     // Not even a super user can delete it.
     let request =
-        DeleteTopicsRequest { topic_names: vec!["__leat_audit".into()], timeout_ms: 10_000, ..Default::default() };
+        DeleteTopicsRequest { topic_names: vec!["__leat_audit".into()], timeout_ms: TIMEOUT_MS, ..Default::default() };
     assert_eq!(admin.call(5, &request).responses[0].error_code, ErrorCode::POLICY_VIOLATION);
 }
 

@@ -6,7 +6,7 @@ use leat_protocol::ErrorCode;
 use serde_json::json;
 
 use super::fixture::{Fixture, login};
-use crate::harness::skip_unless_leat;
+use crate::harness::{skip_unless_leat, wait_until_async};
 
 fn is_denied<T>(result: Result<T, Error>) -> bool {
     result.is_err_and(|error| error.code() == Some(ErrorCode::CLUSTER_AUTHORIZATION_FAILED))
@@ -22,11 +22,12 @@ async fn backups_are_authorized_and_audited() {
     for topic in ["public", "secret"] {
         fixture.admin.create_topic(NewTopic::new(topic)).await.expect("a topic");
     }
-    let mut job = fixture.admin.start_backup(false).await.expect("a job");
-    while matches!(job.state, JobState::Queued | JobState::Running { .. }) {
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-        job = fixture.admin.backup_job(&job.id).await.expect("a job");
-    }
+    let id = fixture.admin.start_backup(false).await.expect("a job").id;
+    let job = wait_until_async("the backup ends", async || {
+        let job = fixture.admin.backup_job(&id).await.expect("a job");
+        (!matches!(job.state, JobState::Queued | JobState::Running { .. })).then_some(job)
+    })
+    .await;
     let JobState::Created(point) = job.state else { panic!("{job:?}") };
     let allow = async |operation, resource, name: &'static str| {
         fixture.add_acl(Acl::allow("User:ann", operation, resource, name)).await

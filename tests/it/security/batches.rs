@@ -9,7 +9,9 @@ use leat_protocol::Uuid;
 use leat_protocol::messages::*;
 
 use super::*;
-use crate::harness::{create_topic, describe_topic, is_leat, skip_unless_leat, target, topic_id, wait_until};
+use crate::harness::{
+    TIMEOUT_MS, create_topic, describe_topic, is_leat, skip_unless_leat, target, topic_id, wait_until,
+};
 
 const OK: ErrorCode = ErrorCode::NONE;
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
@@ -82,7 +84,7 @@ fn create_topics(client: &mut Connection, topics: &[(&str, i32)]) -> Vec<Creatab
         ..Default::default()
     };
     let topics = topics.iter().map(topic).collect();
-    client.call(7, &CreateTopicsRequest { topics, timeout_ms: 10_000, ..Default::default() }).topics
+    client.call(7, &CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() }).topics
 }
 
 fn check_create_topics(client: &mut Connection) {
@@ -103,7 +105,7 @@ fn check_create_topics(client: &mut Connection) {
 fn partitions(client: &mut Connection) {
     let names = ["b-secret", "b-own-id", "b-own", "b-visible", "b-own-absent", "b-own-id", "b-secret"];
     let topics = names.map(|name| CreatePartitionsTopic { name: name.into(), count: 2, assignments: None }).into();
-    let response = client.call(3, &CreatePartitionsRequest { topics, timeout_ms: 10_000, ..Default::default() });
+    let response = client.call(3, &CreatePartitionsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() });
     assert_results(
         response.results.iter().map(|topic| (&*topic.name, topic.error_code)),
         &[
@@ -155,7 +157,7 @@ fn configs(client: &mut Connection) {
 fn check_delete_by_name(client: &mut Connection) {
     let names = ["b-own", "b-secret", "b-own-new", "b-visible", "b-absent", "b-own-absent", "b-own"];
     let request =
-        DeleteTopicsRequest { topic_names: names.map(Str::from).into(), timeout_ms: 10_000, ..Default::default() };
+        DeleteTopicsRequest { topic_names: names.map(Str::from).into(), timeout_ms: TIMEOUT_MS, ..Default::default() };
     assert_results(
         client
             .call(5, &request)
@@ -187,7 +189,7 @@ fn check_delete_by_id(admin: &mut Connection, client: &mut Connection) {
         (None, own),
     ];
     let topics = entries.map(|(name, topic_id)| DeleteTopicState { name: name.map(Str::from), topic_id }).into();
-    let response = client.call(6, &DeleteTopicsRequest { topics, timeout_ms: 10_000, ..Default::default() });
+    let response = client.call(6, &DeleteTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() });
     assert_results(
         response.responses.iter().map(|topic| (topic.name.as_deref().unwrap_or_default(), topic.error_code)),
         &[
@@ -205,7 +207,7 @@ fn check_delete_by_id(admin: &mut Connection, client: &mut Connection) {
 
     let entries = [(Some("b-own"), Uuid::nil()), (None, own)];
     let topics = entries.map(|(name, topic_id)| DeleteTopicState { name: name.map(Str::from), topic_id }).into();
-    let response = client.call(6, &DeleteTopicsRequest { topics, timeout_ms: 10_000, ..Default::default() });
+    let response = client.call(6, &DeleteTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() });
     let results: Vec<_> = response.responses.iter().map(|topic| (topic.topic_id, topic.error_code)).collect();
     assert_eq!(results, [(own, INVALID)], "one topic by name and by id");
     assert_eq!(topic_id(admin, "b-own"), own);

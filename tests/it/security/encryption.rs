@@ -7,7 +7,7 @@ use leat_protocol::{Bytes, ErrorCode, Records, Str, Uuid};
 use leat_security::authority::{CertificateAuthority, Validity};
 
 use super::{Client, SecuredBroker, current_validity, write};
-use crate::harness::{batch, fetched_batches, skip_unless_leat, values, wait_until};
+use crate::harness::{TIMEOUT_MS, batch, fetched_batches, skip_unless_leat, values, wait_until};
 use crate::http::{get, sample};
 
 const TOPIC: &str = "secret";
@@ -21,7 +21,7 @@ fn create_topic(client: &mut Client) {
 fn produce(client: &mut Client, records: Bytes) {
     let data = PartitionProduceData { index: 0, records: Some(Records::from(records)) };
     let topic = TopicProduceData { name: TOPIC.into(), topic_id: Uuid::nil(), partition_data: vec![data] };
-    let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: 10_000, topic_data: vec![topic] };
+    let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms: TIMEOUT_MS, topic_data: vec![topic] };
     let response = client.call(9, &request).expect("a response");
     assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
 }

@@ -5,7 +5,7 @@ use leat_protocol::messages::*;
 use leat_protocol::{ApiKey, Uuid};
 
 use super::*;
-use crate::harness::{create_topic, describe_topic, topic_id};
+use crate::harness::{TIMEOUT_MS, create_topic, describe_topic, topic_id};
 
 const DENIED: ErrorCode = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
 const INVALID: ErrorCode = ErrorCode::INVALID_REQUEST;
@@ -48,7 +48,7 @@ fn no_mix_of_names_and_ids_deletes_a_topic_without_permission() {
         (vec![by_id; 2], vec![INVALID]),
     ];
     for (topics, expected) in cases {
-        let request = DeleteTopicsRequest { topics, timeout_ms: 10_000, ..Default::default() };
+        let request = DeleteTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() };
         let codes: Vec<_> = client.call(6, &request).responses.iter().map(|topic| topic.error_code).collect();
         assert_eq!(topic_id(&mut admin, "orders"), id, "{request:?}");
         assert_eq!(codes, expected, "{request:?}");

@@ -3,7 +3,6 @@
 
 use std::io::ErrorKind;
 use std::net::TcpListener;
-use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -196,6 +195,7 @@ async fn on_loopback_the_certificate_may_name_a_bootstrap_server() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs ip, unshare and user namespaces"]
 async fn no_credentials_travel_unencrypted_to_another_address() {
     if skip_unless_leat("no_credentials_travel_unencrypted_to_another_address") {
         return;
@@ -203,9 +203,7 @@ async fn no_credentials_travel_unencrypted_to_another_address() {
     if !rerun_in_namespace("security::http_access::no_credentials_travel_unencrypted_to_another_address") {
         return;
     }
-    for args in ["link set lo up", "address add 10.1.0.1/32 dev lo"] {
-        assert!(Command::new("ip").args(args.split(' ')).status().expect("ip").success(), "{args}");
-    }
+    crate::harness::networks::run("ip", "address add 10.1.0.1/32 dev lo");
     let server = TcpListener::bind("10.1.0.1:0").expect("a port");
     server.set_nonblocking(true).expect("a socket");
     let token = Login::token(async || Ok::<_, Error>("a.b.c".to_owned()));

@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::thread;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::client::Client;
-use crate::harness::{TIMEOUT, free_port, skip_unless_leat, start};
+use crate::harness::{TIMEOUT, free_port, skip_unless_leat, start, wait_until_async};
 
 /// A signing key with its key id.
 struct Key {
@@ -105,14 +105,8 @@ async fn connect(broker: &Broker, token: String) -> Result<Admin, Error> {
 }
 
 /// Whether authentication with this token succeeds within the broker's key refresh interval.
-async fn is_accepted(broker: &Broker, token: &str) -> bool {
-    for _ in 0..100 {
-        if connect(broker, token.to_owned()).await.is_ok() {
-            return true;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    false
+async fn wait_until_accepted(broker: &Broker, token: &str) {
+    wait_until_async("the token is accepted", async || connect(broker, token.to_owned()).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -129,7 +123,7 @@ async fn issuer_token_authenticates_its_user() {
     let rejected = connect(&running, old_key.token("ann")).await;
     assert!(matches!(rejected, Err(Error::Authentication { .. })), "{rejected:?}");
     *published.lock().expect("a lock") = Some(old_key.jwks_document());
-    assert!(is_accepted(&running, &old_key.token("ann")).await);
+    wait_until_accepted(&running, &old_key.token("ann")).await;
 
     // The token has the permissions of its user.
     let ann = connect(&running, old_key.token("ann")).await.expect("ann");
@@ -145,7 +139,7 @@ async fn issuer_token_authenticates_its_user() {
     // The broker picks up a key rotation.
     let new_key = Key::new("new");
     *published.lock().expect("a lock") = Some(new_key.jwks_document());
-    assert!(is_accepted(&running, &new_key.token("ann")).await);
+    wait_until_accepted(&running, &new_key.token("ann")).await;
     assert!(connect(&running, old_key.token("ann")).await.is_err());
 
     // SQL accepts the same tokens.

@@ -1,8 +1,6 @@
 //! SQL authorization: each statement needs permissions on its topics, and a pipeline needs its
 //! creator to have them.
 
-use std::time::{Duration, Instant};
-
 use leat_broker::Broker;
 use leat_client::sql::{Event, Sql};
 use leat_client::{
@@ -11,7 +9,7 @@ use leat_client::{
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use crate::harness::{Registry, TIMEOUT, skip_unless_leat, start};
+use crate::harness::{Registry, skip_unless_leat, start, wait_until_async};
 
 /// A broker with an administrator and a user, `ann`, who has no permissions.
 struct Fixture {
@@ -86,29 +84,21 @@ async fn rejection(sql: &mut Sql, text: &str) -> String {
 
 /// Waits until a table has these rows.
 async fn expect(sql: &mut Sql, table: &str, expected: &[&[Json]]) {
-    let started = Instant::now();
-    loop {
+    wait_until_async(&format!("{table} is {expected:?}"), async || {
         let actual = rows(sql, &format!("SELECT * FROM {table}")).await;
-        if actual == expected {
-            return;
-        }
-        assert!(started.elapsed() < TIMEOUT, "{actual:?}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        (actual == expected).then_some(()).ok_or(actual)
+    })
+    .await;
 }
 
 /// Waits until the state of the only pipeline contains `expected`, and returns it.
 async fn state(sql: &mut Sql, expected: &str) -> String {
-    let started = Instant::now();
-    loop {
+    wait_until_async(&format!("the pipeline's state is `{expected}`"), async || {
         let pipelines = rows(sql, "SHOW PIPELINES").await;
         let state = pipelines[0][1].as_str().expect("a state").to_owned();
-        if state.contains(expected) {
-            return state;
-        }
-        assert!(started.elapsed() < TIMEOUT, "{state}, not {expected}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+        if state.contains(expected) { Ok(state) } else { Err(state) }
+    })
+    .await
 }
 
 const CLICKS: &str = "CREATE STREAM clicks (name VARCHAR KEY, page VARCHAR) WITH (kafka_topic='clicks', value_format='JSON', partitions=1)";
@@ -213,16 +203,9 @@ async fn statement_needs_permissions_on_its_topics() {
 
     // The audit log records authentication attempts and statements, but no record contents.
     fixture.sql("stranger").execute("SHOW STREAMS").await.expect_err("no such user");
-    let (started, file) = (Instant::now(), fixture.directory.path().join("audit.log"));
-    let log = loop {
-        let log = std::fs::read_to_string(&file).expect("an audit log");
-        if log.contains("stranger") {
-            break log;
-        }
-        assert!(started.elapsed() < TIMEOUT, "{log}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    };
-    let events: Vec<Json> = log.lines().map(|line| serde_json::from_str(line).expect("an object")).collect();
+    let file = fixture.directory.path().join("audit.log");
+    let events = super::fixture::audit_until(&file, |event| event["user"] == "stranger");
+    let log = std::fs::read_to_string(&file).expect("an audit log");
     let attempt = events.iter().find(|event| event["user"] == "stranger").expect("the authentication attempt");
     assert_eq!((&attempt["principal"], &attempt["mechanism"]), (&json!("User:ANONYMOUS"), &json!("HTTP")));
     let inserted = events.iter().find(|event| event["statement"] == "INSERT VALUES").expect("the statement");

@@ -70,7 +70,7 @@ fn a_trimmed_chunk_is_deleted_after_the_delay_unless_it_is_pinned() {
     assert!(chunks.iter().all(|path| path.exists()), "the delay has not passed");
 
     fs::write(&pin, format!("{}\n", name(&chunks[1]))).expect("a file");
-    broker.settings.push("leat.remote.delete.delay.ms=100".to_owned());
+    broker.cluster.overrides.push("leat.remote.delete.delay.ms=100".to_owned());
     broker.restart();
     wait_until("the pin is reported", || broker.log().contains("point.pin is damaged"));
     assert!(chunks.iter().all(|path| path.exists()), "the pin is unreadable");

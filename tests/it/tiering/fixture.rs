@@ -11,8 +11,8 @@ use leat_protocol::messages::{
 use tempfile::TempDir;
 
 use crate::harness::{
-    Cluster, Partition, Process, Target, batch, describe_topic, fetched_batches, free_port, log_of, topic_id, unique,
-    values, wait_until,
+    Cluster, Partition, TIMEOUT_MS, Target, batch, describe_topic, fetched_batches, topic_id, unique, values,
+    wait_until,
 };
 
 /// The timestamps with which ListOffsets returns the log end, the log start, the local start, and
@@ -75,7 +75,7 @@ impl Bucket {
 
     /// Starts a cluster on this bucket.
     pub(crate) fn cluster(&self, count: usize, overrides: &[&str]) -> Cluster {
-        Cluster::start(count, &self.settings(overrides).iter().map(String::as_str).collect::<Vec<_>>())
+        Cluster::builder(count).set(&self.settings(overrides)).start()
     }
 
     /// The directory of a partition's objects, which may not exist yet. Requires that exactly one
@@ -103,45 +103,29 @@ pub(crate) fn files_with(directory: &Path, extension: &str) -> Vec<PathBuf> {
 /// One broker process with its own bucket. It restarts at the same address.
 #[derive(Debug)]
 pub(crate) struct TieredBroker {
-    process: Option<Process>,
-    address: String,
-    pub(crate) http_address: String,
-    directory: TempDir,
-    /// Applied at the next start.
-    pub(crate) settings: Vec<String>,
+    pub(crate) cluster: Cluster,
     pub(crate) bucket: Bucket,
 }
 
 impl TieredBroker {
     pub(crate) fn start(overrides: &[&str]) -> TieredBroker {
-        let (bucket, directory) = (Bucket::new(), tempfile::tempdir().expect("a directory"));
-        let [address, http_address] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
-        let mut settings = bucket.settings(overrides);
-        settings.push(format!("leat.http.listen={http_address}"));
-        let mut broker = TieredBroker { process: None, address, http_address, directory, settings, bucket };
-        broker.restart();
-        broker
+        let bucket = Bucket::new();
+        TieredBroker { cluster: Cluster::standalone().set(&bucket.settings(overrides)).start(), bucket }
     }
 
-    /// Sends SIGKILL, if the broker runs.
-    pub(crate) fn kill(&mut self) {
-        self.process.take().into_iter().for_each(Process::kill);
-    }
-
-    /// Sends SIGKILL, if the broker runs, and starts it again.
+    /// Kills the broker and starts it again.
     pub(crate) fn restart(&mut self) {
-        self.kill();
-        let settings: Vec<&str> = self.settings.iter().map(String::as_str).collect();
-        self.process = Some(Process::start(&self.data_dir(), &self.address, &settings));
+        self.cluster.kill(1);
+        self.cluster.restart(1);
     }
 
     pub(crate) fn target(&self) -> &Target {
-        &self.process.as_ref().expect("a running broker").target
+        self.cluster.target(1)
     }
 
     /// The body of the response to a GET request.
     pub(crate) fn get(&self, path: &str) -> String {
-        crate::http::get(self.http_address.parse().expect("an address"), path).1
+        crate::http::get(self.cluster.http_address(1).parse().expect("an address"), path).1
     }
 
     /// The value of a metric without labels.
@@ -152,32 +136,17 @@ impl TieredBroker {
     }
 
     pub(crate) fn has_problem(&self, kind: &str) -> bool {
-        let health = crate::api::Api::at(&self.http_address).get("/v1/cluster/health").expect("the health");
+        let health = crate::api::Api::at(&self.cluster.http_address(1)).get("/v1/cluster/health").expect("the health");
         health["problems"].as_array().expect("a list").iter().any(|problem| problem["kind"] == kind)
     }
 
-    pub(crate) fn data_dir(&self) -> PathBuf {
-        self.directory.path().join("data")
-    }
-
     pub(crate) fn log(&self) -> String {
-        log_of(&self.data_dir())
+        self.cluster.log(1)
     }
 
     /// A new topic with one partition, and with [`TIERED`] except for the keys in `configs`.
     pub(crate) fn topic(&self, prefix: &str, configs: &[(&str, &str)]) -> Partition {
         Partition::with_configs(self.target(), prefix, &tiered_with(configs))
-    }
-}
-
-impl Drop for TieredBroker {
-    fn drop(&mut self) {
-        self.kill();
-        if std::thread::panicking() {
-            let log = self.log();
-            let lines: Vec<&str> = log.lines().collect();
-            eprintln!("the broker's log ends with:\n{}", lines[lines.len().saturating_sub(15)..].join("\n"));
-        }
     }
 }
 
@@ -197,17 +166,14 @@ pub(crate) fn replicated_topic(cluster: &Cluster, prefix: &str, configs: &[(&str
 
 /// Waits until one of `nodes` leads partition 0. Returns that node, and a connection to it.
 pub(crate) fn at_leader(cluster: &Cluster, topic: &str, nodes: &[usize]) -> (usize, Partition) {
-    let mut found = None;
     wait_until("the partition has a leader", || {
-        found = nodes.iter().find_map(|&node| {
+        nodes.iter().find_map(|&node| {
             let mut partition = Partition { topic: topic.to_owned(), connection: cluster.connect(node) };
             let described = describe_topic(&mut partition.connection, topic);
             let is_leader = described.partitions.first().is_some_and(|it| usize::try_from(it.leader_id) == Ok(node));
             (is_leader && partition.list_offset(LATEST).error_code == ErrorCode::NONE).then_some((node, partition))
-        });
-        found.is_some()
-    });
-    found.expect("a leader")
+        })
+    })
 }
 
 /// The value that [`fill`] writes at an offset.
@@ -271,6 +237,6 @@ pub(crate) fn alter(partition: &mut Partition, configs: &[(&str, &str)]) -> (Err
 pub(crate) fn delete_records(partition: &mut Partition, offset: i64) {
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
     let topics = vec![DeleteRecordsTopic { name: partition.topic.as_str().into(), partitions }];
-    let response = partition.connection.call(2, &DeleteRecordsRequest { topics, timeout_ms: 30_000 });
+    let response = partition.connection.call(2, &DeleteRecordsRequest { topics, timeout_ms: TIMEOUT_MS });
     assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::NONE);
 }

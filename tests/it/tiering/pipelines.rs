@@ -52,7 +52,7 @@ impl Fixture {
     /// The rows of statements, or their error.
     fn run(&self, text: &str) -> Result<Vec<Json>, String> {
         self.runtime.block_on(async {
-            let (mut sql, mut rows) = (Sql::new(self.broker.http_address.clone()), Vec::new());
+            let (mut sql, mut rows) = (Sql::new(self.broker.cluster.http_address(1)), Vec::new());
             let mut events = sql.run(text).await.map_err(|error| error.to_string())?;
             while let Some(event) = events.next().await.map_err(|error| error.to_string())? {
                 if let Event::Row(row) = event {

@@ -301,9 +301,9 @@ fn a_share_group_with_state_reads_the_tail_while_the_store_is_down() {
     }
     member.leave();
     // The restart empties the cache.
-    broker.kill();
+    broker.cluster.kill(1);
     broker.bucket.take_down();
-    broker.restart();
+    broker.cluster.restart(1);
     fill(&mut partition.reconnect(broker.target()), 1);
     assert!(member.sibling(broker.target()).acquire(1) == [(value(40), 1)]);
 }
@@ -324,7 +324,7 @@ fn the_command_and_the_http_api_show_the_tiers_of_tiered_topics_only() {
     };
     let tiers_of = |topic: &str| {
         let command: Json = serde_json::from_str(&describe(topic, &["--json"])).expect("JSON");
-        let api = Api::at(&broker.http_address).get(&format!("/v1/topics/{topic}")).expect("a topic");
+        let api = Api::at(&broker.cluster.http_address(1)).get(&format!("/v1/topics/{topic}")).expect("a topic");
         [command, api].map(|topic| topic["partitions"][0].get("tiers").cloned())
     };
     assert_eq!(tiers_of(&plain.topic), [None, None]);

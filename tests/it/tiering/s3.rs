@@ -12,8 +12,9 @@ use crate::harness::{Cluster, wait_until};
 
 /// Includes Redpanda 9072: the leader dies in an upload that completes later.
 #[test]
+#[ignore = "needs minio"]
 fn every_record_and_no_orphan_survives_faults_and_a_killed_leader() {
-    let Some(minio) = Minio::start() else { return };
+    let minio = Minio::start();
     let proxy = Proxy::start(&minio);
     let store: Vec<String> =
         object_store::settings(&proxy.endpoint()).iter().map(|(key, value)| format!("{key}={value}")).collect();

@@ -76,7 +76,7 @@ fn records_that_a_crash_left_behind_are_uploaded_although_the_partition_is_idle(
     let mut partition = broker.topic("crashed", &[("local.retention.bytes", "-2")]);
     let end = fill(&mut partition, 3);
     assert_eq!(partition.list_offset(LATEST_TIERED).offset, -1);
-    broker.settings.push("leat.remote.upload.interval.ms=100".to_owned());
+    broker.cluster.overrides.push("leat.remote.upload.interval.ms=100".to_owned());
     broker.restart();
     wait_until("a chunk is committed", || broker.metric("leat_remote_uploads_total") > 0.0);
     thread::sleep(SETTLE);
@@ -141,13 +141,13 @@ fn uploads_resume_after_the_store_was_rolled_out_of_the_configuration() {
     let mut partition = broker.topic("rolled-back", &[]);
     let uploaded = fill(&mut partition, 20);
     wait_until_only_remote(&mut partition, uploaded - 1);
-    let url = broker.settings.remove(0);
+    let url = broker.cluster.overrides.remove(0);
     broker.restart();
     let mut partition = partition.reconnect(broker.target());
     let end = fill(&mut partition, 20);
     assert_eq!(partition.fetch(0).error_code, ErrorCode::KAFKA_STORAGE_ERROR);
     wait_until("the health check reports it", || broker.has_problem("failing_downloads"));
-    broker.settings.push(url);
+    broker.cluster.overrides.push(url);
     broker.restart();
     let mut partition = partition.reconnect(broker.target());
     wait_until_only_remote(&mut partition, end - 1);

@@ -15,7 +15,7 @@ fn a_transaction_is_described_and_listed_while_it_is_open_and_after() {
     assert_eq!(producer.describe().transaction_state, "Empty");
     producer.send(&mut partition, &["x"]);
     let state = producer.describe();
-    assert_eq!((&*state.transaction_state, state.transaction_timeout_ms), ("Ongoing", 60_000));
+    assert_eq!((&*state.transaction_state, state.transaction_timeout_ms), ("Ongoing", 600_000));
     assert_eq!((state.producer_id, state.producer_epoch), producer.producer_id_and_epoch);
     assert_eq!((&*state.topics[0].topic, &state.topics[0].partitions[..]), (partition.topic.as_str(), &[0][..]));
     assert!(state.transaction_start_time_ms > 0);

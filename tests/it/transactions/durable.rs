@@ -13,10 +13,10 @@ use leat_protocol::records::{BatchHeader, Marker, split};
 use leat_tests::history::End;
 use leat_tests::{Event, History, Isolation, Outcome};
 
-use super::{TIMEOUT, fetch_committed, last_stable_offset, read_committed_values, wait_for_last_stable_offset};
+use super::{fetch_committed, last_stable_offset, read_committed_values, wait_for_last_stable_offset};
 use crate::harness::{
-    Cluster, FAST_GROUP_SETTINGS, Partition, Process, Target, TransactionalProducer, batch, fetched_batches, now_ms,
-    skip_unless_leat, start, unique, wait_until,
+    Cluster, FAST_GROUP_SETTINGS, Partition, Process, TIMEOUT, TIMEOUT_MS, Target, TransactionalProducer, batch,
+    fetched_batches, next_records, now_ms, skip_unless_leat, start, unique, wait_until,
 };
 
 fn start_broker_process(data_dir: &Path, overrides: &[&str]) -> Process {
@@ -102,7 +102,7 @@ fn aborted_transactions_survive_restarts_until_they_are_deleted() {
             name: partition.topic.as_str().into(),
             partitions: vec![leat_protocol::messages::DeleteRecordsPartition { partition_index: 0, offset: 3 }],
         }],
-        timeout_ms: 10_000,
+        timeout_ms: TIMEOUT_MS,
     };
     assert_eq!(partition.connection.call(2, &request).topics[0].partitions[0].low_watermark, 3);
     let remaining_aborted = fetch_committed(&mut partition, 3).aborted_transactions.unwrap();
@@ -304,8 +304,7 @@ async fn results_are_exactly_once_while_brokers_are_killed_and_coordinators_move
         cluster.restart(node);
     }
     producer.flush().await;
-    let mut history =
-        tokio::time::timeout(Duration::from_secs(120), copier_task).await.expect("the task finishes").unwrap();
+    let mut history = tokio::time::timeout(TIMEOUT, copier_task).await.expect("the task finishes").unwrap();
     let (producer_index, input) = (history.producer("the input producer"), history.partition("grain", 0));
     for (number, delivery) in (0..).zip(deliveries) {
         history.send(producer_index, input, number, outcome(delivery.await));
@@ -317,18 +316,15 @@ async fn results_are_exactly_once_while_brokers_are_killed_and_coordinators_move
     consumer.seek_all(Start::Earliest).await.unwrap();
     let mut counts: BTreeMap<usize, usize> = BTreeMap::new();
     let mut consumed: [Vec<(i64, u64)>; 3] = Default::default();
-    let deadline = std::time::Instant::now() + TIMEOUT;
-    loop {
-        let records = consumer.poll(Duration::from_secs(2)).await.unwrap();
-        // The last markers may still be pending. The final empty poll catches trailing duplicates.
-        if records.is_empty() && (counts.len() >= RECORD_COUNT || std::time::Instant::now() > deadline) {
-            break;
-        }
+    while counts.len() < RECORD_COUNT {
+        let records = next_records(&consumer).await;
         for record in records {
             *counts.entry(record_number(&record) as usize).or_default() += 1;
             consumed[usize::try_from(record.partition).unwrap()].push((record.offset, record_number(&record)));
         }
     }
+    let trailing = consumer.poll(Duration::from_secs(2)).await.unwrap();
+    assert!(trailing.is_empty(), "duplicates: {trailing:?}");
     for (partition, consumed) in (0..).zip(&consumed) {
         let partition = history.partition("flour", partition);
         history.read_all(partition, consumed);

@@ -4,7 +4,7 @@
 use leat_protocol::ErrorCode;
 
 use super::offsets::fetch_stable_offset;
-use crate::harness::{Member, Partition, TransactionalProducer, target, unique, wait_until};
+use crate::harness::{EXPIRY_MS, Member, Partition, TransactionalProducer, target, unique, wait_until};
 
 /// The expected error by TxnOffsetCommit version. Older versions have no specific code for this
 /// case.
@@ -104,7 +104,7 @@ fn offsets_after_end_txn_are_rejected() {
 fn offsets_after_the_transaction_timeout_are_rejected() {
     let (mut fixture, mut other_fixture) = (GroupFixture::new("slow"), GroupFixture::new("other"));
     let mut txn_producer = TransactionalProducer::uninitialized(target(), &unique("slow"));
-    txn_producer.timeout_ms = 500;
+    txn_producer.timeout_ms = EXPIRY_MS;
     assert_eq!(txn_producer.init(), ErrorCode::NONE);
     fixture.commit(&mut txn_producer);
     // Kafka checks for expired transactions every ten seconds.

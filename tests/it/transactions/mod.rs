@@ -16,7 +16,7 @@ use leat_protocol::ErrorCode;
 use leat_protocol::messages::fetch::PartitionData;
 use leat_protocol::messages::list_offsets::{ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic};
 
-use crate::harness::{Partition, TIMEOUT, fetched_batches, records_of, wait_until};
+use crate::harness::{Partition, TIMEOUT_MS, fetched_batches, records_of, wait_until};
 
 /// Fetches with `read_committed`.
 fn fetch_committed(partition: &mut Partition, offset: i64) -> PartitionData {
@@ -30,7 +30,7 @@ fn last_stable_offset(partition: &mut Partition) -> i64 {
     let latest_offset_query = ListOffsetsPartition { partition_index: 0, current_leader_epoch: -1, timestamp: -1 };
     let topics =
         vec![ListOffsetsTopic { name: partition.topic.as_str().into(), partitions: vec![latest_offset_query] }];
-    let request = ListOffsetsRequest { replica_id: -1, isolation_level: 1, topics, timeout_ms: 10_000 };
+    let request = ListOffsetsRequest { replica_id: -1, isolation_level: 1, topics, timeout_ms: TIMEOUT_MS };
     let response = partition.connection.call(7, &request).topics.remove(0).partitions.remove(0);
     assert_eq!(response.error_code, ErrorCode::NONE);
     response.offset

@@ -4,7 +4,7 @@ use leat_protocol::ErrorCode;
 use leat_protocol::messages::{EndTxnRequest, InitProducerIdRequest};
 
 use super::{read_committed_values, wait_for_last_stable_offset};
-use crate::harness::{Partition, TransactionalProducer, target, unique, wait_until, with_retries};
+use crate::harness::{EXPIRY_MS, Partition, TransactionalProducer, target, unique, wait_until, with_retries};
 
 /// Errors that clients treat as equivalent; which one is returned depends on the version (KIP-588).
 const FENCED_ERRORS: [ErrorCode; 2] = [ErrorCode::PRODUCER_FENCED, ErrorCode::INVALID_PRODUCER_EPOCH];
@@ -46,7 +46,7 @@ fn producer_can_bump_its_epoch() {
 fn a_transaction_that_is_open_for_too_long_is_aborted() {
     let mut partition = Partition::new("slow");
     let mut producer = TransactionalProducer::uninitialized(target(), &unique("slow"));
-    producer.timeout_ms = 500;
+    producer.timeout_ms = EXPIRY_MS;
     assert_eq!(producer.init(), ErrorCode::NONE);
     producer.send(&mut partition, &["x"]);
     // Kafka checks for expired transactions every ten seconds.

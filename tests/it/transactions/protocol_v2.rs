@@ -7,7 +7,8 @@ use leat_protocol::records::{Builder, Compression};
 
 use super::{read_committed_values, wait_for_last_stable_offset};
 use crate::harness::{
-    Partition, TransactionalProducer, create_topic, now_ms, skip_unless_leat, target, unique, wait_until, with_retries,
+    Partition, TIMEOUT_MS, TransactionalProducer, create_topic, now_ms, skip_unless_leat, target, unique, wait_until,
+    with_retries,
 };
 
 /// Ends a transaction and adopts the producer id and epoch that the coordinator returns.
@@ -113,7 +114,7 @@ fn a_transaction_writes_to_many_partitions_right_after_the_previous_commit() {
     let latest = |partition_index| ListOffsetsPartition { partition_index, current_leader_epoch: -1, timestamp: -1 };
     let topics =
         vec![ListOffsetsTopic { name: topic.as_str().into(), partitions: (0..PARTITIONS).map(latest).collect() }];
-    let ends = ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics, timeout_ms: 10_000 };
+    let ends = ListOffsetsRequest { replica_id: -1, isolation_level: 0, topics, timeout_ms: TIMEOUT_MS };
     wait_until("leaders", || producer.connection.call(7, &ends).topics[0].partitions.iter().all(|end| end.offset == 0));
 
     // The coordinator holds a request for at most a second, which a stalled disk can exceed. So

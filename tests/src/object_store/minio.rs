@@ -1,15 +1,15 @@
 //! A MinIO process with one empty bucket, in a temporary directory.
 
+use std::env;
 use std::fs::{self, File};
-use std::hash::{BuildHasher, RandomState};
-use std::io::{ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
-use std::{env, thread};
+use std::time::Duration;
 
-use crate::skip;
+use crate::port::free_port;
+use crate::wait::wait_until;
 
 pub const BUCKET: &str = "bucket";
 pub const ACCESS_KEY: &str = "testkey";
@@ -18,8 +18,6 @@ pub const SECRET_KEY: &str = "testsecret";
 /// The credentials, as a value of `leat.remote.options`. Without any, a client would contact the
 /// cloud's instance metadata service.
 pub const OPTIONS: &str = "aws_access_key_id=testkey,aws_secret_access_key=testsecret";
-
-const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Killed, and its data removed, when it is dropped.
 #[derive(Debug)]
@@ -30,22 +28,24 @@ pub struct Minio {
 }
 
 impl Minio {
-    /// Starts `minio` from `PATH`. Reports a skip and returns `None` if there is none.
+    /// Starts `minio` from `PATH`.
     ///
     /// # Panics
     ///
     /// If the server does not start.
-    pub fn start() -> Option<Minio> {
-        let mut log = String::new();
-        // Another process can take the port first.
-        for _ in 0..5 {
-            let mut minio = Minio::spawn()?;
-            if minio.wait_until_ready() {
-                return Some(minio);
-            }
-            log = fs::read_to_string(minio.directory.join("log")).unwrap_or_default();
-        }
-        panic!("MinIO did not start:\n{log}");
+    pub fn start() -> Minio {
+        let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
+        let directory = env::temp_dir().join(format!("leat-minio-{}-{}", std::process::id(), address.port()));
+        // On a single drive, MinIO takes a directory for a bucket.
+        fs::create_dir_all(directory.join("data").join(BUCKET)).expect("a directory for MinIO");
+        let process = command(&directory, address).spawn().inspect_err(|_| drop(fs::remove_dir_all(&directory)));
+        let mut minio = Minio { process: process.expect("`minio` on PATH"), address, directory };
+        wait_until("MinIO is ready", || {
+            let log = fs::read_to_string(minio.directory.join("log")).unwrap_or_default();
+            assert_eq!(minio.process.try_wait().expect("the status of MinIO"), None, "MinIO has exited:\n{log}");
+            log.contains("API: ") && minio.is_healthy().unwrap_or(false)
+        });
+        minio
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -66,37 +66,6 @@ impl Minio {
             pending.extend(entries.map(|entry| entry.path()).filter(|path| path.is_dir()));
         }
         count
-    }
-
-    fn spawn() -> Option<Minio> {
-        let address = free_address();
-        let directory = env::temp_dir().join(format!("leat-minio-{}-{}", std::process::id(), address.port()));
-        // On a single drive, MinIO takes a directory for a bucket.
-        fs::create_dir_all(directory.join("data").join(BUCKET)).expect("a directory for MinIO");
-        match command(&directory, address).spawn() {
-            Ok(process) => Some(Minio { process, address, directory }),
-            Err(error) => {
-                let _ = fs::remove_dir_all(&directory);
-                assert_eq!(error.kind(), ErrorKind::NotFound, "cannot run minio: {error}");
-                skip::unsupported("needs `minio` on PATH (conda-forge's minio-server)");
-                None
-            }
-        }
-    }
-
-    /// Returns false if the process has exited.
-    fn wait_until_ready(&mut self) -> bool {
-        let started = Instant::now();
-        while self.process.try_wait().expect("the status of MinIO").is_none() {
-            // The banner proves that the port is this process's.
-            let is_listening = fs::read_to_string(self.directory.join("log")).is_ok_and(|log| log.contains("API: "));
-            if is_listening && self.is_healthy().unwrap_or(false) {
-                return true;
-            }
-            assert!(started.elapsed() < START_TIMEOUT, "MinIO is not ready after {START_TIMEOUT:?}");
-            thread::sleep(Duration::from_millis(20));
-        }
-        false
     }
 
     fn is_healthy(&self) -> std::io::Result<bool> {
@@ -128,15 +97,4 @@ fn command(directory: &Path, address: SocketAddr) -> Command {
     command.envs([("MINIO_ROOT_USER", ACCESS_KEY), ("MINIO_ROOT_PASSWORD", SECRET_KEY)]);
     command.stdin(Stdio::null()).stdout(log.try_clone().expect("a log file")).stderr(log);
     command
-}
-
-/// Below the ephemeral range, and above the ports that tests give to brokers.
-fn free_address() -> SocketAddr {
-    loop {
-        let port = 30_500 + (RandomState::new().hash_one(0) % 2000) as u16;
-        let address = SocketAddr::from(([127, 0, 0, 1], port));
-        if TcpListener::bind(address).is_ok() {
-            return address;
-        }
-    }
 }

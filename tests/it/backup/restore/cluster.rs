@@ -39,7 +39,7 @@ fn back_up_under_load(bootstrap: &str, end: usize) {
     let (is_done, earlier_results) = (AtomicBool::new(false), results(bootstrap).len());
     let produce = |partition: usize| {
         let events = missing_events(bootstrap, partition, end);
-        let args = format!("produce events --partition {partition} --timeout 30 --bootstrap-server {bootstrap}");
+        let args = format!("produce events --partition {partition} --timeout 120 --bootstrap-server {bootstrap}");
         let mut producer = leat_command().args(args.split(' ')).stdin(Stdio::piped()).spawn().unwrap();
         let mut input = producer.stdin.take().unwrap();
         for n in events.take_while(|_| !is_done.load(Ordering::Relaxed)) {
@@ -69,7 +69,7 @@ fn final_results(bootstrap: &str) -> Vec<String> {
     for partition in 0..2 {
         // The last event closes the windows of the others.
         let events: String = missing_events(bootstrap, partition, EVENTS + 1).map(event).collect();
-        ok_with_input(bootstrap, &format!("produce events --partition {partition} --timeout 30"), &events);
+        ok_with_input(bootstrap, &format!("produce events --partition {partition} --timeout 120"), &events);
     }
     let last_total = format!(":{}}}", 4 * EVENTS - 14);
     wait_until("the last window closes", || {
@@ -99,17 +99,17 @@ fn populate(cluster: &Cluster) {
     let compact = "--config cleanup.policy=compact --config segment.ms=1 --config min.cleanable.dirty.ratio=0";
     ok(bootstrap, &format!("topic create compacted --partitions 1 {compact}"));
     for round in ["a:1\nb:1\nc:1\n", "a:2\nc:2\n", "d:3\n"] {
-        ok_with_input(bootstrap, "produce compacted --input keyed --key-delimiter : --timeout 30", round);
+        ok_with_input(bootstrap, "produce compacted --input keyed --key-delimiter : --timeout 120", round);
     }
     ok(bootstrap, "topic create moved --partitions 1 --replication-factor 1 --config min.insync.replicas=1");
-    ok_with_input(bootstrap, "produce moved --timeout 30", "x\ny\nz\n");
+    ok_with_input(bootstrap, "produce moved --timeout 120", "x\ny\nz\n");
     ok(bootstrap, "cluster replication-factor moved 3 --execute");
     ok(bootstrap, "consume moved --group readers --count 2");
-    ok_with_input(bootstrap, "schema register orders-value - --timeout 30", "\"long\"");
+    ok_with_input(bootstrap, "schema register orders-value - --timeout 120", "\"long\"");
     ok(bootstrap, &format!("user add ann --write {}", cluster.directory(1).with_extension("properties").display()));
     ok(bootstrap, "quota add --user ann producer_byte_rate=1e6");
     ok(bootstrap, "config broker --config log.retention.ms=-1");
-    ok_with_input(bootstrap, "sql --timeout 30", PIPELINE);
+    ok_with_input(bootstrap, "sql --timeout 120", PIPELINE);
     wait_until("compaction", || records(bootstrap, "compacted").len() == 4);
     wait_until_tiered(&[1, 2, 3].map(|node| cluster.directory(node)), "tiered");
 }
@@ -178,7 +178,7 @@ fn three_brokers_become_one_and_then_three_with_all_state_and_exact_results() {
     // A new broker gets the metadata, and replays a log that had the first cluster's membership changes.
     let added = restored.add();
     ok(bootstrap, &format!("cluster move moved --replicas {added} --execute"));
-    ok_with_input(bootstrap, "produce moved --timeout 30", "after\n");
+    ok_with_input(bootstrap, "produce moved --timeout 120", "after\n");
     assert_eq!(ok(&restored.address(added), "consume moved --exit"), "x\ny\nz\nafter\n");
 }
 

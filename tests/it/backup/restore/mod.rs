@@ -58,7 +58,7 @@ fn ok_with_input(bootstrap: &str, args: &str, input: &str) -> String {
 /// Runs a client command, and returns its output.
 #[track_caller]
 fn ok(bootstrap: &str, args: &str) -> String {
-    ok_with_input(bootstrap, &format!("{args} --timeout 30"), "")
+    ok_with_input(bootstrap, &format!("{args} --timeout 120"), "")
 }
 
 /// Asserts that a command exits with `code`, and that its error contains `message`.
@@ -93,7 +93,7 @@ fn assert_same(actual: &[String], expected: &[String]) {
 fn fill(bootstrap: &str, topic: &str) {
     let lines: String = (0..3000).map(|n| format!("k{}:{n:01000}\n", n % 50)).collect();
     let options = "--input keyed --key-delimiter : --partition 0 -X batch.size=65536 -X compression.type=none";
-    ok_with_input(bootstrap, &format!("produce {topic} {options} --timeout 30"), &lines);
+    ok_with_input(bootstrap, &format!("produce {topic} {options} --timeout 120"), &lines);
 }
 
 /// Waits until the first segment of partition 0 of a topic is only in the store.

@@ -15,26 +15,13 @@ mod page;
 mod recovery;
 mod setup;
 
-use std::thread::sleep;
-use std::time::{Duration, Instant};
-
 use serde_json::Value;
 
 use self::operator::Operator;
+use crate::harness::wait_until;
 
 const SEVERAL_MACHINES: &str = "On several machines";
 const HEALTH: &str = "Health";
-
-const TIMEOUT: Duration = Duration::from_secs(180);
-
-#[track_caller]
-fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(started.elapsed() < TIMEOUT, "timed out waiting until {what}");
-        sleep(Duration::from_millis(20));
-    }
-}
 
 /// Starts the three brokers of the page, and checks their health.
 fn start_cluster(operator: &mut Operator) {

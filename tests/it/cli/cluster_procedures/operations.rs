@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 use super::operator::Operator;
-use super::{HEALTH, SEVERAL_MACHINES, broker, count_records, produce, start_cluster, wait_for_brokers, wait_until};
+use super::{HEALTH, SEVERAL_MACHINES, broker, count_records, produce, start_cluster, wait_for_brokers};
+use crate::harness::wait_until;
 
 pub(super) const RESTART: &str = "Restart and upgrade";
 const ADD: &str = "Add a broker";
@@ -130,7 +131,7 @@ fn interrupt_a_move(operator: &mut Operator) {
     operator.run(THROTTLE).ok();
     let mut interrupted = operator.spawn(command);
     interrupted.wait_for_output("1 move left");
-    interrupted.signal("INT");
+    interrupted.signal(rustix::process::Signal::INT);
     let advice = interrupted.finish().failed(130);
     let cancel = advice.lines().find_map(|line| line.trim().strip_prefix("Cancel it:")).unwrap();
     assert!(cancel.contains("--bootstrap-server"), "{advice}");

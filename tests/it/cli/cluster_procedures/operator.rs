@@ -3,73 +3,34 @@
 //! Only locations differ from the page: each host is a directory, and each address a loopback port.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fs::{self, File};
-use std::os::unix::fs::symlink;
+use std::fs;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use serde_json::Value;
-use tempfile::{NamedTempFile, TempDir};
+use tempfile::TempDir;
 
 use super::page::{self, Step};
-use super::wait_until;
-use crate::leat::{CommandOutput, free_port, signal};
+use crate::harness::{Cluster, CommandOutput, Process, TIMEOUT_SETTINGS, free_port, shell_command};
 
 /// What the page has the reader configure, and settings that keep the tests short.
 const BROKER_OPTIONS: &str = "--http-listen= --set default.replication.factor=3 --set leat.shards=1 \
     --set leat.balancer.delay.ms=500 --set leat.disk.low.percent=0 --set offsets.topic.num.partitions=3";
 
-/// A process whose output goes to files; killed when dropped.
-pub(super) struct Process {
-    child: Child,
-    out: NamedTempFile,
-    err: NamedTempFile,
-}
+const HOSTS: [&str; 7] = ["host-a", "host-b", "host-c", "host-d", "leat-1", "leat-2", "leat-3"];
 
-impl Process {
-    pub(super) fn signal(&self, name: &str) {
-        signal(&self.child, name);
-    }
-
-    fn output(&self, code: i32) -> CommandOutput {
-        CommandOutput { code, out: fs::read_to_string(&self.out).unwrap(), err: fs::read_to_string(&self.err).unwrap() }
-    }
-
-    #[track_caller]
-    pub(super) fn wait_for_output(&mut self, text: &str) {
-        wait_until(&format!("a process prints `{text}`"), || {
-            let (status, output) = (self.child.try_wait().unwrap(), self.output(0));
-            let has_printed = output.out.contains(text) || output.err.contains(text);
-            assert!(has_printed || status.is_none(), "exited with {status:?} before `{text}`: {output:?}");
-            has_printed
-        });
-    }
-
-    #[track_caller]
-    pub(super) fn finish(mut self) -> CommandOutput {
-        wait_until("a process exits", || self.child.try_wait().unwrap().is_some());
-        let code = self.child.wait().unwrap().code().unwrap_or(-1);
-        self.output(code)
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        _ = self.child.kill();
-        _ = self.child.wait();
-        if std::thread::panicking() {
-            eprintln!("a process had written:\n{}", fs::read_to_string(&self.err).unwrap_or_default());
-        }
-    }
+/// The node of the rig that stands for a host.
+fn node(host: &str) -> usize {
+    HOSTS.iter().position(|known| *known == host).expect("a host of the page") + 1
 }
 
 pub(super) struct Operator {
+    cluster: Cluster,
     directory: TempDir,
     /// The actual port of each `HOST:PORT` of the page.
     ports: BTreeMap<String, u16>,
-    /// The command that starts the broker of each host, and the brokers that run.
+    /// The command that starts the broker of each host.
     commands: BTreeMap<String, String>,
-    brokers: BTreeMap<String, Process>,
     exports: String,
     /// The sections that the test has yet to open, and the rest of the current one.
     sections: VecDeque<&'static str>,
@@ -79,15 +40,12 @@ pub(super) struct Operator {
 impl Operator {
     pub(super) fn new(sections: &[&'static str]) -> Operator {
         let directory = tempfile::tempdir().unwrap();
-        fs::create_dir(directory.path().join("bin")).unwrap();
-        symlink(env!("CARGO_BIN_EXE_leat"), directory.path().join("bin/leat")).unwrap();
-        let hosts = ["host-a", "host-b", "host-c", "host-d", "leat-1", "leat-2", "leat-3"];
-        let addresses = hosts.iter().flat_map(|host| [9092, 9192, 19092].map(|port| format!("{host}:{port}")));
+        let addresses = HOSTS.iter().flat_map(|host| [9092, 9192, 19092].map(|port| format!("{host}:{port}")));
         Operator {
+            cluster: Cluster::builder(HOSTS.len()).build(),
             directory,
             ports: addresses.map(|address| (address, free_port())).collect(),
             commands: BTreeMap::new(),
-            brokers: BTreeMap::new(),
             exports: String::new(),
             sections: sections.iter().copied().collect(),
             steps: VecDeque::new(),
@@ -111,18 +69,15 @@ impl Operator {
         command
     }
 
-    fn spawn_on(&self, host: &str, script: &str) -> Process {
-        let (out, err) = (NamedTempFile::new().unwrap(), NamedTempFile::new().unwrap());
-        let mut shell = Command::new("bash");
-        shell.args(["-eo", "pipefail", "-c", &self.localize(host, script)]);
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("LEAT_")) {
-            shell.env_remove(name);
-        }
-        shell.env("PATH", format!("{}:{}", self.path("bin").display(), std::env::var("PATH").unwrap()));
+    fn shell(&self, host: &str, script: &str) -> Command {
         fs::create_dir_all(self.path(host)).unwrap();
-        shell.current_dir(self.path(host)).stdin(Stdio::null());
-        let child = shell.stdout(File::create(&out).unwrap()).stderr(File::create(&err).unwrap()).spawn().unwrap();
-        Process { child, out, err }
+        let mut shell = shell_command("sh", self.directory.path());
+        shell.args(["-ec", &self.localize(host, script)]).current_dir(self.path(host));
+        shell
+    }
+
+    fn spawn_on(&self, host: &str, script: &str) -> Process {
+        Process::spawn(&mut self.shell(host, script), None)
     }
 
     /// Starts a command in the operator's shell. With `exec`, signals reach the command.
@@ -192,28 +147,28 @@ impl Operator {
 
     /// Starts the broker of a host with its command from the page, and further options.
     pub(super) fn start(&mut self, host: &str, options: &str) {
-        let process = self.spawn_on(host, &format!("exec {} {BROKER_OPTIONS} {options}", self.commands[host]));
-        self.brokers.insert(host.to_owned(), process);
+        let (command, timeouts) = (&self.commands[host], TIMEOUT_SETTINGS.join(" --set "));
+        let mut shell = self.shell(host, &format!("exec {command} {BROKER_OPTIONS} --set {timeouts} {options}"));
+        self.cluster.launch_command(node(host), &mut shell);
     }
 
     #[track_caller]
     pub(super) fn wait_until_started(&mut self) {
-        self.brokers.values_mut().for_each(|broker| broker.wait_for_output("bootstrap="));
+        self.cluster.wait_until_serving();
     }
 
     #[track_caller]
     pub(super) fn stop(&mut self, host: &str) {
-        self.brokers[host].signal("TERM");
-        self.wait_for_exit(host);
+        self.cluster.terminate(node(host));
     }
 
     #[track_caller]
     pub(super) fn wait_for_exit(&mut self, host: &str) {
-        self.brokers.remove(host).unwrap().finish().ok();
+        assert!(self.cluster.wait_for_exit(node(host)).success(), "{host}");
     }
 
     pub(super) fn kill(&mut self, host: &str) {
-        drop(self.brokers.remove(host).unwrap());
+        self.cluster.kill(node(host));
     }
 
     pub(super) fn lose_disk(&mut self, host: &str) {
@@ -224,9 +179,8 @@ impl Operator {
 
 impl Drop for Operator {
     fn drop(&mut self) {
-        self.brokers.clear();
         if self.path("leat-cluster/cluster.json").exists() {
-            _ = self.spawn("leat cluster down").child.wait();
+            _ = self.shell("", "leat cluster down").output();
         }
     }
 }

@@ -1,7 +1,8 @@
 //! One cluster loses a disk, then the majority of a partition, then that of its metadata.
 
 use super::operator::Operator;
-use super::{HEALTH, SEVERAL_MACHINES, count_records, produce, start_cluster, wait_for_brokers, wait_until};
+use super::{HEALTH, SEVERAL_MACHINES, count_records, produce, start_cluster, wait_for_brokers};
+use crate::harness::wait_until;
 
 const LOST_BROKER: &str = "Replace a lost broker";
 const LOST_PARTITION: &str = "A partition has lost its majority";

@@ -3,18 +3,26 @@
 use super::operations::RESTART;
 use super::operator::Operator;
 use super::page::{self, Step};
-use super::{wait_for_brokers, wait_until};
-use crate::certificates::issue_certificate;
+use super::wait_for_brokers;
+use crate::cli::certificates::issue_certificate;
+use crate::harness::{TIMEOUT_SETTINGS, free_base_port, wait_until};
 
 pub(super) const LOCAL: &[&str] = &["On one machine"];
 pub(super) const CONTAINERS: &[&str] = &["Containers and multiple networks", "Encrypt inter-broker traffic"];
 
+/// Creates a stopped local cluster. Its ports and settings persist; they keep this machine's load
+/// and free space out of the cluster's health.
+fn create_local_cluster(operator: &Operator, options: &str) {
+    let (port, timeouts) = (free_base_port(), TIMEOUT_SETTINGS.join(" --set "));
+    let up = format!("leat cluster up --base-port {port} --set leat.disk.low.percent=0 --set {timeouts} {options}");
+    operator.run(&up).ok();
+    operator.run("leat cluster down").ok();
+}
+
 #[test]
 fn a_local_cluster_is_operated_without_connection_options() {
     let mut operator = Operator::new(LOCAL);
-    // The setting persists, and keeps this machine's free space out of the cluster's health.
-    operator.run("leat cluster up --set leat.disk.low.percent=0").ok();
-    operator.run("leat cluster down").ok();
+    create_local_cluster(&operator, "");
     operator.open(LOCAL[0]);
     operator.follow_through("remove 4");
     operator.run("leat cluster health --wait 120").ok();
@@ -31,11 +39,10 @@ fn a_local_cluster_is_operated_without_connection_options() {
 #[test]
 fn a_cluster_of_an_earlier_release_shrinks_and_is_then_upgraded() {
     let mut operator = Operator::new(&[]);
-    operator.run("leat cluster up --set leat.shards=1 --set leat.disk.low.percent=0").ok();
-    operator.run("leat cluster down").ok();
+    create_local_cluster(&operator, "--set leat.shards=1");
     operator.run("rm -r leat-cluster/node-1 leat-cluster/node-2 leat-cluster/node-3").ok();
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/released/b81221a/three.tar.gz");
-    operator.run(&format!("tar -xzf '{archive}' -C leat-cluster")).ok();
+    let released = crate::released::archive::unpack("b81221a", "three");
+    operator.run(&format!("mv '{}'/node-? leat-cluster", released.path().display())).ok();
     operator.run("leat cluster up").ok();
     operator.run("leat cluster health --wait 120").ok();
     let level = |operator: &Operator| operator.json("leat cluster describe")["feature_level"].as_u64().unwrap();

@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use super::wait_until;
+use crate::harness::wait_until;
 
 /// The topic and the group that the page grants access to.
 const TOPIC: &str = "flights";

@@ -3,20 +3,19 @@
 //! Only locations differ from the page: each host is `localhost` with its own ports, each broker
 //! has its own `/etc/leat`, and the identity provider's keys are in a file.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{TIMEOUT, wait_until};
-use crate::leat::{CommandOutput, free_port, signal};
+use crate::harness::{Cluster, CommandOutput, TIMEOUT, TIMEOUT_SETTINGS, free_port, shell_command, wait_until};
 
 const HOSTS: [&str; 3] = ["one.example", "two.example", "three.example"];
 /// The page's ports: plaintext, SASL_SSL, peers and HTTP.
@@ -35,14 +34,11 @@ leat.shards = 1"#;
 
 const START: &str = "leat broker --config /etc/leat/leat.toml";
 
-struct Broker {
-    ports: [u16; 4],
-    process: Option<Child>,
-}
-
-pub(super) struct Cluster {
+pub(super) struct Deployment {
+    cluster: Cluster,
     directory: TempDir,
-    brokers: [Broker; 3],
+    /// What replaces [`PORTS`] on each host.
+    ports: [[u16; 4]; 3],
     /// The lines of each broker's `leat.toml`, as the page would show them.
     config: Vec<String>,
     /// The `export` commands that the operator has run.
@@ -51,16 +47,15 @@ pub(super) struct Cluster {
     has_scraper: bool,
 }
 
-impl Cluster {
-    pub(super) fn new() -> Cluster {
+impl Deployment {
+    pub(super) fn new() -> Deployment {
         let directory = tempfile::tempdir().unwrap();
-        for name in ["bin"].iter().chain(&HOSTS) {
+        for name in HOSTS {
             fs::create_dir(directory.path().join(name.trim_end_matches(".example"))).unwrap();
         }
-        symlink(env!("CARGO_BIN_EXE_leat"), directory.path().join("bin/leat")).unwrap();
-        let brokers = HOSTS.map(|_| Broker { ports: PORTS.map(|_| free_port()), process: None });
-        let config = BASE_CONFIG.lines().map(str::to_owned).collect();
-        Cluster { directory, brokers, config, exports: String::new(), has_scraper: false }
+        let (cluster, ports) = (Cluster::builder(HOSTS.len()).build(), HOSTS.map(|_| PORTS.map(|_| free_port())));
+        let config = BASE_CONFIG.lines().chain(TIMEOUT_SETTINGS).map(str::to_owned).collect();
+        Deployment { cluster, directory, ports, config, exports: String::new(), has_scraper: false }
     }
 
     /// Starts the cluster without any security, with the topic that the page's clients use.
@@ -84,7 +79,7 @@ impl Cluster {
     }
 
     pub(super) fn running(&self) -> Vec<usize> {
-        (0..HOSTS.len()).filter(|broker| self.brokers[*broker].process.is_some()).collect()
+        (0..HOSTS.len()).filter(|broker| self.cluster.is_running(broker + 1)).collect()
     }
 
     /// Replaces the page's locations. `one.example` means `broker`, except in a list of all hosts.
@@ -93,7 +88,7 @@ impl Cluster {
             let mut line = line.to_owned();
             let owners = if line.contains(HOSTS[1]) { [0, 1, 2] } else { [broker; 3] };
             for (host, owner) in HOSTS.iter().zip(owners) {
-                for (shown, actual) in PORTS.iter().zip(self.brokers[owner].ports) {
+                for (shown, actual) in PORTS.iter().zip(self.ports[owner]) {
                     line = line.replace(&format!("{host}:{shown}"), &format!("localhost:{actual}"));
                 }
                 line = line.replace(host, "localhost");
@@ -106,13 +101,9 @@ impl Cluster {
     }
 
     fn shell(&self, script: &str, broker: usize) -> Command {
-        let mut shell = Command::new("bash");
+        let mut shell = shell_command("bash", self.directory.path());
         shell.args(["-eo", "pipefail", "-c", &self.localize(script, broker)]);
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("LEAT_")) {
-            shell.env_remove(name);
-        }
-        shell.env("PATH", format!("{}:{}", self.path("bin").display(), std::env::var("PATH").unwrap()));
-        shell.current_dir(self.directory.path()).stdin(Stdio::null());
+        shell.current_dir(self.directory.path());
         shell
     }
 
@@ -129,7 +120,7 @@ impl Cluster {
     pub(super) fn run(&mut self, script: &str) {
         if script.contains(START) {
             (0..HOSTS.len()).for_each(|broker| self.spawn(broker, script));
-            (0..HOSTS.len()).for_each(|broker| self.wait_until_started(broker));
+            self.cluster.wait_until_serving();
             return self.wait_until_all_are_listed(script.contains("LEAT_BOOTSTRAP_USER"));
         }
         let is_per_broker = script.contains("/etc/leat");
@@ -178,7 +169,7 @@ impl Cluster {
             }
         }
         for broker in 0..HOSTS.len() {
-            let (id, http) = (broker + 1, self.brokers[broker].ports[3]);
+            let (id, http) = (broker + 1, self.ports[broker][3]);
             let own = format!("node.id = {id}\nleat.http.listen = \"127.0.0.1:{http}\"\n");
             let shared = self.localize(&self.config.join("\n"), broker);
             fs::write(self.etc(broker).join("leat.toml"), own + &shared).unwrap();
@@ -186,20 +177,9 @@ impl Cluster {
     }
 
     fn spawn(&mut self, broker: usize, command: &str) {
-        let etc = self.etc(broker);
-        let log = File::options().create(true).append(true).open(etc.join("log")).unwrap();
         // With `exec`, signals reach the broker rather than the shell.
         let mut shell = self.shell(&format!("exec env {command}"), broker);
-        self.brokers[broker].process =
-            Some(shell.stdout(File::create(etc.join("out")).unwrap()).stderr(log).spawn().unwrap());
-    }
-
-    fn wait_until_started(&mut self, broker: usize) {
-        let (out, process) = (self.etc(broker).join("out"), self.brokers[broker].process.as_mut().unwrap());
-        wait_until("the broker accepts clients", || {
-            assert_eq!(process.try_wait().unwrap(), None, "broker {} has exited", broker + 1);
-            fs::read_to_string(&out).unwrap().contains("bootstrap=")
-        });
+        self.cluster.launch_command(broker + 1, &mut shell);
     }
 
     /// Waits until every broker has learned of the others, which a person at a terminal never
@@ -214,11 +194,9 @@ impl Cluster {
 
     /// One step of a rolling restart, as docs/cluster.md describes it.
     pub(super) fn restart(&mut self, broker: usize) {
-        let process = self.brokers[broker].process.as_mut().unwrap();
-        signal(process, "TERM");
-        assert!(process.wait().unwrap().success());
+        self.cluster.terminate(broker + 1);
         self.spawn(broker, START);
-        self.wait_until_started(broker);
+        self.cluster.wait_until_serving();
         wait_until("all replicas are in sync", || self.is_in_sync());
         if self.has_scraper {
             let password = fs::read_to_string(self.path("prometheus.password")).ok();
@@ -248,28 +226,13 @@ impl Cluster {
     pub(super) fn scrape(&self, password: Option<&str>) -> [u16; 3] {
         let credentials = password.map(|password| BASE64.encode(format!("prometheus:{password}")));
         let header = credentials.map_or_else(String::new, |encoded| format!("Authorization: Basic {encoded}\r\n"));
-        self.brokers.each_ref().map(|broker| {
-            let mut stream = TcpStream::connect(("127.0.0.1", broker.ports[3])).unwrap();
+        self.ports.map(|ports| {
+            let mut stream = TcpStream::connect(("127.0.0.1", ports[3])).unwrap();
             stream.set_read_timeout(Some(TIMEOUT)).unwrap();
             stream.write_all(format!("GET /metrics HTTP/1.0\r\nHost: localhost\r\n{header}\r\n").as_bytes()).unwrap();
             let mut response = String::new();
             stream.read_to_string(&mut response).unwrap();
             response.split(' ').nth(1).unwrap().parse().unwrap()
         })
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for broker in 0..HOSTS.len() {
-            if let Some(mut process) = self.brokers[broker].process.take() {
-                _ = process.kill();
-                _ = process.wait();
-            }
-            if std::thread::panicking() {
-                let log = fs::read_to_string(self.etc(broker).join("log")).unwrap_or_default();
-                eprintln!("the log of broker {}:\n{log}", broker + 1);
-            }
-        }
     }
 }

@@ -12,9 +12,7 @@ mod cluster;
 mod page;
 
 use std::fs;
-use std::process::Command;
-use std::thread::sleep;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -23,8 +21,9 @@ use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as 
 use serde_json::json;
 
 use self::clients::Clients;
-use self::cluster::Cluster;
+use self::cluster::Deployment;
 use self::page::Step;
+use crate::harness::wait_until;
 
 const PREPARE: &str = "Create certificates and the administrator's credentials";
 const NEW_CLUSTER: &str = "Start a new cluster";
@@ -36,27 +35,8 @@ const OAUTH: &str = "OAuth";
 /// Its `sh` block needs Kafka's tools, so tests/compat runs it.
 const QUICK_START: &str = "Quick start";
 
-const TIMEOUT: Duration = Duration::from_secs(120);
-
-#[track_caller]
-fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !condition() {
-        assert!(started.elapsed() < TIMEOUT, "timed out waiting until {what}");
-        sleep(Duration::from_millis(100));
-    }
-}
-
-fn has_openssl() -> bool {
-    let is_installed = Command::new("openssl").arg("version").output().is_ok();
-    if !is_installed {
-        leat_tests::skip::unsupported("openssl is not installed");
-    }
-    is_installed
-}
-
 /// Carries out a section's steps. The clients must make progress after each.
-fn follow(section: &str, cluster: &mut Cluster, clients: &mut Clients) {
+fn follow(section: &str, cluster: &mut Deployment, clients: &mut Clients) {
     let steps = page::steps(section);
     assert!(!steps.is_empty(), "the page has no procedure `{section}`");
     for step in steps {
@@ -93,11 +73,9 @@ fn every_procedure_of_the_page_has_a_test() {
 }
 
 #[test]
+#[ignore = "needs bash and openssl"]
 fn a_running_cluster_is_secured_and_a_password_rotated_without_losing_a_record() {
-    if !has_openssl() {
-        return;
-    }
-    let (mut cluster, mut clients) = (Cluster::new(), Clients::new());
+    let (mut cluster, mut clients) = (Deployment::new(), Clients::new());
     cluster.start_open();
     clients.restart(&cluster.path("anonymous.properties"));
     clients.wait_for_progress();
@@ -115,11 +93,9 @@ fn a_running_cluster_is_secured_and_a_password_rotated_without_losing_a_record()
 }
 
 #[test]
+#[ignore = "needs bash and openssl"]
 fn a_new_cluster_gets_new_certificates_a_new_ca_and_oauth_without_losing_a_record() {
-    if !has_openssl() {
-        return;
-    }
-    let (mut cluster, mut clients) = (Cluster::new(), Clients::new());
+    let (mut cluster, mut clients) = (Deployment::new(), Clients::new());
     follow(PREPARE, &mut cluster, &mut clients);
     follow(NEW_CLUSTER, &mut cluster, &mut clients);
 
@@ -142,7 +118,7 @@ fn a_new_cluster_gets_new_certificates_a_new_ca_and_oauth_without_losing_a_recor
 }
 
 /// Publishes a signing key, and issues the file `token` for the user `ann`.
-fn act_as_identity_provider(cluster: &Cluster) {
+fn act_as_identity_provider(cluster: &Deployment) {
     let (algorithm, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
     let pkcs8 = EcdsaKeyPair::generate_pkcs8(algorithm, &random).unwrap();
     let key = EcdsaKeyPair::from_pkcs8(algorithm, pkcs8.as_ref(), &random).unwrap();

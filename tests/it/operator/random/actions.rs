@@ -13,12 +13,7 @@ const INDETERMINATE_ERRORS: [ErrorCode; 2] = [ErrorCode::REQUEST_TIMED_OUT, Erro
 
 /// Repeats a request until its outcome is certain.
 fn retry_until_certain(mut request: impl FnMut() -> ErrorCode) -> ErrorCode {
-    let mut code = ErrorCode::NONE;
-    wait_until("the metadata accepts a change", || {
-        code = request();
-        !INDETERMINATE_ERRORS.contains(&code)
-    });
-    code
+    wait_until("the metadata accepts a change", || Some(request()).filter(|code| !INDETERMINATE_ERRORS.contains(code)))
 }
 
 impl Sequence {

@@ -71,7 +71,7 @@ impl Sequence {
         let mut random = Random(seed);
         let registered_nodes: Vec<usize> = (1..=3 + random.below(3)).collect();
         let step_log = File::create(directory.path().join("steps.log")).expect("a file");
-        let cluster = Cluster::of(directory, registered_nodes.len(), &[]);
+        let cluster = Cluster::of(directory, registered_nodes.len(), &["auto.leader.rebalance.enable=true"]);
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let metadata_losses = Losses::new(&registered_nodes);
         Sequence { seed, random, cluster, registered_nodes, metadata_losses, workloads: Vec::new(), step_log, runtime }

@@ -18,8 +18,9 @@ fn open(prefix: &str, endpoint: &str) -> Store {
 }
 
 #[tokio::test]
+#[ignore = "needs minio"]
 async fn s3_conforms_and_touches_nothing_outside_its_prefix() {
-    let Some(minio) = Minio::start() else { return };
+    let minio = Minio::start();
     let whole_bucket = open("", &minio.endpoint());
     whole_bucket.put("leat/one2/foreign", Bytes::from("x")).await.unwrap();
     conformance::check(&open("leat/one", &minio.endpoint())).await;
@@ -45,8 +46,9 @@ async fn s3_conforms_and_touches_nothing_outside_its_prefix() {
 }
 
 #[tokio::test]
+#[ignore = "needs minio"]
 async fn requests_survive_faults() {
-    let Some(minio) = Minio::start() else { return };
+    let minio = Minio::start();
     let proxy = Proxy::start(&minio);
     let (store, data) = (open("faults", &proxy.endpoint()), pattern(600_000));
 
@@ -91,9 +93,7 @@ async fn reads_pass_uploads_that_hang(store: &Store, proxy: &Proxy) {
     proxy.fail("PUT", Fault::BlackHole);
     let uploads = join_all((0..100).map(|number| store.put(&format!("hung/{number}"), Bytes::new())));
     let read = Box::pin(async {
-        while proxy.requests("hung") < 16 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
+        leat_tests::wait::wait_until_async("the uploads hang", async || proxy.requests("hung") >= 16).await;
         store.get_range("a", 1..2).await
     });
     let Either::Right((read, uploads)) = select(uploads, read).await else { panic!("the uploads have ended") };
