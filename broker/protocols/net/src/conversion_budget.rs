@@ -40,8 +40,10 @@ impl Drop for Waiter<'_> {
 /// The memory of one converted response, released on drop.
 #[derive(Debug)]
 pub struct ConversionPermit {
-    share: Permit,
+    /// Released before `share`, which admits the next conversion. Otherwise both would count at
+    /// once, and exceed half of the budget.
     requests: Permit,
+    share: Permit,
     reserved_bytes: usize,
 }
 
@@ -78,13 +80,16 @@ impl ConversionPermit {
     /// Corrects the reservation to the size of the response. An excess, which a single large
     /// message can cause, delays only other conversions.
     pub fn resize(&mut self, bytes: usize) {
-        self.share.resize(bytes);
         self.requests.resize(bytes.min(self.reserved_bytes));
+        self.share.resize(bytes);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::task::{Context, Wake, Waker};
+
     use futures_util::FutureExt;
 
     use super::*;
@@ -105,6 +110,29 @@ mod tests {
         assert!(acquire().is_some());
         drop(first);
         assert_eq!(requests.used_bytes(), 0);
+    }
+
+    /// Records the use of a budget at the moment from which another thread could run the task.
+    struct UsageProbe(Arc<Budget>, AtomicUsize);
+
+    impl Wake for UsageProbe {
+        fn wake(self: Arc<Self>) {
+            self.1.store(self.0.used_bytes(), Ordering::Relaxed);
+        }
+    }
+
+    #[test]
+    fn the_request_budget_is_released_before_the_next_conversion_wakes() {
+        let releases: [fn(ConversionPermit); 2] = [drop, |mut permit| permit.resize(0)];
+        for release in releases {
+            let probe = Arc::new(UsageProbe(Budget::new(100), AtomicUsize::new(usize::MAX)));
+            let conversions = ConversionBudget::new(probe.0.clone());
+            let whole_share = conversions.acquire(50).now_or_never().unwrap();
+            let mut next = Box::pin(conversions.acquire(50));
+            assert!(next.poll_unpin(&mut Context::from_waker(&Waker::from(probe.clone()))).is_pending());
+            release(whole_share);
+            assert_eq!(probe.1.load(Ordering::Relaxed), 0);
+        }
     }
 
     #[test]
