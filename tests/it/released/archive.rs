@@ -4,8 +4,11 @@
 //! alone.tar.gz      the data directory of one broker that was stopped
 //! three.tar.gz      the directories of three brokers killed under load: node-1, node-2, node-3
 //! level3.tar.gz     the data directory of a broker with what feature levels 2 and 3 add, if the release has them
+//! level4.tar.gz     the data directory and the object store of a killed broker with what level 4 adds
 //! alone.txt ...     what that release read from them, follow-up statements, and their results
 //! formats.txt       the formats that it reads
+//! plans.txt         the stored plans of the graphs in level4.tar.gz
+//! hashes.txt        what they emit and save for seeded input: see tests/sql/tests/released_graphs
 //! ```
 
 use std::collections::BTreeSet;
@@ -14,6 +17,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use tempfile::TempDir;
+
+use super::formats::{entries, file_name, stored_plans};
 
 /// Separators between a transcript's initial contents, statements and results.
 const STATEMENTS_SEPARATOR: &str = "== then";
@@ -33,18 +38,23 @@ fn directory() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/released")
 }
 
-/// The names of the archived releases.
-pub(super) fn releases() -> Vec<String> {
-    let entries = fs::read_dir(directory()).expect("tests/released").map(|entry| entry.expect("an entry"));
-    let mut names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
-    names.sort();
-    names
+/// All archives, as `release/name`.
+pub(super) fn all() -> BTreeSet<String> {
+    let releases = entries(&directory()).into_iter().filter(|entry| entry.is_dir());
+    let name =
+        |file: PathBuf| Some(format!("{}/{}", file_name(file.parent()?), file_name(&file).strip_suffix(".tar.gz")?));
+    releases.flat_map(|release| entries(&release)).filter_map(name).collect()
 }
 
-/// The releases that have the archive `name`.
-pub(super) fn releases_with(name: &str) -> Vec<String> {
-    let has = |release: &String| directory().join(release).join(name).with_extension("tar.gz").exists();
-    releases().into_iter().filter(has).collect()
+pub(super) fn plans_file(release: &str) -> PathBuf {
+    directory().join(release).join("plans.txt")
+}
+
+/// The contents of [`plans_file`] for a data directory: the name, version and JSON of each plan.
+pub(super) fn plan_lines(data: &Path) -> String {
+    let line =
+        |(name, plan): (String, Vec<u8>)| format!("{name} {} {}\n", plan[0], String::from_utf8_lossy(&plan[1..]));
+    stored_plans(data).into_iter().map(line).collect()
 }
 
 /// Unpacks an archive of a release into a temporary directory.
@@ -69,13 +79,15 @@ pub(super) fn add_formats(release: &str, used: &BTreeSet<String>) {
     fs::write(directory().join(release).join(FORMATS_FILE), lines).expect("its formats");
 }
 
-/// Archives data directories, without owner names or file times.
+/// Archives data directories, without owner names, file times or the 64 MiB of reserved space.
 pub(super) fn pack(data: &[PathBuf], release: &str, name: &str) {
     let release = directory().join(release);
     fs::create_dir_all(&release).expect("a directory");
     let mut command = Command::new("tar");
     command.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--mode=u=rwX,go=rX", "--mtime=@0"]);
-    command.args(["--use-compress-program=gzip -9n", "-cf"]).arg(release.join(name).with_extension("tar.gz"));
+    command
+        .args(["--exclude=reserve", "--use-compress-program=gzip -9n", "-cf"])
+        .arg(release.join(name).with_extension("tar.gz"));
     for directory in data {
         let (parent, name) = (directory.parent().expect("a parent"), directory.file_name().expect("a name"));
         command.arg("-C").arg(parent).arg(name);

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use leat_client::{Admin, Consumer, IsolationLevel, Producer, ProducerRecord, TopicPartition};
 use leat_protocol::ErrorCode;
+use leat_tests::wait::wait_until_async;
 
-use super::TIMEOUT;
 use super::contents::{self, Endpoints};
 use crate::harness::{Partition, Target, TransactionalProducer, find_coordinator, producer_batch};
 
@@ -48,10 +48,7 @@ async fn transactions(endpoints: &Endpoints, target: &Target) {
         assert_eq!(producer.end_txn(true), ErrorCode::NONE);
     }
     // The marker reaches the partition shortly after the producer gets its response.
-    let started = std::time::Instant::now();
-    while committed().await < before + 2 {
-        assert!(started.elapsed() < TIMEOUT, "two more transactions");
-    }
+    wait_until_async("two more transactions are committed", async || committed().await >= before + 2).await;
 }
 
 /// The static member rejoins and resumes from its committed offsets.
@@ -69,9 +66,11 @@ async fn member(endpoints: &Endpoints) {
     let consumer = consumer.set("group.instance.id", "one").expect("a property").build().await.expect("a consumer");
     consumer.subscribe(&["deleted"]).await.expect("a subscription");
     let mut read = Vec::new();
-    while read.len() < unconsumed.len() {
+    wait_until_async("the member has read the remaining records", async || {
         read.extend(consumer.poll(Duration::from_secs(10)).await.expect("records"));
-    }
+        read.len() >= unconsumed.len()
+    })
+    .await;
     read.sort_by_key(|record| (record.partition, record.offset));
     assert_eq!(read, unconsumed);
     consumer.close().await;
@@ -88,9 +87,8 @@ async fn compaction(endpoints: &Endpoints) {
     }
     producer.close().await;
     let latest = [TopicPartition::new("latest", 0)];
-    let started = std::time::Instant::now();
-    while contents::consume(endpoints, &latest, IsolationLevel::ReadUncommitted).await[0].offset < first_new_offset {
-        assert!(started.elapsed() < TIMEOUT, "the records before {first_new_offset} were not compacted");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    wait_until_async("the earlier records are compacted", async || {
+        contents::consume(endpoints, &latest, IsolationLevel::ReadUncommitted).await[0].offset >= first_new_offset
+    })
+    .await;
 }

@@ -10,6 +10,7 @@ use leat_client::{
     TopicPartition,
 };
 use leat_protocol::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
+use leat_tests::port::free_port;
 use serde_json::Value as Json;
 
 use crate::harness::Connection;
@@ -22,6 +23,19 @@ const SHOWN_BYTES_MAX: usize = 80;
 pub(super) struct Endpoints {
     pub(super) bootstrap: String,
     pub(super) http: String,
+}
+
+impl Endpoints {
+    /// Free addresses for a standalone broker.
+    pub(super) fn allocate() -> Endpoints {
+        let [bootstrap, http] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
+        Endpoints { bootstrap, http }
+    }
+
+    /// Runs statements in a new session.
+    pub(super) async fn execute(&self, statements: &str) {
+        Sql::new(self.http.as_str()).execute(statements).await.unwrap_or_else(|error| panic!("{error}"));
+    }
 }
 
 /// Dumps the whole cluster: topics and their configurations, records, producers, groups,

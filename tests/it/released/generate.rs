@@ -1,17 +1,20 @@
 //! Creates the archived directories of a release from its binary.
 
 use std::collections::BTreeSet;
-use std::env;
-use std::time::Duration;
+use std::time::{Duration, Instant};
+use std::{env, fs, slice};
 
-use leat_client::sql::Sql;
+use leat_tests::wait::wait_until_async;
 
 use super::archive::{self, Transcript};
 use super::contents::{self, Endpoints};
-use super::{formats, level3, standalone, three_brokers};
+use super::{formats, level3, level4, snapshots, standalone, start, stop, three_brokers};
 use crate::features::levels;
-use crate::harness::{Cluster, Process, Target};
-use crate::pipelines::killable::KillableBroker;
+use crate::harness::{Cluster, Process};
+
+/// Contents count as final once they have not changed for this long. The generator has no expected
+/// result to wait for.
+const STABLE_PERIOD: Duration = Duration::from_secs(3);
 
 /// The environment variable with the name of the release to archive. `LEAT_BIN` is its binary.
 const RELEASE_ENV: &str = "LEAT_TEST_RELEASE";
@@ -22,31 +25,34 @@ async fn make() {
     let release = env::var(RELEASE_ENV).expect("the release's name");
     let mut used_formats = archive_standalone(&release).await;
     used_formats.extend(archive_three(&release).await);
-    if max_feature_level() >= 3 {
+    let level = max_feature_level();
+    if level >= 3 {
         used_formats.extend(archive_level3(&release).await);
+    }
+    if level >= 4 {
+        used_formats.extend(archive_level4(&release).await);
     }
     archive::add_formats(&release, &used_formats);
 }
 
 async fn archive_standalone(release: &str) -> BTreeSet<String> {
-    let mut broker = KillableBroker::start_in(tempfile::tempdir().expect("a directory"), &standalone::SETTINGS).await;
-    let endpoints = Endpoints { bootstrap: broker.bootstrap.clone(), http: broker.http.clone() };
-    standalone::fill(&broker.bootstrap, &broker.http).await;
+    let directory = tempfile::tempdir().expect("a directory");
+    let (data, endpoints) = (directory.path().join("data"), Endpoints::allocate());
+    let broker = start(&data, &endpoints, &standalone::SETTINGS);
+    standalone::fill(&endpoints.bootstrap, &endpoints.http).await;
     read_when_stable(async || contents::read(&endpoints).await).await;
-    standalone::transactions(&Target::at(broker.bootstrap.parse().expect("an address")));
-    let mut used_formats = BTreeSet::new();
-    broker.restart(|data| {
-        archive::pack(&[data.to_owned()], release, "alone");
-        used_formats.extend(formats::used_formats(data));
-    });
+    standalone::transactions(&broker.target);
+    stop(broker);
+    archive::pack(slice::from_ref(&data), release, "alone");
+    let archived_formats = formats::used_formats(&data);
+    let broker = start(&data, &endpoints, &standalone::SETTINGS);
     let contents = read_when_stable(async || contents::read(&endpoints).await).await;
     let statements = standalone::follow_up_sql();
-    broker.sql.execute(&statements).await.expect("statements");
+    endpoints.execute(&statements).await;
     let results = read_when_stable(async || contents::results(&endpoints).await).await;
     Transcript { contents, statements, results }.save(release, "alone");
-    broker.restart(|data| used_formats.extend(formats::used_formats(data)));
-    broker.stop().await;
-    used_formats
+    stop(broker);
+    &archived_formats | &formats::used_formats(&data)
 }
 
 /// The highest feature level of the release.
@@ -58,24 +64,51 @@ fn max_feature_level() -> i16 {
 
 async fn archive_level3(release: &str) -> BTreeSet<String> {
     let directory = tempfile::tempdir().expect("a directory");
-    level3::fill_credentials(&directory.path().join("data")).await;
-    let mut broker = KillableBroker::start_in(directory, &level3::SETTINGS).await;
-    let endpoints = Endpoints { bootstrap: broker.bootstrap.clone(), http: broker.http.clone() };
+    let (data, endpoints) = (directory.path().join("data"), Endpoints::allocate());
+    level3::fill_credentials(&data).await;
+    let broker = start(&data, &endpoints, &level3::SETTINGS);
     level3::fill(&endpoints).await;
     read_when_stable(async || level3::read(&endpoints).await).await;
-    let mut used_formats = BTreeSet::new();
-    broker.restart(|data| {
-        archive::pack(&[data.to_owned()], release, "level3");
-        used_formats.extend(formats::used_formats(data));
-    });
+    stop(broker);
+    archive::pack(slice::from_ref(&data), release, "level3");
+    let archived_formats = formats::used_formats(&data);
+    let broker = start(&data, &endpoints, &level3::SETTINGS);
     let contents = read_when_stable(async || level3::read(&endpoints).await).await;
     let statements = level3::follow_up_sql();
-    broker.sql.execute(&statements).await.expect("statements");
+    endpoints.execute(&statements).await;
     let results = read_when_stable(async || contents::results(&endpoints).await).await;
     Transcript { contents, statements, results }.save(release, "level3");
-    broker.restart(|data| used_formats.extend(formats::used_formats(data)));
-    broker.stop().await;
-    used_formats
+    stop(broker);
+    &archived_formats | &formats::used_formats(&data)
+}
+
+async fn archive_level4(release: &str) -> BTreeSet<String> {
+    let (directory, endpoints) = (tempfile::tempdir().expect("a directory"), Endpoints::allocate());
+    let [data, store] = ["data", "store"].map(|name| directory.path().join(name));
+    fs::create_dir(&store).expect("a directory");
+    let broker = level4::start(directory.path(), &endpoints, &level4::EAGER_SETTINGS);
+    level4::fill(directory.path(), &endpoints).await;
+    read_when_stable(async || contents::read(&endpoints).await).await;
+    stop(broker);
+
+    let broker = level4::start(directory.path(), &endpoints, &level4::LAZY_SETTINGS);
+    level4::fill_after_snapshots(&endpoints).await;
+    // Reading before the kill shows that no replay adds or loses a record.
+    let contents = read_when_stable(async || level4::read(&endpoints).await).await;
+    level4::back_up(&endpoints);
+    broker.kill();
+    archive::pack(&[data.clone(), store.clone()], release, "level4");
+    fs::write(archive::plans_file(release), archive::plan_lines(&data)).expect("the plans");
+    snapshots::assert_mid_state(&data);
+    let archived_formats = &formats::used_formats(&data) | &formats::used_store_formats(&store);
+
+    let broker = level4::start(directory.path(), &endpoints, &level4::EAGER_SETTINGS);
+    let statements = level4::follow_up_sql();
+    endpoints.execute(&statements).await;
+    let results = read_when_stable(async || level4::results(&endpoints).await).await;
+    Transcript { contents, statements, results }.save(release, "level4");
+    stop(broker);
+    &archived_formats | &formats::used_formats(&data)
 }
 
 async fn archive_three(release: &str) -> BTreeSet<String> {
@@ -88,7 +121,7 @@ async fn archive_three(release: &str) -> BTreeSet<String> {
     let contents = read_when_stable(async || contents::read(&endpoints).await).await;
     let contents = three_brokers::acknowledged(&acknowledged, contents);
     let statements = three_brokers::follow_up_sql();
-    Sql::new(endpoints.http.as_str()).execute(&statements).await.expect("statements");
+    endpoints.execute(&statements).await;
     let results = read_when_stable(async || contents::results(&endpoints).await).await;
     Transcript { contents, statements, results }.save(release, "three");
     (1..=3).for_each(|node| cluster.terminate(node));
@@ -98,14 +131,14 @@ async fn archive_three(release: &str) -> BTreeSet<String> {
 /// Reads until the result stops changing: transactions have ended, pipelines have written their
 /// output and topics are compacted.
 async fn read_when_stable(read: impl AsyncFn() -> Vec<String>) -> Vec<String> {
-    let mut previous = read().await;
-    loop {
-        tokio::time::sleep(Duration::from_secs(3)).await;
-        let current = read().await;
-        let is_open_transaction = |line: &String| line.contains(" Ongoing ") || line.contains(" Prepare");
-        if current == previous && !current.iter().any(is_open_transaction) {
-            return current;
+    let (mut previous, mut changed_at) = (Vec::new(), Instant::now());
+    wait_until_async("the contents are stable", async || {
+        let (unchanged_for, current) = (changed_at.elapsed(), read().await);
+        if current != previous || current.iter().any(|line| line.contains(" Ongoing ") || line.contains(" Prepare")) {
+            (previous, changed_at) = (current, Instant::now());
+            return None;
         }
-        previous = current;
-    }
+        (unchanged_for >= STABLE_PERIOD).then_some(current)
+    })
+    .await
 }

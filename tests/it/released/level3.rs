@@ -2,7 +2,7 @@
 //! group configurations, the newer group types, and SQL with rules version 2.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leat_client::sql::Sql;
 use leat_client::{
@@ -15,9 +15,10 @@ use leat_protocol::messages::{
     ShareGroupHeartbeatRequest, StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsSubtopology,
     StreamsTopology,
 };
+use leat_tests::wait::{wait_until, wait_until_async};
 
 use super::contents::{self, Endpoints};
-use crate::harness::{Member, Process, TIMEOUT, Target, wait_until};
+use crate::harness::{Member, Process, Target};
 
 /// The timeouts are long enough that neither members nor tokens expire, whenever a test opens the
 /// directory.
@@ -191,14 +192,15 @@ async fn consume_share_records(
     let worker = worker.set("share.acknowledgement.mode", "explicit").expect("a property");
     let worker = worker.build().await.expect("a share consumer");
     worker.subscribe(&[JOBS]).expect("a subscription");
-    let (started, mut seen) = (Instant::now(), Vec::new());
-    while seen.len() < count {
-        assert!(started.elapsed() < TIMEOUT, "only {seen:?} were delivered");
+    let mut seen = Vec::new();
+    wait_until_async("the records are delivered", async || {
         for record in worker.poll(Duration::from_millis(100)).await.expect("records") {
             worker.acknowledge(&record, outcome(record.offset)).expect("an acknowledgement");
             seen.push((record.partition, record.offset));
         }
-    }
+        if seen.len() >= count { Ok(()) } else { Err(seen.clone()) }
+    })
+    .await;
     worker.commit().await.expect("acknowledgements");
     worker.close().await;
     seen.sort_unstable();
@@ -247,7 +249,7 @@ fn join_idle_members(target: &Target) {
         ..ShareGroupHeartbeatRequest::default()
     };
     let mut coordinator = Member::of(target, "idlers").connection;
-    wait_until("a share group", || coordinator.call(1, &request).error_code == ErrorCode::NONE);
+    wait_until("the member has joined", || coordinator.call(1, &request).error_code == ErrorCode::NONE);
 
     let subtopology = StreamsSubtopology {
         subtopology_id: "0".into(),
@@ -265,7 +267,7 @@ fn join_idle_members(target: &Target) {
         process_id: Some("process".into()),
         ..StreamsGroupHeartbeatRequest::default()
     };
-    wait_until("a stream task", || {
+    wait_until("the member has a task", || {
         let response = coordinator.call(0, &request);
         response.active_tasks.is_some_and(|tasks| !tasks.is_empty())
     });

@@ -8,6 +8,8 @@
 //! formats     which formats a data directory uses
 //! standalone, three_brokers   the workloads that produced the archived directories
 //! level3      the workload for feature levels 2 and 3, and how it is read
+//! level4      the same for level 4: graphs, schemas, a tiered topic and a restore point
+//! snapshots   whether the archived pipelines have both snapshots and entries to replay
 //! rules       pipelines that keep their results at the current feature level
 //! generate    creates the archives of another release: `just keep`
 //! upgrade     brokers that switch to another release under load: `just upgrade`
@@ -19,133 +21,209 @@ mod contents;
 mod formats;
 mod generate;
 mod level3;
+mod level4;
 mod rules;
+mod snapshots;
 mod standalone;
 mod three_brokers;
 mod upgrade;
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
-use leat_client::sql::Sql;
+use leat_tests::wait::{wait_until, wait_until_async};
 
 use self::archive::Transcript;
 use self::contents::Endpoints;
-use crate::harness::{Cluster, TIMEOUT, skip_unless_leat};
-use crate::pipelines::killable::KillableBroker;
+use self::formats::{used_formats, used_store_formats};
+use crate::harness::{Cluster, Process, skip_unless_leat};
 
-/// Waits until the lines match `expected`. On timeout, reports the first mismatch.
-async fn expect(context: &str, expected: &[String], read: impl AsyncFn() -> Vec<String>) {
-    let started = Instant::now();
-    loop {
-        let actual = read().await;
-        if actual == expected {
-            return;
+/// Declares a module for each release, with the tests of its archives.
+macro_rules! releases {
+    ($($release:ident: $($archive:ident),+;)+) => {
+        $(mod $release {
+            use super::*;
+            $(releases!(@$archive $release);)+
+        })+
+
+        #[test]
+        fn every_archive_is_tested() {
+            let tested = [$($(concat!(stringify!($release), "/", stringify!($archive))),+),+];
+            assert_eq!(archive::all(), BTreeSet::from(tested.map(str::to_owned)));
         }
-        if started.elapsed() > TIMEOUT {
-            let first_mismatch =
-                actual.iter().zip(expected).take_while(|(actual, expected)| actual == expected).count();
-            panic!(
-                "{context}, line {}: found {:?}, expected {:?}",
-                first_mismatch + 1,
-                actual.get(first_mismatch),
-                expected.get(first_mismatch)
-            );
+    };
+    (@alone $release:ident) => {
+        releases!(@test $release, directory_is_fully_readable_and_writable, check_standalone);
+        releases!(@test $release, pipeline_keeps_its_results_until_it_is_upgraded, rules::check);
+    };
+    (@three $release:ident) => {
+        releases!(@test $release, killed_cluster_is_fully_readable_and_writable, check_cluster);
+    };
+    (@level3 $release:ident) => {
+        releases!(@test $release, level_3_data_is_preserved, check_level3);
+    };
+    (@level4 $release:ident) => {
+        releases!(@test $release, killed_graphs_schemas_and_tiered_topics_continue, check_level4);
+        releases!(@test $release, restore_point_is_restored_and_continues, check_restore_point);
+    };
+    (@test $release:ident, $name:ident, $check:path) => {
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        async fn $name() {
+            if !skip_unless_leat(stringify!($name)) {
+                $check(stringify!($release)).await;
+            }
         }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    };
 }
 
-/// Asserts that the directory uses only formats that `release` can read, so that a downgrade is
-/// possible.
-fn expect_formats(release: &str, data: &Path) {
-    let readable_formats: BTreeSet<String> = archive::formats(release);
-    let used = formats::used_formats(data);
-    let unknown: Vec<_> = used.difference(&readable_formats).collect();
+releases! {
+    b63ded3: alone, three;
+    b81221a: alone, three, level3;
+    be43a59: alone, three, level3, level4;
+}
+
+/// Nothing expires during a test, however old the archive is.
+const NO_EXPIRY: [&str; 3] = [
+    "log.retention.ms=-1",
+    "offsets.retention.minutes=2147483647",
+    "transaction.remove.expired.transaction.cleanup.interval.ms=2147483647",
+];
+
+/// Starts a standalone broker.
+fn start(data: &Path, endpoints: &Endpoints, settings: &[&str]) -> Process {
+    let http = format!("leat.http.listen={}", endpoints.http);
+    let defaults = [http.as_str(), "leat.pipeline.base.bytes=20000"];
+    Process::start(data, &endpoints.bootstrap, &[&defaults[..], &NO_EXPIRY, settings].concat())
+}
+
+fn stop(broker: Process) {
+    let (status, _) = broker.terminate();
+    assert!(status.success(), "{status}");
+}
+
+/// Waits until the lines match `expected`. On timeout, reports the first mismatch.
+async fn expect(subject: &str, expected: &[String], read: impl AsyncFn() -> Vec<String>) {
+    wait_until_async(&format!("the {subject} match those of the release"), async || {
+        let actual = read().await;
+        let at = actual.iter().zip(expected).take_while(|(actual, expected)| actual == expected).count();
+        match (actual.get(at), expected.get(at)) {
+            (None, None) => Ok(()),
+            (actual, expected) => Err(format!("line {}: found {actual:?}, expected {expected:?}", at + 1)),
+        }
+    })
+    .await;
+}
+
+/// Asserts that `release` can read these formats, so that a downgrade is possible.
+fn expect_formats(release: &str, used: &BTreeSet<String>) {
+    let unknown = used - &archive::formats(release);
     assert!(unknown.is_empty(), "{release} can not read this: {unknown:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn directory_of_each_release_is_fully_readable_and_writable() {
-    if skip_unless_leat("directory_of_each_release_is_fully_readable_and_writable") {
-        return;
-    }
-    for release in archive::releases() {
-        let transcript = Transcript::of(&release, "alone");
-        let mut broker =
-            KillableBroker::start_in(archive::unpack(&release, "alone"), &["log.cleaner.backoff.ms=50"]).await;
-        let endpoints = Endpoints { bootstrap: broker.bootstrap.clone(), http: broker.http.clone() };
-        let check_contents = async |when: &str| {
-            expect(&format!("{release}, {when}"), &transcript.contents, async || contents::read(&endpoints).await)
-                .await;
-        };
-        check_contents("at first").await;
-        broker.restart(|data| expect_formats(&release, data));
-        check_contents("after a stop").await;
-        broker.kill();
-        check_contents("after a kill").await;
-        broker.sql.execute(&transcript.statements).await.expect("statements");
-        let results = async || contents::results(&endpoints).await;
-        expect(&format!("{release}, results"), &transcript.results, results).await;
-        clients::resume(&endpoints).await;
-        broker.restart(|data| expect_formats(&release, data));
-        expect(&format!("{release}, results after a stop"), &transcript.results, results).await;
-        broker.stop().await;
+async fn check_standalone(release: &str) {
+    let (transcript, directory) = (Transcript::of(release, "alone"), archive::unpack(release, "alone"));
+    let (data, endpoints) = (directory.path().join("data"), Endpoints::allocate());
+    let start = || start(&data, &endpoints, &["log.cleaner.backoff.ms=50"]);
+    let (read, results) = (async || contents::read(&endpoints).await, async || contents::results(&endpoints).await);
+    let broker = start();
+    expect("contents", &transcript.contents, read).await;
+    stop(broker);
+    expect_formats(release, &used_formats(&data));
+    let broker = start();
+    expect("contents after a stop", &transcript.contents, read).await;
+    broker.kill();
+    let broker = start();
+    expect("contents after a kill", &transcript.contents, read).await;
+    endpoints.execute(&transcript.statements).await;
+    expect("results", &transcript.results, results).await;
+    clients::resume(&endpoints).await;
+    stop(broker);
+    expect_formats(release, &used_formats(&data));
+    let _broker = start();
+    expect("results after a stop", &transcript.results, results).await;
+}
+
+async fn check_cluster(release: &str) {
+    let transcript = Transcript::of(release, "three");
+    let mut cluster = Cluster::of(archive::unpack(release, "three"), 3, &NO_EXPIRY);
+    cluster.restart_all();
+    let [endpoints, second] =
+        [1, 2].map(|node| Endpoints { bootstrap: cluster.bootstrap(), http: cluster.http_address(node) });
+    let check_contents = async |subject: &str| {
+        let read = async || three_brokers::acknowledged(&transcript.contents, contents::read(&endpoints).await);
+        expect(subject, &transcript.contents, read).await;
+        three_brokers::check(&endpoints).await;
+    };
+    check_contents("contents").await;
+    (1..=3).for_each(|node| cluster.kill(node));
+    cluster.restart_all();
+    check_contents("contents after a kill").await;
+    second.execute(&transcript.statements).await;
+    expect("results", &transcript.results, async || contents::results(&endpoints).await).await;
+    for node in 1..=3 {
+        cluster.terminate(node);
+        expect_formats(release, &used_formats(&cluster.directory(node)));
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn killed_cluster_of_each_release_is_fully_readable_and_writable() {
-    if skip_unless_leat("killed_cluster_of_each_release_is_fully_readable_and_writable") {
-        return;
-    }
-    for release in archive::releases() {
-        let transcript = Transcript::of(&release, "three");
-        let mut cluster = Cluster::of(archive::unpack(&release, "three"), 3, &[]);
-        cluster.restart_all();
-        let endpoints = Endpoints { bootstrap: cluster.bootstrap(), http: cluster.http_address(1) };
-        let check_contents = async |when: &str| {
-            let read = async || three_brokers::acknowledged(&transcript.contents, contents::read(&endpoints).await);
-            expect(&format!("{release}, {when}"), &transcript.contents, read).await;
-            three_brokers::check(&endpoints).await;
-        };
-        check_contents("at first").await;
-        (1..=3).for_each(|node| cluster.kill(node));
-        cluster.restart_all();
-        check_contents("after a kill").await;
-        let mut sql = Sql::new(cluster.http_address(2));
-        sql.execute(&transcript.statements).await.expect("statements");
-        let results = async || contents::results(&endpoints).await;
-        expect(&format!("{release}, results"), &transcript.results, results).await;
-        for node in 1..=3 {
-            cluster.terminate(node);
-            expect_formats(&release, &cluster.directory(node));
-        }
-    }
+async fn check_level3(release: &str) {
+    let (transcript, directory) = (Transcript::of(release, "level3"), archive::unpack(release, "level3"));
+    let (data, endpoints) = (directory.path().join("data"), Endpoints::allocate());
+    level3::check_credentials(&data).await;
+    let start = || start(&data, &endpoints, &level3::SETTINGS);
+    let (read, results) = (async || level3::read(&endpoints).await, async || contents::results(&endpoints).await);
+    let broker = start();
+    expect("contents", &transcript.contents, read).await;
+    broker.kill();
+    let broker = start();
+    expect("contents after a kill", &transcript.contents, read).await;
+    endpoints.execute(&transcript.statements).await;
+    expect("results", &transcript.results, results).await;
+    level3::resume(&endpoints).await;
+    stop(broker);
+    expect_formats(release, &used_formats(&data));
+    let _broker = start();
+    expect("results after a stop", &transcript.results, results).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn level_3_data_of_each_release_is_preserved() {
-    if skip_unless_leat("level_3_data_of_each_release_is_preserved") {
-        return;
-    }
-    let releases = archive::releases_with("level3");
-    assert!(!releases.is_empty());
-    for release in releases {
-        let transcript = Transcript::of(&release, "level3");
-        let directory = archive::unpack(&release, "level3");
-        level3::check_credentials(&directory.path().join("data")).await;
-        let mut broker = KillableBroker::start_in(directory, &level3::SETTINGS).await;
-        let endpoints = Endpoints { bootstrap: broker.bootstrap.clone(), http: broker.http.clone() };
-        let read = async || level3::read(&endpoints).await;
-        expect(&format!("{release}, at first"), &transcript.contents, read).await;
-        broker.kill();
-        expect(&format!("{release}, after a kill"), &transcript.contents, read).await;
-        broker.sql.execute(&transcript.statements).await.expect("statements");
-        expect(&format!("{release}, results"), &transcript.results, async || contents::results(&endpoints).await).await;
-        level3::resume(&endpoints).await;
-        broker.restart(|data| expect_formats(&release, data));
-        broker.stop().await;
-    }
+async fn check_level4(release: &str) {
+    let (transcript, directory) = (Transcript::of(release, "level4"), archive::unpack(release, "level4"));
+    let (directory, endpoints) = (directory.path(), Endpoints::allocate());
+    let data = directory.join("data");
+    // tests/sql/tests/released_graphs checks that these plans have every kind of operator.
+    assert!(archive::plan_lines(&data) == fs::read_to_string(archive::plans_file(release)).expect("plans"));
+    snapshots::assert_mid_state(&data);
+    let local_start_offset = level4::local_start_offset(directory);
+    assert!(local_start_offset > 0, "no record is only in the store");
+
+    let (read, results) = (async || level4::read(&endpoints).await, async || level4::results(&endpoints).await);
+    let broker = level4::start(directory, &endpoints, &level4::LAZY_SETTINGS);
+    expect("contents", &transcript.contents, read).await;
+    broker.kill();
+    let broker = level4::start(directory, &endpoints, &level4::EAGER_SETTINGS);
+    expect("contents after a kill", &transcript.contents, read).await;
+    endpoints.execute(&transcript.statements).await;
+    expect("results", &transcript.results, results).await;
+    wait_until("this build has uploaded a chunk", || level4::local_start_offset(directory) > local_start_offset);
+    stop(broker);
+
+    let broker = level4::start(directory, &endpoints, &level4::LAZY_SETTINGS);
+    level4::back_up(&endpoints);
+    expect("results after a stop", &transcript.results, results).await;
+    stop(broker);
+    expect_formats(release, &(&used_formats(&data) | &used_store_formats(&directory.join("store"))));
+}
+
+async fn check_restore_point(release: &str) {
+    let (transcript, directory) = (Transcript::of(release, "level4"), archive::unpack(release, "level4"));
+    let (directory, endpoints) = (directory.path(), Endpoints::allocate());
+    level4::restore(directory);
+    let broker = level4::start(directory, &endpoints, &level4::LAZY_SETTINGS);
+    // The first line has the cluster id, which is new.
+    expect("contents", &transcript.contents[1..], async || level4::read(&endpoints).await.split_off(1)).await;
+    endpoints.execute(&transcript.statements).await;
+    expect("results", &transcript.results, async || level4::results(&endpoints).await).await;
+    stop(broker);
+    expect_formats(release, &used_formats(&directory.join("data")));
 }

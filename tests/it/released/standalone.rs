@@ -9,6 +9,7 @@ use leat_client::{
     ProducerRecord, ResourceKind, TopicPartition,
 };
 use leat_protocol::ErrorCode;
+use leat_tests::wait::wait_until_async;
 
 use crate::harness::{Partition, Target, TransactionalProducer};
 
@@ -212,9 +213,11 @@ async fn groups(admin: &Admin, bootstrap: &str) {
     let consumer = settings.iter().fold(consumer, |builder, (key, value)| builder.set(key, value).expect("a property"));
     let consumer = consumer.build().await.expect("a consumer");
     consumer.subscribe(&["deleted"]).await.expect("a subscription");
-    while consumer.assignment().is_empty() {
+    wait_until_async("the member has partitions", async || {
         consumer.poll(Duration::from_millis(50)).await.expect("records");
-    }
+        !consumer.assignment().is_empty()
+    })
+    .await;
     consumer.commit().await.expect("offsets");
     // A static member stays in its group.
     consumer.close().await;

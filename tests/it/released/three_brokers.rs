@@ -9,6 +9,7 @@ use leat_client::sql::Sql;
 use leat_client::{
     Admin, ConsumerRecord, Delivery, IsolationLevel, NewTopic, Producer, ProducerRecord, TopicPartition,
 };
+use leat_tests::wait::wait_until_async;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -126,9 +127,10 @@ pub(super) async fn kill_under_load(cluster: &mut Cluster) -> Vec<String> {
     for from in (0..VISITS).step_by(20) {
         sql.execute(&visits(from..from + 20)).await.expect("rows");
     }
-    while acknowledged.iter().any(|(_, acknowledged_offset)| acknowledged_offset.load(Ordering::Relaxed) < 20) {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    wait_until_async("every partition has acknowledged records", async || {
+        acknowledged.iter().all(|(_, offset)| offset.load(Ordering::Relaxed) >= 20)
+    })
+    .await;
     (1..=3).for_each(|node| cluster.kill(node));
     loads.shutdown().await;
     let to_line = |(partition, acknowledged_offset): (String, Arc<AtomicI64>)| {
@@ -153,6 +155,7 @@ async fn count(bootstrap: String, partition: i32, acknowledged: Arc<AtomicI64>) 
             if delivery_sender.send(delivery).await.is_err() {
                 return;
             }
+            // Paces the load, which keeps the archive small.
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };

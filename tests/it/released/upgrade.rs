@@ -6,13 +6,13 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leat_client::sql::Sql;
 use leat_client::{Consumer, ConsumerRecord, Error, IsolationLevel, Producer, ProducerRecord, Start, TopicPartition};
+use leat_tests::wait::wait_until_async;
 use tokio::task::JoinHandle;
 
-use super::TIMEOUT;
 use super::contents::{self, Endpoints};
 use crate::cluster::history::Load;
 use crate::cluster::{create, wait_in_sync};
@@ -113,12 +113,12 @@ impl Clients {
         self.copier.await.expect("transactions without an error");
         let output_partitions: Vec<_> =
             (0..PARTITIONS).map(|partition| TopicPartition::new(OUTPUT_TOPIC, partition)).collect();
-        let mut copied = Vec::new();
-        let started = Instant::now();
         // Transaction markers reach the partitions shortly after the program gets its response.
-        while copied.len() < counts[0] && started.elapsed() < TIMEOUT {
-            copied = contents::consume(&endpoints, &output_partitions, IsolationLevel::ReadCommitted).await;
-        }
+        let copied = wait_until_async("all copies are committed", async || {
+            let copied = contents::consume(&endpoints, &output_partitions, IsolationLevel::ReadCommitted).await;
+            if copied.len() >= counts[0] { Ok(copied) } else { Err(format!("{} of {}", copied.len(), counts[0])) }
+        })
+        .await;
         assert_exactly_once(OUTPUT_TOPIC, copied.iter().map(|record| (0, number(record))), &counts[..1]);
 
         let mut read = Vec::new();
