@@ -42,7 +42,7 @@ async fn archive_standalone(release: &str) -> BTreeSet<String> {
     standalone::fill(&endpoints.bootstrap, &endpoints.http).await;
     read_when_stable(async || contents::read(&endpoints).await).await;
     standalone::transactions(&broker.target);
-    stop(broker);
+    stop(broker, &data);
     archive::pack(slice::from_ref(&data), release, "alone");
     let archived_formats = formats::used_formats(&data);
     let broker = start(&data, &endpoints, &standalone::SETTINGS);
@@ -51,7 +51,7 @@ async fn archive_standalone(release: &str) -> BTreeSet<String> {
     endpoints.execute(&statements).await;
     let results = read_when_stable(async || contents::results(&endpoints).await).await;
     Transcript { contents, statements, results }.save(release, "alone");
-    stop(broker);
+    stop(broker, &data);
     &archived_formats | &formats::used_formats(&data)
 }
 
@@ -69,7 +69,7 @@ async fn archive_level3(release: &str) -> BTreeSet<String> {
     let broker = start(&data, &endpoints, &level3::SETTINGS);
     level3::fill(&endpoints).await;
     read_when_stable(async || level3::read(&endpoints).await).await;
-    stop(broker);
+    stop(broker, &data);
     archive::pack(slice::from_ref(&data), release, "level3");
     let archived_formats = formats::used_formats(&data);
     let broker = start(&data, &endpoints, &level3::SETTINGS);
@@ -78,7 +78,7 @@ async fn archive_level3(release: &str) -> BTreeSet<String> {
     endpoints.execute(&statements).await;
     let results = read_when_stable(async || contents::results(&endpoints).await).await;
     Transcript { contents, statements, results }.save(release, "level3");
-    stop(broker);
+    stop(broker, &data);
     &archived_formats | &formats::used_formats(&data)
 }
 
@@ -89,7 +89,7 @@ async fn archive_level4(release: &str) -> BTreeSet<String> {
     let broker = level4::start(directory.path(), &endpoints, &level4::EAGER_SETTINGS);
     level4::fill(directory.path(), &endpoints).await;
     read_when_stable(async || contents::read(&endpoints).await).await;
-    stop(broker);
+    stop(broker, &data);
 
     let broker = level4::start(directory.path(), &endpoints, &level4::LAZY_SETTINGS);
     level4::fill_after_snapshots(&endpoints).await;
@@ -107,7 +107,7 @@ async fn archive_level4(release: &str) -> BTreeSet<String> {
     endpoints.execute(&statements).await;
     let results = read_when_stable(async || level4::results(&endpoints).await).await;
     Transcript { contents, statements, results }.save(release, "level4");
-    stop(broker);
+    stop(broker, &data);
     &archived_formats | &formats::used_formats(&data)
 }
 

@@ -37,7 +37,7 @@ use leat_tests::wait::{wait_until, wait_until_async};
 use self::archive::Transcript;
 use self::contents::Endpoints;
 use self::formats::{used_formats, used_store_formats};
-use crate::harness::{Cluster, Process, skip_unless_leat};
+use crate::harness::{Cluster, Process, log_of, skip_unless_leat};
 
 /// Declares a module for each release, with the tests of its archives.
 macro_rules! releases {
@@ -83,8 +83,10 @@ releases! {
     be43a59: alone, three, level3, level4;
 }
 
-/// Nothing expires during a test, however old the archive is.
-const NO_EXPIRY: [&str; 3] = [
+/// Nothing expires during a test, however old the archive is, and a shutdown has time to sync
+/// every partition on a busy machine.
+const SETTINGS: [&str; 4] = [
+    "leat.stop.timeout.ms=60000",
     "log.retention.ms=-1",
     "offsets.retention.minutes=2147483647",
     "transaction.remove.expired.transaction.cleanup.interval.ms=2147483647",
@@ -94,12 +96,12 @@ const NO_EXPIRY: [&str; 3] = [
 fn start(data: &Path, endpoints: &Endpoints, settings: &[&str]) -> Process {
     let http = format!("leat.http.listen={}", endpoints.http);
     let defaults = [http.as_str(), "leat.pipeline.base.bytes=20000"];
-    Process::start(data, &endpoints.bootstrap, &[&defaults[..], &NO_EXPIRY, settings].concat())
+    Process::start(data, &endpoints.bootstrap, &[&defaults[..], &SETTINGS, settings].concat())
 }
 
-fn stop(broker: Process) {
+fn stop(broker: Process, data: &Path) {
     let (status, _) = broker.terminate();
-    assert!(status.success(), "{status}");
+    assert!(status.success(), "{status}; its log: {}", log_of(data));
 }
 
 /// Waits until the lines match `expected`. On timeout, reports the first mismatch.
@@ -128,7 +130,7 @@ async fn check_standalone(release: &str) {
     let (read, results) = (async || contents::read(&endpoints).await, async || contents::results(&endpoints).await);
     let broker = start();
     expect("contents", &transcript.contents, read).await;
-    stop(broker);
+    stop(broker, &data);
     expect_formats(release, &used_formats(&data));
     let broker = start();
     expect("contents after a stop", &transcript.contents, read).await;
@@ -138,7 +140,7 @@ async fn check_standalone(release: &str) {
     endpoints.execute(&transcript.statements).await;
     expect("results", &transcript.results, results).await;
     clients::resume(&endpoints).await;
-    stop(broker);
+    stop(broker, &data);
     expect_formats(release, &used_formats(&data));
     let _broker = start();
     expect("results after a stop", &transcript.results, results).await;
@@ -146,7 +148,7 @@ async fn check_standalone(release: &str) {
 
 async fn check_cluster(release: &str) {
     let transcript = Transcript::of(release, "three");
-    let mut cluster = Cluster::of(archive::unpack(release, "three"), 3, &NO_EXPIRY);
+    let mut cluster = Cluster::of(archive::unpack(release, "three"), 3, &SETTINGS);
     cluster.restart_all();
     let [endpoints, second] =
         [1, 2].map(|node| Endpoints { bootstrap: cluster.bootstrap(), http: cluster.http_address(node) });
@@ -181,7 +183,7 @@ async fn check_level3(release: &str) {
     endpoints.execute(&transcript.statements).await;
     expect("results", &transcript.results, results).await;
     level3::resume(&endpoints).await;
-    stop(broker);
+    stop(broker, &data);
     expect_formats(release, &used_formats(&data));
     let _broker = start();
     expect("results after a stop", &transcript.results, results).await;
@@ -206,24 +208,25 @@ async fn check_level4(release: &str) {
     endpoints.execute(&transcript.statements).await;
     expect("results", &transcript.results, results).await;
     wait_until("this build has uploaded a chunk", || level4::local_start_offset(directory) > local_start_offset);
-    stop(broker);
+    stop(broker, &data);
 
     let broker = level4::start(directory, &endpoints, &level4::LAZY_SETTINGS);
     level4::back_up(&endpoints);
     expect("results after a stop", &transcript.results, results).await;
-    stop(broker);
+    stop(broker, &data);
     expect_formats(release, &(&used_formats(&data) | &used_store_formats(&directory.join("store"))));
 }
 
 async fn check_restore_point(release: &str) {
     let (transcript, directory) = (Transcript::of(release, "level4"), archive::unpack(release, "level4"));
     let (directory, endpoints) = (directory.path(), Endpoints::allocate());
+    let data = directory.join("data");
     level4::restore(directory);
     let broker = level4::start(directory, &endpoints, &level4::LAZY_SETTINGS);
     // The first line has the cluster id, which is new.
     expect("contents", &transcript.contents[1..], async || level4::read(&endpoints).await.split_off(1)).await;
     endpoints.execute(&transcript.statements).await;
     expect("results", &transcript.results, async || level4::results(&endpoints).await).await;
-    stop(broker);
-    expect_formats(release, &used_formats(&directory.join("data")));
+    stop(broker, &data);
+    expect_formats(release, &used_formats(&data));
 }

@@ -55,7 +55,7 @@ pub(super) async fn check(release: &str) {
     sql.execute(&transcript.statements).await.expect("statements");
     let results = async || contents::results(&endpoints).await;
     expect("results", &transcript.results, results).await;
-    stop(broker);
+    stop(broker, &data);
     let _broker = start(&data, &endpoints, &["log.cleaner.backoff.ms=50"]);
     expect("results after a stop", &transcript.results, results).await;
 
