@@ -16,6 +16,7 @@ mod failure;
 mod infer;
 mod pipeline_topics;
 mod placement;
+mod prepare;
 mod print;
 mod progress;
 mod pull;
@@ -24,6 +25,7 @@ mod read_only;
 mod read_your_writes;
 mod rejections;
 mod replace;
+mod rules;
 mod savepoint;
 mod schemas;
 mod settings;
@@ -54,7 +56,8 @@ use self::authorization::SqlAuthorizer;
 use self::create::CreateAs;
 use self::event_sender::EventSender;
 pub use self::failure::Failure;
-use self::infer::{RejectedRecords, UndeclaredTopics};
+use self::infer::RejectedRecords;
+use self::prepare::{PreparedStatement, prepare};
 use self::stored::StoredStatement;
 pub use self::views::start as start_views;
 use leat_metadata::{ErrorKind, VIEW_SETTING};
@@ -204,24 +207,27 @@ async fn execute_statements(
     if script.read_only {
         read_only::check(&parsed)?;
     }
+    let visible_catalog = || authorizer.filter_catalog(pipelines.catalog(&server.image()));
+    let refusals = boxed(rules::later_refusals(server, visible_catalog, &parsed, &settings, out)).await;
     for (index, statement) in parsed.iter().enumerate() {
         out.meter.wait_for_time().await;
-        let visible_catalog = || authorizer.filter_catalog(pipelines.catalog(&server.image()));
-        let mut catalog = visible_catalog();
-        let mut statement_settings = settings::effective_settings(server, &catalog, statement, &settings);
+        let (cx, catalog) = (infer::Context { authorizer: &authorizer, settings: &settings, out }, visible_catalog());
         // No statement of a statement set starts unless all of them compile and are authorized.
-        for other in parsed.iter().skip(index + 1).take(statement.statement_set_len.saturating_sub(1)) {
-            let other_settings = settings::effective_settings(server, &catalog, other, &settings);
-            let (cx, mut catalog) =
-                (infer::Context { authorizer: &authorizer, settings: &other_settings, out }, catalog.clone());
-            boxed(UndeclaredTopics::add_to(cx, &mut catalog, other)).await?;
-            authorizer.check(&catalog, &settings::compile(server, &catalog, other, &other_settings, false)?.action)?;
+        for (index, other) in parsed.iter().enumerate().skip(index).take(statement.statement_set_len).skip(1) {
+            let other = boxed(prepare(cx, catalog.clone(), other, refusals.get(&index), false)).await?;
+            authorizer.check(&other.catalog, &other.compiled.action)?;
         }
-        let cx = infer::Context { authorizer: &authorizer, settings: &statement_settings, out };
-        let with_columns = boxed(infer::add_columns(cx, &catalog, statement)).await?;
+        let PreparedStatement {
+            mut compiled,
+            settings: mut statement_settings,
+            mut catalog,
+            with_columns,
+            undeclared,
+            target_view,
+            rules_notice,
+        } = boxed(prepare(cx, catalog, statement, refusals.get(&index), script.until_end)).await?;
         let statement = with_columns.as_ref().unwrap_or(statement);
-        let undeclared = boxed(UndeclaredTopics::add_to(cx, &mut catalog, statement)).await?;
-        let mut compiled = settings::compile(server, &catalog, statement, cx.settings, script.until_end)?;
+        let cx = infer::Context { authorizer: &authorizer, settings: &statement_settings, out };
         if boxed(undeclared.store_for(cx, &catalog, &compiled.action)).await? {
             catalog = visible_catalog();
             compiled = settings::compile(server, &catalog, statement, cx.settings, script.until_end)?;
@@ -250,6 +256,10 @@ async fn execute_statements(
         if with_columns.is_none() {
             boxed(infer::report_absent_columns(cx, &catalog, &undeclared, &action)).await?;
         }
+        out.send_notices(Vec::from_iter(rules_notice)).await?;
+        if let Some(view) = target_view.filter(|_| !matches!(action, Action::Explain(_))) {
+            boxed(views::replace_by_pipeline(pipelines, &view)).await?;
+        }
         let authorized = catalog.clone();
         if boxed(views::materialize_for(pipelines, &catalog, &action, script.read_only)).await? {
             catalog = visible_catalog();
@@ -258,10 +268,7 @@ async fn execute_statements(
             if name == RULES_SETTING {
                 settings::check_rules(server, value.as_ref())?;
             }
-            match &value {
-                Some(value) => settings.insert(name.clone(), value.clone()),
-                None => settings.remove(&name),
-            };
+            settings::set(&mut settings, &name, value.as_ref());
             out.send(Event::Setting(name, value)).await?;
             continue;
         }

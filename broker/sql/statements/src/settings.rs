@@ -21,10 +21,19 @@ fn level_of(rules: u32) -> u32 {
     }
 }
 
-/// The newest SQL rules version that every broker supports. With a newer one, some brokers would
-/// compute different results.
-pub(super) fn newest_supported_rules(server: &Server) -> u32 {
-    (1..=LATEST_RULES_VERSION).rfind(|rules| level_of(*rules) <= server.image().level()).unwrap_or(1)
+/// The rules version of new statements: the configured one, or the latest, as far as every broker
+/// supports it. With a newer one, some brokers would compute different results.
+pub(super) fn default_rules(server: &Server) -> u32 {
+    let configured = server.config().leat_sql_default_rules.unwrap_or(LATEST_RULES_VERSION);
+    (1..=configured).rfind(|rules| level_of(*rules) <= server.image().level()).unwrap_or(1)
+}
+
+/// Applies `SET`, or `UNSET` if there is no value.
+pub(super) fn set(session: &mut Overrides, name: &str, value: Option<&String>) {
+    match value {
+        Some(value) => session.insert(name.to_owned(), value.clone()),
+        None => session.remove(name),
+    };
 }
 
 /// Rejects a feature that some broker of the cluster may not support.
@@ -83,6 +92,10 @@ pub(super) fn compile(
             Ok(()) if inherited_rules(server, catalog, &statement.kind) == Some(rules) => format!(
                 "It inherits version {rules} from the state that it continues with: start anew with START FROM EARLIEST"
             ),
+            Ok(()) if default_rules(server) < GRAPH_RULES_VERSION => format!(
+                "The broker has leat.sql.default.rules={}: SET '{RULES_SETTING}' = '{GRAPH_RULES_VERSION}'",
+                default_rules(server)
+            ),
             Ok(()) => format!("The session has set version {rules}: UNSET '{RULES_SETTING}'"),
         };
         failure.with_hint(&format!("The statement needs rules version {GRAPH_RULES_VERSION}. {remedy}."))
@@ -113,7 +126,7 @@ pub(super) fn effective_settings(
     let types = catalog.definitions.types().iter().filter(|(name, _)| text.contains(name.as_str()));
     settings.extend(types.map(|(name, data_type)| (format!("{TYPE_PREFIX}{name}"), data_type.to_string())));
     if !settings.contains_key(RULES_SETTING) {
-        let rules = inherited_rules(server, catalog, &statement.kind).unwrap_or_else(|| newest_supported_rules(server));
+        let rules = inherited_rules(server, catalog, &statement.kind).unwrap_or_else(|| default_rules(server));
         if rules > 1 {
             settings.insert(RULES_SETTING.to_owned(), rules.to_string());
         }
@@ -123,7 +136,7 @@ pub(super) fn effective_settings(
 
 /// The rules version of the state that a statement continues with: that of the replaced statement,
 /// or of a savepoint.
-fn inherited_rules(server: &Server, catalog: &Catalog, kind: &StatementKind) -> Option<u32> {
+pub(super) fn inherited_rules(server: &Server, catalog: &Catalog, kind: &StatementKind) -> Option<u32> {
     let (name, start) = match kind {
         StatementKind::CreateAs(create) => (create.or_replace.then_some(&create.name), create.query.start.as_ref()),
         StatementKind::InsertSelect { query, .. } => (None, query.start.as_ref()),

@@ -26,7 +26,7 @@ pub(super) async fn run(
     let (statement, name) = (&entry.statement, &entry.statement.name);
     settings::require_feature_level(server, SQL_SEMANTICS_V2_LEVEL, "UPGRADE")?;
     let rules = rules_version(&statement.settings);
-    if rules == TARGET_RULES_VERSION && settings::newest_supported_rules(server) > rules {
+    if rules == TARGET_RULES_VERSION && settings::default_rules(server) > rules {
         out.send(Event::Notice(format!(
             "Rules version {GRAPH_RULES_VERSION} plans statements differently, and cannot continue with the state of \
              {name}. CREATE OR REPLACE ... START FROM, or a new pipeline, gets that version."

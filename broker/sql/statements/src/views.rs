@@ -23,7 +23,7 @@ use tokio::sync::mpsc;
 use super::authorization::authorize_as;
 use super::create::{CreateAs, NewPipeline};
 use super::stored::StoredStatement;
-use super::{Failure, counts, progress, schemas};
+use super::{Failure, counts, progress, replace, schemas};
 
 /// After a failure, a view is not tried again for this long, unless the metadata changes. Clients
 /// poll for missing topics.
@@ -77,7 +77,10 @@ pub(super) async fn materialize_for(
             plan.sources().map(|source| source.topic.as_str()).chain([plan.output().topic.as_str()]).collect()
         }
         Action::InsertValues { topic, .. } => vec![topic.as_str()],
-        Action::Assert(assert) if assert.kind == AssertTarget::Topic && !assert.negated => vec![assert.name.as_str()],
+        Action::Assert(assert) if assert.kind == AssertTarget::Topic && !assert.negated => {
+            vec![output_topic(&image, &assert.name)]
+        }
+        Action::Print(print) => vec![output_topic(&image, &print.topic)],
         _ => query_topics(action),
     };
     let pipeline =
@@ -99,6 +102,12 @@ pub(super) async fn materialize_for(
     Ok(!views.is_empty())
 }
 
+/// The output topic that a missing side output would belong to; for any other topic, that topic.
+fn output_topic<'a>(image: &Image, topic: &'a str) -> &'a str {
+    let output = topic.strip_suffix("-rejected").or(topic.strip_suffix("-late"));
+    output.filter(|_| image.topic(topic).is_none() && !image.is_missing_view_topic(topic)).unwrap_or(topic)
+}
+
 /// Creates the pipeline of a view, unless it has one.
 pub(super) async fn materialize(pipelines: &Pipelines, name: &str) -> Result<(), Failure> {
     let server = &pipelines.server;
@@ -116,6 +125,24 @@ pub(super) async fn materialize(pipelines: &Pipelines, name: &str) -> Result<(),
     if server.image().statement(name).is_some_and(|view| view.topics.is_some()) { Ok(()) } else { result }
 }
 
+/// Replaces an inlined view by an ordinary pipeline. `view` has the settings of that pipeline.
+pub(super) async fn replace_by_pipeline(pipelines: &Pipelines, view: &Statement) -> Result<(), Failure> {
+    let server = &pipelines.server;
+    let catalog = pipelines.catalog(&server.image());
+    materialize_for(pipelines, &catalog, &catalog.view_pipeline(view)?, false).await?;
+    let _guard = server.view_requests.creation_lock.lock().await;
+    let image = server.image();
+    // A concurrent INSERT may have been faster.
+    if image
+        .statement(&view.name)
+        .is_some_and(|current| current.number == view.number && !current.settings.contains_key(VIEW_SETTING))
+    {
+        return Ok(());
+    }
+    replace::check_unused(pipelines, view)?;
+    create_pipeline(server, &pipelines.catalog(&image), view).await
+}
+
 async fn create_pipeline(server: &Arc<Server>, catalog: &Catalog, view: &Statement) -> Result<(), Failure> {
     let mut action = catalog.view_pipeline(view)?;
     // A statement that was stored without an authorizer has no creator, and is unrestricted.
@@ -130,7 +157,9 @@ async fn create_pipeline(server: &Arc<Server>, catalog: &Catalog, view: &Stateme
     if reads_own_output(&create_as.plan) {
         return Err(Failure::new(ErrorKind::Conflict, format!("it reads topic '{}' itself", view.name)));
     }
-    mark_materialized(&mut settings);
+    if settings.contains_key(VIEW_SETTING) {
+        mark_materialized(&mut settings);
+    }
     let stored = StoredStatement { settings: &settings, ..StoredStatement::of(server, view) };
     let mut pipeline = NewPipeline::check(server, catalog, &stored, create_as).await?;
     (pipeline.record.view, pipeline.record.replaces) = (view.number, true);

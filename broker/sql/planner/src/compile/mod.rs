@@ -37,6 +37,7 @@ mod statement;
 mod temporal;
 mod to_sql;
 mod typer;
+pub mod version_2;
 mod view;
 mod windowed_source;
 

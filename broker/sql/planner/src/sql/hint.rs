@@ -49,6 +49,11 @@ pub(super) fn split(tokens: &[TokenWithSpan]) -> (Vec<TokenWithSpan>, Vec<Hint>)
 }
 
 impl Hint {
+    /// Whether the comment has `OPTIONS`, even if it cannot be parsed.
+    pub(crate) fn mentions_options(&self) -> bool {
+        self.text.to_uppercase().contains("OPTIONS")
+    }
+
     /// Parses the comment. Every location in the result is that of the comment.
     ///
     /// # Errors

@@ -4,6 +4,14 @@ use super::{FromClause, Identifier, Query, StatementKind, TableKind, TableRefere
 use std::sync::Arc;
 
 impl StatementKind {
+    /// The name after `INSERT INTO`.
+    pub fn insert_target(&self) -> Option<&Identifier> {
+        match self {
+            StatementKind::InsertSelect { into, .. } | StatementKind::InsertValues { into, .. } => Some(into),
+            _ => None,
+        }
+    }
+
     /// The names whose columns the statement needs, without those that its `WITH` clauses define.
     pub fn source_names(&self) -> Vec<&Identifier> {
         let mut collector = NameCollector::default();

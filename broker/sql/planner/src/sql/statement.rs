@@ -39,6 +39,13 @@ pub struct Statement {
     pub statement_set_len: usize,
 }
 
+impl Statement {
+    /// The statement that this one explains, or else this one.
+    pub fn without_explain(&self) -> &Statement {
+        if let StatementKind::Explain(statement) = &self.kind { statement.without_explain() } else { self }
+    }
+}
+
 /// The named types defined by `CREATE TYPE`, by upper-case name.
 pub type Types = std::collections::BTreeMap<String, Type>;
 

@@ -10,7 +10,7 @@ use crate::sql::{Error, Query, TableKind, TableReference};
 use sqlparser::ast::{self, Expr, FunctionArguments, SelectItem};
 
 /// The expressions of a query's own clauses, except those in `FROM`.
-pub(super) fn expressions(query: &Query) -> impl Iterator<Item = &Expr> {
+pub(in crate::compile) fn expressions(query: &Query) -> impl Iterator<Item = &Expr> {
     let select = &query.select;
     let items = select.projection.iter().filter_map(item_expr);
     let conditions = [&select.selection, &select.having, &select.qualify].into_iter().flatten();

@@ -33,7 +33,7 @@ mod tests;
 mod time;
 mod unnest;
 
-pub(super) use check::check_query;
+pub(super) use check::{check_query, expressions};
 pub(super) use client::{client_query, is_pull_query};
 pub(super) use create::create;
 pub(super) use insert::insert;

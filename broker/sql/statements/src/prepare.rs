@@ -1,0 +1,82 @@
+//! Compiles a statement of a script: chooses its rules version, and infers the columns that it
+//! needs. Stores nothing.
+
+use std::sync::Arc;
+
+use leat_config::Overrides;
+use leat_planner::compile::Compiled;
+use leat_planner::sql::Statement;
+use leat_sql_runtime::Catalog;
+
+use super::infer::{self, UndeclaredTopics};
+use super::{Failure, ScriptError, boxed, rules, settings};
+
+pub(super) struct PreparedStatement {
+    pub(super) compiled: Compiled,
+    /// The effective settings.
+    pub(super) settings: Overrides,
+    /// The catalog that it is compiled with.
+    pub(super) catalog: Arc<Catalog>,
+    /// The statement with its inferred columns, if it had none.
+    pub(super) with_columns: Option<Statement>,
+    pub(super) undeclared: UndeclaredTopics,
+    /// The view that has to become a pipeline before the statement inserts into it.
+    pub(super) target_view: Option<leat_metadata::Statement>,
+    pub(super) rules_notice: Option<String>,
+}
+
+/// `session` has the settings of the session. With `later_refusal`, the script needs version 2 of
+/// this statement.
+pub(super) async fn prepare(
+    session: infer::Context<'_>,
+    catalog: Arc<Catalog>,
+    statement: &Statement,
+    later_refusal: Option<&Failure>,
+    until_end: bool,
+) -> Result<PreparedStatement, ScriptError> {
+    let (authorizer, server) = (session.authorizer, session.authorizer.server);
+    let settings = settings::effective_settings(server, &catalog, statement, session.settings);
+    let cx = infer::Context { settings: &settings, ..session };
+    if !rules::is_default(server, &catalog, statement, session.settings) {
+        return compile(cx, catalog, statement, until_end).await;
+    }
+    let fall_back = |refusal| rules::fall_back(authorizer, catalog.clone(), statement, &settings, refusal);
+    let fallback = match later_refusal.and_then(|refusal| fall_back(refusal.clone()).ok()) {
+        Some(fallback) => fallback,
+        None => match compile(cx, catalog.clone(), statement, until_end).await {
+            Ok(prepared) => {
+                let (statement, action) =
+                    (prepared.with_columns.as_ref().unwrap_or(statement), &prepared.compiled.action);
+                let rules_notice = rules::difference_notice(authorizer, &catalog, statement, &settings, action);
+                return Ok(PreparedStatement { rules_notice, ..prepared });
+            }
+            Err(ScriptError::Failed(refusal)) => fall_back(refusal)?,
+            Err(ScriptError::Disconnected) => return Err(ScriptError::Disconnected),
+        },
+    };
+    let cx = infer::Context { settings: &fallback.settings, ..session };
+    let prepared = compile(cx, fallback.catalog, statement, until_end).await?;
+    Ok(PreparedStatement { target_view: fallback.view, rules_notice: Some(fallback.notice), ..prepared })
+}
+
+async fn compile(
+    cx: infer::Context<'_>,
+    mut catalog: Arc<Catalog>,
+    statement: &Statement,
+    until_end: bool,
+) -> Result<PreparedStatement, ScriptError> {
+    let with_columns = boxed(infer::add_columns(cx, &catalog, statement)).await?;
+    let statement = with_columns.as_ref().unwrap_or(statement);
+    let undeclared = boxed(UndeclaredTopics::add_to(cx, &mut catalog, statement)).await?;
+    let compiled = settings::compile(cx.authorizer.server, &catalog, statement, cx.settings, until_end)?;
+    let settings = cx.settings.clone();
+    Ok(PreparedStatement {
+        compiled,
+        settings,
+        catalog,
+        with_columns,
+        undeclared,
+        target_view: None,
+        rules_notice: None,
+    })
+}
