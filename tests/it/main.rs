@@ -23,7 +23,7 @@
 //! kills        thousands of kills and power losses, each with a thousand records in flight
 //! file_ownership    files a broker must not touch; strays: partitions that are not in the metadata
 //! security     ACLs, quotas, and regressions known from other brokers
-//! released     the data of earlier releases
+//! released     the data of earlier releases; released_sql: their SQL
 //! documents    references in the documentation; architecture: the dependency rules of ARCHITECTURE.md
 //! cli          the commands of the binary, and those in the documentation
 //! cluster_command   `leat cluster`: brokers that outlive the command that started them
@@ -72,6 +72,7 @@ mod quorum;
 mod reassignments;
 mod registry;
 mod released;
+mod released_sql;
 mod resource_limits;
 mod retention;
 mod schema_validation;

@@ -272,6 +272,16 @@ async fn a_view_gets_its_topic_only_with_the_permissions_of_its_creator() {
     assert_eq!(rows(&mut admin, "PRINT pages FROM BEGINNING LIMIT 1").await.len(), 1);
     // The creator may not read the topic, and needs not.
     expect(&mut user, "pages", &[&[json!("x"), json!(1)]]).await;
+
+    // A fallback to rules version 2 needs the permissions of that plan, and changes no view of others.
+    let view = "CREATE TABLE f (page STRING) WITH ('connector'='kafka', 'topic'='clicks', 'format'='json');
+        CREATE VIEW pages2 AS SELECT page FROM f";
+    admin.execute(view).await.expect("a view");
+    let rejected = rejection(&mut user, "SELECT ROWOFFSET FROM pages2").await;
+    assert!(rejected.contains("ann is not authorized to read topic pages2"), "{rejected}");
+    let rejected = rejection(&mut user, "INSERT INTO pages2 (page) VALUES ('y')").await;
+    assert!(rejected.contains("drop pages2, and create it again"), "{rejected}");
+    assert_eq!(rows(&mut admin, "SHOW PIPELINES").await.len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
