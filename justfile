@@ -48,7 +48,7 @@ doc:
 # Rewrite the generated pages and the command output in the documentation
 [group('check')]
 write-docs:
-    LEAT_WRITE_DOCS=1 cargo test --workspace --lib --test messages --test cli -- docs_ document:: pages::
+    LEAT_WRITE_DOCS=1 cargo test --workspace --lib --test messages --test it -- --include-ignored docs_ document:: pages::
 
 # Test the HTTP API against its OpenAPI document; `just openapi --seed 2 --examples 500` runs longer
 [group('check')]

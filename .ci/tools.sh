@@ -10,6 +10,9 @@ install_debian_packages() {
   local packages=() node
   command -v cc >/dev/null || packages+=(build-essential)
   command -v kcat >/dev/null || packages+=(kcat)
+  command -v curl >/dev/null || packages+=(curl)
+  command -v jq >/dev/null || packages+=(jq)
+  command -v mkfs.ext4 >/dev/null || packages+=(e2fsprogs)
   command -v openssl >/dev/null || packages+=(openssl)
   # Tests delay system calls, cut the power of file systems, and create networks.
   command -v strace >/dev/null || packages+=(strace)

@@ -8,8 +8,8 @@
 //! The tests themselves are in one binary, `it/main.rs`. The checker does no I/O and reads no
 //! clock.
 //!
-//! The tests of all crates also use [`tier`] to scale long tests and [`skip`] to report skips.
-//! [`object_store`] has an S3 server for them.
+//! The tests of all crates also use [`tier`] to scale long tests, [`wait`] for conditions and
+//! [`port`] for free ports. [`object_store`] has an S3 server for them.
 
 #![forbid(unsafe_code)]
 

@@ -61,7 +61,8 @@ pub(super) fn plan_lines(data: &Path) -> String {
 pub(crate) fn unpack(release: &str, name: &str) -> TempDir {
     let copy = tempfile::tempdir().expect("a directory");
     let archive = directory().join(release).join(name).with_extension("tar.gz");
-    tar(Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(copy.path()));
+    let file = fs::File::open(archive).expect("an archive");
+    tar::Archive::new(flate2::read::GzDecoder::new(file)).unpack(copy.path()).expect("a valid archive");
     copy
 }
 
@@ -92,10 +93,6 @@ pub(super) fn pack(data: &[PathBuf], release: &str, name: &str) {
         let (parent, name) = (directory.parent().expect("a parent"), directory.file_name().expect("a name"));
         command.arg("-C").arg(parent).arg(name);
     }
-    tar(&mut command);
-}
-
-fn tar(command: &mut Command) {
     assert!(command.status().expect("tar").success(), "{command:?}");
 }
 
