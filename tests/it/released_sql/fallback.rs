@@ -46,8 +46,8 @@ async fn a_refused_statement_runs_under_version_2_unless_the_session_sets_versio
 async fn a_query_of_the_offsets_of_a_view_waits_for_its_topic() {
     let broker = broker_with_sources(&[]).await;
     run(&broker, VIEW).await;
-    let mut sql = Sql::new(broker.http_addresses()[0].to_string());
-    for end in ["", "EMIT CHANGES LIMIT 1"] {
+    for (until_end, end) in [(true, ""), (false, "EMIT CHANGES LIMIT 1")] {
+        let mut sql = Sql::new(broker.http_addresses()[0].to_string()).until_end(until_end);
         let query = format!("SELECT n, ROWPARTITION AS p, ROWOFFSET AS o FROM large {end};");
         assert_eq!(sql.rows::<Json>(&query).await.expect("rows"), [json!({ "n": 2, "p": 0, "o": 0 })]);
     }

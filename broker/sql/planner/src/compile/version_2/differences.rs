@@ -168,7 +168,8 @@ fn expression_difference<'a>(exprs: impl Iterator<Item = &'a ast::Expr>, source:
     let difference = |expr: &ast::Expr| {
         if let ast::Expr::Cast { data_type, expr, .. } = expr {
             let precision = parse_type_name(&data_type.to_string(), location_of(expr)).ok()?.precision?;
-            return (precision < 3 && source.dialect.follows_flink()).then(|| format!("CAST to {data_type} truncates"));
+            return (precision < 3 && source.dialect.follows_flink())
+                .then(|| format!("CAST to TIMESTAMP({precision}) truncates"));
         }
         let (name, argument_count) = (function_name(expr)?, operands(expr).len());
         let is_corrected = |overload: &'static function::Function| {
