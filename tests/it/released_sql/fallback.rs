@@ -67,6 +67,10 @@ async fn mistakes_and_clauses_that_version_2_got_wrong_keep_the_error_of_version
     for (script, expected) in [
         ("SELECT m FROM (SELECT n FROM clicks);", "no column 'm'"),
         ("SELECT * FROM users HAVING city = 'rome';", "HAVING needs GROUP BY"),
+        (
+            "SELECT id, COUNT(*) FROM clicks WINDOW HOPPING (SIZE 2 DAYS, ADVANCE BY 1 SECOND) GROUP BY id EMIT CHANGES;",
+            "100000 windows",
+        ),
         ("SELECT 1 WHERE FALSE;", "without FROM"),
         ("CREATE STREAM s AS SELECT * FROM clicks OFFSET 1;", "OFFSET"),
         ("SELECT /*+ UNKNOWN */ * FROM clicks FETCH FIRST 1 ROWS ONLY;", "UNKNOWN"),
@@ -130,7 +134,12 @@ async fn an_insert_turns_an_unused_view_into_a_pipeline_that_survives_a_restart(
     let insert = "INSERT INTO top SELECT id, n FROM clicks WHERE n = 1;";
     run(&broker, &format!("EXPLAIN {insert}")).await;
     assert_eq!(versions(&broker).await, json!({}));
-    assert!(run(&broker, insert).await.notices.contains("The view top becomes a pipeline of version 2."));
+    assert!(
+        run(&broker, insert)
+            .await
+            .notices
+            .contains("The view top becomes a pipeline of version 2, whose columns are (id, n).")
+    );
     broker.stop();
 
     let broker = start();
@@ -138,4 +147,25 @@ async fn an_insert_turns_an_unused_view_into_a_pipeline_that_survives_a_restart(
     let script = "INSERT INTO top VALUES ('c', 3); INSERT INTO clicks VALUES ('d', 4); SELECT * FROM top;";
     assert_eq!(sorted_rows(&broker, script).await, json!([["a", 1], ["b", 2], ["c", 3], ["d", 4]]));
     broker.stop();
+}
+
+#[tokio::test]
+async fn a_statement_set_reads_a_view_and_inserts_into_it() {
+    let broker = broker_with_sources(&[]).await;
+    let sink = "CREATE TABLE sink (id STRING, n INT) WITH ('connector'='kafka', 'topic'='sink', 'format'='json');";
+    run(&broker, &format!("{VIEW} {sink}")).await;
+    let set = "EXECUTE STATEMENT SET BEGIN
+        INSERT INTO sink SELECT * FROM large;
+        INSERT INTO large SELECT id, n FROM flink_clicks WHERE n = 1;
+        END;";
+    assert!(run(&broker, set).await.notices.contains("The view large becomes a pipeline of version 2"));
+    assert_eq!(sorted_rows(&broker, "SELECT * FROM sink;").await, json!([["a", 1], ["b", 2]]));
+}
+
+#[tokio::test]
+async fn the_notice_says_that_a_join_falls_back_to_a_lookup() {
+    let broker = broker_with_sources(&[]).await;
+    let join = "EXPLAIN CREATE STREAM s AS SELECT /*+ STATE_TTL('typo'='1h') */ c.id, u.city
+        FROM clicks c JOIN users u ON c.id = u.id;";
+    assert!(run(&broker, join).await.notices.contains("Its join is a lookup"));
 }

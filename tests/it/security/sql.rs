@@ -281,6 +281,12 @@ async fn a_view_gets_its_topic_only_with_the_permissions_of_its_creator() {
     assert!(rejected.contains("ann is not authorized to read topic pages2"), "{rejected}");
     let rejected = rejection(&mut user, "INSERT INTO pages2 (page) VALUES ('y')").await;
     assert!(rejected.contains("drop pages2, and create it again"), "{rejected}");
+    // Nor does the permission for a side output start the pipeline of a hidden view.
+    let hidden = "CREATE STREAM staff (name STRING) WITH (kafka_topic='staff', value_format='JSON', partitions=1);
+        CREATE VIEW hidden AS SELECT name FROM staff";
+    admin.execute(hidden).await.expect("a view");
+    fixture.allow(&[acl_for_ann(AclOperation::Read, "hidden-rejected")]).await;
+    user.execute("ASSERT TOPIC 'hidden-rejected'").await.expect_err("no topic");
     assert_eq!(rows(&mut admin, "SHOW PIPELINES").await.len(), 1);
 }
 

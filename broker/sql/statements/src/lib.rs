@@ -211,11 +211,26 @@ async fn execute_statements(
     let refusals = boxed(rules::later_refusals(server, visible_catalog, &parsed, &settings, out)).await;
     for (index, statement) in parsed.iter().enumerate() {
         out.meter.wait_for_time().await;
-        let (cx, catalog) = (infer::Context { authorizer: &authorizer, settings: &settings, out }, visible_catalog());
+        let (cx, mut catalog) =
+            (infer::Context { authorizer: &authorizer, settings: &settings, out }, visible_catalog());
         // No statement of a statement set starts unless all of them compile and are authorized.
+        let mut target_views = Vec::new();
         for (index, other) in parsed.iter().enumerate().skip(index).take(statement.statement_set_len).skip(1) {
             let other = boxed(prepare(cx, catalog.clone(), other, refusals.get(&index), false)).await?;
             authorizer.check(&other.catalog, &other.compiled.action)?;
+            if !matches!(other.compiled.action, Action::Explain(_)) {
+                target_views.extend(other.target_view.zip(other.rules_notice));
+            }
+        }
+        // A view cannot become a pipeline once an earlier statement of the set reads it.
+        if !target_views.is_empty() {
+            let first = boxed(prepare(cx, catalog, statement, refusals.get(&index), false)).await?;
+            authorizer.check(&first.catalog, &first.compiled.action)?;
+            for (view, notice) in target_views {
+                out.send(Event::Notice(notice)).await?;
+                boxed(views::replace_by_pipeline(pipelines, &view)).await?;
+            }
+            catalog = visible_catalog();
         }
         let PreparedStatement {
             mut compiled,

@@ -78,9 +78,9 @@ pub(super) async fn materialize_for(
         }
         Action::InsertValues { topic, .. } => vec![topic.as_str()],
         Action::Assert(assert) if assert.kind == AssertTarget::Topic && !assert.negated => {
-            vec![output_topic(&image, &assert.name)]
+            vec![output_topic(&image, catalog, &assert.name)]
         }
-        Action::Print(print) => vec![output_topic(&image, &print.topic)],
+        Action::Print(print) => vec![output_topic(&image, catalog, &print.topic)],
         _ => query_topics(action),
     };
     let pipeline =
@@ -102,10 +102,11 @@ pub(super) async fn materialize_for(
     Ok(!views.is_empty())
 }
 
-/// The output topic that a missing side output would belong to; for any other topic, that topic.
-fn output_topic<'a>(image: &Image, topic: &'a str) -> &'a str {
+/// The view of `catalog` that a missing side output would belong to; for any other topic, that topic.
+fn output_topic<'a>(image: &Image, catalog: &Catalog, topic: &'a str) -> &'a str {
+    let is_missing = image.topic(topic).is_none() && !image.is_missing_view_topic(topic);
     let output = topic.strip_suffix("-rejected").or(topic.strip_suffix("-late"));
-    output.filter(|_| image.topic(topic).is_none() && !image.is_missing_view_topic(topic)).unwrap_or(topic)
+    output.filter(|view| is_missing && catalog.find(view).is_ok()).unwrap_or(topic)
 }
 
 /// Creates the pipeline of a view, unless it has one.

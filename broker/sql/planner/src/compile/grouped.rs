@@ -306,6 +306,12 @@ fn check_descriptor(query: &Query, definition: &Definition, scope: &Scope) -> Re
     }
 }
 
+/// Whether a row would be in more windows than version 3 allows.
+pub(super) fn has_too_many_windows(window: &Window) -> bool {
+    matches!(*window, Window::Hopping { size_ms, advance_ms: step_ms, .. } | Window::Cumulate { size_ms, step_ms, .. }
+        if step_ms.saturating_mul(WINDOWS_PER_ROW_MAX) < size_ms)
+}
+
 /// The windows of a clause under some rules.
 pub(super) fn window_shape(clause: &WindowClause, rules: DialectRules) -> Result<Window, Error> {
     let shape = match &clause.named_shapes {
@@ -319,9 +325,7 @@ pub(super) fn window_shape(clause: &WindowClause, rules: DialectRules) -> Result
         Window::Civil { unit: CivilUnit::Hour, count: 1, zone } if !rules.is_v1() => {
             Ok(Window::Civil { unit: CivilUnit::ElapsedHour, count: 1, zone })
         }
-        Window::Hopping { size_ms, advance_ms: step_ms, .. } | Window::Cumulate { size_ms, step_ms, .. }
-            if rules.version >= 3 && step_ms.saturating_mul(WINDOWS_PER_ROW_MAX) < size_ms =>
-        {
+        window if rules.version >= 3 && has_too_many_windows(&window) => {
             let error = Error::at(clause.at, format!("a row would be in more than {WINDOWS_PER_ROW_MAX} windows"));
             Err(error.expected("a smaller size, or a larger advance, slide or step"))
         }

@@ -80,8 +80,12 @@ pub(super) fn fall_back(
     if !fallback.ignored.is_empty() {
         notice += &format!(" Version 2 ignores {}.", fallback.ignored.join(" and "));
     }
-    if let Some(view) = &view {
-        notice += &format!(" The view {} becomes a pipeline of version 2.", view.name);
+    if fallback.has_table_join {
+        notice += " Its join is a lookup: a change of the table does not update earlier results.";
+    }
+    if let Some(view) = view.as_ref().and_then(|view| catalog.definitions.get(&view.name)) {
+        let columns = Vec::from_iter(view.columns.iter().map(|column| column.name.as_str())).join(", ");
+        notice += &format!(" The view {} becomes a pipeline of version 2, whose columns are ({columns}).", view.name);
     }
     notice += &format!(" SET '{RULES_SETTING}' = '2' or '3' chooses a version.");
     let mut settings = with_version_2(settings);

@@ -7,6 +7,7 @@ mod ignored;
 pub use self::differences::differences;
 
 use self::ignored::{ignored_harmlessly, ignored_wrongly};
+use super::grouped::has_too_many_windows;
 use super::query::{self, PlannedQuery};
 use super::{Action, Catalog, Definition, Dialect, RULES_SETTING, Session, View, compile};
 use crate::sql::{Query, Statement, StatementKind};
@@ -18,6 +19,8 @@ pub struct Fallback {
     pub action: Action,
     /// Its clauses that version 2 ignores. The rows of the result do not depend on them.
     pub ignored: Vec<&'static str>,
+    /// Whether it joins a table, which version 3 might do with a regular join.
+    pub has_table_join: bool,
 }
 
 /// Compiles a statement under version 2. `None` if release 0.2.0 refused it, or gave a wrong result
@@ -33,10 +36,15 @@ pub fn fallback(statement: &Statement, catalog: &Catalog, session: &Session) -> 
     if query.is_some_and(|query| ignored_wrongly(query, &action, catalog).is_some()) {
         return None;
     }
+    // Such windows can exhaust a broker's memory, so a wrong unit must stay an error.
+    let window = query.and_then(|query| query.with_window_clause().window.clone());
+    if window.is_some_and(|window| has_too_many_windows(&window.shape)) {
+        return None;
+    }
     let ignored = query.map(ignored_harmlessly).unwrap_or_default();
     let is_explain = matches!(statement.kind, StatementKind::Explain(_));
     let action = if is_explain { compile_as_released(statement, catalog, session)? } else { action };
-    Some(Fallback { action, ignored })
+    Some(Fallback { action, ignored, has_table_join: query.is_some_and(|query| query.join().is_some()) })
 }
 
 /// `None` unless release 0.2.0 had both the statement and the kinds of source that it names.
