@@ -10,7 +10,8 @@ DEFAULT_STAGES=(format:2 scripts:5 dependencies:5 clippy:20 build:40 tests:45 ig
 # shellcheck disable=SC2034
 FULL_STAGES=(
   long-tests:150 scalar-json:40 python-rig:30 graphs:30 tests-on-kafka:50 rustdoc:30 client-features:20 codecs:20 external-crate:20
-  semver:60 release:60 all-clients:70 segments:30 registry-clients:50 killed-brokers:50 differential:60 python-page:50
+  semver:60 release:60 release-tests:90
+  all-clients:70 segments:30 registry-clients:50 killed-brokers:50 differential:60 python-page:50
   openapi:50 console:60 deployment:50 sql-duckdb:50 queries-duckdb:50 graphs-faults:50 sql-peers:50 upgrade:90 package:90
 )
 
@@ -132,6 +133,11 @@ stage_external_crate() {
 stage_semver() { python3 -m leat_tools semver; }
 
 stage_release() { cargo build --locked --release -p leat -p leat-client -p leat-differential --bins --example group_member; }
+
+stage_release_tests() {
+  stage_release
+  LEAT_BIN=$CARGO_TARGET_DIR/release/leat cargo_test --test it -- --include-ignored "${NOT_THIS_RELEASE[@]}"
+}
 
 # On a clean machine, two of the clients build librdkafka.
 stage_all_clients() {
