@@ -184,7 +184,8 @@ impl Admin {
 
     /// Deletes topics with all their records. A retry identifies the topics by the ids that they had
     /// at the start of the call, so it does not delete one that was recreated meanwhile. Brokers
-    /// before Kafka 2.8 have no topic ids.
+    /// before Kafka 2.8 have no topic ids, and neither has a topic that is too new to be listed:
+    /// those are retried by name.
     ///
     /// # Errors
     /// No broker responded within `default.api.timeout.ms`. Each topic has its own result.

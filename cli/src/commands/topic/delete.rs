@@ -60,8 +60,14 @@ pub(crate) async fn run(args: Args) -> Result<()> {
     let results = if names.is_empty() { Vec::new() } else { admin.delete_topics(&names).await? };
     let mut out = Out::stdout();
     for (name, result) in names.iter().zip(results) {
-        let deleted = match retried::resolve_removal(result, existing.contains(*name)) {
+        let existed = existing.contains(*name);
+        let is_gone = async || retried::topic_names(&admin).await.is_ok_and(|names| !names.contains(*name));
+        let deleted = match if existed { retried::resolve(result, is_gone).await } else { result } {
             Ok(()) => true,
+            Err(error) if existed && error.may_have_been_applied() => {
+                failures.push(Error::Failed(format!("topic {name} is still listed after a retry, and may have been recreated: check it, and delete it again if needed")));
+                continue;
+            }
             Err(error) if args.if_exists && error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => false,
             Err(error) if error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => {
                 failures.push(Error::NotFound(format!("there is no topic {name}")));
