@@ -77,6 +77,12 @@ async fn without_rebalancing_leadership_moves_only_on_request_and_for_maintenanc
         wait_for_leader(&via, topic, 0, other).await;
         wait_in_sync(&via, topic, 0).await;
     }
+    // Any broker may plan, and broker 2 has no reason to warn.
+    leat_tests::wait::wait_until_async("a plan warns that leaders will not return", async || {
+        let plan = super::admin(&via).await.plan_change(&Change::EndMaintenance { broker: 1 }).await.unwrap();
+        plan.warnings.iter().any(|warning| warning.contains("auto.leader.rebalance.enable is false"))
+    })
+    .await;
     admin.execute_change(&Change::EndMaintenance { broker: 1 }).await.unwrap();
     wait_for_leader(&via, "returned", 0, 1).await;
     // The brokers started together, so the periodic check of broker 3 is due about now too.

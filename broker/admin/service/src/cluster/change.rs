@@ -26,6 +26,15 @@ const ATTEMPTS_MAX: usize = 3;
 /// How long a change waits for the leaders that it elects.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
 
+const NO_REBALANCING_WARNING: &str = "auto.leader.rebalance.enable is false: afterwards, run \
+    `leat cluster elect-leaders --execute` to get the planned leaders.";
+
+/// Whether the plan has new preferred leaders, to which the change itself transfers no leadership.
+fn relies_on_rebalancing(change: &Change, plan: &Plan) -> bool {
+    !matches!(change, Change::ElectLeaders { .. } | Change::StartMaintenance { .. })
+        && plan.moves.iter().any(|it| it.from.first() != it.to.first())
+}
+
 impl Admin<'_> {
     /// Plans a change and, if `execute` is set, commits it. Both need Alter on the cluster.
     pub async fn change_cluster(self, caller: &Caller, change: &Change, execute: bool) -> Result<Plan> {
@@ -36,6 +45,9 @@ impl Admin<'_> {
                 true => self.execute_change(&cluster, caller, change, &mut changes).await?,
                 false => self.plan_change(&cluster, change).await?.1.plan,
             };
+            if !self.server.config().auto_leader_rebalance_enable && relies_on_rebalancing(change, &plan) {
+                plan.warnings.push(NO_REBALANCING_WARNING.to_owned());
+            }
             self.limit_moves(caller, &mut plan);
             Ok(plan)
         };
