@@ -209,13 +209,13 @@ fn injected_recovery_bugs_are_found() {
     let operator_options = Options { with_operator: true, steps: 6000, ..Options::default() };
     let options_preferring = |action| Options { preferred_action: Some(action), ..operator_options };
     let bugs = [
-        (31, InjectedBug::WipeTrusted, options_preferring(Action::Wipe)),
-        (37, InjectedBug::DeletedLogTrusted, operator_options),
-        (79, InjectedBug::RestoreTrusted, options_preferring(Action::Restore)),
-        (9, InjectedBug::BootstrappedAgain, operator_options),
-        (31, InjectedBug::CloneAdmitted, options_preferring(Action::Clone)),
-        (9, InjectedBug::UnsafeReconfiguration, Options { loses_nodes: true, steps: 12_000, ..operator_options }),
-        (3, InjectedBug::LagIgnored, operator_options),
+        (40, InjectedBug::WipeTrusted, options_preferring(Action::Wipe)),
+        (21, InjectedBug::DeletedLogTrusted, operator_options),
+        (33, InjectedBug::RestoreTrusted, options_preferring(Action::Restore)),
+        (3, InjectedBug::BootstrappedAgain, operator_options),
+        (16, InjectedBug::CloneAdmitted, options_preferring(Action::Clone)),
+        (4, InjectedBug::UnsafeReconfiguration, Options { loses_nodes: true, steps: 12_000, ..operator_options }),
+        (0, InjectedBug::LagIgnored, operator_options),
         (0, InjectedBug::ForcedWithoutFence, operator_options),
     ];
     let seeds = env_number("LEAT_SIM_SEEDS").unwrap_or(300);
@@ -259,33 +259,33 @@ fn the_same_seed_gives_the_same_trace() {
 #[cfg_attr(not(debug_assertions), ignore = "needs the injected bugs of a debug build")]
 fn injected_bugs_are_found() {
     let bugs = [
-        (12, InjectedBug::SyncAckedButSkipped),
-        (1, InjectedBug::HardStateNotStored),
-        (10, InjectedBug::VoteLossUnnoticed),
+        (2, InjectedBug::SyncAckedButSkipped),
+        (8, InjectedBug::HardStateNotStored),
+        (3, InjectedBug::VoteLossUnnoticed),
         (2, InjectedBug::SyncFailureIgnored),
-        (22, InjectedBug::FullDiskWriteAcked),
-        (3, InjectedBug::TruncationSkipped),
+        (7, InjectedBug::FullDiskWriteAcked),
+        (0, InjectedBug::TruncationSkipped),
         (0, InjectedBug::DuplicateAppended),
-        (89, InjectedBug::ReplicaIdReused),
-        (15, InjectedBug::OffsetsAssignedAfterStepDown),
+        (3, InjectedBug::ReplicaIdReused),
+        (1, InjectedBug::OffsetsAssignedAfterStepDown),
         (2, InjectedBug::ProduceAckedEarly),
         (0, InjectedBug::OldValueRetained),
         (1, InjectedBug::TailCompacted),
-        (0, InjectedBug::TailInSnapshot),
+        (1, InjectedBug::TailInSnapshot),
         (1, InjectedBug::TrimTooFar),
-        (10, InjectedBug::CoordinatorRespondsEarly),
-        (22, InjectedBug::StaleCoordinatorState),
+        (12, InjectedBug::CoordinatorRespondsEarly),
+        (7, InjectedBug::StaleCoordinatorState),
         (0, InjectedBug::PartitionNotRevoked),
-        (2, InjectedBug::ShareAckedEarly),
-        (70, InjectedBug::ShareStateDropped),
-        (76, InjectedBug::DeadLetterNotAwaited),
+        (16, InjectedBug::ShareAckedEarly),
+        (10, InjectedBug::ShareStateDropped),
+        (68, InjectedBug::DeadLetterNotAwaited),
         (1, InjectedBug::TaskNotRevoked),
         (0, InjectedBug::MetadataSkipped),
-        (1, InjectedBug::ReadsMixedUp),
-        (24, InjectedBug::UnreadableLogTreatedAsEmpty),
-        (523, InjectedBug::DeadLeaderUnnoticed),
+        (5, InjectedBug::ReadsMixedUp),
+        (9, InjectedBug::UnreadableLogTreatedAsEmpty),
+        (48, InjectedBug::DeadLeaderUnnoticed),
     ];
-    let real_files = [(15, InjectedBug::SyncFailureIgnored)];
+    let real_files = [(14, InjectedBug::SyncFailureIgnored)];
     let with_pipeline = [
         InjectedBug::EmissionSequenceLost,
         InjectedBug::TickSkipped,
@@ -325,7 +325,7 @@ fn a_late_snapshot_transfer_is_found() {
     let options = Options { fault_rate: 150, batches_per_producer: 45, ..Options::default() };
     let with_bug = Options { bug: Some(InjectedBug::SnapshotSentLate), ..options };
     let (seed, _) =
-        find_failing_seed(8, 0..300, |seed| run(seed, with_bug).map(drop)).expect("a seed that stalls a group");
+        find_failing_seed(2, 0..300, |seed| run(seed, with_bug).map(drop)).expect("a seed that stalls a group");
     eprintln!("found by seed {seed}");
     assert_eq!(run(seed, options).err(), None);
 }

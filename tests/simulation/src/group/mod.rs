@@ -141,7 +141,7 @@ fn injected_bugs_are_found() {
     let found: Vec<_> = [
         (33, bug(InjectedBug::SyncAckedButSkipped, 3, false)),
         (0, bug(InjectedBug::SyncAckedButSkipped, 1, false)),
-        (4, bug(InjectedBug::HardStateNotStored, 3, false)),
+        (27, bug(InjectedBug::HardStateNotStored, 3, false)),
         (0, bug(InjectedBug::TruncationSkipped, 3, false)),
         (0, bug(InjectedBug::DuplicateAppended, 1, false)),
         (2, bug(InjectedBug::NoSyncOnOpen, 1, true)),
