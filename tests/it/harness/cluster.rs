@@ -23,7 +23,8 @@ use super::{Process, Target, broker_command, free_port, leat, log_of, wait_until
 
 /// Timeouts that an unoptimized broker on a busy machine meets. A killed broker is still noticed at
 /// once. The election timeout is the lower one, because a split vote takes that long to resolve.
-pub(crate) const TIMEOUT_SETTINGS: [&str; 2] = ["leat.election.timeout.ms=3000", "leat.liveness.timeout.ms=10000"];
+pub(crate) const TIMEOUT_SETTINGS: [&str; 3] =
+    ["leat.election.timeout.ms=3000", "leat.liveness.timeout.ms=10000", "leat.stop.timeout.ms=15000"];
 
 const NO_BALANCING_SETTINGS: [&str; 2] = ["auto.leader.rebalance.enable=false", "leat.balancer.delay.ms=86400000"];
 

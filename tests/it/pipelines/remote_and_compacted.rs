@@ -79,19 +79,20 @@ async fn a_query_continues_after_compaction_overtakes_it() {
     if skip_unless_leat("a_query_continues_after_compaction_overtakes_it") {
         return;
     }
-    // Far more than is buffered between the query and its reader: a socket alone may hold 32 MiB.
+    // The result is far larger than the buffers between the query and its reader: a socket alone may
+    // hold 32 MiB. The log has a tenth of its size, because compaction is slow on a busy machine.
     const ROWS: usize = 1200;
     let mut fixture = Fixture::with(&[("log.cleaner.backoff.ms", "20")]).await;
     let admin = Admin::builder().bootstrap(fixture.broker.bootstrap()).build().await.expect("an admin");
     let topic = NewTopic::new("notes")
         .partitions(1)
         .config("cleanup.policy", "compact")
-        .config("segment.bytes", "1000000")
+        .config("segment.bytes", "200000")
         .config("min.cleanable.dirty.ratio", "0.01")
         // No compaction until the query has started.
         .config("min.compaction.lag.ms", "1000000");
     admin.create_topic(topic).await.expect("a topic");
-    let text = "x".repeat(100_000);
+    let text = "x".repeat(10_000);
     for n in 0..ROWS {
         let value = json!({ "n": n, "text": text }).to_string();
         fixture
@@ -105,7 +106,8 @@ async fn a_query_continues_after_compaction_overtakes_it() {
     fixture
         .execute("CREATE STREAM notes (n BIGINT, text VARCHAR) WITH (kafka_topic='notes', value_format='JSON');")
         .await;
-    let query = "SELECT n, text FROM notes EMIT CHANGES START FROM EARLIEST;";
+    let query = "SELECT n, CONCAT(text, text, text, text, text, text, text, text, text, text) FROM notes
+        EMIT CHANGES START FROM EARLIEST;";
     let mut sql = fixture.sql.clone();
     let mut events = sql.run(query).await.expect("a query");
     let mut next_number = async || loop {

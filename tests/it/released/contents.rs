@@ -194,7 +194,7 @@ pub(super) async fn consume(
     let mut records = Vec::new();
     for (partition, end) in ends {
         while consumer.position(&partition).await.expect("a position") < end {
-            records.extend(consumer.poll(std::time::Duration::from_secs(10)).await.expect("records"));
+            records.extend(consumer.poll(std::time::Duration::from_millis(20)).await.expect("records"));
         }
     }
     consumer.close().await;

@@ -136,7 +136,7 @@ impl TieredBroker {
     }
 
     pub(crate) fn has_problem(&self, kind: &str) -> bool {
-        let health = crate::api::Api::at(&self.cluster.http_address(1)).get("/v1/cluster/health").expect("the health");
+        let health = crate::api::Api::at(self.cluster.http_address(1)).get("/v1/cluster/health").expect("the health");
         health["problems"].as_array().expect("a list").iter().any(|problem| problem["kind"] == kind)
     }
 

@@ -324,7 +324,7 @@ fn the_command_and_the_http_api_show_the_tiers_of_tiered_topics_only() {
     };
     let tiers_of = |topic: &str| {
         let command: Json = serde_json::from_str(&describe(topic, &["--json"])).expect("JSON");
-        let api = Api::at(&broker.cluster.http_address(1)).get(&format!("/v1/topics/{topic}")).expect("a topic");
+        let api = Api::at(broker.cluster.http_address(1)).get(&format!("/v1/topics/{topic}")).expect("a topic");
         [command, api].map(|topic| topic["partitions"][0].get("tiers").cloned())
     };
     assert_eq!(tiers_of(&plain.topic), [None, None]);
