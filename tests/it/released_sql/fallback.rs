@@ -71,6 +71,13 @@ async fn mistakes_and_clauses_that_version_2_got_wrong_keep_the_error_of_version
             "SELECT id, COUNT(*) FROM clicks WINDOW HOPPING (SIZE 2 DAYS, ADVANCE BY 1 SECOND) GROUP BY id EMIT CHANGES;",
             "100000 windows",
         ),
+        ("SELECT * FROM clicks /*+ OPTION('scan.startup.mode'='latest-offset') */;", "OPTION"),
+        ("CREATE TABLE timed (ts TIMESTAMP(3), WATERMARK FOR ts AS ts) WITH ('connector'='kafka', 'topic'='t', 'format'='json');
+             SELECT COUNT(*) FROM TABLE(TUMBLE(DATA => TABLE timed, TIMECOL => DESCRIPTOR(ts),
+                 OFSET => INTERVAL '10' SECOND, SIZE => INTERVAL '1' MINUTE)) GROUP BY window_start, window_end;", "OFSET"),
+        ("CREATE VIEW maxima AS SELECT MAX(CAST(n AS STRING)) AS m, id FROM flink_clicks GROUP BY id;
+             CREATE TABLE sink (m STRING, id STRING) WITH ('connector'='kafka', 'topic'='sink', 'format'='json');
+             INSERT INTO sink SELECT * FROM maxima;", "line 3"),
         ("SELECT 1 WHERE FALSE;", "without FROM"),
         ("CREATE STREAM s AS SELECT * FROM clicks OFFSET 1;", "OFFSET"),
         ("SELECT /*+ UNKNOWN */ * FROM clicks FETCH FIRST 1 ROWS ONLY;", "UNKNOWN"),
@@ -168,4 +175,20 @@ async fn the_notice_says_that_a_join_falls_back_to_a_lookup() {
     let join = "EXPLAIN CREATE STREAM s AS SELECT /*+ STATE_TTL('typo'='1h') */ c.id, u.city
         FROM clicks c JOIN users u ON c.id = u.id;";
     assert!(run(&broker, join).await.notices.contains("Its join is a lookup"));
+}
+
+#[tokio::test]
+async fn a_view_falls_back_with_its_reader_or_the_notice_says_that_it_does_not() {
+    let broker = broker_with_sources(&[]).await;
+    run(&broker, &format!("{VIEW} CREATE VIEW v AS {GROUPED_JOIN}; CREATE STREAM s AS SELECT city, total FROM v;"))
+        .await;
+    assert_eq!(versions(&broker).await, json!({ "v": "2", "v$joined": "2", "s": "2" }));
+    let notices = run(&broker, "SELECT ROWOFFSET FROM large;").await.notices;
+    assert!(notices.contains("It reads (id, n) from the topic of the view large"), "{notices}");
+}
+
+#[tokio::test]
+async fn a_broker_that_is_set_to_version_3_does_not_fall_back() {
+    let broker = broker_with_sources(&[("leat.sql.default.rules", "3")]).await;
+    assert_refused(&broker, &format!("{VIEW} SELECT ROWOFFSET FROM large;"), "ROWOFFSET").await;
 }

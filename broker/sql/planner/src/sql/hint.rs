@@ -49,9 +49,9 @@ pub(super) fn split(tokens: &[TokenWithSpan]) -> (Vec<TokenWithSpan>, Vec<Hint>)
 }
 
 impl Hint {
-    /// Whether the comment has `OPTIONS`, even if it cannot be parsed.
+    /// Whether the comment looks like `OPTIONS`, even if it is misspelled or cannot be parsed.
     pub(crate) fn mentions_options(&self) -> bool {
-        self.text.to_uppercase().contains("OPTIONS")
+        self.text.to_uppercase().contains("OPTION") || self.text.contains("'scan.")
     }
 
     /// Parses the comment. Every location in the result is that of the comment.

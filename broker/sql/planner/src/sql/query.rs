@@ -207,4 +207,6 @@ pub struct NamedShapes {
     pub by_name: Result<Window, Error>,
     /// Versions 1 and 2 ignore the names.
     pub by_position: Result<Window, Error>,
+    /// Whether an argument has the name of a parameter at another position.
+    pub has_misplaced_name: bool,
 }

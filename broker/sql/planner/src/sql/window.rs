@@ -225,7 +225,11 @@ pub(super) fn table_function(parser: &mut QueryParser, cursor: &mut Cursor<'_>) 
     let by_position = shape_of(&durations);
     let shape =
         by_name.clone().or_else(|error| by_position.clone().map_err(|other| if has_names { error } else { other }))?;
-    let named_shapes = has_names.then(|| Box::new(NamedShapes { by_name, by_position }));
+    let has_misplaced_name = names.iter().enumerate().any(|(index, name)| {
+        let is_named = |parameter: &&str| name.as_ref().is_some_and(|name| name.text.eq_ignore_ascii_case(parameter));
+        duration_parameters(kind).iter().position(is_named).is_some_and(|position| position != index)
+    });
+    let named_shapes = has_names.then(|| Box::new(NamedShapes { by_name, by_position, has_misplaced_name }));
     let (descriptor, qualifier) = (Some(descriptor), None);
     let window = WindowClause {
         shape,
@@ -238,6 +242,15 @@ pub(super) fn table_function(parser: &mut QueryParser, cursor: &mut Cursor<'_>) 
         at,
     };
     Ok(TableKind::Window(Box::new(input), Box::new(window)))
+}
+
+fn duration_parameters(kind: &str) -> &'static [&'static str] {
+    match kind {
+        "TUMBLE" => &["SIZE", "OFFSET"],
+        "HOP" => &["SLIDE", "SIZE", "OFFSET"],
+        "CUMULATE" => &["STEP", "SIZE", "OFFSET"],
+        _ => &["GAP"],
+    }
 }
 
 /// Puts the durations of a window function in the order of its parameters. `fixed_names` has the
@@ -258,12 +271,7 @@ fn order_by_name(
     for (name, parameter) in fixed_names {
         name.as_ref().map(|name| position(name, &[*parameter])).transpose()?;
     }
-    let parameters: &[&str] = match kind {
-        "TUMBLE" => &["SIZE", "OFFSET"],
-        "HOP" => &["SLIDE", "SIZE", "OFFSET"],
-        "CUMULATE" => &["STEP", "SIZE", "OFFSET"],
-        _ => &["GAP"],
-    };
+    let parameters = duration_parameters(kind);
     let mut ordered = vec![None; parameters.len().max(durations.len())];
     for (index, (name, duration)) in names.iter().zip(durations).enumerate() {
         let index = name.as_ref().map_or(Ok(index), |name| position(name, parameters))?;

@@ -26,7 +26,10 @@ pub(crate) async fn later_refusals(
 ) -> BTreeMap<usize, Failure> {
     let mut refusals = BTreeMap::new();
     let has_pipeline = script.iter().rev().skip(1).any(|it| matches!(it.kind, StatementKind::CreateAs(_)));
-    if !has_pipeline || settings::default_rules(server) < GRAPH_RULES_VERSION {
+    if !has_pipeline
+        || server.config().leat_sql_default_rules.is_some()
+        || settings::default_rules(server) < GRAPH_RULES_VERSION
+    {
         return refusals;
     }
     let catalog = &visible_catalog();
@@ -115,6 +118,8 @@ impl<'a> DryRun<'a> {
                 Ok(()) => Ok(compiled.action),
                 Err(failure) => Err(refusal(statement, &failure.message)),
             },
+            // The statement would read the topic of a view, whose records depend on its version.
+            Err(error) if super::inlined_views(&self.definitions, statement).next().is_some() => Err(error.into()),
             Err(error) => self.fall_back(statement, settings).ok_or_else(|| error.into()),
         }
     }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use leat_config::Overrides;
 use leat_metadata::{ErrorKind, VIEW_SETTING};
 use leat_node::server::Server;
-use leat_planner::compile::{Action, JOINED_SUFFIX, RULES_SETTING, Session, version_2};
+use leat_planner::compile::{self, Action, Definition, JOINED_SUFFIX, RULES_SETTING, Session, version_2};
 use leat_planner::sql::{self, Statement, StatementKind};
 use leat_sql_catalog::{GRAPH_RULES_VERSION, query_topics, rules_version, types_of};
 use leat_sql_runtime::{Catalog, CatalogEntry, ORPHANED_SETTING};
@@ -34,8 +34,8 @@ pub(super) struct Fallback {
     pub(super) notice: String,
 }
 
-/// Whether a statement has version 3 only by default: the session has not set it, and the statement
-/// does not continue with the state of a pipeline.
+/// Whether a statement has version 3 only by default: neither the session nor the broker has set it,
+/// and the statement does not continue with the state of a pipeline.
 pub(super) fn is_default(server: &Server, catalog: &Catalog, statement: &Statement, session: &Overrides) -> bool {
     let has_state = || match &statement.without_explain().kind {
         StatementKind::CreateAs(create) if create.query.start.is_none() => {
@@ -45,6 +45,7 @@ pub(super) fn is_default(server: &Server, catalog: &Catalog, statement: &Stateme
         _ => true,
     };
     !session.contains_key(RULES_SETTING)
+        && server.config().leat_sql_default_rules.is_none()
         && match settings::inherited_rules(server, catalog, &statement.kind) {
             Some(rules) => rules == GRAPH_RULES_VERSION && !has_state(),
             None => settings::default_rules(server) == GRAPH_RULES_VERSION,
@@ -80,11 +81,19 @@ pub(super) fn fall_back(
     if !fallback.ignored.is_empty() {
         notice += &format!(" Version 2 ignores {}.", fallback.ignored.join(" and "));
     }
+    for view in inlined_views(&catalog.definitions, statement) {
+        notice += &format!(
+            " It reads ({}) from the topic of the view {}, including any earlier records, \
+             and a pipeline of version 3 keeps writing that topic.",
+            column_names(view),
+            view.name
+        );
+    }
     if fallback.has_table_join {
         notice += " Its join is a lookup: a change of the table does not update earlier results.";
     }
     if let Some(view) = view.as_ref().and_then(|view| catalog.definitions.get(&view.name)) {
-        let columns = Vec::from_iter(view.columns.iter().map(|column| column.name.as_str())).join(", ");
+        let columns = column_names(view);
         notice += &format!(" The view {} becomes a pipeline of version 2, whose columns are ({columns}).", view.name);
     }
     notice += &format!(" SET '{RULES_SETTING}' = '2' or '3' chooses a version.");
@@ -93,6 +102,16 @@ pub(super) fn fall_back(
         settings.entry("wait".to_owned()).or_insert_with(|| VIEW_WAIT.to_owned());
     }
     Ok(Fallback { settings, catalog, view, notice })
+}
+
+/// The views of version 3 that a statement names.
+fn inlined_views<'a>(catalog: &'a compile::Catalog, statement: &'a Statement) -> impl Iterator<Item = &'a Definition> {
+    let names = statement.kind.source_names().into_iter();
+    names.filter_map(|name| catalog.find(name)).filter(|it| it.view.is_some())
+}
+
+fn column_names(definition: &Definition) -> String {
+    Vec::from_iter(definition.columns.iter().map(|column| column.name.as_str())).join(", ")
 }
 
 /// Puts the pipeline of version 2 in place of an inlined view, in this catalog alone.
@@ -153,9 +172,6 @@ pub(super) fn difference_notice(
     settings: &Overrides,
     action: &Action,
 ) -> Option<String> {
-    if authorizer.server.config().leat_sql_default_rules.is_some() {
-        return None;
-    }
     let (image, session) = (authorizer.server.image(), Session::from_settings(settings.clone()));
     let partition_count =
         |name: &str| image.topic(name).filter(|_| authorizer.can_describe(name)).map(|topic| topic.partition_count());

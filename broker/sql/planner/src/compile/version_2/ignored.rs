@@ -27,7 +27,7 @@ pub(super) fn ignored_wrongly(query: &Query, action: &Action, catalog: &Catalog)
     let repeats_key = query.join().is_some_and(|join| {
         catalog.find(&join.table).is_some_and(|table| conjuncts(&join.on).len() > table.key_columns().len())
     });
-    let is_reordered = |shapes: &NamedShapes| shapes.by_name.is_ok() && shapes.by_name != shapes.by_position;
+    let is_reordered = |shapes: &NamedShapes| shapes.has_misplaced_name && shapes.by_name != shapes.by_position;
     let clauses = [
         (has_unsupported_clause, "an unsupported clause"),
         (query.offset > 0, "OFFSET"),
@@ -57,7 +57,10 @@ fn hints(query: &Query) -> impl Iterator<Item = &Hint> {
 }
 
 fn has_effective_option(hint: &Hint) -> bool {
-    let Ok(kinds) = hint.parse() else { return hint.mentions_options() };
+    let kinds = hint.parse().unwrap_or_default();
+    if !kinds.iter().any(|kind| matches!(kind, HintKind::Options(_))) {
+        return hint.mentions_options();
+    }
     let has_effect = |option: &Setting| unused_options_notice(&Options(std::slice::from_ref(option))).is_none();
     kinds.iter().any(|kind| matches!(kind, HintKind::Options(options) if options.iter().any(has_effect)))
 }

@@ -10,6 +10,7 @@ use self::ignored::{ignored_harmlessly, ignored_wrongly};
 use super::grouped::has_too_many_windows;
 use super::query::{self, PlannedQuery};
 use super::{Action, Catalog, Definition, Dialect, RULES_SETTING, Session, View, compile};
+use crate::sql::walk::item_expr;
 use crate::sql::{Query, Statement, StatementKind};
 
 /// A statement that version 2 runs correctly.
@@ -33,11 +34,13 @@ pub fn fallback(statement: &Statement, catalog: &Catalog, session: &Session) -> 
     }
     let action = compile_as_released(explained, catalog, session)?;
     let query = query_of(explained);
-    if query.is_some_and(|query| ignored_wrongly(query, &action, catalog).is_some()) {
+    if query.is_some_and(|query| {
+        ignored_wrongly(query, &action, catalog).is_some() || swaps_columns(query, &action, catalog)
+    }) {
         return None;
     }
     // Such windows can exhaust a broker's memory, so a wrong unit must stay an error.
-    let window = query.and_then(|query| query.with_window_clause().window.clone());
+    let window = query.and_then(|query| query.with_window_clause().window);
     if window.is_some_and(|window| has_too_many_windows(&window.shape)) {
         return None;
     }
@@ -45,6 +48,19 @@ pub fn fallback(statement: &Statement, catalog: &Catalog, session: &Session) -> 
     let is_explain = matches!(statement.kind, StatementKind::Explain(_));
     let action = if is_explain { compile_as_released(statement, catalog, session)? } else { action };
     Some(Fallback { action, ignored, has_table_join: query.is_some_and(|query| query.join().is_some()) })
+}
+
+/// Whether `INSERT INTO ... SELECT *` would write a column into another, although the target has one
+/// of its name. Flink's dialect inserts by position, and version 2 puts key columns first.
+fn swaps_columns(query: &Query, action: &Action, catalog: &Catalog) -> bool {
+    let (Action::Insert { into, .. }, [item]) = (action, &query.select.projection[..]) else { return false };
+    let Some((source, target)) = query.source().and_then(|name| catalog.find(name)).zip(catalog.get(into)) else {
+        return false;
+    };
+    let mut pairs = source.columns.iter().zip(&target.columns);
+    item_expr(item).is_none()
+        && source.dialect == Dialect::Flink
+        && pairs.any(|(from, to)| from.name != to.name && target.columns.iter().any(|it| it.name == from.name))
 }
 
 /// `None` unless release 0.2.0 had both the statement and the kinds of source that it names.
