@@ -12,6 +12,9 @@ fn demo_totals_match_independently_computed_ones() {
     let temp = tempfile::tempdir().unwrap();
     let output = command(&["demo", "--json"]).env("TMPDIR", temp.path()).output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
+    if std::env::var_os("LEAT_BIN").is_none() {
+        assert_eq!(errors.contains("unoptimized build"), cfg!(debug_assertions), "{errors}");
+    }
     assert!(output.status.success(), "{errors}");
 
     let mut actual: Value = serde_json::from_slice(&output.stdout).unwrap();

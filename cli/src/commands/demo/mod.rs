@@ -78,7 +78,8 @@ pub(crate) fn run(args: Args) -> Result<()> {
     logging::start("warn", logging::Format::Text)?;
     if cfg!(debug_assertions) {
         report!(
-            "This is an unoptimized build, which is many times slower. `cargo install --locked --path cli` installs an optimized one.\n"
+            "This is an unoptimized build, which is many times slower.\n\
+             `cargo install --locked --path cli` installs an optimized one.\n"
         );
     }
     if args.live {
