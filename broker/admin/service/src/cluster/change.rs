@@ -31,8 +31,11 @@ const NO_REBALANCING_WARNING: &str = "auto.leader.rebalance.enable is false: aft
 
 /// Whether the plan has new preferred leaders, to which the change itself transfers no leadership.
 fn relies_on_rebalancing(change: &Change, plan: &Plan) -> bool {
-    !matches!(change, Change::ElectLeaders { .. } | Change::StartMaintenance { .. })
-        && plan.moves.iter().any(|it| it.from.first() != it.to.first())
+    match change {
+        Change::ElectLeaders { .. } | Change::StartMaintenance { .. } => false,
+        Change::SetBalancing { enabled } => *enabled,
+        _ => plan.moves.iter().any(|it| it.from.first() != it.to.first()),
+    }
 }
 
 impl Admin<'_> {

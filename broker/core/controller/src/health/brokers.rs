@@ -87,7 +87,7 @@ fn unresponsive(evidence: Evidence<'_>, node: i32) -> Option<Problem> {
             "Finish the rolling upgrade.",
         )),
         None => evidence.has_queried_brokers.then(|| {
-            let detail = "It sends heartbeats, but has not responded in time. Its figures are missing.";
+            let detail = "It does not count as down, but has not responded in time. Its figures are missing.";
             problem(kind, format!("Broker {node} does not report"), detail, "Check the broker's load and its log.")
         }),
     }
