@@ -90,6 +90,8 @@ test(
 
     const page = await open("#/topics");
     await page.getByLabel("Search topics").fill("TOPICS-page");
+    // The search applies after a delay and returns to the first page. Without it, there may be 52 topics too.
+    await page.waitForURL(/search=TOPICS-page/);
     await page.getByText("1–50 of 52").waitFor();
     await screenshot(page, "topics");
     await click(page, "Next page");
