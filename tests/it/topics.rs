@@ -6,7 +6,7 @@ use std::thread;
 
 use leat_protocol::messages::{
     CreatableTopic, CreateTopicsRequest, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
-    MetadataRequest, MetadataRequestTopic,
+    DeleteTopicsRequest, MetadataRequest, MetadataRequestTopic, PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use leat_protocol::{ErrorCode, Uuid};
 
@@ -163,4 +163,37 @@ fn records_are_deleted_up_to_an_offset_and_never_past_the_end() {
     assert_eq!(delete(-2), Err(ErrorCode::OFFSET_OUT_OF_RANGE));
     assert_eq!(delete(-1), Ok(5), "-1 is the high watermark");
     assert_eq!(partition.append(batch(&["x"])), 5);
+}
+
+/// A deletion that arrives while a partition's log is being opened must not affect later partitions.
+#[test]
+fn topics_stay_apart_after_a_topic_is_deleted_during_its_first_write() {
+    const PARTITIONS: i32 = 200;
+    if skip_unless_leat("topics_stay_apart_after_a_topic_is_deleted_during_its_first_write") {
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let broker = start(directory.path(), &[("leat.shards", "1")]).unwrap();
+    let target = Target::of(&broker);
+    let (mut admin, mut producer) = (target.connect(), target.connect());
+    let write_to_all = |topic: &str| {
+        let data = |index| PartitionProduceData { index, records: Some(batch(&[topic]).into()) };
+        let partition_data = (0..PARTITIONS).map(data).collect();
+        let topic_data = vec![TopicProduceData { name: topic.into(), partition_data, ..Default::default() }];
+        ProduceRequest { acks: -1, timeout_ms: TIMEOUT_MS, topic_data, ..Default::default() }
+    };
+    for round in 0..8 {
+        let name = format!("deleted-{round}");
+        assert_eq!(create_topic(&mut admin, &name, PARTITIONS, &[]).error_code, ErrorCode::NONE);
+        let (topic_names, write) = (vec![name.as_str().into()], write_to_all(&name));
+        admin.send(5, &DeleteTopicsRequest { topic_names, timeout_ms: TIMEOUT_MS, ..Default::default() });
+        producer.call(9, &write);
+        assert_eq!(admin.receive::<DeleteTopicsRequest>(5).responses[0].error_code, ErrorCode::NONE);
+    }
+    for name in ["first", "second"] {
+        assert_eq!(create_topic(&mut admin, name, PARTITIONS, &[]).error_code, ErrorCode::NONE);
+        for written in &producer.call(9, &write_to_all(name)).responses[0].partition_responses {
+            assert_eq!((written.error_code, written.base_offset), (ErrorCode::NONE, 0), "{name}-{}", written.index);
+        }
+    }
 }

@@ -60,6 +60,10 @@ pub struct ConfigResource {
 }
 
 impl ConfigResource {
+    fn error_context(&self) -> String {
+        format!("configs of {}", if self.name.is_empty() { "all brokers" } else { &self.name })
+    }
+
     pub fn topic(name: impl Into<Str>) -> Self {
         Self { kind: ResourceKind::Topic, name: name.into() }
     }
@@ -244,10 +248,8 @@ impl Admin {
             let response = self.call(target, &request, |_| Ok(())).await?;
             let result = response.results.into_iter().find(|result| result.resource_name == resource.name);
             results.push(match result {
-                Some(result) => {
-                    check_item(result.error_code, &result.error_message, || format!("configs of {}", resource.name))
-                        .map(|()| result.configs.into_iter().map(ConfigEntry::from).collect())
-                }
+                Some(result) => check_item(result.error_code, &result.error_message, || resource.error_context())
+                    .map(|()| result.configs.into_iter().map(ConfigEntry::from).collect()),
                 None => missing("DescribeConfigs", &resource.name),
             });
         }
@@ -280,9 +282,7 @@ impl Admin {
         };
         let response = self.call(resource.target(), &request, check).await?;
         match response.responses.first() {
-            Some(result) => {
-                check_item(result.error_code, &result.error_message, || format!("configs of {}", resource.name))
-            }
+            Some(result) => check_item(result.error_code, &result.error_message, || resource.error_context()),
             None => missing("AlterConfigs", &resource.name),
         }
     }
@@ -314,9 +314,7 @@ impl Admin {
         };
         let response = self.call(resource.target(), &request, check).await?;
         match response.responses.first() {
-            Some(result) => {
-                check_item(result.error_code, &result.error_message, || format!("configs of {}", resource.name))
-            }
+            Some(result) => check_item(result.error_code, &result.error_message, || resource.error_context()),
             None => missing("IncrementalAlterConfigs", &resource.name),
         }
     }

@@ -41,7 +41,8 @@ pub struct Metrics {
     pub checkpoints: IntCounter,
 }
 
-/// A partition's index within its shard.
+/// Identifies a replica within its shard. Never reused, so that a late job or event cannot reach
+/// another replica's log.
 pub type Slot = usize;
 
 /// A job for the write thread, which runs the jobs for each log in order.

@@ -75,10 +75,6 @@ enum LogHandle {
 }
 
 impl LogState {
-    pub(super) fn group(&self) -> GroupId {
-        self.group
-    }
-
     pub(super) fn new(log: LogSource, group: GroupId, flush: FlushPolicy) -> LogState {
         let (log, synced_end_offset) = match log {
             LogSource::Open(log) => {

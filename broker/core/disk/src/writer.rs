@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
+use foldhash::HashMap;
 use leat_replica::Write;
 use leat_storage::{Checkpoint, Env, Error, GroupId};
 
@@ -100,7 +101,7 @@ struct WriteLoop {
     lent_logs: BTreeMap<Slot, VecDeque<Command>>,
     /// The `Stop` command, if it arrived while logs were lent.
     stop: Option<Command>,
-    slots: Vec<Option<LogState>>,
+    slots: HashMap<Slot, LogState>,
     /// Slots with an unsynced or stalled write, or a running sync.
     dirty_slots: BTreeSet<Slot>,
     /// The dirty slots that may need attention now. The others can be very numerous if their syncs
@@ -131,7 +132,7 @@ impl WriteLoop {
             deferred_counts: BTreeMap::new(),
             lent_logs: BTreeMap::new(),
             stop: None,
-            slots: Vec::new(),
+            slots: HashMap::default(),
             dirty_slots: BTreeSet::new(),
             slots_to_poll: BTreeSet::new(),
             timers: BTreeSet::new(),
@@ -208,17 +209,8 @@ impl WriteLoop {
                 }
                 return true;
             }
-            // The slot may have been reused for another log.
-            Command::Trim { slot, group, offset, applied } => {
-                if self.slot(slot).is_some_and(|state| state.group() == group) {
-                    self.trim(slot, offset, applied);
-                }
-            }
-            Command::IndexSyncFailed { slot, group, error } => {
-                if self.slot(slot).is_some_and(|state| state.group() == group) {
-                    self.take_offline(slot, &error);
-                }
-            }
+            Command::Trim { slot, offset, applied } => self.trim(slot, offset, applied),
+            Command::IndexSyncFailed { slot, error } => self.take_offline(slot, &error),
             Command::Deleted { slot } => (self.report)(WriterEvent::Deleted { slot }),
             Command::Job(job) => self.run_job(job),
         }
@@ -257,7 +249,7 @@ impl WriteLoop {
     }
 
     fn slot(&mut self, slot: Slot) -> Option<&mut LogState> {
-        self.slots.get_mut(slot)?.as_mut()
+        self.slots.get_mut(&slot)
     }
 
     fn run_job(&mut self, job: Job) {
@@ -265,12 +257,9 @@ impl WriteLoop {
             Job::Adopt { slot, log, group, flush } => self.adopt(slot, log, group, flush),
             Job::Write { slot, group, write, now_ms } => self.write(slot, group, write, now_ms),
             Job::Trim { slot, offset, checkpoint } => {
-                let Some(group) = self.slot(slot).map(|state| state.group()) else { return };
                 let (commands, applied) = (self.commands.clone(), checkpoint.applied);
                 // If the thread is stopping, the next startup trims the log.
-                self.save_checkpoint(slot, checkpoint, move || {
-                    commands.send(Command::Trim { slot, group, offset, applied })
-                });
+                self.save_checkpoint(slot, checkpoint, move || commands.send(Command::Trim { slot, offset, applied }));
             }
             Job::TrimLocal { slot, offset, first_retained_index, done } => {
                 self.lend(slot, move |log| log.trim_local(offset, first_retained_index), Some(done));
@@ -300,10 +289,7 @@ impl WriteLoop {
     }
 
     fn adopt(&mut self, slot: Slot, log: LogSource, group: GroupId, flush: FlushPolicy) {
-        if self.slots.len() <= slot {
-            self.slots.resize_with(slot + 1, || None);
-        }
-        self.slots[slot] = Some(LogState::new(log, group, flush));
+        self.slots.insert(slot, LogState::new(log, group, flush));
     }
 
     fn write(&mut self, slot: Slot, group: GroupId, write: Write, now_ms: i64) {
@@ -324,7 +310,7 @@ impl WriteLoop {
     /// Creates the log if this is its first write.
     fn create(&mut self, slot: Slot) -> Result<(), Error> {
         let WriteLoop { env, slots, report, .. } = self;
-        if let Some(state) = slots.get_mut(slot).and_then(Option::as_mut)
+        if let Some(state) = slots.get_mut(&slot)
             && let Some(reader) = state.create(env)?
         {
             report(WriterEvent::Created { slot, reader });
@@ -338,7 +324,7 @@ impl WriteLoop {
         self.slots_to_poll.insert(slot);
         let created = self.create(slot);
         let WriteLoop { env, hard_states, slots, report, .. } = self;
-        let Some(state) = slots.get_mut(slot).and_then(Option::as_mut) else { return false };
+        let Some(state) = slots.get_mut(&slot) else { return false };
         // A follower's records would fill the space that the metadata needs to delete a topic.
         if write.is_follower_write && !env.has_space_for_records() {
             state.requeue_stalled(write, now_ms, false);
@@ -369,7 +355,7 @@ impl WriteLoop {
     /// Saves a checkpoint on the pool. It covers only entries that are applied, hence synced.
     fn save_checkpoint(&mut self, slot: Slot, checkpoint: Box<Checkpoint>, on_saved: impl FnOnce() + Send + 'static) {
         let Some(state) = self.slot(slot) else { return };
-        let (saver, group) = (state.saver.clone(), state.group());
+        let saver = state.saver.clone();
         let Some(log) = state.log() else { return };
         let index_sync = match log.start_index_sync() {
             Ok(index_sync) => index_sync,
@@ -382,7 +368,7 @@ impl WriteLoop {
         let (env, metrics, commands) = (self.env.clone(), self.metrics.clone(), self.commands.clone());
         self.pool.sync(move || {
             if let Err(error) = index_sync.run() {
-                return commands.send(Command::IndexSyncFailed { slot, group, error });
+                return commands.send(Command::IndexSyncFailed { slot, error });
             }
             match env.with_reserve(|| saver.save(&checkpoint, &file)) {
                 Ok(()) => {
@@ -400,7 +386,7 @@ impl WriteLoop {
         if let Some(state) = self.slot(slot).filter(|state| state.is_syncing()) {
             return state.set_close_reason(reason);
         }
-        let mut removed = self.slots.get_mut(slot).and_then(Option::take);
+        let mut removed = self.slots.remove(&slot);
         self.dirty_slots.remove(&slot);
         let log = removed.as_mut().and_then(LogState::take_log);
         let (commands, report) = (self.commands.clone(), self.report.clone());
@@ -420,9 +406,8 @@ impl WriteLoop {
     }
 
     fn take_offline(&mut self, slot: Slot, error: &Error) {
-        if let Some(state) = self.slot(slot) {
-            drop(state.take_log());
-        }
+        let Some(state) = self.slot(slot) else { return };
+        drop(state.take_log());
         self.dirty_slots.remove(&slot);
         (self.report)(WriterEvent::Offline { slot, reason: error.to_string().into() });
     }

@@ -204,8 +204,10 @@ impl Partition {
         matches!(self.state(), State::Deleted | State::Moved | State::Retired)
     }
 
+    /// Has no effect once the partition is removed, which the metadata does from another thread.
     pub(crate) fn set_state(&self, state: State) {
-        self.state.store(state as u8, Ordering::Release);
+        let unless_removed = |current| (current < State::Deleted as u8).then_some(state as u8);
+        let _ = self.state.fetch_update(Ordering::AcqRel, Ordering::Acquire, unless_removed);
         self.waiters.wake();
     }
 

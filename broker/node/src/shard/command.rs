@@ -7,7 +7,7 @@ use leat_net::Permit;
 use leat_protocol::records::entry::EntryKind;
 use leat_protocol::records::{BatchHeader, PIPELINE_IDS};
 use leat_replica::{Acks, ProposalOutcome, ReadRequest, Replica, trim_payload};
-use leat_storage::{GroupId, RemoteChange, StagedSnapshot, Swap};
+use leat_storage::{RemoteChange, StagedSnapshot, Swap};
 use raft::eraftpb::Message;
 use tokio::sync::{mpsc, oneshot};
 
@@ -145,14 +145,12 @@ pub enum Command {
     /// Entries that were read for Raft to send; `None` if the read failed.
     EntriesRead {
         slot: Slot,
-        group: GroupId,
         request: ReadRequest,
         frames: Option<Vec<Bytes>>,
     },
     /// A fetched snapshot that replaces the current log, or the reason the fetch failed.
     SnapshotStaged {
         slot: Slot,
-        group: GroupId,
         staged: std::io::Result<Box<StagedSnapshot>>,
     },
     Opened {

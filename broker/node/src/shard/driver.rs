@@ -53,9 +53,13 @@ pub(super) struct ReplicaDriver {
 }
 
 pub(super) enum Phase {
-    Opening { pending: Vec<ReplicaCommand> },
+    Opening {
+        pending: Vec<ReplicaCommand>,
+    },
     Open(Box<OpenReplica>),
     Offline,
+    /// The log is being deleted or quarantined. No phase follows.
+    Removed,
 }
 
 /// I/O handles for executing a replica's effects.
@@ -482,6 +486,8 @@ impl ReplicaDriver {
                 peers.set_disk_stalled(peers.local.node_id);
                 self.transfer_leadership(peers);
             }
+            // The log is already being replaced or deleted.
+            WriterEvent::Offline { .. } if !matches!(self.phase, Phase::Open(_)) => {}
             WriterEvent::Offline { reason, .. } => {
                 tracing::error!(partition = %self.partition.dir_name(), %reason, "partition is offline");
                 self.step(Event::Resign);
@@ -511,11 +517,11 @@ impl ReplicaDriver {
     /// Removes the replica. Pending requests fail with `NotLeader`.
     pub(super) fn delete(&mut self, slot: Slot, writer: &Writer) {
         self.take_pending().into_iter().for_each(ReplicaCommand::reject);
-        if matches!(self.phase, Phase::Opening { .. }) {
-            // Another thread is opening the log. It is deleted once it is open.
+        // A log that another thread is opening is deleted once it is open.
+        if matches!(self.phase, Phase::Opening { .. } | Phase::Removed) {
             return;
         }
-        self.phase = Phase::Offline;
+        self.phase = Phase::Removed;
         self.effects.responses.drain(..).for_each(|(ticket, _)| ticket.respond(ProposalOutcome::NotLeader));
         writer.send(if self.partition.state() == State::Retired {
             Job::Release { slot }

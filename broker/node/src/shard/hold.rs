@@ -150,8 +150,7 @@ impl Shard {
     }
 
     fn start_hold(&mut self, cut: u64) {
-        let led = self.slots.iter().enumerate().filter_map(|(slot, driver)| {
-            let driver = driver.as_ref()?;
+        let led = self.slots.iter().filter_map(|(&slot, driver)| {
             let (leader_epoch, partition) = (leader_epoch(driver)?, driver.partition.clone());
             let (generation, proposals) = (partition.generation(), Vec::new());
             Some((slot, HeldPartition { partition, leader_epoch, generation, proposals, is_sync_forced: false }))
@@ -168,7 +167,7 @@ impl Shard {
 
     fn start_capture(&mut self, reply: oneshot::Sender<ShardCut>) {
         let Some(hold) = &mut self.hold else { return };
-        let terms = self.slots.iter().flatten().filter_map(|driver| {
+        let terms = self.slots.values().filter_map(|driver| {
             let Phase::Open(open_replica) = &driver.phase else { return None };
             // A recovering replica may have forgotten a later term.
             let replica = Some(&open_replica.replica).filter(|replica| !replica.is_recovering())?;
@@ -184,10 +183,7 @@ impl Shard {
     /// Queues a proposal for a held partition. Returns any other command.
     pub(super) fn hold_back(&mut self, slot: Slot, command: ReplicaCommand) -> Option<ReplicaCommand> {
         let held = self.hold.as_mut().and_then(|hold| hold.partitions.get_mut(&slot));
-        let is_current = |held: &&mut HeldPartition| {
-            self.slots[slot].as_ref().is_some_and(|driver| Arc::ptr_eq(&driver.partition, &held.partition))
-        };
-        let Some(held) = held.filter(|_| command.is_proposal()).filter(is_current) else { return Some(command) };
+        let Some(held) = held.filter(|_| command.is_proposal()) else { return Some(command) };
         held.proposals.push(command);
         // The next flush then examines this partition before the idle ones.
         self.mark_dirty(slot);
@@ -216,7 +212,7 @@ impl Shard {
     fn examine(&mut self, slot: Slot) {
         let Some(hold) = &mut self.hold else { return };
         let Some(held) = hold.partitions.get_mut(&slot) else { return };
-        let Some(driver) = self.slots[slot].as_mut().filter(|driver| held.is_still_led_by(driver)) else {
+        let Some(driver) = self.slots.get_mut(&slot).filter(|driver| held.is_still_led_by(driver)) else {
             hold.result.failures.push((held.partition.group, "its leader changed during the cut"));
             // A proposal must not reach a later term than the one in which it was submitted.
             let proposals = hold.partitions.remove(&slot).into_iter().flat_map(|held| held.proposals);
@@ -250,7 +246,7 @@ impl Shard {
     }
 
     fn release(&mut self, slot: Slot, held: HeldPartition) {
-        let is_leader = self.slots[slot].as_ref().is_some_and(|driver| held.is_still_led_by(driver));
+        let is_leader = self.slots.get(&slot).is_some_and(|driver| held.is_still_led_by(driver));
         for command in held.proposals {
             if is_leader { self.execute_on_open_replica(slot, command) } else { command.reject() }
         }

@@ -18,7 +18,7 @@ impl Shard {
     /// The lag of every follower of the partitions that the shard leads.
     pub(super) fn lags(&self) -> Vec<Lag> {
         let mut lags = Vec::new();
-        for driver in self.slots.iter().flatten() {
+        for driver in self.slots.values() {
             let partition = &driver.partition;
             let Phase::Open(open_replica) = &driver.phase else { continue };
             let is_leader = partition.is_replicated() && partition.is_local_leader();

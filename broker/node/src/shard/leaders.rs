@@ -23,11 +23,11 @@ impl Shard {
             .filter(|(node, incarnation)| self.alive.get(node) != Some(incarnation))
             .map(|(node, _)| *node)
             .collect();
-        for slot in 0..self.slots.len() {
-            if let Some(driver) = self.slots[slot].as_mut().filter(|driver| driver.partition.is_recovering()) {
+        for slot in self.all_slots() {
+            if let Some(driver) = self.slots.get_mut(&slot).filter(|driver| driver.partition.is_recovering()) {
                 driver.update_roster(&self.context);
             }
-            if let Some(driver) = self.slots[slot].as_mut().filter(|driver| driver.partition.is_replicated()) {
+            if let Some(driver) = self.slots.get_mut(&slot).filter(|driver| driver.partition.is_replicated()) {
                 driver.on_live_nodes_changed(&self.alive, &lost, &self.context.peers);
                 self.mark_dirty(slot);
             }
@@ -35,8 +35,8 @@ impl Shard {
     }
 
     pub(super) fn transfer_leadership(&mut self) {
-        for slot in 0..self.slots.len() {
-            if let Some(driver) = self.slots[slot].as_mut() {
+        for slot in self.all_slots() {
+            if let Some(driver) = self.slots.get_mut(&slot) {
                 driver.transfer_leadership(&self.context.peers);
                 self.mark_dirty(slot);
             }
@@ -52,8 +52,8 @@ impl Shard {
             return;
         }
         self.last_shed = Instant::now();
-        for slot in 0..self.slots.len() {
-            if self.slots[slot].as_mut().is_some_and(|driver| driver.shed_leadership(&self.context.peers)) {
+        for slot in self.all_slots() {
+            if self.slots.get_mut(&slot).is_some_and(|driver| driver.shed_leadership(&self.context.peers)) {
                 self.mark_dirty(slot);
             }
         }
@@ -66,8 +66,8 @@ impl Shard {
             return;
         }
         let previously_alive = std::mem::replace(&mut self.last_balance, (Instant::now(), self.alive.clone())).1;
-        for slot in 0..self.slots.len() {
-            let Some(driver) = self.slots[slot].as_mut() else { continue };
+        for slot in self.all_slots() {
+            let Some(driver) = self.slots.get_mut(&slot) else { continue };
             if driver.partition.is_local_leader() {
                 // Moving the metadata leader spreads no load, and fails a backup in progress.
                 if driver.partition.group == GroupId::METADATA || !self.context.rebalances_leaders {

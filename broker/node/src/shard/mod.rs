@@ -18,12 +18,12 @@ mod machine;
 mod open;
 mod pending_deletions;
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use foldhash::HashMap;
 use leat_storage::{Env, GroupId, Inventory, StagedSnapshot};
 use tokio::sync::{mpsc, oneshot};
 
@@ -41,7 +41,7 @@ use self::driver::{Phase, ReplicaDriver, ShardIo};
 use self::open::{OpenError, OpenedPartition};
 use crate::clock::now_ms;
 use crate::metrics::Metrics;
-use crate::partition::{Partition, State};
+use crate::partition::Partition;
 use crate::peers::{Links, LiveNodes, Peers};
 use crate::strays::Strays;
 use leat_disk::throttle;
@@ -88,8 +88,8 @@ pub struct Shard {
     writer: Writer,
     sender: mpsc::UnboundedSender<Command>,
     inbox: mpsc::UnboundedReceiver<Command>,
-    slots: Vec<Option<ReplicaDriver>>,
-    free_slots: Vec<Slot>,
+    slots: HashMap<Slot, ReplicaDriver>,
+    next_slot: Slot,
     slot_by_group: HashMap<GroupId, Slot>,
     dirty_slots: Vec<Slot>,
     /// The slots of the replicas that need Raft ticks. Most partitions are quiescent and need none.
@@ -137,9 +137,9 @@ impl Shard {
             writer,
             sender,
             inbox,
-            slots: Vec::new(),
-            free_slots: Vec::new(),
-            slot_by_group: HashMap::new(),
+            slots: HashMap::default(),
+            next_slot: 0,
+            slot_by_group: HashMap::default(),
             dirty_slots: Vec::new(),
             ticking_slots: Vec::new(),
         };
@@ -193,12 +193,12 @@ impl Shard {
     fn handle(&mut self, command: Command) {
         match command {
             Command::Replica { partition, command } => self.execute_or_open(&partition, command),
-            Command::SnapshotStaged { slot, group, staged } => self.on_snapshot_staged(slot, group, staged),
-            Command::EntriesRead { slot, group, request, frames } => self.on_read(slot, group, request, frames),
+            Command::SnapshotStaged { slot, staged } => self.on_snapshot_staged(slot, staged),
+            Command::EntriesRead { slot, request, frames } => self.on_read(slot, request, frames),
             Command::LiveNodesChanged(alive) => self.on_live_nodes_changed(alive),
             Command::TransferLeadership => self.transfer_leadership(),
             Command::StartRecovery { reply } => {
-                let partitions: Vec<_> = self.slots.iter().flatten().map(|driver| driver.partition.clone()).collect();
+                let partitions: Vec<_> = self.slots.values().map(|driver| driver.partition.clone()).collect();
                 partitions.iter().for_each(|partition| self.execute_or_open(partition, ReplicaCommand::StartRecovery));
                 // The caller may have dropped the receiver.
                 let _ = reply.send(());
@@ -228,27 +228,25 @@ impl Shard {
             Some(&slot) => slot,
             None => self.start_open(partition),
         };
-        let Some(driver) = self.slots[slot].as_mut() else { return command.reject() };
+        let Some(driver) = self.slots.get_mut(&slot) else { return command.reject() };
         match &mut driver.phase {
             Phase::Opening { pending } => pending.push(command),
-            Phase::Offline => command.reject(),
+            Phase::Offline | Phase::Removed => command.reject(),
             Phase::Open(_) => self.execute_on_open_replica(slot, command),
         }
     }
 
     fn start_open(&mut self, partition: &Arc<Partition>) -> Slot {
-        let slot = self.free_slots.pop().unwrap_or_else(|| {
-            self.slots.push(None);
-            self.slots.len() - 1
-        });
-        self.slots[slot] = Some(ReplicaDriver::new(partition.clone()));
+        let slot = self.next_slot;
+        self.next_slot += 1;
+        self.slots.insert(slot, ReplicaDriver::new(partition.clone()));
         self.slot_by_group.insert(partition.group, slot);
         open::spawn(self.context.clone(), partition.clone(), open_callback(&self.sender, slot));
         slot
     }
 
     fn on_opened(&mut self, slot: Slot, result: Result<OpenedPartition, OpenError>) {
-        let Some(driver) = self.slots.get_mut(slot).and_then(Option::as_mut) else { return };
+        let Some(driver) = self.slots.get_mut(&slot) else { return };
         if let Err(error) = &result
             && error.is_retryable
             && !driver.partition.is_removed()
@@ -289,7 +287,7 @@ impl Shard {
             }
         }
         self.mark_dirty(slot);
-        let is_open = self.slots[slot].as_ref().is_some_and(|driver| matches!(driver.phase, Phase::Open(_)));
+        let is_open = self.slots.get(&slot).is_some_and(|driver| matches!(driver.phase, Phase::Open(_)));
         for command in pending {
             if is_open { self.execute_on_open_replica(slot, command) } else { command.reject() }
         }
@@ -299,7 +297,7 @@ impl Shard {
         let Some(command) = (if self.hold.is_some() { self.hold_back(slot, command) } else { Some(command) }) else {
             return;
         };
-        let Some(driver) = self.slots[slot].as_mut() else { return command.reject() };
+        let Some(driver) = self.slots.get_mut(&slot) else { return command.reject() };
         if let Phase::Opening { pending } = &mut driver.phase {
             // An earlier command has closed the log again.
             return pending.push(command);
@@ -360,8 +358,12 @@ impl Shard {
         self.mark_dirty(slot);
     }
 
+    fn all_slots(&self) -> Vec<Slot> {
+        self.slots.keys().copied().collect()
+    }
+
     fn mark_dirty(&mut self, slot: Slot) {
-        if let Some(driver) = self.slots[slot].as_mut()
+        if let Some(driver) = self.slots.get_mut(&slot)
             && !std::mem::replace(&mut driver.dirty, true)
         {
             self.dirty_slots.push(slot);
@@ -372,7 +374,7 @@ impl Shard {
         let now = now_ms();
         let dirty_slots = std::mem::take(&mut self.dirty_slots);
         for &slot in &dirty_slots {
-            if let Some(driver) = self.slots[slot].as_mut() {
+            if let Some(driver) = self.slots.get_mut(&slot) {
                 driver.dirty = false;
                 driver.flush(
                     slot,
@@ -394,17 +396,15 @@ impl Shard {
         }
     }
 
-    fn on_read(&mut self, slot: Slot, group: GroupId, request: ReadRequest, frames: Option<Vec<Bytes>>) {
-        // The slot may have been reused for another partition.
-        let driver = self.slots.get_mut(slot).and_then(Option::as_mut).filter(|driver| driver.partition.group == group);
-        if let Some(driver) = driver {
+    fn on_read(&mut self, slot: Slot, request: ReadRequest, frames: Option<Vec<Bytes>>) {
+        if let Some(driver) = self.slots.get_mut(&slot) {
             driver.on_read(request, frames);
             self.mark_dirty(slot);
         }
     }
 
-    fn on_snapshot_staged(&mut self, slot: Slot, group: GroupId, staged: std::io::Result<Box<StagedSnapshot>>) {
-        let driver = self.slots.get_mut(slot).and_then(Option::as_mut).filter(|driver| driver.partition.group == group);
+    fn on_snapshot_staged(&mut self, slot: Slot, staged: std::io::Result<Box<StagedSnapshot>>) {
+        let driver = self.slots.get_mut(&slot);
         if driver.is_some_and(|driver| driver.on_snapshot_staged(slot, staged, &self.writer)) {
             self.on_log_released(slot);
         }
@@ -412,7 +412,7 @@ impl Shard {
 
     /// Replaces the old log, now closed, with the fetched snapshot, or quarantines it.
     fn on_log_released(&mut self, slot: Slot) {
-        let Some(driver) = self.slots.get_mut(slot).and_then(Option::as_mut) else { return };
+        let Some(driver) = self.slots.get_mut(&slot) else { return };
         let (context, partition, callback) =
             (self.context.clone(), driver.partition.clone(), open_callback(&self.sender, slot));
         if std::mem::take(&mut driver.is_abandoned) {
@@ -453,14 +453,14 @@ impl Shard {
         let corrupt_segments = self.context.env.corrupt_segments();
         let has_new_corruption = std::mem::replace(&mut self.corrupt_segments, corrupt_segments) != corrupt_segments;
         if has_new_corruption {
-            for slot in 0..self.slots.len() {
-                if self.slots[slot].as_mut().is_some_and(|driver| driver.check_corruption(&self.context.peers)) {
+            for slot in self.all_slots() {
+                if self.slots.get_mut(&slot).is_some_and(|driver| driver.check_corruption(&self.context.peers)) {
                     self.mark_dirty(slot);
                 }
             }
         }
         for slot in std::mem::take(&mut self.ticking_slots) {
-            let Some(driver) = self.slots[slot].as_mut() else { continue };
+            let Some(driver) = self.slots.get_mut(&slot) else { continue };
             driver.is_tick_scheduled = false;
             driver.repair(slot, &self.context, &self.sender);
             driver.reclaim_space(slot, &self.context.peers, &self.writer);
@@ -478,7 +478,7 @@ impl Shard {
     /// Handles a change of a partition's current or target replicas.
     fn on_placement_changed(&mut self, partition: &Arc<Partition>) {
         if let Some(&slot) = self.slot_by_group.get(&partition.group)
-            && let Some(driver) = self.slots[slot].as_mut()
+            && let Some(driver) = self.slots.get_mut(&slot)
         {
             driver.on_placement_changed(&self.alive, &self.context);
             self.mark_dirty(slot);
@@ -498,37 +498,33 @@ impl Shard {
             WriterEvent::Stopped => return,
         };
         if matches!(event, WriterEvent::Deleted { .. }) {
-            if let Some(driver) = self.slots[slot].take() {
+            if let Some(driver) = self.slots.remove(&slot) {
                 let (context, partition) = (self.context.clone(), driver.partition);
                 self.context.pool.spawn(move || log_inventory::forget(&context, &partition));
             }
-            self.free_slots.push(slot);
             return;
         }
         if matches!(event, WriterEvent::Released { .. }) {
             return self.on_log_released(slot);
         }
-        let Some(driver) = self.slots.get_mut(slot).and_then(Option::as_mut) else { return };
+        let Some(driver) = self.slots.get_mut(&slot) else { return };
         driver.on_disk_event(event, &self.context.peers);
         self.mark_dirty(slot);
     }
 
     fn configure(&mut self, partition: &Arc<Partition>) {
         if let Some(&slot) = self.slot_by_group.get(&partition.group)
-            && let Some(driver) = self.slots[slot].as_mut()
+            && let Some(driver) = self.slots.get_mut(&slot)
         {
             driver.configure(slot, &self.context, &self.writer);
         }
     }
 
     fn delete(&mut self, partition: &Arc<Partition>) {
-        if !partition.is_removed() {
-            partition.set_state(State::Deleted);
-        }
         self.context.peers.set_corrupt(partition.group, false);
         match self.slot_by_group.remove(&partition.group) {
             Some(slot) => {
-                if let Some(driver) = self.slots[slot].as_mut() {
+                if let Some(driver) = self.slots.get_mut(&slot) {
                     driver.delete(slot, &self.writer);
                 }
             }
@@ -545,12 +541,10 @@ impl Shard {
 
     fn final_checkpoints(&mut self) -> Vec<(Slot, leat_storage::Checkpoint)> {
         self.flush();
-        let slots = self.slots.iter().enumerate();
         let checkpoints: Vec<_> =
-            slots.filter_map(|(slot, driver)| Some((slot, driver.as_ref()?.checkpoint()?))).collect();
+            self.slots.iter().filter_map(|(slot, driver)| Some((*slot, driver.checkpoint()?))).collect();
         let non_empty = checkpoints.iter().filter(|(_, checkpoint)| checkpoint.applied > 0);
-        let closing =
-            non_empty.filter_map(|(slot, it)| Some((self.slots[*slot].as_ref()?.partition.clone(), it.applied)));
+        let closing = non_empty.filter_map(|(slot, it)| Some((self.slots.get(slot)?.partition.clone(), it.applied)));
         self.closing_partitions = closing.collect();
         checkpoints
     }

@@ -69,7 +69,8 @@ pub(super) async fn wait_for_topics(
             None => Waiter { pipelines, entry, deadline }.wait_until_delivered(None).await,
         };
         if let Err(reason) = result {
-            let pipeline = &entry.statement.name;
+            let (pipeline, reason) = (&entry.statement.name, reason.to_string());
+            let reason = reason.trim_end_matches('.');
             return out.send(Event::Notice(format!("{name} is not complete. Pipeline {pipeline}: {reason}."))).await;
         }
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use leat_protocol::records::{BatchHeader, PIPELINE_IDS};
 use leat_replica::Write;
-use leat_storage::{Error, GroupId, Log, SyncRound};
+use leat_storage::{Error, Log, SyncRound};
 use tokio::sync::oneshot;
 
 use super::SMALL_WRITE_BYTES;
@@ -30,7 +30,6 @@ pub(super) enum Command {
     /// Continues a trim after its checkpoint was saved.
     Trim {
         slot: Slot,
-        group: GroupId,
         offset: i64,
         /// The last entry that the checkpoint covers.
         applied: u64,
@@ -48,7 +47,6 @@ pub(super) enum Command {
     /// A log's indexes could not be synced.
     IndexSyncFailed {
         slot: Slot,
-        group: GroupId,
         error: Error,
     },
 }

@@ -16,7 +16,7 @@ impl WriteLoop {
     pub(super) fn stop(mut self) {
         // A sync's completion can be deferred behind a large write to its log.
         self.pending.append(&mut self.deferred);
-        while self.dirty_slots.iter().any(|&slot| self.slots[slot].as_ref().is_some_and(LogState::is_syncing)) {
+        while self.dirty_slots.iter().any(|&slot| self.slots.get(&slot).is_some_and(LogState::is_syncing)) {
             match self.pending.pop_front() {
                 Some(Command::SyncFinished { slot, ready_number, round, result }) => {
                     self.on_sync_finished(slot, ready_number, round, result)
@@ -31,7 +31,7 @@ impl WriteLoop {
         // The logs are closed in parallel: the file system merges the journal commits of syncs that
         // overlap.
         let (task_guard, all_tasks_done) = channel::<()>();
-        for state in self.slots.iter_mut().flatten() {
+        for state in self.slots.values_mut() {
             let (checkpoint, saver) = (state.take_checkpoint(), state.saver.clone());
             let Some(log) = state.take_log() else { continue };
             let task_guard = task_guard.clone();

@@ -23,8 +23,7 @@ impl WriteLoop {
         }
         while let Some(slot) = self.slots_to_poll.pop_first() {
             self.poll_slot(slot, now);
-            // If the slot was reused for another log, the earlier log's timer may fire spuriously.
-            if let Some(state) = self.slots.get_mut(slot).and_then(Option::as_mut) {
+            if let Some(state) = self.slots.get_mut(&slot) {
                 let deadline = state.deadline();
                 if let Some(previous_deadline) = std::mem::replace(&mut state.timer, deadline) {
                     self.timers.remove(&(previous_deadline, slot));
@@ -45,7 +44,7 @@ impl WriteLoop {
             }
         }
         let WriteLoop { slots, dirty_slots, pool, commands, .. } = self;
-        let Some(state) = slots.get_mut(slot).and_then(Option::as_mut) else {
+        let Some(state) = slots.get_mut(&slot) else {
             dirty_slots.remove(&slot);
             return;
         };
@@ -83,8 +82,8 @@ impl WriteLoop {
                 self.pool.sync(move || {
                     let result = metrics.syncs.observe_closure_duration(|| round.run());
                     if result.is_ok() {
-                        // The shard is waiting for this event, so send it first. The slot cannot be
-                        // reused for another log before `SyncFinished` is sent.
+                        // The shard is waiting for this event, so send it first. The log cannot be
+                        // replaced before `SyncFinished` is sent.
                         report(WriterEvent::Synced { slot, ready_number });
                     }
                     commands.send(Command::SyncFinished { slot, ready_number, round, result });

@@ -29,7 +29,7 @@ impl OpenReplica {
                 throttle.record(frames.iter().flatten().map(|frame| frame.len() as u64).sum());
             }
             // The shard outlives the pool's work for it.
-            let _ = sender.send(Command::EntriesRead { slot, group: partition.group, request, frames });
+            let _ = sender.send(Command::EntriesRead { slot, request, frames });
         };
         match throttle {
             None => pool.spawn(read),

@@ -117,11 +117,11 @@ impl ReplicaDriver {
             config: open::log_config(&partition.config(), partition.index()),
             must_be_complete: matches!(self.corruption, Some(Corruption::Unreadable)),
         };
-        let (peers, sender, group) = (context.peers.clone(), sender.clone(), partition.group);
+        let (peers, sender) = (context.peers.clone(), sender.clone());
         let spawned = thread::Builder::new().name("leat-seed".into()).spawn(move || {
             let staged = peers::fetch_snapshot(&peers, &params).map(Box::new);
             // The shard may have stopped.
-            let _ = sender.send(Command::SnapshotStaged { slot, group, staged });
+            let _ = sender.send(Command::SnapshotStaged { slot, staged });
         });
         self.is_fetching_snapshot = spawned.is_ok();
         if let Err(error) = spawned {
