@@ -6,7 +6,7 @@ use futures_util::StreamExt as _;
 use leat_client::sql::Sql;
 use leat_client::windows::{Aggregation, Definition, Pipelines, Window, WindowedTable, count, record_key};
 use leat_client::{Admin, AdminConfig, NewTopic, Producer, ProducerRecord, Start};
-use leat_tests::wait::{TIMEOUT, wait_until_async};
+use leat_tests::wait::wait_until_async;
 use serde_json::{Value as Json, json};
 
 use super::super::unique;
@@ -54,7 +54,7 @@ fn definition(topic: &str, name: &str) -> Definition<String, Json> {
 
 async fn open_table(bootstrap: &str) -> WindowedTable<String, Json> {
     let pipelines = Pipelines::connect(config(bootstrap)).await.unwrap();
-    pipelines.create(&definition(&source(bootstrap).await, &unique("table"))).await.unwrap().catch_up_timeout(TIMEOUT)
+    pipelines.create(&definition(&source(bootstrap).await, &unique("table"))).await.unwrap()
 }
 
 async fn closed_table(bootstrap: &str) -> WindowedTable<String, Json> {
@@ -84,7 +84,7 @@ async fn create(bootstrap: String) {
     at_every_point(async |point| {
         let definition = definition(&topic, &unique("table"));
         let created = drop_at(point, pipelines.create(&definition)).await;
-        let table = pipelines.create(&definition).await.unwrap().catch_up_timeout(TIMEOUT);
+        let table = pipelines.create(&definition).await.unwrap();
         assert_eq!(table.record_counts().await.unwrap().applied, RECORDS.unsigned_abs(), "{point}");
         created
     })
