@@ -5,7 +5,7 @@ use std::path::Path;
 
 use leat_protocol::ErrorCode;
 
-use crate::harness::{Mount, Partition, Process, Target, batch, start, wait_until};
+use crate::harness::{Mount, Partition, Process, Target, batch, delete_topic, start, wait_until};
 use crate::topics::delete_records;
 
 fn start_error(directory: &Path, sets: &[(&str, &str)]) -> String {
@@ -213,4 +213,42 @@ fn index_that_becomes_unreadable_is_rebuilt() {
         }
     }
     broker.stop();
+}
+
+#[test]
+fn deleting_a_topic_removes_the_files_of_its_offline_partitions() {
+    let directory = tempfile::tempdir().unwrap();
+    let process = Process::start(directory.path(), "127.0.0.1:0", &[]);
+    let mut partition = Partition::with_configs(&process.target, "offline", &[]);
+    partition.append(batch(&["x"]));
+    process.terminate();
+    let files = directory.path().join(format!("{}-0", partition.topic));
+    fs::remove_file(files.join("checkpoint")).unwrap();
+    fs::create_dir(files.join("checkpoint")).unwrap();
+
+    let process = Process::start(directory.path(), "127.0.0.1:0", &[]);
+    partition.connection = process.target.connect();
+    assert_eq!(partition.fetch(0).error_code, ErrorCode::KAFKA_STORAGE_ERROR);
+    fs::remove_dir(files.join("checkpoint")).unwrap();
+    assert_eq!(delete_topic(&mut partition.connection, &partition.topic), ErrorCode::NONE);
+    wait_until("the files are deleted", || !files.exists());
+}
+
+#[test]
+fn deleting_a_topic_keeps_another_log_that_was_put_in_its_place() {
+    let directory = tempfile::tempdir().unwrap();
+    let process = Process::start(directory.path(), "127.0.0.1:0", &[]);
+    let [mut misplaced, deleted] = ["misplaced", "deleted"].map(|it| Partition::with_configs(&process.target, it, &[]));
+    misplaced.append(batch(&["the last copy"]));
+    process.terminate();
+    let process = Process::start(directory.path(), "127.0.0.1:0", &[]);
+    let files = |partition: &Partition| directory.path().join(format!("{}-0", partition.topic));
+    fs::rename(files(&misplaced), files(&deleted)).unwrap();
+
+    assert_eq!(delete_topic(&mut process.target.connect(), &deleted.topic), ErrorCode::NONE);
+    wait_until("the directory's name is free", || !files(&deleted).exists());
+    let mut segments = fs::read_dir(directory.path())
+        .unwrap()
+        .filter_map(|entry| fs::read(entry.unwrap().path().join("00000000000000000000.log")).ok());
+    assert!(segments.any(|bytes| String::from_utf8_lossy(&bytes).contains("the last copy")));
 }

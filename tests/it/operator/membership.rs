@@ -147,3 +147,32 @@ fn brokers_that_start_with_the_initial_voters_connect_to_all_of_them() {
     admin::wait_for_agreed_live_brokers(&cluster);
     Topic::create(&cluster, "events", &[4, 1, 5, 2, 3]);
 }
+
+#[test]
+fn a_pipeline_runs_on_a_replica_that_moved_away_and_back_while_its_broker_hung() {
+    if skip_unless_leat("a_pipeline_runs_on_a_replica_that_moved_away_and_back_while_its_broker_hung") {
+        return;
+    }
+    let cluster = Cluster::start(3, &[]);
+    let mut topic = Topic::create(&cluster, "source", &[1, 2, 3]);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let mut sql = leat_client::sql::Sql::new(cluster.http_address(3));
+    let script = "CREATE STREAM source (v STRING) WITH (kafka_topic='source', value_format='KAFKA');
+                  CREATE STREAM copied AS SELECT * FROM source START FROM EARLIEST;";
+    runtime.block_on(sql.execute(script)).expect("a pipeline");
+    cluster.pause(3);
+    let reassign = |replicas: &[usize]| {
+        wait_until("the move starts", || admin::reassign(&cluster, "source", Some(replicas)) == ErrorCode::NONE);
+    };
+    reassign(&[1, 2]);
+    wait_until("the replica is removed", || !admin::is_reassigning(&cluster, 1, "source"));
+    reassign(&[3]);
+    cluster.resume(3);
+    topic.wait_for_replicas(&cluster, &[3]);
+    topic.write(&cluster);
+    let mut sql = sql.until_end(true);
+    wait_until("the pipeline has copied all records", || {
+        let rows = runtime.block_on(sql.rows::<serde_json::Value>("SELECT * FROM copied;"));
+        rows.is_ok_and(|rows| rows.len() >= topic.acknowledged.len())
+    });
+}

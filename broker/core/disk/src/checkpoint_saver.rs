@@ -12,11 +12,6 @@ use parking_lot::Mutex;
 pub(super) struct CheckpointSaver(Arc<Mutex<u64>>);
 
 impl CheckpointSaver {
-    /// Waits for a save in progress, then ignores all later ones.
-    pub(super) fn close(&self) {
-        *self.0.lock() = u64::MAX;
-    }
-
     /// Saves a checkpoint unless a newer one is saved already. Blocks on the disk, and while
     /// another one is being saved.
     pub(super) fn save(&self, checkpoint: &Checkpoint, file: &CheckpointFile) -> Result<(), Error> {

@@ -41,8 +41,8 @@ pub struct Metrics {
     pub checkpoints: IntCounter,
 }
 
-/// Identifies a replica within its shard. Never reused, so that a late job or event cannot reach
-/// another replica's log.
+/// Identifies one log of a replica within its shard. Never reused, so that a late job or event cannot
+/// reach another log.
 pub type Slot = usize;
 
 /// A job for the write thread, which runs the jobs for each log in order.
@@ -175,11 +175,8 @@ pub enum WriterEvent {
         slot: Slot,
         reason: Arc<str>,
     },
-    Deleted {
-        slot: Slot,
-    },
-    /// The log is closed, and nothing more is written into its directory.
-    Released {
+    /// The log is deleted or released, and nothing more is written into its directory.
+    Closed {
         slot: Slot,
     },
     Stopped,

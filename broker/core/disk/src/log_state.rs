@@ -71,7 +71,8 @@ enum LogHandle {
     Uncreated(Box<Uncreated>),
     /// Lent to another thread, which is modifying it.
     Lent,
-    Offline,
+    /// Failed. The log, if there was one, is kept only to be released or deleted.
+    Offline(Option<Box<Log>>),
 }
 
 impl LogState {
@@ -109,16 +110,26 @@ impl LogState {
     pub(super) fn log(&mut self) -> Option<&mut Log> {
         match &mut self.log {
             LogHandle::Open(log) => Some(log),
-            LogHandle::Uncreated(_) | LogHandle::Lent | LogHandle::Offline => None,
+            LogHandle::Uncreated(_) | LogHandle::Lent | LogHandle::Offline(_) => None,
         }
     }
 
-    /// Takes the log out and marks it offline. Later writes to it are dropped.
+    /// Takes the log out, even one that has failed.
     pub(super) fn take_log(&mut self) -> Option<Box<Log>> {
-        match std::mem::replace(&mut self.log, LogHandle::Offline) {
+        match std::mem::replace(&mut self.log, LogHandle::Offline(None)) {
             LogHandle::Open(log) => Some(log),
-            LogHandle::Uncreated(_) | LogHandle::Lent | LogHandle::Offline => None,
+            LogHandle::Offline(log) => log,
+            LogHandle::Uncreated(_) | LogHandle::Lent => None,
         }
+    }
+
+    /// Later writes to the log are dropped.
+    pub(super) fn set_offline(&mut self) {
+        self.log = LogHandle::Offline(self.take_log());
+    }
+
+    pub(super) fn is_offline(&self) -> bool {
+        matches!(self.log, LogHandle::Offline(_))
     }
 
     /// Lends out an open log until [`LogState::take_back`].
@@ -142,7 +153,7 @@ impl LogState {
         match &mut self.log {
             LogHandle::Open(log) => log.set_config(config),
             LogHandle::Uncreated(uncreated) => uncreated.config = config,
-            LogHandle::Lent | LogHandle::Offline => {}
+            LogHandle::Lent | LogHandle::Offline(_) => {}
         }
     }
 
@@ -248,7 +259,7 @@ impl LogState {
     /// When this log needs its next sync or retry, unless that is immediate.
     pub(super) fn deadline(&self) -> Option<Instant> {
         match (self.retry_at, self.syncing_ready) {
-            _ if self.is_offloaded() => None,
+            _ if self.is_offloaded() || self.is_offline() => None,
             (Some(at), _) if self.is_stalled() => Some(at),
             (_, None) => {
                 let due = self.dirty_since?.checked_add(self.flush.interval);

@@ -211,7 +211,6 @@ impl WriteLoop {
             }
             Command::Trim { slot, offset, applied } => self.trim(slot, offset, applied),
             Command::IndexSyncFailed { slot, error } => self.take_offline(slot, &error),
-            Command::Deleted { slot } => (self.report)(WriterEvent::Deleted { slot }),
             Command::Job(job) => self.run_job(job),
         }
         false
@@ -375,6 +374,7 @@ impl WriteLoop {
                     metrics.checkpoints.inc();
                     on_saved();
                 }
+                Err(error) if error.is_not_found() => tracing::debug!(%error, "checkpoint of a removed log not saved"),
                 Err(error) => {
                     tracing::warn!(directory = %directory.display(), %error, "checkpoint not saved; recovery will read further back");
                 }
@@ -386,28 +386,26 @@ impl WriteLoop {
         if let Some(state) = self.slot(slot).filter(|state| state.is_syncing()) {
             return state.set_close_reason(reason);
         }
-        let mut removed = self.slots.remove(&slot);
         self.dirty_slots.remove(&slot);
-        let log = removed.as_mut().and_then(LogState::take_log);
-        let (commands, report) = (self.commands.clone(), self.report.clone());
-        self.pool.spawn(move || match reason {
-            CloseReason::Deleted => {
-                if let Some(Err(error)) = log.map(|log| log.delete()) {
-                    tracing::warn!(%error, "files of a deleted partition were left behind");
+        let log = self.slots.remove(&slot).and_then(|mut state| state.take_log());
+        let report = self.report.clone();
+        self.pool.spawn(move || {
+            match (log, reason) {
+                (Some(log), CloseReason::Released) => log.release(),
+                (Some(log), CloseReason::Deleted) => {
+                    if let Err(error) = log.delete() {
+                        tracing::warn!(%error, "files of a deleted partition were left behind");
+                    }
                 }
-                commands.send(Command::Deleted { slot });
+                (None, _) => {}
             }
-            CloseReason::Released => {
-                removed.iter().for_each(|state| state.saver.close());
-                drop(log);
-                report(WriterEvent::Released { slot });
-            }
+            report(WriterEvent::Closed { slot });
         });
     }
 
     fn take_offline(&mut self, slot: Slot, error: &Error) {
         let Some(state) = self.slot(slot) else { return };
-        drop(state.take_log());
+        state.set_offline();
         self.dirty_slots.remove(&slot);
         (self.report)(WriterEvent::Offline { slot, reason: error.to_string().into() });
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use crate::budget::OpenFiles;
-use crate::fs::{Fs, RealFs};
+use crate::fs::{FencedFs, Fs, RealFs};
 use crate::ownership;
 use crate::remote::cache::Cache;
 use crate::remote::{CacheStats, ChunkSource};
@@ -33,8 +33,8 @@ pub struct Env {
 struct PageCacheState {
     is_suspect: AtomicBool,
     /// Path of the `boot` file, whose presence indicates to the next process that the page cache is
-    /// intact.
-    boot_file: OnceLock<PathBuf>,
+    /// intact. It comes with its own file system, because that of a log may be fenced.
+    boot_file: OnceLock<(Arc<dyn Fs>, PathBuf)>,
 }
 
 impl Env {
@@ -63,7 +63,7 @@ impl Env {
     /// Sets the path of the `boot` file, which is removed if a sync fails.
     pub(crate) fn set_boot_file(&self, path: &Path) {
         // A process has only one data directory.
-        let _ = self.page_cache.boot_file.set(path.to_owned());
+        let _ = self.page_cache.boot_file.set((self.fs.clone(), path.to_owned()));
     }
 
     /// Records a failed sync. Call this before anything acts on the error.
@@ -73,9 +73,7 @@ impl Env {
         }
         // Removing a file needs no space. It needs no sync either: a reboot that brings the file
         // back also empties the page cache.
-        if let Some(Err(error)) =
-            self.page_cache.boot_file.get().map(|boot_file| ownership::remove(&*self.fs, boot_file))
-        {
+        if let Some(Err(error)) = self.page_cache.boot_file.get().map(|(fs, path)| ownership::remove(&**fs, path)) {
             tracing::error!(%error, "cannot record the failed sync for the next start: restart the machine, not only the broker");
         }
     }
@@ -112,6 +110,12 @@ impl Env {
     /// The counters of the cache of chunks; all zero without a chunk source.
     pub fn remote_cache_stats(&self) -> CacheStats {
         self.remote_cache().map(|cache| cache.stats()).unwrap_or_default()
+    }
+
+    /// The environment of one log, and the handle that fences it.
+    pub(crate) fn for_log(&self) -> (Env, Arc<FencedFs>) {
+        let fs = FencedFs::new(self.fs.clone());
+        (Self { fs: fs.clone(), ..self.clone() }, fs)
     }
 
     /// Uses the given file system, with the default budget.

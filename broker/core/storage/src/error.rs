@@ -138,7 +138,8 @@ impl Error {
         matches!(self, Self::Io { source, .. } if is_media_error(source))
     }
 
-    pub(crate) fn is_not_found(&self) -> bool {
+    /// Whether a file or directory is missing.
+    pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
     }
 }

@@ -120,6 +120,13 @@ pub struct Partition {
     waiters: Waiters,
 }
 
+/// See [`Partition::log_id`]. The default matches no log.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct LogId {
+    replica_id: u64,
+    generation: u64,
+}
+
 impl Partition {
     pub fn new(params: PartitionParams, config: Arc<TopicConfig>) -> Partition {
         let PartitionParams { group, topic, node_id, replica_id, placement, shard, leader_epoch } = params;
@@ -425,6 +432,12 @@ impl Partition {
 
     pub(crate) fn set_truncated(&self) {
         self.was_truncated.store(true, Ordering::Release);
+    }
+
+    /// Distinguishes the current log from the partition's earlier ones on this broker, including those
+    /// of a replica that has moved away.
+    pub fn log_id(&self) -> LogId {
+        LogId { replica_id: self.replica_id, generation: self.generation() }
     }
 
     /// The number of times the log has been replaced since startup.

@@ -9,7 +9,7 @@ use leat_protocol::records::{BatchHeader, PIPELINE_IDS};
 use leat_replica::{Acks, ProposalOutcome, ReadRequest, Replica, trim_payload};
 use leat_storage::{RemoteChange, StagedSnapshot, Swap};
 use raft::eraftpb::Message;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 
 use super::hold::HoldCommand;
 use super::lag::Lag;
@@ -152,6 +152,7 @@ pub enum Command {
     SnapshotStaged {
         slot: Slot,
         staged: std::io::Result<Box<StagedSnapshot>>,
+        staging_guard: OwnedMutexGuard<()>,
     },
     Opened {
         slot: Slot,

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use leat_replica::Corruption;
 use leat_replica::{AppliedEntry, Effects, Event, ProposalOutcome, Replica, TargetMembership as Members};
 use leat_storage::{Checkpoint, StagedSnapshot};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{Mutex, mpsc, oneshot};
 
 pub use self::recovery::METADATA_DIVERGED;
 use self::recovery::RecoveryGuard;
@@ -44,8 +44,9 @@ pub(super) struct ReplicaDriver {
     pub(super) staged_snapshot: Option<Box<StagedSnapshot>>,
     /// Whether the log being closed is to be quarantined.
     pub(super) is_abandoned: bool,
-    /// Whether a snapshot is being fetched.
-    is_fetching_snapshot: bool,
+    /// Locked while a snapshot is fetched, even for an earlier log: all fetches of a replica share a
+    /// staging directory.
+    staging_lock: Arc<Mutex<()>>,
     corruption: Option<Corruption>,
     /// When the last attempt to replace a corrupt log started.
     last_repair_at: Option<Instant>,
@@ -107,11 +108,27 @@ impl ReplicaDriver {
             is_tick_scheduled: false,
             staged_snapshot,
             is_abandoned: false,
-            is_fetching_snapshot: false,
+            staging_lock: Arc::default(),
             corruption,
             last_repair_at,
             effects: Effects::default(),
         }
+    }
+
+    /// Stops the replica and closes its log, so that another one can be opened.
+    fn release_log(&mut self, slot: Slot, writer: &Writer) {
+        self.partition.start_new_generation();
+        self.effects.responses.drain(..).for_each(|(ticket, _)| ticket.respond(ProposalOutcome::NotLeader));
+        self.effects = Effects::default();
+        self.phase = Phase::Opening { pending: Vec::new() };
+        writer.send(Job::Release { slot });
+    }
+
+    /// The driver that takes over the waiting commands once the released log is closed.
+    pub(super) fn for_next_log(&mut self) -> ReplicaDriver {
+        let phase = Phase::Opening { pending: self.take_pending() };
+        let (last_repair_at, staging_lock) = (self.last_repair_at, self.staging_lock.clone());
+        ReplicaDriver { phase, last_repair_at, staging_lock, ..ReplicaDriver::new(self.partition.clone()) }
     }
 
     pub(super) fn take_pending(&mut self) -> Vec<ReplicaCommand> {
@@ -501,7 +518,7 @@ impl ReplicaDriver {
                     self.set_corruption(Some(Corruption::IoFailure).filter(|_| !has_machine), peers);
                 }
             }
-            WriterEvent::Deleted { .. } | WriterEvent::Released { .. } | WriterEvent::Stopped => {}
+            WriterEvent::Closed { .. } | WriterEvent::Stopped => {}
         }
     }
 

@@ -193,7 +193,7 @@ impl Shard {
     fn handle(&mut self, command: Command) {
         match command {
             Command::Replica { partition, command } => self.execute_or_open(&partition, command),
-            Command::SnapshotStaged { slot, staged } => self.on_snapshot_staged(slot, staged),
+            Command::SnapshotStaged { slot, staged, .. } => self.on_snapshot_staged(slot, staged),
             Command::EntriesRead { slot, request, frames } => self.on_read(slot, request, frames),
             Command::LiveNodesChanged(alive) => self.on_live_nodes_changed(alive),
             Command::TransferLeadership => self.transfer_leadership(),
@@ -236,10 +236,15 @@ impl Shard {
         }
     }
 
-    fn start_open(&mut self, partition: &Arc<Partition>) -> Slot {
+    fn add_slot(&mut self, driver: ReplicaDriver) -> Slot {
         let slot = self.next_slot;
         self.next_slot += 1;
-        self.slots.insert(slot, ReplicaDriver::new(partition.clone()));
+        self.slots.insert(slot, driver);
+        slot
+    }
+
+    fn start_open(&mut self, partition: &Arc<Partition>) -> Slot {
+        let slot = self.add_slot(ReplicaDriver::new(partition.clone()));
         self.slot_by_group.insert(partition.group, slot);
         open::spawn(self.context.clone(), partition.clone(), open_callback(&self.sender, slot));
         slot
@@ -404,29 +409,27 @@ impl Shard {
     }
 
     fn on_snapshot_staged(&mut self, slot: Slot, staged: std::io::Result<Box<StagedSnapshot>>) {
-        let driver = self.slots.get_mut(&slot);
-        if driver.is_some_and(|driver| driver.on_snapshot_staged(slot, staged, &self.writer)) {
-            self.on_log_released(slot);
+        if let Some(driver) = self.slots.get_mut(&slot) {
+            driver.on_snapshot_staged(slot, staged, &self.writer);
         }
     }
 
-    /// Replaces the old log, now closed, with the fetched snapshot, or quarantines it.
-    fn on_log_released(&mut self, slot: Slot) {
-        let Some(driver) = self.slots.get_mut(&slot) else { return };
-        let (context, partition, callback) =
-            (self.context.clone(), driver.partition.clone(), open_callback(&self.sender, slot));
-        if std::mem::take(&mut driver.is_abandoned) {
+    /// Frees the slot of a closed log. Unless the replica is removed, it continues in a new slot.
+    fn on_log_closed(&mut self, closed_slot: Slot) {
+        let Some(mut closed) = self.slots.remove(&closed_slot) else { return };
+        let (context, partition) = (self.context.clone(), closed.partition.clone());
+        if matches!(closed.phase, Phase::Removed) {
+            return self.remove_files(partition);
+        }
+        let slot = self.add_slot(closed.for_next_log());
+        if let Some(current) = self.slot_by_group.get_mut(&partition.group).filter(|it| **it == closed_slot) {
+            *current = slot;
+        }
+        let callback = open_callback(&self.sender, slot);
+        if closed.is_abandoned {
             return self.context.pool.spawn(move || open::reopen_without_log(context, partition, callback));
         }
-        let Some(staged) = driver.staged_snapshot.take() else {
-            // There is no snapshot, so this is a retired replica: its log was closed instead of
-            // deleted, and is now quarantined.
-            let sender = self.sender.clone();
-            return self.context.pool.spawn(move || {
-                open::remove(&context, &partition);
-                drop(sender.send(Command::Disk(WriterEvent::Deleted { slot })));
-            });
-        };
+        let Some(staged) = closed.staged_snapshot else { return open::spawn(context, partition, callback) };
         self.context.pool.spawn(move || {
             let copied = partition.reader().map_or(Ok(()), |local| staged.copy_local_tail(&local, now_ms()));
             if let Err(error) = copied {
@@ -462,7 +465,7 @@ impl Shard {
         for slot in std::mem::take(&mut self.ticking_slots) {
             let Some(driver) = self.slots.get_mut(&slot) else { continue };
             driver.is_tick_scheduled = false;
-            driver.repair(slot, &self.context, &self.sender);
+            driver.repair(slot, &self.context, &self.sender, &self.writer);
             driver.reclaim_space(slot, &self.context.peers, &self.writer);
             if driver.is_disk_hung() {
                 self.context.peers.set_disk_stalled(self.context.peers.local.node_id);
@@ -492,21 +495,10 @@ impl Shard {
             | WriterEvent::Synced { slot, .. }
             | WriterEvent::Trimmed { slot, .. }
             | WriterEvent::Offline { slot, .. }
-            | WriterEvent::Full { slot, .. }
-            | WriterEvent::Released { slot }
-            | WriterEvent::Deleted { slot } => *slot,
+            | WriterEvent::Full { slot, .. } => *slot,
+            WriterEvent::Closed { slot } => return self.on_log_closed(*slot),
             WriterEvent::Stopped => return,
         };
-        if matches!(event, WriterEvent::Deleted { .. }) {
-            if let Some(driver) = self.slots.remove(&slot) {
-                let (context, partition) = (self.context.clone(), driver.partition);
-                self.context.pool.spawn(move || log_inventory::forget(&context, &partition));
-            }
-            return;
-        }
-        if matches!(event, WriterEvent::Released { .. }) {
-            return self.on_log_released(slot);
-        }
         let Some(driver) = self.slots.get_mut(&slot) else { return };
         driver.on_disk_event(event, &self.context.peers);
         self.mark_dirty(slot);
@@ -529,14 +521,17 @@ impl Shard {
                 }
             }
             // The partition was never opened, but files from an earlier run may exist.
-            None => {
-                let (context, partition) = (self.context.clone(), partition.clone());
-                self.context.pool.spawn(move || {
-                    open::remove(&context, &partition);
-                    log_inventory::forget(&context, &partition);
-                });
-            }
+            None => self.remove_files(partition.clone()),
         }
+    }
+
+    /// Deletes or quarantines what is left of a removed replica, and frees its directory's name.
+    fn remove_files(&self, partition: Arc<Partition>) {
+        let context = self.context.clone();
+        self.context.pool.spawn(move || {
+            open::remove(&context, &partition);
+            log_inventory::forget(&context, &partition);
+        });
     }
 
     fn final_checkpoints(&mut self) -> Vec<(Slot, leat_storage::Checkpoint)> {

@@ -219,12 +219,17 @@ fn open(context: &ShardContext, partition: &Partition) -> Result<OpenedPartition
     })
 }
 
-/// Deletes the files of a partition that is not open, or quarantines them if it is retired.
+/// Deletes the files of a partition that is not open, or quarantines them if it is retired or if
+/// they are another replica's.
 pub(super) fn remove(context: &ShardContext, partition: &Partition) {
     let directory = context.directory.join(partition.dir_name());
-    let removed = match partition.state() {
-        State::Retired if directory.exists() => context.strays.quarantine(&[partition.dir_name()]),
-        _ => leat_storage::delete_directory(&context.env, &directory, &identity(partition)).map(drop),
+    let owner = context.strays.store.lock().identity(&partition.dir_name());
+    let removed = match (partition.state(), owner) {
+        (State::Retired, _) if directory.exists() => context.strays.quarantine(&[partition.dir_name()]),
+        (_, Ok(Some(owner))) if owner != identity(partition) => context.strays.evict(&partition.dir_name()),
+        (_, owner) => {
+            owner.and_then(|_| leat_storage::delete_directory(&context.env, &directory, &identity(partition)))
+        }
     };
     if let Err(error) = removed {
         tracing::warn!(directory = %directory.display(), %error, "files of a deleted partition were left behind");

@@ -131,6 +131,8 @@ struct Tasks {
 /// that state changes.
 struct RunningTask {
     task: task::JoinHandle<()>,
+    /// Changes if the partition moves away and back.
+    replica_id: u64,
     paused: bool,
     generation: u32,
     denial: Option<Arc<str>>,
@@ -190,9 +192,9 @@ impl Tasks {
         }
         let board = self.status_board.clone();
         self.running.retain(|id, running| {
-            let is_unchanged = desired.get(id).is_some_and(|(_, pipeline, denial)| {
+            let is_unchanged = desired.get(id).is_some_and(|(partition, pipeline, denial)| {
                 let is_same = (pipeline.paused, pipeline.generation()) == (running.paused, running.generation);
-                is_same && *denial == running.denial
+                is_same && partition.replica_id == running.replica_id && *denial == running.denial
             });
             if !is_unchanged {
                 running.task.abort();
@@ -206,7 +208,7 @@ impl Tasks {
             }
             let last_entry_at =
                 self.last_entry_times.entry(partition.group).or_insert_with(|| Rc::new(Cell::new(Instant::now())));
-            let (paused, generation) = (pipeline.paused, pipeline.generation());
+            let (replica_id, paused, generation) = (partition.replica_id, pipeline.paused, pipeline.generation());
             let task = Task {
                 server: self.server.clone(),
                 status_board: self.status_board.clone(),
@@ -218,7 +220,8 @@ impl Tasks {
                 partition,
                 denial: denial.clone(),
             };
-            self.running.insert(id, RunningTask { task: task::spawn_local(task.run()), paused, generation, denial });
+            let task = task::spawn_local(task.run());
+            self.running.insert(id, RunningTask { task, replica_id, paused, generation, denial });
         }
     }
 

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 use super::{Pipelines, log};
 use crate::Error;
-use leat_node::partition::Partition;
+use leat_node::partition::{LogId, Partition};
 use leat_node::remote_read;
 use leat_node::server::Server;
 
@@ -121,9 +121,8 @@ pub struct KeyIndexCache(Mutex<HashMap<GroupId, Arc<Mutex<KeyIndex>>>>);
 /// The offset of the newest record of each key in one partition.
 #[derive(Debug, Default)]
 struct KeyIndex {
-    /// The generation of the partition's log when the index was built. The index is rebuilt if it
-    /// changes.
-    generation: u64,
+    /// The log that was indexed. The index is rebuilt if the partition gets another one.
+    log_id: LogId,
     log_start: i64,
     /// The offset after the last record that was read.
     next_offset: i64,
@@ -181,9 +180,9 @@ impl KeyIndex {
         end_offset: i64,
         bytes_max: usize,
     ) -> Result<(), Error> {
-        let generation = partition.generation();
-        if self.generation != generation {
-            *self = KeyIndex { generation, ..KeyIndex::default() };
+        let log_id = partition.log_id();
+        if self.log_id != log_id {
+            *self = KeyIndex { log_id, ..KeyIndex::default() };
         }
         if self.is_too_large {
             return Ok(());
@@ -202,7 +201,7 @@ impl KeyIndex {
         })?;
         self.next_offset = scanned_to.max(self.next_offset);
         if self.bytes > bytes_max {
-            *self = KeyIndex { generation, is_too_large: true, ..KeyIndex::default() };
+            *self = KeyIndex { log_id, is_too_large: true, ..KeyIndex::default() };
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ use uuid::Uuid;
 use leat_disk::background::{self, IdlePool};
 use leat_disk::throttle::Throttle;
 use leat_node::clock::now_ms;
-use leat_node::partition::{Partition, State};
+use leat_node::partition::{LogId, Partition, State};
 use leat_node::server::Server;
 use leat_node::shard::log_config;
 
@@ -53,9 +53,9 @@ struct Cleaner {
     server: Arc<Server>,
     stop: watch::Receiver<bool>,
     idle_pool: IdlePool,
-    /// Logs in which a pass found corruption, each with its `Partition::generation`. They are
-    /// skipped until they are replaced or the broker restarts.
-    corrupt_logs: HashSet<(GroupId, u64)>,
+    /// Logs in which a pass found corruption. They are skipped until they are replaced or the broker
+    /// restarts.
+    corrupt_logs: HashSet<(GroupId, LogId)>,
 }
 
 /// Why a pass ended early.
@@ -97,7 +97,7 @@ impl Cleaner {
         for partition in self.server.partitions.all() {
             let topic_config = partition.config();
             if !topic_config.cleanup_policy.compact
-                || self.corrupt_logs.contains(&(partition.group, partition.generation()))
+                || self.corrupt_logs.contains(&(partition.group, partition.log_id()))
             {
                 continue;
             }
@@ -131,7 +131,7 @@ impl Cleaner {
     /// Runs one pass over a partition. Returns false if the thread should back off before the next
     /// pass.
     async fn clean(&mut self, partition: &Arc<Partition>, config: &Config) -> bool {
-        let started = Instant::now();
+        let (started, log_id) = (Instant::now(), partition.log_id());
         match self.pass(partition, config).await {
             Ok(Some(outcome)) => {
                 let metrics = &self.server.metrics;
@@ -146,12 +146,12 @@ impl Cleaner {
                 true
             }
             Ok(None) | Err(PassError::Stopped) => false,
-            // The files of a replica that was moved or deleted vanish during the pass.
-            Err(PassError::Failed(_)) if partition.is_removed() => false,
+            // The files of a replica that was moved, deleted or repaired vanish during the pass.
+            Err(PassError::Failed(_)) if partition.is_removed() || partition.log_id() != log_id => false,
             Err(PassError::Failed(error)) => {
                 self.server.metrics.compactions_failed.inc();
                 if matches!(error, Error::Corrupt { .. }) {
-                    self.corrupt_logs.insert((partition.group, partition.generation()));
+                    self.corrupt_logs.insert((partition.group, log_id));
                 }
                 tracing::warn!(partition = %partition.dir_name(), %error, "compaction failed");
                 false
@@ -166,7 +166,7 @@ impl Cleaner {
         }
         let directory = self.server.directory.join(partition.dir_name());
         let Some(checkpoint) = Checkpoint::load(&Env::default(), &directory)? else { return Ok(None) };
-        let Some(reader) = partition.reader() else { return Ok(None) };
+        let Some(reader) = partition.reader().filter(|_| partition.generation() == generation) else { return Ok(None) };
         let topic_config = partition.config();
         // The checkpoint of a partition with a state machine contains no producer state.
         let producers = ProducerState::decode(&checkpoint.producers).unwrap_or_default();

@@ -34,9 +34,6 @@ pub(super) enum Command {
         /// The last entry that the checkpoint covers.
         applied: u64,
     },
-    Deleted {
-        slot: Slot,
-    },
     /// Returns a lent log with the result of the operation. `done` is notified on success.
     LogReturned {
         slot: Slot,
@@ -59,7 +56,6 @@ impl Command {
             Command::SyncFinished { slot, .. }
             | Command::SyncGranted { slot, .. }
             | Command::Trim { slot, .. }
-            | Command::Deleted { slot }
             | Command::LogReturned { slot, .. }
             | Command::IndexSyncFailed { slot, .. } => Some(*slot),
         }

@@ -31,7 +31,7 @@ impl WriteLoop {
         // The logs are closed in parallel: the file system merges the journal commits of syncs that
         // overlap.
         let (task_guard, all_tasks_done) = channel::<()>();
-        for state in self.slots.values_mut() {
+        for state in self.slots.values_mut().filter(|state| !state.is_offline()) {
             let (checkpoint, saver) = (state.take_checkpoint(), state.saver.clone());
             let Some(log) = state.take_log() else { continue };
             let task_guard = task_guard.clone();

@@ -34,7 +34,7 @@ impl WriteLoop {
     }
 
     fn poll_slot(&mut self, slot: Slot, now: Instant) {
-        if self.slot(slot).is_some_and(|state| state.is_offloaded()) {
+        if self.slot(slot).is_some_and(|state| state.is_offloaded() || state.is_offline()) {
             return;
         }
         while self.slot(slot).is_some_and(|state| state.can_retry(now)) {
@@ -82,8 +82,7 @@ impl WriteLoop {
                 self.pool.sync(move || {
                     let result = metrics.syncs.observe_closure_duration(|| round.run());
                     if result.is_ok() {
-                        // The shard is waiting for this event, so send it first. The log cannot be
-                        // replaced before `SyncFinished` is sent.
+                        // The shard is waiting for this event, so send it first.
                         report(WriterEvent::Synced { slot, ready_number });
                     }
                     commands.send(Command::SyncFinished { slot, ready_number, round, result });

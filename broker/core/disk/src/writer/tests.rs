@@ -350,3 +350,15 @@ fn the_writer_stops_if_a_sync_completion_is_queued_after_a_large_write_and_stop(
         assert!(matches!(harness.events.lock().last(), Some(WriterEvent::Stopped)));
     }
 }
+
+#[test]
+fn an_offline_log_with_unsynced_writes_lets_the_thread_sleep() {
+    let mut harness = Harness::new();
+    let flush = FlushPolicy { messages: 1, interval: Duration::ZERO };
+    harness.commands.send(Command::Job(Job::Configure { slot: 0, config: LogConfig::default(), flush }));
+    harness.commands.send(write(0, 1, 0));
+    harness.commands.send(Command::IndexSyncFailed { slot: 0, error: Error::Offline { reason: "a test".into() } });
+    assert_eq!(harness.process(), 1);
+    harness.writer.poll_slots();
+    assert_eq!(harness.writer.timers.first(), None);
+}

@@ -613,3 +613,28 @@ fn a_trailing_offset_gap_is_skipped() {
 fn last_cleaned_index(directory: &Path) -> u64 {
     Manifest::load(&Env::default(), directory, &identity()).unwrap().unwrap().first_index - 1
 }
+
+#[test]
+fn work_for_a_closed_log_does_not_change_the_next_log_in_its_directory() {
+    for steps in (0..).step_by(20) {
+        let (temp, env) = (tempfile::tempdir().unwrap(), Env::default());
+        let directory = temp.path().join("t-0");
+        let mut old = create(&env, &directory);
+        fill(&mut old);
+        let (config, request) = (LogConfig::default(), full_request(&old));
+        let mut pass = Compaction::start(&old.reader(), config, &eager_compaction_config(), request).unwrap().unwrap();
+        let has_committed = (0..steps).any(|_| matches!(pass.step(1).unwrap(), Step::Swap(_)));
+        let (checkpoint_file, checkpoint) = (old.checkpoint_file(), checkpoint(&old));
+        old.release();
+        std::fs::remove_dir_all(&directory).unwrap();
+
+        fill(&mut create(&env, &directory));
+        let before = file_names(&directory);
+        while let Ok(Step::More { .. }) = pass.step(1) {}
+        assert!(checkpoint_file.save(&checkpoint).is_err());
+        assert_eq!(file_names(&directory), before, "after {steps} steps");
+        if has_committed {
+            break;
+        }
+    }
+}

@@ -10,12 +10,14 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub mod fault;
+mod fenced;
 pub mod io_proxy;
 pub mod permissions;
 mod real;
 mod reclaim;
 
 pub use fault::FaultFs;
+pub(crate) use fenced::FencedFs;
 pub use real::RealFs;
 
 /// How a file is opened.

@@ -41,6 +41,7 @@ use uuid::Uuid;
 
 use crate::env::Env;
 use crate::error::Result;
+use crate::fs::FencedFs;
 use crate::reader::LogReader;
 use crate::segment::Segment;
 use crate::segment::indexer::Indexer;
@@ -92,6 +93,8 @@ pub struct QuarantinedRange {
 #[derive(Debug)]
 pub struct Log {
     env: Env,
+    /// The file system of `env`.
+    fs: Arc<FencedFs>,
     directory: Arc<Path>,
     identity: LogIdentity,
     config: LogConfig,
@@ -174,6 +177,12 @@ impl Log {
         let mut view = View::clone(&self.shared.view.load());
         change(&mut view);
         self.shared.view.store(Arc::new(view));
+    }
+
+    /// Gives up the directory, without a sync. On return, no checkpoint, compaction or reader of this
+    /// log changes it any more, so that another log can take its place.
+    pub fn release(self) {
+        self.fs.fence();
     }
 
     /// Syncs everything and closes the files.

@@ -18,6 +18,7 @@ use super::{Log, LogConfig, LogIdentity, RecoveryReport, Shared, View, sync};
 use crate::checkpoint::Checkpoint;
 use crate::env::Env;
 use crate::error::{Error, Result};
+use crate::fs::FencedFs;
 use crate::hard_state::GroupId;
 use crate::ownership;
 use crate::ownership::partition::DirContents;
@@ -65,7 +66,8 @@ impl Log {
             return Err(Error::io("create a log in", directory, io::ErrorKind::AlreadyExists.into()));
         }
         let recovered = RecoveredLog::empty(first_index.max(1), first_offset, 0);
-        Ok(Self::assemble(env, directory.into(), identity, config, recovered))
+        let (env, fs) = env.for_log();
+        Ok(Self::assemble(&env, fs, directory.into(), identity, config, recovered))
     }
 
     /// Opens the log in `directory`; an absent or empty directory is an empty log. Calls `on_entry`
@@ -86,8 +88,9 @@ impl Log {
         let listing = SegmentListing::read(env, &directory, &identity)?;
         let applied = hint.checkpoint.as_ref().map_or(u64::MAX, |checkpoint| checkpoint.applied);
         let tier = hint.checkpoint.as_ref().map(RemoteTier::from_checkpoint).unwrap_or_default();
-        let recovered = Recovery::new(env, &directory, identity, config, hint, listing).run(on_entry)?;
-        let mut log = Self::assemble(env, directory, identity, config, recovered);
+        let (env, fs) = env.for_log();
+        let recovered = Recovery::new(&env, &directory, identity, config, hint, listing).run(on_entry)?;
+        let mut log = Self::assemble(&env, fs, directory, identity, config, recovered);
         log.shared.saved_tier.store(Arc::new(tier));
         log.roll_after_quarantine()?;
         log.finish_local_trim()?;
@@ -98,6 +101,7 @@ impl Log {
 
     fn assemble(
         env: &Env,
+        fs: Arc<FencedFs>,
         directory: Arc<Path>,
         identity: LogIdentity,
         config: LogConfig,
@@ -116,6 +120,7 @@ impl Log {
         }
         Self {
             env: env.clone(),
+            fs,
             directory,
             identity,
             config,

@@ -123,7 +123,8 @@ impl Log {
     }
 
     /// Deletes the log and its directory. Reads in progress can finish.
-    pub fn delete(self) -> Result<()> {
+    pub fn delete(mut self) -> Result<()> {
+        self.env.fs = self.fs.fence();
         self.shared.view.store(Arc::new(super::View::default()));
         delete_directory(&self.env, &self.directory, &self.identity)
     }

@@ -1,8 +1,7 @@
 //! The shard's part in replica recovery: publishes the recovery state, updates the inventory, and
 //! quarantines diverged logs.
 
-use leat_disk::{Job, Slot, Writer};
-use leat_replica::{Effects, ProposalOutcome};
+use leat_disk::{Slot, Writer};
 use prometheus::IntGauge;
 
 use super::{Phase, ReplicaDriver, ShardIo};
@@ -68,12 +67,9 @@ impl ReplicaDriver {
 
     /// Stops the replica, and restarts it without its log once the log is closed.
     pub(in crate::shard) fn abandon_log(&mut self, slot: Slot, writer: &Writer, peers: &Peers) {
-        self.effects.responses.drain(..).for_each(|(ticket, _)| ticket.respond(ProposalOutcome::NotLeader));
-        self.effects = Effects::default();
-        self.partition.start_new_generation();
+        self.is_abandoned = true;
+        self.release_log(slot, writer);
         peers.leader_cache.report_step_down(self.partition.group);
-        (self.phase, self.is_abandoned) = (Phase::Opening { pending: Vec::new() }, true);
-        writer.send(Job::Release { slot });
     }
 
     /// Updates the inventory once a record of a new segment is applied, and therefore on stable

@@ -9,15 +9,15 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use leat_replica::Corruption;
-use leat_replica::{Effects, Event, ProposalOutcome};
+use leat_replica::Event;
 use leat_storage::StagedSnapshot;
 use tokio::sync::mpsc;
 
 use super::{Phase, ReplicaDriver};
 use crate::partition::NO_LEADER;
 use crate::peers::{self, Peers, SnapshotFetch};
-use crate::shard::{Command, ShardContext, open, open_callback};
-use leat_disk::{Job, Slot, Writer};
+use crate::shard::{Command, ShardContext, open};
+use leat_disk::{Slot, Writer};
 
 /// Backoff between attempts to replace a corrupt log.
 const REPAIR_BACKOFF: Duration = Duration::from_secs(5);
@@ -37,7 +37,7 @@ impl ReplicaDriver {
         if open_replica.replica.continues_at(first_index) {
             return self.step(Event::SnapshotInstalled);
         }
-        if !self.is_fetching_snapshot {
+        if !self.is_fetching_snapshot() {
             tracing::info!(
                 partition = %self.partition.dir_name(), leader, first_index,
                 "the leader no longer has the next entry; fetching a snapshot"
@@ -73,16 +73,15 @@ impl ReplicaDriver {
         slot: Slot,
         context: &ShardContext,
         sender: &mpsc::UnboundedSender<Command>,
+        writer: &Writer,
     ) {
         let is_due = self.last_repair_at.is_none_or(|at| at.elapsed() >= REPAIR_BACKOFF);
         let can_reopen = is_due && !self.partition.is_removed();
         if let (Phase::Offline, Some(Corruption::IoFailure), true) = (&self.phase, self.corruption, can_reopen) {
-            self.partition.start_new_generation();
-            self.phase = Phase::Opening { pending: Vec::new() };
-            return open::spawn(context.clone(), self.partition.clone(), open_callback(sender, slot));
+            return self.release_log(slot, writer);
         }
         let leader = match (&self.phase, self.corruption) {
-            _ if self.is_fetching_snapshot => return,
+            _ if self.is_fetching_snapshot() => return,
             (Phase::Open(open_replica), Some(_)) if open_replica.replica.is_leader() => {
                 return self.transfer_leadership(&context.peers);
             }
@@ -100,6 +99,10 @@ impl ReplicaDriver {
         }
     }
 
+    fn is_fetching_snapshot(&self) -> bool {
+        self.staging_lock.try_lock().is_err()
+    }
+
     fn fetch_snapshot(
         &mut self,
         slot: Slot,
@@ -107,6 +110,7 @@ impl ReplicaDriver {
         context: &ShardContext,
         sender: &mpsc::UnboundedSender<Command>,
     ) {
+        let Ok(staging_guard) = self.staging_lock.clone().try_lock_owned() else { return };
         let partition = &self.partition;
         let params = SnapshotFetch {
             partition: partition.clone(),
@@ -121,30 +125,26 @@ impl ReplicaDriver {
         let spawned = thread::Builder::new().name("leat-seed".into()).spawn(move || {
             let staged = peers::fetch_snapshot(&peers, &params).map(Box::new);
             // The shard may have stopped.
-            let _ = sender.send(Command::SnapshotStaged { slot, staged });
+            let _ = sender.send(Command::SnapshotStaged { slot, staged, staging_guard });
         });
-        self.is_fetching_snapshot = spawned.is_ok();
         if let Err(error) = spawned {
             tracing::warn!(%error, "could not start a thread to fetch a snapshot");
         }
     }
 
     /// Handles a fetched snapshot, which replaces the current log if it is still applicable.
-    /// Returns true if that can happen immediately because the current log was never in use.
-    /// Otherwise the log must be closed first.
     pub(in crate::shard) fn on_snapshot_staged(
         &mut self,
         slot: Slot,
         staged: std::io::Result<Box<StagedSnapshot>>,
         writer: &Writer,
-    ) -> bool {
-        self.is_fetching_snapshot = false;
+    ) {
         let directory = self.partition.dir_name();
         let staged = match staged {
             Ok(staged) => staged,
             Err(reason) => {
                 tracing::warn!(partition = %directory, %reason, "could not fetch a snapshot");
-                return false;
+                return;
             }
         };
         let is_applicable = match (&self.phase, self.corruption) {
@@ -160,18 +160,10 @@ impl ReplicaDriver {
                 self.step(Event::Committed { commit_index: staged.applied });
             }
             tracing::info!(partition = %directory, applied = staged.applied, "discarding a snapshot that is no longer applicable");
-            return false;
+            return;
         }
         tracing::info!(partition = %directory, applied = staged.applied, "replacing the log with the fetched snapshot");
         self.staged_snapshot = Some(staged);
-        self.partition.start_new_generation();
-        self.effects.responses.drain(..).for_each(|(ticket, _)| ticket.respond(ProposalOutcome::NotLeader));
-        self.effects = Effects::default();
-        let previous_phase = std::mem::replace(&mut self.phase, Phase::Opening { pending: Vec::new() });
-        let was_open = matches!(previous_phase, Phase::Open(_));
-        if was_open {
-            writer.send(Job::Release { slot });
-        }
-        !was_open
+        self.release_log(slot, writer);
     }
 }
