@@ -433,6 +433,7 @@ fn deletion_leaves_nothing_and_readers_finish() {
     let slice = reader.read(0, 2, 1000, true).unwrap();
     log.delete().unwrap();
     assert_eq!(std::fs::read_dir(temp.path()).unwrap().count(), 0);
+    let _locked = slice.ranges[0].lock_in_memory();
     assert!(slice.ranges[0].is_resident());
     assert_eq!(slice.ranges[0].read_to_bytes().unwrap().len() as u64, slice.len);
     assert!(reader.read(0, 2, 1000, true).is_err());

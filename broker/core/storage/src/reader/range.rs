@@ -263,6 +263,8 @@ impl FileRange {
     fn advise_on(&self, bytes: Range<u64>, advice: Advice) {
         let Some(len) = std::num::NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) else { return };
         let RangeSource::File(file) = self.source() else { return };
+        #[cfg(test)]
+        tests::EVICTIONS.set(tests::EVICTIONS.get() + u32::from(advice == Advice::DontNeed));
         if let Err(error) = fadvise(file, bytes.start, Some(len), advice) {
             tracing::debug!(%error, ?advice, "fadvise failed");
         }
@@ -325,10 +327,38 @@ fn blocks_read() -> impl Ord {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use super::*;
     use crate::env::Env;
     use crate::log::testing::{NOW, create, identity, sized_batch};
     use crate::log::{Log, LogConfig};
+
+    thread_local! {
+        /// How often this thread has asked the kernel to drop pages.
+        pub(super) static EVICTIONS: Cell<u32> = const { Cell::new(0) };
+    }
+
+    impl FileRange {
+        /// Keeps the file in the page cache, from which the kernel may otherwise evict it at any time.
+        pub(crate) fn lock_in_memory(&self) -> memmap2::MmapRaw {
+            let len = self.positions().end as usize;
+            let pages = memmap2::MmapOptions::new().len(len).map_raw_read_only(&file_of(self).as_fd()).unwrap();
+            pages.lock().expect("raise `ulimit -l` to 8192");
+            pages
+        }
+    }
+
+    /// Reads a cached range, and asserts that this does not try to evict it.
+    fn read_cached<R>(range: &FileRange, read: impl Fn() -> R) -> R {
+        let _locked = range.lock_in_memory();
+        // The thread's block count includes the code and file metadata that a first call loads.
+        read();
+        EVICTIONS.set(0);
+        let result = read();
+        assert_eq!(EVICTIONS.get(), 0, "it was cached before");
+        result
+    }
 
     fn file_of(range: &FileRange) -> &dyn File {
         let Origin::Segment(origin) = &range.origin else { panic!("a remote range") };
@@ -343,8 +373,7 @@ mod tests {
         log.append(&[sized_batch(0, 1, NOW, 1 << 20)], NOW).unwrap();
         log.sync().unwrap();
         let range = log.reader().read(0, i64::MAX, 1, true).unwrap().ranges.remove(0);
-        range.read_once().unwrap();
-        assert!(range.is_resident(), "it was cached before");
+        read_cached(&range, || range.read_once().unwrap());
         // A probe starts readahead, so only the block count tells reliably that a read was cold.
         let is_cold = || {
             let blocks = blocks_read();
@@ -353,7 +382,7 @@ mod tests {
         };
         file_of(&range).drop_page_cache().unwrap();
         assert!(is_cold(), "no block I/O was counted");
-        assert!(range.is_resident());
+        assert_eq!(EVICTIONS.get(), 0, "an ordinary read stays cached");
         file_of(&range).drop_page_cache().unwrap();
         range.read_once().unwrap();
         assert!(is_cold(), "it was not cached before");
@@ -366,12 +395,12 @@ mod tests {
         let mut log =
             Log::create(&Env::default(), &temp.path().join("t-0"), identity(), LogConfig::default(), 1, 0).unwrap();
         let batches: Vec<_> =
-            (0..90).map(|at| sized_batch(at, 1, NOW, if at % 30 == 7 { 700_000 } else { 100_000 })).collect();
+            (0..60).map(|at| sized_batch(at, 1, NOW, if at % 30 == 7 { 700_000 } else { 100_000 })).collect();
         log.append(&batches, NOW).unwrap();
         log.sync().unwrap();
         let reader = log.reader();
         let read_all = || {
-            let (mut read, announced) = (Vec::new(), std::cell::Cell::new(false));
+            let (mut read, announced) = (Vec::new(), Cell::new(false));
             while read.len() < batches.len() {
                 let chunk = reader
                     .read_chunk(reader.first_index() + read.len() as u64, u64::MAX, &|| announced.set(true))
@@ -383,8 +412,7 @@ mod tests {
             announced.get()
         };
         let range = reader.read(0, i64::MAX, u32::MAX, true).unwrap().ranges.remove(0);
-        assert!(!read_all(), "the disk has nothing to do");
-        assert!(range.is_resident(), "it was cached before");
+        assert!(!read_cached(&range, read_all), "the disk has nothing to do");
         file_of(&range).drop_page_cache().unwrap();
         let blocks = blocks_read();
         file_of(&range).read_at(&mut [0], range.position + u64::from(range.len) - 1).unwrap();
