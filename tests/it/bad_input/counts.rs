@@ -32,8 +32,7 @@ fn requests_with_very_many_entries_are_served() {
         return;
     }
     let parent = tempfile::tempdir().unwrap();
-    // An entry that another shard owns costs two thread switches, which are slow on a busy machine.
-    let settings = ["group.initial.rebalance.delay.ms=0", leat_tests::tier::pick("leat.shards=1", "leat.shards=2")];
+    let settings = ["group.initial.rebalance.delay.ms=0", "leat.shards=2"];
     let process = Process::start(&parent.path().join("data"), "127.0.0.1:0", &settings);
     let topic = Partition::with_configs(&process.target, "counted", &[]).topic;
     let mut member = Member::in_new_group(&process.target, "counts");

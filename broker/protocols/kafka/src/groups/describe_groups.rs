@@ -7,7 +7,7 @@ use leat_protocol::messages::describe_groups::{
 use leat_protocol::{ErrorCode, Str};
 
 use super::super::context::Context;
-use super::{DuplicateLimiter, copy_str, query_committed_state};
+use super::{DuplicateLimiter, call_each, copy_str, query_committed_state};
 
 /// First version in which an unknown group is an error (KIP-1043).
 const NOT_FOUND_ERROR_VERSION: i16 = 6;
@@ -16,12 +16,8 @@ const NOT_FOUND_ERROR_VERSION: i16 = 6;
 pub(super) const GROUP_OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 
 pub(crate) async fn handle(context: &Context, request: DescribeGroupsRequest, version: i16) -> DescribeGroupsResponse {
-    let mut groups = Vec::with_capacity(request.groups.len());
     let mut limiter = DuplicateLimiter::default();
-    for group_id in request.groups {
-        if !limiter.admit(group_id.clone()) {
-            continue;
-        }
+    let groups = request.groups.into_iter().filter(|id| limiter.admit(id.clone())).map(async |group_id| {
         let name = copy_str(&group_id);
         let described = query_committed_state(context, &group_id, move |groups| describe(groups, &name)).await;
         let mut described = match described {
@@ -37,9 +33,9 @@ pub(crate) async fn handle(context: &Context, request: DescribeGroupsRequest, ve
             described.authorized_operations = GROUP_OPERATIONS;
         }
         described.group_id = group_id;
-        groups.push(described);
-    }
-    DescribeGroupsResponse { throttle_time_ms: 0, groups }
+        described
+    });
+    DescribeGroupsResponse { throttle_time_ms: 0, groups: call_each(groups).await }
 }
 
 /// Describes a classic group; `None` if there is no such group. Members' metadata is included only

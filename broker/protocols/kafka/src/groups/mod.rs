@@ -25,10 +25,11 @@ pub(super) mod streams_group;
 pub(super) mod sync_group;
 pub(super) mod txn_offset_commit;
 
-use std::collections::HashSet;
+use std::collections::{HashSet, VecDeque};
 use std::hash::Hash;
 
 use bytes::Bytes;
+use futures_util::future::{maybe_done, poll_immediate};
 pub(super) use leat_coordinator::groups::copy_str;
 use leat_coordinator::groups::{Event, Groups, Reply, ReplySender, Request};
 use leat_protocol::{ErrorCode, Str};
@@ -50,6 +51,23 @@ async fn call_coordinator<R>(
     let (reply, receiver) = oneshot::channel();
     context.coordinators.groups.send(group, build_request(reply));
     context.await_coordinator(receiver).await
+}
+
+/// Awaits one call per entry of a request, in order. They overlap, since each would otherwise cost
+/// two thread switches. `FuturesOrdered` would hide the poll by which a call notices a shutdown.
+async fn call_each<F: Future>(mut calls: impl Iterator<Item = F>) -> Vec<F::Output> {
+    const IN_FLIGHT_MAX: usize = 64;
+    let (mut in_flight, mut results) = (VecDeque::new(), Vec::new());
+    loop {
+        for call in calls.by_ref().take(IN_FLIGHT_MAX - in_flight.len()) {
+            let mut call = Box::pin(maybe_done(call));
+            poll_immediate(call.as_mut()).await;
+            in_flight.push_back(call);
+        }
+        let Some(mut call) = in_flight.pop_front() else { return results };
+        call.as_mut().await;
+        results.extend(call.as_mut().take_output());
+    }
 }
 
 /// Sends a classic group event (join, sync, heartbeat or leave) to the group's coordinator and
