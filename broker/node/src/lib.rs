@@ -20,6 +20,7 @@ pub mod loggers;
 pub mod metrics;
 pub mod partition;
 pub mod peers;
+pub mod problems;
 pub mod quotas;
 pub mod remote_read;
 mod replicas;

@@ -23,6 +23,7 @@ use crate::listeners::ClientListener;
 use crate::metrics::Metrics;
 use crate::partition::{NO_LEADER, Partition, Registry, State};
 use crate::peers::{LeaderReport, Peers};
+use crate::problems::LocalProblems;
 use crate::quotas::QuotaManager;
 use crate::schemas::{LEADER_WAITERS_MAX, SchemaCache};
 use crate::shard::{PendingDeletions, ShardHandle};
@@ -87,6 +88,7 @@ pub struct Server {
     pub shard_count: usize,
     pub metrics: Arc<Metrics>,
     pub audit: Audit,
+    pub problems: LocalProblems,
     /// Client usage against quotas.
     pub quotas: QuotaManager,
     /// The state behind this broker's reports, whose type belongs to the admin service above.
@@ -170,6 +172,7 @@ impl Server {
             store,
             shard_count,
             metrics: Arc::default(),
+            problems: LocalProblems::default(),
             monitor: OnceLock::new(),
             backups: OnceLock::new(),
             restores: OnceLock::new(),

@@ -58,6 +58,17 @@ pub enum ProblemKind {
     BrokerInMaintenance,
     Imbalance,
     UpgradeNotFinalized,
+    BrokerFenced,
+    BrokenLink,
+    RackMajority,
+    HangingTransactions,
+    UnverifiedReplicas,
+    DivergedReplicas,
+    WrongObjectStore,
+    ObjectStoreNotOwned,
+    MissingChunks,
+    FailingDeletions,
+    DamagedRestorePoints,
     #[default]
     /// A value of a later release.
     #[serde(other)]

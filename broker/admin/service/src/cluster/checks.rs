@@ -180,6 +180,7 @@ fn condition(report: &BrokerReport) -> BrokerCondition {
         failing_uploads: usize::try_from(report.failing_uploads).unwrap_or(usize::MAX),
         stopped_pipelines: report.stopped_pipelines.clone(),
         moves_stalled_since: report.moves_stalled_since,
+        local_problems: serde_json::from_slice(&report.local_problems).unwrap_or_default(),
         first_seen: serde_json::from_slice(&report.problems).unwrap_or_default(),
     }
 }

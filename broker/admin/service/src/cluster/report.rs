@@ -62,6 +62,9 @@ pub(super) struct BrokerReport {
     /// Whether the scheduled backup fails repeatedly. Only the metadata leader knows.
     #[prost(bool, tag = "18")]
     pub(super) has_failing_backups: bool,
+    /// JSON: the problems that only this broker can know of. Earlier releases skip the field.
+    #[prost(bytes = "vec", tag = "19")]
+    pub(super) local_problems: Vec<u8>,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]

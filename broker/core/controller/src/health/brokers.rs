@@ -7,7 +7,7 @@ use leat_metadata::record::BrokerMode;
 use leat_metadata::{CLUSTER_OPERATIONS_LEVEL, Image};
 
 use super::Evidence;
-use super::problem::{operations_command, problem};
+use super::problem::{NAMED_TOPICS_MAX, operations_command, problem};
 use super::text::subject;
 use crate::Cluster;
 
@@ -38,11 +38,21 @@ pub(super) fn problems(evidence: Evidence<'_>) -> Vec<Problem> {
             failing_backups(evidence, node),
             maintenance(cluster, node),
         ];
-        problems.extend(found.into_iter().flatten().map(|problem| Problem { broker: Some(node), ..problem }));
+        let found = found.into_iter().flatten().chain(local_problems(evidence, node));
+        problems.extend(found.map(|problem| Problem { broker: Some(node), ..problem }));
     }
     problems.extend(stopped_pipelines(evidence));
     problems.extend(upgrade(cluster.image));
     problems
+}
+
+fn local_problems(evidence: Evidence<'_>, node: i32) -> impl Iterator<Item = Problem> {
+    let reported = evidence.conditions.get(&node).into_iter().flat_map(|condition| &condition.local_problems);
+    reported.cloned().map(move |mut problem| {
+        problem.topics.retain(|topic| (evidence.can_describe)(topic));
+        problem.topics.truncate(NAMED_TOPICS_MAX);
+        Problem { since: i64::MAX, ..problem }
+    })
 }
 
 fn down(cluster: Cluster<'_>, node: i32) -> Option<Problem> {

@@ -7,7 +7,7 @@ use super::Evidence;
 use crate::Cluster;
 
 /// The number of affected topics that a problem names.
-const NAMED_TOPICS_MAX: usize = 5;
+pub(super) const NAMED_TOPICS_MAX: usize = 5;
 
 /// The partitions that have a problem, and some of their topics that the caller can describe.
 #[derive(Default)]

@@ -32,6 +32,8 @@ pub struct BrokerCondition {
     pub stopped_pipelines: Vec<u64>,
     /// See [`Tracker::stalled_since`].
     pub moves_stalled_since: Option<i64>,
+    /// What its subsystems have found, with all affected topics.
+    pub local_problems: Vec<Problem>,
     pub first_seen: Vec<FirstSeen>,
 }
 
