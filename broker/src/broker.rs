@@ -28,7 +28,7 @@ use leat_storage::{DataDir, Env, GroupId, Inventory, OpenFiles};
 use tokio::sync::{mpsc, watch};
 
 use leat_admin::cluster::monitor;
-use leat_admin::{Admin, exposure};
+use leat_admin::exposure;
 use leat_disk::Pool;
 use leat_http::HttpServer;
 use leat_http::services::Services;
@@ -231,7 +231,10 @@ impl Broker {
         })));
         broker.start_peer_listener(peer_listener)?;
         broker.open_metadata()?;
+        // Twice: the cluster may be out of reach for long, and a new broker has no metadata before.
+        broker.check_access_control()?;
         broker.catch_up()?;
+        broker.check_access_control()?;
         recovery::inventory::resolve_lost_state(&broker.server)?;
         leat_backup::restore::cluster::check_first_start(&broker.server)
             .map_err(|error| Error::Failed(error.to_string()))?;
@@ -252,7 +255,7 @@ impl Broker {
         if !is_stored {
             incarnations::enable(&broker.server);
         }
-        block_on(Admin::new(&broker.server).create_bootstrap_user(&config))?;
+        broker.set_up_access_control(&config)?;
         let with_metadata = exposure::assess(&config, Some(&broker.server.image()));
         with_metadata.iter().filter(|exposure| !exposures.contains(exposure)).for_each(exposure::Exposure::log);
         let shutdown = broker.server.stopping.subscribe();

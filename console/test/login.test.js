@@ -43,7 +43,9 @@ test(
 
     const other = await page.context().newPage();
     await other.goto(page.url());
+    const revoked = other.waitForResponse((response) => response.request().method() === "DELETE");
     await other.getByRole("button", { name: "Log out" }).click();
+    assert.equal((await revoked).status(), 204);
     await heading(other, "Log in to Leat");
     await heading(page, "Log in to Leat");
   },

@@ -17,7 +17,7 @@ pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     /// In lowercase.
     head: String,
-    body: String,
+    pub(crate) body: String,
 }
 
 impl HttpConnection {

@@ -1,11 +1,28 @@
-//! Users, for the program that runs the broker and therefore needs no authorization.
+//! Users and access control, for the program that runs the broker and therefore needs no authorization.
 
-use leat_admin::Admin;
+use leat_admin::{Admin, access_control};
+use leat_config::Config;
 use leat_node::error::Error;
+use leat_node::shard::Command;
 
 use super::{Broker, block_on};
 
 impl Broker {
+    pub(super) fn check_access_control(&self) -> Result<(), Error> {
+        access_control::check(&self.server).map_err(|error| Error::Failed(error.to_string()))
+    }
+
+    pub(super) fn set_up_access_control(&self, config: &Config) -> Result<(), Error> {
+        let server = self.server.clone();
+        block_on(Admin::new(&server).create_bootstrap_user(config))?;
+        if !block_on(access_control::store(&server))? {
+            self.server.shards()[0].send(Command::Run(Box::new(move || {
+                tokio::task::spawn_local(access_control::store_eventually(server));
+            })));
+        }
+        Ok(())
+    }
+
     /// Whether the cluster has a password for `user`.
     pub fn has_user(&self, user: &str) -> bool {
         self.server.image().credentials_of(user).next().is_some()

@@ -57,8 +57,12 @@ export async function logIn(credentials) {
 }
 
 /** Reloading discards all data that the pages hold. */
-export function logOut() {
+export async function logOut() {
+  const revoked = api.delete("/v1/session", { headers: { Authorization: `Session ${token}` } });
   forgetToken();
+  await revoked.catch((error) => {
+    if (error.status !== 401) alert(`This browser has logged out, but its token was not revoked. ${error.message}`);
+  });
   location.reload();
 }
 

@@ -137,7 +137,7 @@ fn users_acls_and_pipelines_are_checked_too() {
     site.run_as(ADMIN, &["acl", "add", "eve", "--deny", "all", "--topic", "*", "--host", "host.example"]).ok();
     drop(broker);
 
-    let broker = site.start(&[], &[]);
+    let broker = site.start(&[], &["leat.security.downgrade=true"]);
     check(&broker, &["no-authentication listeners", "no-authorizer authorizer.class.name"]);
     let statements = "CREATE STREAM a (n INT) WITH (kafka_topic='a', value_format='JSON', partitions=1); \
                       CREATE STREAM b AS SELECT n FROM a";

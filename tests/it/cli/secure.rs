@@ -5,7 +5,7 @@ use std::fs;
 
 use super::certificates::issue_certificate;
 use super::leat::{leat, leat_in, start_broker, start_broker_in};
-use crate::harness::{free_base_port, free_port};
+use crate::harness::{Process, free_base_port, free_port};
 
 const AS_ADMIN: &str = "--command-config data-secure/client.properties";
 
@@ -198,4 +198,41 @@ fn a_missing_kcat_command_is_explained() {
         let output = start_broker_in(directory.path(), &format!("--secure {options}")).stop();
         assert!(!output.out.contains("kcat") && output.err.contains(reason), "{output:?}");
     }
+}
+
+#[test]
+fn a_secured_broker_starts_open_only_on_purpose() {
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
+    start_broker_in(directory.path(), "--secure").kill();
+    let error = Process::start_error(&data, &[]);
+    assert!(error.contains("no listener authenticates") && error.contains("--secure"), "{error}");
+    let error = Process::start_error(&data, &["listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT"]);
+    assert!(error.contains("no ACL would be enforced"), "{error}");
+
+    for args in ["--set leat.security.downgrade=true", ""] {
+        let broker = start_broker_in(directory.path(), args);
+        leat(&["user", "list", "-b", &broker.bootstrap]).ok();
+        broker.stop();
+    }
+    start_broker_in(directory.path(), "--secure").stop();
+    assert!(Process::start_error(&data, &[]).contains("leat.security.downgrade"));
+}
+
+#[test]
+fn removing_the_last_user_does_not_revive_its_password() {
+    let directory = tempfile::tempdir().unwrap();
+    let run = |args: &str| leat_in(directory.path(), args);
+    let broker = start_broker_in(directory.path(), "--secure");
+    fs::copy(directory.path().join("data-secure/client.properties"), directory.path().join("old")).unwrap();
+    run(&format!("user remove admin {AS_ADMIN}")).ok();
+    broker.kill();
+
+    let broker = start_broker_in(directory.path(), "--secure");
+    run(&format!("topic list --command-config old -b {}", broker.bootstrap)).failed(1);
+    run(&format!("user remove admin {AS_ADMIN}")).ok();
+    broker.stop();
+
+    let _broker = start_broker_in(directory.path(), "--secure --set leat.bootstrap.user=ann:another");
+    assert!(run(&format!("user list {AS_ADMIN}")).ok().contains("ann"));
 }

@@ -223,3 +223,23 @@ async fn no_credentials_travel_unencrypted_to_another_address() {
     // An explicit Kafka configuration keeps working.
     fixture.connect(Login::plain("ann", "ann")).await.expect("PLAIN over SASL_PLAINTEXT");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn logging_out_revokes_that_session_and_no_other() {
+    if skip_unless_leat("logging_out_revokes_that_session_and_no_other") {
+        return;
+    }
+    let fixture = Fixture::start(&[]).await;
+    let mut connection = HttpConnection::open(fixture.http());
+    let password = format!("Authorization: Basic {}\r\n", BASE64.encode("ann:ann"));
+    let [ended, other] = [(); 2].map(|()| {
+        let created = connection.request("POST /v1/session", &password, "");
+        let created: serde_json::Value = serde_json::from_str(&created.body).unwrap();
+        format!("Authorization: Session {}\r\n", created["token"].as_str().unwrap())
+    });
+    connection.request("DELETE /v1/session", &password, "").assert_json_error(403);
+    assert_eq!(connection.request("DELETE /v1/session", &ended, "").status, 204);
+    for request in ["GET /v1/session", "GET /schemas/types"] {
+        assert_eq!([&ended, &other, &password].map(|it| connection.request(request, it, "").status), [401, 200, 200]);
+    }
+}

@@ -119,6 +119,7 @@ pub(crate) fn describe(image: &Image, record: &Record) -> Value {
             let owner = image.token(&removed.id).map(|token| &token.owner);
             json!({ "action": "delete_token", "token": removed.id, "owner": owner })
         }
+        Kind::SessionRevoked(_) => json!({ "action": "log_out" }),
         Kind::AclAdded(rule) => acl("create_acl", rule),
         Kind::AclRemoved(rule) => acl("delete_acl", rule),
         Kind::QuotaChanged(changed) => quota(changed),

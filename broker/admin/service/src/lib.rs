@@ -18,6 +18,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod access_control;
 pub mod acls;
 mod audit;
 pub mod authentication;

@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use leat_authorizer::operation::{Alter, Describe};
 use leat_authorizer::{Authorized, Caller, Cluster};
 use leat_config::Config;
-use leat_metadata::record::{CredentialRemoved, CredentialSet, Kind, Record, TokenRemoved};
-use leat_metadata::{Image, LEAT_FEATURE_NAME, SCRAM_USERS_LEVEL};
+use leat_metadata::record::{CredentialRemoved, CredentialSet, Kind, Record, SessionRevoked, TokenRemoved};
+use leat_metadata::{INTEGRITY_LEVEL, Image, LEAT_FEATURE_NAME, SCRAM_USERS_LEVEL};
+use leat_node::clock::now_ms;
 use leat_protocol::{ErrorCode, Str};
 use leat_security::Principal;
 use leat_security::scram::{Credential, ITERATIONS_MAX, ITERATIONS_MIN, Mechanism};
@@ -123,8 +124,8 @@ impl Admin<'_> {
     /// Creates `leat.bootstrap.user` if the cluster has no user, and warns if no client could
     /// authenticate. The broker calls this at startup, so there is no caller to authorize.
     pub async fn create_bootstrap_user(self, config: &Config) {
-        let server = self.server;
-        if server.image().has_users() {
+        let (server, image) = (self.server, self.server.image());
+        if image.has_users() {
             return;
         }
         let Some((user, password)) = config.leat_bootstrap_user.as_ref().and_then(|user| user.split_once(':')) else {
@@ -137,6 +138,10 @@ impl Admin<'_> {
             }
             return;
         };
+        if unused_bootstrap_credential(config, &image).is_none() {
+            tracing::warn!(%user, "the bootstrap user was removed: to create it again, give it a new password");
+            return;
+        }
         // Another broker may have created it meanwhile.
         match self.create_user_unless(user, password, Image::has_users).await {
             Ok(()) => tracing::info!(%user, "created the bootstrap user"),
@@ -160,19 +165,33 @@ impl Admin<'_> {
         credential.verify(password).is_ok()
     }
 
+    /// Ends one of the caller's own HTTP sessions, which needs no permission.
+    pub async fn revoke_session(self, caller: &Caller, id: &[u8], expires_ms: i64) -> Result<()> {
+        let principal = caller.principal().to_owned();
+        let record = SessionRevoked { principal, id: id.to_vec(), expires_ms, revoked_ms: now_ms() };
+        let mut changes = Changes::default();
+        let revoked = self.commit_one(&mut changes, |image| {
+            if image.level() < INTEGRITY_LEVEL {
+                let message = format!(
+                    "Revoking a session needs {LEAT_FEATURE_NAME} {INTEGRITY_LEVEL}: run `leat cluster upgrade`, or change the password."
+                );
+                return Err(Error::Unsupported(message.into()));
+            }
+            Ok(((), vec![Kind::SessionRevoked(record).into()]))
+        });
+        let revoked = revoked.await;
+        self.audit(caller, "DeleteSession", [caller.user()], revoked.as_ref().err(), changes);
+        revoked
+    }
+
     async fn create_user_unless(
         self,
         user: &str,
         password: &str,
         exists: impl Fn(&Image) -> bool + Sync,
     ) -> Result<()> {
-        let records = Mechanism::ALL.map(|mechanism| {
-            let salt = [random(), random()].concat();
-            Record::from(Kind::CredentialSet(to_stored(
-                user,
-                Credential::new(mechanism, password, &salt[..32], ITERATIONS_MIN),
-            )))
-        });
+        let records =
+            Mechanism::ALL.map(|mechanism| Record::from(Kind::CredentialSet(hash(user, mechanism, password))));
         let mut unaudited = Changes::default();
         let created = self.commit_one(&mut unaudited, |image| {
             require_user_and_token_support(image)?;
@@ -180,6 +199,18 @@ impl Admin<'_> {
         });
         created.await
     }
+}
+
+/// A hash of `leat.bootstrap.user`, unless the cluster remembers that value.
+pub(crate) fn unused_bootstrap_credential(config: &Config, image: &Image) -> Option<CredentialSet> {
+    let (user, password) = config.leat_bootstrap_user.as_ref()?.split_once(':')?;
+    let mut used = image.bootstrap_credentials().iter().filter(|it| it.user == user).filter_map(credentials::decode);
+    used.all(|credential| credential.verify(password).is_err()).then(|| hash(user, Mechanism::Sha256, password))
+}
+
+fn hash(user: &str, mechanism: Mechanism, password: &str) -> CredentialSet {
+    let salt = [random(), random()].concat();
+    to_stored(user, Credential::new(mechanism, password, &salt[..32], ITERATIONS_MIN))
 }
 
 fn describe(

@@ -626,9 +626,13 @@ broker_keys! {
          another `Host` is rejected. This protects against DNS rebinding.",
         "Not set: other names are rejected only if a browser may have sent the request.";
     leat_bootstrap_user: Option<String> = "leat.bootstrap.user", Kind::Password, None, None, Start,
-        "The first user, as NAME:PASSWORD. A broker creates it at startup if the cluster has no users. \
-         Remove the key afterwards, and create further users with `leat` or `kafka-configs`.",
+        "The first user, as NAME:PASSWORD. A broker creates it at startup if the cluster has no users, but not \
+         twice with the same password. Create further users with `leat` or `kafka-configs`.",
         "Not set: no client can authenticate until a user is created through a listener without authentication.";
+    leat_security_downgrade: bool = "leat.security.downgrade", Kind::Bool, None, Some("false"), Start,
+        "Lets a broker of a secured cluster start without authentication or without an authorizer. It is needed \
+         for one start only.",
+        "A forgotten flag must not open the data to everyone.";
     leat_http_metrics_open: bool = "leat.http.metrics.open", Kind::Bool, None, Some("false"), Start,
         "Serve `/metrics` without authentication. If no listener requires authentication, HTTP does not either.",
         "Metrics expose the names of topics and groups.";

@@ -14,6 +14,7 @@ use super::quota::Quotas;
 use super::record::{BrokerModeChanged, CredentialSet, Endpoint, RestoreSource, TokenSet};
 use super::savepoint::Savepoint;
 use super::schemas::Schemas;
+use super::security::Security;
 use super::statement::Statement;
 use super::topic::Topic;
 
@@ -73,6 +74,7 @@ pub struct Image {
     pub(super) credentials: OrdMap<String, Vec<Arc<CredentialSet>>>,
     /// Delegation tokens, by id.
     pub(super) tokens: OrdMap<String, Arc<TokenSet>>,
+    pub(super) security: Arc<Security>,
     pub(super) acls: Acls,
     pub(super) quotas: Quotas,
     pub(super) group_configs: OrdMap<String, Arc<Overrides>>,
@@ -106,6 +108,7 @@ impl Default for Image {
             balances_by_default: false,
             credentials: OrdMap::new(),
             tokens: OrdMap::new(),
+            security: Arc::default(),
             acls: Acls::default(),
             quotas: Quotas::default(),
             group_configs: OrdMap::new(),

@@ -49,6 +49,7 @@ mod recovery;
 mod restore;
 mod savepoint;
 pub mod schemas;
+mod security;
 mod snapshot;
 mod statement;
 mod survivor;

@@ -10,6 +10,7 @@ mod group;
 mod restore;
 mod savepoint;
 mod schema;
+mod security;
 mod statement;
 mod topic;
 mod user;
@@ -27,6 +28,7 @@ pub use self::savepoint::{SavepointDropped, SavepointRestored, SavepointSaved, S
 pub use self::schema::{
     SchemaDefinition, SchemaReference, SchemaRegistered, SchemaVersionsDeleted, SubjectSettings, SubjectSettingsChanged,
 };
+pub use self::security::{AccessControl, AccessControlChanged, SessionRevoked};
 pub use self::statement::{PipelinePaused, PipelineTopics, StatementDropped, StatementStored};
 pub use self::topic::{
     PartitionReassigned, PartitionRecovered, PartitionsAdded, PartitionsPinned, Placement, ReassignmentCompleted,
@@ -51,7 +53,7 @@ pub struct Record {
     /// What changes; `None` is a kind that this release does not know.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 16, 17, 24, 25, 26, 27, 28, 29, 32, 33, 34, 35, 36, 37, 38, 40, 41, 42, 43, 44, 45, 48, 49, 50, 51, 52"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 16, 17, 24, 25, 26, 27, 28, 29, 32, 33, 34, 35, 36, 37, 38, 40, 41, 42, 43, 44, 45, 48, 49, 50, 51, 52, 84, 85, 86"
     )]
     pub kind: Option<Kind>,
     /// If set, the record is rejected unless the image matches it. Set from level 4 on.
@@ -172,6 +174,15 @@ pub enum Kind {
     /// A delegation token is removed.
     #[prost(message, tag = "45")]
     TokenRemoved(TokenRemoved),
+    /// A broker has started with other security settings than before.
+    #[prost(message, tag = "84")]
+    AccessControlChanged(AccessControlChanged),
+    /// A value of `leat.bootstrap.user` must not create a user again.
+    #[prost(message, tag = "85")]
+    BootstrapPasswordUsed(CredentialSet),
+    /// A user has logged out of an HTTP session.
+    #[prost(message, tag = "86")]
+    SessionRevoked(SessionRevoked),
     /// An ACL is added.
     #[prost(message, tag = "40")]
     AclAdded(AclRule),

@@ -46,6 +46,7 @@ impl Image {
             balances_by_default: self.balances_by_default,
             credentials: self.credentials.clone(),
             tokens: self.tokens.clone(),
+            security: Arc::new(self.security.for_new_cluster()),
             acls: self.acls.clone(),
             quotas: self.quotas.clone(),
             group_configs: self.group_configs.clone(),

@@ -18,6 +18,7 @@ use super::record::{
 };
 use super::savepoint::{Savepoint, SavepointPart};
 use super::schemas::{Schemas, SchemasBody};
+use super::security::Security;
 use super::statement::{Statement, StatementText};
 use super::topic::Topic;
 
@@ -92,6 +93,8 @@ struct Body {
     group_configs: Vec<GroupConfigChanged>,
     #[prost(message, repeated, tag = "24")]
     tokens: Vec<TokenSet>,
+    #[prost(message, optional, tag = "84")]
+    security: Option<Security>,
     #[prost(message, optional, tag = "25")]
     schemas: Option<SchemasBody>,
     #[prost(message, repeated, tag = "26")]
@@ -253,6 +256,7 @@ impl Image {
                 .iter()
                 .map(|(group, configs)| GroupConfigChanged { group: group.clone(), changes: entries(configs) })
                 .collect(),
+            security: Some(Security::clone(&self.security)).filter(|it| *it != Security::default()),
             tokens: self.tokens().map(|token| TokenSet::clone(token)).collect(),
             schemas: self.schemas.to_body(),
             topic_restores: (self.restore_sources.iter())
@@ -322,6 +326,7 @@ impl Image {
             let id = Uuid::from_slice(&topic_id).map_err(|_| Error::Malformed("a topic restore".to_owned()))?;
             image.restore_sources.insert(id, source);
         }
+        image.security = Arc::new(body.security.unwrap_or_default());
         for token in &body.tokens {
             image.set_token(token);
         }

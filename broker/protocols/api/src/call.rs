@@ -10,13 +10,15 @@ use leat_node::server::Server;
 use tokio::time::Instant;
 
 use crate::services::Services;
-use crate::session::TokenIssuer;
+use crate::session::{SessionId, TokenIssuer};
 
 /// An authenticated request with its whole body.
 #[derive(Debug)]
 pub struct Request {
     pub services: Services,
     pub session: Session,
+    /// `None` unless a session token has authenticated the request.
+    pub session_id: Option<SessionId>,
     /// `None` unless a password or an OAuth token has authenticated the request.
     pub token_issuer: Option<Arc<dyn TokenIssuer>>,
     /// The decoded parameters of the path.
@@ -35,6 +37,7 @@ pub struct Request {
 pub(crate) struct Call {
     pub(crate) services: Services,
     pub(crate) session: Session,
+    pub(crate) session_id: Option<SessionId>,
     pub(crate) token_issuer: Option<Arc<dyn TokenIssuer>>,
     pub(crate) headers: Vec<(String, String)>,
     pub(crate) deadline: Instant,

@@ -31,7 +31,7 @@ mod topics;
 pub use self::call::Request;
 pub use self::error::Error;
 pub use self::operation::{Body, Method, Operation, Response};
-pub use self::session::{SessionToken, TokenIssuer};
+pub use self::session::{SessionId, SessionToken, TokenIssuer};
 pub use self::sql::SqlRequest;
 
 /// Every operation, in the order of the OpenAPI document.

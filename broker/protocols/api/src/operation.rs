@@ -149,10 +149,10 @@ impl Operation {
         O: Output,
         F: Future<Output = Result<O, Error>> + 'static,
     {
-        let handler: Handler =
-            Arc::new(move |Request { services, session, token_issuer, path, query, headers, body, deadline }| {
+        let handler: Handler = Arc::new(
+            move |Request { services, session, session_id, token_issuer, path, query, headers, body, deadline }| {
                 Box::pin(async move {
-                    let call = Call { services, session, token_issuer, headers, deadline };
+                    let call = Call { services, session, session_id, token_issuer, headers, deadline };
                     let query = join_parameters(&path, &query);
                     let deserializer = serde_urlencoded::Deserializer::new(form_urlencoded::parse(query.as_bytes()));
                     let parameters = serde_path_to_error::deserialize(deserializer)
@@ -160,7 +160,8 @@ impl Operation {
                     let input = I::parse(&call, body)?;
                     handler(call, parameters, input).await?.into_response()
                 })
-            });
+            },
+        );
         Operation {
             method,
             path,

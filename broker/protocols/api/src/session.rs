@@ -6,6 +6,7 @@ use leat_metadata::acl::{self, CLUSTER, Resource};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::administration::{rejection, run_to_completion};
 use crate::call::Call;
 use crate::error::Error;
 use crate::operation::{Json, Method, NoParameters, Operation};
@@ -15,12 +16,20 @@ pub(crate) fn operations() -> Vec<Operation> {
     vec![
         Operation::new(Method::Get, "/v1/session", "getSession", "Describes the caller", get),
         Operation::new(Method::Post, "/v1/session", "createSession", exchange, create),
+        Operation::new(Method::Delete, "/v1/session", "deleteSession", "Revokes the request's session token", delete),
     ]
 }
 
 /// Creates a session token from the credentials of a request, which handlers cannot read.
 pub trait TokenIssuer: fmt::Debug + Send + Sync {
     fn issue(&self) -> Result<SessionToken, Error>;
+}
+
+/// Identifies a session token without revealing it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SessionId {
+    pub nonce: [u8; 12],
+    pub expires_at: i64,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -73,4 +82,14 @@ async fn create(call: Call, _: NoParameters, (): ()) -> Result<Json<SessionToken
     let message = "only a password or an OAuth token can be exchanged for a session token, and only if a listener \
                    uses SASL; a session token cannot be renewed";
     call.token_issuer.ok_or_else(|| Error::forbidden(message))?.issue().map(Json)
+}
+
+async fn delete(call: Call, _: NoParameters, (): ()) -> Result<(), Error> {
+    let id = call
+        .session_id
+        .ok_or_else(|| Error::forbidden("send the token to revoke as `Authorization: Session TOKEN`"))?;
+    let revoke = async move {
+        call.admin_service().revoke_session(call.caller(), &id.nonce, id.expires_at).await.map_err(rejection)
+    };
+    run_to_completion(revoke).await
 }

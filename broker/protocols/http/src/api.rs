@@ -14,7 +14,7 @@ use leat_api::{Method, Operation, TokenIssuer};
 use tokio::time::Instant;
 
 use crate::activity::Activity;
-use crate::authentication::login_credentials;
+use crate::authentication::{login_credentials, session_id};
 use crate::endpoint::{ApiRequest, ApiResult, Context, Endpoint};
 use crate::error::{ApiError, response};
 use crate::session_token::{Issuer, TokenKey};
@@ -46,9 +46,11 @@ pub(crate) async fn handle(
     let headers =
         headers.filter_map(|(name, value)| Some((name.to_string(), value.to_str().ok()?.to_owned()))).collect();
     let query = parts.uri.query().unwrap_or_default().to_owned();
+    let session_id = session_id(&token_key, &parts.headers);
     let token_issuer = login_credentials(&services.server, &parts.headers)
         .map(|credentials| Arc::new(Issuer::new(token_key, credentials.clone())) as Arc<dyn TokenIssuer>);
-    let request = leat_api::Request { services, session, token_issuer, path, query, headers, body, deadline };
+    let request =
+        leat_api::Request { services, session, session_id, token_issuer, path, query, headers, body, deadline };
     let result = operation.call(request).await;
     let leat_api::Response { status, content_type, body } =
         result.map_err(|error| ApiError::with_code(error.code, error.message))?;

@@ -67,6 +67,11 @@ pub(super) async fn authenticate(
     };
     let sealed = header.and_then(session_token).map(|token| token_key.open(token, now_ms()));
     let sealed = sealed.transpose().map_err(|error| unauthorized(&error.to_string()))?;
+    let (sealed, session_id) = sealed.unzip();
+    let is_logged_out = |session: &Session| {
+        session_id
+            .is_some_and(|id| server.image().is_session_revoked(session.caller().principal(), &id.nonce, id.expires_at))
+    };
     let header = sealed.as_ref().or(header);
     let result = if let Some(token) = header.and_then(bearer_token) {
         listeners.verify_bearer_token(token).await
@@ -81,6 +86,7 @@ pub(super) async fn authenticate(
     };
     match result {
         Ok(session) if session.is_expired() => Err(unauthorized("the token or the session has expired")),
+        Ok(session) if is_logged_out(&session) => Err(unauthorized("the session has ended; log in again")),
         Ok(session) => {
             audit_success(server, connection, &session);
             Ok(session)
@@ -99,6 +105,11 @@ pub(super) async fn authenticate(
 pub(super) fn login_credentials<'a>(server: &Server, headers: &'a HeaderMap) -> Option<&'a HeaderValue> {
     let header = headers.get(AUTHORIZATION).filter(|_| uses_sasl(server))?;
     (bearer_token(header).is_some() || basic_credentials(header).is_some()).then_some(header)
+}
+
+/// The id of an authenticated request's session token, if it has one.
+pub(super) fn session_id(token_key: &TokenKey, headers: &HeaderMap) -> Option<leat_api::SessionId> {
+    Some(token_key.open(session_token(headers.get(AUTHORIZATION)?)?, now_ms()).ok()?.1)
 }
 
 fn uses_sasl(server: &Server) -> bool {

@@ -13,8 +13,8 @@ use axum::response::Response;
 use futures_util::future::{BoxFuture, LocalBoxFuture};
 use hyper::StatusCode;
 use hyper::header::{ACCEPT, ALLOW, CONNECTION, HeaderValue, RETRY_AFTER};
-use leat_admin::Meter;
 use leat_admin::authentication::{PasswordCache, Session};
+use leat_admin::{Meter, access_control};
 use leat_api::Operation;
 use leat_node::server::Server;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -254,7 +254,8 @@ impl Endpoint {
             return Ok(Session::anonymous(connection.peer.host));
         }
         // Until then users and schemas are missing, and clients retry neither a 401 nor a 404.
-        if (is_registry || matches!(self, Endpoint::Api(_))) && !server.is_serving() {
+        // Nor is it certain that the broker is as secured as its cluster requires.
+        if !server.is_serving() && (!matches!(self, Endpoint::Metrics) || access_control::check(server).is_err()) {
             return Err(unavailable("the broker is starting; try again"));
         }
         charge_connection(server, connection)?;

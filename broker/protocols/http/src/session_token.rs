@@ -1,7 +1,7 @@
 //! Session tokens: the `Authorization` header of a login, encrypted together with an expiry time.
 //!
 //! A token grants nothing by itself. The credentials in it are verified again at each request, so
-//! the broker keeps no state, and whatever revokes the credentials also revokes the token.
+//! whatever revokes the credentials also revokes the token. The cluster stores only logouts.
 //!
 //! ```text
 //!   token     = base64url(nonce[12] | ChaCha20-Poly1305(plaintext) | tag[16])
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use hyper::header::HeaderValue;
-use leat_api::{Error, SessionToken, TokenIssuer};
+use leat_api::{Error, SessionId, SessionToken, TokenIssuer};
 use leat_node::clock::now_ms;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce};
 use ring::hkdf::{HKDF_SHA256, Salt};
@@ -65,17 +65,18 @@ impl TokenKey {
         Ok(BASE64.encode([&nonce[..], &data].concat()))
     }
 
-    /// Returns the `Authorization` header from which `token` was created.
-    pub(crate) fn open(&self, token: &str, now_ms: i64) -> Result<HeaderValue, TokenError> {
+    /// Returns the `Authorization` header from which `token` was created, and its id.
+    pub(crate) fn open(&self, token: &str, now_ms: i64) -> Result<(HeaderValue, SessionId), TokenError> {
         let mut bytes = Zeroizing::new(BASE64.decode(token).map_err(|_| TokenError::Invalid)?);
         let (nonce, data) = bytes.split_first_chunk_mut().ok_or(TokenError::Invalid)?;
         let plaintext = self.0.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), data);
         let plaintext = plaintext.map_err(|_| TokenError::Invalid)?;
         let (expires_at, credentials) = plaintext.split_first_chunk().ok_or(TokenError::Invalid)?;
-        if i64::from_be_bytes(*expires_at) <= now_ms {
+        let id = SessionId { nonce: *nonce, expires_at: i64::from_be_bytes(*expires_at) };
+        if id.expires_at <= now_ms {
             return Err(TokenError::Expired);
         }
-        HeaderValue::from_bytes(credentials.trim_ascii_end()).map_err(|_| TokenError::Invalid)
+        Ok((HeaderValue::from_bytes(credentials.trim_ascii_end()).map_err(|_| TokenError::Invalid)?, id))
     }
 }
 
@@ -122,7 +123,7 @@ mod tests {
     fn a_token_opens_only_unchanged_and_before_it_expires() {
         let key = TokenKey::new(None, "a").unwrap();
         let token = key.seal(b"Basic YTpi", 1000).unwrap();
-        assert_eq!(key.open(&token, 999).unwrap(), "Basic YTpi");
+        assert_eq!(key.open(&token, 999).unwrap().0, "Basic YTpi");
         assert_eq!(key.open(&token, 1000), Err(TokenError::Expired));
         assert_ne!(key.seal(b"Basic YTpi", 1000).unwrap(), token);
         assert_eq!(key.seal(b"Basic YTpiYmJiYmJiYmJi", 1000).unwrap().len(), token.len());

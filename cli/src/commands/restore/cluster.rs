@@ -247,7 +247,9 @@ fn print(summary: &Summary, command: &[String], options: &Options) -> Result<()>
             Some(_) => "restore with --secure instead",
             None => "start each broker with its former security settings",
         };
-        report!("Warning: the cluster has users or ACLs, but a broker admits everyone by default; {remedy}.");
+        report!(
+            "Warning: the cluster has users or ACLs, and without its security settings a broker refuses to start or admits everyone; {remedy}."
+        );
     }
     match options.voters.len() > 1 {
         true => report!(

@@ -69,7 +69,7 @@ pub(super) async fn of_token(
     derived.await.map(|credential| (credential, token)).map_err(|_| AuthError::InvalidCredentials)
 }
 
-fn decode(stored: &CredentialSet) -> Option<Credential> {
+pub(crate) fn decode(stored: &CredentialSet) -> Option<Credential> {
     let mechanism = i8::try_from(stored.mechanism).ok().and_then(Mechanism::from_code)?;
     let CredentialSet { iterations, salt, stored_key, server_key, .. } = stored.clone();
     Some(Credential { mechanism, iterations, salt, stored_key, server_key })

@@ -21,6 +21,7 @@ use leat_authorizer::operation::{Describe, DescribeConfigs};
 use leat_config::Config;
 use leat_metadata::Image;
 
+pub(crate) use self::ports::any_authenticates;
 use crate::configs::describe::check_is_local_broker;
 use crate::{Admin, Result};
 

@@ -36,7 +36,7 @@ pub(super) fn authenticates(config: &Config, listener: &Listener) -> bool {
 }
 
 /// Whether any listener authenticates its clients, in which case HTTP does too.
-pub(super) fn any_authenticates(config: &Config) -> bool {
+pub(crate) fn any_authenticates(config: &Config) -> bool {
     config.listeners.iter().any(|listener| authenticates(config, listener))
 }
 

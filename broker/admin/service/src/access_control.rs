@@ -1,0 +1,73 @@
+//! Stores how this broker is secured with the data, so that a forgotten flag does not open it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use leat_authorizer::is_authorization_enabled;
+use leat_config::{Config, Source};
+use leat_metadata::INTEGRITY_LEVEL;
+use leat_metadata::record::{AccessControl, AccessControlChanged, Kind, Record};
+use leat_node::server::Server;
+
+use crate::exposure::any_authenticates;
+use crate::users::unused_bootstrap_credential;
+
+/// How soon a raised feature level is noticed, or a failed commit repeated.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The broker would enforce less than it must.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "this cluster is secured, but {0}: start the broker with --secure or its other security settings. To open it on \
+     purpose, start it once with --set leat.security.downgrade=true"
+)]
+pub struct Downgrade(&'static str);
+
+fn enforced(config: &Config) -> AccessControl {
+    AccessControl { authenticates: any_authenticates(config), authorizes: is_authorization_enabled(config) }
+}
+
+/// Compares the broker's settings with the metadata that it has so far.
+pub fn check(server: &Server) -> Result<(), Downgrade> {
+    let config = server.config();
+    let (required, enforced) = (server.image().access_control(server.node_id), enforced(&config));
+    // An empty value is no oversight.
+    let is_authorizer_set = || {
+        leat_config::broker::key("authorizer.class.name")
+            .is_some_and(|key| config.settings.get(key).1 != Source::Default)
+    };
+    if config.leat_security_downgrade {
+        Ok(())
+    } else if required.authenticates && !enforced.authenticates {
+        Err(Downgrade("no listener authenticates its clients"))
+    } else if required.authorizes && !enforced.authorizes && !is_authorizer_set() {
+        Err(Downgrade("authorizer.class.name is not set, so no ACL would be enforced"))
+    } else {
+        Ok(())
+    }
+}
+
+/// Stores what the broker enforces, and that its bootstrap password is used. Returns false if the
+/// cluster cannot store that yet.
+pub async fn store(server: &Server) -> bool {
+    let (config, image, node_id) = (server.config(), server.image(), server.node_id);
+    if image.level() < INTEGRITY_LEVEL {
+        return false;
+    }
+    let (enforced, mut records) = (enforced(&config), Vec::<Record>::new());
+    if image.access_control(node_id) != enforced {
+        records.push(Kind::AccessControlChanged(AccessControlChanged { node_id, enforced }).into());
+    }
+    if image.has_users() {
+        records.extend(unused_bootstrap_credential(&config, &image).map(|it| Kind::BootstrapPasswordUsed(it).into()));
+    }
+    records.is_empty() || server.commit_records(records).await.is_ok()
+}
+
+/// Repeats [`store`] until it succeeds, or the broker stops.
+pub async fn store_eventually(server: Arc<Server>) {
+    let is_stopping = || *server.stopping.borrow();
+    while !is_stopping() && !store(&server).await {
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
