@@ -82,6 +82,24 @@ spread:
 service:
   annotations: {}
 
+# A listener for clients outside Kubernetes, with the same TLS and SASL settings as the one inside.
+external:
+  # Enables it. Clients bootstrap at NAME.DOMAIN, and reach broker 0 at NAME-0.DOMAIN.
+  domain: ""
+  port: 9094
+  # LoadBalancer, or ClusterIP behind a gateway that routes TLS connections by host name.
+  serviceType: LoadBalancer
+  annotations: {}
+  # The networks that the load balancers admit; empty for all.
+  sourceRanges: []
+  # Permits this listener without TLS or without authentication.
+  allowInsecure: false
+
+# A pod that runs `leat ARGS --data-dir ...` on the volume of a stopped broker. Only for `helm template`.
+recovery:
+  broker: -1
+  args: []
+
 http:
   # Further names by which clients reach the HTTP port, such as that of an Ingress.
   allowedHosts: []

@@ -11,6 +11,13 @@
 {{- $hosts := list $name $short (printf "%s.svc" $short) (include "leat.serviceHost" .) (printf "*.%s" (include "leat.podDomain" .)) -}}
 leat.node.id.from.hostname: true
 leat.http.allowed.hosts: {{ concat $hosts .Values.http.allowedHosts | join "," | quote }}
+{{- if .Values.external.domain }}
+{{- $protocol := include "leat.protocol" . }}
+listener.security.protocol.map: {{ $protocol }}:{{ $protocol }},EXTERNAL:{{ $protocol }}
+{{- if ne .Values.tls.clientAuth "none" }}
+listener.name.external.ssl.client.auth: {{ .Values.tls.clientAuth }}
+{{- end }}
+{{- end }}
 {{- if .Values.metrics.open }}
 leat.http.metrics.open: true
 {{- end }}
@@ -77,6 +84,10 @@ super.users: {{ prepend .Values.sasl.superUsers (printf "User:%s" .Values.sasl.b
 {{- end -}}
 {{- if and .Values.sasl.enabled (not .Values.sasl.bootstrapUser.secretName) -}}
 {{- fail "sasl.enabled needs a first user: set sasl.bootstrapUser.secretName" -}}
+{{- end -}}
+{{- $isSecured := and $tls.secretName $tls.clients (or .Values.sasl.enabled (eq $tls.clientAuth "required")) -}}
+{{- if and .Values.external.domain (not (or $isSecured .Values.external.allowInsecure)) -}}
+{{- fail "external.domain would publish the brokers without TLS or authentication: enable both, or set external.allowInsecure" -}}
 {{- end -}}
 {{- if and $monitor.basicAuthSecretName (not $tls.secretName) -}}
 {{- fail "brokers accept HTTP credentials only over HTTPS: set tls.secretName, or metrics.open instead of basicAuthSecretName" -}}

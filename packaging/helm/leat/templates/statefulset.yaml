@@ -1,6 +1,7 @@
 {{- $name := include "leat.fullname" . -}}
 {{- $host := printf "$(POD_NAME).%s" (include "leat.podDomain" .) -}}
 {{- $protocol := include "leat.protocol" . -}}
+{{- $external := .Values.external -}}
 {{- $annotations := dict "checksum/config" (include "leat.properties" . | sha256sum) -}}
 {{- /* A scraper that follows annotations has no credentials. */ -}}
 {{- if and .Values.metrics.annotations (or .Values.metrics.open (not (or .Values.sasl.enabled (eq .Values.tls.clientAuth "required")))) -}}
@@ -34,23 +35,7 @@ spec:
       annotations:
         {{- merge $annotations .Values.podAnnotations | toYaml | nindent 8 }}
     spec:
-      # Brokers read variables that start with LEAT_, as those of a service named leat do.
-      enableServiceLinks: false
-      automountServiceAccountToken: false
-      terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
-      securityContext:
-        {{- toYaml .Values.podSecurityContext | nindent 8 }}
-      {{- range $key := list "serviceAccountName" "priorityClassName" "nodeSelector" "tolerations" }}
-      {{- with get $.Values $key }}
-      {{- dict $key . | toYaml | nindent 6 }}
-      {{- end }}
-      {{- end }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets:
-        {{- range . }}
-        - name: {{ quote . }}
-        {{- end }}
-      {{- end }}
+      {{- include "leat.podSettings" . | nindent 6 }}
       {{- if or .Values.nodeAffinity .Values.spread.hosts }}
       affinity:
         {{- with .Values.nodeAffinity }}
@@ -80,8 +65,7 @@ spec:
       {{- end }}
       containers:
         - name: leat
-          image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
-          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          {{- include "leat.containerSettings" . | nindent 10 }}
           args: [broker, --config, /etc/leat/config/leat.properties, --log-format, {{ .Values.logFormat }}]
           env:
             - name: POD_NAME
@@ -89,8 +73,9 @@ spec:
                 fieldRef: {fieldPath: metadata.name}
             # The volume's root belongs to root, so the broker could not restrict its permissions.
             - {name: LEAT_LOG_DIRS, value: /var/lib/leat/data}
-            - {name: LEAT_LISTENERS, value: "{{ $protocol }}://:9092"}
-            - {name: LEAT_ADVERTISED_LISTENERS, value: "{{ $protocol }}://{{ $host }}:9092"}
+            - {name: LEAT_LISTENERS, value: "{{ $protocol }}://:9092{{ if $external.domain }},EXTERNAL://:9094{{ end }}"}
+            - name: LEAT_ADVERTISED_LISTENERS
+              value: "{{ $protocol }}://{{ $host }}:9092{{ with $external.domain }},EXTERNAL://$(POD_NAME).{{ . }}:{{ int $external.port }}{{ end }}"
             - {name: LEAT_HTTP_LISTEN, value: "0.0.0.0:9644"}
             - {name: LEAT_PEER_LISTEN, value: "0.0.0.0:9192"}
             - {name: LEAT_PEER_ADVERTISED, value: "{{ $host }}:9192"}
@@ -127,6 +112,9 @@ spec:
             {{- end }}
           ports:
             - {name: kafka, containerPort: 9092}
+            {{- if $external.domain }}
+            - {name: external, containerPort: 9094}
+            {{- end }}
             - {name: peer, containerPort: 9192}
             - {name: http, containerPort: 9644}
           # /healthz does not depend on other brokers, so their failure restarts no pod.
@@ -140,11 +128,6 @@ spec:
           readinessProbe:
             httpGet: {path: "/readyz?in-sync", port: http}
             {{- toYaml .Values.readinessProbe | nindent 12 }}
-          resources:
-            {{- toYaml .Values.resources | nindent 12 }}
-          securityContext:
-            {{- toYaml .Values.securityContext | nindent 12 }}
-          terminationMessagePolicy: FallbackToLogsOnError
           volumeMounts:
             - {name: data, mountPath: /var/lib/leat}
             - {name: tmp, mountPath: /tmp}

@@ -17,6 +17,7 @@ Manifests = dict[tuple[str, str], Any]
 
 CHART = ROOT / "packaging/helm/leat"
 NAMESPACE = "streaming"
+EXTERNAL_DOMAIN = "kafka.example"
 # The oldest release that the chart accepts, and the newest that has a schema.
 KUBERNETES_VERSIONS = ("1.27", "1.37")
 
@@ -26,6 +27,7 @@ SASL: Values = IMAGE | {
     "tls": {"secretName": "leat-tls"},
     "sasl": {"enabled": True, "bootstrapUser": {"secretName": "leat-admin"}},
     "commandConfig": {"secretName": "leat-admin"},
+    "external": {"domain": EXTERNAL_DOMAIN, "sourceRanges": ["203.0.113.0/24"]},
     "metrics": {"serviceMonitor": {"enabled": True, "basicAuthSecretName": "leat-admin"}},
 }
 CERTIFICATES: Values = IMAGE | {
@@ -44,6 +46,8 @@ CUSTOMIZED: Values = PLAINTEXT | {
     "metrics": {"serviceMonitor": {"enabled": True, "labels": {"release": "prometheus"}}}, "podDisruptionBudget": {"enabled": False},
     "podAnnotations": {"a": "b"}, "podLabels": {"a": "b"}, "nodeSelector": {"disk": "ssd"}, "tolerations": [{"operator": "Exists"}],
     "nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": []}},
+    "external": {"domain": EXTERNAL_DOMAIN, "serviceType": "ClusterIP", "port": 443, "allowInsecure": True, "annotations": {"a": "b"}},
+    "recovery": {"broker": 7, "args": ["strays", "restore", "orders", "--partitions", 12]},
     "priorityClassName": "high", "serviceAccountName": "leat", "extraEnv": [{"name": "LEAT_LOG", "value": "warn"}],
     "extraVolumes": [{"name": "audit", "emptyDir": {}}], "extraVolumeMounts": [{"name": "audit", "mountPath": "/audit"}],
 }
@@ -61,6 +65,8 @@ INVALID: list[tuple[Values, str]] = [
     (PLAINTEXT | {"config": {"num": {"partitions": 3}}}, "num"),
     (PLAINTEXT | {"tls": {"clientAuth": "required"}}, "tls.clientAuth needs"),
     (PLAINTEXT | {"sasl": {"enabled": True}}, "sasl.bootstrapUser.secretName"),
+    (PLAINTEXT | {"external": {"domain": EXTERNAL_DOMAIN}}, "external.allowInsecure"),
+    (PLAINTEXT | {"recovery": {"args": ["broker", "recover"]}}, "recovery.broker"),
     (SASL | {"config": {"super.users": "User:ann"}}, "config sets super.users"),
     (SASL | {"metrics": {"serviceMonitor": {"enabled": True}}}, "cannot authenticate"),
 ]

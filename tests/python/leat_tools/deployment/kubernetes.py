@@ -14,7 +14,7 @@ from typing import Any
 
 from ..wait import wait_until
 from .chart import NAMESPACE, Values, render
-from .commands import TIMEOUT_S, Failed
+from .commands import TIMEOUT_S, Failed, run
 from .container import Container, Mount
 from .network import Network
 
@@ -32,6 +32,9 @@ class Pod:
     container: Container
     has_started: bool = False
     is_ready: bool = False
+
+    def labels(self) -> dict[str, str]:
+        return {**self.template["metadata"]["labels"], "statefulset.kubernetes.io/pod-name": self.container.hostname}
 
     def probe(self, name: str) -> bool:
         spec = self.template["spec"]["containers"][0]
@@ -92,6 +95,14 @@ class Kubernetes:
             groups=[security["runAsGroup"], security["fsGroup"]], fqdn=f"{name}.{self.spec['serviceName']}.{DOMAIN}", resolver=RESOLVER)
         container.start(spec["args"])
         self.pods[ordinal] = Pod(template, container)
+
+    def run_pod(self, manifest: Any) -> str:
+        """Runs a pod with one claim to its end, and returns its output."""
+        (spec,), (volume,), security = (manifest["spec"][key] for key in ("containers", "volumes", "securityContext"))
+        mount = Mount(self.directory / volume["persistentVolumeClaim"]["claimName"], spec["volumeMounts"][0]["mountPath"], False)
+        container = Container(self.directory, self.network, manifest["metadata"]["name"], env={}, mounts=[mount],
+                              user=security["runAsUser"], groups=[security["runAsGroup"], security["fsGroup"]])
+        return run(*container.prefix, "leat", *spec["args"], env=container.env)
 
     def delete(self, ordinal: int) -> None:
         pod = self.pods[ordinal]
@@ -159,12 +170,15 @@ class Kubernetes:
         return directory
 
     def _resolve(self, name: str) -> list[str]:
-        """A service's name resolves to its endpoints, because there is no proxy for a cluster IP."""
+        """A service's name resolves to its endpoints, because there is no proxy for a cluster IP or a load balancer."""
+        for (_, published), manifest in self.manifests.items():
+            if manifest["metadata"].get("annotations", {}).get("external-dns.alpha.kubernetes.io/hostname") == name:
+                name = f"{published}.{DOMAIN}"
         host, _, service_name = name.removesuffix(f".{DOMAIN}").rpartition(".")
         service = self.manifests.get(("Service", service_name), {}).get("spec")
         if not service or not name.endswith(DOMAIN):
             return []
-        pods = [pod for pod in list(self.pods.values()) if service["selector"].items() <= pod.template["metadata"]["labels"].items()]
+        pods = [pod for pod in list(self.pods.values()) if service["selector"].items() <= pod.labels().items()]
         pods = [pod for pod in pods if pod.is_ready or service.get("publishNotReadyAddresses")]
         if host:
             is_governing = service_name == self.spec["serviceName"] and service.get("clusterIP") == "None"

@@ -15,6 +15,7 @@ CHECKS: dict[str, Callable[[Path], None]] = {
     "plaintext": scenarios.plaintext,
     "sasl": scenarios.sasl,
     "certificates": scenarios.certificates,
+    "recovery": scenarios.recovery,
     "compose": compose.scenario,
 }
 LOG_LINES = 25

@@ -27,7 +27,7 @@ def issue_certificate(directory: Path) -> dict[str, str]:
     run(*request, "-subj", "/CN=Leat CA", "-keyout", directory / "ca.key", "-out", directory / "ca.crt")
     run(*request, "-subj", "/CN=leat", "-keyout", directory / "tls.key", "-out", directory / "tls.crt",
         "-CA", directory / "ca.crt", "-CAkey", directory / "ca.key", "-addext", "basicConstraints=CA:FALSE",
-        "-addext", f"subjectAltName=DNS:leat.{DOMAIN},DNS:*.leat-headless.{DOMAIN}")
+        "-addext", f"subjectAltName=DNS:leat.{DOMAIN},DNS:*.leat-headless.{DOMAIN},DNS:*.{chart.EXTERNAL_DOMAIN}")
     (directory / "tls.key").chmod(0o644)
     return {name: (directory / name).read_text() for name in ("ca.crt", "tls.crt", "tls.key")}
 
@@ -120,6 +120,16 @@ class Release:
         assert self.upgrade(replicas=4) == []
         self.wait_brokers(1, 2, 3, 4)
 
+    def use_external_listener(self) -> None:
+        """Every broker leads a partition, and is advertised under its external name."""
+        bootstrap = ("--bootstrap-server", f"leat.{chart.EXTERNAL_DOMAIN}:9094")
+        leat = lambda *args, stdin="": run(*self.client.prefix, "leat", *args, *bootstrap, *CLIENT_TIMEOUTS, env=self.client.env, stdin=stdin)
+        leat("topic", "create", "outside", "--partitions", 3)
+        for partition in range(3):
+            leat("produce", "outside", "--partition", partition, stdin="record\n")
+        described = leat("cluster", "describe", "--json")
+        assert all(f"leat-{ordinal}.{chart.EXTERNAL_DOMAIN}" in described for ordinal in self.cluster.pods), described
+
     def scrape_by_annotations(self) -> None:
         for pod in self.cluster.pods.values():
             annotations = pod.template["metadata"]["annotations"]
@@ -170,11 +180,30 @@ def sasl(directory: Path) -> None:
     wait_until("nothing is exposed", lambda: release.leat("doctor"), retry_on=Failed)
     expect_failure(lambda: release.leat("topic", "list", "-X", "sasl.password=wrong"), "uthentication")
     release.scrape_by_service_monitor()
+    release.use_external_listener()
     release.roll()
     release.lose_volume(1)
     release.crash_all()
     wait_until("the cluster is healthy", lambda: release.leat("cluster", "health"), retry_on=Failed)
     release.load.verify()
+
+
+def recovery(directory: Path) -> None:
+    """Two of three volumes are lost for good."""
+    release = Release(directory, chart.PLAINTEXT)
+    release.install([0, 1, 2])
+    release.load.verify()
+    ends = lambda: [partition["latest"] for partition in release.load.partitions()]
+    before = ends()
+    for ordinal in (0, 2, 1):
+        release.cluster.crash(ordinal)
+    manifests = chart.render(chart.PLAINTEXT | {"recovery": {"broker": 1, "args": ["broker", "recover", "--restored"]}})
+    release.cluster.run_pod(manifests["Pod", "leat-recovery"])
+    for ordinal in (0, 2):
+        release.cluster.delete_claim(ordinal)
+    release.cluster.reconcile()
+    release.wait_brokers(0, 1, 2)
+    wait_until("the records are back", lambda: ends() == before, retry_on=Failed)
 
 
 def certificates(directory: Path) -> None:
