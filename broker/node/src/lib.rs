@@ -13,6 +13,7 @@ pub mod clock;
 pub mod cluster;
 pub mod coordinators;
 pub mod error;
+pub mod fence;
 pub mod gateway;
 pub mod holds;
 pub mod listeners;

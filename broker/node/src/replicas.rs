@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use leat_metadata::Topic;
 use leat_protocol::ErrorCode;
+use leat_storage::GroupId;
 
-use crate::partition::{Partition, State};
+use crate::fence::FenceReason;
+use crate::partition::{NO_LEADER, Partition, State};
 use crate::server::Server;
 
 impl Server {
@@ -15,6 +17,20 @@ impl Server {
             return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         }
         self.partitions.get(topic.id, index).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+    }
+
+    /// The brokers whose replicas keep up with a partition's leader. Only these are given consumers.
+    pub fn read_replicas(&self, group: GroupId) -> impl Iterator<Item = i32> {
+        let in_sync = self.leader_of(group).into_iter().flat_map(|report| report.in_sync);
+        in_sync.filter(move |node| self.peers.alive().contains_key(node) && self.peers.can_lead(*node, group))
+    }
+
+    /// Whether the local follower may serve a fetch. One that does not keep up serves the records
+    /// that it has, but lets no consumer wait for more.
+    pub fn serves_follower_fetch(&self, partition: &Partition, has_records: bool) -> bool {
+        partition.leader().0 != NO_LEADER
+            && self.peers.fence.reason() != Some(FenceReason::DiskFailed)
+            && (has_records || self.read_replicas(partition.group).any(|node| node == self.node_id))
     }
 
     /// Opens a replica if it is closed, and checks that it can serve requests.

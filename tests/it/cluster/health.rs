@@ -35,14 +35,14 @@ fn health(cluster: &Cluster, via: usize) -> Health {
 }
 
 /// The warnings and critical problems, except those that the test's machine can cause.
-fn problems(cluster: &Cluster, via: usize) -> Vec<Problem> {
+pub(super) fn problems(cluster: &Cluster, via: usize) -> Vec<Problem> {
     let is_caused_by_machine = |kind| matches!(kind, ProblemKind::LowDisk | ProblemKind::BrokerNotResponding);
     let problems = health(cluster, via).problems.into_iter();
     problems.filter(|problem| problem.severity != Severity::Notice && !is_caused_by_machine(problem.kind)).collect()
 }
 
 /// Waits until a broker reports exactly these kinds of problems, and returns the problems.
-fn wait_for_problems(cluster: &Cluster, via: usize, kinds: &[ProblemKind]) -> Vec<Problem> {
+pub(super) fn wait_for_problems(cluster: &Cluster, via: usize, kinds: &[ProblemKind]) -> Vec<Problem> {
     wait_until(&format!("broker {via} reports {kinds:?}"), || {
         let reported = problems(cluster, via);
         if reported.iter().map(|problem| &problem.kind).eq(kinds) { Ok(reported) } else { Err(reported) }
@@ -116,7 +116,11 @@ async fn every_broker_reports_failures_and_no_restart_is_safe_during_one() {
     assert!(down.since >= killed_at, "the pause was another problem: {down:?}, killed at {killed_at}");
     cluster.kill(2);
     let outage = [ProblemKind::NoMetadataLeader, ProblemKind::OfflinePartitions];
-    wait_for_problems(&cluster, 1, &[&outage[..], &[ProblemKind::BrokerDown; 2]].concat());
+    wait_for_problems(
+        &cluster,
+        1,
+        &[&outage[..], &[ProblemKind::BrokerDown; 2], &[ProblemKind::BrokerFenced]].concat(),
+    );
     assert!(status(&cluster, 1).controller.is_none() && !restart_check(&cluster, 1, 1).is_safe);
     cluster.restart(2);
     let is_dated_by_broker_1 = |problem: &Problem| problem.broker == Some(3) && problem.since <= reported_at;

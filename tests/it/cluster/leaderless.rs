@@ -31,16 +31,17 @@ fn the_replicas_of_a_partition_without_a_leader_are_not_in_sync() {
         });
     }
     cluster.kill_nodes(&[2, 3]);
+    // A fenced broker closes the connections of clients that retry, so each request has its own.
     for name in ["one", "two", "three"] {
-        wait_until("the dead leaders are detected", || {
-            let topic = describe_topic(&mut connection, name);
-            topic.partitions.iter().all(|partition| partition.leader_id < 2)
+        wait_until("only sole replicas still lead", || {
+            let topic = describe_topic(&mut cluster.connect(1), name);
+            topic.partitions.iter().all(|partition| partition.leader_id == -1 || partition.replica_nodes == [1])
         });
-        let topic = describe_topic(&mut connection, name);
-        assert_only_node_1_is_in_sync(&mut connection, &topic);
+        let topic = describe_topic(&mut cluster.connect(1), name);
+        assert_only_node_1_is_in_sync(&mut cluster.connect(1), &topic);
     }
     // The Java producer retries after this error and fails after others.
-    let rejected = connection.call(4, &InitProducerIdRequest::default());
+    let rejected = cluster.connect(1).call(4, &InitProducerIdRequest::default());
     assert_eq!(rejected.error_code, ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
 }
 
@@ -53,7 +54,6 @@ fn assert_only_node_1_is_in_sync(connection: &mut Connection, topic: &MetadataRe
         assert_eq!((&partition.isr_nodes, &partition.offline_replicas), (&live, &down), "{partition:?}");
         assert!(partition.leader_epoch >= 0, "the last known epoch: {partition:?}");
         assert_eq!((&paged.isr_nodes, &paged.offline_replicas), (&live, &down), "{paged:?}");
-        // A leader that has lost its followers still leads but acknowledges nothing.
         let error = if partition.leader_id == 1 { ErrorCode::NONE } else { ErrorCode::LEADER_NOT_AVAILABLE };
         assert_eq!((partition.error_code, paged.error_code), (error, error));
     }

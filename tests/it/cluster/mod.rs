@@ -2,11 +2,13 @@
 
 mod address_change;
 mod balancing;
+mod broken_links;
 mod clock;
 mod containers;
 mod corruption;
 mod decommission;
 mod faults;
+mod fencing;
 mod health;
 pub(crate) mod history;
 mod leader_hints;

@@ -56,13 +56,10 @@ async fn a_broker_is_live_from_the_start_and_in_sync_once_it_has_caught_up() {
     assert!(status == 503 && reason.contains("not in sync yet") && !reason.contains("pairs"), "{status} {reason}");
     cluster.restart(partner);
     wait_until("it is in sync", || get(http, "/readyz?in-sync").0 == 200);
-    cluster.kill_nodes(&[1, 2]);
+    cluster.kill(partner);
+    let survivors = format!("nodes=[{}, 3]", 3 - partner);
     wait_until("it has noticed", || {
-        cluster
-            .log(3)
-            .lines()
-            .rfind(|line| line.contains("live brokers"))
-            .is_some_and(|line| line.contains("nodes=[3]"))
+        cluster.log(3).lines().rfind(|line| line.contains("live brokers")).is_some_and(|line| line.contains(&survivors))
     });
     assert_eq!(get(http, "/readyz?in-sync").0, 200);
 }

@@ -13,7 +13,7 @@ use super::{admin, create, elect_preferred, leader, partition_description, wait_
 use crate::harness::{Cluster, Partition, next_records, skip_unless_leat, wait_until, wait_until_async};
 use crate::http::{get, sample};
 
-const RACK_AWARE_SELECTOR_SETTING: &str =
+pub(super) const RACK_AWARE_SELECTOR_SETTING: &str =
     "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 /// The response of `node` to a fetch from a consumer in `rack`.

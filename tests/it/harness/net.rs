@@ -32,7 +32,7 @@ struct Faults {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Partitioned pairs of nodes, smaller id first.
+    /// The cut directions, as pairs of sender and receiver.
     partitioned_pairs: BTreeSet<(usize, usize)>,
     /// A node whose connections are throttled, and the limit for each connection in bytes per
     /// second.
@@ -57,8 +57,14 @@ impl Net {
 
     /// Partitions each node of `one_side` from each node of `other_side`.
     pub(crate) fn cut(&self, one_side: &[usize], other_side: &[usize]) {
-        let pairs = one_side.iter().flat_map(|&one| other_side.iter().map(move |&other| pair(one, other)));
+        let pairs =
+            one_side.iter().flat_map(|&one| other_side.iter().flat_map(move |&other| [(one, other), (other, one)]));
         self.faults.change(|state| state.partitioned_pairs.extend(pairs));
+    }
+
+    /// Holds back only the bytes that one node sends to another.
+    pub(crate) fn cut_one_way(&self, from: usize, to: usize) {
+        self.faults.change(|state| state.partitioned_pairs.extend([(from, to)]));
     }
 
     /// Limits the bandwidth of each connection to and from a node.
@@ -128,7 +134,7 @@ fn accept(listener: &TcpListener, node: usize, peer_port: u16, faults: &Arc<Faul
 
 fn proxy(mut from: TcpStream, node: usize, peer_port: u16, faults: &Arc<Faults>) -> io::Result<()> {
     let hello = read_first_frame(&mut from)?;
-    let pair = pair(sender_node_id(&hello).ok_or(io::ErrorKind::InvalidData)?, node);
+    let pair = (sender_node_id(&hello).ok_or(io::ErrorKind::InvalidData)?, node);
     if !faults.wait_until_connected(pair) {
         return Ok(());
     }
@@ -137,17 +143,18 @@ fn proxy(mut from: TcpStream, node: usize, peer_port: u16, faults: &Arc<Faults>)
     from.set_nodelay(true)?;
     to.write_all(&hello)?;
     let (back_from, back_to, back_faults) = (to.try_clone()?, from.try_clone()?, faults.clone());
-    thread::spawn(move || copy(back_from, back_to, pair, &back_faults));
+    thread::spawn(move || copy(back_from, back_to, (pair.1, pair.0), &back_faults));
     copy(from, to, pair, faults);
     Ok(())
 }
 
-fn copy(mut from: TcpStream, mut to: TcpStream, pair: (usize, usize), faults: &Faults) {
+fn copy(mut from: TcpStream, mut to: TcpStream, direction: (usize, usize), faults: &Faults) {
+    let pair = pair(direction.0, direction.1);
     let mut buffer = vec![0; 64 << 10];
     loop {
         let count = from.read(&mut buffer).unwrap_or(0);
         thread::sleep(faults.transfer_time(pair, count));
-        if !faults.wait_until_connected(pair) || count == 0 || to.write_all(&buffer[..count]).is_err() {
+        if !faults.wait_until_connected(direction) || count == 0 || to.write_all(&buffer[..count]).is_err() {
             break;
         }
     }

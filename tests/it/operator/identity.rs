@@ -64,6 +64,29 @@ fn a_clone_of_a_running_broker_is_rejected() {
 }
 
 #[test]
+fn a_stale_clone_does_not_evict_a_broker_that_hangs() {
+    if skip_unless_leat("a_stale_clone_does_not_evict_a_broker_that_hangs") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    let mut topic = Topic::create(&cluster, "single", &[3]);
+    cluster.terminate(3);
+    files::back_up(&cluster, 3);
+    cluster.restart(3);
+    admin::wait_for_agreed_live_brokers(&cluster);
+    topic.write(&cluster);
+    cluster.pause(3);
+    let clone = cluster.directory(3).with_file_name("copy");
+    files::replace_with_copy(&files::backup_directory(&cluster, 3), &clone);
+    let log = expect_rejection(cluster.launch_duplicate(3, &clone), &clone);
+    assert!(log.contains("node id 3 is used twice"), "{log}");
+    cluster.resume(3);
+    topic.write(&cluster);
+    topic.verify(&cluster);
+    cluster.assert_none_exited();
+}
+
+#[test]
 fn wiped_initial_voter_that_lists_only_itself_bootstraps_no_second_cluster() {
     if skip_unless_leat("wiped_initial_voter_that_lists_only_itself_bootstraps_no_second_cluster") {
         return;

@@ -61,6 +61,7 @@ pub fn start(
 ) -> io::Result<JoinHandle<()>> {
     let (server, requests) = (server.clone(), requests.clone());
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    let fence_server = server.clone();
     let monitor = async move {
         loop {
             sleep(CHECK_INTERVAL).await;
@@ -101,6 +102,7 @@ pub fn start(
         runtime.block_on(async {
             tokio::select! {
                 () = monitor => {}
+                () = fence_server.maintain_fence(), if fence_server.peers.is_clustered() => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }
         });

@@ -3,7 +3,8 @@
 //!
 //! Once all followers have the leader's last entry, it sends each a final heartbeat and stops
 //! ticking. A follower that receives this heartbeat and has that entry quiesces too. Any message,
-//! any proposal and the loss of a node wake a replica.
+//! any proposal and the loss of a node wake a replica. A leader without a live majority stays
+//! awake, so that Raft's quorum check makes it step down unless its followers do respond.
 
 use bytes::Bytes;
 use raft::StateRole;
@@ -75,9 +76,14 @@ impl<T> Replica<T> {
         }
         down.iter().for_each(|&replica| self.followers.remove(replica));
         self.quiescence.down_replicas = down;
-        if has_replica_come_back {
+        if has_replica_come_back || self.is_leader() && !self.has_live_majority() {
             self.wake();
         }
+    }
+
+    fn has_live_majority(&self) -> bool {
+        let is_up = |id: &&u64| !self.quiescence.down_replicas.contains(id);
+        self.voter_sets().all(|voters| voters.iter().filter(is_up).count() * 2 > voters.len())
     }
 
     /// Handles the exit of the leader's process. The replica of rank 0 campaigns at once, and the
@@ -135,6 +141,7 @@ impl<T> Replica<T> {
             && raft.lead_transferee.is_none()
             && self.node.store().membership().voters_outgoing.is_empty()
             && raft.prs().iter().all(is_caught_up_or_down)
+            && self.has_live_majority()
     }
 
     /// Called after a leader's final heartbeat was stepped. Quiesces if this replica is fully

@@ -12,6 +12,7 @@
 //! ```
 
 mod commit;
+mod fencing;
 mod internal;
 mod machine;
 mod propagation;

@@ -103,7 +103,14 @@ impl Server {
                 )
             }
         };
-        Ok(RecoveryPlan { record, summary: format!("{}. {outcome}.", reports.describe()) })
+        let warning = match placement.has_majority(|node| !alive.contains_key(&node)) {
+            true => {
+                " Make sure that the brokers that are down have stopped: if they are only cut off, they still \
+                     accept records, which are then lost too."
+            }
+            false => "",
+        };
+        Ok(RecoveryPlan { record, summary: format!("{}. {outcome}.{warning}", reports.describe()) })
     }
 
     async fn collect_reports(&self, group: GroupId, placement: &Partition) -> ReplicaReports {

@@ -3,7 +3,6 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -33,24 +32,22 @@ const LEADER_REPORTS_PER_FRAME_MAX: usize = 5_000;
 const IN_FLIGHT_REQUESTS_MAX: usize = 10_000;
 
 /// Maintains the control connection to a node for as long as its address is known.
-pub(super) async fn run(peers: Arc<Peers>, node: i32) {
+pub(super) async fn run(peers: &Peers, node: i32) {
     let (sender, mut calls) = mpsc::unbounded_channel();
     peers.call_queues.lock().insert(node, sender);
     let mut backoff = Duration::from_millis(10);
     loop {
         let Some(address) = peers.address(node) else { return };
-        let connected = handshake::connect(&address, &peers.local, Purpose::Control, 0).await;
-        let is_expected_node = matches!(&connected, Ok((connection, _)) if connection.node_id == node);
-        match connected {
-            Ok((connection, _)) if is_expected_node => {
-                backoff = Duration::from_millis(10);
-                if let Err(error) = serve(&peers, connection, &mut calls).await {
-                    tracing::debug!(node, %error, "a control link closed");
-                }
-            }
-            Ok((connection, _)) => {
-                tracing::warn!(node, %address, found = connection.node_id, "found another node at this node's address");
-            }
+        let mut was_connected = false;
+        let link = async {
+            let connection = peers.connect(node, Purpose::Control, 0).await?;
+            (was_connected, backoff) = (true, Duration::from_millis(10));
+            serve(peers, connection, &mut calls).await
+        };
+        let result = peers.until_rerouted(node, link).await;
+        match result {
+            Ok(()) => {}
+            Err(error) if was_connected => tracing::debug!(node, %error, "a control link closed"),
             Err(error) if error.kind() == duplicate::LOCAL_NODE_ID_IN_USE => {
                 return peers.fail(&format!("node {node}: {error}"));
             }
@@ -61,10 +58,10 @@ pub(super) async fn run(peers: Arc<Peers>, node: i32) {
         }
         // Fail the requests that were queued in the meantime.
         while calls.try_recv().is_ok() {}
-        if !is_expected_node {
+        if !was_connected {
             peers.addresses.lock().mark_unreachable(node, &address);
             // A host that is down must not delay the next attempt.
-            let _ = timeout(RECONNECT_BACKOFF_MAX, rediscover(&peers, node, &address)).await;
+            let _ = timeout(RECONNECT_BACKOFF_MAX, rediscover(peers, node, &address)).await;
         }
         sleep(backoff).await;
         backoff = (backoff * 2).min(RECONNECT_BACKOFF_MAX);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::bootstrap;
 use super::handshake::{self, LocalNode};
-use super::wire::Purpose;
+use super::wire::{Hello, Purpose};
 use crate::error::Error;
 
 /// The error kind when a peer reports another live process with this node's id.
@@ -25,13 +25,20 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// last used.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Whether another process with the connecting node's id is alive. Waits until that process sends
-/// heartbeats, closes its link, or is considered down.
-pub(super) async fn has_live_duplicate(local: &LocalNode, node_id: i32, incarnation: u64) -> bool {
-    let duplicate_heartbeats = || local.liveness.lock().other_incarnation_heartbeats(node_id, incarnation);
+/// A process exists if its connection is still open after this long without a heartbeat: its kernel
+/// has responded to TCP keepalives.
+const SILENCE_TO_PROVE_HUNG: Duration = handshake::TCP_TIMEOUT.saturating_mul(2);
+
+/// Whether another process has the connecting node's id. Waits until that process sends heartbeats,
+/// proves to hang, or is gone.
+pub(super) async fn has_live_duplicate(local: &LocalNode, hello: &Hello) -> bool {
+    let (node_id, incarnation) = (hello.node_id, hello.incarnation);
+    let duplicate_heartbeats =
+        || local.liveness.lock().other_incarnation_heartbeats(node_id, incarnation, &hello.address);
+    let is_hung = || local.liveness.lock().down_since(node_id).is_some_and(|at| at.elapsed() > SILENCE_TO_PROVE_HUNG);
     let Some(initial_heartbeats) = duplicate_heartbeats() else { return false };
     while let Some(heartbeats) = duplicate_heartbeats() {
-        if heartbeats >= initial_heartbeats + HEARTBEATS_TO_PROVE_ALIVE {
+        if heartbeats >= initial_heartbeats + HEARTBEATS_TO_PROVE_ALIVE || is_hung() {
             return true;
         }
         tokio::time::sleep(CHECK_INTERVAL).await;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use hmac::{Hmac, Mac as _};
 use leat_metadata::{LevelError, Levels};
 use leat_replica::peers::Liveness;
@@ -25,7 +25,7 @@ use super::encryption::Encryption;
 use super::frame::{FrameBuffer, FrameReader, HANDSHAKE_BYTES_MAX};
 use super::incarnation_tracker::IncarnationTracker;
 use super::resolver::Resolver;
-use super::socket::{Reader, Socket, Writer};
+use super::socket::{DetachedSocket, Reader, Socket, Writer};
 use super::wire::{self, Hello, HelloResponse, InitialVoter, Proof, Purpose};
 
 /// Why this node rejects a connection from another broker.
@@ -93,10 +93,18 @@ pub(crate) struct PeerConnection {
     pub incarnation: u64,
 }
 
+impl PeerConnection {
+    /// Prepares a move to another thread. Also returns the bytes that were read ahead.
+    pub(super) fn detach(self) -> io::Result<(DetachedSocket, BytesMut)> {
+        let (reader, buffered) = self.reader.into_parts();
+        Ok((Socket::join(reader, self.writer)?.detach()?, buffered))
+    }
+}
+
 /// A connection is closed after this long without a TCP acknowledgement, for example after a
 /// network partition or a machine failure. Otherwise the kernel would retransmit for 15 minutes, at
 /// increasing intervals.
-const TCP_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TCP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The TCP timeout during a snapshot transfer.
 const SNAPSHOT_TCP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -131,7 +139,7 @@ pub(super) async fn connect(
     tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
 }
 
-async fn client_handshake(
+pub(super) async fn client_handshake(
     mut reader: FrameReader<Reader>,
     mut writer: Writer,
     local: &LocalNode,
@@ -209,7 +217,7 @@ pub(super) async fn receive(
     tokio::time::timeout(HANDSHAKE_TIMEOUT, receiving).await.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))?
 }
 
-async fn server_handshake(
+pub(super) async fn server_handshake(
     mut reader: FrameReader<Reader>,
     mut writer: Writer,
     local: &LocalNode,
@@ -238,8 +246,8 @@ async fn server_handshake(
             (registered_directory_id, _) => Ok((purpose, registered_directory_id?)),
         });
     let is_own_id = hello.node_id == local.node_id && hello.incarnation != local.incarnation;
-    hello_response.is_node_id_in_use = admission.is_ok()
-        && (is_own_id || duplicate::has_live_duplicate(local, hello.node_id, hello.incarnation).await);
+    hello_response.is_node_id_in_use =
+        admission.is_ok() && (is_own_id || duplicate::has_live_duplicate(local, &hello).await);
     hello_response.proof = compute_proof(&local.secret, Side::Server, &hello, &hello_response);
     let admission = if hello_response.is_node_id_in_use {
         Err(HandshakeError::DuplicateNodeId { node_id: hello.node_id })

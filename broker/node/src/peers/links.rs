@@ -121,12 +121,14 @@ impl Queue {
 async fn run(peers: Arc<Peers>, node: i32, shard: usize, mut queue: Queue) {
     let mut backoff = Duration::from_millis(10);
     loop {
-        if let Ok(mut connection) = peers.connect(node, Purpose::Replication, shard).await {
+        let link = async {
+            let mut connection = peers.connect(node, Purpose::Replication, shard).await?;
             backoff = Duration::from_millis(10);
-            match write_all(&mut connection, &mut queue, peers.watch_incarnation(node)).await {
-                Ok(()) => return,
-                Err(error) => tracing::debug!(node, %error, "a replication link closed"),
-            }
+            write_all(&mut connection, &mut queue, peers.watch_incarnation(node)).await
+        };
+        match peers.until_rerouted(node, link).await {
+            Ok(()) => return,
+            Err(error) => tracing::debug!(node, %error, "a replication link failed"),
         }
         queue.drop_all();
         sleep(backoff).await;

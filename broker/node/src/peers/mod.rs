@@ -12,7 +12,7 @@
 //!
 //! Each broker sends over the connections that it opened; only replies travel in the other
 //! direction. Delivery is unreliable: Raft retransmits, and a lost call returns an error to its
-//! caller.
+//! caller. While a link is broken, its connections pass through a third broker (`probe`, `relay`).
 
 mod bootstrap;
 mod control;
@@ -24,6 +24,8 @@ mod incarnation_tracker;
 mod leader_cache;
 mod links;
 pub mod listener;
+mod probe;
+mod relay;
 mod resolver;
 mod server;
 mod snapshot_transfer;
@@ -42,7 +44,7 @@ use bytes::Bytes;
 use leat_metadata::record::BrokerMode;
 use leat_metadata::{ApiError, Image};
 use leat_protocol::ErrorCode;
-use leat_replica::peers::Addresses;
+use leat_replica::peers::{Addresses, Routes};
 use leat_replica::wire::{self, convert};
 use leat_storage::GroupId;
 use parking_lot::Mutex;
@@ -66,6 +68,7 @@ pub use self::wire::{
 use self::handshake::PeerConnection;
 use self::wire::{Ping, Purpose, Reply};
 use crate::clock;
+use crate::fence::{Fence, FenceReason};
 
 /// The live nodes, each with its incarnation: a random id of its current process. A restarted
 /// process inherits no leadership from its predecessor.
@@ -90,6 +93,9 @@ pub struct Peers {
     pub liveness_timeout: Duration,
     addresses: Mutex<Addresses>,
     addresses_changed: Notify,
+    routes: Mutex<Routes>,
+    /// The relay of each node whose direct link is broken.
+    relays: watch::Sender<BTreeMap<i32, i32>>,
     /// The live nodes and their incarnations, including this node.
     alive: ArcSwap<LiveNodes>,
     alive_changed: Notify,
@@ -106,6 +112,7 @@ pub struct Peers {
     /// How far each node's clock is ahead of this one's, in milliseconds; `None` if the node's
     /// release does not report it.
     clock_offsets: Mutex<BTreeMap<i32, Option<i64>>>,
+    pub fence: Fence,
     pub leader_cache: LeaderCache,
     pub source_watermarks: SourceWatermarks,
     call_queues: Mutex<HashMap<i32, mpsc::UnboundedSender<OutgoingCall>>>,
@@ -153,6 +160,8 @@ impl Peers {
             liveness_timeout,
             addresses: Mutex::new(addresses),
             addresses_changed: Notify::new(),
+            routes: Mutex::new(Routes::new(liveness_timeout)),
+            relays: watch::Sender::default(),
             alive,
             alive_changed: Notify::new(),
             disk_stalls: Mutex::default(),
@@ -161,6 +170,7 @@ impl Peers {
             stopping_nodes: Mutex::default(),
             heartbeat_trigger: watch::Sender::new(()),
             clock_offsets: Mutex::default(),
+            fence: Fence::default(),
             leader_cache: LeaderCache::default(),
             source_watermarks: SourceWatermarks::default(),
             call_queues: Mutex::default(),
@@ -204,14 +214,17 @@ impl Peers {
 
     /// Connects to a node. Fails if another node is at its address, for example because a name
     /// still resolves to an IP address that has been reassigned.
-    async fn connect(&self, node: i32, purpose: Purpose, shard: usize) -> io::Result<PeerConnection> {
+    async fn connect_directly(&self, node: i32, purpose: Purpose, shard: usize) -> io::Result<PeerConnection> {
         let unknown = || io::Error::new(io::ErrorKind::NotFound, "its peer address is unknown");
         let address = self.address(node).ok_or_else(unknown)?;
         let (connection, _) = handshake::connect(&address, &self.local, purpose, shard).await?;
         if connection.node_id != node {
             // The control link may be up, and would then never correct a discovered address.
             self.addresses.lock().mark_unreachable(node, &address);
-            return Err(io::Error::other(format!("node {} is at its peer address", connection.node_id)));
+            return Err(io::Error::new(
+                io::ErrorKind::PermissionDenied,
+                format!("node {} is at its peer address", connection.node_id),
+            ));
         }
         Ok(connection)
     }
@@ -296,9 +309,10 @@ impl Peers {
     }
 
     /// Orders nodes as leaders, the best first. A broker in maintenance may stop at any moment, so
-    /// only one that is already stopping is worse.
+    /// only one that is already stopping, or this one with a failed disk, is worse.
     pub(crate) fn leader_rank(&self, node: i32) -> u8 {
-        if self.is_stopping(node) {
+        let has_failed_disk = node == self.local.node_id && self.fence.reason() == Some(FenceReason::DiskFailed);
+        if self.is_stopping(node) || has_failed_disk {
             return 3;
         }
         match self.broker_modes.load().get(&node) {
@@ -366,7 +380,10 @@ impl Peers {
     /// Handles another node's heartbeat.
     fn handle_heartbeat(&self, node: i32, incarnation: u64, ping: Ping) {
         self.set_stopping(node, ping.is_stopping);
-        self.mark_alive(node, incarnation);
+        // A node that receives nothing from this one is of as little use as one that is down.
+        if !self.routes.lock().is_unreachable(node, Instant::now()) {
+            self.mark_alive(node, incarnation);
+        }
         if let Some(stored_incarnation) = ping.incarnation {
             self.local.incarnation_tracker.observe(node, stored_incarnation);
         }

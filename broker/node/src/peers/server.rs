@@ -6,25 +6,25 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use leat_protocol::Uuid;
 use leat_storage::GroupId;
 use prost::Message;
 use raft::eraftpb;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::LocalSet;
 
 use super::control::{self, PEER_HEARTBEAT_INTERVAL};
 use super::frame::{FrameReader, PEER_FRAME_BYTES_MAX, invalid};
-use super::handshake::{self, PeerConnection};
+use super::handshake::{self, AcceptedPeer, PeerConnection};
 use super::leader_cache::LeaderReport;
 use super::snapshot_transfer::{self, SnapshotSource};
-use super::socket::{DetachedSocket, Socket};
+use super::socket::DetachedSocket;
 use super::wire::{Body, Call, Frame, Leader, Leaders, Purpose, Reply, SnapshotNeeded, SnapshotRequest};
-use super::{HandshakeError, PeerCall, PeerResponse, Peers, SnapshotError, convert, tunnel};
+use super::{HandshakeError, PeerCall, PeerResponse, Peers, SnapshotError, convert, probe, relay, tunnel};
 use leat_authorizer::Caller;
 use leat_disk::Pool;
 use leat_disk::throttle;
@@ -100,10 +100,18 @@ async fn maintain_links(peers: Arc<Peers>) {
         // node's address.
         links.retain(|_, link| !link.is_finished());
         for node in peers.other_nodes() {
-            links.entry(node).or_insert_with(|| tokio::task::spawn_local(control::run(peers.clone(), node)));
+            links.entry(node).or_insert_with(|| tokio::task::spawn_local(maintain_link(peers.clone(), node)));
         }
         peers.addresses_changed.notified().await;
     }
+}
+
+async fn maintain_link(peers: Arc<Peers>, node: i32) {
+    tokio::select! {
+        () = control::run(&peers, node) => {}
+        () = probe::run(&peers, node) => {}
+    }
+    peers.update_routes(|routes| routes.remove(node));
 }
 
 async fn expire(peers: Arc<Peers>) {
@@ -126,38 +134,44 @@ async fn accept(peers: &Arc<Peers>, listener: std::net::TcpListener, callbacks: 
         };
         let (peers, callbacks) = (peers.clone(), callbacks.clone());
         tokio::task::spawn_local(async move {
-            let peer = match handshake::receive(stream, &peers.local, &callbacks.registered_directory_id).await {
-                Ok(peer) => peer,
-                Err(error) => {
-                    tracing::debug!(%error, "the handshake with a broker failed");
-                    (callbacks.on_handshake_error)(address.ip(), &error);
-                    return;
-                }
-            };
-            if peer.purpose != Purpose::Query {
-                // The address may be missing from this node's metadata, which may have to come from
-                // that very node.
-                peers.set_discovered_address(peer.connection.node_id, &peer.address);
-                peers.admit(peer.connection.node_id, peer.connection.incarnation);
-            }
-            match peer.purpose {
-                Purpose::Query => {}
-                Purpose::Control => serve_control(&peers, peer.connection, &callbacks).await,
-                Purpose::Replication => serve_replication(peer.shard, peer.connection, peers, callbacks),
-                Purpose::Snapshot => serve_snapshot(peer.connection, &callbacks).await,
-                Purpose::Tunnel => {
-                    if let Err(error) = tunnel::serve(peer.connection, &callbacks).await {
-                        tracing::debug!(%error, "could not open a tunnel");
-                    }
-                }
+            if let Err(error) = serve(peers, stream, address.ip(), callbacks).await {
+                tracing::debug!(%error, "a connection from a broker failed");
             }
         });
     }
 }
 
-/// Reads a control link until it closes.
-async fn serve_control(peers: &Arc<Peers>, connection: PeerConnection, callbacks: &PeerCallbacks) {
-    let PeerConnection { mut reader, mut writer, node_id, incarnation } = connection;
+async fn serve(peers: Arc<Peers>, stream: TcpStream, host: IpAddr, callbacks: Arc<PeerCallbacks>) -> io::Result<()> {
+    let accepted_at = Instant::now();
+    let received = handshake::receive(stream, &peers.local, &callbacks.registered_directory_id).await;
+    let mut peer = received.inspect_err(|error| (callbacks.on_handshake_error)(host, error))?;
+    if peer.purpose == Purpose::Relay {
+        let Some(source) = relay::accept(&peers, peer, &callbacks).await? else { return Ok(()) };
+        peer = source;
+    }
+    if !matches!(peer.purpose, Purpose::Query | Purpose::Probe) {
+        // The address may be missing from this node's metadata, which may have to come from that
+        // very node.
+        peers.set_discovered_address(peer.connection.node_id, &peer.address);
+        peers.admit(peer.connection.node_id, peer.connection.incarnation);
+    }
+    match peer.purpose {
+        Purpose::Query | Purpose::Relay => {}
+        Purpose::Control => serve_control(&peers, peer, accepted_at, &callbacks).await,
+        Purpose::Replication => serve_replication(peer.shard, peer.connection, peers, callbacks),
+        Purpose::Snapshot => serve_snapshot(peer.connection, &callbacks).await,
+        Purpose::Tunnel => tunnel::serve(peer.connection, &callbacks).await?,
+        Purpose::Probe => probe::serve(&peers, peer.connection).await?,
+    }
+    Ok(())
+}
+
+/// Reads a control link until it closes, or the node opens another. A call that a broken link has
+/// delayed must not run after its retry: it could end a producer's next transaction.
+async fn serve_control(peers: &Arc<Peers>, peer: AcceptedPeer, accepted_at: Instant, callbacks: &PeerCallbacks) {
+    let PeerConnection { mut reader, mut writer, node_id, incarnation } = peer.connection;
+    peers.local.liveness.lock().on_connect(node_id, peer.address, accepted_at);
+    let is_latest = || peers.local.liveness.lock().is_latest_connection(node_id, accepted_at);
     let (replies, mut reply_receiver) = mpsc::unbounded_channel::<Reply>();
     let writer_task = tokio::task::spawn_local(async move {
         while let Some(reply) = reply_receiver.recv().await {
@@ -169,7 +183,7 @@ async fn serve_control(peers: &Arc<Peers>, connection: PeerConnection, callbacks
     peers.mark_alive(node_id, incarnation);
     while let Ok(Some(frame)) = reader.next(PEER_FRAME_BYTES_MAX).await {
         let Ok(frame) = Frame::decode(frame.header) else { break };
-        if peers.is_superseded(node_id, incarnation) {
+        if peers.is_superseded(node_id, incarnation) || !is_latest() {
             break;
         }
         match frame.body {
@@ -182,6 +196,9 @@ async fn serve_control(peers: &Arc<Peers>, connection: PeerConnection, callbacks
         }
     }
     writer_task.abort();
+    if !is_latest() {
+        return;
+    }
     peers.local.liveness.lock().on_disconnect(node_id, incarnation);
     if is_peer_port_closed(peers, node_id).await {
         peers.mark_exited(node_id, incarnation);
@@ -251,9 +268,8 @@ async fn serve_snapshot(connection: PeerConnection, callbacks: &PeerCallbacks) {
 
 /// Hands a replication connection to the shard that most of its messages are for.
 fn serve_replication(shard: usize, connection: PeerConnection, peers: Arc<Peers>, callbacks: Arc<PeerCallbacks>) {
-    let PeerConnection { reader, writer, node_id, incarnation } = connection;
-    let (read_half, buffered) = reader.into_parts();
-    let Ok(detached) = Socket::join(read_half, writer).and_then(Socket::detach) else { return };
+    let PeerConnection { node_id, incarnation, .. } = connection;
+    let Ok((detached, buffered)) = connection.detach() else { return };
     let on_shard = callbacks.clone();
     (on_shard.run_on_shard)(
         shard,

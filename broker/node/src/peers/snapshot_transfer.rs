@@ -159,7 +159,7 @@ pub struct SnapshotFetch {
 /// dedicated thread.
 pub fn fetch_snapshot(peers: &Peers, params: &SnapshotFetch) -> io::Result<StagedSnapshot> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(async {
+    runtime.block_on(peers.until_rerouted(params.leader, async {
         let PeerConnection { mut reader, mut writer, .. } = peers.connect(params.leader, Purpose::Snapshot, 0).await?;
         let mut receiver =
             SnapshotReceiver::start(&params.env, &params.directory, params.identity).map_err(to_io_error)?;
@@ -182,7 +182,7 @@ pub fn fetch_snapshot(peers: &Peers, params: &SnapshotFetch) -> io::Result<Stage
         // in use.
         let copied = local_log.map_or(Ok(()), |local_log| staged.copy_local_tail(&local_log, now_ms()));
         copied.map(|()| staged).map_err(to_io_error)
-    })
+    }))
 }
 
 fn to_io_error(error: leat_storage::Error) -> io::Error {

@@ -12,6 +12,7 @@ use leat_storage::GroupId;
 
 use super::{ClusterView, Leadership, LogDir, LogSize, Node, PartitionInfo};
 use crate::cluster::LEADER_WAIT_TIMEOUT;
+use crate::fence::FenceReason;
 use crate::partition::{NO_LEADER, Partition, State};
 use crate::server::Server;
 
@@ -34,7 +35,8 @@ impl Viewer<'_> {
     /// working one.
     pub fn nodes(&self, image: &Image) -> Vec<Node> {
         let (alive, broker_count) = (self.server.peers.alive(), image.brokers().count());
-        let is_partitioned = alive.len() * 2 <= broker_count;
+        let is_partitioned =
+            alive.len() * 2 <= broker_count || self.server.peers.fence.reason() == Some(FenceReason::NoMajority);
         let listed = image.brokers().filter(|broker| is_partitioned || alive.contains_key(&broker.node_id));
         match self.local_address.filter(|_| broker_count == 1) {
             Some(address) => listed.map(|broker| Node::at_address(broker, address)).collect(),

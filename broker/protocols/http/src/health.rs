@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use leat_maintenance::recovery::wait_reasons;
 use leat_maintenance::watchdog;
+use leat_node::fence::FenceReason;
 use leat_node::server::Server;
 
 /// Why the broker is not alive, or not ready.
@@ -15,6 +16,8 @@ pub enum HealthError {
     Stopping,
     #[error("the broker was removed from its cluster; stop it")]
     Removed,
+    #[error("the broker is fenced: {0}")]
+    Fenced(FenceReason),
     #[error("the broker's metadata may be outdated: {reason}")]
     StaleMetadata { reason: String },
     #[error("the broker is starting: waiting for the metadata leader; brokers {alive:?} are up")]
@@ -70,5 +73,5 @@ pub(super) async fn check_readiness(server: &Server) -> Result<(), HealthError> 
         }
         return Err(HealthError::Loading);
     }
-    Ok(())
+    server.peers.fence.reason().map_or(Ok(()), |reason| Err(HealthError::Fenced(reason)))
 }

@@ -2,7 +2,7 @@
 //! restart has to wait for.
 //!
 //! A replica that was in sync once is never checked again, so the failure of another broker cannot
-//! make this one unready.
+//! fail this check.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

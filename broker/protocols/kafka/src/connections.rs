@@ -137,6 +137,7 @@ impl Shard {
             pending: requests.overdue.watch(),
             sessions: sessions.clone(),
             heartbeat_cache: Default::default(),
+            eviction: Default::default(),
             meter: Default::default(),
             validation_queue: Default::default(),
             timer: Default::default(),

@@ -20,6 +20,7 @@ use leat_protocol::{ErrorCode, Str, Uuid};
 use leat_storage::GroupId;
 use tokio::sync::oneshot;
 
+use super::eviction::Eviction;
 use super::groups::heartbeat_cache::HeartbeatCache;
 use super::sasl::Authenticator;
 use super::throttling::QuotaMeter;
@@ -66,6 +67,7 @@ pub(crate) struct Context {
     pub sessions: Rc<RefCell<SessionCache>>,
     /// The last ConsumerGroupHeartbeat request and its response, if the member is stable.
     pub(crate) heartbeat_cache: HeartbeatCache,
+    pub(crate) eviction: Eviction,
     /// The client's quota usage.
     pub(crate) meter: QuotaMeter,
     /// Queue of the produced batches that are validated on the thread pool instead of the shard's

@@ -334,7 +334,7 @@ impl<'a> Fetch<'a> {
         if partition.state() != State::Open {
             partition.check_open()?;
         }
-        if !partition.is_local_leader() && (!self.supports_follower_fetch || partition.leader().0 == NO_LEADER) {
+        if !partition.is_local_leader() && !self.can_read_follower(read, partition) {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         check_epoch(partition, read.current_leader_epoch)?;
@@ -399,6 +399,12 @@ impl<'a> Fetch<'a> {
         Ok((data, record_count))
     }
 
+    fn can_read_follower(&self, read: &Read, partition: &Partition) -> bool {
+        let end_offset = if self.read_committed { partition.last_stable_offset() } else { partition.high_watermark() };
+        self.supports_follower_fetch
+            && self.context.server.serves_follower_fetch(partition, read.fetch_offset < end_offset)
+    }
+
     /// The preferred read replica in the client's rack, chosen as by Kafka's rack-aware selector.
     /// `None` if this leader is in that rack too, or if the rack has no in-sync replica.
     fn preferred_replica(&self, partition: &Partition) -> Option<i32> {
@@ -413,9 +419,7 @@ impl<'a> Fetch<'a> {
         if is_in_rack(server.node_id) {
             return None;
         }
-        let (in_sync, alive) = (server.leader_of(partition.group)?.in_sync, server.peers.alive());
-        let is_intact = |node| !server.peers.is_corrupt(node, partition.group);
-        in_sync.into_iter().find(|node| is_in_rack(*node) && alive.contains_key(node) && is_intact(*node))
+        server.read_replicas(partition.group).find(|node| is_in_rack(*node))
     }
 }
 

@@ -14,6 +14,7 @@ mod connections;
 mod context;
 mod decision;
 mod downloads;
+mod eviction;
 mod fetch;
 mod find_coordinator;
 mod groups;
@@ -180,6 +181,9 @@ fn start(context: &Rc<Context>, frame: BytesMut, permit: Permit) -> Result<Start
         && let Some(reply) = heartbeat_cache::cached_response(context, &header, &body)
     {
         return Ok(StartedRequest { api, is_pipelined: false, response: box_response(permit, ready(Ok(reply))) });
+    }
+    if api != ApiKey::Fetch && !cluster_api::is_request(&header) {
+        context.check_eviction()?;
     }
     if frame.len() > NON_PRODUCE_BYTES_MAX {
         return Err(CloseReason::RequestTooLarge { api, bytes: frame.len(), bytes_max: NON_PRODUCE_BYTES_MAX });

@@ -15,6 +15,7 @@ pub(crate) fn encode(
     mut response: impl Message,
 ) -> Result<Reply, CloseReason> {
     context.server.metrics.record_errors(api, &response);
+    context.schedule_eviction(&response);
     let throttle_time_ms = context.finish_request(api);
     if throttle_time_ms > 0 {
         response.throttle(throttle_time_ms);

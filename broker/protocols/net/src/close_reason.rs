@@ -39,6 +39,8 @@ pub enum CloseReason {
     RequestTooLarge { api: ApiKey, bytes: usize, bytes_max: usize },
     #[error("the {} response cannot be encoded: {}", .0.name(), .1)]
     UnencodableResponse(ApiKey, Box<wire::Error>),
+    #[error("this broker is fenced, so the client has to retry at another one")]
+    Fenced,
     /// With acks=0 there is no response, so closing is the only way to report an error.
     #[error("a produce with acks=0 to {topic}-{partition} was rejected: {} {message}", .code.name())]
     ProduceRejected { topic: Box<str>, partition: i32, code: ErrorCode, message: Box<Str> },

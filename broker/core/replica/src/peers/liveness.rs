@@ -12,43 +12,71 @@ struct LastHeartbeat {
     heartbeat_count: u64,
 }
 
-/// The last heartbeat of each other node.
+#[derive(Debug)]
+struct ControlConnection {
+    accepted_at: Instant,
+    /// The peer address of the process that opened it.
+    address: String,
+    is_open: bool,
+}
+
+/// The last heartbeat of each other node, and the latest control connection from it.
 #[derive(Debug, Default)]
-pub struct Liveness(HashMap<i32, LastHeartbeat>);
+pub struct Liveness {
+    heartbeats: HashMap<i32, LastHeartbeat>,
+    connections: HashMap<i32, ControlConnection>,
+}
 
 impl Liveness {
     /// Records a heartbeat. Returns true if the node was down or is a new process, which inherits
     /// no leadership from the previous one.
     pub fn on_heartbeat(&mut self, node: i32, incarnation: u64, now: Instant) -> bool {
         let heartbeat_count =
-            self.0.get(&node).filter(|it| it.incarnation == incarnation).map_or(0, |it| it.heartbeat_count) + 1;
-        let previous =
-            self.0.insert(node, LastHeartbeat { incarnation, received_at: now, is_alive: true, heartbeat_count });
+            self.heartbeats.get(&node).filter(|it| it.incarnation == incarnation).map_or(0, |it| it.heartbeat_count)
+                + 1;
+        let previous = self
+            .heartbeats
+            .insert(node, LastHeartbeat { incarnation, received_at: now, is_alive: true, heartbeat_count });
         previous.is_none_or(|previous| !previous.is_alive || previous.incarnation != incarnation)
     }
 
-    /// Records that the control connection to this incarnation of the node was closed.
+    /// Records a control connection from a node. A node opens one at a time, so they are accepted
+    /// in order, although their handshakes may complete in any.
+    pub fn on_connect(&mut self, node: i32, address: String, accepted_at: Instant) {
+        if self.is_latest_connection(node, accepted_at) {
+            self.connections.insert(node, ControlConnection { accepted_at, address, is_open: true });
+        }
+    }
+
+    pub fn is_latest_connection(&self, node: i32, accepted_at: Instant) -> bool {
+        self.connections.get(&node).is_none_or(|latest| latest.accepted_at <= accepted_at)
+    }
+
+    /// Records that the latest control connection from this incarnation of the node was closed.
     pub fn on_disconnect(&mut self, node: i32, incarnation: u64) {
-        if let Some(last) = self.0.get_mut(&node).filter(|last| last.incarnation == incarnation) {
+        self.connections.entry(node).and_modify(|connection| connection.is_open = false);
+        if let Some(last) = self.heartbeats.get_mut(&node).filter(|last| last.incarnation == incarnation) {
             last.heartbeat_count = 0;
         }
     }
 
     /// The last known incarnation of a node, even if it is down.
     pub fn incarnation(&self, node: i32) -> Option<u64> {
-        self.0.get(&node).map(|last| last.incarnation)
+        self.heartbeats.get(&node).map(|last| last.incarnation)
     }
 
     /// The heartbeat count of another incarnation of this node, if one is connected and alive.
-    pub fn other_incarnation_heartbeats(&self, node: i32, incarnation: u64) -> Option<u64> {
-        let last = self.0.get(&node)?;
-        (last.incarnation != incarnation && last.is_alive && last.heartbeat_count > 0).then_some(last.heartbeat_count)
+    /// One at another address need not be alive: its open connection shows that it may only hang.
+    pub fn other_incarnation_heartbeats(&self, node: i32, incarnation: u64, address: &str) -> Option<u64> {
+        let last = self.heartbeats.get(&node)?;
+        let exists = last.is_alive || self.connections.get(&node).is_some_and(|it| it.is_open && it.address != address);
+        (last.incarnation != incarnation && exists && last.heartbeat_count > 0).then_some(last.heartbeat_count)
     }
 
     /// Records that the process has exited, as a refused connection shows. Returns false if it was
     /// already down, or if a later process has sent a heartbeat.
     pub fn on_exit(&mut self, node: i32, incarnation: u64) -> bool {
-        let last = self.0.get_mut(&node).filter(|last| last.incarnation == incarnation);
+        let last = self.heartbeats.get_mut(&node).filter(|last| last.incarnation == incarnation);
         last.is_some_and(|last| std::mem::replace(&mut last.is_alive, false))
     }
 
@@ -56,17 +84,22 @@ impl Liveness {
     pub fn expire(&mut self, now: Instant, timeout: Duration) -> bool {
         let is_expired =
             |last: &&mut LastHeartbeat| last.is_alive && now.saturating_duration_since(last.received_at) >= timeout;
-        self.0.values_mut().filter(is_expired).map(|last| last.is_alive = false).count() > 0
+        self.heartbeats.values_mut().filter(is_expired).map(|last| last.is_alive = false).count() > 0
     }
 
     /// When a node last sent a heartbeat, even if it is down.
     pub fn last_heartbeat_at(&self, node: i32) -> Option<Instant> {
-        self.0.get(&node).map(|last| last.received_at)
+        self.heartbeats.get(&node).map(|last| last.received_at)
+    }
+
+    /// When a node last sent a heartbeat, if it is down.
+    pub fn down_since(&self, node: i32) -> Option<Instant> {
+        self.heartbeats.get(&node).filter(|last| !last.is_alive).map(|last| last.received_at)
     }
 
     /// The live nodes, and the incarnation of each.
     pub fn alive(&self) -> BTreeMap<i32, u64> {
-        self.0.iter().filter(|(_, last)| last.is_alive).map(|(&node, last)| (node, last.incarnation)).collect()
+        self.heartbeats.iter().filter(|(_, last)| last.is_alive).map(|(&node, last)| (node, last.incarnation)).collect()
     }
 }
 

@@ -83,6 +83,26 @@ pub enum Purpose {
     Snapshot,
     /// A [`TunnelHeader`], then the bytes of a Kafka connection.
     Tunnel,
+    /// A [`Probe`] in each direction, repeatedly. Never relayed. From feature level 5.
+    Probe,
+    /// A [`RelayHeader`], then the bytes of another peer connection, from its [`Hello`] on. From
+    /// feature level 5.
+    Relay,
+}
+
+/// Tests the direct link between two nodes.
+#[derive(Clone, PartialEq, Message)]
+pub struct Probe {
+    /// In a response: the nodes that respond to the sender's own probes.
+    #[prost(int32, repeated, tag = "1")]
+    pub reachable: Vec<i32>,
+}
+
+/// The destination of a relayed connection. Any other receiver forwards the connection to it.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct RelayHeader {
+    #[prost(int32, tag = "1")]
+    pub target: i32,
 }
 
 /// The client on whose behalf a broker opens a tunnel. That broker has authenticated it.
@@ -423,7 +443,15 @@ impl From<Group> for GroupId {
 
 impl Purpose {
     pub fn from_wire(number: u32) -> Option<Purpose> {
-        let all = [Purpose::Query, Purpose::Control, Purpose::Replication, Purpose::Snapshot, Purpose::Tunnel];
+        let all = [
+            Purpose::Query,
+            Purpose::Control,
+            Purpose::Replication,
+            Purpose::Snapshot,
+            Purpose::Tunnel,
+            Purpose::Probe,
+            Purpose::Relay,
+        ];
         all.into_iter().find(|purpose| purpose.to_wire() == number)
     }
 
@@ -434,6 +462,8 @@ impl Purpose {
             Purpose::Replication => 3,
             Purpose::Snapshot => 4,
             Purpose::Tunnel => 5,
+            Purpose::Probe => 6,
+            Purpose::Relay => 7,
         }
     }
 }

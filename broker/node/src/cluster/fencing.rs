@@ -1,0 +1,81 @@
+//! Fences this broker while it has no majority or no working disk, and reports that and its broken
+//! links to health checks.
+
+use std::time::Duration;
+
+use leat_cluster_api::{Problem, ProblemKind, Severity};
+
+use crate::fence::FenceReason;
+use crate::partition::State;
+use crate::server::Server;
+
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long a disk must stay stalled. Slow syncs that do complete then never fence a broker.
+const DISK_FAULT_MIN: Duration = Duration::from_secs(5);
+
+impl Server {
+    /// Runs until the future is dropped. Needs neither a shard nor the disk to respond.
+    pub async fn maintain_fence(&self) {
+        // Checks are counted instead of time: after a pause of this process, its peers only seem down.
+        let mut failed_checks = 0;
+        loop {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+            let fault = if self.is_serving() { self.detect_fault() } else { None };
+            failed_checks = if fault.is_some() { failed_checks + 1 } else { 0 };
+            let reason = fault.filter(|fault| CHECK_INTERVAL * failed_checks > self.fence_delay(*fault));
+            if reason != self.peers.fence.reason() {
+                self.set_fence(reason);
+            }
+            self.problems.set(ProblemKind::BrokenLink, self.peers.broken_links());
+        }
+    }
+
+    fn detect_fault(&self) -> Option<FenceReason> {
+        if self.metadata.state() == State::Offline {
+            // The other brokers must not return leadership to this one.
+            self.peers.set_disk_stalled(self.node_id);
+        }
+        if !self.metadata.placement().has_majority(|node| self.peers.alive().contains_key(&node)) {
+            return Some(FenceReason::NoMajority);
+        }
+        (self.peers.is_disk_stalled(self.node_id) && !self.is_disk_full()).then_some(FenceReason::DiskFailed)
+    }
+
+    /// A full disk still serves reads, and the requests that free its space.
+    fn is_disk_full(&self) -> bool {
+        self.env.is_reserve_released()
+            || self.metadata.is_disk_full()
+            || self.partitions.all().iter().any(|partition| partition.is_disk_full())
+    }
+
+    fn fence_delay(&self, reason: FenceReason) -> Duration {
+        match reason {
+            FenceReason::NoMajority => self.peers.liveness_timeout,
+            FenceReason::DiskFailed => self.peers.liveness_timeout.max(DISK_FAULT_MIN),
+        }
+    }
+
+    fn set_fence(&self, reason: Option<FenceReason>) {
+        self.problems.set(ProblemKind::BrokerFenced, reason.map(|reason| problem(self.node_id, reason)));
+        self.peers.fence.set(reason);
+        match reason {
+            Some(reason) => tracing::warn!(%reason, "the broker is fenced, and sends its clients to other brokers"),
+            None => tracing::info!("the broker is no longer fenced"),
+        }
+    }
+}
+
+fn problem(node: i32, reason: FenceReason) -> Problem {
+    let remedy = match reason {
+        FenceReason::NoMajority => "Check its network, and start the brokers that are down.",
+        FenceReason::DiskFailed => "Check its disk. If that does not recover, replace it and restart the broker.",
+    };
+    Problem {
+        severity: Severity::Warning,
+        summary: format!("Broker {node} is fenced: {reason}"),
+        detail: "It is not ready, and sends clients to other brokers. Its view of the cluster may be outdated.".into(),
+        remedy: remedy.into(),
+        ..Problem::default()
+    }
+}

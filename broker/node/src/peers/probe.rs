@@ -1,0 +1,66 @@
+//! Probes the direct link to each node, so that a broken one gets a [relay](super::relay). A probe
+//! is a round trip, so it also fails if only one direction is broken.
+
+use std::io;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use leat_metadata::INTEGRITY_LEVEL;
+use leat_replica::peers::{PROBE_INTERVAL, Routes};
+use tokio::time::{sleep, timeout};
+
+use super::Peers;
+use super::frame::{FrameBuffer, HANDSHAKE_BYTES_MAX};
+use super::handshake::{HANDSHAKE_TIMEOUT, PeerConnection};
+use super::wire::{Probe, Purpose};
+
+/// Probes a node until the future is dropped.
+pub(super) async fn run(peers: &Peers, node: i32) {
+    loop {
+        if peers.local.cluster_level.load(Ordering::Relaxed) >= INTEGRITY_LEVEL {
+            peers.update_routes(|routes| routes.insert(node));
+            if let Err(error) = send_probes(peers, node).await {
+                tracing::trace!(node, %error, "a probe failed");
+            }
+        }
+        sleep(PROBE_INTERVAL).await;
+    }
+}
+
+async fn send_probes(peers: &Peers, node: i32) -> io::Result<()> {
+    let PeerConnection { mut reader, mut writer, .. } = peers.connect_directly(node, Purpose::Probe, 0).await?;
+    loop {
+        FrameBuffer::message(&Probe::default()).write(&mut writer).await?;
+        let Probe { reachable } = timeout(HANDSHAKE_TIMEOUT, reader.message(HANDSHAKE_BYTES_MAX)).await??;
+        peers.update_routes(|routes| routes.on_response(node, reachable, Instant::now()));
+        sleep(PROBE_INTERVAL).await;
+    }
+}
+
+/// Responds to probes until the connection fails.
+pub(super) async fn serve(peers: &Peers, connection: PeerConnection) -> io::Result<()> {
+    let PeerConnection { mut reader, mut writer, .. } = connection;
+    loop {
+        reader.message::<Probe>(HANDSHAKE_BYTES_MAX).await?;
+        // A broker with a hung shard cannot relay.
+        let reachable = match peers.has_suspended_heartbeats() {
+            true => Vec::new(),
+            false => peers.routes.lock().directly_reachable(Instant::now()),
+        };
+        FrameBuffer::message(&Probe { reachable }).write(&mut writer).await?;
+    }
+}
+
+impl Peers {
+    /// Changes the routes and publishes the relays. Only the peer thread calls this.
+    pub(super) fn update_routes(&self, change: impl FnOnce(&mut Routes)) {
+        let mut routes = self.routes.lock();
+        change(&mut routes);
+        let relays = routes.relays();
+        drop(routes);
+        if *self.relays.borrow() != relays {
+            tracing::warn!(?relays, "the brokers that are reached through another broker have changed");
+            self.relays.send_replace(relays);
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! A broker without a majority or a working disk lets go of its partitions and its clients.
+
+use leat_client::cluster_api::ProblemKind;
+use leat_protocol::ErrorCode;
+use leat_protocol::messages::MetadataRequest;
+
+use super::faults::produce_to_node;
+use super::health::{problems, wait_for_problems};
+use super::members::create_topic_on;
+use super::racks::RACK_AWARE_SELECTOR_SETTING;
+use super::{admin, elect_preferred, leader, wait_in_sync, write};
+use crate::harness::{Cluster, Partition, skip_unless_leat, wait_until};
+use crate::http::get;
+
+fn replica(cluster: &Cluster, node: usize, topic: &str) -> Partition {
+    Partition { topic: topic.to_owned(), connection: cluster.connect(node) }
+}
+
+fn probe(cluster: &Cluster, node: usize, path: &str) -> Result<(), String> {
+    let (status, reason) = get(cluster.http_address(node).parse().unwrap(), path);
+    if status == 200 { Ok(()) } else { Err(reason) }
+}
+
+async fn create_led_by_first(cluster: &Cluster, topic: &str, replicas: &[i32]) {
+    create_topic_on(cluster, topic, replicas).await;
+    elect_preferred(cluster, topic, replicas[0] as usize).await;
+    write(&cluster.bootstrap(), topic, 0..1).await;
+    wait_in_sync(&cluster.bootstrap(), topic, 0).await;
+}
+
+fn wait_until_fenced(cluster: &Cluster, node: usize, cause: &str, via: usize) {
+    for path in ["/readyz", "/readyz?in-sync"] {
+        wait_until("it is not ready", || probe(cluster, node, path).is_err_and(|reason| reason.contains(cause)));
+    }
+    assert_eq!(probe(cluster, node, "/healthz"), Ok(()));
+    wait_until("health names the broker", || {
+        problems(cluster, via).iter().any(|it| it.kind == ProblemKind::BrokerFenced && it.broker == Some(node as i32))
+    });
+}
+
+async fn check_isolation_of_broker_3(isolate: impl Fn(&Cluster)) {
+    let cluster = Cluster::builder(3).proxies().timeouts(2_000, 3_000).start();
+    create_led_by_first(&cluster, "idle", &[3, 1, 2]).await;
+    create_led_by_first(&cluster, "single", &[3]).await;
+    wait_for_problems(&cluster, 3, &[]);
+    isolate(&cluster);
+    wait_until("it rejects its consumers", || {
+        replica(&cluster, 3, "idle").fetch(0).error_code == ErrorCode::NOT_LEADER_OR_FOLLOWER
+    });
+    wait_until_fenced(&cluster, 3, "majority", 3);
+
+    let mut unaffected = replica(&cluster, 3, "single");
+    let (mut retrying, request) = (cluster.connect(3), MetadataRequest { topics: None, ..MetadataRequest::default() });
+    assert_eq!(retrying.call(12, &request).brokers.len(), 3, "a new client learns of the other brokers");
+    wait_until("a client that retries is disconnected", || {
+        assert_eq!(unaffected.list_offset(-1).offset, 1);
+        retrying.send(12, &request);
+        retrying.receive_frame().is_none()
+    });
+    assert_eq!(unaffected.read(0).len(), 1);
+    assert_eq!(produce_to_node(&cluster, 3, "single", 1, "1").0, ErrorCode::NONE);
+    assert_eq!(write(&cluster.address(3), "idle", 1..2).await, 1, "a client that starts there finds the new leader");
+    let operator = admin(&cluster.address(3)).await;
+    assert!(operator.cluster_status(None).await.is_ok());
+    operator.close().await;
+
+    cluster.net().restore();
+    wait_until("it is ready again", || probe(&cluster, 3, "/readyz?in-sync"));
+    wait_for_problems(&cluster, 3, &[]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_isolated_broker_releases_its_idle_partitions_and_its_clients() {
+    if skip_unless_leat("an_isolated_broker_releases_its_idle_partitions_and_its_clients") {
+        return;
+    }
+    check_isolation_of_broker_3(|cluster| cluster.net().cut(&[3], &[1, 2])).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_that_receives_but_cannot_send_is_isolated_too() {
+    if skip_unless_leat("a_broker_that_receives_but_cannot_send_is_isolated_too") {
+        return;
+    }
+    check_isolation_of_broker_3(|cluster| (1..=2).for_each(|to| cluster.net().cut_one_way(3, to))).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs strace and permission to trace"]
+async fn a_broker_with_a_hung_disk_releases_its_consumers_and_its_idle_partitions() {
+    if skip_unless_leat("a_broker_with_a_hung_disk_releases_its_consumers_and_its_idle_partitions") {
+        return;
+    }
+    let cluster =
+        Cluster::builder(3).racks(&["a", "b", "c"]).timeouts(2_000, 3_000).set(&[RACK_AWARE_SELECTOR_SETTING]).start();
+    create_led_by_first(&cluster, "busy", &[1, 2, 3]).await;
+    create_led_by_first(&cluster, "idle", &[3, 1, 2]).await;
+    let fetch_from_rack_c = |node| {
+        let mut partition = replica(&cluster, node, "busy");
+        let mut request = partition.fetch_request(0);
+        request.rack_id = "c".into();
+        let data = partition.call_fetch(&request);
+        (data.error_code, data.preferred_read_replica)
+    };
+    let is_redirected = || [1, 2].into_iter().any(|node| fetch_from_rack_c(node).1 == 3);
+    wait_until("the leader sends the consumer to its rack", is_redirected);
+
+    let hung_disk = cluster.slow_disk(3, 600_000);
+    write(&cluster.address(1), "busy", 1..2).await;
+    wait_until_fenced(&cluster, 3, "disk", 1);
+    assert_eq!(fetch_from_rack_c(3).0, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    wait_until("the leader keeps the consumer", || !is_redirected());
+    leader(&cluster.address(1), "idle", 0, Some(3)).await;
+
+    drop(hung_disk);
+    wait_until("it serves again", || is_redirected() && fetch_from_rack_c(3).0 == ErrorCode::NONE);
+    wait_until("it is ready again", || probe(&cluster, 3, "/readyz"));
+}
