@@ -77,6 +77,10 @@ impl Producer {
         Self { out_of_orderness_ms, ..self }
     }
 
+    pub(super) fn add_batches(&mut self, count: u32) {
+        self.batches_left += count;
+    }
+
     pub(super) fn is_done(&self) -> bool {
         self.batches_left == 0 && self.in_flight.is_empty()
     }

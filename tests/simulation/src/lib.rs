@@ -99,6 +99,8 @@ enum InjectedBug {
     /// A quiescent follower assumes that its leader is alive, however long the leader has been
     /// silent.
     DeadLeaderUnnoticed,
+    /// A quiescent leader stays quiescent when it loses its majority.
+    LostMajorityUnnoticed,
     /// A coordinator responds as soon as it has proposed its write.
     CoordinatorRespondsEarly,
     /// A coordinator reuses its in-memory state when its node leads again, even if another node led

@@ -163,6 +163,13 @@ impl World {
         {
             return Ok(());
         }
+        if self.options.bug == Some(InjectedBug::LostMajorityUnnoticed)
+            && replica.is_leader()
+            && !replica.needs_ticks()
+            && matches!(event, Event::Down { .. })
+        {
+            return Ok(());
+        }
         let mut effects = Effects::default();
         replica.step(event, &mut effects);
         replica.flush(&mut effects);

@@ -5,6 +5,7 @@
 //! ```text
 //!   world            the scheduler: picks the next action of a node or client, or a fault
 //!   faults           fault injection
+//!   progress         clients must get their records while links stay cut
 //!   operator         wipes, restores and deletes data, and changes the cluster
 //!   commands         the operator's `leat cluster` commands, with the real plans
 //!   controller       the metadata leader decommissions and balances, with the real controller
@@ -40,6 +41,7 @@ mod network;
 mod node;
 mod operator;
 mod pipeline;
+mod progress;
 mod repair;
 mod search;
 mod share_partition;
@@ -244,6 +246,20 @@ fn nodes_on_real_files_repair_corrupt_logs() {
     }
     eprintln!("{total:?}");
     assert!(!expects_coverage() || total.repairs > 5 && total.failed_syncs > 5, "{total:?}");
+}
+
+#[test]
+fn a_client_that_reaches_a_majority_gets_its_records() {
+    let verbose = env_number("LEAT_SIM_SEED").is_some();
+    let options = Options { checks_progress: true, steps: 750, batches_per_producer: 6, verbose, ..Options::default() };
+    let mut total = Summary::default();
+    for seed in seeds(60) {
+        total.add(&run(seed, options).unwrap_or_else(|violation| panic!("seed {seed}: {violation}")));
+    }
+    assert!(!expects_coverage() || total.progress_checks > 10, "{total:?}");
+    let with_bug = Options { bug: Some(InjectedBug::LostMajorityUnnoticed), verbose: false, ..options };
+    let strands_consumer = |seed| run(seed, with_bug).is_err_and(|violation| violation.contains("the consumer from"));
+    assert!((0..100).any(strands_consumer), "the injected bug is not found");
 }
 
 #[test]

@@ -55,6 +55,8 @@ pub(super) struct Summary {
     pub(super) ticks: u64,
     pub(super) results: u64,
     pub(super) late_rows: u64,
+    /// Runs in which clients got their records while links stayed cut.
+    pub(super) progress_checks: u64,
     /// Hash of all events, in order.
     pub(super) trace_hash: u64,
 }
@@ -102,5 +104,6 @@ impl Summary {
         self.ticks += other.ticks;
         self.results += other.results;
         self.late_rows += other.late_rows;
+        self.progress_checks += other.progress_checks;
     }
 }

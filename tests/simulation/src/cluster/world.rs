@@ -85,6 +85,8 @@ pub(super) struct Options {
     /// Nodes are lost permanently instead of losing power, and the operator waits for the first
     /// loss.
     pub(super) loses_nodes: bool,
+    /// Once the cluster has settled, cut links and require progress before they are restored.
+    pub(super) checks_progress: bool,
     /// Print the trace.
     pub(super) verbose: bool,
 }
@@ -103,6 +105,7 @@ impl Default for Options {
             with_operator: false,
             preferred_action: None,
             loses_nodes: false,
+            checks_progress: false,
             clients,
             verbose,
         }
@@ -241,6 +244,17 @@ impl World {
         while self.now < fault_end_step {
             self.step()?;
         }
+        self.settle()?;
+        if self.options.checks_progress {
+            self.check_progress()?;
+            self.settle()?;
+        }
+        self.finish()
+    }
+
+    /// Ends all faults, and runs until all pending work has finished.
+    fn settle(&mut self) -> Result<(), String> {
+        let fault_end_step = self.now;
         self.stop_faults()?;
         while !(self.now.is_multiple_of(64) && self.is_settled()) {
             if self.now > fault_end_step + SETTLE_TIMEOUT_STEPS {
@@ -248,7 +262,7 @@ impl World {
             }
             self.step()?;
         }
-        self.finish()
+        Ok(())
     }
 
     /// Runs without faults until all topics exist.
@@ -273,7 +287,7 @@ impl World {
         self.topics().iter().any(|(_, id, _)| self.operator.newest_image.1.topic_by_id(*id).is_none())
     }
 
-    fn step(&mut self) -> Result<(), String> {
+    pub(super) fn step(&mut self) -> Result<(), String> {
         self.now += 1;
         let node_index = self.random.below(self.nodes.len());
         let choice = self.random.below(1000);
@@ -444,7 +458,7 @@ impl World {
             && self.is_balanced()
     }
 
-    fn stall_report(&self) -> String {
+    pub(super) fn stall_report(&self) -> String {
         let mut report = format!("no progress: {} packets in flight", self.network.len());
         for node in self.nodes.iter().filter(|node| !node.is_lost) {
             report += &format!(
