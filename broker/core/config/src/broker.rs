@@ -251,6 +251,12 @@ broker_keys! {
     leat_backup_retention_count: u32 = "leat.backup.retention.count", Kind::Int(1, 10_000), None, Some("7"), Dynamic,
         "How many scheduled restore points are retained. Older ones are deleted.",
         "A week of daily restore points.";
+    leat_backup_retry_timeout_ms: u64 = "leat.backup.retry.timeout.ms", long(0), Ms, Some("600000"), Start,
+        "How long a backup, a verification or a restore retries one request during an outage of the store.",
+        "Outlasts throttling, or a restart of the store.";
+    leat_restore_allowed_sources: Vec<String> = "leat.restore.allowed.sources", Kind::List, None, Some(""), Start,
+        "The ids of other clusters with access control from whose restore points this cluster can restore topics. Whoever has Alter on this cluster can then read all their records.",
+        "Clusters that share a store do not share their users.";
 
     log_cleaner_enable: bool = "log.cleaner.enable", Kind::Bool, None, Some("true"), Start,
         "Compact the topics whose cleanup.policy contains `compact`. One thread does this, one partition at a time.",

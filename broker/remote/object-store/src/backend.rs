@@ -25,6 +25,24 @@ pub struct Object {
     pub modified_ms: i64,
 }
 
+/// A part of a listing.
+#[derive(Default)]
+pub(crate) struct Page {
+    pub(crate) objects: Vec<Object>,
+    pub(crate) prefixes: Vec<String>,
+    /// The token of the next page, unless this is the last.
+    pub(crate) next: Option<String>,
+}
+
+/// What a listing returns.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Listing {
+    /// At any depth.
+    Objects,
+    /// One level down.
+    Prefixes,
+}
+
 /// Names have been validated, and prefixes have no trailing slash.
 #[async_trait]
 pub(crate) trait Backend: Send + Sync {
@@ -32,8 +50,7 @@ pub(crate) trait Backend: Send + Sync {
     /// Returns fewer bytes if the object ends within the range.
     async fn get(&self, name: &str, range: Option<Range<u64>>) -> Attempt<Bytes>;
     async fn size(&self, name: &str) -> Attempt<u64>;
-    async fn list(&self, prefix: &str) -> Attempt<Vec<Object>>;
-    async fn list_prefixes(&self, prefix: &str) -> Attempt<Vec<String>>;
+    async fn list(&self, prefix: &str, listing: Listing, token: Option<String>) -> Attempt<Page>;
     /// Tries all names, even after one has failed.
     async fn delete(&self, names: &[String]) -> Attempt<()>;
     async fn copy(&self, from: &str, to: &str) -> Attempt<()>;

@@ -7,15 +7,22 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectStore, ObjectStoreExt};
 
-use crate::backend::{self, Attempt, Backend, LISTED_OBJECTS_MAX, Object};
+use crate::backend::{self, Attempt, Backend, Listing, Object, Page};
 use crate::error::Failure;
+use crate::http::UNAVAILABLE_CODES;
 use crate::redaction::Redactor;
 
+/// The `object_store` client of any provider.
+pub(crate) trait BucketClient: ObjectStore + PaginatedListStore {}
+
+impl<T: ObjectStore + PaginatedListStore> BucketClient for T {}
+
 pub(crate) struct Bucket {
-    pub(crate) client: Arc<dyn ObjectStore>,
+    pub(crate) client: Arc<dyn BucketClient>,
     /// Can be empty.
     pub(crate) prefix: String,
     pub(crate) redactor: Redactor,
@@ -42,7 +49,10 @@ impl Bucket {
         match error {
             object_store::Error::NotFound { .. } => Failure::NotFound,
             // Mostly errors within a successful response, such as that of one key in a deletion.
-            _ => Failure::Transient(self.redactor.redact(&error.to_string())),
+            _ => match self.redactor.redact(&error.to_string()) {
+                cause if UNAVAILABLE_CODES.iter().any(|code| cause.contains(code)) => Failure::Unavailable(cause),
+                cause => Failure::Unexpected(cause),
+            },
         }
     }
 
@@ -85,22 +95,21 @@ impl Backend for Bucket {
         }
     }
 
-    async fn list(&self, prefix: &str) -> Attempt<Vec<Object>> {
-        let mut listing = self.client.list(Some(&self.path(prefix)?));
-        let mut objects = Vec::new();
-        for _ in 0..=LISTED_OBJECTS_MAX {
-            let Some(object) = listing.next().await else { return Ok(objects) };
-            let object = object.map_err(|error| self.bucket_failure(&error))?;
+    async fn list(&self, prefix: &str, listing: Listing, page_token: Option<String>) -> Attempt<Page> {
+        let prefix = Some(format!("{}/", self.path(prefix)?)).filter(|prefix| prefix != "/");
+        let delimiter = (listing == Listing::Prefixes).then(|| "/".into());
+        let options = PaginatedListOptions { delimiter, page_token, ..PaginatedListOptions::default() };
+        let page = self.client.list_paginated(prefix.as_deref(), options).await;
+        let page = page.map_err(|error| self.bucket_failure(&error))?;
+        let objects = page.result.objects.iter().filter_map(|object| {
             let (size, modified_ms) = (object.size, object.last_modified.timestamp_millis());
-            objects.extend(self.name(&object.location).map(|name| Object { name, size, modified_ms }));
-        }
-        Err(backend::too_many_objects())
-    }
-
-    async fn list_prefixes(&self, prefix: &str) -> Attempt<Vec<String>> {
-        let listing = self.client.list_with_delimiter(Some(&self.path(prefix)?)).await;
-        let prefixes = listing.map_err(|error| self.bucket_failure(&error))?.common_prefixes;
-        Ok(prefixes.iter().filter_map(|prefix| self.name(prefix)).collect())
+            Some(Object { name: self.name(&object.location)?, size, modified_ms })
+        });
+        Ok(Page {
+            objects: objects.collect(),
+            prefixes: page.result.common_prefixes.iter().filter_map(|prefix| self.name(prefix)).collect(),
+            next: page.page_token.filter(|token| !token.is_empty()),
+        })
     }
 
     async fn delete(&self, names: &[String]) -> Attempt<()> {

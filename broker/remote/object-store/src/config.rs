@@ -11,6 +11,9 @@ use crate::{Error, Result};
 /// The default of `leat.remote.timeout.ms`.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The default of `leat.backup.retry.timeout.ms`.
+const DEFAULT_JOB_RETRY_PERIOD: Duration = Duration::from_secs(600);
+
 /// A validated store configuration. Credentials come from its options, or else from the provider's
 /// usual environment variables.
 #[derive(Clone)]
@@ -22,6 +25,7 @@ pub struct StoreConfig {
     pub(crate) region: Option<String>,
     pub(crate) options: Vec<(String, String)>,
     pub(crate) timeout: Duration,
+    pub(crate) job_retry_period: Duration,
 }
 
 impl StoreConfig {
@@ -42,6 +46,7 @@ impl StoreConfig {
             region: region.map(str::to_owned),
             options: Vec::new(),
             timeout: DEFAULT_TIMEOUT,
+            job_retry_period: DEFAULT_JOB_RETRY_PERIOD,
         })
     }
 
@@ -50,6 +55,7 @@ impl StoreConfig {
         let Some(url) = &config.leat_remote_url else { return Ok(None) };
         let store = Self::new(url, config.leat_remote_endpoint.as_deref(), config.leat_remote_region.as_deref())?
             .with_options(config.leat_remote_options.as_deref().unwrap_or_default())?;
+        let store = Self { job_retry_period: Duration::from_millis(config.leat_backup_retry_timeout_ms), ..store };
         Ok(Some(store.with_timeout(Duration::from_millis(config.leat_remote_timeout_ms))))
     }
 
@@ -69,6 +75,16 @@ impl StoreConfig {
 
     pub fn url(&self) -> &str {
         &self.url
+    }
+
+    pub(crate) fn option(&self, name: &str) -> Option<&str> {
+        self.options.iter().rfind(|option| option.0 == name).map(|(_, value)| value.as_str())
+    }
+
+    /// An option, or else the environment variable of that name.
+    pub(crate) fn option_or_variable(&self, name: &str) -> Option<String> {
+        let variable = || environment().find(|variable| variable.0 == name).map(|(_, value)| value);
+        self.option(name).map(str::to_owned).or_else(variable).filter(|value| !value.is_empty())
     }
 }
 

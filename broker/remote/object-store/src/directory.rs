@@ -15,7 +15,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use tokio::sync::Semaphore;
 
-use crate::backend::{self, Attempt, Backend, LISTED_OBJECTS_MAX, OBJECT_BYTES_MAX, Object};
+use crate::backend::{self, Attempt, Backend, LISTED_OBJECTS_MAX, Listing, OBJECT_BYTES_MAX, Object, Page};
 use crate::error::Failure;
 use crate::executor::BLOCKING_THREADS_MAX;
 
@@ -54,10 +54,11 @@ impl Directory {
     ) -> Attempt<T> {
         let root = self.root.clone();
         let checked_work = move || {
+            // Before and after, so that an empty result is known not to be due to the root.
+            let root_before = fs::metadata(root.join("."));
             let outcome = work(&root);
-            // Afterwards, so that an empty result is known not to be due to the root.
-            if let Err(error) = fs::metadata(root.join(".")) {
-                return Err(Failure::Permanent(format!(
+            if let Err(error) = root_before.and_then(|_| fs::metadata(root.join("."))) {
+                return Err(Failure::Inaccessible(format!(
                     "the directory {} is not accessible: {error}; create or mount it",
                     root.display()
                 )));
@@ -82,8 +83,8 @@ impl Directory {
         match tokio::time::timeout(timeout, task).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(error)) => Err(Failure::Permanent(error.to_string())),
-            // Not retried, since that would block another thread.
-            Err(_) => Err(Failure::Permanent(format!(
+            // Only a job retries this, since that blocks another thread.
+            Err(_) => Err(Failure::Inaccessible(format!(
                 "the file system did not respond within {} ms; check the mount",
                 timeout.as_millis()
             ))),
@@ -109,7 +110,7 @@ impl Backend for Directory {
         self.run(0, move |root| file_size(&root.join(name))).await
     }
 
-    async fn list(&self, prefix: &str) -> Attempt<Vec<Object>> {
+    async fn list(&self, prefix: &str, listing: Listing, _: Option<String>) -> Attempt<Page> {
         let mut pending = vec![prefix.to_owned()];
         let mut objects = Vec::new();
         while let Some(prefix) = pending.pop() {
@@ -122,17 +123,14 @@ impl Backend for Directory {
                     objects.push(Object { name, size: metadata.len(), modified_ms });
                 }
             }
+            if listing == Listing::Prefixes {
+                return Ok(Page { prefixes: pending, ..Page::default() });
+            }
             if objects.len() > LISTED_OBJECTS_MAX {
                 return Err(backend::too_many_objects());
             }
         }
-        Ok(objects)
-    }
-
-    async fn list_prefixes(&self, prefix: &str) -> Attempt<Vec<String>> {
-        let prefix = prefix.to_owned();
-        let entries = self.run(0, move |root| entries(root, &prefix)).await?;
-        Ok(entries.into_iter().filter(|(_, metadata)| metadata.is_dir()).map(|(name, _)| name).collect())
+        Ok(Page { objects, ..Page::default() })
     }
 
     async fn delete(&self, names: &[String]) -> Attempt<()> {

@@ -30,9 +30,18 @@ impl Error {
 pub(crate) enum Failure {
     #[error("no such object")]
     NotFound,
-    /// Another attempt may succeed.
+    /// The server has responded that it is overloaded or has failed.
+    #[error("{0}")]
+    Unavailable(String),
+    /// There was no usable response, which a wrong endpoint also causes.
     #[error("{0}")]
     Transient(String),
+    /// A mount or a credential service is absent. That is a mistake, unless it was there before.
+    #[error("{0}")]
+    Inaccessible(String),
+    /// A response that is not understood. Another attempt may succeed, but waiting does not help.
+    #[error("{0}")]
+    Unexpected(String),
     #[error("{0}")]
     Permanent(String),
 }

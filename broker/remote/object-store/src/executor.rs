@@ -12,12 +12,11 @@ use tokio::task::JoinHandle;
 use crate::backend::{Attempt, Backend};
 use crate::error::Failure;
 use crate::metrics::{Metrics, Operation};
+use crate::retry::{JobRetries, Retry};
 use crate::{Error, Result};
 
-/// The backoff doubles with each attempt, to at most 1.6 s in total. Longer outages are for the
-/// callers, which all have retries of their own.
-const ATTEMPTS_MAX: u32 = 6;
-const FIRST_BACKOFF: Duration = Duration::from_millis(50);
+/// Gives the threads that serve clients priority over checksums, TLS and copying.
+const NICE_VALUE: i32 = 5;
 
 /// The threads for file systems and name resolution.
 pub(crate) const BLOCKING_THREADS_MAX: usize = 16;
@@ -36,9 +35,7 @@ pub(crate) struct Executor {
 struct Context {
     backend: Arc<dyn Backend>,
     permits: Semaphore,
-    /// No attempt but the first starts later than this after the first. It allows one retry after
-    /// a timeout.
-    retry_period: Duration,
+    timeout: Duration,
     metrics: Metrics,
 }
 
@@ -55,11 +52,12 @@ impl Executor {
             .thread_name(name)
             .worker_threads(threads)
             .max_blocking_threads(BLOCKING_THREADS_MAX)
+            .on_thread_start(lower_priority)
             .enable_all()
             .build()
             .map_err(|error| Error::Config(format!("cannot start a thread: {error}")))?;
         let permits = Semaphore::new(requests_max);
-        let context = Context { backend, permits, retry_period: timeout.saturating_mul(2), metrics: metrics.clone() };
+        let context = Context { backend, permits, timeout, metrics: metrics.clone() };
         Ok(Self { handle: runtime.handle().clone(), runtime: Mutex::new(Some(runtime)), context: Arc::new(context) })
     }
 
@@ -68,28 +66,33 @@ impl Executor {
         &self,
         operation: Operation,
         name: String,
+        job: Option<Arc<JobRetries>>,
         attempt: impl for<'a> Fn(&'a dyn Backend, &'a str) -> BoxFuture<'a, Attempt<T>> + Send + Sync + 'static,
     ) -> Result<Attempt<T>> {
         let context = self.context.clone();
         let mut task = AbortOnDrop(self.handle.spawn(async move {
             // Held during the backoff too, so that a store that throttles gets fewer requests.
-            let _permit = context.permits.acquire().await;
-            let (first_started_at, mut attempts) = (Instant::now(), 0);
+            let mut permit = context.permits.acquire().await;
+            let mut retry = Retry::start(context.timeout, job);
             loop {
                 let started_at = Instant::now();
                 let outcome = ATTEMPT_STARTED_AT.scope(started_at, attempt(&*context.backend, &name)).await;
-                let has_failed = matches!(outcome, Err(Failure::Transient(_) | Failure::Permanent(_)));
-                context.metrics.record(operation, started_at.elapsed(), has_failed);
-                attempts += 1;
-                let can_retry = attempts < ATTEMPTS_MAX && first_started_at.elapsed() < context.retry_period;
-                match &outcome {
-                    Err(Failure::Transient(cause)) if can_retry => {
-                        tracing::debug!(?operation, name, attempts, cause, "retrying a request to the object store");
-                    }
-                    _ => return outcome,
+                let failure = outcome.as_ref().err().filter(|failure| !matches!(failure, Failure::NotFound));
+                context.metrics.record(operation, started_at.elapsed(), failure.is_some());
+                let Some(failure) = failure else {
+                    retry.on_success();
+                    return outcome;
+                };
+                let Some(backoff) = retry.backoff(failure) else { return outcome };
+                tracing::debug!(?operation, name, %failure, "retrying a request to the object store");
+                if retry.is_in_outage() {
+                    // A job must not keep the reads of consumers waiting for minutes.
+                    drop(permit);
+                    tokio::time::sleep(backoff).await;
+                    permit = context.permits.acquire().await;
+                } else {
+                    tokio::time::sleep(backoff).await;
                 }
-                let backoff = FIRST_BACKOFF * (1 << (attempts - 1));
-                tokio::time::sleep(backoff.mul_f64(rand::random_range(0.5..1.0))).await;
             }
         }));
         match (&mut task.0).await {
@@ -105,6 +108,13 @@ impl Executor {
         if let Some(runtime) = runtime {
             runtime.shutdown_timeout(timeout);
         }
+    }
+}
+
+fn lower_priority() {
+    // On Linux, this affects only the calling thread.
+    if let Err(error) = rustix::process::setpriority_process(None, NICE_VALUE) {
+        tracing::debug!(%error, "could not lower the priority of the object store's threads");
     }
 }
 

@@ -3,7 +3,8 @@
 //!
 //! ```text
 //! store       the API                                 chunk_source   reads for logs
-//! executor    runs requests on its own threads, bounds and retries them
+//! executor    runs requests on its own threads, and bounds them
+//! retry       which failures are retried, and for how long
 //! backend     one attempt of a request ──► directory
 //!                                      └─► bucket ──► the object_store crate (provider, redaction) ──► http
 //! config      which store, and how to reach it        layout         the names of Leat's objects
@@ -24,6 +25,7 @@ mod metrics;
 pub mod pin;
 mod provider;
 mod redaction;
+mod retry;
 mod store;
 
 pub use backend::{OBJECT_BYTES_MAX, Object};

@@ -8,16 +8,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use leat_config::remote::{StoreUrl, is_object_name};
+use leat_config::remote::{Provider, StoreUrl, is_object_name};
 use prometheus::proto::MetricFamily;
 
-use crate::backend::{Attempt, Backend, OBJECT_BYTES_MAX, Object, too_large};
+use crate::backend::{
+    Attempt, Backend, LISTED_OBJECTS_MAX, Listing, OBJECT_BYTES_MAX, Object, Page, too_large, too_many_objects,
+};
 use crate::bucket::Bucket;
 use crate::directory::Directory;
 use crate::error::Failure;
 use crate::executor::Executor;
 use crate::metrics::{Metrics, Operation};
 use crate::redaction::Redactor;
+use crate::retry::JobRetries;
 use crate::{Error, Result, StoreConfig, http, provider};
 
 /// Concurrent reads. At 100 ms for 1 MiB, they deliver 640 MiB/s.
@@ -29,6 +32,9 @@ const WRITES_MAX: usize = 16;
 /// The most names that S3 deletes in one request.
 const DELETE_BATCH_MAX: usize = 1000;
 
+/// Ends the listing of a server that never stops sending empty pages.
+const PAGES_MAX: usize = 100_000;
+
 /// A request. It starts when it is first polled, and is cancelled when it is dropped. A write that
 /// was cancelled or has failed may still take effect, even later.
 pub type StoreFuture<T> = BoxFuture<'static, Result<T>>;
@@ -38,7 +44,10 @@ pub type StoreFuture<T> = BoxFuture<'static, Result<T>>;
 /// Names are relative to the store's URL, with `/` between their parts. Requests beyond a limit wait
 /// in order, and transient failures are retried for a short time.
 #[derive(Clone)]
-pub struct Store(Arc<Shared>);
+pub struct Store {
+    shared: Arc<Shared>,
+    job: Option<Arc<JobRetries>>,
+}
 
 struct Shared {
     url: String,
@@ -46,6 +55,9 @@ struct Shared {
     /// permit nor for its checksum.
     reads: Executor,
     writes: Executor,
+    job_retry_period: Duration,
+    /// Azure can respond to a copy before it is complete.
+    has_synchronous_copy: bool,
     metrics: Metrics,
 }
 
@@ -58,17 +70,37 @@ impl Store {
         let read_threads = std::thread::available_parallelism().map_or(1, |cpus| (cpus.get() / 4).clamp(1, 4));
         let reads = Executor::start("leat-store-get", read_threads, READS_MAX, for_reads, config.timeout, &metrics)?;
         let writes = Executor::start("leat-store-put", 1, WRITES_MAX, for_writes, config.timeout, &metrics)?;
-        Ok(Store(Arc::new(Shared { url: config.url.clone(), reads, writes, metrics })))
+        let has_synchronous_copy = !matches!(config.location, StoreUrl::Bucket { provider: Provider::Azure, .. });
+        let (url, job_retry_period) = (config.url.clone(), config.job_retry_period);
+        let shared = Shared { url, reads, writes, job_retry_period, has_synchronous_copy, metrics };
+        Ok(Store { shared: Arc::new(shared), job: None })
+    }
+
+    /// A client for one long job, whose requests wait up to `leat.backup.retry.timeout.ms` for the end
+    /// of an outage. A refusal still fails at once, as does a store that the job has never reached.
+    #[must_use]
+    pub fn for_job(&self) -> Store {
+        Store { shared: self.shared.clone(), job: Some(Arc::new(JobRetries::new(self.shared.job_retry_period))) }
+    }
+
+    /// What the requests of this job are waiting for, during an outage.
+    pub fn waiting_for(&self) -> Option<String> {
+        self.job.as_ref()?.outage()
+    }
+
+    /// Whether [`Self::copy`] can copy the objects of `source`, and is complete when it returns.
+    pub fn can_copy_from(&self, source: &Store) -> bool {
+        Arc::ptr_eq(&self.shared, &source.shared) && self.shared.has_synchronous_copy
     }
 
     /// The configured URL, which has no credentials.
     pub fn url(&self) -> &str {
-        &self.0.url
+        &self.shared.url
     }
 
     /// Creates or replaces an object, atomically and durably.
     pub fn put(&self, name: &str, data: Bytes) -> StoreFuture<()> {
-        let metrics = self.0.metrics.clone();
+        let metrics = self.shared.metrics.clone();
         self.request(Operation::Put, name, move |backend, name| {
             let (data, metrics) = (data.clone(), metrics.clone());
             Box::pin(async move {
@@ -98,7 +130,7 @@ impl Store {
     }
 
     fn read(&self, name: &str, range: Option<Range<u64>>) -> StoreFuture<Bytes> {
-        let metrics = self.0.metrics.clone();
+        let metrics = self.shared.metrics.clone();
         self.request(Operation::Get, name, move |backend, name| {
             let (range, metrics) = (range.clone(), metrics.clone());
             Box::pin(async move {
@@ -130,25 +162,39 @@ impl Store {
     /// All objects below `prefix`, at any depth, sorted by name. A prefix consists of whole parts:
     /// `a/1` matches `a/1/x`, but neither `a/10/x` nor `a/1`. The empty prefix matches everything.
     pub fn list(&self, prefix: &str) -> StoreFuture<Vec<Object>> {
-        self.request(Operation::List, prefix.trim_end_matches('/'), |backend, prefix| {
-            Box::pin(async move {
-                let mut objects = backend.list(prefix).await?;
-                objects.sort_unstable_by(|a, b| a.name.cmp(&b.name));
-                Ok(objects)
-            })
-        })
+        let (store, prefix) = (self.clone(), prefix.to_owned());
+        Box::pin(async move { Ok(store.list_pages(&prefix, Listing::Objects).await?.objects) })
     }
 
     /// The prefixes one level below `prefix`, whole and without a trailing slash, sorted: `a/b` for
     /// the prefix `a` and the object `a/b/c/d`.
     pub fn list_prefixes(&self, prefix: &str) -> StoreFuture<Vec<String>> {
-        self.request(Operation::List, prefix.trim_end_matches('/'), |backend, prefix| {
-            Box::pin(async move {
-                let mut prefixes = backend.list_prefixes(prefix).await?;
-                prefixes.sort_unstable();
-                Ok(prefixes)
-            })
-        })
+        let (store, prefix) = (self.clone(), prefix.to_owned());
+        Box::pin(async move { Ok(store.list_pages(&prefix, Listing::Prefixes).await?.prefixes) })
+    }
+
+    /// Each page is a request of its own, so a failure repeats only that page.
+    async fn list_pages(&self, prefix: &str, listing: Listing) -> Result<Page> {
+        let (prefix, mut all) = (prefix.trim_end_matches('/'), Page::default());
+        for _ in 0..PAGES_MAX {
+            let token = all.next.take();
+            let page = self
+                .request(Operation::List, prefix, move |backend, prefix| backend.list(prefix, listing, token.clone()));
+            let Page { objects, prefixes, next } = page.await?;
+            all.objects.extend(objects);
+            all.prefixes.extend(prefixes);
+            if all.objects.len() + all.prefixes.len() > LISTED_OBJECTS_MAX {
+                break;
+            }
+            if next.is_none() {
+                all.objects.sort_unstable_by(|a, b| a.name.cmp(&b.name));
+                all.prefixes.sort_unstable();
+                all.prefixes.dedup();
+                return Ok(all);
+            }
+            all.next = next;
+        }
+        Err(self.error(Operation::List, prefix, &too_many_objects()))
     }
 
     /// Deletes objects; missing ones count as deleted. After an error, any of them may remain.
@@ -185,7 +231,7 @@ impl Store {
 
     /// Lists `prefix` in the background and logs the outcome, so that a wrong setting shows at startup.
     pub fn log_reachability(&self, prefix: &str) {
-        let (listing, url) = (self.list_prefixes(prefix), self.0.url.clone());
+        let (listing, url) = (self.list_prefixes(prefix), self.shared.url.clone());
         self.spawn(async move {
             match listing.await {
                 Ok(_) => tracing::info!(url, "reached the object store"),
@@ -199,11 +245,11 @@ impl Store {
 
     /// Runs a task on the threads for reads. After [`Self::close`], the task is dropped.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.0.reads.handle.spawn(task);
+        self.shared.reads.handle.spawn(task);
     }
 
     pub fn metrics(&self) -> Vec<MetricFamily> {
-        self.0.metrics.gather()
+        self.shared.metrics.gather()
     }
 
     /// Fails all current and future requests with [`Error::Closed`], and waits up to `timeout` for the
@@ -211,8 +257,8 @@ impl Store {
     pub fn close(&self, timeout: Duration) {
         std::thread::scope(|scope| {
             // A runtime cannot be shut down from a thread that drives another.
-            scope.spawn(|| self.0.reads.stop(timeout));
-            scope.spawn(|| self.0.writes.stop(timeout));
+            scope.spawn(|| self.shared.reads.stop(timeout));
+            scope.spawn(|| self.shared.writes.stop(timeout));
         });
     }
 
@@ -222,23 +268,27 @@ impl Store {
         name: &str,
         attempt: impl for<'a> Fn(&'a dyn Backend, &'a str) -> BoxFuture<'a, Attempt<T>> + Send + Sync + 'static,
     ) -> StoreFuture<T> {
-        let (shared, name) = (self.0.clone(), name.to_owned());
+        let (store, name) = (self.clone(), name.to_owned());
         Box::pin(async move {
             let is_root = name.is_empty() && operation == Operation::List;
             if !is_root && !is_object_name(&name) {
                 return Err(Error::InvalidName(name));
             }
             let executor = match operation {
-                Operation::Get | Operation::Head | Operation::List => &shared.reads,
-                Operation::Put | Operation::Delete | Operation::Copy => &shared.writes,
+                Operation::Get | Operation::Head | Operation::List => &store.shared.reads,
+                Operation::Put | Operation::Delete | Operation::Copy => &store.shared.writes,
             };
-            executor.run(operation, name.clone(), attempt).await?.map_err(|failure| match failure {
-                Failure::NotFound => Error::NotFound(name),
-                Failure::Transient(cause) | Failure::Permanent(cause) => {
-                    Error::Request { request: format!("{} {}/{name}", operation.verb(), shared.url), cause }
-                }
-            })
+            let outcome = executor.run(operation, name.clone(), store.job.clone(), attempt).await?;
+            outcome.map_err(|failure| store.error(operation, &name, &failure))
         })
+    }
+
+    fn error(&self, operation: Operation, name: &str, failure: &Failure) -> Error {
+        let request = format!("{} {}/{name}", operation.verb(), self.url());
+        match failure {
+            Failure::NotFound => Error::NotFound(name.to_owned()),
+            failure => Error::Request { request, cause: failure.to_string() },
+        }
     }
 }
 
@@ -248,10 +298,9 @@ fn backends(config: &StoreConfig) -> Result<[Arc<dyn Backend>; 2]> {
         StoreUrl::Directory(root) => return Ok([(); 2].map(|()| Arc::new(Directory::new(root, config.timeout)) as _)),
         StoreUrl::Bucket { provider, bucket, prefix } => (*provider, bucket, prefix),
     };
-    let ca_file = config.options.iter().find(|(name, _)| name == provider::CA_FILE);
-    let tls = http::tls_config(ca_file.map(|(_, path)| path.as_str()))?;
+    let tls = http::tls_config(config.option(provider::CA_FILE))?;
     let backend = || -> Result<Arc<dyn Backend>> {
-        let client = provider::build(config, provider, bucket, http::Client::new(tls.clone(), config.timeout))?;
+        let client = provider::build(config, provider, bucket, http::Client::new(tls.clone(), config)?)?;
         Ok(Arc::new(Bucket { client, prefix: prefix.clone(), redactor: Redactor::new(config) }))
     };
     Ok([backend()?, backend()?])
@@ -259,6 +308,6 @@ fn backends(config: &StoreConfig) -> Result<[Arc<dyn Backend>; 2]> {
 
 impl fmt::Debug for Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Store").field(&self.0.url).finish()
+        f.debug_tuple("Store").field(&self.shared.url).finish()
     }
 }

@@ -1,6 +1,7 @@
 //! Opens connections, with or without TLS, and keeps idle ones for reuse. Their number is bounded by
 //! the number of concurrent requests.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::{fmt, io};
@@ -16,6 +17,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use super::proxy::Proxy;
 use super::upload::Upload;
 use crate::backend::Attempt;
 use crate::error::Failure;
@@ -55,10 +57,10 @@ pub(crate) fn tls_config(ca_file: Option<&str>) -> Result<Arc<ClientConfig>> {
 /// The part of a URL that selects a server. It has no credentials.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Origin {
-    is_tls: bool,
+    pub(super) is_tls: bool,
     /// An IPv6 address is in brackets.
-    host: String,
-    port: u16,
+    pub(super) host: String,
+    pub(super) port: u16,
 }
 
 impl Origin {
@@ -72,11 +74,21 @@ impl Origin {
 
     /// Whether this is where a cloud provides credentials, which is tried if none are configured.
     pub(super) fn is_metadata_service(&self) -> bool {
-        self.host.starts_with("169.254.") || self.host == "metadata.google.internal"
+        self.host.starts_with("169.254.")
+            || self.host.starts_with("[fd00:ec2:")
+            || self.host == "metadata.google.internal"
+    }
+
+    pub(super) fn is_loopback(&self) -> bool {
+        self.host == "localhost" || self.bare_host().parse().is_ok_and(|address: IpAddr| address.is_loopback())
+    }
+
+    fn bare_host(&self) -> &str {
+        self.host.trim_matches(['[', ']'])
     }
 
     pub(super) fn missing_credentials(&self, cause: impl fmt::Display) -> Failure {
-        Failure::Permanent(format!(
+        Failure::Inaccessible(format!(
             "no credentials are configured, and the instance metadata service at {} provides none ({cause}); set the \
              provider's environment variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
              leat.remote.options",
@@ -105,13 +117,18 @@ struct IdleConnection {
 
 pub(super) struct Pool {
     tls: TlsConnector,
+    proxy: Option<Proxy>,
     /// The most recently used one last.
     idle: Mutex<Vec<IdleConnection>>,
 }
 
 impl Pool {
-    pub(super) fn new(tls: Arc<ClientConfig>) -> Self {
-        Self { tls: tls.into(), idle: Mutex::default() }
+    pub(super) fn new(tls: Arc<ClientConfig>, proxy: Option<Proxy>) -> Self {
+        Self { tls: tls.into(), proxy, idle: Mutex::default() }
+    }
+
+    pub(super) fn proxy_for(&self, origin: &Origin) -> Option<&Proxy> {
+        self.proxy.as_ref().filter(|proxy| proxy.serves(origin))
     }
 
     /// Returns a connection that is ready for a request.
@@ -123,7 +140,9 @@ impl Pool {
         }
         let limit = if origin.is_metadata_service() { METADATA_CONNECT_TIMEOUT } else { CONNECT_TIMEOUT };
         let connected = tokio::time::timeout(timeout.min(limit), self.connect(origin)).await;
-        connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())).map_err(|error| refused(origin, &error))
+        connected
+            .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+            .map_err(|error| refused(origin, self.proxy_for(origin), &error))
     }
 
     fn take_idle(&self, origin: &Origin) -> Option<Connection> {
@@ -143,13 +162,17 @@ impl Pool {
     }
 
     async fn connect(&self, origin: &Origin) -> io::Result<Connection> {
-        let host = origin.host.trim_matches(['[', ']']);
-        let stream = TcpStream::connect((host, origin.port)).await?;
+        let proxy = self.proxy_for(origin);
+        let server = proxy.map_or(origin, |proxy| &proxy.origin);
+        let mut stream = TcpStream::connect((server.bare_host(), server.port)).await?;
         stream.set_nodelay(true)?;
         if !origin.is_tls {
             return handshake(stream).await;
         }
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+        if let Some(proxy) = proxy {
+            proxy.open_tunnel(&mut stream, origin).await?;
+        }
+        let name = ServerName::try_from(origin.bare_host().to_owned()).map_err(io::Error::other)?;
         handshake(self.tls.connect(name, stream).await?).await
     }
 }
@@ -167,7 +190,8 @@ async fn handshake(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static)
     Ok(Connection { sender, _task: task })
 }
 
-fn refused(origin: &Origin, error: &io::Error) -> Failure {
+fn refused(origin: &Origin, proxy: Option<&Proxy>, error: &io::Error) -> Failure {
+    let route = proxy.map(|proxy| format!(" through the proxy {}", proxy.origin)).unwrap_or_default();
     match error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>()) {
         Some(rustls::Error::InvalidCertificate(_)) => Failure::Permanent(format!(
             "{origin} has an {error}; check the endpoint's host name, and for a private certificate authority set \
@@ -175,6 +199,8 @@ fn refused(origin: &Origin, error: &io::Error) -> Failure {
         )),
         Some(_) => Failure::Permanent(format!("TLS with {origin} failed: {error}; if it has no TLS, use http://")),
         None if origin.is_metadata_service() => origin.missing_credentials(error),
-        None => Failure::Transient(format!("cannot connect to {origin}: {error}; check the endpoint and the network")),
+        None => Failure::Transient(format!(
+            "cannot connect to {origin}{route}: {error}; check the endpoint and the network"
+        )),
     }
 }

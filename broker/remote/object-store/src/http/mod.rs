@@ -4,6 +4,7 @@
 //! done here, and no error body, which can echo credentials, gets any further.
 
 mod connection;
+mod proxy;
 mod status;
 mod upload;
 
@@ -15,7 +16,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
-use hyper::header::{CONTENT_LENGTH, HOST, HeaderValue, USER_AGENT};
+use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST, HeaderValue, USER_AGENT};
 use hyper::{Method, Request, Response, StatusCode, Uri};
 use object_store::ClientOptions;
 use object_store::client::{
@@ -27,10 +28,14 @@ use tokio::time::Instant;
 
 pub(crate) use self::connection::tls_config;
 use self::connection::{Origin, Pool};
+use self::proxy::Proxy;
+pub(crate) use self::status::UNAVAILABLE_CODES;
 use self::upload::Upload;
 use crate::backend::{self, Attempt, OBJECT_BYTES_MAX};
 use crate::error::Failure;
 use crate::executor::ATTEMPT_STARTED_AT;
+use crate::provider::{CONTAINER_TOKEN, PROXY_URL};
+use crate::{Error, StoreConfig};
 
 /// The most that is allocated for a declared length. A larger body grows as it arrives.
 const PREALLOCATION_BYTES_MAX: u64 = 72 << 20;
@@ -41,6 +46,8 @@ pub(crate) struct Client {
     pool: Arc<Pool>,
     /// How long a request may make no progress.
     timeout: Duration,
+    /// For the credential service of a container, if it has no token file.
+    container_token: Option<HeaderValue>,
     last_failure: Arc<Mutex<Option<FailedExchange>>>,
 }
 
@@ -53,11 +60,19 @@ struct FailedExchange {
 }
 
 impl Client {
-    pub(crate) fn new(tls: Arc<ClientConfig>, timeout: Duration) -> Self {
-        Self { pool: Arc::new(Pool::new(tls)), timeout, last_failure: Arc::default() }
+    pub(crate) fn new(tls: Arc<ClientConfig>, config: &StoreConfig) -> crate::Result<Self> {
+        let pool = Arc::new(Pool::new(tls, config.option(PROXY_URL).map(Proxy::parse).transpose()?));
+        let token = config.option_or_variable(CONTAINER_TOKEN).map(|token| HeaderValue::from_str(token.trim()));
+        let invalid = |_| Error::Config(format!("{CONTAINER_TOKEN} has a control character"));
+        let container_token = token.transpose().map_err(invalid)?;
+        Ok(Self { pool, timeout: config.timeout, container_token, last_failure: Arc::default() })
     }
 
-    async fn execute(&self, request: HttpRequest) -> Attempt<Response<Bytes>> {
+    async fn execute(&self, mut request: HttpRequest) -> Attempt<Response<Bytes>> {
+        if request.headers().get(AUTHORIZATION).is_some_and(HeaderValue::is_empty) {
+            request.headers_mut().remove(AUTHORIZATION);
+            request.headers_mut().extend(self.container_token.clone().map(|token| (AUTHORIZATION, token)));
+        }
         let origin = Origin::of(request.uri())?;
         let kind = status::RequestKind::of(request.method(), request.uri());
         if let Some(failure) = self.concurrent_failure(&request) {
@@ -88,7 +103,8 @@ impl Client {
     async fn exchange(&self, origin: &Origin, request: HttpRequest) -> Attempt<Response<Bytes>> {
         let mut connection = self.pool.take(origin, self.timeout).await?;
         let progress_at = Arc::new(Mutex::new(Instant::now()));
-        let mut response = Box::pin(connection.sender.send_request(prepare(request, progress_at.clone())));
+        let proxy = self.pool.proxy_for(origin).filter(|_| !origin.is_tls);
+        let mut response = Box::pin(connection.sender.send_request(prepare(request, proxy, progress_at.clone())));
         // An upload may take any time, as long as it advances.
         let deadline = || *progress_at.lock() + self.timeout;
         let response = loop {
@@ -140,8 +156,9 @@ impl fmt::Debug for Client {
     }
 }
 
-/// Converts a request with an absolute URI to what is sent on a connection.
-fn prepare(request: HttpRequest, progress_at: Arc<Mutex<Instant>>) -> Request<Upload> {
+/// Converts a request with an absolute URI to what is sent to its server, or to the `proxy` that
+/// forwards it.
+fn prepare(request: HttpRequest, proxy: Option<&Proxy>, progress_at: Arc<Mutex<Instant>>) -> Request<Upload> {
     let (mut head, body) = request.into_parts();
     if let Some(host) = head.uri.authority().and_then(|authority| HeaderValue::from_str(authority.as_str()).ok()) {
         head.headers.entry(HOST).or_insert(host);
@@ -150,7 +167,10 @@ fn prepare(request: HttpRequest, progress_at: Arc<Mutex<Instant>>) -> Request<Up
         head.headers.entry(CONTENT_LENGTH).or_insert(body.content_length().into());
     }
     head.headers.entry(USER_AGENT).or_insert(HeaderValue::from_static(concat!("leat/", env!("CARGO_PKG_VERSION"))));
-    head.uri = head.uri.path_and_query().cloned().map_or_else(Uri::default, Uri::from);
+    match proxy {
+        Some(proxy) => proxy.authorize(&mut head.headers),
+        None => head.uri = head.uri.path_and_query().cloned().map_or_else(Uri::default, Uri::from),
+    }
     Request::from_parts(head, Upload::new(body, progress_at))
 }
 

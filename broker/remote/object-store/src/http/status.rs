@@ -7,6 +7,21 @@ use hyper::{Method, Response, Uri};
 use super::connection::Origin;
 use crate::error::Failure;
 
+/// The error codes of S3 and STS that ask for a retry, whatever their status.
+pub(crate) const UNAVAILABLE_CODES: [&str; 11] = [
+    "IDPCommunicationError",
+    "InternalError",
+    "OperationAborted",
+    "PriorRequestNotComplete",
+    "RequestLimitExceeded",
+    "RequestThrottled",
+    "RequestTimeout",
+    "ServiceUnavailable",
+    "SlowDown",
+    "Throttling",
+    "TooManyRequests",
+];
+
 /// The requests whose responses are judged differently.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum RequestKind {
@@ -45,9 +60,10 @@ pub(super) fn failure(origin: &Origin, kind: RequestKind, response: &Response<By
     let cause = format!("{origin} responded with {status}{}", code.map_or_else(String::new, |it| format!(" ({it})")));
     let remedy = match (status.as_u16(), code.unwrap_or_default()) {
         (_, "NotImplemented") | (501, _) => "the server lacks a part of the API",
-        (408 | 429 | 500.., _) | (_, "RequestTimeout" | "OperationAborted" | "ExpiredToken" | "IncompleteBody") => {
-            return Some(Failure::Transient(cause));
-        }
+        (408 | 429 | 500.., _) => return Some(Failure::Unavailable(cause)),
+        // Also with a prefix or a suffix, as in `KMS.ThrottlingException`.
+        (_, code) if UNAVAILABLE_CODES.iter().any(|it| code.contains(it)) => return Some(Failure::Unavailable(cause)),
+        (_, "ExpiredToken" | "IncompleteBody") => return Some(Failure::Transient(cause)),
         (_, "BadDigest" | "XAmzContentSHA256Mismatch" | "XAmzContentChecksumMismatch") => {
             return Some(Failure::Transient(format!("{cause}; the data was corrupted in transit")));
         }
@@ -69,6 +85,7 @@ pub(super) fn failure(origin: &Origin, kind: RequestKind, response: &Response<By
         }
         (401, _) | (_, "InvalidAccessKeyId" | "SignatureDoesNotMatch") => "check the credentials",
         (403, _) => "check the credentials, and that they allow getting, putting, listing and deleting objects",
+        (407, _) => "check the user and the password in the option proxy_url",
         (416, _) => "the object was truncated or replaced",
         _ => "check the URL and the endpoint",
     };
@@ -89,7 +106,7 @@ fn header<'a>(response: &'a Response<Bytes>, name: &str) -> Option<&'a str> {
 }
 
 fn is_identifier(text: &str) -> bool {
-    text.len() <= 64 && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
+    text.len() <= 64 && text.chars().all(|c| c.is_ascii_alphanumeric() || "-.".contains(c))
 }
 
 #[cfg(test)]
