@@ -31,7 +31,12 @@ async fn handle(server: &Arc<Server>, coordinators: &Arc<Coordinators>, pipeline
         }
         PeerRequest::Term(group) => server.term_of((*group).into()).await.map(PeerResponse::from),
         PeerRequest::Stages(query) => Ok(pipelines::handle_stages_request(pipelines, *query)),
-        PeerRequest::RestorePartition(group) => leat_backup::restore::topic::handle_request(server, (*group).into()),
+        PeerRequest::RestorePartition(group) => {
+            leat_backup::restore::topic::handle_request(server, (*group).into(), false)
+        }
+        PeerRequest::RestorePartitionPartially(group) => {
+            leat_backup::restore::topic::handle_request(server, (*group).into(), true)
+        }
         PeerRequest::Join(join) => server.handle_join(join).await,
         PeerRequest::Report(group) => server.encoded_report((*group).into()).await,
         PeerRequest::DescribeQuorum(_) => server.encoded_quorum().await,

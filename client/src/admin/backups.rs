@@ -20,6 +20,15 @@ impl Admin {
         self.job(BackupRequest::Create { job: Uuid::new_v4().to_string(), full }).await
     }
 
+    /// As [`Admin::start_backup`], but leaves out unavailable partitions and missing chunks instead
+    /// of failing. [`RestorePoint::omissions`] lists them.
+    ///
+    /// # Errors
+    /// The cluster's feature level is below 5, or as [`Admin::start_backup`].
+    pub async fn start_partial_backup(&self, full: bool) -> Result<BackupJob, Error> {
+        self.job(BackupRequest::CreatePartial { job: Uuid::new_v4().to_string(), full }).await
+    }
+
     /// Starts to read and check every object of a restore point, or of the newest one.
     /// [`Admin::backup_job`] reports the progress and the result.
     ///

@@ -28,7 +28,20 @@ impl Admin {
     /// An object is missing or damaged, the store failed, or the topic was deleted. The restore
     /// continues with the next call.
     pub async fn poll_restore(&self, restore: &TopicRestore) -> Result<RestoreProgress, Error> {
-        match self.operate(Request::PollRestore { topic_id: restore.topic_id.clone() }).await? {
+        self.restore_progress(Request::PollRestore { topic_id: restore.topic_id.clone() }).await
+    }
+
+    /// As [`Admin::poll_restore`], but the offsets of missing and damaged objects become gaps.
+    /// [`RestoreProgress::omissions`] lists them.
+    ///
+    /// # Errors
+    /// The cluster's feature level is below 5, the store failed, or the topic was deleted.
+    pub async fn poll_partial_restore(&self, restore: &TopicRestore) -> Result<RestoreProgress, Error> {
+        self.restore_progress(Request::PollPartialRestore { topic_id: restore.topic_id.clone() }).await
+    }
+
+    async fn restore_progress(&self, request: Request) -> Result<RestoreProgress, Error> {
+        match self.operate(request).await? {
             Response::PollRestore(progress) => Ok(progress),
             _ => Err(unexpected_response()),
         }

@@ -22,8 +22,8 @@ mod status;
 pub mod wire;
 
 pub use backup::{
-    BackupJob, BackupRequest, BackupResponse, DamagedObject, JobState, LISTED_DAMAGE_MAX, RestorePoint, TopicBackup,
-    Verification,
+    BackupJob, BackupRequest, BackupResponse, DamagedObject, JobState, LISTED_DAMAGE_MAX, Omission, RestorePoint,
+    TopicBackup, Verification,
 };
 pub use change::{Assignment, BrokerPlan, Change, Move, Plan};
 pub use health::{Health, Problem, ProblemKind, RestartCheck, Severity};

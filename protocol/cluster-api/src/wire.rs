@@ -24,6 +24,10 @@ pub enum Request {
     PollRestore {
         topic_id: String,
     },
+    /// As `PollRestore`, but leaves out the records of missing and damaged objects.
+    PollPartialRestore {
+        topic_id: String,
+    },
     CheckRestart {
         broker: i32,
     },

@@ -2,4 +2,5 @@
 
 mod points;
 mod restore;
+mod store_client;
 mod transactions;

@@ -1,6 +1,7 @@
 //! Restores from a restore point: the image of a new cluster, and the topics that are being
 //! restored into a running one (docs/internals/backup.md).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use leat_protocol::Uuid;
@@ -16,15 +17,23 @@ use super::topic::Topic;
 impl Image {
     /// The image of a new cluster with this one's contents. `brokers` has the node id and peer
     /// address of each of its brokers, at least one. Partitions keep their number of replicas,
-    /// unless `replication_factor` replaces it, as far as there are enough brokers.
+    /// unless `replication_factor` replaces it, as far as there are enough brokers. They are spread
+    /// over `racks`, which is by node id.
     ///
     /// The result depends only on the arguments, so that each broker can be restored separately.
     /// `seed` makes two restores of one image skip different producer ids.
-    pub fn for_new_cluster(&self, brokers: &[(i32, String)], replication_factor: Option<usize>, seed: u32) -> Image {
+    pub fn for_new_cluster(
+        &self,
+        brokers: &[(i32, String)],
+        racks: &BTreeMap<i32, String>,
+        replication_factor: Option<usize>,
+        seed: u32,
+    ) -> Image {
         let broker = |(node_id, peer): &(i32, String)| {
             // A broker registers the other fields when it starts.
             let (listeners, directory_id, levels) = (Vec::new(), Vec::new(), Levels::default());
-            let broker = Broker { node_id: *node_id, listeners, rack: None, peer: peer.clone(), directory_id, levels };
+            let rack = racks.get(node_id).map(|rack| rack.as_str().into());
+            let broker = Broker { node_id: *node_id, listeners, rack, peer: peer.clone(), directory_id, levels };
             (*node_id, Arc::new(broker))
         };
         // Any field that is not listed describes the old brokers, and starts empty.

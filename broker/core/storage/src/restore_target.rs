@@ -15,6 +15,8 @@ use crate::hard_state::{GroupId, HardState, HardStateStore};
 use crate::log::LogIdentity;
 use crate::ownership::data::{self, DataDirEntry, RESTORING_FILE};
 use crate::ownership::{self, partition};
+use crate::remote::Chunk;
+use crate::remote::format::{BLOCK_BYTES, Footer};
 use crate::segment::header::SegmentHeader;
 
 /// The contents of the `restoring` file.
@@ -137,16 +139,22 @@ pub fn header_with_membership(path: &Path, frame: &[u8], membership: Bytes) -> R
     Ok(SegmentHeader { membership, membership_index: 0, ..SegmentHeader::decode(path, frame)? }.encode())
 }
 
-/// The header of a segment at offset 0, whose first entry follows the one with the index and term
+/// The header of a log's first segment, whose first entry follows the one with the index and term
 /// `previous`.
-pub fn first_header(identity: LogIdentity, previous: (u64, u64), membership: Bytes, now_ms: i64) -> Bytes {
+pub fn first_header(
+    identity: LogIdentity,
+    base_offset: i64,
+    previous: (u64, u64),
+    membership: Bytes,
+    now_ms: i64,
+) -> Bytes {
     let header = SegmentHeader {
         identity,
-        base_offset: 0,
+        base_offset,
         first_index: previous.0 + 1,
         previous_index: previous.0,
         previous_term: previous.1,
-        log_start_offset: 0,
+        log_start_offset: base_offset,
         created_ms: now_ms,
         producers_checksum: 0,
         membership_index: 0,
@@ -154,4 +162,29 @@ pub fn first_header(identity: LogIdentity, previous: (u64, u64), membership: Byt
         cleaned: None,
     };
     header.encode()
+}
+
+/// Builds a chunk that takes the place of `lost` under another name. `frames` must have the same
+/// entries and offsets.
+pub fn substitute_chunk(group: GroupId, lost: &Chunk, frames: &[u8]) -> Result<(Chunk, Bytes)> {
+    let identity = LogIdentity { topic_id: group.topic_id, partition: group.partition, replica_id: 0 };
+    let previous = (lost.first_index.saturating_sub(1), 0);
+    let header = first_header(identity, lost.base_offset, previous, Bytes::new(), lost.written_ms);
+    let mut object = [&header[..], frames].concat();
+    let footer = Footer::index(&object, header.len(), lost.first_index, BLOCK_BYTES)
+        .map_err(|what| Error::Remote { object: lost.name(), what })?
+        .encode(i32::try_from(lost.term).unwrap_or(i32::MAX));
+    object.extend_from_slice(&footer);
+    let chunk = Chunk {
+        nonce: lost.nonce.wrapping_add(1),
+        max_timestamp: -1,
+        len: object.len() as u32,
+        footer_len: footer.len() as u32,
+        footer_crc: crc32fast::hash(&footer),
+        has_pipeline_frames: false,
+        ..*lost
+    };
+    let object = Bytes::from(object);
+    crate::remote::verify_chunk(&chunk, &object)?;
+    Ok((chunk, object))
 }

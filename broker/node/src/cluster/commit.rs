@@ -185,6 +185,7 @@ impl Server {
             | PeerRequest::Records(_)
             | PeerRequest::Stages(_)
             | PeerRequest::RestorePartition(_)
+            | PeerRequest::RestorePartitionPartially(_)
             | PeerRequest::ReadIndex(_)
             | PeerRequest::Term(_)
             | PeerRequest::Report(_)

@@ -15,7 +15,8 @@ const MANIFEST_BYTES_MAX: u64 = 256 << 20;
 pub async fn clusters(store: &Store) -> Result<Vec<String>> {
     let mut clusters = Vec::new();
     for cluster_id in store.list_prefixes("").await? {
-        if !list(store, &cluster_id).await?.is_empty() {
+        let with_remedy = |error| Error::Failed(format!("{error}. With --source, no other cluster is listed"));
+        if !list(store, &cluster_id).await.map_err(with_remedy)?.is_empty() {
             clusters.push(cluster_id);
         }
     }

@@ -87,8 +87,11 @@ impl References {
         let manifest = crate::load(store, cluster_id, id).await?;
         let direct = manifest.image.iter().chain(manifest.partitions.iter().flat_map(|entry| &entry.snapshot));
         self.names.extend(direct.map(|piece| piece.name(cluster_id)));
-        let unread: Vec<&PartitionEntry> =
-            manifest.partitions.iter().filter(|entry| !self.snapshots.contains(&entry.snapshot)).collect();
+        let unread: Vec<&PartitionEntry> = manifest
+            .partitions
+            .iter()
+            .filter(|entry| !entry.snapshot.is_empty() && !self.snapshots.contains(&entry.snapshot))
+            .collect();
         let reads = stream::iter(unread).map(async |entry| (entry, manifest.read_snapshot(store, entry).await));
         let mut reads = reads.buffer_unordered(SMALL_REQUESTS_IN_FLIGHT);
         while let Some((entry, snapshot)) = reads.next().await {

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join, try_join_all};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use leat_cluster_api::Omission;
 use leat_metadata::Image;
 use leat_node::clock::now_ms;
 use leat_node::peers::PeerRequest;
@@ -14,6 +15,7 @@ use leat_storage::GroupId;
 use prost::Message;
 
 use crate::cut::Reports;
+use crate::jobs::Job;
 use crate::manifest::EncodedEntry;
 use crate::participant::SESSION_TIMEOUT;
 use crate::service::Service;
@@ -24,6 +26,9 @@ use crate::{Error, Manifest, PartitionEntry, Piece, PointId, Result};
 
 /// A cut is retried for this long, which covers the election of new leaders after a failure.
 const CUT_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// A partial backup waits this long for a partition before it leaves it out.
+const PARTIAL_CUT_DELAY: Duration = Duration::from_secs(6);
 
 /// The backoff between cuts doubles, since each one can stall producers.
 const CUT_BACKOFF_MIN: Duration = Duration::from_millis(50);
@@ -38,13 +43,21 @@ const ATTEMPTS_MAX: usize = 3;
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
 
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Options {
+    /// Shares no piece with an earlier restore point.
+    pub(crate) is_full: bool,
+    pub(crate) is_scheduled: bool,
+    /// Leaves out unavailable partitions and missing chunks.
+    pub(crate) skips_lost: bool,
+}
+
 pub(crate) struct Coordinator<'a> {
     pub(crate) service: &'a Service,
+    pub(crate) job: &'a Job,
     pub(crate) id: PointId,
     pub(crate) base: Option<PointId>,
-    pub(crate) is_scheduled: bool,
-    /// Receives the bytes that are done, and the total.
-    pub(crate) on_progress: &'a dyn Fn(u64, u64),
+    pub(crate) options: Options,
 }
 
 struct Cut {
@@ -54,6 +67,8 @@ struct Cut {
     encoded_image: Bytes,
     /// The partitions that each broker uploads.
     assignment: BTreeMap<i32, Vec<GroupId>>,
+    /// The partitions that have no capture.
+    omissions: HashMap<GroupId, Omission>,
 }
 
 impl Coordinator<'_> {
@@ -61,9 +76,10 @@ impl Coordinator<'_> {
         let mut attempts = 1;
         let manifest = loop {
             // The listing precedes the cut, so a store that is down stalls no producer.
-            let writer = PieceWriter::new(&self.service.server, &self.service.store, self.id).await?;
+            let writer = PieceWriter::new(&self.service.server, &self.job.store, self.id).await?;
             let cut = self.cut_with_retries().await?;
             let result = self.upload(&cut, &writer).await;
+            self.job.upload_waiting_for.take();
             self.end(cut.number).await;
             match result {
                 Err(error) if attempts < ATTEMPTS_MAX => tracing::warn!(id = %self.id, %error, "restarting a backup"),
@@ -77,16 +93,22 @@ impl Coordinator<'_> {
     }
 
     async fn cut_with_retries(&self) -> Result<Cut> {
-        let (deadline, mut backoff) = (Instant::now() + CUT_TIMEOUT, CUT_BACKOFF_MIN);
+        let (started_at, mut backoff, mut omitted_before) = (Instant::now(), CUT_BACKOFF_MIN, HashMap::new());
         loop {
             self.service.check_leader(self.id.term)?;
             let number = rand::random();
-            let reason = match self.cut(number).await {
-                Ok(cut) => return Ok(cut),
+            let is_partial = self.options.skips_lost && started_at.elapsed() >= PARTIAL_CUT_DELAY;
+            let reason = match self.cut(number, is_partial).await {
+                // A partition that misses a single cut may only have changed its leader.
+                Ok(cut) if cut.omissions.keys().all(|group| omitted_before.contains_key(group)) => return Ok(cut),
+                Ok(cut) => {
+                    omitted_before = cut.omissions;
+                    "the unavailable partitions keep changing".to_owned()
+                }
                 Err(reason) => reason,
             };
             self.end(number).await;
-            if Instant::now() >= deadline {
+            if started_at.elapsed() >= CUT_TIMEOUT {
                 return Err(Error::Failed(format!("no consistent cut: {reason}; see `leat cluster health`")));
             }
             tracing::debug!(id = %self.id, reason, "retrying the cut of a backup");
@@ -95,12 +117,14 @@ impl Coordinator<'_> {
         }
     }
 
-    async fn cut(&self, number: u64) -> std::result::Result<Cut, String> {
+    async fn cut(&self, number: u64, is_partial: bool) -> std::result::Result<Cut, String> {
         let server = &self.service.server;
         let mut absent = Vec::new();
         let nodes = self.call_all(&self.live_nodes(), number, Step::Prepare(()), Duration::MAX, &mut absent).await;
         let nodes: Vec<i32> = nodes.into_keys().collect();
-        self.check_leaders(&nodes).map_err(|reason| with_absent(reason, &absent))?;
+        if !is_partial {
+            self.check_leaders(&nodes).map_err(|reason| with_absent(reason, &absent))?;
+        }
         let nodes = self.call_all(&nodes, number, Step::Hold(()), HOLD_TIMEOUT, &mut absent).await;
         let (nodes, time_ms) = (Vec::from_iter(nodes.into_keys()), now_ms());
         let mut reports = Reports::default();
@@ -114,8 +138,11 @@ impl Coordinator<'_> {
         };
         let encoded_image = encoded_image.ok_or("the metadata leader changed")?;
         let image = Image::from_snapshot(&encoded_image).map_err(|error| format!("the metadata: {error}"))?;
-        let assignment = reports.assign(&image).map_err(|reason| with_absent(reason, &absent))?;
-        Ok(Cut { number, time_ms, image, encoded_image, assignment })
+        let (assignment, omissions) = reports.assign(&image);
+        match omissions.values().min().filter(|_| !is_partial) {
+            Some(first) => Err(with_absent(unavailable(&first.topic, first.partition, &first.reason), &absent)),
+            None => Ok(Cut { number, time_ms, image, encoded_image, assignment, omissions }),
+        }
     }
 
     fn live_nodes(&self) -> Vec<i32> {
@@ -132,7 +159,7 @@ impl Coordinator<'_> {
             for partition in 0..topic.partition_count() {
                 let group = GroupId { topic_id: topic.id, partition };
                 if !server.leader_of(group).is_some_and(|report| nodes.contains(&report.leader)) {
-                    return Err(format!("partition {}-{partition}: it has no leader", topic.name));
+                    return Err(unavailable(&topic.name, partition, "it has no leader"));
                 }
             }
         }
@@ -153,12 +180,13 @@ impl Coordinator<'_> {
             entries
                 .extend(progress.partitions.into_iter().filter_map(EncodedEntry::into_entry).map(|it| (it.group, it)));
         }
+        entries.extend(cut.omissions.iter().map(|(group, it)| (*group, PartitionEntry::empty(*group, &it.topic))));
         let groups = cut
             .image
             .topics()
             .flat_map(|topic| (0..topic.partition_count()).map(|partition| GroupId { topic_id: topic.id, partition }));
         let partitions: Option<Vec<PartitionEntry>> = groups.map(|group| entries.remove(&group)).collect();
-        let manifest = Manifest {
+        let mut manifest = Manifest {
             id: self.id,
             cluster_id: self.service.server.cluster_id.clone(),
             created_ms: cut.time_ms,
@@ -166,14 +194,17 @@ impl Coordinator<'_> {
             image,
             partitions: partitions.ok_or_else(|| Error::Failed("a broker omitted a partition".to_owned()))?,
             uploaded_bytes: uploaded_bytes + writer.uploaded_bytes.get(),
-            is_scheduled: self.is_scheduled,
+            is_scheduled: self.options.is_scheduled,
+            omissions: cut.omissions.values().cloned().collect(),
         };
-        self.check_existence(&manifest).await?;
+        let missing_chunks = self.check_existence(&manifest).await?;
+        manifest.omissions.extend(missing_chunks);
+        manifest.omissions.sort();
         Ok(manifest)
     }
 
     async fn write_image(&self, cut: &Cut, writer: &PieceWriter<'_>) -> Result<Vec<Piece>> {
-        let Service { server, store, .. } = self.service;
+        let (server, store) = (&self.service.server, &self.job.store);
         let base = match self.base {
             Some(base) => ignore_damage(crate::load(store, &server.cluster_id, base).await)?,
             None => None,
@@ -204,15 +235,18 @@ impl Coordinator<'_> {
             self.service.check_leader(self.id.term)?;
             try_join_all(uploads.iter_mut().filter(|(_, progress, _)| !progress.is_complete).map(&poll)).await?;
             let sum = |bytes: fn(&Progress) -> u64| uploads.iter().map(|(_, progress, _)| bytes(progress)).sum();
-            (self.on_progress)(sum(|it| it.bytes_done), sum(|it| it.bytes_total));
+            self.job.set_progress(sum(|it| it.bytes_done), sum(|it| it.bytes_total));
+            self.job
+                .upload_waiting_for
+                .replace(uploads.iter().find_map(|(_, progress, _)| progress.waiting_for.clone()));
         }
         Ok(uploads.into_iter().map(|(_, progress, _)| progress).collect())
     }
 
     /// A chunk may have been deleted before its pin was written, and a broker may be configured
-    /// with a different store.
-    async fn check_existence(&self, manifest: &Manifest) -> Result<()> {
-        let (store, cluster_id) = (&self.service.store, &manifest.cluster_id);
+    /// with a different store. Returns the chunks that a partial backup leaves out.
+    async fn check_existence(&self, manifest: &Manifest) -> Result<Vec<Omission>> {
+        let (store, cluster_id) = (&self.job.store, &manifest.cluster_id);
         let stored = StoredPieces::list(store, cluster_id).await?;
         let check = async |entry: &PartitionEntry| {
             if let Some(piece) = entry.snapshot.iter().find(|piece| !stored.contains(piece)) {
@@ -220,22 +254,29 @@ impl Coordinator<'_> {
                 return Err(Error::Failed(format!("{name} is missing; do all brokers use the same store?")));
             }
             let snapshot = if entry.chunk_bytes > 0 { manifest.read_snapshot(store, entry).await? } else { None };
-            let Some(snapshot) = snapshot else { return Ok(()) };
+            let Some(snapshot) = snapshot else { return Ok(Vec::new()) };
             let objects = store.list(&store_layout::partition(cluster_id, entry.group)).await?;
             let sizes: HashMap<&str, u64> = objects.iter().map(|object| (&*object.name, object.size)).collect();
-            snapshot.checkpoint.remote.chunks().iter().try_for_each(|chunk| {
+            let mut omissions = Vec::new();
+            for chunk in snapshot.checkpoint.remote.chunks() {
                 let name = store_layout::chunk(cluster_id, entry.group, chunk);
-                match sizes.get(&*name) == Some(&chunk.len.into()) {
-                    true => Ok(()),
-                    false => Err(Error::Failed(format!(
-                        "partition {}-{}: its chunk {name} is missing or has the wrong size. Put the object back, \
-                         or delete its records and all earlier ones: `leat records delete {} --partition {} --before {}`",
-                        entry.topic, entry.group.partition, entry.topic, entry.group.partition, chunk.end_offset
-                    ))),
+                if sizes.get(&*name) == Some(&chunk.len.into()) {
+                    continue;
                 }
-            })
+                let reason = format!("its chunk {name} is missing or has the wrong size");
+                if !self.options.skips_lost {
+                    let (topic, partition, end) = (&entry.topic, entry.group.partition, chunk.end_offset);
+                    return Err(Error::Failed(format!(
+                        "partition {topic}-{partition}: {reason}. Put the object back, or leave it out with \
+                         --skip-lost. If its records cannot be read any more, you can also delete them and all \
+                         earlier ones: `leat records delete {topic} --partition {partition} --before {end}`"
+                    )));
+                }
+                omissions.push(entry.omission(Some(chunk.base_offset..chunk.end_offset), reason));
+            }
+            Ok(omissions)
         };
-        stream::iter(&manifest.partitions).map(check).buffer_unordered(SMALL_REQUESTS_IN_FLIGHT).try_collect().await
+        stream::iter(&manifest.partitions).map(check).buffer_unordered(SMALL_REQUESTS_IN_FLIGHT).try_concat().await
     }
 
     /// A later leader deletes the pieces that no manifest lists. So the manifest counts only if no
@@ -243,12 +284,12 @@ impl Coordinator<'_> {
     async fn publish(&self, manifest: &Manifest) -> Result<()> {
         self.service.confirm_leader(self.id.term).await?;
         let write = async {
-            self.service.store.put(&manifest.name(), manifest.encode()).await?;
+            self.job.store.put(&manifest.name(), manifest.encode()).await?;
             self.service.confirm_leader(self.id.term).await
         };
         let result = write.await;
         if result.is_err()
-            && let Err(error) = self.service.store.delete(vec![manifest.name()]).await
+            && let Err(error) = self.job.store.delete(vec![manifest.name()]).await
         {
             tracing::warn!(id = %self.id, %error, "the manifest of a failed backup may exist; verify or delete it");
         }
@@ -289,6 +330,10 @@ impl Coordinator<'_> {
             Err(error) => Err(on_broker(node, error.message)),
         }
     }
+}
+
+fn unavailable(topic: &str, partition: i32, reason: &str) -> String {
+    format!("partition {topic}-{partition}: {reason}; --skip-lost leaves it out")
 }
 
 fn on_broker(node: i32, reason: impl std::fmt::Display) -> Error {

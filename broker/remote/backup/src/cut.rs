@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use bytes::Bytes;
+use leat_cluster_api::Omission;
 use leat_metadata::Image;
 use leat_replica::decode_membership;
 use leat_storage::GroupId;
@@ -59,18 +60,24 @@ impl Reports {
         }
     }
 
-    /// Assigns every partition of the image to the broker that has its capture.
-    pub(crate) fn assign(&self, image: &Image) -> Result<BTreeMap<i32, Vec<GroupId>>, String> {
+    /// Assigns every partition of the image to the broker that has its capture. Also returns those
+    /// that have none.
+    pub(crate) fn assign(&self, image: &Image) -> (BTreeMap<i32, Vec<GroupId>>, HashMap<GroupId, Omission>) {
+        let mut omissions = HashMap::new();
         let mut assignment: BTreeMap<i32, Vec<GroupId>> = BTreeMap::new();
         for topic in image.topics() {
             for (partition, placement) in (0..).zip(&topic.partitions) {
                 let group = GroupId { topic_id: topic.id, partition };
-                let node = self.owner(group, placement.min_term());
-                let node = node.map_err(|reason| format!("partition {}-{partition}: {reason}", topic.name))?;
-                assignment.entry(node).or_default().push(group);
+                match self.owner(group, placement.min_term()) {
+                    Ok(node) => assignment.entry(node).or_default().push(group),
+                    Err(reason) => {
+                        let (topic, reason) = (topic.name.to_string(), reason.to_owned());
+                        omissions.insert(group, Omission { topic, partition, offsets: None, reason });
+                    }
+                }
             }
         }
-        Ok(assignment)
+        (assignment, omissions)
     }
 }
 

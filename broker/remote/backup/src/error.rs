@@ -1,6 +1,6 @@
 //! The errors of this crate.
 
-use leat_metadata::ApiError;
+use leat_metadata::{ApiError, INTEGRITY_LEVEL};
 use leat_protocol::ErrorCode;
 
 pub type Result<T> = std::result::Result<T, Error>;
@@ -13,6 +13,8 @@ pub enum Error {
     Missing { name: String },
     #[error("object {name} is damaged: {reason}")]
     Damaged { name: String, reason: String },
+    #[error("the backup left out partition {partition}: {reason}")]
+    Omitted { partition: String, reason: String },
     #[error("object {name} has format {version}, which a later release of Leat wrote; use that release")]
     NewerFormat { name: String, version: u16 },
     #[error("there is no restore point {id}; `leat backup list` shows the existing ones")]
@@ -40,7 +42,7 @@ impl Error {
 
     /// Whether an object is missing or has the wrong content, so that a retry cannot succeed.
     pub fn is_damage(&self) -> bool {
-        matches!(self, Error::Missing { .. } | Error::Damaged { .. })
+        matches!(self, Error::Missing { .. } | Error::Damaged { .. } | Error::Omitted { .. })
     }
 }
 
@@ -53,4 +55,13 @@ impl From<Error> for ApiError {
         };
         ApiError::new(code, error.to_string())
     }
+}
+
+/// Fails unless all brokers understand partial backups and restores.
+pub(crate) fn check_partial_level(level: u32) -> std::result::Result<(), ApiError> {
+    if level >= INTEGRITY_LEVEL {
+        return Ok(());
+    }
+    let reason = format!("--skip-lost needs feature level {INTEGRITY_LEVEL}; run `leat cluster upgrade`");
+    Err(ApiError::new(ErrorCode::INVALID_REQUEST, reason))
 }

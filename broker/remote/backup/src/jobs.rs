@@ -3,8 +3,10 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::rc::Rc;
 
 use leat_cluster_api::{BackupJob, JobState};
+use leat_object_store::Store;
 
 use crate::{Error, Result};
 
@@ -15,38 +17,58 @@ const JOBS_MAX: usize = 64;
 
 const ID_BYTES_MAX: usize = 64;
 
+/// A backup or a verification.
+pub(crate) struct Job {
+    id: String,
+    /// Its requests wait for the end of an outage.
+    pub(crate) store: Store,
+    pub(crate) state: RefCell<JobState>,
+    /// What a broker's upload is waiting for.
+    pub(crate) upload_waiting_for: RefCell<Option<String>>,
+}
+
+impl Job {
+    pub(crate) fn new(id: &str, store: &Store) -> Job {
+        let state = RefCell::new(JobState::Queued);
+        Job { id: id.to_owned(), store: store.for_job(), state, upload_waiting_for: RefCell::default() }
+    }
+
+    pub(crate) fn set_progress(&self, bytes_done: u64, bytes_total: u64) {
+        self.state.replace(JobState::Running { bytes_done, bytes_total });
+    }
+
+    fn is_unfinished(&self) -> bool {
+        matches!(*self.state.borrow(), JobState::Queued | JobState::Running { .. })
+    }
+}
+
 #[derive(Default)]
-pub(crate) struct Jobs(RefCell<VecDeque<BackupJob>>);
+pub(crate) struct Jobs(RefCell<VecDeque<Rc<Job>>>);
 
 impl Jobs {
-    /// Adds a queued job. Returns false if it already exists.
-    pub(crate) fn add(&self, id: &str) -> Result<bool> {
+    /// Adds a queued job. Returns `None` if it already exists.
+    pub(crate) fn add(&self, id: &str, store: &Store) -> Result<Option<Rc<Job>>> {
         let mut jobs = self.0.borrow_mut();
         if jobs.iter().any(|job| job.id == id) {
-            return Ok(false);
+            return Ok(None);
         }
         if id.len() > ID_BYTES_MAX {
             return Err(Error::Failed(format!("a job's id has at most {ID_BYTES_MAX} bytes")));
         }
-        let is_unfinished = |job: &BackupJob| matches!(job.state, JobState::Queued | JobState::Running { .. });
-        if jobs.iter().filter(|job| is_unfinished(job)).count() >= UNFINISHED_JOBS_MAX {
+        if jobs.iter().filter(|job| job.is_unfinished()).count() >= UNFINISHED_JOBS_MAX {
             let reason = format!("{UNFINISHED_JOBS_MAX} backups and verifications are unfinished; try again later");
             return Err(Error::Failed(reason));
         }
-        if let Some(oldest) = jobs.iter().position(|job| !is_unfinished(job)).filter(|_| jobs.len() >= JOBS_MAX) {
+        if let Some(oldest) = jobs.iter().position(|job| !job.is_unfinished()).filter(|_| jobs.len() >= JOBS_MAX) {
             jobs.remove(oldest);
         }
-        jobs.push_back(BackupJob { id: id.to_owned(), state: JobState::Queued });
-        Ok(true)
+        jobs.push_back(Rc::new(Job::new(id, store)));
+        Ok(jobs.back().cloned())
     }
 
     pub(crate) fn get(&self, id: &str) -> Option<BackupJob> {
-        self.0.borrow().iter().find(|job| job.id == id).cloned()
-    }
-
-    pub(crate) fn set(&self, id: &str, state: JobState) {
-        if let Some(job) = self.0.borrow_mut().iter_mut().find(|job| job.id == id) {
-            job.state = state;
-        }
+        let job = self.0.borrow().iter().find(|job| job.id == id)?.clone();
+        let waiting_for = job.store.waiting_for().or_else(|| job.upload_waiting_for.borrow().clone());
+        Some(BackupJob { id: id.to_owned(), state: job.state.borrow().clone(), waiting_for })
     }
 }

@@ -6,7 +6,7 @@ use leat_storage::GroupId;
 use crate::PointId;
 
 const MANIFEST_SUFFIX: &str = ".manifest";
-const PIECE_SUFFIX: &str = ".piece";
+pub(crate) const PIECE_SUFFIX: &str = ".piece";
 
 pub(crate) fn manifests(cluster_id: &str) -> String {
     format!("{}/points", backups(cluster_id))

@@ -3,6 +3,7 @@
 //! ```text
 //! thread ── service ─┬─ coordinator ── cut          on the metadata leader
 //!            jobs    ├─ schedule ── cleanup
+//!                    ├─ scrub
 //!                    └─ participant ── upload       on every broker
 //!                         wire          split, writer, retention
 //!
@@ -27,6 +28,7 @@ mod piece;
 pub mod restore;
 mod retention;
 mod schedule;
+mod scrub;
 mod service;
 mod snapshot;
 mod split;

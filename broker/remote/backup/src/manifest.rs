@@ -1,6 +1,9 @@
 //! The manifest: the root of a restore point, which exists once this object is written.
 
+use std::ops::Range;
+
 use bytes::Bytes;
+use leat_cluster_api::Omission;
 use leat_metadata::Image;
 use leat_object_store::Store;
 use leat_protocol::Uuid;
@@ -30,6 +33,8 @@ pub struct Manifest {
     pub uploaded_bytes: u64,
     /// Whether the schedule took it. Only such points expire.
     pub is_scheduled: bool,
+    /// What a partial backup has left out. Written from feature level 5.
+    pub omissions: Vec<Omission>,
 }
 
 /// One partition of a restore point.
@@ -64,6 +69,22 @@ struct EncodedManifest {
     uploaded_bytes: u64,
     #[prost(bool, tag = "8")]
     is_scheduled: bool,
+    #[prost(message, repeated, tag = "68")]
+    omissions: Vec<EncodedOmission>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct EncodedOmission {
+    #[prost(string, tag = "1")]
+    topic: String,
+    #[prost(int32, tag = "2")]
+    partition: i32,
+    #[prost(int64, optional, tag = "3")]
+    start: Option<i64>,
+    #[prost(int64, optional, tag = "4")]
+    end: Option<i64>,
+    #[prost(string, tag = "5")]
+    reason: String,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -105,9 +126,14 @@ impl Manifest {
     /// Downloads a partition's checkpoint and list of pieces; `None` if it has no log.
     ///
     /// # Errors
-    /// A piece is missing or damaged, or the store failed.
+    /// A piece is missing or damaged, the backup left the partition out, or the store failed.
     pub async fn read_snapshot(&self, store: &Store, partition: &PartitionEntry) -> Result<Option<PartitionSnapshot>> {
-        let Some(first) = partition.snapshot.first() else { return Ok(None) };
+        let Some(first) = partition.snapshot.first() else {
+            let is_same = |it: &&Omission| it.partition == partition.group.partition && it.topic == partition.topic;
+            let omitted =
+                |it: &Omission| Err(Error::Omitted { partition: partition.name(), reason: it.reason.clone() });
+            return self.omissions.iter().find(is_same).map_or(Ok(None), omitted);
+        };
         let bytes = read_joined(store, &self.cluster_id, &partition.snapshot).await?;
         PartitionSnapshot::decode(&first.name(&self.cluster_id), bytes).map(Some)
     }
@@ -122,6 +148,7 @@ impl Manifest {
             partitions: self.partitions.iter().cloned().map(EncodedEntry::from).collect(),
             uploaded_bytes: self.uploaded_bytes,
             is_scheduled: self.is_scheduled,
+            omissions: self.omissions.iter().cloned().map(EncodedOmission::from).collect(),
         };
         let mut bytes = [MAGIC, &VERSION.to_be_bytes()[..], &body.encode_to_vec()].concat();
         let hash = Sha256::digest(&bytes);
@@ -156,11 +183,44 @@ impl Manifest {
             partitions: partitions.ok_or_else(|| damaged("a topic id is invalid"))?,
             uploaded_bytes: body.uploaded_bytes,
             is_scheduled: body.is_scheduled,
+            omissions: body.omissions.into_iter().map(Omission::from).collect(),
         };
         if manifest.name() != name {
             return Err(Error::damaged(name, format!("it is a copy of {}", manifest.name())));
         }
         Ok(manifest)
+    }
+}
+
+impl PartitionEntry {
+    /// The entry of a partition without a log.
+    pub(crate) fn empty(group: GroupId, topic: &str) -> PartitionEntry {
+        let (topic, snapshot) = (topic.to_owned(), Vec::new());
+        PartitionEntry { group, topic, log_start_offset: 0, end_offset: 0, piece_bytes: 0, chunk_bytes: 0, snapshot }
+    }
+
+    /// As in `orders-0`.
+    pub(crate) fn name(&self) -> String {
+        format!("{}-{}", self.topic, self.group.partition)
+    }
+
+    /// Describes the loss of some offsets, or of all.
+    pub(crate) fn omission(&self, offsets: Option<Range<i64>>, reason: impl ToString) -> Omission {
+        let offsets = offsets.map(|it| (it.start.max(self.log_start_offset), it.end.max(self.log_start_offset)));
+        Omission { topic: self.topic.clone(), partition: self.group.partition, offsets, reason: reason.to_string() }
+    }
+}
+
+impl From<Omission> for EncodedOmission {
+    fn from(Omission { topic, partition, offsets, reason }: Omission) -> EncodedOmission {
+        let (start, end) = offsets.unzip();
+        EncodedOmission { topic, partition, start, end, reason }
+    }
+}
+
+impl From<EncodedOmission> for Omission {
+    fn from(EncodedOmission { topic, partition, start, end, reason }: EncodedOmission) -> Omission {
+        Omission { topic, partition, offsets: start.zip(end), reason }
     }
 }
 
@@ -206,6 +266,7 @@ mod tests {
             partitions,
             uploaded_bytes: 6,
             is_scheduled: true,
+            omissions: vec![Omission { offsets: Some((0, 4)), ..Omission::default() }, Omission::default()],
         }
     }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::partition::State;
 use leat_node::server::Server;
 use leat_node::shard::Capture;
@@ -36,6 +37,7 @@ pub(crate) struct Participant {
 /// The state of one attempt, from its hold on.
 struct Session {
     cut: u64,
+    store: Store,
     renewed_at: Cell<Instant>,
     captures: RefCell<HashMap<GroupId, Capture>>,
     progress: RefCell<Progress>,
@@ -60,7 +62,7 @@ impl Participant {
             Step::Hold(()) => self.hold(cut).await?,
             Step::Capture(()) => return Ok(self.capture(&*self.session(cut)?).await?.encode_to_vec().into()),
             Step::Upload(upload) => self.start_upload(&self.session(cut)?, &upload)?,
-            Step::Progress(()) => return Ok(self.session(cut)?.progress.borrow().encode_to_vec().into()),
+            Step::Progress(()) => return Ok(self.progress(&*self.session(cut)?)),
             Step::End(()) => self.end_if(|session| session.cut == cut),
             Step::Forwarded(_) => return Err(Error::Failed("unexpected request".to_owned())),
         }
@@ -91,11 +93,24 @@ impl Participant {
         Ok(session)
     }
 
+    fn progress(&self, session: &Session) -> Bytes {
+        let mut progress = session.progress.borrow_mut();
+        progress.waiting_for = session.store.waiting_for().filter(|_| self.server.image().level() >= INTEGRITY_LEVEL);
+        progress.encode_to_vec().into()
+    }
+
     async fn hold(&self, cut: u64) -> Result<()> {
         self.end_if(|_| true);
         let (renewed_at, captures, progress, upload) =
             (Cell::new(Instant::now()), RefCell::default(), RefCell::default(), RefCell::default());
-        self.session.replace(Some(Rc::new(Session { cut, renewed_at, captures, progress, upload })));
+        self.session.replace(Some(Rc::new(Session {
+            cut,
+            store: self.store.for_job(),
+            renewed_at,
+            captures,
+            progress,
+            upload,
+        })));
         for started in Vec::from_iter(self.server.shards().iter().map(|shard| shard.hold(cut))) {
             started.await.map_err(|_| Error::Failed("it is shutting down".to_owned()))?;
         }
@@ -136,7 +151,7 @@ impl Participant {
         if captures.len() != groups.len() {
             return Err(Error::Failed("it does not have the requested captures".to_owned()));
         }
-        let (server, store, pending_logs) = (self.server.clone(), self.store.clone(), self.pending_logs.clone());
+        let (server, store, pending_logs) = (self.server.clone(), session.store.clone(), self.pending_logs.clone());
         let task_session = session.clone();
         let task = tokio::task::spawn_local(async move {
             let (cut, progress) = (task_session.cut, &task_session.progress);

@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 use leat_object_store::Store;
+use leat_storage::Chunk;
+use leat_storage::remote::verify_chunk;
 use sha2::{Digest as _, Sha256};
 
 use crate::{Error, PointId, Result, layout};
@@ -47,6 +49,13 @@ pub async fn read_piece(store: &Store, cluster_id: &str, piece: &Piece) -> Resul
         return Err(Error::damaged(&name, "its SHA-256 hash is wrong"));
     }
     Ok(bytes)
+}
+
+/// Downloads and verifies the chunk with the object name `name`. Returns the object and its frames.
+pub(crate) async fn read_chunk(store: &Store, name: &str, chunk: &Chunk) -> Result<(Bytes, Vec<Bytes>)> {
+    let object = read_exactly(store, name, chunk.len.into()).await?;
+    let frames = verify_chunk(chunk, &object).map_err(|error| Error::damaged(name, error))?;
+    Ok((object, frames))
 }
 
 /// Downloads the first `len` bytes of an object, which is damaged if it has fewer.

@@ -7,6 +7,8 @@ use leat_metadata::BACKUP_LEVEL;
 use leat_node::clock::now_ms;
 use leat_node::server::Server;
 
+use crate::coordinator::Options;
+use crate::jobs::Job;
 use crate::participant::SESSION_TIMEOUT;
 use crate::service::Service;
 use crate::{Error, Result, cleanup};
@@ -102,7 +104,9 @@ impl Leadership<'_> {
         self.last_scheduled_ms = Some(last_ms);
         let elapsed = Duration::from_millis(u64::try_from(now_ms().saturating_sub(last_ms)).unwrap_or(0));
         if self.interval().is_some_and(|interval| elapsed >= interval) {
-            self.last_scheduled_ms = Some(self.service.create(self.term, false, true, &|_, _| {}).await?.created_ms);
+            let job = Job::new("scheduled", &self.service.store);
+            let options = Options { is_scheduled: true, ..Options::default() };
+            self.last_scheduled_ms = Some(self.service.create(&job, self.term, options).await?.created_ms);
             self.service.schedule.request_cleanup();
         }
         Ok(())

@@ -18,11 +18,13 @@ use leat_storage::GroupId;
 use prost::Message as _;
 use tokio::sync::Mutex;
 
-use crate::coordinator::Coordinator;
-use crate::jobs::Jobs;
+use crate::coordinator::{Coordinator, Options};
+use crate::error::check_partial_level;
+use crate::jobs::{Job, Jobs};
 use crate::participant::Participant;
 use crate::retention::PendingLogs;
 use crate::schedule::Schedule;
+use crate::scrub::Scrub;
 use crate::wire::{self, Step};
 use crate::{Error, Manifest, PointId, Result, layout};
 
@@ -37,6 +39,7 @@ pub(crate) struct Service {
     pub(crate) store: Store,
     pub(crate) participant: Participant,
     pub(crate) schedule: Schedule,
+    pub(crate) scrub: Scrub,
     /// Held during a backup and during a cleanup.
     pub(crate) write_lock: Mutex<()>,
     verify_lock: Mutex<()>,
@@ -52,6 +55,7 @@ impl Service {
             server,
             store,
             schedule: Schedule::default(),
+            scrub: Scrub::default(),
             write_lock: Mutex::default(),
             verify_lock: Mutex::default(),
             jobs: Jobs::default(),
@@ -103,77 +107,91 @@ impl Service {
                         format!("topic {topic} is being restored from {id}; complete that, or delete the topic");
                     return Err(Error::Failed(reason).into());
                 }
+                self.scrub.on_deleting(id);
                 let deleted = store.delete(vec![layout::manifest(cluster_id, id)]).await;
                 // The cleanup waits for a running backup, which may share the point's pieces.
                 self.schedule.request_cleanup();
                 deleted.map_err(Error::from)?;
+                self.scrub.request_pass();
                 tracing::info!(%id, "deleted a restore point");
                 return Ok(BackupResponse::Deleted);
             }
             BackupRequest::Create { job, full } => {
-                let term = self.require_leader()?;
-                self.spawn_job(job, async move |service, on_progress| {
-                    Ok(JobState::Created(service.create(term, full, false, on_progress).await?))
-                })?
+                self.spawn_backup(job, Options { is_full: full, ..Options::default() })?
+            }
+            BackupRequest::CreatePartial { job, full } => {
+                check_partial_level(self.server.image().level())?;
+                self.spawn_backup(job, Options { is_full: full, skips_lost: true, ..Options::default() })?
             }
             BackupRequest::Verify { job, point } => {
                 self.require_leader()?;
-                let id = crate::find(store, cluster_id, point.as_deref()).await?;
-                self.spawn_job(job, async move |service, on_progress| {
-                    let _turn = service.verify_lock.lock().await;
-                    on_progress(0, 0);
-                    crate::verify(&service.store, &service.server.cluster_id, id, on_progress)
-                        .await
-                        .map(JobState::Verified)
-                })?
+                // An unknown point is refused at once. During an outage, the job waits instead.
+                if let Err(error) = crate::find(store, cluster_id, point.as_deref()).await
+                    && !matches!(error, Error::Store(_))
+                {
+                    return Err(error.into());
+                }
+                self.spawn_job(job, async move |service, job| service.verify(job, point.as_deref()).await)?
             }
             BackupRequest::Job { job } => job,
         };
         let unknown = || {
             let reason = "the metadata leader changed or restarted, and does not know the job; \
                           `leat backup list` shows whether a backup was completed";
-            self.require_leader()
-                .map(|_| BackupJob { id: job.clone(), state: JobState::Failed { reason: reason.into() } })
+            self.require_leader().map(|_| BackupJob {
+                id: job.clone(),
+                state: JobState::Failed { reason: reason.into() },
+                waiting_for: None,
+            })
         };
         self.jobs.get(&job).map_or_else(unknown, Ok).map(BackupResponse::Job)
+    }
+
+    fn spawn_backup(self: &Rc<Self>, id: String, options: Options) -> ApiResult<String> {
+        let term = self.require_leader()?;
+        Ok(self
+            .spawn_job(id, async move |service, job| service.create(job, term, options).await.map(JobState::Created))?)
     }
 
     /// Starts a job, unless it exists. Returns its id.
     fn spawn_job(
         self: &Rc<Self>,
         id: String,
-        run: impl AsyncFnOnce(&Service, &dyn Fn(u64, u64)) -> Result<JobState> + 'static,
+        run: impl AsyncFnOnce(&Service, &Job) -> Result<JobState> + 'static,
     ) -> Result<String> {
-        if self.jobs.add(&id)? {
-            let (service, id) = (self.clone(), id.clone());
+        if let Some(job) = self.jobs.add(&id, &self.store)? {
+            let service = self.clone();
             tokio::task::spawn_local(async move {
-                let on_progress =
-                    |bytes_done, bytes_total| service.jobs.set(&id, JobState::Running { bytes_done, bytes_total });
-                let result = run(&service, &on_progress).await;
-                service.jobs.set(&id, result.unwrap_or_else(|error| JobState::Failed { reason: error.to_string() }));
+                let result = run(&service, &job).await;
+                job.state.replace(result.unwrap_or_else(|error| JobState::Failed { reason: error.to_string() }));
             });
         }
         Ok(id)
     }
 
+    async fn verify(&self, job: &Job, point: Option<&str>) -> Result<JobState> {
+        let cluster_id = &self.server.cluster_id;
+        let id = crate::find(&job.store, cluster_id, point).await?;
+        let _turn = self.verify_lock.lock().await;
+        job.set_progress(0, 0);
+        let result = crate::verify(&job.store, cluster_id, id, &|done, total| job.set_progress(done, total)).await?;
+        self.scrub.on_verified(&result);
+        Ok(JobState::Verified(result))
+    }
+
     /// Takes a restore point, after any backup that is running.
-    pub(crate) async fn create(
-        &self,
-        term: u64,
-        is_full: bool,
-        is_scheduled: bool,
-        on_progress: &dyn Fn(u64, u64),
-    ) -> Result<RestorePoint> {
+    pub(crate) async fn create(&self, job: &Job, term: u64, options: Options) -> Result<RestorePoint> {
         let _turn = self.write_lock.lock().await;
-        on_progress(0, 0);
+        job.set_progress(0, 0);
         let (metrics, started_at) = (&self.server.metrics, Instant::now());
-        match self.coordinate(term, is_full, is_scheduled, on_progress).await {
+        match self.coordinate(job, term, options).await {
             Ok(manifest) => {
                 let (point, took) = (manifest.summary(), started_at.elapsed());
                 metrics.backup_last_success.set(point.created_ms / 1000);
                 metrics.backup_duration.set(took.as_secs_f64());
                 let RestorePoint { id, bytes, uploaded_bytes, .. } = &point;
                 tracing::info!(id, bytes, uploaded_bytes, took_ms = took.as_millis(), "created a restore point");
+                self.scrub.on_created(manifest.id);
                 Ok(point)
             }
             Err(error) => {
@@ -185,19 +203,14 @@ impl Service {
         }
     }
 
-    async fn coordinate(
-        &self,
-        term: u64,
-        is_full: bool,
-        is_scheduled: bool,
-        on_progress: &dyn Fn(u64, u64),
-    ) -> Result<Manifest> {
-        let newest = crate::list(&self.store, &self.server.cluster_id).await?.pop();
+    async fn coordinate(&self, job: &Job, term: u64, options: Options) -> Result<Manifest> {
+        let newest = crate::list(&job.store, &self.server.cluster_id).await?.pop();
         // Ids must ascend even if this broker's clock is behind the previous leader's.
         let previous_ms = newest.map_or(0, |id| id.started_ms).max(self.last_started_ms.get());
         let id = PointId { started_ms: now_ms().max(previous_ms + 1), term };
         self.last_started_ms.set(id.started_ms);
-        Coordinator { service: self, id, base: newest.filter(|_| !is_full), is_scheduled, on_progress }.run().await
+        let base = newest.filter(|base| !options.is_full && !self.scrub.has_corrupt_piece(*base));
+        Coordinator { service: self, job, id, base, options }.run().await
     }
 
     /// This broker's term, if it leads the metadata.

@@ -53,6 +53,7 @@ impl Manifest {
             uploaded_bytes: self.uploaded_bytes,
             topics: Vec::new(),
             error: None,
+            omissions: self.omissions.clone(),
         }
     }
 

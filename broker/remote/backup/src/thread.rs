@@ -16,8 +16,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::{LocalSet, spawn_local};
 
 use crate::retention::PendingLogs;
-use crate::schedule;
 use crate::service::Service;
+use crate::{schedule, scrub};
 
 /// The threads that read and hash segments.
 const BLOCKING_THREADS: usize = 2;
@@ -52,6 +52,7 @@ pub fn start(server: &Arc<Server>) -> io::Result<Option<JoinHandle<()>>> {
             tokio::select! {
                 () = serve(&service, calls) => {}
                 () = schedule::run(&service) => {}
+                () = scrub::run(&service) => {}
                 _ = stopping.wait_for(|stopping| *stopping) => {}
             }
         });

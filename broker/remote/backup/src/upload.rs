@@ -198,6 +198,7 @@ fn in_partition(capture: &Capture, reason: impl std::fmt::Display) -> Error {
 pub(crate) fn ignore_damage<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(error @ Error::Store(_)) => Err(error),
+        Err(Error::Omitted { .. }) => Ok(None),
         result => Ok(result.inspect_err(|error| tracing::warn!(%error, "cannot share data with a restore point")).ok()),
     }
 }

@@ -1,20 +1,22 @@
-//! Reads every object of a restore point and checks it. Needs no broker.
+//! Checks every object of a restore point. Needs no broker.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::HashSet;
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use leat_cluster_api::{DamagedObject, LISTED_DAMAGE_MAX, Verification};
 use leat_object_store::{Object, Store, layout as store_layout, pin};
-use leat_storage::remote::verify_chunk;
 use leat_storage::{Chunk, GroupId};
 
-use crate::piece::read_exactly;
+use crate::piece::{read_chunk, read_exactly};
 use crate::{Error, Manifest, PartitionEntry, Piece, PointId, Result, layout, read_piece};
 
 /// Partitions that are read at a time, and objects of each. A chunk has up to 64 MiB.
 const PARTITIONS_IN_FLIGHT: usize = 2;
 const OBJECTS_IN_FLIGHT: usize = 2;
+
+/// The problem of an object that does not exist.
+pub(crate) const MISSING: &str = "it is missing";
 
 /// Verifies a restore point. `on_progress` receives the bytes that were read, and the total.
 ///
@@ -26,80 +28,100 @@ pub async fn verify(
     id: PointId,
     on_progress: &dyn Fn(u64, u64),
 ) -> Result<Verification> {
-    let report = RefCell::new(Verification { id: id.to_string(), ..Verification::default() });
-    match crate::load(store, cluster_id, id).await {
-        Ok(manifest) => {
-            let total = manifest.partitions.iter().map(PartitionEntry::bytes).fold(0, u64::saturating_add);
-            let on_progress = |bytes: u64| on_progress(bytes.min(total), total);
-            Verifier { store, manifest: &manifest, report: &report, on_progress: &on_progress }.run().await?;
-            // The objects of a point that was deleted meanwhile are not damaged.
-            if report.borrow().damaged_count > 0 && store.size(&manifest.name()).await?.is_none() {
-                return Err(Error::UnknownPoint { id: id.to_string() });
-            }
-        }
-        Err(error) => record_damage(&mut report.borrow_mut(), "manifest", error)?,
-    }
-    let mut report = report.into_inner();
-    report.damaged.sort_by(|left, right| (&left.owner, &left.name).cmp(&(&right.owner, &right.name)));
+    let mut report = Verifier::new(store, cluster_id, &|_| true).await?.run(id, on_progress).await?;
+    report.damaged.truncate(LISTED_DAMAGE_MAX);
     Ok(report)
 }
 
-struct Verifier<'a> {
+/// Verifies the restore points that existed when it was created.
+pub(crate) struct Verifier<'a> {
     store: &'a Store,
-    manifest: &'a Manifest,
-    report: &'a RefCell<Verification>,
-    on_progress: &'a dyn Fn(u64),
+    cluster_id: &'a str,
+    /// Sorted by name.
+    pieces: Vec<Object>,
+    /// Whether to download a piece or a chunk that has the right size.
+    should_read: &'a dyn Fn(&Object) -> bool,
 }
 
-impl Verifier<'_> {
-    async fn run(&self) -> Result<()> {
-        if self.check_pieces("metadata", self.manifest.image.iter()).await? {
-            self.manifest.read_image(self.store).await?;
+impl<'a> Verifier<'a> {
+    pub(crate) async fn new(
+        store: &'a Store,
+        cluster_id: &'a str,
+        should_read: &'a dyn Fn(&Object) -> bool,
+    ) -> Result<Self> {
+        Ok(Self { store, cluster_id, pieces: store.list(&layout::pieces(cluster_id)).await?, should_read })
+    }
+
+    /// As [`verify`], but lists all damage.
+    pub(crate) async fn run(&self, id: PointId, on_progress: &dyn Fn(u64, u64)) -> Result<Verification> {
+        let name = layout::manifest(self.cluster_id, id);
+        let result = RefCell::new(Verification { id: id.to_string(), ..Verification::default() });
+        let report = Report { result, manifest_name: &name, bytes_total: Cell::new(0), on_progress };
+        match crate::load(self.store, self.cluster_id, id).await {
+            Ok(manifest) => self.check_point(&manifest, &report).await?,
+            Err(error) => report.add("manifest", Err(error))?,
         }
-        let partitions = stream::iter(&self.manifest.partitions).map(|entry| self.check_partition(entry));
+        let mut result = report.result.take();
+        // The objects of a point that was deleted meanwhile are not damaged.
+        if result.damaged_count > 0 && self.store.size(&name).await?.is_none() {
+            return Err(Error::UnknownPoint { id: id.to_string() });
+        }
+        result.damaged.sort_by(|left, right| (&left.owner, &left.name).cmp(&(&right.owner, &right.name)));
+        Ok(result)
+    }
+
+    async fn check_point(&self, manifest: &Manifest, report: &Report<'_>) -> Result<()> {
+        report.bytes_total.set(manifest.partitions.iter().map(PartitionEntry::bytes).fold(0, u64::saturating_add));
+        match manifest.read_image(self.store).await {
+            Ok(_) => report.add_intact(&manifest.image),
+            Err(error) => report.add("metadata", Err(error))?,
+        }
+        let partitions = stream::iter(&manifest.partitions).map(|entry| self.check_partition(manifest, entry, report));
         partitions.buffer_unordered(PARTITIONS_IN_FLIGHT).try_collect().await
     }
 
-    async fn check_partition(&self, entry: &PartitionEntry) -> Result<()> {
-        let owner = format!("{}-{}", entry.topic, entry.group.partition);
-        let snapshot = match self.manifest.read_snapshot(self.store, entry).await {
+    async fn check_partition(&self, manifest: &Manifest, entry: &PartitionEntry, report: &Report<'_>) -> Result<()> {
+        let owner = entry.name();
+        let add = |size| report.add(&owner, size);
+        let snapshot = match manifest.read_snapshot(self.store, entry).await {
             Ok(Some(snapshot)) => snapshot,
             Ok(None) => return Ok(()),
-            Err(error) => return record_damage(&mut self.report.borrow_mut(), &owner, error),
+            Err(error) => return add(Err(error)),
         };
-        entry.snapshot.iter().try_for_each(|piece| self.record(&owner, Ok(piece.len.into())).map(drop))?;
-        self.check_pieces(&owner, snapshot.pieces()).await?;
+        report.add_intact(&entry.snapshot);
+        let pieces = stream::iter(snapshot.pieces()).map(|piece| self.check_piece(piece));
+        pieces.buffer_unordered(OBJECTS_IN_FLIGHT).map(add).try_collect::<()>().await?;
         let chunks = snapshot.checkpoint.remote.chunks();
         if chunks.is_empty() {
             return Ok(());
         }
-        let objects = self.store.list(&store_layout::partition(&self.manifest.cluster_id, entry.group)).await?;
-        if let Err(error) = self.check_pin(entry.group, chunks, &objects).await {
-            record_damage(&mut self.report.borrow_mut(), &owner, error)?;
+        let objects = self.store.list(&store_layout::partition(self.cluster_id, entry.group)).await?;
+        if let Err(error) = self.check_pin(manifest.id, entry.group, chunks, &objects).await {
+            add(Err(error))?;
         }
-        stream::iter(chunks)
-            .map(|chunk| self.read_chunk(entry.group, chunk, &objects))
-            .buffer_unordered(OBJECTS_IN_FLIGHT)
-            .map(|result| self.record(&owner, result).map(drop))
-            .try_collect()
-            .await
+        let chunks = stream::iter(chunks).map(|chunk| self.check_chunk(entry.group, chunk, &objects));
+        chunks.buffer_unordered(OBJECTS_IN_FLIGHT).map(add).try_collect().await
     }
 
-    /// Returns whether all pieces are intact.
-    async fn check_pieces<'p>(&self, owner: &str, pieces: impl Iterator<Item = &'p Piece>) -> Result<bool> {
-        let reads = stream::iter(pieces).map(|piece| read_piece(self.store, &self.manifest.cluster_id, piece));
-        let (mut reads, mut is_intact) = (reads.buffer_unordered(OBJECTS_IN_FLIGHT), true);
-        while let Some(result) = reads.next().await {
-            is_intact &= self.record(owner, result.map(|bytes| bytes.len() as u64))?;
+    async fn check_piece(&self, piece: &Piece) -> Result<u32> {
+        if (self.should_read)(find(&self.pieces, &piece.name(self.cluster_id), piece.len)?) {
+            read_piece(self.store, self.cluster_id, piece).await?;
         }
-        Ok(is_intact)
+        Ok(piece.len)
+    }
+
+    async fn check_chunk(&self, group: GroupId, chunk: &Chunk, objects: &[Object]) -> Result<u32> {
+        let name = store_layout::chunk(self.cluster_id, group, chunk);
+        if (self.should_read)(find(objects, &name, chunk.len)?) {
+            read_chunk(self.store, &name, chunk).await?;
+        }
+        Ok(chunk.len)
     }
 
     /// Fails unless a pin of this point has all `chunks`. The others are those of failed attempts.
-    async fn check_pin(&self, group: GroupId, chunks: &[Chunk], objects: &[Object]) -> Result<()> {
-        let Manifest { cluster_id, id, .. } = self.manifest;
-        let mut error = Error::Missing { name: store_layout::pin(cluster_id, group, &format!("{id}-*")) };
-        for object in objects.iter().filter(|object| layout::point_of_pin(cluster_id, &object.name) == Some(*id)) {
+    async fn check_pin(&self, id: PointId, group: GroupId, chunks: &[Chunk], objects: &[Object]) -> Result<()> {
+        let mut error = Error::Missing { name: store_layout::pin(self.cluster_id, group, &format!("{id}-*")) };
+        for object in objects.iter().filter(|object| layout::point_of_pin(self.cluster_id, &object.name) == Some(id)) {
             let bytes = read_exactly(self.store, &object.name, object.size.min(pin::BYTES_MAX)).await?;
             let Some(names) = pin::decode(&bytes) else {
                 error = Error::damaged(&object.name, "its checksum does not match");
@@ -112,43 +134,50 @@ impl Verifier<'_> {
         }
         Err(error)
     }
+}
 
-    /// `objects` is the partition's listing, sorted by name.
-    async fn read_chunk(&self, group: GroupId, chunk: &Chunk, objects: &[Object]) -> Result<u64> {
-        let name = store_layout::chunk(&self.manifest.cluster_id, group, chunk);
-        let size = objects.binary_search_by(|object| object.name.cmp(&name)).map(|position| objects[position].size);
-        if let Some(size) = size.ok().filter(|size| *size != u64::from(chunk.len)) {
-            return Err(Error::damaged(&name, format!("it has {size} bytes instead of {}", chunk.len)));
-        }
-        let bytes = read_exactly(self.store, &name, chunk.len.into()).await?;
-        verify_chunk(chunk, &bytes).map_err(|error| Error::damaged(&name, error))?;
-        Ok(chunk.len.into())
-    }
-
-    /// Counts an object of the given size, or its damage. Returns whether it is intact.
-    fn record(&self, owner: &str, size: Result<u64>) -> Result<bool> {
-        let mut report = self.report.borrow_mut();
-        match size {
-            Ok(size) => {
-                (report.objects, report.bytes) = (report.objects + 1, report.bytes + size);
-                (self.on_progress)(report.bytes);
-                Ok(true)
-            }
-            Err(error) => record_damage(&mut report, owner, error).map(|()| false),
-        }
+/// Finds an object of this size in a listing.
+fn find<'a>(objects: &'a [Object], name: &str, size: u32) -> Result<&'a Object> {
+    match objects.binary_search_by(|object| object.name.as_str().cmp(name)).map(|position| &objects[position]) {
+        Ok(object) if object.size == u64::from(size) => Ok(object),
+        Ok(object) => Err(Error::damaged(name, format!("it has {} bytes instead of {size}", object.size))),
+        Err(_) => Err(Error::Missing { name: name.to_owned() }),
     }
 }
 
-/// Returns the error unless it is damage.
-fn record_damage(report: &mut Verification, owner: &str, error: Error) -> Result<()> {
-    let (name, problem) = match error {
-        Error::Missing { name } => (name, "it is missing".to_owned()),
-        Error::Damaged { name, reason } => (name, reason),
-        error => return Err(error),
-    };
-    report.damaged_count += 1;
-    if report.damaged.len() < LISTED_DAMAGE_MAX {
-        report.damaged.push(DamagedObject { owner: owner.to_owned(), name, problem });
+struct Report<'a> {
+    result: RefCell<Verification>,
+    manifest_name: &'a str,
+    bytes_total: Cell<u64>,
+    on_progress: &'a dyn Fn(u64, u64),
+}
+
+impl Report<'_> {
+    /// Counts an object of the given size, or its damage. Returns any other error.
+    fn add(&self, owner: &str, size: Result<u32>) -> Result<()> {
+        let (name, problem) = match size {
+            Ok(size) => {
+                self.count(size);
+                return Ok(());
+            }
+            Err(Error::Missing { name }) => (name, MISSING.to_owned()),
+            Err(Error::Damaged { name, reason }) => (name, reason),
+            Err(error @ Error::Omitted { .. }) => (self.manifest_name.to_owned(), error.to_string()),
+            Err(error) => return Err(error),
+        };
+        let mut result = self.result.borrow_mut();
+        result.damaged_count += 1;
+        result.damaged.push(DamagedObject { owner: owner.to_owned(), name, problem });
+        Ok(())
     }
-    Ok(())
+
+    fn add_intact(&self, pieces: &[Piece]) {
+        pieces.iter().for_each(|piece| self.count(piece.len));
+    }
+
+    fn count(&self, size: u32) {
+        let (mut result, total) = (self.result.borrow_mut(), self.bytes_total.get());
+        (result.objects, result.bytes) = (result.objects + 1, result.bytes + u64::from(size));
+        (self.on_progress)(result.bytes.min(total), total);
+    }
 }

@@ -108,4 +108,7 @@ pub(crate) struct Progress {
     pub(crate) partitions: Vec<EncodedEntry>,
     #[prost(string, optional, tag = "6")]
     pub(crate) error: Option<String>,
+    /// Set during an outage of the store, from feature level 5.
+    #[prost(string, optional, tag = "68")]
+    pub(crate) waiting_for: Option<String>,
 }

@@ -15,6 +15,10 @@ pub(super) struct CreateArgs {
     #[arg(long)]
     full: bool,
 
+    /// Leave out unavailable partitions and missing chunks, and list them, instead of failing
+    #[arg(long)]
+    skip_lost: bool,
+
     /// Write the restore point as a JSON object
     #[arg(long)]
     json: bool,
@@ -25,11 +29,16 @@ pub(super) struct CreateArgs {
 
 pub(super) async fn run(args: CreateArgs) -> Result<()> {
     let admin = args.connection.admin().await?;
-    let started = admin.start_backup(args.full).await.map_err(operation_error::convert)?;
+    let started = match args.skip_lost {
+        true => admin.start_partial_backup(args.full).await,
+        false => admin.start_backup(args.full).await,
+    };
+    let started = started.map_err(operation_error::convert)?;
     let point = match job::wait(&admin, started, "backup").await? {
         JobState::Created(point) => point,
         state => return Err(job::failure(state, "backup")),
     };
+    job::report_omissions(&point.omissions);
     let mut out = Out::stdout();
     if args.json {
         out.json(&point)?;

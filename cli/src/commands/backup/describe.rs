@@ -59,5 +59,6 @@ pub(super) async fn run(args: Args) -> Result<()> {
         ]);
     }
     out.table(table, args.table_options)?;
+    point.omissions.iter().try_for_each(|omission| out.line(format_args!("Left out {omission}")))?;
     out.flush()
 }

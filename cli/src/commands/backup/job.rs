@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use leat_client::Admin;
-use leat_client::cluster_api::{BackupJob, JobState};
+use leat_client::cluster_api::{BackupJob, JobState, Omission};
 
 use crate::commands::cluster::format_size;
 use crate::terminal::error::{Context as _, Error, Result};
 use crate::terminal::progress::TaskProgress;
+use crate::terminal::report;
 
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
@@ -15,7 +16,9 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 /// Shows the job's progress, and returns its final state.
 pub(super) async fn wait(admin: &Admin, mut job: BackupJob, noun: &str) -> Result<JobState> {
     let (mut progress, mut interval) = (TaskProgress::default(), POLL_INTERVAL_MIN);
+    let mut outage = OutageNotice::default();
     loop {
+        outage.update(job.waiting_for.as_deref(), &mut progress);
         match job.state {
             JobState::Queued => progress.show(None, &format!("waiting for an earlier {noun}"), None),
             JobState::Running { bytes_done, bytes_total } => show(&mut progress, bytes_done, bytes_total),
@@ -40,4 +43,24 @@ pub(super) fn failure(state: JobState, noun: &str) -> Error {
         JobState::Failed { reason } => Error::Failed(format!("the {noun} failed: {reason}")),
         state => Error::Failed(format!("the {noun} ended in an unexpected state: {state:?}")),
     }
+}
+
+/// Reports each outage of the store once, also if there is no terminal.
+#[derive(Default)]
+pub(crate) struct OutageNotice {
+    is_reported: bool,
+}
+
+impl OutageNotice {
+    pub(crate) fn update(&mut self, waiting_for: Option<&str>, progress: &mut TaskProgress) {
+        if let Some(reason) = waiting_for.filter(|_| !self.is_reported) {
+            *progress = TaskProgress::default();
+            report!("Waiting for {reason}");
+        }
+        self.is_reported = waiting_for.is_some();
+    }
+}
+
+pub(crate) fn report_omissions(omissions: &[Omission]) {
+    omissions.iter().for_each(|omission| report!("Left out {omission}"));
 }

@@ -46,6 +46,7 @@ pub(super) async fn run(args: Args) -> Result<()> {
         }
         let kind = match (&point.error, point.scheduled) {
             (Some(_), _) => "unreadable",
+            _ if !point.omissions.is_empty() => "partial",
             (None, true) => "scheduled",
             (None, false) => "manual",
         };

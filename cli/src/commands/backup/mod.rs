@@ -3,7 +3,7 @@
 mod create;
 mod delete;
 mod describe;
-mod job;
+pub(super) mod job;
 mod list;
 mod source;
 mod verify;

@@ -21,6 +21,10 @@ pub(super) struct SourceArgs {
     #[arg(long, requires = "from")]
     region: Option<String>,
 
+    /// The store's options, such as proxy_url, written as in leat.remote.options
+    #[arg(long, value_name = "OPTIONS", requires = "from")]
+    from_options: Option<String>,
+
     /// The id of the cluster, if the store has restore points of several
     #[arg(long = "source", value_name = "ID", allow_hyphen_values = true, requires = "from")]
     cluster_id: Option<String>,
@@ -37,9 +41,20 @@ pub(super) enum Source {
 
 impl SourceArgs {
     pub(super) async fn open(self) -> Result<Source> {
+        self.open_with(Store::clone).await
+    }
+
+    /// As [`Self::open`], with requests that wait for the end of an outage.
+    pub(super) async fn open_for_job(self) -> Result<Source> {
+        self.open_with(Store::for_job).await
+    }
+
+    async fn open_with(self, client: fn(&Store) -> Store) -> Result<Source> {
         let Some(url) = &self.from else { return Ok(Source::Cluster(self.connection.admin().await?)) };
         let config = StoreConfig::new(url, self.endpoint.as_deref(), self.region.as_deref());
+        let config = config.and_then(|config| config.with_options(self.from_options.as_deref().unwrap_or_default()));
         let store = config.and_then(|config| Store::open(&config)).map_err(|error| Error::Usage(error.to_string()))?;
+        let store = client(&store);
         let clusters = match self.cluster_id {
             Some(cluster_id) => vec![cluster_id],
             None => leat_backup::clusters(&store).await.map_err(convert)?,

@@ -33,7 +33,7 @@ pub(super) struct Args {
 }
 
 pub(super) async fn run(args: Args) -> Result<()> {
-    let result = verify(args.source.open().await?, args.id.as_deref()).await?;
+    let result = verify(args.source.open_for_job().await?, args.id.as_deref()).await?;
     let printed = print(&result, args.json);
     match result.damaged_count {
         0 => printed,

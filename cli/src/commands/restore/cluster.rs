@@ -3,13 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-use leat_backup::restore::cluster::{Request, Summary};
+use leat_backup::restore::cluster::{Request, Stores, Summary};
 use leat_broker::Config;
 use leat_config::Address;
-use leat_object_store::{Store, StoreConfig};
 
 use super::Args;
+use super::stores::StoreOptions;
 use crate::cluster::{Cluster, DEFAULT_DIR};
+use crate::commands::backup::job::report_omissions;
 use crate::commands::config::BrokerConfigSources;
 use crate::logging;
 use crate::secure::shell_quote;
@@ -20,23 +21,12 @@ use crate::terminal::progress::TaskProgress;
 use crate::terminal::signals::Signals;
 use crate::terminal::{instant, report};
 
-const URL_KEY: &str = "leat.remote.url";
-
 #[derive(Debug, clap::Args)]
 #[group(skip)]
 #[command(next_help_heading = "A new cluster")]
 pub(super) struct Options {
-    /// The object store: the leat.remote.url of the cluster that took the backup
-    #[arg(long, value_name = "URL")]
-    from: Option<String>,
-
-    /// The URL of the store's server, if it is not the cloud provider's own (leat.remote.endpoint)
-    #[arg(long, value_name = "URL", conflicts_with = "topic")]
-    endpoint: Option<String>,
-
-    /// The region of an S3 bucket (leat.remote.region)
-    #[arg(long, conflicts_with = "topic")]
-    region: Option<String>,
+    #[command(flatten)]
+    stores: StoreOptions,
 
     /// The data directory of the broker to restore [default: that of `leat broker`]
     #[arg(short, long, value_name = "DIR", conflicts_with_all = ["topic", "brokers"])]
@@ -62,6 +52,10 @@ pub(super) struct Options {
     #[arg(long, value_name = "ID@HOST:PORT,...", value_parser = voter, value_delimiter = ',', conflicts_with_all = ["topic", "brokers"])]
     voters: Vec<(i32, String)>,
 
+    /// With --voters: the rack of every broker [default: the racks that these node ids had]
+    #[arg(long, value_name = "ID=RACK,...", value_parser = rack, value_delimiter = ',', requires = "voters", conflicts_with_all = ["topic", "brokers"])]
+    racks: Vec<(i32, String)>,
+
     /// The id of the broker to restore (node.id)
     #[arg(long, value_name = "N", conflicts_with_all = ["topic", "brokers"])]
     node_id: Option<i32>,
@@ -85,57 +79,58 @@ fn voter(text: &str) -> Result<(i32, String), String> {
     Ok((id, address.parse::<Address>().map_err(|error| error.to_string())?.to_string()))
 }
 
+fn rack(text: &str) -> Result<(i32, String), String> {
+    let parsed = text.split_once('=').and_then(|(id, rack)| Some((id.parse().ok()?, rack.trim().to_owned())));
+    parsed.filter(|(_, rack)| !rack.is_empty()).ok_or_else(|| "write ID=RACK, such as 1=eu-west-1a".to_owned())
+}
+
 pub(super) fn run(args: &Args) -> Result<()> {
     logging::start("warn", logging::Format::Text)?;
     let options = &args.cluster;
-    let mut sets = options.set.clone();
-    sets.extend(options.from.iter().map(|url| (URL_KEY.to_owned(), absolute_if_path(url))));
-    let store_options = [("leat.remote.endpoint", &options.endpoint), ("leat.remote.region", &options.region)];
-    sets.extend(store_options.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value.clone()?))));
     let from_environment = std::env::var_os("LEAT_CONFIG").map(PathBuf::from).filter(|_| options.brokers.is_none());
-    let sources = BrokerConfigSources {
+    let mut sources = BrokerConfigSources {
         config: options.broker_config.clone().or(from_environment),
         data_dir: options.data_dir.clone(),
         node_id: options.node_id,
-        set: sets.clone(),
+        set: options.set.clone(),
         ..BrokerConfigSources::default()
     };
+    let stores = options.stores.open(&mut sources)?;
     let mut config = sources.load()?;
     config.derive_node_id().map_err(|error| Error::Usage(error.to_string()))?;
-    let store = open_store(&config)?;
     let request = Request {
         source: args.source.clone(),
         point: args.point.clone(),
         cluster_id: options.cluster_id.clone(),
         replication_factor: args.replication_factor.map(|factor| factor.unsigned_abs().into()),
+        racks: options.racks.iter().cloned().collect(),
+        skips_lost: args.skip_lost,
         ..Request::default()
     };
     let (summary, mut command) = match options.brokers {
-        Some(count) => restore_local_cluster(&store, request, options, count, &sets)?,
-        None => restore_broker(&store, request, options, &config, sources.config.as_deref())?,
+        Some(count) => restore_local_cluster(&stores, request, options, &config, count, &sources.set)?,
+        None => restore_broker(&stores, request, options, &config, sources.config.as_deref())?,
     };
-    for (key, value) in &sets {
+    match (summary.racks.get(&config.node_id), &config.broker_rack) {
+        (Some(rack), None) => sources.set.push(("broker.rack".to_owned(), rack.clone())),
+        (Some(assumed), Some(rack)) if assumed != rack => {
+            report!("Warning: replicas were placed as if this broker were in rack {assumed}, not {rack}; see --racks.");
+        }
+        (None, rack) if options.voters.len() > 1 && (rack.is_some() || summary.had_racks) => {
+            report!("Warning: replicas were placed without regard to racks; see --racks.");
+        }
+        _ => {}
+    }
+    for (key, value) in &sources.set {
         let is_sensitive = leat_config::secret_variable(key).is_some();
         command.extend(["--set".to_owned(), format!("{key}={}", if is_sensitive { "..." } else { value })]);
     }
     print(&summary, &command, options)
 }
 
-/// A broker accepts only absolute paths, since it may be started from anywhere.
-fn absolute_if_path(url: &str) -> String {
-    let absolute = std::path::absolute(url).ok().filter(|_| !url.contains("://") && Path::new(url).is_dir());
-    absolute.map_or_else(|| url.to_owned(), |path| path.display().to_string())
-}
-
-fn open_store(config: &Config) -> Result<Store> {
-    let usage = |error: leat_object_store::Error| Error::Usage(error.to_string());
-    let config = StoreConfig::from_config(config).map_err(usage)?;
-    Store::open(&config.ok_or_else(|| Error::Usage("--from: the URL is empty".to_owned()))?).map_err(usage)
-}
-
 /// Restores one data directory. Also returns the command that starts its broker.
 fn restore_broker(
-    store: &Store,
+    stores: &Stores,
     request: Request,
     options: &Options,
     config: &Config,
@@ -158,21 +153,22 @@ fn restore_broker(
         }
         add("--cluster", options.voters.iter().map(|(_, address)| address.as_str()).collect::<Vec<_>>().join(","));
     }
-    Ok((restore(store, Request { brokers, directories: vec![(node_id, directory)], ..request })?, command))
+    Ok((restore(stores, config, Request { brokers, directories: vec![(node_id, directory)], ..request })?, command))
 }
 
 /// Restores all nodes of a local cluster. Also returns the command that starts them.
 fn restore_local_cluster(
-    store: &Store,
+    stores: &Stores,
     mut request: Request,
     options: &Options,
+    config: &Config,
     count: u32,
     sets: &[(String, String)],
 ) -> Result<(Summary, Vec<String>)> {
     let directory = options.dir.clone().unwrap_or_else(|| DEFAULT_DIR.into());
     // Before the nodes are listed, since `leat cluster up` would start them as an empty cluster.
     if !std::fs::read_dir(&directory).is_ok_and(|mut entries| entries.next().is_some()) {
-        leat_backup::restore::cluster::check(store, &request, count).map_err(restore_error)?;
+        leat_backup::restore::cluster::check(&stores.source, &request, count).map_err(restore_error)?;
     }
     let (mut cluster, _) = Cluster::open_or_create(&directory, count as usize, options.base_port, options.secure)?;
     if cluster.state.nodes.len() != count as usize
@@ -191,7 +187,7 @@ fn restore_local_cluster(
         request.brokers.push((id, if count > 1 { format!("127.0.0.1:{}", node.ports.peers) } else { String::new() }));
         request.directories.push((id, node.data_dir(&cluster.directory)));
     }
-    let restored = restore(store, request)?;
+    let restored = restore(stores, config, request)?;
     cluster.state.sets = sets.to_vec();
     cluster.save()?;
     Ok((restored, ["leat", "cluster", "up", "--dir", &directory.display().to_string()].map(str::to_owned).to_vec()))
@@ -202,12 +198,12 @@ fn is_restoring(data_dir: &Path) -> bool {
     marker.is_ok_and(|marker| marker.is_some())
 }
 
-fn restore(store: &Store, request: Request) -> Result<Summary> {
-    let store = store.clone();
+fn restore(stores: &Stores, config: &Config, request: Request) -> Result<Summary> {
+    let (stores, config) = (stores.clone(), config.clone());
     block_on(async {
         let mut signals = Signals::catch()?;
         tokio::select! {
-            result = blocking(move || restore_with_progress(&store, request)) => result?,
+            result = blocking(move || restore_with_progress(&stores, &config, request)) => result?,
             _ = signals.next() => {
                 report!("The restore is incomplete. Run the same command again to continue.");
                 Err(Error::Interrupted)
@@ -216,14 +212,14 @@ fn restore(store: &Store, request: Request) -> Result<Summary> {
     })
 }
 
-fn restore_with_progress(store: &Store, request: Request) -> Result<Summary> {
+fn restore_with_progress(stores: &Stores, config: &Config, request: Request) -> Result<Summary> {
     let bar = Mutex::new(TaskProgress::default());
     let show = |done, total| {
         if let Ok(mut bar) = bar.lock() {
             bar.show(Some((done, total)), &format!("{} of {} MiB", done >> 20, total >> 20), None);
         }
     };
-    leat_backup::restore::cluster::restore(store, request, &show).map_err(restore_error)
+    leat_backup::restore::cluster::restore(stores, config, request, &show).map_err(restore_error)
 }
 
 fn restore_error(error: leat_backup::restore::Error) -> Error {
@@ -235,12 +231,20 @@ fn restore_error(error: leat_backup::restore::Error) -> Error {
 }
 
 fn print(summary: &Summary, command: &[String], options: &Options) -> Result<()> {
-    let Summary { cluster_id, source, point, created_ms, topics, partitions, has_access_control, has_chunks } = summary;
+    let Summary { cluster_id, source, point, created_ms, topics, partitions, has_access_control, .. } = summary;
     let (topics, partitions) = (format_count(*topics as u64, "topic"), format_count(*partitions, "partition"));
     let created = instant::format_iso(*created_ms);
     report!("Restored point {point} of cluster {source}, taken at {created}: {topics}, {partitions}.");
-    if *has_chunks {
-        report!("Of tiered records, only the objects' sizes were checked. `leat backup verify --from` reads them all.");
+    report_omissions(&summary.omissions);
+    if !summary.omissions.is_empty() {
+        report!("Warning: consumers skip these offsets. Recreate the pipelines that read or write these topics.");
+    }
+    if !summary.expiring_topics.is_empty() {
+        report!(
+            "Warning: retention will delete expired records of {}. To keep them, start the brokers with --set \
+             log.retention.check.interval.ms=86400000, and raise retention.ms of these topics.",
+            summary.expiring_topics.join(", ")
+        );
     }
     if *has_access_control && !options.secure {
         let remedy = match options.brokers {

@@ -1,6 +1,7 @@
 //! `leat restore`.
 
 mod cluster;
+mod stores;
 mod topic;
 
 use crate::session::{Connection, block_on};
@@ -21,6 +22,7 @@ and the same --voters, --cluster-id and --point. Then start the brokers.
 
 Examples:
   leat restore --from s3://bucket/leat --data-dir data
+  leat restore --from s3://replica/leat --set leat.remote.url=s3://drill/leat
   leat restore --from /backups --brokers 3 --replication-factor 3
   leat restore --from /bak --cluster-id b --node-id 1 --voters 1@a:9093,2@b:9093
   leat restore --topic orders --as orders-restored --config retention.ms=-1"
@@ -30,13 +32,18 @@ pub(crate) struct Args {
     #[arg(long, value_name = "ID")]
     point: Option<String>,
 
-    /// The cluster that took the restore point, if the store has several
+    /// The cluster that took the restore point, if the store has several. With --topic, the default is the
+    /// running cluster
     #[arg(long, value_name = "CLUSTER_ID", allow_hyphen_values = true)]
     source: Option<String>,
 
     /// Replicas of each partition [default: as many as it had, at most one per broker]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
+
+    /// Leave out the records of missing and damaged objects, and list them, instead of failing
+    #[arg(long)]
+    skip_lost: bool,
 
     #[command(flatten)]
     cluster: cluster::Options,

@@ -3,9 +3,10 @@
 use std::time::{Duration, Instant};
 
 use leat_client::Admin;
-use leat_client::cluster_api::{RestoreTopic, TopicRestore};
+use leat_client::cluster_api::{RestoreProgress, RestoreTopic, TopicRestore};
 
 use super::Args;
+use crate::commands::backup::job::{OutageNotice, report_omissions};
 use crate::operation_error;
 use crate::session::key_value;
 use crate::terminal::error::{Error, Result};
@@ -51,25 +52,38 @@ pub(super) async fn run(args: &Args, topic: &str) -> Result<()> {
     let restore = admin.restore_topic(&request).await.map_err(operation_error::convert)?;
     let TopicRestore { topic: name, source, point, partitions, .. } = &restore;
     let remedy = format!("{name} is incomplete and rejects producers; run this command again, or delete it");
-    tokio::select! {
-        result = wait_until_complete(&admin, &restore) => result.map_err(|error| error.context(&remedy))?,
+    let progress = tokio::select! {
+        result = wait_until_complete(&admin, &restore, args.skip_lost) => result.map_err(|error| error.context(&remedy))?,
         _ = signals.next() => {
             report!("{remedy}");
             return Err(Error::Interrupted);
         }
+    };
+    report_omissions(&progress.omissions);
+    if progress.has_expired_records {
+        report!(
+            "Warning: {name} has expired records, which retention now deletes. To keep them, delete the topic and \
+             restore it with --config retention.ms=-1."
+        );
     }
     let (mut out, partitions) = (Out::stdout(), format_count(partitions.unsigned_abs().into(), "partition"));
     out.line(format_args!("Restored {name} ({partitions}) from restore point {point} of cluster {source}"))?;
     out.flush()
 }
 
-async fn wait_until_complete(admin: &Admin, restore: &TopicRestore) -> Result<()> {
+async fn wait_until_complete(admin: &Admin, restore: &TopicRestore, skips_lost: bool) -> Result<RestoreProgress> {
+    let mut outage = OutageNotice::default();
     let (mut bar, mut furthest, mut progressed_at) = (TaskProgress::default(), 0, Instant::now());
     loop {
-        let progress = admin.poll_restore(restore).await.map_err(operation_error::convert)?;
+        let progress = match skips_lost {
+            true => admin.poll_partial_restore(restore).await,
+            false => admin.poll_restore(restore).await,
+        };
+        let progress = progress.map_err(operation_error::convert)?;
         if progress.is_complete {
-            return Ok(());
+            return Ok(progress);
         }
+        outage.update(progress.store_outage.as_deref(), &mut bar);
         if progress.offsets > furthest {
             (furthest, progressed_at) = (progress.offsets, Instant::now());
         }

@@ -37,7 +37,7 @@ fn mistakes_and_damage_are_named_and_a_repeated_restore_completes() {
     let voters = "--voters 1@127.0.0.1:1,2@127.0.0.1:2";
     for (options, code, message) in [
         ("--point 20200101T000000.000Z-1", 4, "no restore point 2020"),
-        ("--source other", 4, file_name(&prefix)),
+        ("--source other", 4, "no restore points of cluster other"),
         (&format!("--cluster-id {}", file_name(&prefix)), 1, "took the restore point"),
         ("--cluster-id taken", 1, "another cluster has it"),
         ("--cluster-id a/b", 2, "letters, digits"),

@@ -2,7 +2,10 @@
 //! running one, and `mistakes` has what is refused.
 
 mod cluster;
+mod damage;
 mod mistakes;
+mod placement;
+mod stores;
 mod topic;
 
 use std::collections::BTreeMap;
@@ -67,6 +70,14 @@ fn fails(bootstrap: &str, args: &str, code: i32, message: &str) {
     let output = run(bootstrap, args, "");
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(code) && error.contains(message), "leat {args}: {}: {error}", output.status);
+}
+
+/// Runs a command that succeeds, and returns its standard error.
+#[track_caller]
+fn notices(bootstrap: &str, args: &str) -> String {
+    let output = run(bootstrap, args, "");
+    assert!(output.status.success(), "leat {args}: {output:?}");
+    String::from_utf8(output.stderr).unwrap()
 }
 
 fn back_up(bootstrap: &str) {

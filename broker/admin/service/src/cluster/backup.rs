@@ -1,7 +1,7 @@
 //! Authorizes and audits the requests about restore points, which [`leat_backup`] serves.
 
 use leat_authorizer::operation::{Alter, Describe};
-use leat_cluster_api::{BackupRequest, BackupResponse};
+use leat_cluster_api::{BackupJob, BackupRequest, BackupResponse, JobState};
 use leat_metadata::acl::{Operation, Resource};
 
 use crate::audit::Changes;
@@ -11,7 +11,7 @@ impl Admin<'_> {
     /// Listing and describing need Describe on the cluster. Everything else needs Alter.
     pub async fn backup(self, caller: &Caller, request: BackupRequest) -> Result<BackupResponse> {
         let audited = match &request {
-            BackupRequest::Create { .. } => Some(("CreateBackup", None)),
+            BackupRequest::Create { .. } | BackupRequest::CreatePartial { .. } => Some(("CreateBackup", None)),
             BackupRequest::Delete { point } => Some(("DeleteBackup", Some(point.clone()))),
             _ => None,
         };
@@ -30,11 +30,18 @@ impl Admin<'_> {
             _ => self.authorize_cluster::<Alter>(caller).map(drop),
         }?;
         let mut response = leat_backup::handle_client_request(self.server, request).await?;
-        if let BackupResponse::Describe(point) = &mut response {
-            self.with_authorizer(caller, |authorizer| {
+        let points = match &mut response {
+            BackupResponse::Describe(point)
+            | BackupResponse::Job(BackupJob { state: JobState::Created(point), .. }) => std::slice::from_mut(point),
+            BackupResponse::List(points) => &mut points[..],
+            _ => &mut [],
+        };
+        self.with_authorizer(caller, |authorizer| {
+            for point in points {
                 point.topics.retain(|topic| authorizer.permits(Operation::Describe, Resource::Topic, &topic.name));
-            });
-        }
+                point.omissions.retain(|it| authorizer.permits(Operation::Describe, Resource::Topic, &it.topic));
+            }
+        });
         Ok(response)
     }
 }

@@ -1,5 +1,4 @@
-//! Restores a topic from a restore point. That can copy any topic of any cluster in the store, so it
-//! needs Alter on the cluster.
+//! Restores a topic from a restore point. That can copy any topic, so it needs Alter on the cluster.
 
 use leat_authorizer::operation::Alter;
 use leat_backup::restore::topic::Plan;
@@ -23,10 +22,15 @@ impl<'a> Admin<'a> {
     }
 
     /// Continues the restore of a topic, and returns its progress.
-    pub async fn poll_restore(self, caller: &'a Caller, topic_id: &'a str) -> Result<RestoreProgress> {
+    pub async fn poll_restore(
+        self,
+        caller: &'a Caller,
+        topic_id: &'a str,
+        skips_lost: bool,
+    ) -> Result<RestoreProgress> {
         self.authorize_cluster::<Alter>(caller)?;
         let topic_id = Uuid::parse_str(topic_id).map_err(|_| Error::invalid("The topic id is not a UUID."))?;
-        let progress = leat_backup::restore::topic::poll(self.server, topic_id).await;
+        let progress = leat_backup::restore::topic::poll(self.server, topic_id, skips_lost).await;
         progress.map_err(|error| Error::rejected(error.code, error.message))
     }
 

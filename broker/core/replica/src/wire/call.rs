@@ -10,7 +10,7 @@ use super::Group;
 pub struct Call {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    #[prost(oneof = "PeerRequest", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 23")]
+    #[prost(oneof = "PeerRequest", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 23, 68")]
     pub request: Option<PeerRequest>,
 }
 
@@ -85,6 +85,9 @@ pub enum PeerRequest {
     /// is its end offset, and its `body` is not empty once the partition is complete.
     #[prost(message, tag = "23")]
     RestorePartition(Group),
+    /// As `RestorePartition`, but leaves out what is lost. Sent from feature level 5.
+    #[prost(message, tag = "68")]
+    RestorePartitionPartially(Group),
 }
 
 /// A share group's state of a partition.

@@ -53,7 +53,12 @@ async fn run(context: &Context, body: &[u8]) -> leat_admin::Result<Response> {
         Request::Health => admin.cluster_health(caller).await.map(Response::Health),
         Request::Status { topic } => admin.cluster_status(caller, topic.as_deref()).await.map(Response::Status),
         Request::RestoreTopic(request) => admin.restore_topic(caller, &request).await.map(Response::RestoreTopic),
-        Request::PollRestore { topic_id } => admin.poll_restore(caller, &topic_id).await.map(Response::PollRestore),
+        Request::PollRestore { topic_id } => {
+            admin.poll_restore(caller, &topic_id, false).await.map(Response::PollRestore)
+        }
+        Request::PollPartialRestore { topic_id } => {
+            admin.poll_restore(caller, &topic_id, true).await.map(Response::PollRestore)
+        }
         Request::CheckRestart { broker } => admin.check_restart(caller, broker).await.map(Response::CheckRestart),
         Request::Backup(request) => admin.backup(caller, request).await.map(Response::Backup),
         Request::Change { change, execute } => {

@@ -19,6 +19,10 @@ pub enum Error {
     /// The checksums of a restore point are right, but its contents are not.
     #[error("the restore point is inconsistent: {0}")]
     Inconsistent(String),
+    #[error("{0}; choose an earlier --point, or add --skip-lost to restore everything else")]
+    Lost(crate::Error),
+    #[error("{0}. The new cluster needs a store that it can write to; name one with --set leat.remote.url=URL")]
+    Destination(leat_object_store::Error),
     #[error(transparent)]
     Backup(#[from] crate::Error),
     #[error(transparent)]
@@ -27,6 +31,16 @@ pub enum Error {
     Storage(#[from] leat_storage::Error),
     #[error("cannot start a thread: {0}")]
     Thread(#[from] std::io::Error),
+}
+
+impl Error {
+    /// Adds the remedy to the error of one partition, if a partial restore would get past it.
+    pub(super) fn in_partition(self) -> Error {
+        match self {
+            Error::Backup(error) if error.is_damage() => Error::Lost(error),
+            error => error,
+        }
+    }
 }
 
 impl From<leat_protocol::records::BatchError> for Error {

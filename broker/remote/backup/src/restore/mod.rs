@@ -7,6 +7,7 @@
 //! topic     one topic of a running cluster: restore point -> its leaders -> ordinary replication
 //! ```
 
+mod batch;
 pub mod cluster;
 mod error;
 mod point;

@@ -1,48 +1,48 @@
 //! Selects a restore point among those in a store.
 
-use crate::Manifest;
+use leat_config::remote::is_object_name;
+use leat_metadata::Image;
 use leat_object_store::Store;
 
 use crate::restore::{Error, Result};
+use crate::{Manifest, PointId};
 
 /// Selects the same restore point as no id.
 pub(crate) const LATEST: &str = "latest";
 
-/// Loads restore point `point` of cluster `source`; by default the latest. Without `source`, it
-/// looks in the cluster that has `point`, else in `own_cluster`, else in the store's only one.
-pub(crate) async fn find(
-    store: &Store,
-    source: Option<&str>,
-    point: Option<&str>,
-    own_cluster: Option<&str>,
-) -> Result<Manifest> {
-    let point = point.filter(|point| *point != LATEST);
-    let (url, mut candidates) = (store.url(), Vec::new());
-    // `source` only selects among the listed ids, so it cannot name another prefix.
-    let clusters = crate::clusters(store).await?;
-    for cluster in clusters.iter().filter(|cluster| source.is_none_or(|source| source == *cluster)) {
-        let mut points = crate::list(store, cluster).await?.into_iter();
-        let found = points.rfind(|id| point.is_none_or(|point| point == id.to_string()));
-        candidates.extend(found.map(|id| (cluster.as_str(), id)));
+/// Loads restore point `point` of cluster `source`, by default the latest. Reads no other prefix.
+pub(crate) async fn find_in(store: &Store, source: &str, point: Option<&str>) -> Result<Manifest> {
+    let is_cluster_id = is_object_name(source) && !source.contains('/');
+    let ids = if is_cluster_id { crate::list(store, source).await? } else { Vec::new() };
+    match select(&ids, point) {
+        Some(id) => Ok(crate::load(store, source, id).await?),
+        None if ids.is_empty() => Err(Error::NotFound(format!(
+            "{} has no restore points of cluster {source}; `leat backup list --from` shows those of all clusters, \
+             and --source selects one",
+            store.url()
+        ))),
+        None => Err(unknown_point(&format!("cluster {source}"), point)),
     }
-    if let Some(own) = candidates.iter().copied().find(|(cluster, _)| Some(*cluster) == own_cluster) {
-        candidates = vec![own];
+}
+
+/// As [`find_in`]. Without `source`, it looks in the cluster that has `point`, or else in the store's
+/// only one.
+pub(crate) async fn find(store: &Store, source: Option<&str>, point: Option<&str>) -> Result<Manifest> {
+    if let Some(source) = source {
+        return find_in(store, source, point).await;
     }
-    match (&candidates[..], source, point) {
-        ([(cluster, id)], ..) => Ok(crate::load(store, cluster, *id).await?),
-        ([], ..) if clusters.is_empty() => Err(Error::NotFound(format!(
+    let (url, clusters, mut candidates) = (store.url(), crate::clusters(store).await?, Vec::new());
+    for cluster in &clusters {
+        candidates.extend(select(&crate::list(store, cluster).await?, point).map(|id| (cluster, id)));
+    }
+    match &candidates[..] {
+        [(cluster, id)] => Ok(crate::load(store, cluster, *id).await?),
+        [] if clusters.is_empty() => Err(Error::NotFound(format!(
             "{url} has no restore points; it must be the leat.remote.url of a cluster that has taken a backup, \
              without the cluster's id"
         ))),
-        ([], Some(source), _) if !clusters.iter().any(|cluster| cluster == source) => Err(Error::NotFound(format!(
-            "{url} has no restore points of cluster {source}, only of {}",
-            clusters.join(", ")
-        ))),
-        ([], _, point) => Err(Error::NotFound(format!(
-            "{url} has no restore point {}; `leat backup list` shows the existing ones",
-            point.unwrap_or("any more")
-        ))),
-        (several, ..) => {
+        [] => Err(unknown_point(url, point)),
+        several => {
             let listed: Vec<_> = several.iter().map(|(cluster, id)| format!("{cluster} (point {id})")).collect();
             Err(Error::Invalid(format!(
                 "{url} has restore points of several clusters; choose one with --source or --point: {}",
@@ -50,4 +50,18 @@ pub(crate) async fn find(
             )))
         }
     }
+}
+
+fn select(ids: &[PointId], point: Option<&str>) -> Option<PointId> {
+    ids.iter().copied().rfind(|id| point.is_none_or(|point| point == LATEST || point == id.to_string()))
+}
+
+fn unknown_point(place: &str, point: Option<&str>) -> Error {
+    let point = point.unwrap_or("any more");
+    Error::NotFound(format!("{place} has no restore point {point}; `leat backup list` shows the existing ones"))
+}
+
+/// Whether the cluster of this image restricted who can read it.
+pub(super) fn has_access_control(image: &Image) -> bool {
+    image.has_users() || image.acls().iter().next().is_some()
 }

@@ -1,54 +1,80 @@
-//! Copies a partition's chunks below the new cluster id, within the store.
+//! Verifies a partition's chunks, and copies them below the new cluster id.
 
 use std::collections::HashMap;
 
-use crate::Error as BackupError;
+use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use leat_object_store::layout;
-use leat_storage::{Chunk, GroupId};
+use leat_storage::restore_target::substitute_chunk;
+use leat_storage::{Checkpoint, Chunk, GroupId, RemoteLog};
 
 use super::Context;
-use crate::restore::Result;
+use super::filler::LostEntries;
+use crate::PartitionEntry;
+use crate::piece::read_chunk;
+use crate::restore::{Error, Result};
 
 const CONCURRENT_COPIES: usize = 16;
 
-/// Copies the chunks that an earlier attempt has not, and checks the size of all. Their contents
-/// are verified whenever a broker reads them.
-pub(super) async fn copy(
+/// The most bytes of chunks that all threads hold in memory.
+pub(super) const MEMORY_BYTES_MAX: u32 = 256 << 20;
+
+/// Returns the new cluster's list of chunks, in which the lost ones have substitutes. With `copies`,
+/// writes those that an earlier attempt has not.
+pub(super) async fn restore(
     context: &Context<'_>,
-    group: GroupId,
-    chunks: &[Chunk],
-    on_copied: &dyn Fn(u64),
-) -> Result<()> {
-    if chunks.is_empty() {
-        return Ok(());
+    entry: &PartitionEntry,
+    checkpoint: &Checkpoint,
+    copies: bool,
+    advance: &dyn Fn(u64),
+) -> Result<RemoteLog> {
+    let Context { source, destination, manifest, cluster_id, .. } = context;
+    let mut existing = HashMap::new();
+    if copies && !checkpoint.remote.is_empty() {
+        let objects = destination.list(&layout::partition(cluster_id, entry.group)).await?;
+        existing.extend(objects.into_iter().map(|object| (object.name, object.size)));
     }
-    let Context { store, manifest, cluster_id, .. } = context;
-    let source = |chunk: &Chunk| layout::chunk(&manifest.cluster_id, group, chunk);
-    let copy = |chunk: &Chunk| layout::chunk(cluster_id, group, chunk);
-    let list_sizes = async || -> Result<HashMap<String, u64>> {
-        let objects = store.list(&layout::partition(cluster_id, group)).await?;
-        Ok(objects.into_iter().map(|object| (object.name, object.size)).collect())
-    };
-    let existing = list_sizes().await?;
-    let copy_one = async |chunk: &Chunk| -> Result<()> {
-        if existing.get(&copy(chunk)) != Some(&chunk.len.into()) {
-            match store.copy(&source(chunk), &copy(chunk)).await {
-                Err(error) if error.is_not_found() => return Err(BackupError::Missing { name: source(chunk) }.into()),
-                copied => copied?,
+    let restore_one = async |original: &Chunk| -> Result<Chunk> {
+        let _memory = context.chunk_memory.acquire_many(original.len.min(MEMORY_BYTES_MAX)).await;
+        let from = layout::chunk(&manifest.cluster_id, entry.group, original);
+        let (chunk, substitute) = match context.losses.reason(entry, &from) {
+            Some(reason) => {
+                context.omit(entry.omission(Some(original.base_offset..original.end_offset), reason));
+                substitute(entry.group, original, checkpoint).map(|(chunk, object)| (chunk, Some(object)))?
+            }
+            None => (*original, None),
+        };
+        let to = layout::chunk(cluster_id, entry.group, &chunk);
+        if copies && existing.get(&to) != Some(&chunk.len.into()) {
+            match substitute {
+                Some(object) => destination.put(&to, object).await?,
+                None => {
+                    let (object, _) = read_chunk(source, &from, &chunk).await?;
+                    match destination.can_copy_from(source) {
+                        true => destination.copy(&from, &to).await?,
+                        false => destination.put(&to, object).await?,
+                    }
+                }
             }
         }
-        on_copied(chunk.len.into());
-        Ok(())
+        context.note_timestamp(entry, chunk.max_timestamp);
+        advance(if copies { original.len.into() } else { 0 });
+        Ok(chunk)
     };
-    stream::iter(chunks).map(|chunk| copy_one(chunk)).buffer_unordered(CONCURRENT_COPIES).try_collect::<()>().await?;
-    let sizes = list_sizes().await?;
-    for chunk in chunks {
-        let size = sizes.get(&copy(chunk)).copied().unwrap_or(0);
-        if size != u64::from(chunk.len) {
-            let reason = format!("its copy has {size} bytes instead of {}", chunk.len);
-            return Err(BackupError::Damaged { name: source(chunk), reason }.into());
-        }
+    let chunks = stream::iter(checkpoint.remote.chunks()).map(|chunk| restore_one(chunk)).buffered(CONCURRENT_COPIES);
+    let mut list = RemoteLog::default();
+    match chunks.try_collect::<Vec<Chunk>>().await?.into_iter().all(|chunk| list.add(chunk, chunk.base_offset)) {
+        true => Ok(list),
+        false => Err(Error::Inconsistent(format!("the chunks of {} are not consecutive", entry.name()))),
     }
-    Ok(())
+}
+
+fn substitute(group: GroupId, lost: &Chunk, checkpoint: &Checkpoint) -> Result<(Chunk, Bytes)> {
+    let (indexes, offsets) = (lost.first_index..lost.next_index, lost.base_offset..lost.end_offset);
+    let mut frames = Vec::new();
+    LostEntries { indexes, offsets, terms: (0, i32::MAX) }.fill(checkpoint, |frame| {
+        frames.extend_from_slice(frame);
+        Ok(())
+    })?;
+    Ok(substitute_chunk(group, lost, &frames)?)
 }

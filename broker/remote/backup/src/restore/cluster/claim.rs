@@ -2,8 +2,9 @@
 //! chunks as orphans.
 //!
 //! Each node has the object `<cluster id>/restore/<node id>`. It contains the plan and, once the
-//! node is complete, its directory id. Every process writes its objects and then reads all, so of
-//! two conflicting restores at least one notices the other, without conditional writes.
+//! node is complete, its directory id and what it has left out. Every process writes its objects and
+//! then reads all, so of two conflicting restores at least one notices the other, without conditional
+//! writes.
 
 use leat_object_store::Store;
 use leat_protocol::Uuid;
@@ -20,6 +21,8 @@ pub(super) struct Claim<'a> {
     pub(super) store: &'a Store,
     pub(super) cluster_id: &'a str,
     pub(super) plan: &'a str,
+    /// See [`super::losses::Losses::fingerprint`].
+    pub(super) losses: &'a str,
 }
 
 impl Claim<'_> {
@@ -47,7 +50,7 @@ impl Claim<'_> {
                 ));
             };
             let is_elsewhere = |(node, directory): &&(i32, Uuid)| {
-                object.name == self.name(*node) && !rest.is_empty() && rest != completion(*directory)
+                object.name == self.name(*node) && !rest.is_empty() && !rest.starts_with(&completion(*directory))
             };
             if let Some((node, _)) = nodes.iter().find(is_elsewhere) {
                 return in_use(format!(
@@ -55,13 +58,20 @@ impl Claim<'_> {
                      empty one; for another cluster, choose a new --cluster-id"
                 ));
             }
+            if rest.split_once('\n').is_some_and(|(_, losses)| losses != self.losses) {
+                return in_use(
+                    "a node that is already restored has left out other objects; restore all nodes again with \
+                     --skip-lost and a new --cluster-id"
+                        .to_owned(),
+                );
+            }
         }
         Ok(())
     }
 
     pub(super) async fn acquire(&self, nodes: &[(i32, Uuid)]) -> Result<()> {
         for (node, _) in nodes {
-            self.store.put(&self.name(*node), self.plan.to_owned().into()).await?;
+            self.store.put(&self.name(*node), self.plan.to_owned().into()).await.map_err(Error::Destination)?;
         }
         self.check(nodes).await
     }
@@ -69,9 +79,11 @@ impl Claim<'_> {
     pub(super) async fn complete(&self, nodes: &[(i32, Uuid)]) -> Result<()> {
         self.check(nodes).await?;
         for (node, directory) in nodes {
-            self.store.put(&self.name(*node), format!("{}{}", self.plan, completion(*directory)).into()).await?;
+            self.store
+                .put(&self.name(*node), [self.plan, &completion(*directory), self.losses].concat().into())
+                .await?;
         }
-        Ok(())
+        self.check(nodes).await
     }
 
     fn prefix(&self) -> String {

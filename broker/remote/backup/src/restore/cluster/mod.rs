@@ -10,24 +10,33 @@
 
 mod chunks;
 mod claim;
+mod filler;
 mod log;
+mod losses;
 mod partitions;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use crate::Manifest;
+use leat_cluster_api::Omission;
+use leat_config::{Config, TopicConfig};
 use leat_metadata::{Broker, Image, Topic};
+use leat_node::clock::now_ms;
 use leat_node::server::Server;
 use leat_object_store::Store;
 use leat_protocol::Uuid;
 use leat_storage::restore_target::{RestoreMarker, RestoreTarget};
 use leat_storage::{BootstrapInfo, DataDir, Env, GroupId, InitialVoter};
+use parking_lot::Mutex;
 use tokio::runtime::{Builder, Runtime};
+use tokio::sync::Semaphore;
 
 use self::claim::Claim;
+use self::losses::Losses;
 use crate::restore::point::{self, LATEST};
 use crate::restore::{Error, Result};
+use crate::{Manifest, PartitionEntry};
 
 const CLUSTER_ID_BYTES_MAX: usize = 64;
 
@@ -45,10 +54,24 @@ pub struct Request {
     pub cluster_id: Option<String>,
     /// The node id and peer address of every broker. A standalone broker's address may be empty.
     pub brokers: Vec<(i32, String)>,
+    /// The rack of every broker. If it is empty, brokers on separate machines are assumed to be in the
+    /// racks that their node ids had.
+    pub racks: BTreeMap<i32, String>,
+    /// Leaves out the records of missing and damaged objects.
+    pub skips_lost: bool,
     /// Replaces the replication factor of every topic.
     pub replication_factor: Option<usize>,
     /// The nodes to restore here, with their data directories.
     pub directories: Vec<(i32, PathBuf)>,
+}
+
+/// The stores of a restore, which may be the same.
+#[derive(Debug, Clone)]
+pub struct Stores {
+    /// Has the restore point, and is only read.
+    pub source: Store,
+    /// The store of the new cluster.
+    pub destination: Store,
 }
 
 /// A completed restore.
@@ -63,8 +86,14 @@ pub struct Summary {
     pub partitions: u64,
     /// Whether it has users or ACLs, which only the brokers' configuration can enforce.
     pub has_access_control: bool,
-    /// Whether chunks were copied, whose contents were not read.
-    pub has_chunks: bool,
+    /// The racks over which the replicas were spread, by node id.
+    pub racks: BTreeMap<i32, String>,
+    /// Whether the old cluster had racks.
+    pub had_racks: bool,
+    /// What the restored nodes lack.
+    pub omissions: Vec<Omission>,
+    /// The topics that have records older than their `retention.ms`.
+    pub expiring_topics: Vec<String>,
 }
 
 /// A data directory that this process fills.
@@ -78,29 +107,45 @@ struct Node {
 #[derive(Debug)]
 struct Context<'a> {
     env: Env,
-    store: &'a Store,
+    source: &'a Store,
+    destination: &'a Store,
     manifest: Manifest,
     cluster_id: String,
     /// The metadata of the new cluster.
     image: Image,
     nodes: Vec<Node>,
+    losses: Losses,
+    chunk_memory: Semaphore,
+    omissions: Mutex<BTreeSet<Omission>>,
+    /// The timestamp of each topic's oldest batch or chunk.
+    oldest_timestamps: Mutex<BTreeMap<Uuid, i64>>,
 }
 
 /// Restores the nodes in `request.directories`. `on_progress` receives the bytes that are done and
-/// their total. Blocks, so call it outside of a runtime.
+/// their total. `config` has the brokers' defaults. Blocks, so call it outside of a runtime.
 ///
 /// # Errors
 /// The request is invalid, a directory or the cluster id is in use, an object is missing or damaged,
 /// or the store or a disk failed. Repeating the call continues where it stopped.
-pub fn restore(store: &Store, mut request: Request, on_progress: &(dyn Fn(u64, u64) + Sync)) -> Result<Summary> {
+pub fn restore(
+    stores: &Stores,
+    config: &Config,
+    mut request: Request,
+    on_progress: &(dyn Fn(u64, u64) + Sync),
+) -> Result<Summary> {
+    let Stores { source, destination } = stores;
     request.brokers.sort();
     request.validate()?;
     let (env, runtime) = (Env::default(), runtime()?);
     let interrupted = request.inspect_directories(&env)?;
-    let manifest = runtime.block_on(request.find_point(store, interrupted.first()))?;
-    let source_image = runtime.block_on(manifest.read_image(store))?;
+    let manifest = runtime.block_on(request.find_point(source, interrupted.first()))?;
+    let source_image = runtime.block_on(manifest.read_image(source))?;
+    if request.racks.is_empty() && request.directories.len() < request.brokers.len() {
+        let former_rack = |(id, _): &(i32, String)| Some((*id, source_image.broker(*id)?.rack.as_deref()?.to_owned()));
+        request.racks = request.brokers.iter().map(former_rack).collect::<Option<_>>().unwrap_or_default();
+    }
     let plan = request.plan(&manifest);
-    let is_resumable = |marker: &&RestoreMarker| marker.request == plan.as_bytes();
+    let is_resumable = |marker: &&RestoreMarker| marker.request.starts_with(plan.as_bytes());
     let resumed_id = interrupted.iter().find(is_resumable).map(|marker| marker.cluster_id.clone());
     let cluster_id = request.cluster_id.clone().or(resumed_id).unwrap_or_else(leat_node::peers::new_cluster_id);
     if cluster_id == manifest.cluster_id {
@@ -108,8 +153,12 @@ pub fn restore(store: &Store, mut request: Request, on_progress: &(dyn Fn(u64, u
             "{cluster_id} is the id of the cluster that took the restore point; choose a new --cluster-id"
         )));
     }
-    let claim = Claim { store, cluster_id: &cluster_id, plan: &plan };
-    let markers = request.markers(&env, &cluster_id, &plan)?;
+    let losses = match request.skips_lost {
+        true => runtime.block_on(Losses::find(source, &manifest, on_progress))?,
+        false => Losses::default(),
+    };
+    let claim = Claim { store: destination, cluster_id: &cluster_id, plan: &plan, losses: &losses.fingerprint() };
+    let markers = request.markers(&env, &cluster_id, &[claim.plan, claim.losses].concat())?;
     let directory_ids: Vec<_> = markers.iter().map(|(id, _, marker)| (*id, marker.directory_id)).collect();
     runtime.block_on(claim.check(&directory_ids))?;
     let open =
@@ -118,19 +167,35 @@ pub fn restore(store: &Store, mut request: Request, on_progress: &(dyn Fn(u64, u
     runtime.block_on(claim.acquire(&directory_ids))?;
 
     let seed = cluster_id.bytes().fold(0u32, |hash, byte| hash.wrapping_mul(0x0100_0193) ^ u32::from(byte));
-    let image = source_image.for_new_cluster(&request.brokers, request.replication_factor, seed);
-    let context = Context { env, store, manifest, cluster_id: cluster_id.clone(), image, nodes };
+    let image = source_image.for_new_cluster(&request.brokers, &request.racks, request.replication_factor, seed);
+    let context = Context {
+        env,
+        source,
+        destination,
+        manifest,
+        cluster_id: cluster_id.clone(),
+        image,
+        nodes,
+        losses,
+        chunk_memory: Semaphore::new(chunks::MEMORY_BYTES_MAX as usize),
+        omissions: Mutex::default(),
+        oldest_timestamps: Mutex::default(),
+    };
     let terms = partitions::restore_all(&context, on_progress)?;
     for node in &context.nodes {
         context.initialize(node, &request.brokers, &terms)?;
     }
     runtime.block_on(claim.complete(&directory_ids))?;
-    let Context { manifest, image, nodes, .. } = context;
+    let expiring_topics = context.expiring_topics(config);
+    let Context { manifest, image, nodes, omissions, .. } = context;
     nodes.into_iter().try_for_each(|node| node.target.complete())?;
     Ok(Summary {
         cluster_id,
-        has_access_control: image.has_users() || image.acls().iter().next().is_some(),
-        has_chunks: manifest.partitions.iter().any(|entry| entry.chunk_bytes > 0),
+        has_access_control: point::has_access_control(&image),
+        racks: request.racks,
+        had_racks: source_image.brokers().any(|broker| broker.rack.is_some()),
+        omissions: omissions.into_inner().into_iter().collect(),
+        expiring_topics,
         point: manifest.id.to_string(),
         source: manifest.cluster_id,
         created_ms: manifest.created_ms,
@@ -162,7 +227,7 @@ pub fn check_first_start(server: &Server) -> Result<()> {
     let is_local = |topic: &&Arc<Topic>| topic.partitions.iter().any(|it| it.replica_on(server.node_id).is_some());
     match image.tiered_topics().filter_map(|id| image.topic_by_id(id)).find(is_local) {
         Some(topic) => Err(Error::Invalid(format!(
-            "the restored topic {} has records in the object store; set leat.remote.url to the URL that it was restored from",
+            "the restored topic {} has records in the object store; set leat.remote.url as `leat restore` printed it",
             topic.name
         ))),
         None => Ok(()),
@@ -198,6 +263,10 @@ impl Request {
         if self.directories.len() < count && self.cluster_id.is_none() {
             return invalid("--voters needs --cluster-id: a new id, the same on every machine".to_owned());
         }
+        let has_rack = |(id, _): &(i32, String)| self.racks.contains_key(id);
+        if !self.racks.is_empty() && (self.racks.len() != count || !self.brokers.iter().all(has_rack)) {
+            return invalid("--racks must list the same node ids as --voters".to_owned());
+        }
         match self.replication_factor {
             Some(factor) if !(1..=count).contains(&factor) => {
                 invalid(format!("--replication-factor {factor}: it must be 1 to {count}, the number of brokers"))
@@ -230,12 +299,12 @@ impl Request {
         if let Some(marker) = interrupted.filter(|_| point.is_none_or(|point| point == LATEST)) {
             let plan = String::from_utf8_lossy(&marker.request);
             let field = |name| plan.lines().find_map(|line| line.strip_prefix(name));
-            match point::find(store, source.or(field("source ")), field("point "), None).await {
+            match point::find(store, source.or(field("source ")), field("point ")).await {
                 Err(Error::NotFound(_)) => {}
                 found => return found,
             }
         }
-        point::find(store, source, point, None).await
+        point::find(store, source, point).await
     }
 
     /// Everything on which the nodes of one restore must agree.
@@ -244,8 +313,9 @@ impl Request {
         let factor = self.replication_factor.map_or("unchanged".to_owned(), |factor| factor.to_string());
         let (source, point, voters) = (&manifest.cluster_id, manifest.id, voters.join(","));
         let cluster_id = self.cluster_id.as_deref().unwrap_or("(generated)");
+        let racks = if self.racks.is_empty() { String::new() } else { format!("racks {:?}\n", self.racks) };
         format!(
-            "source {source}\npoint {point}\nvoters {voters}\nreplication-factor {factor}\ncluster-id {cluster_id}\n"
+            "source {source}\npoint {point}\nvoters {voters}\n{racks}replication-factor {factor}\ncluster-id {cluster_id}\n"
         )
     }
 
@@ -277,6 +347,28 @@ fn not_empty(path: &std::path::Path) -> Error {
 }
 
 impl Context<'_> {
+    fn omit(&self, omission: Omission) {
+        self.omissions.lock().insert(omission);
+    }
+
+    /// Notes that a partition has records from this time. A negative one is unknown.
+    fn note_timestamp(&self, entry: &PartitionEntry, timestamp: i64) {
+        if timestamp >= 0 {
+            let mut timestamps = self.oldest_timestamps.lock();
+            timestamps.entry(entry.group.topic_id).and_modify(|it| *it = timestamp.min(*it)).or_insert(timestamp);
+        }
+    }
+
+    fn expiring_topics(&self, config: &Config) -> Vec<String> {
+        let cluster_configs = self.image.cluster_configs().iter().map(|(key, value)| (key.as_str(), value.as_str()));
+        let (config, timestamps) = (config.with_dynamic(cluster_configs, []), self.oldest_timestamps.lock());
+        let is_expiring = |topic: &&Arc<Topic>| {
+            let age_max = TopicConfig::resolve(&topic.configs, &config).age_max_ms();
+            age_max.zip(timestamps.get(&topic.id)).is_some_and(|(age, at)| at.saturating_add_unsigned(age) < now_ms())
+        };
+        self.image.topics().filter(is_expiring).map(|topic| topic.name.to_string()).collect()
+    }
+
     /// Writes a node's metadata log, hard state and identity. `terms` has the first term of each
     /// partition that this process has restored.
     fn initialize(&self, node: &Node, brokers: &[(i32, String)], terms: &[(GroupId, u64)]) -> Result<()> {

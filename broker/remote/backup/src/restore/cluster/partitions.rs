@@ -40,7 +40,7 @@ pub(super) fn restore_all(
         let runtime = runtime()?;
         let next = || queue.lock().next().filter(|_| failure.lock().is_none());
         while let Some(job) = next() {
-            let term = runtime.block_on(restore(context, job, &advance))?;
+            let term = runtime.block_on(restore(context, job, &advance)).map_err(Error::in_partition)?;
             terms.lock().push((job.entry.group, term));
         }
         Ok(())
@@ -84,9 +84,15 @@ async fn restore(context: &Context<'_>, job: Job<'_>, advance: &dyn Fn(u64)) -> 
     });
     let missing: Vec<Destination> = destinations.filter(|it| !it.directory.exists()).collect();
     let membership = encode_membership(&members(placement.replicas.iter().map(|replica| replica.id)));
-    let snapshot = context.manifest.read_snapshot(context.store, entry).await?;
-    let Some(snapshot) = snapshot.filter(|snapshot| snapshot.checkpoint.applied > 0) else {
-        missing.iter().try_for_each(|destination| log::write_empty(context, destination, &membership))?;
+    let snapshot = match context.losses.of_partition(&context.manifest, entry) {
+        Some(reason) => {
+            context.omit(entry.omission(None, reason));
+            None
+        }
+        None => context.manifest.read_snapshot(context.source, entry).await?,
+    };
+    let Some(mut snapshot) = snapshot.filter(|snapshot| snapshot.checkpoint.applied > 0) else {
+        missing.iter().try_for_each(|it| log::write_empty(context, it, &membership, entry.end_offset))?;
         return Ok(log::EMPTY_LOG_TERM);
     };
     // Skip the terms that the old cluster may have used after the restore point, and that its
@@ -95,12 +101,15 @@ async fn restore(context: &Context<'_>, job: Job<'_>, advance: &dyn Fn(u64)) -> 
     if i32::try_from(term).is_err() {
         return Err(Error::Inconsistent(format!("{}-{partition} has no leader epochs left", entry.topic)));
     }
-    if copies_chunks {
-        chunks::copy(context, entry.group, snapshot.checkpoint.remote.chunks(), advance).await?;
-    }
-    match missing.is_empty() {
-        true => advance(entry.piece_bytes),
-        false => log::write_snapshot(context, &snapshot, &missing, &membership, advance).await?,
+    snapshot.checkpoint.remote = chunks::restore(context, entry, &snapshot.checkpoint, copies_chunks, advance).await?;
+    // A log that an earlier attempt has written is read again only to list what it lacks.
+    if !missing.is_empty() || context.losses.affect(entry) {
+        log::write_snapshot(context, entry, &snapshot, &missing, &membership, advance).await?;
+    } else {
+        if entry.log_start_offset < entry.end_offset {
+            context.note_timestamp(entry, context.manifest.created_ms);
+        }
+        advance(entry.piece_bytes);
     }
     Ok(term)
 }

@@ -8,7 +8,6 @@
 //! The only progress is each partition's end offset, and a batch is appended only at its own offset.
 //! So any leader can continue at any time, and an attempt that is repeated or late has no effect.
 
-mod batch;
 mod partition;
 mod source;
 mod transactions;
@@ -26,8 +25,10 @@ use leat_object_store::Store;
 use leat_protocol::{ErrorCode, Uuid};
 use leat_storage::GroupId;
 
+use self::partition::Outcome;
 use self::source::Source;
 pub use self::workers::{handle_request, install};
+use crate::error::check_partial_level;
 use crate::restore::{Error, Result, point};
 
 /// The number of leaders that a poll queries at a time.
@@ -35,6 +36,9 @@ const CONCURRENT_CALLS: usize = 64;
 
 /// The code of a failure that ends the restore until it is requested again. Clients do not retry it.
 const FAILED: ErrorCode = ErrorCode::UNKNOWN_SERVER_ERROR;
+
+/// The code with which a leader reports that it waits for the end of an outage of the store.
+const WAITING: ErrorCode = ErrorCode::KAFKA_STORAGE_ERROR;
 
 /// The topic that a request restores.
 #[derive(Debug)]
@@ -56,8 +60,8 @@ pub async fn plan(server: &Server, request: &RestoreTopic) -> Result<Plan> {
     let existing = image.topic(name);
     let manifest = match existing.map(|topic| image.restore_source(topic.id)) {
         None => {
-            let (source, point) = (request.source.as_deref(), request.point.as_deref());
-            point::find(store, source, point, Some(&server.cluster_id)).await?
+            let source = request.source.as_deref().unwrap_or(&server.cluster_id);
+            point::find_in(store, source, request.point.as_deref()).await?
         }
         Some(Some(source)) if continues(request, source) => source::load_manifest(store, source).await?,
         Some(Some(RestoreSource { topic, point, .. })) => {
@@ -71,7 +75,7 @@ pub async fn plan(server: &Server, request: &RestoreTopic) -> Result<Plan> {
             )));
         }
     };
-    let source = Source::new(store, manifest, &request.topic).await?;
+    let source = Source::new(server, store, manifest, &request.topic).await?;
     let (cluster_id, point) = (source.manifest.cluster_id.clone(), source.manifest.id.to_string());
     let replicas = source.topic.partitions.first().map_or(1, |first| first.intended_replica_count());
     let brokers = leat_metadata::Placer::new(&image, |_| true).brokers();
@@ -106,17 +110,20 @@ fn store_of(server: &Server) -> Result<&Store> {
 }
 
 /// Lets the leader of each partition of a topic continue, and opens the topic to producers if all
-/// are complete.
-pub async fn poll(server: &Server, topic_id: Uuid) -> std::result::Result<RestoreProgress, ApiError> {
+/// are complete. With `skips_lost`, the offsets of missing and damaged objects become gaps.
+pub async fn poll(server: &Server, topic_id: Uuid, skips_lost: bool) -> std::result::Result<RestoreProgress, ApiError> {
     server.refresh_image().await?;
     let image = server.image();
+    if skips_lost {
+        check_partial_level(image.level())?;
+    }
     let deleted = || ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the topic was deleted during its restore");
     let topic = image.topic_by_id(topic_id).ok_or_else(deleted)?;
     if image.restore_source(topic_id).is_none() {
         let completed_partitions = topic.partition_count();
         return Ok(RestoreProgress { is_complete: true, completed_partitions, ..RestoreProgress::default() });
     }
-    let mut progress = poll_leaders(server, topic).await?;
+    let mut progress = poll_leaders(server, topic, skips_lost).await?;
     if progress.completed_partitions == topic.partition_count() {
         let completed = Kind::TopicRestoreCompleted(TopicRestoreCompleted { topic_id: topic_id.as_bytes().to_vec() });
         let outcomes = server.commit_records(vec![completed.into()]).await?;
@@ -125,9 +132,13 @@ pub async fn poll(server: &Server, topic_id: Uuid) -> std::result::Result<Restor
     Ok(progress)
 }
 
-async fn poll_leaders(server: &Server, topic: &Topic) -> std::result::Result<RestoreProgress, ApiError> {
+async fn poll_leaders(
+    server: &Server,
+    topic: &Topic,
+    skips_lost: bool,
+) -> std::result::Result<RestoreProgress, ApiError> {
     let groups = (0..topic.partition_count()).map(|partition| GroupId { topic_id: topic.id, partition });
-    let calls: Vec<_> = groups.map(|group| poll_leader(server, group)).collect();
+    let calls: Vec<_> = groups.map(|group| poll_leader(server, group, skips_lost)).collect();
     let mut responses = stream::iter(calls).buffered(CONCURRENT_CALLS).enumerate();
     let mut progress = RestoreProgress::default();
     while let Some((partition, response)) = responses.next().await {
@@ -135,20 +146,27 @@ async fn poll_leaders(server: &Server, topic: &Topic) -> std::result::Result<Res
             Ok(PeerResponse { index, body }) => {
                 progress.offsets = progress.offsets.saturating_add(index);
                 progress.completed_partitions += i32::from(!body.is_empty());
+                let outcome: Outcome = serde_json::from_slice(&body).unwrap_or_default();
+                progress.omissions.extend(outcome.omissions);
+                progress.has_expired_records |= outcome.has_expired_records;
             }
             Err(ApiError { code: FAILED, message }) => {
                 return Err(ApiError::new(FAILED, format!("cannot restore partition {partition}: {message}")));
             }
+            Err(ApiError { code: WAITING, message }) => progress.store_outage = Some(message.to_string()),
             Err(ApiError { message, .. }) => progress.waiting_for = Some(format!("partition {partition}: {message}")),
         }
     }
     Ok(progress)
 }
 
-async fn poll_leader(server: &Server, group: GroupId) -> std::result::Result<PeerResponse, ApiError> {
+async fn poll_leader(server: &Server, group: GroupId, skips_lost: bool) -> std::result::Result<PeerResponse, ApiError> {
     match server.leader_of(group).map_or(NO_LEADER, |observed| observed.leader) {
         NO_LEADER => Err(ApiError::new(ErrorCode::LEADER_NOT_AVAILABLE, "it has no leader")),
-        leader if leader == server.node_id => handle_request(server, group),
+        leader if leader == server.node_id => handle_request(server, group, skips_lost),
+        leader if skips_lost => {
+            server.peers.request(leader, PeerRequest::RestorePartitionPartially(group.into())).await
+        }
         leader => server.peers.request(leader, PeerRequest::RestorePartition(group.into())).await,
     }
 }

@@ -6,51 +6,110 @@ use std::sync::Arc;
 
 use bytes::BytesMut;
 use futures_util::StreamExt as _;
+use leat_cluster_api::Omission;
+use leat_node::clock::now_ms;
 use leat_node::partition::Partition;
 use leat_node::server::Server;
 use leat_node::shard::{ReplicaCommand, Ticket};
 use leat_protocol::records::BatchHeader;
 use leat_replica::{Acks, ProposalOutcome};
+use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
-use super::batch;
 use super::source::Source;
 use super::transactions::Uncommitted;
-use crate::restore::{Error, Result};
+use crate::restore::{Error, Result, batch};
+use crate::{PartitionEntry, PartitionSnapshot};
 
 /// Limits on the batches that are proposed and not yet committed.
 const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 const IN_FLIGHT_BATCHES_MAX: usize = 4096;
 
-/// Returns the partition's end offset once all its records are committed.
-pub(super) async fn restore(server: &Server, source: &Source, partition: &Arc<Partition>) -> Result<i64> {
+/// What the operator must know about a completed partition. JSON between brokers.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Outcome {
+    pub(super) end_offset: i64,
+    pub(super) omissions: Vec<Omission>,
+    pub(super) has_expired_records: bool,
+}
+
+/// Returns once all records of the partition are committed.
+pub(super) async fn restore(
+    server: &Server,
+    source: &Source,
+    partition: &Arc<Partition>,
+    skips_lost: bool,
+) -> Result<Outcome> {
     // A partition that was added during the restore stays empty.
     let Some(entry) = usize::try_from(partition.index()).ok().and_then(|index| source.entries.get(index)) else {
-        return Ok(0);
+        return Ok(Outcome::default());
     };
-    let Some(snapshot) = source.manifest.read_snapshot(&source.store, entry).await? else { return Ok(0) };
-    let (log_start, end) = (snapshot.checkpoint.log_start_offset, snapshot.checkpoint.end_offset_at_applied);
-    let uncommitted = Uncommitted::load(source, partition.index(), &snapshot.checkpoint).await?;
-    let mut appender = Appender::start(server, partition, log_start).await?;
-    let mut objects = pin!(source.batches(entry.group, &snapshot, appender.next_offset.max(log_start)));
-    while appender.next_offset < end
-        && let Some(batches) = objects.next().await.transpose()?
+    let Some(snapshot) = source.manifest.read_snapshot(&source.store, entry).await.transpose() else {
+        return Ok(Outcome::default());
+    };
+    let (mut appender, end) = (Appender::start(server, partition, entry.log_start_offset).await?, entry.end_offset);
+    let outcome = match snapshot {
+        Ok(snapshot) => append_records(&mut appender, source, entry, &snapshot, skips_lost).await?,
+        Err(error) if skips_lost && error.is_damage() => {
+            Outcome { omissions: vec![entry.omission(None, error)], ..Outcome::default() }
+        }
+        Err(error) => return Err(error.into()),
+    };
+    appender.skip_to(end).await?;
+    // Also if it has no effect: the entry is applied only once all earlier ones are synced.
+    appender.trim().await?;
+    match appender.next_offset {
+        offset if offset == end => Ok(Outcome { end_offset: end, ..outcome }),
+        offset => Err(Error::Inconsistent(format!("the partition ends at offset {end}, its copy at {offset}"))),
+    }
+}
+
+async fn append_records(
+    appender: &mut Appender<'_>,
+    source: &Source,
+    entry: &PartitionEntry,
+    snapshot: &PartitionSnapshot,
+    skips_lost: bool,
+) -> Result<Outcome> {
+    let (log_start, end, mut outcome) = (entry.log_start_offset, entry.end_offset, Outcome::default());
+    let (uncommitted, damage) = Uncommitted::load(source, entry.group.partition, &snapshot.checkpoint).await?;
+    match damage {
+        Some(error) if skips_lost => {
+            let offsets = uncommitted.first_open_offset().map(|first| first..end);
+            outcome.omissions.push(entry.omission(offsets, format!("only the open transactions, since {error}")));
+        }
+        Some(error) => return Err(error.into()),
+        None => {}
+    }
+    let expiry_ms = appender.partition.config().age_max_ms().map_or(0, |age| now_ms().saturating_sub_unsigned(age));
+    // A partial restore reads everything again, to also list what an earlier attempt has left out.
+    let mut read_end = if skips_lost { log_start } else { appender.next_offset.max(log_start) };
+    let (mut objects, mut damage) = (pin!(source.batches(entry.group, snapshot, read_end)), None);
+    while read_end < end
+        && let Some(batches) = objects.next().await
     {
+        let batches = match batches {
+            Err(Error::Backup(error)) if skips_lost && error.is_damage() => {
+                damage.get_or_insert(error);
+                continue;
+            }
+            batches => batches?,
+        };
         for (header, batch) in batches {
+            if let Some(error) = damage.take().filter(|_| read_end < header.base_offset) {
+                outcome.omissions.push(entry.omission(Some(read_end..header.base_offset), error));
+            }
+            read_end = read_end.max(header.next_offset());
             let is_visible = header.records_count > 0 && !header.is_control() && !uncommitted.contains(&header);
+            outcome.has_expired_records |= is_visible && (0..expiry_ms).contains(&header.max_timestamp);
             if is_visible && header.next_offset() > appender.next_offset.max(log_start) {
                 appender.skip_to(header.base_offset).await?;
                 appender.append(batch::without_producer(&header, &batch)).await?;
             }
         }
     }
-    appender.skip_to(end).await?;
-    // Also if it has no effect: the entry is applied only once all earlier ones are synced.
-    appender.trim().await?;
-    match appender.next_offset {
-        offset if offset == end => Ok(end),
-        offset => Err(Error::Inconsistent(format!("the partition ends at offset {end}, its copy at {offset}"))),
-    }
+    outcome.omissions.extend(damage.map(|error| entry.omission(Some(read_end..end), error)));
+    Ok(outcome)
 }
 
 /// Proposes consecutive batches without waiting for each.

@@ -8,12 +8,14 @@ use bytes::Bytes;
 use futures_util::stream::{self, Stream, StreamExt as _};
 use leat_metadata::Topic;
 use leat_metadata::record::RestoreSource;
+use leat_node::server::Server;
 use leat_object_store::{Store, layout};
 use leat_protocol::records::{self, BatchHeader};
 use leat_storage::{Chunk, GroupId};
 use tokio::sync::OnceCell;
 
-use crate::restore::{Error, Result};
+use crate::piece::read_chunk;
+use crate::restore::{Error, Result, point};
 
 /// With chunks of 64 MiB, a partition's restore holds at most 192 MiB.
 const READ_AHEAD_OBJECTS: usize = 2;
@@ -35,8 +37,19 @@ pub(super) async fn load_manifest(store: &Store, source: &RestoreSource) -> Resu
 }
 
 impl Source {
-    pub(super) async fn new(store: &Store, manifest: Manifest, name: &str) -> Result<Source> {
+    /// Fails for another cluster that has access control, unless the broker's own configuration allows
+    /// it: a permission in this cluster says nothing about that one.
+    pub(super) async fn new(server: &Server, store: &Store, manifest: Manifest, name: &str) -> Result<Source> {
         let (image, point) = (manifest.read_image(store).await?, manifest.id);
+        let cluster_id = &manifest.cluster_id;
+        let is_allowed =
+            *cluster_id == server.cluster_id || server.config().leat_restore_allowed_sources.contains(cluster_id);
+        if !is_allowed && point::has_access_control(&image) {
+            return Err(Error::Invalid(format!(
+                "cluster {cluster_id} has access control; to restore its topics here, start every broker with \
+                 leat.restore.allowed.sources={cluster_id}"
+            )));
+        }
         let Some(topic) = image.topic(name).filter(|topic| image.restore_source(topic.id).is_none()).cloned() else {
             return Err(Error::NotFound(format!(
                 "restore point {point} has no topic {name}; choose another with --point"
@@ -75,9 +88,7 @@ impl Source {
 
     async fn read_chunk(&self, group: GroupId, chunk: &Chunk) -> Result<Vec<Bytes>> {
         let name = layout::chunk(&self.manifest.cluster_id, group, chunk);
-        let bytes = self.store.get_range(&name, 0..chunk.len.into()).await?;
-        let frames = leat_storage::remote::verify_chunk(chunk, &bytes);
-        Ok(frames.map_err(|error| crate::Error::Damaged { name, reason: error.to_string() })?)
+        Ok(read_chunk(&self.store, &name, chunk).await?.1)
     }
 }
 

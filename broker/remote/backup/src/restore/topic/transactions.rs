@@ -26,15 +26,28 @@ pub(super) struct Uncommitted {
 }
 
 impl Uncommitted {
-    pub(super) async fn load(source: &Source, partition: i32, checkpoint: &Checkpoint) -> Result<Uncommitted> {
+    /// Also returns the damage, if any, due to which all open transactions count as undecided.
+    pub(super) async fn load(
+        source: &Source,
+        partition: i32,
+        checkpoint: &Checkpoint,
+    ) -> Result<(Uncommitted, Option<crate::Error>)> {
         let producers = ProducerState::decode(&checkpoint.producers).map_err(inconsistent)?;
         let open = producers.active().into_iter().filter_map(|it| Some((it.producer_id, it.txn_first_offset?)));
         let mut open: HashMap<i64, i64> = open.collect();
+        let mut damage = None;
         if !open.is_empty() {
-            let committing = source.committing.get_or_try_init(|| committing(source)).await?;
-            open.retain(|producer_id, _| !committing.contains(&(partition, *producer_id)));
+            match source.committing.get_or_try_init(|| committing(source)).await {
+                Ok(committing) => open.retain(|producer_id, _| !committing.contains(&(partition, *producer_id))),
+                Err(Error::Backup(error)) if error.is_damage() => damage = Some(error),
+                Err(error) => return Err(error),
+            }
         }
-        Ok(Uncommitted { aborted: producers.aborted(), open })
+        Ok((Uncommitted { aborted: producers.aborted(), open }, damage))
+    }
+
+    pub(super) fn first_open_offset(&self) -> Option<i64> {
+        self.open.values().copied().min()
     }
 
     pub(super) fn contains(&self, batch: &BatchHeader) -> bool {

@@ -6,18 +6,20 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use leat_metadata::ApiError;
 use leat_metadata::record::RestoreSource;
+use leat_metadata::{ApiError, INTEGRITY_LEVEL};
 use leat_node::partition::Partition;
 use leat_node::peers::PeerResponse;
 use leat_node::server::Server;
+use leat_object_store::Store;
 use leat_protocol::{ErrorCode, Uuid};
 use leat_storage::GroupId;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
+use super::partition::{self, Outcome};
 use super::source::{Source, load_manifest};
-use super::{FAILED, partition, store_of};
+use super::{FAILED, WAITING, store_of};
 use crate::restore::{Error, Result};
 
 /// The most partitions that a broker restores at a time. Each has a thread, because verifying a
@@ -42,26 +44,31 @@ struct State {
 #[derive(Default)]
 struct TopicState {
     /// Shared by the topic's jobs, and freed with the last one.
-    source: Weak<OnceCell<Source>>,
+    source: Weak<SharedSource>,
     partitions: HashMap<i32, Status>,
+}
+
+struct SharedSource {
+    store: Store,
+    source: OnceCell<Source>,
 }
 
 enum Status {
     /// Queued or running.
     Pending,
-    Complete {
-        end_offset: i64,
-    },
+    Complete(Outcome),
     Failed {
         error: ApiError,
         at: Instant,
+        skips_lost: bool,
     },
 }
 
 struct Job {
     partition: Arc<Partition>,
     origin: RestoreSource,
-    source: Arc<OnceCell<Source>>,
+    source: Arc<SharedSource>,
+    skips_lost: bool,
 }
 
 /// Lets the broker restore partitions. No thread runs until it does.
@@ -70,7 +77,11 @@ pub fn install(server: &Arc<Server>) {
 }
 
 /// Handles `PeerRequest::RestorePartition`. Does not block.
-pub fn handle_request(server: &Server, group: GroupId) -> std::result::Result<PeerResponse, ApiError> {
+pub fn handle_request(
+    server: &Server,
+    group: GroupId,
+    skips_lost: bool,
+) -> std::result::Result<PeerResponse, ApiError> {
     let (image, not_leader) =
         (server.image(), || ApiError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, "its leader is not ready"));
     let workers = server.restores.get().and_then(|workers| workers.clone().downcast::<Workers>().ok());
@@ -80,28 +91,39 @@ pub fn handle_request(server: &Server, group: GroupId) -> std::result::Result<Pe
         return Err(not_leader());
     };
     let high_watermark = partition.high_watermark();
-    let response = |body| Ok(PeerResponse { index: high_watermark.unsigned_abs(), body: Bytes::from_static(body) });
+    let response =
+        |body: &[u8]| Ok(PeerResponse { index: high_watermark.unsigned_abs(), body: Bytes::copy_from_slice(body) });
     let mut state = workers.state.lock();
     state.topics.retain(|topic_id, _| image.restore_source(*topic_id).is_some());
     let topic = state.topics.entry(group.topic_id).or_default();
     match topic.partitions.get(&group.partition) {
-        Some(Status::Pending) => return response(&[]),
-        Some(Status::Complete { end_offset }) if *end_offset <= high_watermark => return response(&[1]),
-        Some(Status::Failed { error, at }) if at.elapsed() < FAILURE_LIFETIME => {
+        Some(Status::Pending) => {
+            let outage = topic.source.upgrade().and_then(|source| source.store.waiting_for());
+            return outage.map_or_else(|| response(&[]), |outage| Err(ApiError::new(WAITING, outage)));
+        }
+        Some(Status::Complete(outcome)) if outcome.end_offset <= high_watermark => {
+            let body = serde_json::to_vec(outcome).ok().filter(|_| image.level() >= INTEGRITY_LEVEL);
+            return response(body.as_deref().unwrap_or(&[1]));
+        }
+        Some(Status::Failed { error, at, skips_lost: skipped })
+            if at.elapsed() < FAILURE_LIFETIME && *skipped == skips_lost =>
+        {
             let error = error.clone();
             topic.partitions.remove(&group.partition);
             return Err(error);
         }
         _ => {}
     }
-    let source = topic.source.upgrade().unwrap_or_default();
+    let store = store_of(server).map_err(|error| ApiError::new(FAILED, error.to_string()))?;
+    let new_source = || Arc::new(SharedSource { store: store.for_job(), source: OnceCell::new() });
+    let source = topic.source.upgrade().unwrap_or_else(new_source);
     topic.source = Arc::downgrade(&source);
     if state.threads < THREADS_MAX {
         workers.spawn().map_err(|error| ApiError::new(FAILED, error.to_string()))?;
         state.threads += 1;
     }
     state.topics.entry(group.topic_id).or_default().partitions.insert(group.partition, Status::Pending);
-    state.queue.push_back(Job { partition, origin: origin.clone(), source });
+    state.queue.push_back(Job { partition, origin: origin.clone(), source, skips_lost });
     response(&[])
 }
 
@@ -125,12 +147,16 @@ impl Workers {
     async fn drain_queue(&self, server: &Server) {
         while let Some(job) = self.next_job() {
             let status = match job.run(server).await {
-                Ok(end_offset) => Status::Complete { end_offset },
+                Ok(outcome) => Status::Complete(outcome),
                 Err(error) => {
                     tracing::warn!(partition = %job.partition.dir_name(), %error, "the restore of a partition has stopped");
                     let code =
                         if matches!(error, Error::Interrupted(_)) { ErrorCode::LEADER_NOT_AVAILABLE } else { FAILED };
-                    Status::Failed { error: ApiError::new(code, error.to_string()), at: Instant::now() }
+                    Status::Failed {
+                        error: ApiError::new(code, error.to_string()),
+                        at: Instant::now(),
+                        skips_lost: job.skips_lost,
+                    }
                 }
             };
             if let Some(topic) = self.state.lock().topics.get_mut(&job.partition.group.topic_id) {
@@ -149,11 +175,11 @@ impl Workers {
 }
 
 impl Job {
-    async fn run(&self, server: &Server) -> Result<i64> {
-        let load = async || {
-            let store = store_of(server)?;
-            Source::new(store, load_manifest(store, &self.origin).await?, &self.origin.topic).await
-        };
-        partition::restore(server, self.source.get_or_try_init(load).await?, &self.partition).await
+    async fn run(&self, server: &Server) -> Result<Outcome> {
+        let SharedSource { store, source } = &*self.source;
+        let load =
+            async || Source::new(server, store, load_manifest(store, &self.origin).await?, &self.origin.topic).await;
+        let source = source.get_or_try_init(load).await?;
+        partition::restore(server, source, &self.partition, self.skips_lost).await.map_err(Error::in_partition)
     }
 }

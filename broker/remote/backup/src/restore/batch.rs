@@ -1,4 +1,4 @@
-//! The batches that a restored topic consists of: plain ones, and empty ones that span gaps.
+//! The batches that a restore writes: plain ones, and empty ones that span gaps.
 
 use bytes::BytesMut;
 use leat_protocol::records::{self, BatchHeader, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP};

@@ -1,0 +1,210 @@
+//! Damage to a restore point is reported, and `--skip-lost` restores exactly what it does not list.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::{back_up, fails, file_name, files, notices, ok, ok_with_input, only_prefix, run, strs};
+use crate::harness::{Cluster, Partition, Process, TransactionalProducer, batch, wait_until};
+use crate::tiering::fixture::{Bucket, TieredBroker, fill, wait_until_only_remote};
+
+const PROBLEM: &str = "damaged_restore_points";
+
+fn offsets(bootstrap: &str, topic: &str) -> Vec<i64> {
+    let consume = format!(r"consume {topic} --exit --format %o\n -X isolation.level=read_committed");
+    ok(bootstrap, &consume).lines().map(|line| line.parse().unwrap()).collect()
+}
+
+/// The offsets below `end` that a command has not listed as left out.
+fn unlisted(notices: &str, topic: &str, end: i64) -> Vec<i64> {
+    let (mut remaining, prefix) = (Vec::from_iter(0..end), format!("Left out {topic}-0, "));
+    for range in notices.lines().filter_map(|line| line.strip_prefix(&prefix)?.split(':').next()) {
+        match range.split(' ').collect::<Vec<_>>()[..] {
+            ["offsets", first, "to", last] => {
+                let lost = first.parse::<i64>().unwrap()..=last.parse().unwrap();
+                remaining.retain(|offset| !lost.contains(offset));
+            }
+            ["all", "records"] => remaining.clear(),
+            _ => assert_eq!(range, "no records"),
+        }
+    }
+    remaining
+}
+
+/// Replaces or removes an object in one step, as a store does.
+fn replace(object: &Path, content: Option<&[u8]>) {
+    let Some(content) = content else { return fs::remove_file(object).unwrap() };
+    let temporary = object.with_extension("new");
+    fs::write(&temporary, content).and_then(|()| fs::rename(&temporary, object)).unwrap();
+}
+
+fn object_with(store: &Path, text: &str) -> PathBuf {
+    let has_text = |path: &PathBuf| fs::read(path).unwrap().windows(text.len()).any(|it| it == text.as_bytes());
+    files(store).into_keys().find(has_text).unwrap()
+}
+
+/// A broker with a restore point of a tiered and a local topic with three records each, and the
+/// objects that those have added to the store.
+fn backed_up_broker() -> (TieredBroker, [String; 2], BTreeSet<PathBuf>) {
+    let broker = TieredBroker::start(&["remote.log.manager.task.interval.ms=10"]);
+    let (mut tiered, mut local) = (broker.topic("tiered", &[]), Partition::with_configs(broker.target(), "local", &[]));
+    for offset in 0..3 {
+        fill(&mut local, 1);
+        fill(&mut tiered, 1);
+        wait_until_only_remote(&mut tiered, offset);
+    }
+    back_up(&broker.target().bootstrap());
+    let prefix = only_prefix(broker.bucket.path());
+    let objects = ["backups", "topics"].iter().flat_map(|name| files(&prefix.join(name)).into_keys()).collect();
+    (broker, [tiered.topic, local.topic], objects)
+}
+
+/// Calls `check` after a bit flip, a truncation and the removal of an object, and puts it back.
+fn with_each_damage(object: &Path, mut check: impl FnMut()) {
+    let intact = fs::read(object).unwrap();
+    let mut flipped = intact.clone();
+    flipped[intact.len() / 2] ^= 1;
+    for damaged in [Some(&flipped[..]), Some(&intact[..intact.len() / 2]), None] {
+        replace(object, damaged);
+        check();
+        replace(object, Some(&intact));
+    }
+}
+
+#[test]
+fn health_reports_damage_to_each_kind_of_object() {
+    let (broker, _, objects) = backed_up_broker();
+    let mut kinds = BTreeSet::new();
+    for object in objects.iter().filter(|object| kinds.insert(object.extension())) {
+        let intact = fs::read(object).unwrap();
+        with_each_damage(object, || {
+            wait_until(&format!("the damage to {} is reported", object.display()), || broker.has_problem(PROBLEM));
+            replace(object, Some(&intact));
+            wait_until("the problem is gone", || !broker.has_problem(PROBLEM));
+        });
+    }
+    assert!(kinds.len() >= 4, "{kinds:?}");
+}
+
+#[test]
+fn a_backup_does_not_inherit_a_piece_that_is_known_to_be_corrupt() {
+    let (broker, ..) = backed_up_broker();
+    let (bootstrap, piece) = (&broker.target().bootstrap(), super::largest(broker.bucket.path(), "piece"));
+    replace(&piece, Some(&vec![0; fs::read(&piece).unwrap().len()]));
+    wait_until("the damage is reported", || broker.has_problem(PROBLEM));
+    back_up(bootstrap);
+    ok(bootstrap, "backup verify");
+    ok(bootstrap, &format!("backup delete {}", file_name(piece.parent().unwrap())));
+    wait_until("the problem is gone", || !broker.has_problem(PROBLEM));
+}
+
+#[test]
+fn a_restore_refuses_any_damaged_object_or_lists_what_it_leaves_out() {
+    let (mut broker, topics, objects) = backed_up_broker();
+    broker.cluster.kill(1);
+    let (url, mut essential) = (broker.bucket.path().display(), BTreeSet::new());
+    for object in &objects {
+        let (own, directory) = (Bucket::new(), tempfile::tempdir().unwrap());
+        let (settings, data) = (own.settings(&[]), directory.path().join("data"));
+        let restore =
+            format!("restore --from {url} --data-dir {} --set {} --cluster-id new", data.display(), settings[0]);
+        with_each_damage(object, || {
+            assert!(!run("", &format!("backup verify --from {url}"), "").status.success(), "{object:?}");
+            // A restore needs no pin.
+            if !file_name(object).ends_with(".pin") {
+                let refusal = run("", &restore, "");
+                assert!(!refusal.status.success(), "{object:?}");
+                if !String::from_utf8_lossy(&refusal.stderr).contains("--skip-lost") {
+                    essential.insert(object);
+                }
+            }
+            if !object.exists() && !essential.contains(object) {
+                let listed = notices("", &format!("{restore} --skip-lost"));
+                let restored = Process::start(&data, "127.0.0.1:0", &strs(&settings));
+                for topic in &topics {
+                    let mut partition = Partition { topic: topic.clone(), connection: restored.target.connect() };
+                    assert_eq!(partition.append(batch(&["next"])), 3);
+                    let expected = [unlisted(&listed, topic, 3), vec![3]].concat();
+                    assert_eq!(offsets(&restored.target.bootstrap(), topic), expected, "{listed}");
+                    assert!(!file_name(object).ends_with(".chunk") || expected.len() >= 3, "{listed}");
+                }
+            }
+        });
+    }
+    assert_eq!(essential.len(), 2, "only the manifest and the metadata: {essential:?}");
+}
+
+#[test]
+fn transactions_keep_their_outcome_if_their_markers_are_lost() {
+    let mut broker = TieredBroker::start(&["transaction.state.log.num.partitions=1"]);
+    let bootstrap = &broker.target().bootstrap();
+    let mut orders = Partition::with_configs(broker.target(), "orders", &[]);
+    let [mut first, mut second] = ["first", "second"].map(|id| TransactionalProducer::of(broker.target(), id));
+    // Each backup ends a piece.
+    first.send(&mut orders, &["0 aborted"]);
+    second.send(&mut orders, &["1"]);
+    back_up(bootstrap);
+    orders.append(batch(&["2 is lost"]));
+    assert!(!first.end_txn(false).is_err() && !second.end_txn(true).is_err());
+    wait_until("the markers are written", || orders.list_offset(-1).offset == 5);
+    back_up(bootstrap);
+    first.send(&mut orders, &["5"]);
+    assert!(!first.end_txn(true).is_err());
+    wait_until("the marker is written", || orders.list_offset(-1).offset == 7);
+    back_up(bootstrap);
+    replace(&object_with(broker.bucket.path(), "2 is lost"), None);
+
+    let (topic, restore) = (&orders.topic, format!("restore --topic {} --as copy", orders.topic));
+    fails(bootstrap, &restore, 1, "--skip-lost");
+    assert_eq!(unlisted(&notices(bootstrap, &format!("{restore} --skip-lost")), topic, 7), [0, 1, 5, 6]);
+    assert_eq!(offsets(bootstrap, "copy"), [1, 5]);
+
+    broker.cluster.kill(1);
+    let mut restored = Cluster::builder(1).set(&broker.bucket.settings(&[])).build();
+    let node =
+        format!("--node-id 1 --voters 1@{} --data-dir {}", restored.peer_address(1), restored.directory(1).display());
+    let listed = notices("", &format!("restore --from {} {node} --skip-lost", broker.bucket.path().display()));
+    assert_eq!(unlisted(&listed, topic, 7), [0, 1, 5, 6]);
+    restored.restart_all();
+    assert_eq!(offsets(&restored.bootstrap(), topic), [1, 5]);
+    let added = restored.add();
+    ok(&restored.bootstrap(), &format!("cluster move {topic} --replicas {added} --execute"));
+    assert_eq!(offsets(&restored.address(added), topic), [1, 5]);
+}
+
+#[test]
+fn a_partial_backup_lists_a_missing_chunk() {
+    let (broker, [tiered, _], objects) = backed_up_broker();
+    let bootstrap = &broker.target().bootstrap();
+    let has_second = |object: &&PathBuf| file_name(object).starts_with(&format!("{:020}-", 1));
+    objects.iter().filter(has_second).for_each(|chunk| replace(chunk, None));
+    fails(bootstrap, "backup", 1, "--skip-lost");
+    assert_eq!(unlisted(&notices(bootstrap, "backup --skip-lost"), &tiered, 3), [0, 2]);
+    assert_eq!(unlisted(&ok(bootstrap, "backup describe"), &tiered, 3), [0, 2]);
+    ok(bootstrap, &format!("restore --topic {tiered} --as copy --skip-lost"));
+    assert_eq!(offsets(bootstrap, "copy"), [0, 2]);
+}
+
+#[test]
+fn a_partial_backup_lists_an_offline_partition() {
+    let (bucket, directory) = (Bucket::new(), tempfile::tempdir().unwrap());
+    let mut cluster = bucket.cluster(3, &[]);
+    let bootstrap = &cluster.bootstrap();
+    ok(bootstrap, "topic create single --partitions 1 --replication-factor 1 --config min.insync.replicas=1");
+    ok(bootstrap, "topic create orders --partitions 1");
+    for topic in ["single", "orders"] {
+        ok_with_input(bootstrap, &format!("produce {topic} --timeout 120"), "x\n");
+    }
+    cluster.kill((1..=3).find(|node| cluster.directory(*node).join("single-0").exists()).unwrap());
+    assert_eq!(offsets(bootstrap, "orders"), [0]);
+    let is_listed = |listed: String| unlisted(&listed, "single", 1).is_empty() && unlisted(&listed, "orders", 1) == [0];
+    assert!(is_listed(notices(bootstrap, "backup --skip-lost --timeout 120")));
+    drop(cluster);
+
+    let data = directory.path().join("data");
+    let restore = format!("restore --from {} --data-dir {}", bucket.path().display(), data.display());
+    fails("", &restore, 1, "left out partition single-0");
+    assert!(is_listed(notices("", &format!("{restore} --skip-lost"))));
+    let restored = Process::start(&data, "127.0.0.1:0", &strs(&bucket.settings(&[])));
+    assert_eq!(["orders", "single"].map(|topic| offsets(&restored.target.bootstrap(), topic).len()), [1, 0]);
+}

@@ -1,0 +1,43 @@
+//! A restore spreads replicas over racks, and warns of records that will expire.
+
+use leat_protocol::records::Compression;
+
+use super::{back_up, fails, notices, ok, ok_with_input};
+use crate::harness::{Partition, batch, keyed_batch, now_ms};
+use crate::tiering::fixture::TieredBroker;
+
+#[test]
+fn each_rack_gets_a_replica_of_every_partition() {
+    let (broker, directory) = (TieredBroker::start(&[]), tempfile::tempdir().unwrap());
+    let bootstrap = &broker.target().bootstrap();
+    ok(bootstrap, "topic create orders --partitions 6");
+    back_up(bootstrap);
+    let voters = [1, 2, 3, 4].map(|node| format!("{node}@127.0.0.1:{node}")).join(",");
+    let restore = |node: usize, racks: &str| {
+        let (url, data) = (broker.bucket.path().display(), directory.path().join(node.to_string()));
+        let options = format!("--cluster-id new --replication-factor 2 --voters {voters} --racks {racks}");
+        format!("restore --from {url} {options} --node-id {node} --data-dir {}", data.display())
+    };
+    fails("", &restore(4, "1=a,4=b"), 2, "the same node ids");
+    assert!(ok_with_input("", &restore(4, "1=a,2=a,3=a,4=b"), "").contains("broker.rack=b"));
+    assert!((0..6).all(|partition| directory.path().join(format!("4/orders-{partition}")).exists()));
+    fails("", &restore(3, "1=a,2=a,3=b,4=b"), 1, "racks");
+}
+
+#[test]
+fn a_restore_warns_of_expired_records() {
+    let broker = TieredBroker::start(&["log.retention.check.interval.ms=86400000"]);
+    let (bootstrap, directory) = (&broker.target().bootstrap(), tempfile::tempdir().unwrap());
+    let [mut old, mut new] =
+        ["old", "new"].map(|name| Partition::with_configs(broker.target(), name, &[("retention.ms", "3600000")]));
+    old.append(keyed_batch(Compression::None, now_ms() - 7_200_000, &[(None, Some("x"))]));
+    new.append(batch(&["x"]));
+    back_up(bootstrap);
+    let warns = |options: String| notices(bootstrap, &format!("restore --topic {options}")).contains("expired");
+    assert!(warns(format!("{} --as a", old.topic)) && !warns(format!("{} --as b", new.topic)));
+    assert!(!warns(format!("{} --as c --config retention.ms=-1", old.topic)));
+    let restore =
+        format!("restore --from {} --data-dir {}", broker.bucket.path().display(), directory.path().display());
+    let warning = notices("", &restore);
+    assert!(warning.contains(&format!("expired records of {}.", old.topic)), "{warning}");
+}
