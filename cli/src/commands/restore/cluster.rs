@@ -252,7 +252,7 @@ fn print(summary: &Summary, command: &[String], options: &Options) -> Result<()>
             None => "start each broker with its former security settings",
         };
         report!(
-            "Warning: the cluster has users or ACLs, and without its security settings a broker refuses to start or admits everyone; {remedy}."
+            "Warning: the cluster has access control, and without its security settings a broker refuses to start or admits everyone; {remedy}."
         );
     }
     match options.voters.len() > 1 {

@@ -63,5 +63,6 @@ fn unknown_point(place: &str, point: Option<&str>) -> Error {
 
 /// Whether the cluster of this image restricted who can read it.
 pub(super) fn has_access_control(image: &Image) -> bool {
-    image.has_users() || image.acls().iter().next().is_some()
+    let mut enforced = image.brokers().map(|broker| image.access_control(broker.node_id));
+    enforced.any(|it| it.authenticates || it.authorizes) || image.has_users() || image.acls().iter().next().is_some()
 }

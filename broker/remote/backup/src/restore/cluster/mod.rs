@@ -84,7 +84,7 @@ pub struct Summary {
     pub created_ms: i64,
     pub topics: usize,
     pub partitions: u64,
-    /// Whether it has users or ACLs, which only the brokers' configuration can enforce.
+    /// Whether it has access control, which only the brokers' configuration can enforce.
     pub has_access_control: bool,
     /// The racks over which the replicas were spread, by node id.
     pub racks: BTreeMap<i32, String>,
