@@ -37,6 +37,9 @@ pub enum Error {
     /// The stored bytes differ from those written.
     #[error("{} is corrupt at byte {position}: {what}", path.display())]
     Corrupt { path: PathBuf, position: u64, what: String },
+    /// An index contradicts its segment. It is rebuilt, unless the segment itself is corrupt.
+    #[error("{} does not match its segment", path.display())]
+    IndexMismatch { path: PathBuf },
     /// The caller passed a log entry that cannot be appended; nothing was written.
     #[error("cannot append: {what}")]
     InvalidFrame { what: String },
@@ -131,7 +134,7 @@ impl Error {
 
     /// Whether the data on disk is corrupt or unreadable.
     pub fn is_damage(&self) -> bool {
-        matches!(self, Self::Corrupt { .. }) || self.is_unreadable()
+        matches!(self, Self::Corrupt { .. } | Self::IndexMismatch { .. }) || self.is_unreadable()
     }
 
     pub(crate) fn is_unreadable(&self) -> bool {

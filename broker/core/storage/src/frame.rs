@@ -27,8 +27,9 @@ impl Kind {
     pub(crate) const INVENTORY: Self = Self(*b"INVT");
     pub(crate) const INCARNATIONS: Self = Self(*b"INCA");
     pub(crate) const RESTORING: Self = Self(*b"RSTR");
+    pub(crate) const SCRUB: Self = Self(*b"SCRB");
 
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::META,
         Self::CLUSTER,
         Self::BOOT,
@@ -40,6 +41,7 @@ impl Kind {
         Self::INVENTORY,
         Self::INCARNATIONS,
         Self::RESTORING,
+        Self::SCRUB,
     ];
 }
 

@@ -16,6 +16,7 @@
 //! | [`reader`] | [`LogReader`], for concurrent readers: byte ranges for fetch, entries for Raft, timestamp lookups |
 //! | [`remote`] | chunks in an object store: their list, format and cache |
 //! | [`compact`] | log compaction: retains the latest record of each key |
+//! | [`scrub`] | verifies an open log from the disk |
 //! | `segment` | one segment's files and formats |
 //! | [`data_dir`], [`hard_state`], [`checkpoint`], [`inventory`], [`incarnations`] | the small metadata files |
 //! | [`fs`] | the file system as a trait; one implementation injects faults for tests |
@@ -50,6 +51,7 @@ pub mod reader;
 pub mod remote;
 mod reserve;
 pub mod restore_target;
+pub mod scrub;
 mod segment;
 pub mod snapshot;
 pub mod strays;

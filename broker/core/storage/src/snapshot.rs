@@ -144,8 +144,10 @@ impl OpenSegment {
         if header.cleaned.is_some() {
             return Ok(None);
         }
-        let frame = scan::header_at(&*self.files.log, index::entry_at(&entries, last).0);
-        let frame = frame.map_err(|e| Error::io("read", &self.segment.path(FileKind::Log), e))?;
+        let (position, frame) = self.frame(last)?;
+        if position as usize + frame.size() != len as usize {
+            return Err(self.segment.index_mismatch(FileKind::Entries));
+        }
         let (index, term) = (header.first_index + last as u64, frame.partition_leader_epoch);
         Ok(Some(Fingerprint { base_offset: header.base_offset, len, index, term }))
     }
@@ -157,12 +159,7 @@ impl OpenSegment {
         if header.cleaned.is_some() {
             return Ok(self.extent.log_len);
         }
-        let entries = self.segment.entries(&self.files, &self.extent)?;
-        let next_entry = (index + 1).saturating_sub(header.first_index);
-        Ok(match usize::try_from(next_entry) {
-            Ok(next_entry) if next_entry < self.extent.entries => index::entry_at(&entries, next_entry).0,
-            _ => self.extent.log_len,
-        })
+        self.position_after((index + 1).saturating_sub(header.first_index))
     }
 }
 

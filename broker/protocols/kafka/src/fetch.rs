@@ -437,7 +437,7 @@ fn read_log(
         && reader.is_remote(offsets.start)
         && (downloads.failure(position).is_some() || !downloads.can_read(position));
     if !is_deferred {
-        match reader.read(offsets.start, offsets.end, bytes_limit, pass.bytes == 0) {
+        match reader.try_read(offsets.start, offsets.end, bytes_limit, pass.bytes == 0) {
             Err(error) if remote_read::is_remote(&error) => downloads.add(position, error),
             result => return result.map_err(|error| to_error_code(partition, &error)),
         }

@@ -122,6 +122,6 @@ fn largest_timestamp(segment: &Arc<Segment>) -> Result<i64> {
 fn first_timestamp(segment: &Arc<Segment>) -> Result<Option<i64>> {
     let opened = OpenSegment::new(segment)?;
     let first =
-        opened.walk(opened.first_position()?, |_, header| (!header.is_entry()).then_some(header.max_timestamp))?;
+        opened.walk(opened.position_after(0)?, |_, header| (!header.is_entry()).then_some(header.max_timestamp))?;
     Ok(first.filter(|timestamp| *timestamp > 0))
 }

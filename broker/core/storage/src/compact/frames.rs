@@ -4,11 +4,11 @@ use bytes::Bytes;
 use leat_protocol::records::BatchHeader;
 
 use super::cleanable::SourceSegment;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::segment::continuity::ContinuityChecker;
 use crate::segment::header::SegmentHeader;
 use crate::segment::name::FileKind;
-use crate::segment::scan::{BadFrame, ScanItem, Scanner};
+use crate::segment::scan::Scanner;
 
 /// Iterates over the frames after a segment's header.
 #[derive(Debug)]
@@ -36,17 +36,12 @@ impl FrameReader {
 
     /// Returns the next validated frame; corruption ends the pass.
     pub(super) fn next(&mut self, source: &SourceSegment) -> Result<Option<(BatchHeader, Bytes)>> {
-        let bad_frame = match self.scanner.next()? {
-            ScanItem::End => return Ok(None),
-            ScanItem::Frame { position, header, .. } => match self.continuity.check_next(&header) {
-                Ok(()) => return Ok(Some((header, self.scanner.share(&header)))),
-                Err(error) => BadFrame { position, reason: error.to_string() },
-            },
-            ScanItem::BadFrame(bad_frame) => bad_frame,
-        };
-        let error = Error::corrupt(&source.segment.path(FileKind::Log), bad_frame.position.into(), bad_frame.reason);
-        source.segment.mark_corrupt(&error);
-        Err(error)
+        let frame = self.scanner.next_valid(&mut self.continuity).inspect_err(|error| {
+            if error.is_damage() {
+                source.segment.mark_corrupt(error);
+            }
+        })?;
+        Ok(frame.map(|(_, header)| (header, self.scanner.share(&header))))
     }
 
     /// Position of the next frame.

@@ -9,6 +9,7 @@ use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
+pub(crate) mod direct;
 pub mod fault;
 mod fenced;
 pub mod io_proxy;

@@ -35,7 +35,7 @@ struct LogEnd {
 
 /// Changes that an append or roll has made and not yet published to readers.
 #[derive(Debug, Default)]
-pub(super) struct PendingChanges {
+struct PendingChanges {
     sealed: Vec<SealedSegment>,
     created: Vec<Arc<Segment>>,
     epochs: Vec<EpochEntry>,
@@ -58,6 +58,26 @@ impl Log {
     /// After an error nothing is appended; if the disk was full, the same call may succeed later.
     /// Entries are durable only after a sync.
     pub fn append(&mut self, frames: &[Bytes], now_ms: i64) -> Result<()> {
+        self.change_active_segment(|log| log.append_all(frames, now_ms))
+    }
+
+    /// Runs an atomic change of the active segment, during which no reader replaces its indexes.
+    fn change_active_segment(&mut self, change: impl Fn(&mut Self) -> Result<()>) -> Result<()> {
+        let Some(segment) = self.active.as_ref().map(|active| active.segment.clone()) else { return change(self) };
+        let mut attempt = || {
+            let mut rebuilt = segment.repair.writer_state.lock();
+            if let (Some(state), Some(active)) = (rebuilt.take(), &mut self.active) {
+                active.indexer.reset(state);
+            }
+            change(self)
+        };
+        match attempt() {
+            Err(Error::IndexMismatch { .. }) => segment.repair_indexes().and_then(|()| attempt()),
+            result => result,
+        }
+    }
+
+    fn append_all(&mut self, frames: &[Bytes], now_ms: i64) -> Result<()> {
         self.shared.check_online()?;
         self.now_ms = now_ms;
         let end = self.end();
@@ -97,10 +117,14 @@ impl Log {
             return Ok(());
         }
         self.now_ms = now_ms;
-        let mut changes = PendingChanges::default();
-        self.roll(&mut changes)?;
-        self.commit(changes);
-        Ok(())
+        self.roll_and_publish()
+    }
+
+    pub(super) fn roll_and_publish(&mut self) -> Result<()> {
+        self.change_active_segment(|log| {
+            let mut changes = PendingChanges::default();
+            log.roll(&mut changes).map(|()| log.commit(changes))
+        })
     }
 
     /// Appends as many frames as fit in the active segment, at least one, and returns how many.
@@ -128,8 +152,13 @@ impl Log {
         Ok(count)
     }
 
-    /// Publishes pending changes to readers. The log end is published last.
-    pub(super) fn commit(&mut self, changes: PendingChanges) {
+    /// Publishes pending changes to readers. Epochs are published first, and the log end last.
+    fn commit(&mut self, changes: PendingChanges) {
+        if !changes.epochs.is_empty() {
+            let mut epochs = Vec::clone(&self.shared.epochs.load());
+            epochs.extend(changes.epochs);
+            self.shared.epochs.store(Arc::new(epochs));
+        }
         for SealedSegment { segment, files, indexer_state, end_offset } in changes.sealed {
             segment.publish(&indexer_state, end_offset);
             segment.seal();
@@ -140,11 +169,6 @@ impl Log {
         }
         if !changes.created.is_empty() {
             self.publish_view(|view| view.segments.extend(changes.created));
-        }
-        if !changes.epochs.is_empty() {
-            let mut epochs = Vec::clone(&self.shared.epochs.load());
-            epochs.extend(changes.epochs);
-            self.shared.epochs.store(Arc::new(epochs));
         }
         self.shared.set_end(self.next_index, self.end_offset);
     }
@@ -168,7 +192,7 @@ impl Log {
 
     /// Seals the active segment, if any, and starts the next one. After an error the active segment
     /// stays active.
-    pub(super) fn roll(&mut self, changes: &mut PendingChanges) -> Result<()> {
+    fn roll(&mut self, changes: &mut PendingChanges) -> Result<()> {
         let header = SegmentHeader {
             identity: self.identity,
             base_offset: self.end_offset,

@@ -6,6 +6,7 @@
 //! returns [`crate::Error::Offline`].
 
 mod append;
+mod chain;
 mod config;
 pub(crate) mod manifest;
 mod open;
@@ -41,7 +42,7 @@ use uuid::Uuid;
 
 use crate::env::Env;
 use crate::error::Result;
-use crate::fs::FencedFs;
+use crate::fs::{FencedFs, Fs};
 use crate::reader::LogReader;
 use crate::segment::Segment;
 use crate::segment::indexer::Indexer;
@@ -182,7 +183,12 @@ impl Log {
     /// Gives up the directory, without a sync. On return, no checkpoint, compaction or reader of this
     /// log changes it any more, so that another log can take its place.
     pub fn release(self) {
-        self.fs.fence();
+        self.fence();
+    }
+
+    fn fence(&self) -> Arc<dyn Fs> {
+        self.shared.view.load().segments.iter().for_each(|segment| segment.supersede());
+        self.fs.fence()
     }
 
     /// Syncs everything and closes the files.

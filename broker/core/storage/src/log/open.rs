@@ -9,7 +9,6 @@ use std::time::Instant;
 
 use leat_protocol::records::BatchHeader;
 
-use super::append::PendingChanges;
 use super::manifest::{Manifest, SwapRange};
 use super::preallocation::Preallocation;
 use super::recover::{RecoveredLog, Recovery};
@@ -95,6 +94,7 @@ impl Log {
         log.roll_after_quarantine()?;
         log.finish_local_trim()?;
         log.delete_below_start(applied)?;
+        log.check_chain();
         log.report.duration = start.elapsed();
         Ok(log)
     }
@@ -140,9 +140,7 @@ impl Log {
     /// If the last segment was quarantined, rolls a new one after it.
     fn roll_after_quarantine(&mut self) -> Result<()> {
         if self.active.is_none() && !self.report.quarantined.is_empty() {
-            let mut changes = PendingChanges::default();
-            self.roll(&mut changes)?;
-            self.commit(changes);
+            self.roll_and_publish()?;
             self.sync()?;
         }
         Ok(())

@@ -133,7 +133,7 @@ impl Rescan<'_> {
         let Some(position) = indexes.position_of(entry_number) else {
             return Ok(segment_start);
         };
-        if !self.same_boot && indexes.check(position).is_err() {
+        if indexes.check(position).is_err() {
             return Ok(segment_start);
         }
         let Some(restart_point) = index::floor_offset(&indexes.index, u32::MAX, position.saturating_add(1)) else {
@@ -156,13 +156,22 @@ impl Rescan<'_> {
         let time_entry_count = index::partition_point(indexes.timeindex.len() / TIME_INDEX_ENTRY_LEN, |n| {
             index::time_at(&indexes.timeindex, n).offset <= restart_point.offset
         });
+        let index_entry_count = index::partition_point(indexes.index.len() / OFFSET_INDEX_ENTRY_LEN, |n| {
+            index::offset_at(&indexes.index, n).position <= restart_point.position
+        });
         let last_time_entry = time_entry_count.checked_sub(1).map(|n| index::time_at(&indexes.timeindex, n));
+        // The segment's largest timestamp, on which retention relies, continues from this entry.
+        let positions = self.header_len..self.file_len as u32;
+        let synced_index = &indexes.index[..index_entry_count * OFFSET_INDEX_ENTRY_LEN];
+        if last_time_entry.map_or(-1, |time| time.timestamp) < frame.max_timestamp && frame.records_count != 0
+            || last_time_entry.is_some_and(|time| !scan::has_batch(&*self.file, positions, synced_index, base, time))
+        {
+            return Ok(segment_start);
+        }
         let indexer_state = IndexerState {
             position: restart_point.position,
             entries: entry_number as u32,
-            index: index::partition_point(indexes.index.len() / OFFSET_INDEX_ENTRY_LEN, |n| {
-                index::offset_at(&indexes.index, n).position <= restart_point.position
-            }) as u32,
+            index: index_entry_count as u32,
             timeindex: time_entry_count as u32,
             bytes_since_index: 0,
             last_indexed_timestamp: last_time_entry.map_or(-1, |time| time.timestamp),

@@ -10,14 +10,13 @@ use std::sync::Arc;
 
 use leat_protocol::records::entry::{self, EntryKind};
 
+use super::chain::is_followed_by;
 use super::{Log, Shared};
 use crate::checkpoint::Checkpoint;
 use crate::env::Env;
 use crate::error::Result;
 use crate::remote::{RemoteChange, RemoteLog};
 use crate::segment::Segment;
-use crate::segment::index::ENTRY_LEN;
-use crate::segment::name::FileKind;
 
 /// The chunks and the log start of one checkpoint.
 #[derive(Debug, Clone, Default)]
@@ -112,20 +111,8 @@ impl Log {
     pub(super) fn finish_local_trim(&mut self) -> Result<()> {
         let segments = &self.shared.view.load_full().segments;
         let remote_count = self.publish_saved_tier().segment_count(segments);
-        let last_detached = (0..remote_count).rfind(|&n| !self.is_followed_by(&segments[n], &segments[n + 1]));
+        let last_detached = (0..remote_count).rfind(|&n| !is_followed_by(&segments[n], &segments[n + 1]));
         self.delete_remote_segments(segments, last_detached.map_or(0, |n| n + 1))
-    }
-
-    fn is_followed_by(&self, segment: &Segment, next: &Segment) -> bool {
-        let (Ok(header), Ok(next)) = (segment.header(), next.header()) else { return false };
-        let next_index = match header.cleaned {
-            Some(cleaned) => Some(cleaned.next_index),
-            None => {
-                let entries = self.env.fs.stat(&segment.path(FileKind::Entries)).ok();
-                entries.map(|entries| header.first_index + entries.len / ENTRY_LEN as u64)
-            }
-        };
-        next_index == Some(next.first_index)
     }
 
     /// Deletes the first `count` segments, and the quarantined files among them.

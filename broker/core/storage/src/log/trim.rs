@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use super::append::PendingChanges;
 use super::{Log, SyncTarget};
 use crate::checkpoint::EpochEntry;
 use crate::error::{Error, Result};
@@ -36,12 +35,11 @@ impl Log {
         }
         let all_expired = self.shared.log_start() == self.end_offset && self.next_index <= applied.saturating_add(1);
         if all_expired && self.active.as_ref().is_some_and(|active| active.indexer.state.has_records) {
-            let mut changes = PendingChanges::default();
-            match self.roll(&mut changes) {
+            match self.roll_and_publish() {
                 // If the new segment can't be created for now, the old one stays until a later
                 // call.
                 Err(error) if error.is_retryable() => {}
-                rolled => rolled.map(|()| self.commit(changes))?,
+                rolled => rolled?,
             }
         }
         self.delete_below_start(applied)
@@ -106,6 +104,7 @@ impl Log {
 
     /// Deletes a segment's files, `.log` first: the next startup removes orphaned indexes.
     fn delete_segment(&self, segment: &Segment) -> Result<()> {
+        segment.supersede();
         segment.close_files();
         FileKind::ALL.into_iter().try_for_each(|file_kind| ownership::remove(&*self.env.fs, &segment.path(file_kind)))
     }
@@ -124,7 +123,7 @@ impl Log {
 
     /// Deletes the log and its directory. Reads in progress can finish.
     pub fn delete(mut self) -> Result<()> {
-        self.env.fs = self.fs.fence();
+        self.env.fs = self.fence();
         self.shared.view.store(Arc::new(super::View::default()));
         delete_directory(&self.env, &self.directory, &self.identity)
     }

@@ -11,6 +11,7 @@ use crate::env::Env;
 use crate::error::{Error, Result};
 use crate::fs::Mode;
 use crate::ownership;
+use crate::reader::OpenSegment;
 use crate::segment::Segment;
 use crate::segment::header::SegmentHeader;
 use crate::segment::index;
@@ -33,9 +34,11 @@ impl Log {
         }
         let segment_index = self.segment_of_entry(&view.segments, index)?;
         let segment = &view.segments[segment_index];
-        let truncate_at = entry_position(segment, index)?;
+        let slot = (index - segment.header()?.first_index) as usize;
+        let (truncate_at, first_removed) = self.reader().with_view(|_| OpenSegment::new(segment)?.frame(slot))?;
         let term = self.shared.term_of(index - 1).unwrap_or(view.previous_term);
-        let end_offset = base_offset_at(segment, truncate_at)?;
+        let end_offset = first_removed.base_offset;
+        view.segments[segment_index..].iter().for_each(|segment| segment.supersede());
         // From here on readers see the shorter log.
         self.shared.set_end(index, end_offset);
         let outcome = self.truncate_files(&view.segments, segment_index, truncate_at);
@@ -96,27 +99,6 @@ impl Log {
     pub(super) fn segment_of_entry(&self, segments: &[Arc<Segment>], index: u64) -> Result<usize> {
         crate::reader::segment_of_entry(segments, index)
     }
-}
-
-fn entry_position(segment: &Arc<Segment>, index: u64) -> Result<u32> {
-    let files = segment.open()?;
-    let extent = segment.extent();
-    let entries = segment.entries(&files, &extent)?;
-    let entry_number = index - segment.header()?.first_index;
-    if entry_number >= extent.entries as u64 {
-        return Err(Error::corrupt(&segment.path(FileKind::Entries), 0, format!("it has no entry {index}")));
-    }
-    let position = index::entry_at(&entries, entry_number as usize).0;
-    match files.faulted_index() {
-        Some(file_kind) => Err(Error::corrupt(&segment.path(file_kind), 0, "it can't be read")),
-        None => Ok(position),
-    }
-}
-
-fn base_offset_at(segment: &Arc<Segment>, position: u32) -> Result<i64> {
-    let files = segment.open()?;
-    let header = crate::segment::scan::header_at(&*files.log, position);
-    Ok(header.map_err(|e| Error::io("read", &segment.path(FileKind::Log), e))?.base_offset)
 }
 
 /// Makes a segment the active one, up to position `truncate_at` or in full. Replaces its index

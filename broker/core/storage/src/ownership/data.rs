@@ -21,7 +21,7 @@ pub(crate) const STRAY_SUFFIX: &str = ".stray";
 const LOCK_FILE: &str = "lock";
 /// Exists while `leat restore` fills the directory.
 pub(crate) const RESTORING_FILE: &str = "restoring";
-const METADATA_FILE_NAMES: [&str; 11] = [
+const METADATA_FILE_NAMES: [&str; 12] = [
     LOCK_FILE,
     "meta",
     "cluster",
@@ -32,6 +32,7 @@ const METADATA_FILE_NAMES: [&str; 11] = [
     "reserve",
     "inventory",
     "incarnations",
+    "scrub",
     RESTORING_FILE,
 ];
 

@@ -42,15 +42,29 @@ pub(crate) fn replace_with_birth_time(fs: &dyn Fs, path: &Path, encode: impl FnO
     replace_with(fs, path, |file| fs::write_all_at(file, &encode(file.stat()?.birth_time), 0))
 }
 
+/// Replaces files of one directory. A full disk leaves all of them as they were; a crash may not.
+pub(crate) fn replace_all(fs: &dyn Fs, files: &[(PathBuf, &[u8])]) -> Result<()> {
+    let staged = files.iter().map(|(path, bytes)| stage(fs, path, |file| fs::write_all_at(file, bytes, 0)));
+    for (temp_path, (path, _)) in staged.collect::<Result<Vec<_>>>()?.iter().zip(files) {
+        rename(fs, temp_path, path)?;
+    }
+    files.first().map_or(Ok(()), |(path, _)| sync_parent(fs, path))
+}
+
 fn replace_with(fs: &dyn Fs, path: &Path, write: impl FnOnce(&dyn File) -> std::io::Result<()>) -> Result<()> {
+    rename(fs, &stage(fs, path, write)?, path)?;
+    sync_parent(fs, path)
+}
+
+/// Writes and syncs the next contents of `path` under a temporary name, which it returns.
+fn stage(fs: &dyn Fs, path: &Path, write: impl FnOnce(&dyn File) -> std::io::Result<()>) -> Result<PathBuf> {
     let mut temp_path = path.as_os_str().to_owned();
     temp_path.push(TEMP_SUFFIX);
     let temp_path = PathBuf::from(temp_path);
     let file = fs.open(&temp_path, Mode::Replace).map_err(|e| Error::io("create", &temp_path, e))?;
     write(&*file).map_err(|e| Error::io("write", &temp_path, e))?;
     file.sync_data().map_err(|e| Error::io("sync", &temp_path, e))?;
-    rename(fs, &temp_path, path)?;
-    sync_parent(fs, path)
+    Ok(temp_path)
 }
 
 /// The suffix of a file that is being written. Leftovers are removed at the next startup.

@@ -6,7 +6,6 @@ use super::{LogReader, OpenSegment, segment_of_entry};
 use crate::error::Result;
 use crate::log::View;
 use crate::remote::RemoteLog;
-use crate::segment::index;
 
 /// The entries that the next chunks will have.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,12 +72,7 @@ pub(super) fn position_of_entry(view: &View, index: u64) -> Result<(usize, u64)>
     }
     let position = segment_of_entry(&view.segments, index)?;
     let opened = OpenSegment::new(&view.segments[position])?;
-    let number = usize::try_from(index - opened.segment.header()?.first_index).unwrap_or(usize::MAX);
-    if number >= opened.extent.entries {
-        return Ok((position, opened.extent.log_len.into()));
-    }
-    let entries = opened.segment.entries(&opened.files, &opened.extent)?;
-    Ok((position, index::entry_at(&entries, number).0.into()))
+    Ok((position, opened.position_after(index - opened.segment.header()?.first_index)?.into()))
 }
 
 /// The local bytes from entry `index` to the log end.

@@ -78,13 +78,16 @@ impl LogReader {
         let (mut object, mut position) = (vec![0; len + footer_len_max as usize], header_len);
         object.truncate(len);
         let corrupt = |what: String| Error::corrupt(&last_segment.path(FileKind::Log), 0, what);
-        let changed = || corrupt(format!("entries from {first_index} changed while they were read"));
+        let changed = || last_segment.index_mismatch(FileKind::Entries);
+        let mut read_last_frame_len = 0;
         self.for_each_run(view, first_index..next_index, u64::MAX, &mut |run| {
             let buffer = object.get_mut(position..position + run.range.len as usize).ok_or_else(changed)?;
             position += buffer.len();
-            run.range.read_once_into(buffer)
+            read_last_frame_len = run.frame_lens().last().unwrap_or(0);
+            run.range.read_once_into(buffer)?;
+            run.check(buffer)
         })?;
-        if position != len {
+        if position != len || read_last_frame_len != last_frame_len {
             return Err(changed());
         }
 

@@ -11,15 +11,19 @@ use super::{FileRange, LogReader, OpenSegment, segment_of_entry};
 use crate::error::{Error, Result};
 use crate::log::View;
 use crate::segment::name::FileKind;
-use crate::segment::{Segment, index, scan};
+use crate::segment::{Segment, index};
+
+/// A search for a control frame validates the slots that it skips, unless that would read more of
+/// the log than this. It is the default distance between a pipeline's snapshots.
+const VALIDATED_SEARCH_BYTES_MAX: u64 = 16 << 20;
 
 /// Reads a file range into memory.
 type ReadFn<'a> = &'a dyn Fn(&FileRange) -> Result<Bytes>;
 
 /// Consecutive entries of one segment.
-pub(super) struct EntryRun<'a> {
-    pub(super) segment: &'a Arc<Segment>,
-    pub(super) range: FileRange,
+pub(crate) struct EntryRun<'a> {
+    pub(crate) segment: &'a Arc<Segment>,
+    pub(crate) range: FileRange,
     /// The segment's `.entries` file, and the run's slots in it.
     entries: &'a [u8],
     pub(super) slots: Range<usize>,
@@ -30,7 +34,18 @@ impl EntryRun<'_> {
         let start_of = |slot| index::entry_at(self.entries, slot).0 as usize;
         let end = self.range.position as usize + self.range.len as usize;
         let end_of = move |slot| if slot + 1 < self.slots.end { start_of(slot + 1) } else { end };
-        self.slots.clone().map(move |slot| end_of(slot) - start_of(slot))
+        self.slots.clone().map(move |slot| end_of(slot).saturating_sub(start_of(slot)))
+    }
+
+    /// Validates the run's slots against the bytes of its range.
+    pub(super) fn check(&self, mut bytes: &[u8]) -> Result<()> {
+        for (slot, len) in self.slots.clone().zip(self.frame_lens()) {
+            let listed = (len, index::entry_at(self.entries, slot).1);
+            let is_listed = BatchHeader::parse(bytes).is_ok_and(|header| (header.size(), header.is_entry()) == listed);
+            let rest = bytes.get(len..).filter(|_| is_listed);
+            bytes = rest.ok_or_else(|| self.segment.index_mismatch(FileKind::Entries))?;
+        }
+        Ok(())
     }
 }
 
@@ -81,6 +96,7 @@ impl LogReader {
         let mut frames = Vec::new();
         self.for_each_run(view, entries, max_bytes, &mut |run| {
             let mut bytes = read(&run.range)?;
+            run.check(&bytes)?;
             frames.extend(run.frame_lens().map(|len| bytes.split_to(len)));
             Ok(())
         })?;
@@ -88,7 +104,7 @@ impl LogReader {
     }
 
     /// Visits the first local `entries` that fit in `max_bytes`, but at least one. Reads only indexes.
-    pub(super) fn for_each_run(
+    pub(crate) fn for_each_run(
         &self,
         view: &View,
         entries: Range<u64>,
@@ -129,7 +145,7 @@ impl LogReader {
         Ok(())
     }
 
-    /// Raft index of the last control frame before entry `index`. Reads only index files of segments.
+    /// Raft index of the last control frame before entry `index`.
     /// In chunks it finds only the frames that pipelines recover from, and so no ticks.
     pub fn last_control_frame_before(&self, index: u64) -> Result<Option<u64>> {
         self.with_view(|view| match last_control_frame_before_in(view, index)? {
@@ -193,17 +209,15 @@ impl LogReader {
         }
         let opened = OpenSegment::new(&view.segments[segment_of_entry(&view.segments, index)?])?;
         let entry_number = index - opened.segment.header()?.first_index;
-        let entries = opened.segment.entries(&opened.files, &opened.extent)?;
         if entry_number >= opened.extent.entries as u64 {
             return Err(Error::IndexOutOfRange { index, first: view.first_index, next });
         }
-        let (position, _) = index::entry_at(&entries, entry_number as usize);
-        let path = opened.segment.path(FileKind::Log);
-        scan::header_at(&*opened.files.log, position).map_err(|e| Error::io("read", &path, e))
+        Ok(opened.frame(entry_number as usize)?.1)
     }
 }
 
 fn last_control_frame_before_in(view: &View, index: u64) -> Result<Option<u64>> {
+    let mut skipped_bytes = 0;
     for segment in view.segments.iter().rev() {
         let first = segment.header()?.first_index;
         if first >= index {
@@ -213,7 +227,14 @@ fn last_control_frame_before_in(view: &View, index: u64) -> Result<Option<u64>> 
         let entries = segment.entries(&opened.files, &opened.extent)?;
         let count = (index - first).min(opened.extent.entries as u64);
         let control_slot = (0..count).rev().find(|&n| index::entry_at(&entries, n as usize).1);
+        let skipped = control_slot.map_or(0, |n| n as usize + 1)..count as usize;
+        let [from, to] = [skipped.start, skipped.end].map(|slot| opened.listed_position(&entries, slot));
+        skipped_bytes += u64::from(to.saturating_sub(from));
+        if skipped_bytes <= VALIDATED_SEARCH_BYTES_MAX && !segment.verified.covers(from, to) {
+            opened.positions_of(&entries, skipped)?;
+        }
         if let Some(n) = control_slot {
+            opened.frame(n as usize)?;
             return Ok((first + n >= view.first_index).then_some(first + n));
         }
     }
@@ -262,12 +283,7 @@ impl OpenSegment {
         let end = end_of(from + read_count - 1);
         let mut ends = (from..from + read_count).map(end_of);
         if end > self.extent.log_len || ends.try_fold(start, |at, end| (at < end).then_some(end)).is_none() {
-            let path = self.segment.path(FileKind::Entries);
-            return Err(Error::corrupt(
-                &path,
-                from * index::ENTRY_LEN as u64,
-                "its positions do not ascend within the log",
-            ));
+            return Err(self.segment.index_mismatch(FileKind::Entries));
         }
         let len = end - start;
         let (range, slots) = (FileRange::new(self, &entries, start, len), from as usize..(from + read_count) as usize);

@@ -6,8 +6,8 @@ use leat_protocol::records::BatchHeader;
 use super::{FileRange, LogReader, OpenSegment};
 use crate::error::{Error, Result};
 use crate::log::View;
+use crate::segment::index;
 use crate::segment::name::FileKind;
-use crate::segment::{index, scan};
 
 /// Whole data batches of one segment or chunk.
 #[derive(Debug, Clone, Default)]
@@ -29,10 +29,22 @@ impl LogReader {
         self.with_view(|view| self.read_in(view, from, until, max_bytes, at_least_one))
     }
 
+    /// Like [`LogReader::read`], for a thread that must not wait for the rebuild of an index. After
+    /// [`Error::IndexMismatch`], [`LogReader::open_segment_at`] does that.
+    pub fn try_read(&self, from: i64, until: i64, max_bytes: u32, at_least_one: bool) -> Result<FetchSlice> {
+        let read = |view: &View| self.read_in(view, from, until, max_bytes, at_least_one);
+        match self.try_with_view(read) {
+            // The read has skipped to a later segment, which the caller would never open.
+            Err(Error::IndexMismatch { .. }) if !self.needs_open(from) => self.with_view(read),
+            result => result,
+        }
+    }
+
     /// Whether a read at this offset must open files first, which may block on the disk.
     pub fn needs_open(&self, offset: i64) -> bool {
         let view = self.shared.view.load();
-        view.segment_index_of(offset).is_some_and(|segment_index| !view.segments[segment_index].is_open())
+        view.segment_index_of(offset)
+            .is_some_and(|n| !view.segments[n].is_open() || view.segments[n].needs_index_repair())
     }
 
     /// Opens the files for a read at this offset. Ignores errors, since the read will hit them
@@ -40,7 +52,8 @@ impl LogReader {
     pub fn open_segment_at(&self, offset: i64) {
         let view = self.shared.view.load_full();
         if let Some(segment_index) = view.segment_index_of(offset) {
-            let _ = view.segments[segment_index].open();
+            let segment = &view.segments[segment_index];
+            let _ = segment.repair_indexes().and_then(|()| segment.open());
         }
     }
 
@@ -88,10 +101,7 @@ impl LogReader {
             false if at_least_one && limit > position => position + first_batch.size() as u32,
             false => return Ok(empty),
         };
-        let next_offset = opened.offset_after(&entries, end_position)?;
-        let mut slice = FetchSlice { next_offset, ..FetchSlice::default() };
-        opened.add_ranges(&entries, position, end_position, &mut slice);
-        Ok(slice)
+        opened.slice(&entries, position, end_position)
     }
 
     /// The batch that contains `from`, or the next one if compaction left a gap there. `from` lies
@@ -137,47 +147,39 @@ impl OpenSegment {
         Ok(located.map_or(self.extent.log_len, |(position, _)| position))
     }
 
-    /// The offset after the last batch before `end_position`, according to that batch's header. It
-    /// is validated when the batch is read.
-    fn offset_after(&self, entries: &[u8], end_position: u32) -> Result<i64> {
-        if end_position == self.extent.log_len && self.segment.header()?.cleaned.is_some() {
-            return Ok(self.extent.end_offset);
+    /// The batches from the one at `position` up to `end_position`, with one range for each run
+    /// between control frames. Validates the slots that bound a range; the range itself detects a
+    /// control frame within it.
+    fn slice(&self, entries: &[u8], position: u32, end_position: u32) -> Result<FetchSlice> {
+        let [first, end] = [position, end_position].map(|position| index::first_entry_at_or_after(entries, position));
+        if first >= end
+            || index::entry_at(entries, first) != (position, false)
+            || self.listed_position(entries, end) != end_position
+        {
+            return Err(self.segment.index_mismatch(FileKind::Entries));
         }
-        let path = self.segment.path(FileKind::Log);
-        let mut before =
-            (0..index::first_entry_at_or_after(entries, end_position)).rev().map(|n| index::entry_at(entries, n));
-        let last =
-            before.find(|(_, is_control)| !is_control).map(|(position, _)| scan::header_at(&*self.files.log, position));
-        let last = last.transpose().map_err(|e| Error::io("read", &path, e))?;
-        let next_offset = last.map_or(self.segment.base_offset, |last| last.next_offset());
-        if next_offset <= self.segment.base_offset || next_offset > self.extent.end_offset {
+        let next_slot = |from: usize, is_control| (from..end).find(|n| index::entry_at(entries, *n).1 == is_control);
+        let (mut slice, mut slot, mut run_start, mut last_batch) = (FetchSlice::default(), first, position, first);
+        while slot < end {
+            let run_end = next_slot(slot + 1, true).unwrap_or(end);
+            (last_batch, slot) = (run_end - 1, next_slot(run_end, false).unwrap_or(end));
+            let skipped =
+                if run_end < end { self.positions_of(entries, run_end..slot)? } else { end_position..end_position };
+            let len = skipped.start.checked_sub(run_start);
+            let len = len.ok_or_else(|| self.segment.index_mismatch(FileKind::Entries))?;
+            slice.ranges.push(FileRange::of_batches(self, entries, run_start, len));
+            slice.len += u64::from(len);
+            run_start = skipped.end;
+        }
+        // The offset is validated when the batch is read.
+        slice.next_offset = self.frame(last_batch)?.1.next_offset();
+        if end_position == self.extent.log_len && self.segment.header()?.cleaned.is_some() {
+            slice.next_offset = self.extent.end_offset;
+        }
+        if slice.next_offset <= self.segment.base_offset || slice.next_offset > self.extent.end_offset {
+            let path = self.segment.path(FileKind::Log);
             return Err(Error::corrupt(&path, end_position.into(), "no batch of this segment ends here"));
         }
-        Ok(next_offset)
-    }
-
-    /// Adds one range to `slice` for each run of record batches between two positions, skipping
-    /// control frames.
-    fn add_ranges(&self, entries: &[u8], position: u32, end_position: u32, slice: &mut FetchSlice) {
-        let mut add = |from: u32, to: u32| {
-            if from < to {
-                slice.ranges.push(FileRange::new(self, entries, from, to - from));
-                slice.len += u64::from(to - from);
-            }
-        };
-        let mut run_start = position;
-        let count = entries.len() / index::ENTRY_LEN;
-        for n in index::first_entry_at_or_after(entries, position)..count {
-            let (frame_start, is_control) = index::entry_at(entries, n);
-            if frame_start >= end_position {
-                break;
-            }
-            if is_control {
-                add(run_start, frame_start);
-                run_start =
-                    if n + 1 < count { index::entry_at(entries, n + 1).0.min(end_position) } else { end_position };
-            }
-        }
-        add(run_start, end_position);
+        Ok(slice)
     }
 }

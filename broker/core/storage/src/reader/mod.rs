@@ -9,13 +9,16 @@ mod backlog;
 mod chunk;
 mod entries;
 mod fetch;
+mod lookup;
 mod range;
 mod remote;
 mod remote_timestamp;
 mod retention;
 mod timestamp;
 
+use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use leat_protocol::records::BatchHeader;
 
@@ -46,7 +49,7 @@ pub(crate) struct OpenSegment {
     pub(crate) files: Arc<SegmentFiles>,
     pub(crate) extent: Extent,
     /// Leader epochs of the log; empty if the entries' terms are not needed.
-    epochs: Arc<Vec<EpochEntry>>,
+    pub(crate) epochs: Arc<Vec<EpochEntry>>,
 }
 
 impl LogReader {
@@ -137,9 +140,24 @@ impl LogReader {
         self.shared.view.load().segments.len()
     }
 
+    /// Like [`LogReader::try_with_view`], but rebuilds each index that contradicts the log, and
+    /// then retries.
+    pub(crate) fn with_view<R>(&self, read: impl Fn(&View) -> Result<R>) -> Result<R> {
+        let mut rebuilt = Vec::new();
+        loop {
+            match self.try_with_view(&read) {
+                Err(Error::IndexMismatch { path }) if !rebuilt.contains(&path) => {
+                    segment_of_file(&*self.view()?, &path).map_or(Ok(()), |segment| segment.repair_indexes())?;
+                    rebuilt.push(path);
+                }
+                result => return result,
+            }
+        }
+    }
+
     /// Calls the closure with the current view of the log. Retries if a file was deleted or an
     /// index page could not be read in the meantime.
-    pub(crate) fn with_view<R>(&self, read: impl Fn(&View) -> Result<R>) -> Result<R> {
+    fn try_with_view<R>(&self, read: impl Fn(&View) -> Result<R>) -> Result<R> {
         let mut view = self.view()?;
         loop {
             let faults_before = map::fault_count();
@@ -166,13 +184,13 @@ impl LogReader {
         }
     }
 
-    /// Opens a segment to read frames. The epochs cover all entries before the end that the caller
-    /// has seen.
+    /// Opens a segment to read frames. The epochs cover all entries of its extent.
     pub(crate) fn open(&self, segment: &Arc<Segment>) -> Result<OpenSegment> {
-        Ok(OpenSegment { epochs: self.shared.epochs.load_full(), ..OpenSegment::new(segment)? })
+        let opened = OpenSegment::new(segment)?;
+        Ok(OpenSegment { epochs: self.shared.epochs.load_full(), ..opened })
     }
 
-    fn view(&self) -> Result<Arc<View>> {
+    pub(crate) fn view(&self) -> Result<Arc<View>> {
         self.shared.check_online()?;
         Ok(self.shared.view.load_full())
     }
@@ -185,11 +203,14 @@ fn report_corruption(view: &View, error: &Error) {
         Error::Io { path, .. } if error.is_unreadable() => path,
         _ => return,
     };
-    if let Some(FileName::Segment(base, _)) = path.file_name().and_then(|name| name.to_str()).map(name::parse)
-        && let Some(segment) = view.segments.iter().find(|segment| segment.base_offset == base)
-    {
+    if let Some(segment) = segment_of_file(view, path) {
         segment.mark_corrupt(error);
     }
+}
+
+fn segment_of_file<'a>(view: &'a View, path: &Path) -> Option<&'a Arc<Segment>> {
+    let FileName::Segment(base, _) = name::parse(path.file_name()?.to_str()?) else { return None };
+    view.segments.iter().find(|segment| segment.base_offset == base)
 }
 
 /// Position in `segments` of the segment that contains entry `index`. Reads the headers of segments
@@ -230,8 +251,13 @@ fn segment_of_entry_with_corruption(segments: &[Arc<Segment>], index: u64) -> Re
 
 impl OpenSegment {
     pub(crate) fn new(segment: &Arc<Segment>) -> Result<Self> {
-        let files = segment.open()?;
-        Ok(Self { segment: segment.clone(), files, extent: segment.extent(), epochs: Arc::default() })
+        loop {
+            let generation = segment.repair.generation.load(Ordering::Acquire);
+            let (files, extent) = (segment.open()?, segment.extent());
+            if generation == segment.repair.generation.load(Ordering::Acquire) {
+                return Ok(Self { segment: segment.clone(), files, extent, epochs: Arc::default() });
+            }
+        }
     }
 
     /// Calls `visit` with the position and header of each batch and control frame from `position`
@@ -249,36 +275,5 @@ impl OpenSegment {
             }
         }
         Ok(None)
-    }
-
-    /// Position of the first entry.
-    pub(crate) fn first_position(&self) -> Result<u32> {
-        let entries = self.segment.entries(&self.files, &self.extent)?;
-        Ok(if entries.is_empty() { self.extent.log_len } else { index::entry_at(&entries, 0).0 })
-    }
-
-    /// Position and header of the data batch that contains `offset`, or of the next one if
-    /// compaction left a gap there; `None` after the segment's last record.
-    fn locate(&self, offset: i64) -> Result<Option<(u32, BatchHeader)>> {
-        let relative_offset = u32::try_from(offset - self.segment.base_offset).unwrap_or(0);
-        let offset_index = self.segment.index(&self.files, &self.extent)?;
-        let position = match index::floor_offset(&offset_index, relative_offset, self.extent.log_len) {
-            Some(entry) => entry.position,
-            None => self.first_position()?,
-        };
-        let located = self.walk(position, |position, header| {
-            (!header.is_entry() && header.last_offset() >= offset).then_some((position, *header))
-        })?;
-        match located {
-            // Only cleaned segments have offset gaps, so the index is wrong: it points past the
-            // batch.
-            Some((_, header))
-                if header.base_offset > offset.max(self.segment.base_offset)
-                    && self.segment.header()?.cleaned.is_none() =>
-            {
-                Err(Error::corrupt(&self.segment.path(FileKind::Index), 0, format!("it points past offset {offset}")))
-            }
-            located => Ok(located),
-        }
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use leat_protocol::records::{self, BatchError, BatchHeader};
+use leat_protocol::records::{self, BatchHeader};
 use nix::sys::resource::{UsageWho, getrusage};
 use rustix::fs::{Advice, fadvise};
 use rustix::io::ReadWriteFlags;
@@ -53,6 +53,8 @@ struct SegmentOrigin {
     /// Number of frames before this range in the segment, and the position of the last one.
     preceding_frames: (u64, Option<u32>),
     epochs: Arc<Vec<EpochEntry>>,
+    /// Whether the range is for a consumer, who must not get control frames.
+    excludes_control_frames: bool,
 }
 
 /// Where the bytes of a [`FileRange`] are.
@@ -68,14 +70,12 @@ impl FileRange {
     /// Creates a range of consecutive frames of a segment. `entries` is the content of the
     /// segment's `.entries` file.
     pub(crate) fn new(opened: &OpenSegment, entries: &[u8], position: u32, len: u32) -> Self {
-        let frames = index::first_entry_at_or_after(entries, position);
-        let last = frames.checked_sub(1).map(|last| index::entry_at(entries, last).0);
-        let origin = SegmentOrigin {
-            file: opened.files.log.clone(),
-            segment: opened.segment.clone(),
-            preceding_frames: (frames as u64, last),
-            epochs: opened.epochs.clone(),
-        };
+        Self { position: position.into(), len, origin: Origin::Segment(SegmentOrigin::new(opened, entries, position)) }
+    }
+
+    /// Like [`FileRange::new`], for frames that `entries` lists as record batches.
+    pub(super) fn of_batches(opened: &OpenSegment, entries: &[u8], position: u32, len: u32) -> Self {
+        let origin = SegmentOrigin { excludes_control_frames: true, ..SegmentOrigin::new(opened, entries, position) };
         Self { position: position.into(), len, origin: Origin::Segment(origin) }
     }
 
@@ -99,10 +99,13 @@ impl FileRange {
     /// Fails if the range is unreadable or corrupt.
     pub fn read_to_bytes(&self) -> Result<Bytes> {
         let bytes = self.read()?;
-        if !self.is_verified() {
-            self.verify(&bytes)?;
+        let unwanted = if self.is_verified() { Vec::new() } else { self.verify(&bytes)? };
+        if unwanted.is_empty() {
+            return Ok(bytes);
         }
-        Ok(bytes)
+        let mut batches = Vec::from(bytes);
+        unwanted.into_iter().rev().for_each(|frame| drop(batches.drain(frame)));
+        Ok(batches.into())
     }
 
     /// Reads the range for one-time use: it is evicted from the page cache afterwards unless it was
@@ -124,7 +127,7 @@ impl FileRange {
                 }
                 Origin::Chunk(part) => buffer.copy_from_slice(part.bytes(self.positions())),
             }
-            self.verify(buffer)
+            self.verify(buffer).map(drop)
         })
     }
 
@@ -182,9 +185,9 @@ impl FileRange {
     /// # Errors
     /// Same as [`FileRange::read_to_bytes`].
     pub fn load_and_verify(&self) -> Result<()> {
-        match self.origin {
-            Origin::Segment(_) => self.verify(&self.read()?),
-            Origin::Chunk(_) => Ok(()),
+        match &self.origin {
+            Origin::Segment(origin) if !self.verify(&self.read()?)?.is_empty() => Err(origin.outdated_error()),
+            _ => Ok(()),
         }
     }
 
@@ -217,21 +220,36 @@ impl FileRange {
         from..from.saturating_add(self.len)
     }
 
-    fn verify(&self, mut bytes: &[u8]) -> Result<()> {
-        let Origin::Segment(origin) = &self.origin else { return Ok(()) };
+    /// Returns where `bytes` has control frames that a damaged index did not exclude.
+    fn verify(&self, bytes: &[u8]) -> Result<Vec<Range<usize>>> {
+        let Origin::Segment(origin) = &self.origin else { return Ok(Vec::new()) };
         let Range { start: from, end: to } = self.positions();
-        let (mut at, mut continuity) = (from, origin.continuity()?);
-        while !bytes.is_empty() {
-            let header = check_first_frame(bytes).map_err(|e| origin.corruption_error(at, &e.to_string()))?;
+        let (mut start, mut continuity, mut control_frames) = (0, origin.continuity(from)?, Vec::new());
+        while start < bytes.len() {
+            let (rest, at) = (&bytes[start..], from + start as u32);
+            let Some(frame) = BatchHeader::parse(rest).ok().and_then(|header| rest.get(..header.size())) else {
+                // The index may have ended the range within a frame.
+                origin.rebuild_indexes()?;
+                return Err(origin.outdated_error());
+            };
+            let header = records::check(frame).map_err(|e| origin.corruption_error(at, &e.to_string()))?;
             // The segment header at position 0 is not an entry.
             if at > 0 {
                 continuity.check_next(&header).map_err(|error| origin.corruption_error(at, &error.to_string()))?;
             }
-            at += header.size() as u32;
-            bytes = &bytes[header.size()..];
+            if header.is_entry() {
+                control_frames.push(start..start + frame.len());
+            }
+            start += frame.len();
         }
-        origin.segment.verified.add(from, to);
-        Ok(())
+        // Control frames never count as verified, so that a fetch that includes one gets here.
+        if control_frames.is_empty() {
+            origin.segment.verified.add(from, to);
+        } else if origin.excludes_control_frames {
+            origin.rebuild_indexes()?;
+            return Ok(control_frames);
+        }
+        Ok(Vec::new())
     }
 
     /// Whether the range seems to be in the page cache: its first and last byte are, and one in
@@ -272,6 +290,18 @@ impl FileRange {
 }
 
 impl SegmentOrigin {
+    fn new(opened: &OpenSegment, entries: &[u8], position: u32) -> Self {
+        let frames = index::first_entry_at_or_after(entries, position);
+        let last = frames.checked_sub(1).map(|last| index::entry_at(entries, last).0);
+        Self {
+            file: opened.files.log.clone(),
+            segment: opened.segment.clone(),
+            preceding_frames: (frames as u64, last),
+            epochs: opened.epochs.clone(),
+            excludes_control_frames: false,
+        }
+    }
+
     fn byte_is_resident(&self, position: u64) -> bool {
         let mut byte = [0];
         let read = rustix::io::preadv2(
@@ -299,12 +329,33 @@ impl SegmentOrigin {
     }
 
     /// Returns a checker that expects the offset and term that the range's first frame must have.
-    fn continuity(&self) -> Result<ContinuityChecker> {
-        let continuity = ContinuityChecker::new(self.segment.header()?, self.epochs.clone());
-        let (frame_count, Some(previous_frame_start)) = self.preceding_frames else { return Ok(continuity) };
-        let header = scan::header_at(&*self.file, previous_frame_start)
-            .map_err(|e| self.corruption_error(previous_frame_start, &e.to_string()))?;
-        Ok(continuity.after(frame_count, &header))
+    fn continuity(&self, position: u32) -> Result<ContinuityChecker> {
+        let header = self.segment.header()?;
+        let after = |(frame_count, previous_start): (u64, Option<u32>)| {
+            let continuity = ContinuityChecker::new(header, self.epochs.clone());
+            let Some(start) = previous_start else {
+                return [0, header.frame_len()].contains(&position).then_some(continuity);
+            };
+            let previous = scan::header_at(&*self.file, start).ok()?;
+            (start as usize + previous.size() == position as usize).then(|| continuity.after(frame_count, &previous))
+        };
+        if let Some(continuity) = after(self.preceding_frames) {
+            return Ok(continuity);
+        }
+        self.rebuild_indexes()?;
+        let opened = OpenSegment::new(&self.segment)?;
+        let entries = self.segment.entries(&opened.files, &opened.extent)?;
+        after(Self::new(&opened, &entries, position).preceding_frames).ok_or_else(|| self.outdated_error())
+    }
+
+    fn rebuild_indexes(&self) -> Result<()> {
+        self.segment.index_mismatch(FileKind::Entries);
+        self.segment.repair_indexes()
+    }
+
+    /// The error of a range that came from an index that has since been rebuilt.
+    fn outdated_error(&self) -> Error {
+        Error::IndexMismatch { path: self.segment.path(FileKind::Entries) }
     }
 
     fn corruption_error(&self, position: u32, reason: &str) -> Error {
@@ -312,11 +363,6 @@ impl SegmentOrigin {
         self.segment.mark_corrupt(&error);
         error
     }
-}
-
-fn check_first_frame(bytes: &[u8]) -> Result<BatchHeader, BatchError> {
-    let size = BatchHeader::parse(bytes)?.size();
-    records::check(bytes.get(..size).unwrap_or(bytes))
 }
 
 /// Number of blocks this thread has requested from disks; always 0 if the kernel does not count

@@ -13,7 +13,6 @@ use crate::error::{Error, Result};
 use crate::log::View;
 use crate::reader::FileRange;
 use crate::segment::Segment;
-use crate::segment::index::{self, TIME_INDEX_ENTRY_LEN};
 use crate::segment::name::FileKind;
 
 /// A batch that is larger once decompressed is not searched.
@@ -115,16 +114,15 @@ pub(crate) fn first_in_batch(
 impl OpenSegment {
     /// The first record of the segment at or past `start` with a timestamp >= `timestamp`.
     fn first_at_or_after(&self, timestamp: i64, start: i64) -> Result<Option<TimestampOffset>> {
-        let time_index = self.segment.timeindex(&self.files, &self.extent)?;
-        let offset_index = self.segment.index(&self.files, &self.extent)?;
-        let ceiling_offset = index::ceiling_time(&time_index, timestamp).map_or(u32::MAX, |time| time.offset);
-        let floor_entry = ceiling_offset
-            .checked_sub(1)
-            .and_then(|offset| index::floor_offset(&offset_index, offset, self.extent.log_len));
-        let mut position = match floor_entry {
-            Some(entry) => entry.position,
-            None => self.first_position()?,
-        };
+        let [_, ceiling] = self.times_around(|time| time.timestamp < timestamp)?;
+        let ceiling_offset = self.segment.base_offset + i64::from(ceiling.map_or(u32::MAX, |time| time.offset));
+        let mut position = self.position_after(0)?;
+        if let Some((floor_position, floor)) = self.last_indexed_below(ceiling_offset)? {
+            if floor.records_count != 0 && floor.max_timestamp >= timestamp.max(0) {
+                return Err(self.segment.index_mismatch(FileKind::TimeIndex));
+            }
+            position = floor_position;
+        }
         if start > self.segment.base_offset
             && let Some((first, _)) = self.locate(start)?
         {
@@ -167,19 +165,15 @@ impl OpenSegment {
         if start <= base && self.extent.end_offset <= until {
             return self.segment.max_timestamp();
         }
-        let (mut max, mut position) = (-1, self.first_position()?);
+        let (mut max, mut position) = (-1, self.position_after(0)?);
         if start > base {
             match self.locate(start)? {
                 Some((first, _)) => position = first,
                 None => return Ok(-1),
             }
-        } else if let Some(entry) = self.last_indexed_below(until)? {
-            position = entry.position;
-            let time_index = self.segment.timeindex(&self.files, &self.extent)?;
-            let time_entry_count = index::partition_point(time_index.len() / TIME_INDEX_ENTRY_LEN, |n| {
-                index::time_at(&time_index, n).offset <= entry.offset
-            });
-            max = time_entry_count.checked_sub(1).map_or(-1, |n| index::time_at(&time_index, n).timestamp);
+        } else if let Some((floor_position, floor)) = self.last_indexed_below(until)? {
+            let [time, _] = self.times_around(|time| base + i64::from(time.offset) <= floor.last_offset())?;
+            (position, max) = (floor_position, time.map_or(-1, |time| time.timestamp));
         }
         let mut boundary_batches = Vec::new();
         self.walk(position, |position, header| {
@@ -208,10 +202,10 @@ impl OpenSegment {
         Ok(max)
     }
 
-    fn last_indexed_below(&self, until: i64) -> Result<Option<index::OffsetPosition>> {
-        let offset_index = self.segment.index(&self.files, &self.extent)?;
-        let max_relative_offset = until - self.segment.base_offset - 1;
-        let offset = u32::try_from(max_relative_offset).unwrap_or(if max_relative_offset < 0 { 0 } else { u32::MAX });
-        Ok(index::floor_offset(&offset_index, offset, self.extent.log_len))
+    /// The last batch in `.index` that ends below `until`. A segment's first frame is never indexed.
+    fn last_indexed_below(&self, until: i64) -> Result<Option<(u32, BatchHeader)>> {
+        let first_position = self.position_after(0)?;
+        let floor = self.walk_from_floor(until - 1, |position, header| Some((position, *header)))?;
+        Ok(floor.filter(|(position, _)| *position > first_position))
     }
 }

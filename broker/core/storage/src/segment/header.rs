@@ -51,6 +51,11 @@ pub(crate) struct CleanedEnd {
 }
 
 impl SegmentHeader {
+    /// The length of the encoded header, which is the position of the segment's first entry.
+    pub(crate) fn frame_len(&self) -> u32 {
+        (HEADER_LEN + 1 + 94 + self.membership.len() + self.cleaned.map_or(0, |_| 24)) as u32
+    }
+
     /// Encodes the header as a complete frame.
     pub(crate) fn encode(&self) -> Bytes {
         let mut payload = Vec::with_capacity(94 + self.membership.len());

@@ -76,13 +76,6 @@ pub(crate) fn floor_offset(index: &[u8], offset: u32, end: u32) -> Option<Offset
     n.checked_sub(1).map(|n| offset_at(index, n))
 }
 
-/// The first entry of `.timeindex` with a timestamp >= `timestamp`.
-pub(crate) fn ceiling_time(index: &[u8], timestamp: i64) -> Option<TimeOffset> {
-    let len = index.len() / TIME_INDEX_ENTRY_LEN;
-    let n = partition_point(len, |n| time_at(index, n).timestamp < timestamp);
-    (n < len).then(|| time_at(index, n))
-}
-
 /// The number of the first entry of `.entries` at or past `position`.
 pub(crate) fn first_entry_at_or_after(entries: &[u8], position: u32) -> usize {
     partition_point(entries.len() / ENTRY_LEN, |n| entry_at(entries, n).0 < position)
@@ -156,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn floor_and_ceiling_lookups_are_correct_at_every_boundary() {
+    fn lookups_are_correct_at_every_boundary() {
         let (mut index, mut times) = (Vec::new(), Vec::new());
         for n in 0..10u32 {
             put_offset(&mut index, OffsetPosition { offset: n * 10 + 5, position: n * 100 + 50 });
@@ -167,11 +160,8 @@ mod tests {
         assert_eq!(floor_offset(&index, 14, u32::MAX).unwrap().position, 50);
         assert_eq!(floor_offset(&index, u32::MAX, u32::MAX).unwrap().position, 950);
         assert_eq!(floor_offset(&index, u32::MAX, 950).unwrap().position, 850);
-        assert_eq!(ceiling_time(&times, -1).unwrap().offset, 0);
-        assert_eq!(ceiling_time(&times, 1).unwrap().offset, 1);
-        assert_eq!(ceiling_time(&times, 90).unwrap().offset, 9);
-        assert_eq!(ceiling_time(&times, 91), None);
-        assert_eq!((floor_offset(&[], 1, 1), ceiling_time(&[], 1), first_entry_at_or_after(&[], 1)), (None, None, 0));
+        assert_eq!(time_at(&times, 9), TimeOffset { timestamp: 90, offset: 9 });
+        assert_eq!((floor_offset(&[], 1, 1), first_entry_at_or_after(&[], 1)), (None, 0));
     }
 
     #[test]

@@ -44,7 +44,10 @@ use index::{ENTRY_LEN, OFFSET_INDEX_ENTRY_LEN, TIME_INDEX_ENTRY_LEN};
 use indexer::IndexerState;
 use map::IndexFile;
 use name::FileKind;
+use rebuild::IndexRepair;
 use verified::VerifiedRanges;
+
+const LOG_ENDS_EARLY: &str = "it ends where its .entries lists another frame";
 
 /// One segment of a log.
 #[derive(Debug)]
@@ -74,6 +77,9 @@ pub(crate) struct Segment {
     /// Set while the files do not have their final names: they could not be reopened, so they are
     /// never closed.
     is_pinned: AtomicBool,
+    /// Set before the files are truncated, deleted or replaced.
+    is_superseded: AtomicBool,
+    pub(crate) repair: IndexRepair,
 }
 
 /// Which segment the files under this segment's names belong to.
@@ -141,6 +147,8 @@ impl Segment {
             verified: VerifiedRanges::empty(),
             last_read_missed_cache: AtomicBool::new(false),
             is_pinned: AtomicBool::new(false),
+            is_superseded: AtomicBool::new(false),
+            repair: IndexRepair::default(),
         }
     }
 
@@ -190,7 +198,7 @@ impl Segment {
 
     /// Marks the segment as corrupt. Only the first error is logged.
     pub(crate) fn mark_corrupt(&self, error: &Error) {
-        if self.verified.mark_corrupt() {
+        if !self.is_superseded.load(Ordering::Acquire) && self.verified.mark_corrupt() {
             tracing::error!(%error, "detected corrupt data on disk; it will not be served");
             self.env.count_corrupt_segment();
         }
@@ -199,7 +207,31 @@ impl Segment {
     /// Prevents this segment from being opened again, because another one takes over its file
     /// names. Readers that have its files open can continue.
     pub(crate) fn retire(&self) {
+        self.supersede();
         *self.open_lock.lock() = NameOwner::Replacement;
+    }
+
+    /// Call this before the files are truncated, deleted or replaced, so that the change is neither
+    /// taken for damage nor undone by a rebuild.
+    pub(crate) fn supersede(&self) {
+        let _opening = self.open_lock.lock();
+        self.is_superseded.store(true, Ordering::Release);
+    }
+
+    /// Whether the files under this segment's names must have its content.
+    pub(crate) fn owns_files(&self) -> bool {
+        !self.is_superseded.load(Ordering::Acquire) && !self.is_pinned.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn is_active(&self) -> bool {
+        self.is_active.load(Ordering::Acquire)
+    }
+
+    /// The Raft index after the last entry, judging by the length of `.entries`. Opens no index.
+    pub(crate) fn listed_next_index(&self) -> Option<u64> {
+        let header = self.header().ok()?;
+        let entries = || Some(self.env.fs.stat(&self.path(FileKind::Entries)).ok()?.len / ENTRY_LEN as u64);
+        header.cleaned.map(|cleaned| cleaned.next_index).or_else(|| Some(header.first_index + entries()?))
     }
 
     pub(crate) fn path(&self, file_kind: FileKind) -> PathBuf {
@@ -284,9 +316,9 @@ impl Segment {
         let guard = self.open_lock.lock();
         let cached_files = self.files.load_full();
         if let Some(file_kind) = cached_files.as_ref().and_then(|files| files.faulted_index()) {
-            // The index of an active segment can't be rebuilt while the writer uses it.
+            // A rebuild must first exclude the writer, which may be the caller.
             if self.is_active.load(Ordering::Acquire) {
-                return Err(Error::corrupt(&self.path(file_kind), 0, "it can't be read"));
+                return Err(self.index_mismatch(file_kind));
             }
             self.is_loaded.store(false, Ordering::Release);
         } else if let Some(files) = cached_files {
@@ -316,10 +348,17 @@ impl Segment {
     fn open_active(&self, mode: Mode) -> Result<SegmentFiles> {
         let extent = self.extent();
         let open = |file_kind, len: usize| {
-            let file = self.open_file(file_kind, mode)?;
+            let is_live_index = file_kind != FileKind::Log && mode == Mode::Write && self.owns_files();
+            let file = match self.open_file(file_kind, mode) {
+                Err(error) if error.is_not_found() && is_live_index => return Err(self.index_mismatch(file_kind)),
+                file => file?,
+            };
             // Published bytes are read through mappings, so they must be there.
             let file_len = file.stat().map_err(|e| Error::io("stat", &self.path(file_kind), e))?.len;
             if mode != Mode::Replace && file_len < len as u64 {
+                if is_live_index {
+                    return Err(self.index_mismatch(file_kind));
+                }
                 return Err(Error::corrupt(
                     &self.path(file_kind),
                     file_len,
@@ -339,7 +378,7 @@ impl Segment {
         })
     }
 
-    fn open_file(&self, file_kind: FileKind, mode: Mode) -> Result<Arc<dyn File>> {
+    pub(crate) fn open_file(&self, file_kind: FileKind, mode: Mode) -> Result<Arc<dyn File>> {
         let path = self.path(file_kind);
         self.env.fs.open(&path, mode).map_err(|e| Error::io("open", &path, e))
     }
@@ -353,6 +392,10 @@ impl Segment {
         let files = match self.map_indexes(log.clone()) {
             Ok(mapped) => match self.load(&mapped, header, header_len).and_then(|()| check_no_faults(&mapped)) {
                 Ok(()) => mapped,
+                // Offsets have gaps here, so a rebuild would hide the loss.
+                Err(LOG_ENDS_EARLY) if header.cleaned.is_some() => {
+                    return Err(Error::corrupt(&log_path, self.log_len()?, LOG_ENDS_EARLY));
+                }
                 Err(what) => {
                     tracing::warn!(log = %log_path.display(), what, "rebuilding indexes that do not match the log");
                     self.rebuild(header, header_len, log)?
@@ -372,7 +415,7 @@ impl Segment {
     }
 
     fn rebuild(&self, header: &SegmentHeader, header_len: u32, log: Arc<dyn File>) -> Result<SegmentFiles> {
-        rebuild::rebuild(&*self.env.fs, &self.directory, header, header_len, log.clone())?;
+        rebuild::rebuild(&*self.env.fs, &self.directory, header, log.clone())?;
         // The rebuilt indexes may have fewer entries than the lost ones.
         self.is_loaded.store(false, Ordering::Release);
         let files = self.map_indexes(log)?;
@@ -412,18 +455,27 @@ impl Segment {
             self.index_bytes(files, &self.extent()).map_err(|_| "its indexes can't be mapped")?;
         let log_len = files.log.stat().map_err(|_| "the length of its log is unavailable")?.len;
         let log_len = u32::try_from(log_len).map_err(|_| "its log is longer than 4 GiB")?;
-        index::check(&index, &timeindex, &entries, log_len)?;
-        let max_timestamp = (timeindex.len() / TIME_INDEX_ENTRY_LEN)
-            .checked_sub(1)
-            .map_or(-1, |n| index::time_at(&timeindex, n).timestamp);
+        let mut slots = (0..entries.len() / ENTRY_LEN).map(|n| index::entry_at(&entries, n));
+        if let Err(what) = index::check(&index, &timeindex, &entries, log_len) {
+            return Err(if slots.any(|(position, _)| position == log_len) { LOG_ENDS_EARLY } else { what });
+        }
+        let last_time = (timeindex.len() / TIME_INDEX_ENTRY_LEN).checked_sub(1).map(|n| index::time_at(&timeindex, n));
+        if last_time.is_some_and(|it| !scan::has_batch(&*files.log, header_len..log_len, &index, self.base_offset, it))
+        {
+            return Err("its .timeindex ends with a batch that its log lacks");
+        }
+        let max_timestamp = last_time.map_or(-1, |time| time.timestamp);
+        if let Some((position, _)) = slots.rfind(|(_, is_control)| !is_control) {
+            let batch = scan::header_at(&*files.log, position).map_err(|_| "its last batch is not a frame")?;
+            // Compaction leaves batches without records, whose timestamps are not indexed.
+            if batch.records_count != 0 && batch.max_timestamp > max_timestamp {
+                return Err("its .timeindex ends before its records do");
+            }
+        }
         let (end, next_offset) = match (entries.len() / ENTRY_LEN).checked_sub(1) {
             Some(last) => {
                 let (position, _) = index::entry_at(&entries, last);
                 let frame = scan::header_at(&*files.log, position).map_err(|_| "its last entry is not a frame")?;
-                // Compaction leaves batches without records, whose timestamps are not indexed.
-                if frame.records_count != 0 && frame.max_timestamp > max_timestamp {
-                    return Err("its .timeindex ends before its records do");
-                }
                 (position as usize + frame.size(), frame.next_offset())
             }
             None if header.cleaned.is_some() => (header_len as usize, self.base_offset),
@@ -457,10 +509,7 @@ impl Segment {
 
     /// The published part of `.index`.
     pub(crate) fn index(&self, files: &SegmentFiles, extent: &Extent) -> Result<map::IndexBytes> {
-        files
-            .index
-            .bytes(extent.index * OFFSET_INDEX_ENTRY_LEN)
-            .map_err(|e| Error::io("map", &self.path(FileKind::Index), e))
+        files.index.bytes(extent.index * OFFSET_INDEX_ENTRY_LEN).map_err(|e| self.map_error(FileKind::Index, e))
     }
 
     /// The published part of `.timeindex`.
@@ -468,12 +517,19 @@ impl Segment {
         files
             .timeindex
             .bytes(extent.timeindex * TIME_INDEX_ENTRY_LEN)
-            .map_err(|e| Error::io("map", &self.path(FileKind::TimeIndex), e))
+            .map_err(|e| self.map_error(FileKind::TimeIndex, e))
     }
 
     /// The published part of `.entries`.
     pub(crate) fn entries(&self, files: &SegmentFiles, extent: &Extent) -> Result<map::IndexBytes> {
-        files.entries.bytes(extent.entries * ENTRY_LEN).map_err(|e| Error::io("map", &self.path(FileKind::Entries), e))
+        files.entries.bytes(extent.entries * ENTRY_LEN).map_err(|e| self.map_error(FileKind::Entries, e))
+    }
+
+    fn map_error(&self, file_kind: FileKind, error: io::Error) -> Error {
+        match error.kind() {
+            io::ErrorKind::UnexpectedEof => self.index_mismatch(file_kind),
+            _ => Error::io("map", &self.path(file_kind), error),
+        }
     }
 
     pub(crate) fn is_open(&self) -> bool {

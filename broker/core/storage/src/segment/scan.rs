@@ -6,6 +6,8 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use leat_protocol::records::{self, BatchHeader, HEADER_LEN};
 
+use super::continuity::ContinuityChecker;
+use super::index::{self, TimeOffset};
 use crate::error::{Error, Result};
 use crate::fs::{self, File};
 
@@ -23,6 +25,7 @@ pub(crate) struct Scanner {
     /// Position of the buffer's first byte, and how much of it holds content.
     buffer_position: u64,
     buffer_len: usize,
+    read: fn(&dyn File, &mut [u8], u64) -> std::io::Result<()>,
 }
 
 /// The result of reading at a position.
@@ -58,7 +61,27 @@ impl Scanner {
             buffer: Bytes::new(),
             buffer_position: 0,
             buffer_len: 0,
+            read: fs::read_exact_at,
         }
+    }
+
+    /// Reads from the device instead of the page cache. No other reader may share the open file.
+    pub(crate) fn uncached(self) -> Self {
+        fs::direct::enable(&*self.file);
+        Self { read: fs::direct::read_exact_at, ..self }
+    }
+
+    /// The position and header of the next frame, which must be valid and continue the log.
+    pub(crate) fn next_valid(&mut self, continuity: &mut ContinuityChecker) -> Result<Option<(u32, BatchHeader)>> {
+        let bad_frame = match self.next()? {
+            ScanItem::End => return Ok(None),
+            ScanItem::Frame { position, header, .. } => match continuity.check_next(&header) {
+                Ok(()) => return Ok(Some((position, header))),
+                Err(error) => BadFrame { position, reason: error.to_string() },
+            },
+            ScanItem::BadFrame(bad_frame) => bad_frame,
+        };
+        Err(Error::corrupt(&self.path, bad_frame.position.into(), bad_frame.reason))
     }
 
     /// Whether the scanner has reached unused preallocated space: there are only zeros from its
@@ -138,8 +161,12 @@ impl Scanner {
         if buffer.len() < buffer_len {
             buffer.resize(buffer_len, 0);
         }
-        fs::read_exact_at(&*self.file, &mut buffer[unread.len()..buffer_len], self.position + unread.len() as u64)
-            .map_err(|e| Error::io("read", &self.path, e))?;
+        match (self.read)(&*self.file, &mut buffer[unread.len()..buffer_len], self.position + unread.len() as u64) {
+            Err(e) if e.kind() == std::io::ErrorKind::UnexpectedEof => {
+                return Err(Error::corrupt(&self.path, self.position, format!("it must have {} bytes", self.end)));
+            }
+            read => read.map_err(|e| Error::io("read", &self.path, e))?,
+        }
         (self.buffer, self.buffer_position, self.buffer_len) = (buffer.freeze(), self.position, buffer_len);
         Ok(())
     }
@@ -164,6 +191,23 @@ pub(crate) fn header_at(file: &dyn File, position: u32) -> std::io::Result<Batch
     let mut header_bytes = [0; HEADER_LEN];
     fs::read_exact_at(file, &mut header_bytes, position.into())?;
     BatchHeader::parse(&header_bytes).map_err(std::io::Error::other)
+}
+
+/// Whether a segment, whose entries are at `positions`, has the batch that an entry of its
+/// `.timeindex` describes.
+pub(crate) fn has_batch(
+    file: &dyn File,
+    positions: std::ops::Range<u32>,
+    offset_index: &[u8],
+    base_offset: i64,
+    time: TimeOffset,
+) -> bool {
+    let start = index::floor_offset(offset_index, time.offset, positions.end).map_or(positions.start, |it| it.position);
+    let mut headers = HeaderScanner::new(Path::new(""), file, start, positions.end);
+    let last_offset = base_offset + i64::from(time.offset);
+    std::iter::from_fn(|| headers.next().ok().flatten())
+        .find(|(_, header)| !header.is_entry() && header.last_offset() >= last_offset)
+        .is_some_and(|(_, header)| header.last_offset() == last_offset && header.max_timestamp == time.timestamp)
 }
 
 /// Iterates over frame headers only, several per read.

@@ -27,6 +27,9 @@ impl VerifiedRanges {
     }
 
     pub(crate) fn covers(&self, from: u32, to: u32) -> bool {
+        if self.is_corrupt() {
+            return false;
+        }
         let to = to.min(self.written_start.load(Ordering::Acquire));
         if from >= to {
             return true;

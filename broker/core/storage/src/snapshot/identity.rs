@@ -5,9 +5,9 @@ use bytes::Bytes;
 use leat_protocol::records::BatchHeader;
 
 use super::SnapshotPart;
-use crate::error::{Error, Result};
-use crate::segment::name::FileKind;
-use crate::segment::{index, scan};
+use crate::error::Result;
+use crate::reader::OpenSegment;
+use crate::segment::index;
 
 impl SnapshotPart {
     /// The segment's header frame, which the other frames follow, and the Raft index of the first
@@ -27,12 +27,14 @@ impl SnapshotPart {
             return Ok(None);
         };
         let entries = open_segment.segment.entries(&open_segment.files, &open_segment.extent)?;
-        let position = index::entry_at(&entries, number).0;
-        if position >= self.len {
+        // Later entries may have been truncated. A wrong `None` only causes an upload.
+        if index::entry_at(&entries, number).0 >= self.len {
             return Ok(None);
         }
-        let frame = scan::header_at(&*open_segment.files.log, position);
-        let frame = frame.map_err(|e| Error::io("read", &open_segment.segment.path(FileKind::Log), e))?;
-        Ok(Some((position, frame)))
+        let frame = open_segment.frame(number).or_else(|_| {
+            open_segment.segment.repair_indexes()?;
+            OpenSegment::new(&open_segment.segment)?.frame(number)
+        })?;
+        Ok(Some(frame).filter(|(position, _)| *position < self.len))
     }
 }

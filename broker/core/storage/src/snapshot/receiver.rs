@@ -177,7 +177,7 @@ impl SnapshotReceiver {
         }
         fs::write_all_at(&*file, &frame, 0).map_err(|e| Error::io("write", &path, e))?;
         file.sync_data().map_err(|e| Error::io("sync", &path, e))?;
-        let (entries, end_offset) = rebuild(&*self.env.fs, &self.staging_directory, &header, header_len, file)?;
+        let (entries, end_offset) = rebuild(&*self.env.fs, &self.staging_directory, &header, file)?;
         let end = match header.cleaned {
             Some(cleaned) => (cleaned.next_index, cleaned.end_offset),
             None => (header.first_index + u64::from(entries), end_offset),
