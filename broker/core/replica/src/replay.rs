@@ -59,6 +59,11 @@ pub struct Replay {
     next_index: u64,
     /// The number of entries that are missing from the replayed sequence of indexes.
     lost_entries: u64,
+    /// The term of the previous entry; 0 if it is unknown.
+    term: u64,
+    /// The first batch whose epoch, which no checksum covers, differs from its predecessor's. Every
+    /// term starts with a control frame, so one of the two is damaged.
+    wrong_epoch_index: Option<u64>,
 }
 
 impl Replay {
@@ -75,6 +80,8 @@ impl Replay {
         };
         let (end_offset, next_index) = (checkpoint.end_offset_at_applied, checkpoint.applied + 1);
         Ok(Replay {
+            term: checkpoint.term_at_applied,
+            wrong_epoch_index: None,
             checkpoint,
             producers,
             entries: Vec::new(),
@@ -86,6 +93,10 @@ impl Replay {
     }
 
     pub fn entry(&mut self, index: u64, header: &BatchHeader, frame: &[u8]) {
+        let previous_term = std::mem::replace(&mut self.term, header.partition_leader_epoch.unsigned_abs().into());
+        if !header.is_entry() && index == self.next_index && ![0, self.term].contains(&previous_term) {
+            self.wrong_epoch_index.get_or_insert(index);
+        }
         self.lost_entries += index - self.next_index;
         self.next_index = index + 1;
         self.producers.append_frame(index, header, frame);
@@ -109,6 +120,15 @@ impl Replay {
             // The replica does not know what it has acknowledged, so it neither votes nor follows
             // until it has another replica's log.
             return Err((corruption, format!("{lost_entries} entries after its checkpoint are corrupt")));
+        }
+        if let Some(index) = self.wrong_epoch_index {
+            if metadata.is_replicated {
+                return Err((Corruption::Unreadable, format!("the leader epoch of entry {index} is corrupt")));
+            }
+            tracing::error!(
+                directory = %log.directory().display(), index,
+                "a leader epoch is corrupt; the only replica continues from it, since the records are intact"
+            );
         }
         if first_index > applied + 1 {
             let reason = "the checkpoint is lost";

@@ -1,8 +1,6 @@
 //! Fault injection for nodes, links and disks.
 
-use bytes::Bytes;
 use leat_metadata::{Image, Partition};
-use leat_protocol::records::BatchHeader;
 use leat_replica::Event;
 use leat_storage::GroupId;
 
@@ -142,13 +140,8 @@ impl World {
                 }
             }
             let served = disk.read_batches(log_start, i64::MAX).map(|(batches, _)| batches).unwrap_or_default();
-            let is_checkpointed = |batch: &Bytes| {
-                BatchHeader::parse(batch).is_ok_and(|header| header.next_offset() <= start.applied_end_offset)
-            };
             // Compaction rewrites batches, so compacted logs are exempt.
-            if !is_compacted_group(group)
-                && !served.iter().all(|batch| entries.contains(None, batch, is_checkpointed(batch)))
-            {
+            if !is_compacted_group(group) && !served.iter().all(|batch| entries.contains(None, batch, true)) {
                 return Err(format!("{group:?} on node {}: corrupt records were served", node_index + 1));
             }
         }
