@@ -199,6 +199,7 @@ impl Broker {
             producer_expiration_ms: server.producer_expiration_ms.clone(),
             machine_factory: cluster::machine_factory(&server, topic_observer.clone()),
             report_membership: cluster::membership_reporter(&server),
+            verify_retained: cluster::retained_verifier(&server),
             pending_deletions: server.pending_deletions.clone(),
             strays,
             catch_up_throttle: server.catch_up_throttle.clone(),
@@ -276,6 +277,7 @@ impl Broker {
             tokio::task::spawn_local(recovery::strays::run(server.clone(), stop.clone()));
             tokio::task::spawn_local(retention::run(server, stop));
         })));
+        broker.threads.push(leat_maintenance::scrub::start(broker.server.clone())?);
         if config.log_cleaner_enable {
             let stop = broker.server.stopping.subscribe();
             broker.threads.push(compaction::start(broker.server.clone(), stop)?);

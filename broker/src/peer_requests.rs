@@ -29,6 +29,10 @@ async fn handle(server: &Arc<Server>, coordinators: &Arc<Coordinators>, pipeline
         PeerRequest::ReadIndex(group) => {
             server.local_read_index((*group).into()).await.map(|read_index| read_index.cast_unsigned().into())
         }
+        PeerRequest::VerifyReplica(request) => Ok((server.verify_local_replica(*request) as u64).into()),
+        PeerRequest::CompareEntries(request) => {
+            leat_maintenance::scrub::handle_comparison(server, *request).await.map(PeerResponse::from)
+        }
         PeerRequest::Term(group) => server.term_of((*group).into()).await.map(PeerResponse::from),
         PeerRequest::Stages(query) => Ok(pipelines::handle_stages_request(pipelines, *query)),
         PeerRequest::RestorePartition(group) => {

@@ -30,5 +30,6 @@ pub mod schemas;
 pub mod server;
 pub mod shard;
 pub mod strays;
+pub mod verification;
 pub mod view;
 pub mod views;

@@ -28,6 +28,7 @@ use crate::quotas::QuotaManager;
 use crate::schemas::{LEADER_WAITERS_MAX, SchemaCache};
 use crate::shard::{PendingDeletions, ShardHandle};
 use crate::strays::Strays;
+use crate::verification::Verifications;
 use crate::views::ViewRequests;
 use leat_authorizer::Caller;
 use leat_disk::throttle;
@@ -98,6 +99,7 @@ pub struct Server {
     /// The partitions that this broker restores, whose type belongs to `leat-backup` above.
     pub restores: OnceLock<Arc<dyn std::any::Any + Send + Sync>>,
     pub retention_holds: Mutex<Vec<Arc<dyn RetentionHold>>>,
+    pub verifications: Verifications,
     pub view_requests: ViewRequests,
     balancer_status: Mutex<Option<(BalancerStatus, BrokerModes)>>,
     shards: OnceLock<Vec<ShardHandle>>,
@@ -148,6 +150,7 @@ impl Server {
             producer_expiration_ms: Arc::new(AtomicU64::new(config.producer_id_expiration_ms)),
             audit: Audit::new(config.leat_audit_file.is_some() || config.leat_audit_topic_enable),
             quotas: QuotaManager::default(),
+            verifications: Verifications::default(),
             view_requests: ViewRequests::default(),
             static_config: config.clone(),
             config: ArcSwap::from_pointee(config),

@@ -13,7 +13,7 @@ use crate::harness::{Cluster, skip_unless_leat, wait_until};
 use crate::http::{get, sample};
 
 /// The `.log` files of a partition's segments, oldest first.
-fn segments(directory: &Path) -> Vec<PathBuf> {
+pub(super) fn segments(directory: &Path) -> Vec<PathBuf> {
     let files = std::fs::read_dir(directory).expect("a partition's directory").map(|file| file.expect("a file").path());
     let mut segment_files: Vec<PathBuf> =
         files.filter(|path| path.extension().is_some_and(|extension| extension == "log")).collect();
@@ -22,7 +22,7 @@ fn segments(directory: &Path) -> Vec<PathBuf> {
 }
 
 /// Flips one bit, `before_end` bytes before the end of the file.
-fn flip_bit_before_end(path: &Path, before_end: u64) {
+pub(super) fn flip_bit_before_end(path: &Path, before_end: u64) {
     let file = std::fs::File::options().read(true).write(true).open(path).expect("a segment");
     let (position, mut byte) = (file.metadata().expect("its length").len() - before_end, [0]);
     file.read_exact_at(&mut byte, position).expect("a byte");
@@ -30,7 +30,7 @@ fn flip_bit_before_end(path: &Path, before_end: u64) {
 }
 
 /// The number of snapshots that a node has fetched since it started.
-fn snapshots_fetched(cluster: &Cluster, node: usize) -> f64 {
+pub(super) fn snapshots_fetched(cluster: &Cluster, node: usize) -> f64 {
     let address = cluster.http_address(node).parse().expect("an address");
     sample(&get(address, "/metrics").1, "leat_logs_fetched_total").expect("a counter")
 }

@@ -6,6 +6,7 @@ mod broken_links;
 mod clock;
 mod containers;
 mod corruption;
+mod damaged_files;
 mod decommission;
 mod faults;
 mod fencing;
@@ -22,6 +23,7 @@ mod probes;
 mod quorum;
 mod racks;
 mod repair;
+mod scrubbing;
 mod survivor;
 
 use std::time::{Duration, Instant};

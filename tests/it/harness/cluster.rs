@@ -205,6 +205,10 @@ impl Cluster {
         });
     }
 
+    pub(crate) fn has_exited(&mut self, node: usize) -> bool {
+        self.brokers[node - 1].as_mut().and_then(Process::exit_status).is_some()
+    }
+
     /// Panics if a broker has exited by itself.
     pub(crate) fn assert_none_exited(&mut self) {
         for node in 1..=self.brokers.len() {

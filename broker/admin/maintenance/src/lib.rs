@@ -1,5 +1,5 @@
 //! Background work of a broker: retention, compaction, recovery of lost replicas, the controller
-//! loop, the watchdog and the audit log writer.
+//! loop, the scrubber, the watchdog and the audit log writer.
 
 #![forbid(unsafe_code)]
 
@@ -8,4 +8,5 @@ pub mod compaction;
 pub mod controller;
 pub mod recovery;
 pub mod retention;
+pub mod scrub;
 pub mod watchdog;

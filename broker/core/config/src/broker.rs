@@ -565,6 +565,12 @@ broker_keys! {
     leat_disk_low_percent: u32 = "leat.disk.low.percent", Kind::Int(0, 100), None, Some("10"), Start,
         "Health checks warn of a broker whose volume has less than this share free, and less than 20 GiB; 0 is never.",
         "On a large volume, 20 GiB leave time to act.";
+    leat_scrub_bytes_per_second: u64 = "leat.scrub.bytes.per.second", long(0), Bytes, Some("8388608"), Dynamic,
+        "The maximum rate at which the scrubber reads this broker's logs to find damage; 0 turns it off. Replicas are still verified before a move drops others.",
+        "8 MiB is a small share of any disk, and covers 5 TB in a week.";
+    leat_scrub_interval_ms: u64 = "leat.scrub.interval.ms", long(1), Ms, Some("604800000"), Dynamic,
+        "The longest time between the starts of two passes of the scrubber. Short passes repeat sooner. Health checks report a pass that takes longer.",
+        "A week: a second copy of the same records is unlikely to fail within that time.";
     leat_stray_retention_ms: i64 = "leat.stray.retention.ms", long(-1), Ms, Some("604800000"), Dynamic,
         "How long a partition that is not in the metadata stays quarantined before it is deleted; -1 retains \
          it forever. Only time during which the broker runs with intact metadata counts.",

@@ -53,6 +53,19 @@ impl<T> Replica<T> {
         entry.filter(|_| is_target_reached && is_stable_leader)
     }
 
+    /// Whether this replica leads, and its next step towards `target` would remove a voter.
+    pub fn is_about_to_remove_voter(&self, target: &TargetMembership) -> bool {
+        let members = self.node.store().membership();
+        let is_target = |id: &u64| target.voters.contains(id) || target.learners.contains(id);
+        let is_ready =
+            |id: &u64| members.voters.contains(id) || members.learners.contains(id) && self.is_caught_up(*id);
+        self.is_leader()
+            && members.voters_outgoing.is_empty()
+            && !members.voters.iter().all(is_target)
+            && members.learners.iter().all(is_target)
+            && target.voters.iter().all(is_ready)
+    }
+
     /// Takes one step towards `target`, if this replica leads and no step is in progress.
     pub(super) fn reconfigure(&mut self, target: &TargetMembership, effects: &mut Effects<T>) {
         if self.completed_change(target).is_some() {

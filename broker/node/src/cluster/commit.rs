@@ -188,6 +188,8 @@ impl Server {
             | PeerRequest::RestorePartitionPartially(_)
             | PeerRequest::ReadIndex(_)
             | PeerRequest::Term(_)
+            | PeerRequest::VerifyReplica(_)
+            | PeerRequest::CompareEntries(_)
             | PeerRequest::Report(_)
             | PeerRequest::EndTransaction(_)
             | PeerRequest::VerifyTransaction(_)

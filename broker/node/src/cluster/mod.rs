@@ -6,6 +6,7 @@
 //!   repair      replaces the replicas of lost brokers
 //!   internal    adds replicas to the coordinators' topics as the cluster grows
 //!   unclean     force-recovers a partition that has lost its majority
+//!   verify      verifies replicas before others are dropped
 //!   read_index  the offset up to which a linearizable read must go
 //!   sync        catches the image up with the leader, for a linearizable read
 //!   snapshot, quorum, waiting, shards
@@ -23,6 +24,7 @@ mod shards;
 mod snapshot;
 mod sync;
 mod unclean;
+mod verify;
 
 use std::sync::Arc;
 
@@ -36,6 +38,7 @@ use parking_lot::Mutex;
 pub use self::machine::{TopicObserver, changes, start_topic};
 pub use self::propagation::LEADER_WAIT_TIMEOUT;
 pub use self::repair::run as repair;
+pub use self::verify::retained_verifier;
 
 use self::machine::MetadataMachine;
 use crate::partition::{Partition, PartitionParams};

@@ -1,6 +1,8 @@
 //! Plans the forced recovery of a partition that has lost its majority: which replica survives, and
 //! what is lost.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures_util::future::join_all;
 use leat_metadata::record::PartitionRecovered;
@@ -12,6 +14,10 @@ use prost::Message as _;
 
 use crate::peers::{PeerRequest, PeerResponse};
 use crate::server::Server;
+use crate::verification::Verdict;
+
+/// The partition is offline, so its recovery does not wait until a large log is verified.
+const VERIFICATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A forced recovery, with a summary of its consequences for the operator.
 #[derive(Debug)]
@@ -62,7 +68,21 @@ impl Server {
                 "A forced recovery needs feature level {FORCED_RECOVERY_LEVEL}; the cluster is at {level}."
             )));
         }
-        let best = best.filter(|(_, best)| best.last.index > 0);
+        let longest =
+            || reports.reports().filter(|(_, it)| it.last.index > 0 && Some(it.last) == best.map(|it| it.1.last));
+        let candidates: Vec<Replica> = longest().map(|(replica, _)| replica).collect();
+        let verdicts = self.verify(group, &candidates, VERIFICATION_TIMEOUT).await;
+        let has_verdict = |replica: Replica, verdict| verdicts.contains(&(replica, verdict));
+        let best = longest().max_by_key(|(replica, report)| (!has_verdict(*replica, Verdict::Damaged), report.rank()));
+        let damage = match best {
+            Some((replica, _)) if has_verdict(replica, Verdict::Damaged) => {
+                " However, its log is damaged: some earlier records cannot be read. The other logs become strays."
+            }
+            Some((replica, _)) if !has_verdict(replica, Verdict::Intact) => {
+                " Its log is not fully verified yet: check `leat cluster health` before removing any stray."
+            }
+            _ => "",
+        };
         if best.is_none() && !allows_empty {
             let remedy = "`leat topic recover --allow-empty` restarts it at offset 0; first check `leat strays list` on \
              each broker";
@@ -110,7 +130,7 @@ impl Server {
             }
             false => "",
         };
-        Ok(RecoveryPlan { record, summary: format!("{}. {outcome}.{warning}", reports.describe()) })
+        Ok(RecoveryPlan { record, summary: format!("{}. {outcome}.{damage}{warning}", reports.describe()) })
     }
 
     async fn collect_reports(&self, group: GroupId, placement: &Partition) -> ReplicaReports {

@@ -110,6 +110,7 @@ pub struct Partition {
     reader: ArcSwapOption<LogReader>,
     /// Whether records may have been missing from the log when it was opened.
     was_truncated: AtomicBool,
+    start_missing: AtomicBool,
     /// The number of times the log has been replaced since startup. Commands for an earlier log are
     /// ignored.
     generation: AtomicU64,
@@ -160,6 +161,7 @@ impl Partition {
             restoring: AtomicBool::new(false),
             reader: ArcSwapOption::empty(),
             was_truncated: AtomicBool::new(false),
+            start_missing: AtomicBool::new(false),
             generation: AtomicU64::new(0),
             segment_swaps: AtomicU64::new(0),
             offline_reason: ArcSwapOption::empty(),
@@ -428,6 +430,15 @@ impl Partition {
     /// truncated or a part is corrupt.
     pub fn was_truncated(&self) -> bool {
         self.was_truncated.load(Ordering::Acquire)
+    }
+
+    /// Whether the oldest segments were missing when the log was opened.
+    pub fn is_start_missing(&self) -> bool {
+        self.start_missing.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_start_missing(&self, is_missing: bool) {
+        self.start_missing.store(is_missing, Ordering::Release);
     }
 
     pub(crate) fn set_truncated(&self) {

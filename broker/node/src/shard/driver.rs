@@ -4,6 +4,7 @@
 mod catch_up;
 mod recovery;
 mod remote;
+mod removal;
 mod snapshot_fetch;
 
 use std::collections::{BTreeSet, HashMap};
@@ -21,6 +22,7 @@ use super::open::{self, OpenedPartition};
 use super::{Command, ReplicaCommand, ShardContext, StateMachine, Ticket};
 use crate::partition::{NO_LEADER, Partition, State};
 use crate::peers::{LeaderReport, Links, LiveNodes, Peers};
+use crate::verification::RemovalCheck;
 use leat_disk::{Job, Slot, Writer, WriterEvent};
 
 /// How often a leader notifies a replica that it needs a snapshot.
@@ -79,6 +81,7 @@ pub(super) struct OpenReplica {
     snapshot_notified_at: HashMap<u64, Instant>,
     /// When the leader last reported that the group has reached its target membership.
     membership_reported_at: Option<Instant>,
+    removal_check: Option<Arc<RemovalCheck>>,
     /// The first index of each read in progress for followers.
     reads_in_flight: BTreeSet<u64>,
     /// The Raft `Ready` number of the last write that awaits its sync, and the time since which no
@@ -147,6 +150,7 @@ impl ReplicaDriver {
             self.partition.set_log_start(reader.log_start_offset());
             self.partition.set_reader(reader);
         }
+        self.partition.set_start_missing(is_start_missing);
         self.partition.set_remote(replica.remote().clone());
         self.partition.set_recovering(replica.is_recovering());
         self.set_corruption(
@@ -164,6 +168,7 @@ impl ReplicaDriver {
             last_report: None,
             snapshot_notified_at: HashMap::new(),
             membership_reported_at: None,
+            removal_check: None,
             reads_in_flight: BTreeSet::new(),
             unsynced: None,
             machine,
@@ -220,6 +225,7 @@ impl ReplicaDriver {
         self.update_roster(context);
         if let Phase::Open(open_replica) = &mut self.phase {
             open_replica.membership_reported_at = None;
+            open_replica.removal_check = None;
         }
         self.step(Event::Down { replicas: self.down_replicas(alive) });
         self.apply_metadata_commit();
@@ -567,6 +573,9 @@ impl OpenReplica {
         }
         let ids = |replicas: &[leat_metadata::Replica]| replicas.iter().map(|replica| replica.id).collect();
         let target = Members { voters: ids(&placement.replicas), learners: ids(&placement.observers) };
+        if self.awaits_verification(partition.group, &placement.replicas, &target, context) {
+            return;
+        }
         let Some(committed) = self.replica.completed_change(&target) else {
             return self.replica.step(Event::Reconfigure { target }, effects);
         };

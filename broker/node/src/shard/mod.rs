@@ -44,6 +44,7 @@ use crate::metrics::Metrics;
 use crate::partition::Partition;
 use crate::peers::{Links, LiveNodes, Peers};
 use crate::strays::Strays;
+use crate::verification::RetainedVerifier;
 use leat_disk::throttle;
 use leat_disk::{Job, Pool, SharedHardStateStore, Slot, Writer, WriterEvent};
 
@@ -76,6 +77,7 @@ pub struct ShardContext {
     pub producer_expiration_ms: Arc<AtomicU64>,
     pub machine_factory: MachineFactory,
     pub report_membership: MembershipReporter,
+    pub verify_retained: RetainedVerifier,
     pub pending_deletions: Arc<PendingDeletions>,
     pub strays: Arc<Strays>,
     pub catch_up_throttle: Arc<throttle::SharedThrottle>,

@@ -141,7 +141,13 @@ impl Monitor {
             live_brokers: alive.iter().map(|(&node_id, &incarnation)| LiveBroker { node_id, incarnation }).collect(),
             disk_total_bytes: disk.total_bytes,
             disk_free_bytes: disk.free_bytes,
-            failed_replicas: server.partitions.all().iter().filter(|partition| has_failed(partition)).count() as u64,
+            failed_replicas: server
+                .partitions
+                .all()
+                .iter()
+                .chain([&server.metadata])
+                .filter(|partition| has_failed(partition))
+                .count() as u64,
             has_failing_downloads: leat_tiering::has_failing_downloads(server),
             has_failing_backups: leat_backup::is_schedule_failing(server),
             failing_uploads: leat_tiering::failing_partitions(server) as u64,

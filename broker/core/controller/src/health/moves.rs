@@ -93,8 +93,8 @@ pub(super) fn stalled(evidence: Evidence<'_>, is_offline: impl Fn(PartitionId) -
         };
         (blocked, format!("A move cannot finish while {cause}."), remedy)
     } else if unblocked.count > 0 && stalled_since.is_some() {
-        let detail =
-            "No new replica has come closer to its leader for minutes. The throttle may be below the write rate.";
+        let detail = "No new replica has come closer to its leader for minutes. The throttle may be below the write rate, or \
+             a retained replica is damaged or still being verified.";
         (unblocked, detail.to_owned(), "Raise `leader.replication.throttled.rate`, or cancel the moves.")
     } else {
         return None;

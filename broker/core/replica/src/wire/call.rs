@@ -10,7 +10,10 @@ use super::Group;
 pub struct Call {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    #[prost(oneof = "PeerRequest", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 23, 68")]
+    #[prost(
+        oneof = "PeerRequest",
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 23, 60, 61, 68"
+    )]
     pub request: Option<PeerRequest>,
 }
 
@@ -69,6 +72,13 @@ pub enum PeerRequest {
     /// [`Report`](crate::Report).
     #[prost(message, tag = "16")]
     Report(Group),
+    /// Starts or polls a verification of the receiver's replica; from feature level 5. The reply's
+    /// `index` is 0 while it runs, 1 if the log is intact, and 2 if it is not.
+    #[prost(message, tag = "60")]
+    VerifyReplica(VerifyReplica),
+    /// Returns the checksum of some committed entries as the reply's `index`; from feature level 5.
+    #[prost(message, tag = "61")]
+    CompareEntries(CompareEntries),
     /// A query of the HTTP API, which defines the encoding of the request and of the response's
     /// body. An older release does not respond.
     #[prost(bytes = "bytes", tag = "17")]
@@ -105,6 +115,30 @@ pub struct ShareState {
     /// The state, encoded as in the log of `__consumer_offsets`.
     #[prost(bytes = "bytes", tag = "4")]
     pub state: Bytes,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct VerifyReplica {
+    #[prost(message, required, tag = "1")]
+    pub group: Group,
+    #[prost(uint64, tag = "2")]
+    pub replica_id: u64,
+    /// A new value starts a new verification.
+    #[prost(fixed64, tag = "3")]
+    pub nonce: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct CompareEntries {
+    #[prost(message, required, tag = "1")]
+    pub group: Group,
+    #[prost(uint64, tag = "2")]
+    pub first_index: u64,
+    #[prost(uint64, tag = "3")]
+    pub next_index: u64,
+    /// The checksum of a majority. A replica with another one replaces the entries.
+    #[prost(fixed32, optional, tag = "4")]
+    pub majority_checksum: Option<u32>,
 }
 
 /// Selects the stages of one pipeline, or of all.

@@ -17,8 +17,9 @@ use leat_storage::GroupId;
 use prost::Message;
 
 pub use self::call::{
-    Call, CommitIndex, DescribeQuorum, Emit, EndTransaction, Join, PeerRequest, Punctuation, RecordsRequest, Reply,
-    ReportedNode, ReportedStage, ShareState, Stages, StagesRequest, VerifyTransaction,
+    Call, CommitIndex, CompareEntries, DescribeQuorum, Emit, EndTransaction, Join, PeerRequest, Punctuation,
+    RecordsRequest, Reply, ReportedNode, ReportedStage, ShareState, Stages, StagesRequest, VerifyReplica,
+    VerifyTransaction,
 };
 
 /// The first frame, sent by the connecting side. Every release can decode the three handshake

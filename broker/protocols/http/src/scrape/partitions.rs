@@ -54,7 +54,7 @@ pub(super) fn write_counts(server: &Server, writer: &mut MetricsWriter) {
     let name = "kafka_server_replicamanager_offlinereplicacount";
     writer.scalar((name, MetricType::Gauge, "Partitions on this node whose log is offline."), offline);
     let is_corrupt = |partition: &Partition| partition.reader().is_some_and(|reader| reader.is_corrupt());
-    let corrupt = all.iter().filter(|partition| is_corrupt(partition)).count();
+    let corrupt = all.iter().chain([&server.metadata]).filter(|partition| is_corrupt(partition)).count();
     writer.scalar(("leat_damaged_logs", MetricType::Gauge, "Partitions on this node with a corrupt log."), corrupt);
     let leader_partitions: Vec<_> = all.iter().filter(|partition| partition.is_local_leader()).collect();
     let is_under_replicated = |partition: &Partition| {

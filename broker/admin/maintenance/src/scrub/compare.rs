@@ -1,0 +1,82 @@
+//! Compares the entries that a leader has just verified with those of its followers. This finds
+//! what checksums cannot: valid frames that are the wrong ones.
+
+use std::sync::Arc;
+
+use leat_metadata::{ApiError, INTEGRITY_LEVEL};
+use leat_node::partition::{Partition, State};
+use leat_node::peers::PeerRequest;
+use leat_node::server::Server;
+use leat_protocol::ErrorCode;
+use leat_replica::wire::CompareEntries;
+use leat_storage::scrub::Digest;
+
+/// The comparison of one partition's replicas during one pass.
+pub(super) struct Comparison<'a> {
+    server: &'a Arc<Server>,
+    partition: &'a Partition,
+    /// Whether replicas differ, and no majority shows which is right.
+    pub(super) is_unresolved: bool,
+}
+
+impl<'a> Comparison<'a> {
+    pub(super) fn new(server: &'a Arc<Server>, partition: &'a Partition) -> Self {
+        Self { server, partition, is_unresolved: false }
+    }
+
+    pub(super) async fn add(&mut self, digest: &Digest) {
+        let (server, partition) = (self.server, self.partition);
+        if digest.entries.is_empty() || !partition.is_ready_leader() || server.image().level() < INTEGRITY_LEVEL {
+            return;
+        }
+        let (first_index, next_index) = (digest.entries.start, digest.entries.end);
+        let request =
+            CompareEntries { group: partition.group.into(), first_index, next_index, majority_checksum: None };
+        let (placement, alive) = (partition.placement(), server.peers.alive());
+        // A replica that is being added has only copied the leader.
+        let nodes = placement.members().filter(|member| placement.adding().all(|added| added != *member));
+        let nodes: Vec<i32> = nodes.map(|member| member.node_id).collect();
+        let mut checksums = vec![(server.node_id, digest.checksum)];
+        for &node in nodes.iter().filter(|node| **node != server.node_id && alive.contains_key(node)) {
+            checksums.extend(self.call(node, request).await.map(|checksum| (node, checksum)));
+        }
+        if checksums.iter().all(|(_, checksum)| *checksum == digest.checksum) {
+            return;
+        }
+        tracing::error!(partition = %partition.dir_name(), first_index, next_index, ?checksums, "replicas differ");
+        let votes =
+            |checksum: u32| checksums.iter().filter(|(node, it)| *it == checksum && nodes.contains(node)).count();
+        let majority_checksum = checksums.iter().map(|(_, checksum)| *checksum).find(|it| votes(*it) * 2 > nodes.len());
+        self.is_unresolved |= majority_checksum.is_none();
+        for (node, _) in checksums.iter().filter(|(_, checksum)| majority_checksum.is_some_and(|it| it != *checksum)) {
+            self.is_unresolved |= self.call(*node, CompareEntries { majority_checksum, ..request }).await.is_none();
+        }
+    }
+
+    async fn call(&self, node: i32, request: CompareEntries) -> Option<u32> {
+        let checksum = match node == self.server.node_id {
+            true => handle_comparison(self.server, request).await,
+            false => self.server.peers.call(node, PeerRequest::CompareEntries(request)).await,
+        };
+        u32::try_from(checksum.ok()?).ok()
+    }
+}
+
+/// Returns the checksum of the local replica's entries. Fails unless it has applied them and still
+/// has them, uncompacted.
+pub async fn handle_comparison(server: &Arc<Server>, request: CompareEntries) -> Result<u64, ApiError> {
+    let checksum = server.run_blocking(move |server| {
+        let partition = server.partition_of(request.group.into())?;
+        let (reader, entries) = (partition.reader()?, request.first_index..request.next_index);
+        let is_applied = !entries.is_empty() && entries.end <= partition.applied() + 1;
+        if partition.state() != State::Open || partition.is_recovering() || !is_applied {
+            return None;
+        }
+        let checksum = reader.digest(entries.clone())?.checksum;
+        if request.majority_checksum.is_some_and(|majority| majority != checksum) {
+            reader.mark_diverged(entries).ok()?;
+        }
+        Some(u64::from(checksum))
+    });
+    checksum.await.flatten().ok_or_else(|| ApiError::from(ErrorCode::REPLICA_NOT_AVAILABLE))
+}

@@ -1,0 +1,111 @@
+//! What the scrubber reports to health checks. Corrupt logs are in each broker's report already.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use leat_cluster_api::{Problem, ProblemKind, Severity};
+use leat_node::clock::now_ms;
+use leat_node::partition::Partition;
+use leat_node::server::Server;
+use leat_storage::GroupId;
+use leat_storage::scrub::Cursor;
+
+/// A pass that is overdue, but younger than this, is only a notice.
+const OVERDUE_WARNING_MS: u64 = 24 * 3_600_000;
+
+/// The topic of each affected replica.
+type Replicas = BTreeMap<GroupId, String>;
+
+#[derive(Default)]
+pub(super) struct Findings {
+    unreadable: Replicas,
+    diverged: Replicas,
+    start_missing: Replicas,
+}
+
+impl Findings {
+    pub(super) fn record(&mut self, partition: &Partition, is_unreadable: bool, has_diverged: bool) {
+        for (replicas, is_affected) in [
+            (&mut self.unreadable, is_unreadable),
+            (&mut self.diverged, has_diverged),
+            (&mut self.start_missing, partition.is_start_missing()),
+        ] {
+            match is_affected {
+                true => replicas.insert(partition.group, partition.topic.to_string()),
+                false => replicas.remove(&partition.group),
+            };
+        }
+    }
+
+    pub(super) fn report(&mut self, server: &Server, cursor: Option<Cursor>) {
+        self.unreadable.retain(|group, _| server.partition_of(*group).is_some());
+        self.diverged.retain(|group, _| server.partition_of(*group).is_some_and(|it| it.is_replicated()));
+        self.start_missing.retain(|group, _| server.partition_of(*group).is_some_and(|it| it.is_start_missing()));
+        let node = server.node_id;
+        let problems = [
+            (ProblemKind::UnverifiedReplicas, self.unreadable(node).or_else(|| behind_schedule(server, cursor))),
+            (ProblemKind::DivergedReplicas, self.diverged(node)),
+            (ProblemKind::FailedReplicas, self.start_missing(node)),
+        ];
+        for (kind, problem) in problems {
+            server.problems.set(kind, problem);
+        }
+    }
+
+    fn unreadable(&self, node: i32) -> Option<Problem> {
+        Some(Problem {
+            topics: topics(&self.unreadable)?,
+            severity: Severity::Warning,
+            summary: format!("Broker {node} could not verify {} of its replicas", self.unreadable.len()),
+            detail: "Damage in their logs would stay unnoticed, and moves that retain them wait.".to_owned(),
+            remedy: "Read the broker's log for the cause. The next pass tries again.".to_owned(),
+            ..Problem::default()
+        })
+    }
+
+    fn diverged(&self, node: i32) -> Option<Problem> {
+        Some(Problem {
+            topics: topics(&self.diverged)?,
+            severity: Severity::Critical,
+            summary: format!("The replicas differ in {} of the partitions of broker {node}", self.diverged.len()),
+            detail: "They have different committed records, and no majority shows which are right.".to_owned(),
+            remedy: "Start the brokers that are down. Otherwise compare the entries that the broker's log names with \
+                     `leat log dump`, and move the partition off the broker with the wrong ones."
+                .to_owned(),
+            ..Problem::default()
+        })
+    }
+
+    fn start_missing(&self, node: i32) -> Option<Problem> {
+        Some(Problem {
+            topics: topics(&self.start_missing)?,
+            severity: Severity::Warning,
+            summary: format!("Broker {node} has lost the oldest segments of {} of its logs", self.start_missing.len()),
+            detail: "Unless another replica has them, the log now starts after their records.".to_owned(),
+            remedy: "Restore the records from a backup if you need them. Restarting the broker accepts the loss."
+                .to_owned(),
+            ..Problem::default()
+        })
+    }
+}
+
+/// `None` if no replica is affected.
+fn topics(replicas: &Replicas) -> Option<Vec<String>> {
+    (!replicas.is_empty()).then(|| replicas.values().collect::<BTreeSet<_>>().into_iter().cloned().collect())
+}
+
+fn behind_schedule(server: &Server, cursor: Option<Cursor>) -> Option<Problem> {
+    let config = server.config();
+    let age_ms = cursor.and_then(|cursor| u64::try_from(now_ms().saturating_sub(cursor.started_ms)).ok()).unwrap_or(0);
+    let (is_risky, cause) = match config.leat_scrub_bytes_per_second {
+        0 => (false, "Its scrubber is turned off"),
+        _ if age_ms <= config.leat_scrub_interval_ms => return None,
+        _ => (age_ms > OVERDUE_WARNING_MS, "A pass of its scrubber takes longer than `leat.scrub.interval.ms`"),
+    };
+    Some(Problem {
+        severity: if is_risky { Severity::Warning } else { Severity::Notice },
+        summary: format!("Broker {} has unverified replicas", server.node_id),
+        detail: format!("{cause}, so damage in records that nobody reads may stay unnoticed."),
+        remedy: "Raise `leat.scrub.bytes.per.second`.".to_owned(),
+        ..Problem::default()
+    })
+}
