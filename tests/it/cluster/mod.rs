@@ -3,6 +3,7 @@
 mod address_change;
 mod balancing;
 mod broken_links;
+mod catch_up;
 mod clock;
 mod containers;
 mod corruption;

@@ -37,6 +37,8 @@ struct State {
     /// A node whose connections are throttled, and the limit for each connection in bytes per
     /// second.
     bandwidth_limit: Option<(usize, u32)>,
+    /// The bytes that each pair of nodes has exchanged.
+    carried_bytes: std::collections::BTreeMap<(usize, usize), usize>,
     is_stopped: bool,
 }
 
@@ -70,6 +72,12 @@ impl Net {
     /// Limits the bandwidth of each connection to and from a node.
     pub(crate) fn limit_bandwidth(&self, node: usize, bytes_per_second: u32) {
         self.faults.change(|state| state.bandwidth_limit = Some((node, bytes_per_second)));
+    }
+
+    /// The bytes that two nodes have exchanged so far.
+    pub(crate) fn carried_bytes(&self, one: usize, other: usize) -> usize {
+        let state = self.faults.state.lock().expect("the fault state lock");
+        state.carried_bytes.get(&pair(one, other)).copied().unwrap_or(0)
     }
 
     /// Removes all partitions and bandwidth limits.
@@ -154,6 +162,7 @@ fn copy(mut from: TcpStream, mut to: TcpStream, direction: (usize, usize), fault
     loop {
         let count = from.read(&mut buffer).unwrap_or(0);
         thread::sleep(faults.transfer_time(pair, count));
+        *faults.state.lock().expect("the fault state lock").carried_bytes.entry(pair).or_default() += count;
         if !faults.wait_until_connected(direction) || count == 0 || to.write_all(&buffer[..count]).is_err() {
             break;
         }

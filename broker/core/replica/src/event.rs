@@ -9,8 +9,8 @@ use leat_protocol::records::entry::EntryKind;
 use leat_storage::{HardState, RemoteChange};
 use raft::eraftpb::Message;
 
+use super::catch_up::ReadRequest;
 use super::reconfiguration::TargetMembership;
-use super::store::ReadRequest;
 
 /// When a proposal is acknowledged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

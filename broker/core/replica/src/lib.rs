@@ -13,6 +13,7 @@
 mod apply;
 mod backlog;
 mod campaign;
+mod catch_up;
 mod check;
 mod conf_change;
 #[cfg(test)]
@@ -52,13 +53,14 @@ mod store;
 pub mod wire;
 mod write_acks;
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use bytes::Bytes;
 use leat_storage::Checkpoint;
 use raft::eraftpb::{Entry, HardState, Message, MessageType};
-use raft::{RawNode, StateRole, Storage as _};
+use raft::{RawNode, StateRole};
 
+pub use self::catch_up::ReadRequest;
 pub use self::error::OpenError;
 pub use self::event::{Acks, AppliedEntry, Effects, Event, ProposalOutcome, Write};
 pub use self::frame::{cached_entry_from_recovered, trim_payload};
@@ -70,12 +72,12 @@ pub use self::replay::{Corruption, Replay, ReplicaMetadata};
 pub use self::settings::Settings;
 pub use self::single_voter::KnownMembers;
 pub use self::start::InitialState;
-pub use self::store::{CachedEntry, ReadRequest};
+pub use self::store::CachedEntry;
 
 use self::backlog::{Backlog, Proposal};
+use self::catch_up::CatchUp;
 use self::check::InvalidMessage;
 use self::followers::Followers;
-use self::frame::entry_from_frame;
 use self::pending::PendingProposals;
 use self::persist::{DiskState, UnpersistedReady};
 use self::quiescence::{FinalHeartbeat, Quiescence};
@@ -114,6 +116,7 @@ pub struct Replica<T> {
     has_committed_in_term: bool,
     quiescence: Quiescence,
     followers: Followers,
+    catch_ups: BTreeMap<u64, CatchUp>,
     /// The entry that tests whether the target voters respond, before a membership change makes
     /// them the voters.
     voter_probe: Option<VoterProbe>,
@@ -206,6 +209,7 @@ impl<T> Replica<T> {
             has_committed_in_term: false,
             quiescence: Quiescence::default(),
             followers: Followers::default(),
+            catch_ups: BTreeMap::new(),
             voter_probe: None,
             recovery: loss_count.map(|losses| Recovery::new(losses, had_entries)),
             roster: initial.roster,
@@ -420,7 +424,10 @@ impl<T> Replica<T> {
             Event::Trimmed { first_index, log_start_offset } => {
                 self.node.mut_store().trim_to(first_index, log_start_offset);
             }
-            Event::Read { request, frames } => self.on_read(request, &frames, effects),
+            Event::Read { request, frames } => {
+                effects.messages.extend(self.on_read(&request, &frames));
+                self.flush(effects);
+            }
         }
     }
 
@@ -434,11 +441,12 @@ impl<T> Replica<T> {
             self.campaign();
             self.flush_ready(effects);
         }
+        if self.advance_catch_ups(effects) {
+            self.flush_ready(effects);
+        }
         self.advance_high_watermark(effects);
         self.report_barriers(effects);
-        let store = self.node.mut_store();
-        effects.reads.append(&mut store.take_reads());
-        effects.needs_snapshot.append(&mut store.take_needs_snapshot());
+        effects.needs_snapshot.append(&mut self.node.mut_store().take_needs_snapshot());
     }
 
     fn flush_ready(&mut self, effects: &mut Effects<T>) {
@@ -460,6 +468,7 @@ impl<T> Replica<T> {
             //    on stable storage: a single voter leads at once, and after a crash it would lead
             //    in the same term again.
             let mut messages = ready.take_messages();
+            self.empty_probes(&mut messages);
             let is_term_durable = changed_hard_state.is_none() && !self.disk.is_storing_hard_state();
             if is_term_durable {
                 effects.messages.append(&mut messages);
@@ -565,6 +574,7 @@ impl<T> Replica<T> {
         let is_heartbeat = message.get_msg_type() == MessageType::MsgHeartbeat;
         let final_heartbeat = FinalHeartbeat::from_message(&message);
         let responder = followers::responder(&message);
+        self.track_response(&message);
         self.reset_stale_progress_on_reject(&message);
         // A message from a removed member is not an error.
         let _ = self.node.step(message);
@@ -597,22 +607,5 @@ impl<T> Replica<T> {
             }
             _ => {}
         }
-    }
-
-    fn on_read(&mut self, request: ReadRequest, frames: &[Bytes], effects: &mut Effects<T>) {
-        // Skip entries that were truncated since the request. An index and a term always identify
-        // the same entry.
-        let is_in_log = |entry: &Entry| self.node.store().term(entry.index) == Ok(entry.term);
-        let entries =
-            (request.first_index..).zip(frames).map_while(|(index, frame)| entry_from_frame(index, frame).ok());
-        let entries: Vec<_> = entries.take_while(is_in_log).collect();
-        // The log has changed in the meantime, or is unreadable. raft retries after the follower's
-        // next response.
-        if entries.is_empty() {
-            return;
-        }
-        self.node.mut_store().set_fetched(request.first_index, entries);
-        self.node.on_entries_fetched(request.context);
-        self.flush(effects);
     }
 }

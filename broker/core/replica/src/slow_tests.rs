@@ -333,3 +333,47 @@ fn a_new_group_elects_its_first_candidate_soon_after_the_others_have_opened_thei
         assert!(group.replicas[0].is_established_leader(), "after {ticks_to_open} ticks: {:?}", group.replicas);
     }
 }
+
+/// Lets replica 3 catch up over a link that carries one append with entries in five ticks, while
+/// heartbeats pass. The link drops the `lost`th of them. Returns the entries that it has carried.
+fn catch_up_slowly(batches: usize, cache_bytes: usize, lost: Option<usize>) -> usize {
+    let mut group = Group::with_leader_and_tail(cache_bytes);
+    for token in 0..batches {
+        group.propose(token, 30_000, Acks::All);
+        for _ in 0..2 {
+            group.messages.retain(|message| message.to != 3);
+            group.tick();
+        }
+    }
+    let (mut link, mut carried) = (std::collections::VecDeque::<Message>::new(), Vec::new());
+    for tick in 0..500 {
+        for request in take(&mut group.reads) {
+            let frames = group.frames[request.first_index as usize - 1..request.end_index as usize - 1].iter();
+            group.step(0, Event::Read { request, frames: frames.take(2).cloned().collect() });
+        }
+        link.extend(group.messages.extract_if(.., |it| it.to == 3 && it.get_msg_type() == MessageType::MsgAppend));
+        group.messages.extend(std::iter::from_fn(|| link.pop_front_if(|append| append.entries.is_empty())));
+        if let Some(append) = link.pop_front_if(|_| tick % 5 == 0) {
+            carried.push(append.entries.len());
+            group.messages.extend((Some(carried.len()) != lost).then_some(append));
+        }
+        group.tick();
+    }
+    assert_eq!(group.replicas[2].applied_end_offset(), batches as i64, "{:?}", group.replicas);
+    assert!(!group.replicas.iter().any(Replica::needs_ticks) && !group.replicas[0].is_catching_up(3));
+    carried.iter().sum()
+}
+
+#[test]
+fn a_follower_behind_a_slow_link_gets_each_entry_once() {
+    for (batches, cache_bytes) in [(1, 0), (1, usize::MAX), (12, 0), (12, usize::MAX)] {
+        assert_eq!(catch_up_slowly(batches, cache_bytes, None), batches);
+    }
+}
+
+#[test]
+fn a_catch_up_resumes_at_a_lost_append() {
+    for lost in 1..=6 {
+        assert!(catch_up_slowly(12, 0, Some(lost)) <= 12 + 2 * (7 - lost), "append {lost} is lost");
+    }
+}

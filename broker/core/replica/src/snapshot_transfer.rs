@@ -43,13 +43,6 @@ impl<T> Replica<T> {
         self.node.raft.state == StateRole::Follower && can_compare_term && !rolls_back
     }
 
-    /// Whether `first_index` is the next entry to send to some learner, and to no voter.
-    pub fn only_learners_need(&self, first_index: u64) -> bool {
-        let progress = self.node.raft.prs();
-        let mut recipients = progress.iter().filter(|(_, progress)| progress.next_idx == first_index).peekable();
-        recipients.peek().is_some() && recipients.all(|(&id, _)| !progress.conf().voters().contains(id))
-    }
-
     /// Commits up to `commit_index`, which another log or the metadata shows to be committed.
     pub(super) fn on_committed(&mut self, commit_index: u64, effects: &mut Effects<T>) {
         let (is_leader, raft) = (self.is_leader(), &mut self.node.raft);

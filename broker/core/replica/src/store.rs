@@ -3,9 +3,9 @@
 //!
 //! Nothing here reads from disk. If the tail no longer has an entry's payload, raft gets the entry
 //! without it for applying (its kind and offsets are retained until then). If raft wants to send
-//! the entry, it gets "temporarily unavailable", and a read is queued for the driver.
+//! the entry, it gets "temporarily unavailable", and the follower catches up from disk.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
@@ -35,16 +35,6 @@ pub struct CachedEntry {
     pub data: Option<Bytes>,
 }
 
-/// A request to read entries `first_index..end_index` from disk: raft wants to send them, and they
-/// are no longer cached.
-#[derive(Debug)]
-pub struct ReadRequest {
-    pub first_index: u64,
-    pub end_index: u64,
-    pub bytes_max: u64,
-    pub context: GetEntriesContext,
-}
-
 /// The log as raft sees it.
 #[derive(Debug)]
 pub(crate) struct Store {
@@ -69,10 +59,10 @@ pub(crate) struct Store {
     unapplied_bytes: u64,
     /// The payloads of entries before this one are freed.
     first_payload_index: u64,
-    reads: RefCell<Vec<ReadRequest>>,
+    /// Whether raft has tried to send an entry whose payload is freed.
+    has_cache_miss: Cell<bool>,
     /// Replicas that are missing entries which the log no longer has.
     needs_snapshot: RefCell<BTreeSet<u64>>,
-    fetched: RefCell<Option<(u64, Vec<Entry>)>>,
 }
 
 /// The initial state of a store.
@@ -111,9 +101,8 @@ impl Store {
             cached_bytes,
             unapplied_bytes,
             first_payload_index: start.applied + 1,
-            reads: RefCell::default(),
+            has_cache_miss: Cell::new(false),
             needs_snapshot: RefCell::default(),
-            fetched: RefCell::default(),
         }
     }
 
@@ -189,7 +178,6 @@ impl Store {
             self.last_index -= 1;
         }
         self.first_payload_index = self.first_payload_index.min(index);
-        self.fetched.get_mut().take();
         while self.epochs.last().is_some_and(|epoch| epoch.first_index >= index) {
             self.epochs.pop();
         }
@@ -250,13 +238,23 @@ impl Store {
         self.first_index
     }
 
-    pub(crate) fn take_reads(&mut self) -> Vec<ReadRequest> {
-        std::mem::take(self.reads.get_mut())
+    pub(crate) fn take_cache_miss(&self) -> bool {
+        self.has_cache_miss.take()
     }
 
-    /// Caches entries read from disk until raft next requests entries from `first` on.
-    pub(crate) fn set_fetched(&mut self, first: u64, entries: Vec<Entry>) {
-        *self.fetched.get_mut() = Some((first, entries));
+    /// Whether the log has this entry, but its payload is not in memory.
+    pub(crate) fn is_only_on_disk(&self, index: u64) -> bool {
+        (self.first_index..=self.last_index).contains(&index) && self.payload(index).is_none()
+    }
+
+    /// Whether the payloads from `first` to the log end are in memory, and have at most `bytes_max`.
+    pub(crate) fn has_payloads_from(&self, first: u64, bytes_max: u64) -> bool {
+        let subtract = |remaining: u64, index| remaining.checked_sub(self.payload(index)?.len() as u64);
+        (first..=self.last_index).try_fold(bytes_max, subtract).is_some()
+    }
+
+    fn payload(&self, index: u64) -> Option<&Bytes> {
+        self.cached(index)?.data.as_ref()
     }
 
     fn term_at(&self, index: u64) -> Option<u64> {
@@ -312,14 +310,7 @@ impl Storage for Store {
         if !is_for_sending {
             return Err(Error::Store(StorageError::Unavailable));
         }
-        let mut fetched = self.fetched.borrow_mut();
-        if fetched.as_ref().is_some_and(|(first, entries)| *first == low && !entries.is_empty())
-            && let Some((_, mut entries)) = fetched.take()
-        {
-            entries.truncate(usize::try_from(high - low).unwrap_or(usize::MAX));
-            return Ok(entries);
-        }
-        self.reads.borrow_mut().push(ReadRequest { first_index: low, end_index: high, bytes_max, context });
+        self.has_cache_miss.set(true);
         Err(Error::Store(StorageError::LogTemporarilyUnavailable))
     }
 

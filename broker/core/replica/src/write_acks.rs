@@ -10,8 +10,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use raft::StateRole;
 use raft::eraftpb::{Message, MessageType};
-use raft::{ProgressState, StateRole};
 
 use super::persist::quorum_index;
 use super::{Effects, Replica};
@@ -104,21 +104,15 @@ impl<T> Replica<T> {
         *written = message.index.max(*written);
         // raft considers these entries in flight until they are synced. Base flow control on what
         // is written instead.
-        match progress.state {
-            ProgressState::Probe => {
-                progress.become_replicate();
-                progress.next_idx = message.index + 1;
-            }
-            ProgressState::Replicate => progress.ins.free_to(message.index),
-            ProgressState::Snapshot => {}
-        }
+        progress.ins.free_to(message.index);
         progress.recent_active = true;
+        self.track_response(message);
         self.send_missing_entries(message.from);
         self.flush(effects);
     }
 
     /// Sends a follower the entries that it is missing, up to the limit of in-flight messages.
-    fn send_missing_entries(&mut self, to: u64) {
+    pub(super) fn send_missing_entries(&mut self, to: u64) {
         let raft = &mut self.node.raft;
         let last = raft.raft_log.last_index();
         let next_index = |raft: &raft::Raft<_>| {

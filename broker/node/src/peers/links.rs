@@ -1,22 +1,24 @@
-//! A shard's replication connections: two to each node, opened on first use.
+//! A shard's replication connections: three to each node, opened on first use.
 //!
-//! One carries only entries. The other carries heartbeats, votes and responses, which are small and
-//! must not queue behind megabytes of entries in the buffers of both machines. Messages that can't
-//! be sent promptly are dropped: Raft retransmits from the follower's position.
+//! One carries new entries, and one the entries for followers that are catching up. The third
+//! carries heartbeats, votes and responses. So nothing queues behind megabytes of less urgent data
+//! in the buffers of both machines. Messages that can't be sent promptly are dropped: Raft
+//! retransmits from the follower's position.
 
 use std::collections::HashMap;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use leat_storage::GroupId;
 use raft::eraftpb::{Message, MessageType};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::sleep;
 
 use super::Peers;
+use super::congestion::DroppedEntries;
 use super::convert;
 use super::frame::{FrameBuffer, PEER_FRAME_BYTES_MAX};
 use super::handshake::PeerConnection;
@@ -25,8 +27,12 @@ use super::wire::{Body, Frame, Purpose, SnapshotNeeded};
 /// Maximum bytes queued per connection. Further messages are dropped.
 const QUEUED_BYTES_MAX: usize = 64 << 20;
 
-/// Maximum number of messages per write.
+/// A write takes no further message once it has this many, or this many bytes.
 const WRITE_BATCH_MAX: usize = 256;
+const WRITE_BYTES_MAX: usize = 1 << 20;
+
+/// Reads for one node's catch-ups that may be running, or waiting for the socket.
+const CATCH_UP_READS_MAX: usize = 4;
 
 const RECONNECT_BACKOFF_MAX: Duration = Duration::from_millis(500);
 
@@ -35,12 +41,14 @@ pub struct Links {
     peers: Arc<Peers>,
     shard: usize,
     links: HashMap<(i32, LinkKind), Link>,
+    catch_up_permits: HashMap<i32, Arc<Semaphore>>,
 }
 
 /// The kind of traffic that a connection carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum LinkKind {
     Entries,
+    CatchUp,
     Control,
 }
 
@@ -50,29 +58,81 @@ struct Link {
 }
 
 struct QueuedMessage {
-    header: Frame,
-    message: Message,
+    group: GroupId,
+    content: Content,
     bytes: usize,
+}
+
+enum Content {
+    Control(Message),
+    Append { append: Message, queued_at: Instant },
+    CatchUp { append: Message, _permit: Option<OwnedSemaphorePermit> },
+    SnapshotNeeded { first_index: u64 },
+}
+
+impl Content {
+    fn message(&self) -> Option<&Message> {
+        match self {
+            Content::Control(message) => Some(message),
+            Content::Append { append, .. } | Content::CatchUp { append, .. } => Some(append),
+            Content::SnapshotNeeded { .. } => None,
+        }
+    }
+}
+
+impl QueuedMessage {
+    fn new(group: GroupId, content: Content) -> QueuedMessage {
+        let entries = content.message().into_iter().flat_map(|message| &message.entries);
+        QueuedMessage { group, bytes: 64 + entries.map(|entry| entry.data.len() + 16).sum::<usize>(), content }
+    }
+
+    fn encode(&self, frames: &mut FrameBuffer) {
+        if let Content::SnapshotNeeded { first_index } = self.content {
+            let notice = SnapshotNeeded { group: Some(self.group.into()), first_index };
+            frames.push(&Frame { body: Some(Body::SnapshotNeeded(notice)) }, std::iter::empty());
+        } else if let Some(message) = self.content.message() {
+            frames.push(&convert::to_wire(self.group, message), message.entries.iter().map(|entry| &entry.data));
+        }
+    }
 }
 
 impl Links {
     pub fn new(peers: Arc<Peers>, shard: usize) -> Links {
-        Links { peers, shard, links: HashMap::new() }
+        Links { peers, shard, links: HashMap::new(), catch_up_permits: HashMap::new() }
     }
 
     /// Sends a message to the node that hosts the replica.
     pub fn send(&mut self, node: i32, group: GroupId, message: Message) {
-        let kind = if message.get_msg_type() == MessageType::MsgAppend { LinkKind::Entries } else { LinkKind::Control };
-        let bytes = 64 + message.entries.iter().map(|entry| entry.data.len() + 16).sum::<usize>();
-        let header = convert::to_wire(group, &message);
-        self.link(node, kind).send(QueuedMessage { header, message, bytes });
+        let (kind, content) = match message.get_msg_type() {
+            MessageType::MsgAppend => {
+                (LinkKind::Entries, Content::Append { append: message, queued_at: Instant::now() })
+            }
+            _ => (LinkKind::Control, Content::Control(message)),
+        };
+        self.link(node, kind).send(QueuedMessage::new(group, content));
+    }
+
+    /// The permits to read entries for a node's catch-ups. Partitions get them in turn.
+    pub(crate) fn catch_up_permits(&mut self, node: i32) -> Arc<Semaphore> {
+        self.catch_up_permits.entry(node).or_insert_with(|| Arc::new(Semaphore::new(CATCH_UP_READS_MAX))).clone()
+    }
+
+    /// Sends an append of a catch-up, and releases the permit once the socket has accepted it.
+    pub(crate) fn send_catch_up(
+        &mut self,
+        node: i32,
+        group: GroupId,
+        append: Message,
+        permit: Option<OwnedSemaphorePermit>,
+    ) {
+        // Everything depends on the metadata, so it does not wait for other catch-ups.
+        let kind = if group == GroupId::METADATA { LinkKind::Entries } else { LinkKind::CatchUp };
+        self.link(node, kind).send(QueuedMessage::new(group, Content::CatchUp { append, _permit: permit }));
     }
 
     /// Notifies a node that its replica needs a snapshot.
     pub(crate) fn send_snapshot_needed(&mut self, node: i32, group: GroupId, first_index: u64) {
-        let header =
-            Frame { body: Some(Body::SnapshotNeeded(SnapshotNeeded { group: Some(group.into()), first_index })) };
-        self.link(node, LinkKind::Control).send(QueuedMessage { header, message: Message::default(), bytes: 64 });
+        self.link(node, LinkKind::Control).send(QueuedMessage::new(group, Content::SnapshotNeeded { first_index }));
     }
 
     fn link(&mut self, node: i32, kind: LinkKind) -> &Link {
@@ -106,8 +166,14 @@ struct Queue {
 impl Queue {
     /// Waits for messages and appends them to `batch`. Appends none once the shard has stopped.
     async fn recv_batch(&mut self, batch: &mut Vec<QueuedMessage>) {
-        self.receiver.recv_many(batch, WRITE_BATCH_MAX).await;
-        let bytes: usize = batch.iter().map(|queued| queued.bytes).sum();
+        let (mut next, mut bytes) = (self.receiver.recv().await, 0);
+        while let Some(queued) = next.take() {
+            bytes += queued.bytes;
+            batch.push(queued);
+            if batch.len() < WRITE_BATCH_MAX && bytes < WRITE_BYTES_MAX {
+                next = self.receiver.try_recv().ok();
+            }
+        }
         self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
@@ -146,7 +212,7 @@ async fn write_all(
 ) -> io::Result<()> {
     let PeerConnection { reader, writer, incarnation, .. } = connection;
     let mut closed = pin!(reader.next(PEER_FRAME_BYTES_MAX));
-    let mut batch = Vec::new();
+    let (mut batch, mut dropped) = (Vec::new(), DroppedEntries::default());
     loop {
         tokio::select! {
             biased;
@@ -160,10 +226,14 @@ async fn write_all(
             return Err(io::Error::other("the node was replaced by another process"));
         }
         let mut frames = FrameBuffer::default();
-        for queued in batch.drain(..) {
-            frames.push(&queued.header, queued.message.entries.iter().map(|entry| &entry.data));
+        for queued in &mut batch {
+            if let Content::Append { append, queued_at } = &mut queued.content {
+                dropped.filter(queued.group, append, queued_at.elapsed());
+            }
+            queued.encode(&mut frames);
         }
         frames.write(writer).await?;
+        batch.clear();
     }
 }
 
@@ -238,7 +308,7 @@ mod tests {
         with_links(async |mut links, listener, group| {
             let entry = Entry { data: Bytes::from(vec![7; 1 << 20]), ..Entry::default() };
             for _ in 0..ENTRIES {
-                links.send(1, group, message(MessageType::MsgAppend, vec![entry.clone()]));
+                links.send_catch_up(1, group, message(MessageType::MsgAppend, vec![entry.clone()]), None);
             }
             let mut entries = accept(&listener).await;
             assert_eq!(read(&mut entries).await, (Some(MessageType::MsgAppend), 1 << 20));

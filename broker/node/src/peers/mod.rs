@@ -1,4 +1,4 @@
-//! Communication with the other brokers: one control connection to each, and two per shard for
+//! Communication with the other brokers: one control connection to each, and three per shard for
 //! replication.
 //!
 //! ```text
@@ -15,6 +15,7 @@
 //! caller. While a link is broken, its connections pass through a third broker (`probe`, `relay`).
 
 mod bootstrap;
+mod congestion;
 mod control;
 pub mod duplicate;
 mod encryption;

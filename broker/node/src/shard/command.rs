@@ -142,11 +142,12 @@ pub enum Command {
     StartRecovery {
         reply: oneshot::Sender<()>,
     },
-    /// Entries that were read for Raft to send; `None` if the read failed.
+    /// Entries that were read for a follower; none if the read failed.
     EntriesRead {
         slot: Slot,
         request: ReadRequest,
-        frames: Option<Vec<Bytes>>,
+        frames: Vec<Bytes>,
+        permit: Option<tokio::sync::OwnedSemaphorePermit>,
     },
     /// A fetched snapshot that replaces the current log, or the reason the fetch failed.
     SnapshotStaged {

@@ -82,8 +82,8 @@ pub(super) struct OpenReplica {
     /// When the leader last reported that the group has reached its target membership.
     membership_reported_at: Option<Instant>,
     removal_check: Option<Arc<RemovalCheck>>,
-    /// The first index of each read in progress for followers.
-    reads_in_flight: BTreeSet<u64>,
+    /// The follower and the first index of each read in progress.
+    reads_in_flight: BTreeSet<(u64, u64)>,
     /// The Raft `Ready` number of the last write that awaits its sync, and the time since which no
     /// sync has completed.
     unsynced: Option<(u64, Instant)>,
@@ -380,7 +380,10 @@ impl ReplicaDriver {
         // Send messages first, so that the other nodes write in parallel with this one. A replica
         // whose log has failed still sends its last messages.
         for message in self.effects.messages.drain(..) {
-            if let Some(node) = self.partition.node_of(message.to) {
+            let Some(node) = self.partition.node_of(message.to) else { continue };
+            if self.phase.is_catch_up(&message) {
+                io.links.send_catch_up(node, self.partition.group, message, None);
+            } else {
                 io.links.send(node, self.partition.group, message);
             }
         }

@@ -22,7 +22,6 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use foldhash::HashMap;
 use leat_storage::{Env, GroupId, Inventory, StagedSnapshot};
 use tokio::sync::{mpsc, oneshot};
@@ -35,7 +34,7 @@ pub use self::machine::{ApplyError, MachineFactory, MembershipReporter, StateMac
 pub use self::open::log_config;
 pub use self::pending_deletions::PendingDeletions;
 
-use leat_replica::{Event, ReadRequest};
+use leat_replica::Event;
 
 use self::driver::{Phase, ReplicaDriver, ShardIo};
 use self::open::{OpenError, OpenedPartition};
@@ -196,7 +195,12 @@ impl Shard {
         match command {
             Command::Replica { partition, command } => self.execute_or_open(&partition, command),
             Command::SnapshotStaged { slot, staged, .. } => self.on_snapshot_staged(slot, staged),
-            Command::EntriesRead { slot, request, frames } => self.on_read(slot, request, frames),
+            Command::EntriesRead { slot, request, frames, permit } => {
+                if let Some(driver) = self.slots.get_mut(&slot) {
+                    driver.on_read(&request, &frames, permit, &mut self.links);
+                    self.mark_dirty(slot);
+                }
+            }
             Command::LiveNodesChanged(alive) => self.on_live_nodes_changed(alive),
             Command::TransferLeadership => self.transfer_leadership(),
             Command::StartRecovery { reply } => {
@@ -400,13 +404,6 @@ impl Shard {
         }
         if self.hold.is_some() {
             self.advance_hold(&dirty_slots);
-        }
-    }
-
-    fn on_read(&mut self, slot: Slot, request: ReadRequest, frames: Option<Vec<Bytes>>) {
-        if let Some(driver) = self.slots.get_mut(&slot) {
-            driver.on_read(request, frames);
-            self.mark_dirty(slot);
         }
     }
 

@@ -1,0 +1,82 @@
+//! A follower that is behind, at the end of a slow link.
+
+use super::members::create_topic_on;
+use super::{elect_preferred, wait_in_sync};
+use crate::harness::{Cluster, Partition, batch, skip_unless_leat, wait_until};
+
+const BATCH_BYTES: usize = 100_000;
+
+/// Creates a topic on all brokers that broker 1 leads.
+async fn topic(cluster: &Cluster, name: &str) -> Partition {
+    create_topic_on(cluster, name, &[1, 2, 3]).await;
+    elect_preferred(cluster, name, 1).await;
+    wait_in_sync(&cluster.address(1), name, 0).await;
+    Partition { topic: name.to_owned(), connection: cluster.connect(1) }
+}
+
+fn fill(partition: &mut Partition, batches: i64) {
+    let records = batch(&[&"x".repeat(BATCH_BYTES)]);
+    (0..batches).for_each(|offset| partition.append_at(offset, records.clone()));
+}
+
+/// Whether broker 3 serves the record at `offset`.
+fn follower_has(cluster: &Cluster, partition: &Partition, offset: i64) -> bool {
+    Partition { topic: partition.topic.clone(), connection: cluster.connect(3) }.fetch(offset).high_watermark > offset
+}
+
+/// Writes 12 MB to four partitions, while broker 3 is stopped or slow.
+async fn assert_bytes_are_sent_once(is_stopped: bool) {
+    const BATCHES: i64 = 30;
+    let mut cluster = Cluster::builder(3).proxies().set(&["leat.shards=1"]).start();
+    let mut partitions = Vec::new();
+    for name in ["a", "b", "c", "d"] {
+        partitions.push(topic(&cluster, name).await);
+    }
+    cluster.net().limit_bandwidth(3, 2_000_000);
+    if is_stopped {
+        cluster.terminate(3);
+    }
+    partitions.iter_mut().for_each(|partition| fill(partition, BATCHES));
+    if is_stopped {
+        cluster.restart(3);
+    }
+    for partition in &partitions {
+        wait_until("the follower has caught up", || follower_has(&cluster, partition, BATCHES - 1));
+    }
+    let carried = cluster.net().carried_bytes(1, 3) + cluster.net().carried_bytes(2, 3);
+    let written = partitions.len() * BATCHES as usize * BATCH_BYTES;
+    assert!(carried < written * 12 / 10, "{carried} bytes were sent for {written}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_follower_is_sent_each_byte_once() {
+    if !skip_unless_leat("a_restarted_follower_is_sent_each_byte_once") {
+        assert_bytes_are_sent_once(true).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_producers_outpace_is_sent_each_byte_once() {
+    if !skip_unless_leat("a_follower_that_producers_outpace_is_sent_each_byte_once") {
+        assert_bytes_are_sent_once(false).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_catch_up_does_not_delay_other_partitions() {
+    if skip_unless_leat("a_catch_up_does_not_delay_other_partitions") {
+        return;
+    }
+    let mut cluster = Cluster::builder(3).proxies().set(&["leat.shards=1"]).start();
+    let (mut behind, mut current) = (topic(&cluster, "behind").await, topic(&cluster, "current").await);
+    cluster.terminate(3);
+    fill(&mut behind, 100);
+    // The catch-up would take 200 seconds.
+    cluster.net().limit_bandwidth(3, 50_000);
+    cluster.restart(3);
+    wait_until("the catch-up has started", || follower_has(&cluster, &behind, 0));
+    wait_in_sync(&cluster.address(1), "current", 0).await;
+    current.append_at(0, batch(&["new"]));
+    wait_until("the new record is replicated", || follower_has(&cluster, &current, 0));
+    assert!(!follower_has(&cluster, &behind, 99));
+}
