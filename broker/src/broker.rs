@@ -6,6 +6,7 @@
 //! ```
 
 mod cgroup;
+mod handover;
 mod sizing;
 #[cfg(test)]
 mod tests;
@@ -13,7 +14,7 @@ mod users;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -43,7 +44,7 @@ use leat_maintenance::watchdog;
 use leat_node::cluster::{self, TopicObserver};
 use leat_node::error::Error;
 use leat_node::listeners::{self, AdvertisedListener};
-use leat_node::partition::{NO_LEADER, State};
+use leat_node::partition::State;
 use leat_node::peers::listener::PeerListener;
 use leat_node::peers::{IncarnationTracker, Membership, Peers, duplicate};
 use leat_node::server::{Server, ServerParts};
@@ -52,9 +53,6 @@ use leat_node::strays::Strays;
 use leat_sql_runtime as pipelines;
 
 use self::sizing::Sizing;
-
-/// How long shutdown waits for other brokers to take over leadership.
-const LEADERSHIP_TRANSFER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// How long shutdown waits for file operations of a directory store, which cannot be cancelled.
 const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -78,6 +76,8 @@ pub struct Broker {
     /// Set once the shards have stopped. The peer thread runs until then.
     shards_stopped: watch::Sender<bool>,
     is_decommissioned: Arc<AtomicBool>,
+    /// The leaderships that other brokers have taken over during shutdown.
+    handover_count: Arc<AtomicU64>,
     threads: Vec<JoinHandle<()>>,
     data_dir: Option<DataDir>,
 }
@@ -216,6 +216,7 @@ impl Broker {
             connection_refcount: Arc::new(()),
             shards_stopped: watch::Sender::new(false),
             is_decommissioned: Arc::default(),
+            handover_count: Arc::default(),
             threads: Vec::new(),
             data_dir: Some(data_dir),
         };
@@ -353,6 +354,13 @@ impl Broker {
         self.is_decommissioned.load(Ordering::Acquire)
     }
 
+    /// Returns a counter that increases while [`Broker::stop`] hands over leaderships and closes
+    /// logs. It distinguishes a long shutdown from one that hangs.
+    pub fn stop_progress(&self) -> impl Fn() -> u64 + Send + use<> {
+        let (handover_count, checkpoints) = (self.handover_count.clone(), self.server.metrics.checkpoints.clone());
+        move || handover_count.load(Ordering::Relaxed) + checkpoints.get()
+    }
+
     /// Completes in-flight requests, syncs and closes every log, and shuts down. Blocks until done.
     pub fn stop(mut self) {
         self.shut_down();
@@ -364,9 +372,9 @@ impl Broker {
         let started = std::time::Instant::now();
         monitor::announce_shutdown(&self.server);
         self.server.peers.announce_shutdown();
-        self.transfer_leadership(timeout);
+        let handed_over_at = handover::run(&self.server, &self.handover_count);
         self.server.stopping.send_replace(true);
-        while Arc::strong_count(&self.connection_refcount) > 1 && started.elapsed() < timeout {
+        while Arc::strong_count(&self.connection_refcount) > 1 && handed_over_at.elapsed() < timeout {
             thread::sleep(Duration::from_millis(1));
         }
         let connections = Arc::strong_count(&self.connection_refcount) - 1;
@@ -550,34 +558,6 @@ impl Broker {
             });
         })));
         Ok(())
-    }
-
-    /// Transfers leadership before shutdown, so that the other brokers do not have to detect a
-    /// failure. Waits until each new leader has announced itself, because it may need this broker's
-    /// vote.
-    fn transfer_leadership(&self, timeout: Duration) {
-        if self.server.peers.alive().len() < 2 {
-            return;
-        }
-        let started = std::time::Instant::now();
-        let mut pending = self.server.partitions.all();
-        pending.push(self.server.metadata.clone());
-        pending.retain(|partition| partition.is_replicated() && partition.is_local_leader());
-        self.server.shards().iter().for_each(|shard| shard.send(Command::TransferLeadership));
-        // If the other brokers are also stopping, none can take over.
-        let has_live_peers = || self.server.peers.alive().len() > 1;
-        while has_live_peers() && !pending.is_empty() && started.elapsed() < timeout.min(LEADERSHIP_TRANSFER_TIMEOUT) {
-            thread::sleep(Duration::from_millis(2));
-            pending.retain(|partition| {
-                partition.is_local_leader() || (partition.leader().0 == NO_LEADER && !partition.is_removed())
-            });
-        }
-        if !pending.is_empty() {
-            tracing::warn!(
-                partitions = pending.len(),
-                "no other broker took over leadership of these partitions; shutting down anyway"
-            );
-        }
     }
 }
 

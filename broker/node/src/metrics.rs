@@ -36,7 +36,7 @@ pub struct Metrics {
     pub produce_conversions: IntCounter,
     pub fetch_conversions: IntCounter,
     pub(crate) syncs: Histogram,
-    pub(crate) checkpoints: IntCounter,
+    pub checkpoints: IntCounter,
     pub(crate) snapshots_fetched: IntCounter,
     pub strays: IntGauge,
     pub recovering_replicas: IntGauge,

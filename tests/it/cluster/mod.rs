@@ -24,6 +24,7 @@ mod probes;
 mod quorum;
 mod racks;
 mod repair;
+mod restart;
 mod scrubbing;
 mod survivor;
 

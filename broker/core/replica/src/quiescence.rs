@@ -68,7 +68,10 @@ impl<T> Replica<T> {
 
     /// Sets the replicas whose nodes are down. The group does not wait for them.
     pub(super) fn set_down(&mut self, down: Vec<u64>) {
-        let has_replica_come_back = self.quiescence.down_replicas.iter().any(|replica| !down.contains(replica));
+        // A follower that woke before its leader would campaign.
+        let is_awaited = |replica: u64| self.is_leader() || [0, replica].contains(&self.node.raft.leader_id);
+        let has_replica_come_back =
+            self.quiescence.down_replicas.iter().any(|replica| !down.contains(replica) && is_awaited(*replica));
         if self.is_leader() {
             for &replica in down.iter().filter(|replica| !self.quiescence.down_replicas.contains(replica)) {
                 self.node.report_unreachable(replica);

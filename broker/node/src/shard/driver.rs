@@ -198,6 +198,11 @@ impl ReplicaDriver {
         matches!(&self.phase, Phase::Open(open_replica) if open_replica.replica.needs_ticks())
     }
 
+    /// Whether the replica is awake, and follows no other one.
+    pub(super) fn is_unsettled(&self) -> bool {
+        self.needs_raft_ticks() && (self.partition.is_local_leader() || self.partition.leader().0 == NO_LEADER)
+    }
+
     pub(super) fn step(&mut self, event: Event<Ticket>) {
         if let Phase::Open(open_replica) = &mut self.phase {
             open_replica.replica.step(event, &mut self.effects);
@@ -292,14 +297,14 @@ impl ReplicaDriver {
     }
 
     /// Transfers leadership to the preferred leader, if that is another replica that is stable and
-    /// caught up.
-    pub(super) fn transfer_to_preferred(&mut self, is_stable: impl Fn(i32) -> bool) {
-        let Phase::Open(open_replica) = &self.phase else { return };
+    /// caught up. Returns whether it is.
+    pub(super) fn transfer_to_preferred(&mut self, is_stable: impl Fn(i32) -> bool) -> bool {
+        let Phase::Open(open_replica) = &self.phase else { return false };
         // Two transfers to different replicas could split the vote.
         if open_replica.replica.is_transferring_leadership() {
-            return;
+            return false;
         }
-        let Some(preferred) = self.partition.placement().replicas.first().copied() else { return };
+        let Some(preferred) = self.partition.placement().replicas.first().copied() else { return false };
         let is_other_stable_replica = preferred.id != self.partition.replica_id && is_stable(preferred.node_id);
         let is_in_sync = open_replica.replica.in_sync().any(|id| id == preferred.id);
         let is_caught_up = is_other_stable_replica
@@ -309,6 +314,7 @@ impl ReplicaDriver {
         if is_caught_up {
             self.step(Event::Transfer { to: preferred.id });
         }
+        is_caught_up
     }
 
     /// Transfers leadership to another node that is caught up and whose disk accepts writes; to an
@@ -329,7 +335,7 @@ impl ReplicaDriver {
     /// [`Peers::leader_rank`] than this one. Returns whether there is such a voter.
     pub(super) fn shed_leadership(&mut self, peers: &Peers) -> bool {
         let Phase::Open(open_replica) = &self.phase else { return false };
-        if !open_replica.replica.is_established_leader() {
+        if !open_replica.replica.is_established_leader() || open_replica.replica.is_transferring_leadership() {
             return false;
         }
         let local_rank = peers.leader_rank(peers.local.node_id);

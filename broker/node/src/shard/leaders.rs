@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 use leat_storage::GroupId;
 
 use super::Shard;
+use super::pacer::Task;
 use crate::peers::LiveNodes;
 
 /// How often leadership moves back to preferred leaders. A node that has returned must be up this
 /// long before it leads.
 const BALANCE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How often a broker that is in maintenance or being decommissioned hands over what it leads.
+/// How often a broker that is not active hands over what it leads.
 const SHED_INTERVAL: Duration = Duration::from_millis(300);
 
 impl Shard {
@@ -29,33 +30,27 @@ impl Shard {
             }
             if let Some(driver) = self.slots.get_mut(&slot).filter(|driver| driver.partition.is_replicated()) {
                 driver.on_live_nodes_changed(&self.alive, &lost, &self.context.peers);
-                self.mark_dirty(slot);
+                if driver.is_tick_scheduled || !lost.is_empty() {
+                    self.mark_dirty(slot);
+                }
             }
         }
+        self.pacer.schedule(Task::Wake, self.all_slots());
+        self.run_paced_tasks();
     }
 
-    pub(super) fn transfer_leadership(&mut self) {
-        for slot in self.all_slots() {
-            if let Some(driver) = self.slots.get_mut(&slot) {
-                driver.transfer_leadership(&self.context.peers);
-                self.mark_dirty(slot);
-            }
-        }
+    pub(super) fn shed_leadership(&mut self) {
+        self.last_shed = Instant::now();
+        self.pacer.schedule(Task::Shed, self.all_slots());
+        self.run_paced_tasks();
     }
 
     /// Hands over leadership while this broker is not active. Raft knows nothing of modes, so the
     /// broker can win an election at any time, and must when no other replica can.
     pub(super) fn shed_if_due(&mut self) {
         let (peers, node) = (&self.context.peers, self.context.peers.local.node_id);
-        // A shutdown chooses its own successors, and two transfers could split the vote.
-        if peers.is_active(node) || peers.is_stopping(node) || self.last_shed.elapsed() < SHED_INTERVAL {
-            return;
-        }
-        self.last_shed = Instant::now();
-        for slot in self.all_slots() {
-            if self.slots.get_mut(&slot).is_some_and(|driver| driver.shed_leadership(&self.context.peers)) {
-                self.mark_dirty(slot);
-            }
+        if !peers.is_active(node) && self.last_shed.elapsed() >= SHED_INTERVAL && !self.pacer.has_waiting(Task::Shed) {
+            self.shed_leadership();
         }
     }
 
@@ -66,6 +61,7 @@ impl Shard {
             return;
         }
         let previously_alive = std::mem::replace(&mut self.last_balance, (Instant::now(), self.alive.clone())).1;
+        let mut returning = Vec::new();
         for slot in self.all_slots() {
             let Some(driver) = self.slots.get_mut(&slot) else { continue };
             if driver.partition.is_local_leader() {
@@ -76,15 +72,13 @@ impl Shard {
                 let is_stable = |node| {
                     self.alive.get(&node).is_some_and(|incarnation| previously_alive.get(&node) == Some(incarnation))
                 };
-                let group = driver.partition.group;
-                let peers = &self.context.peers;
-                driver.transfer_to_preferred(|node| {
-                    is_stable(node) && peers.is_active(node) && peers.can_lead(node, group)
-                });
-            } else if !driver.campaign_if_leaderless(&self.alive, &self.context.peers) {
-                continue;
+                if driver.partition.placement().replicas.first().is_some_and(|preferred| is_stable(preferred.node_id)) {
+                    returning.push(slot);
+                }
+            } else if driver.campaign_if_leaderless(&self.alive, &self.context.peers) {
+                self.mark_dirty(slot);
             }
-            self.mark_dirty(slot);
         }
+        self.pacer.schedule(Task::Balance, returning);
     }
 }

@@ -16,6 +16,7 @@ mod leaders;
 mod log_inventory;
 mod machine;
 mod open;
+mod pacer;
 mod pending_deletions;
 
 use std::sync::Arc;
@@ -101,6 +102,7 @@ pub struct Shard {
     last_balance: (Instant, Arc<LiveNodes>),
     /// When the shard last handed over leadership because of the broker's mode.
     last_shed: Instant,
+    pacer: pacer::Pacer,
     /// The number of corrupt segments at the last scan for affected partitions.
     corrupt_segments: u64,
     /// Set during the cut of a backup.
@@ -131,6 +133,7 @@ impl Shard {
             alive: context.peers.alive(),
             last_balance: (Instant::now(), context.peers.alive()),
             last_shed: Instant::now(),
+            pacer: pacer::Pacer::default(),
             corrupt_segments: 0,
             hold: None,
             closing_partitions: Vec::new(),
@@ -202,7 +205,7 @@ impl Shard {
                 }
             }
             Command::LiveNodesChanged(alive) => self.on_live_nodes_changed(alive),
-            Command::TransferLeadership => self.transfer_leadership(),
+            Command::TransferLeadership => self.shed_leadership(),
             Command::StartRecovery { reply } => {
                 let partitions: Vec<_> = self.slots.values().map(|driver| driver.partition.clone()).collect();
                 partitions.iter().for_each(|partition| self.execute_or_open(partition, ReplicaCommand::StartRecovery));
@@ -452,6 +455,7 @@ impl Shard {
     fn tick(&mut self) {
         self.balance_if_due();
         self.shed_if_due();
+        self.run_paced_tasks();
         let corrupt_segments = self.context.env.corrupt_segments();
         let has_new_corruption = std::mem::replace(&mut self.corrupt_segments, corrupt_segments) != corrupt_segments;
         if has_new_corruption {

@@ -18,10 +18,11 @@ use crate::terminal::error::{Error, Result};
 use crate::terminal::output::Out;
 use crate::terminal::signals::Signals;
 
-/// Time allowed for disk I/O in a clean shutdown, after `leat.stop.timeout.ms`. Then the process
+/// A shutdown may make no progress for this long, plus `leat.stop.timeout.ms`. Then the process
 /// exits, and the next start recovers as after a crash. The sum is below the 10 s that Docker gives
 /// a container.
 const DISK_CLOSE_TIMEOUT: Duration = Duration::from_secs(6);
+const PROGRESS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the broker is checked for a fatal error.
 const FAILURE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -34,7 +35,7 @@ bootstrap=HOST:PORT for Kafka clients, http=HOST:PORT for the HTTP API, metrics
 and health (/metrics, /healthz, /readyz), console=URL for a browser. Its log
 goes to standard error. LEAT_LOG filters the log (LEAT_LOG=warn,
 LEAT_LOG=info,leat=debug). Ctrl-C and SIGTERM stop the broker cleanly, usually
-at once and within 10 seconds. `leat config` lists all broker configs.
+within a second. `leat config` lists all broker configs.
 
 Examples:
   leat broker --data-dir data
@@ -147,11 +148,19 @@ fn announce(broker: &Broker, port_file: Option<&Path>, example_commands: Vec<Str
 }
 
 async fn stop(broker: Broker, timeout: Duration) -> Result<()> {
-    match tokio::time::timeout(timeout, session::blocking(move || broker.stop())).await {
-        Ok(stopped) => stopped,
-        Err(_) => Err(Error::Failed(format!(
-            "the broker did not stop within {} s; the next start recovers its log",
-            timeout.as_secs_f32()
-        ))),
+    let progress = broker.stop_progress();
+    let (mut last_progress, mut progressed_at) = (progress(), std::time::Instant::now());
+    let mut stopping = std::pin::pin!(session::blocking(move || broker.stop()));
+    while progressed_at.elapsed() < timeout {
+        if let Ok(stopped) = tokio::time::timeout(PROGRESS_POLL_INTERVAL, &mut stopping).await {
+            return stopped;
+        }
+        if std::mem::replace(&mut last_progress, progress()) != last_progress {
+            progressed_at = std::time::Instant::now();
+        }
     }
+    Err(Error::Failed(format!(
+        "the broker did not stop within {} s of its last progress; the next start recovers its log",
+        timeout.as_secs_f32()
+    )))
 }

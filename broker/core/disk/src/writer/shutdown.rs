@@ -6,9 +6,9 @@ use leat_storage::{Checkpoint, Log};
 
 use super::WriteLoop;
 use super::command::Command;
-use crate::WriterEvent;
 use crate::checkpoint_saver::CheckpointSaver;
 use crate::log_state::LogState;
+use crate::{Metrics, WriterEvent};
 
 impl WriteLoop {
     /// Syncs and closes every log. Writes stalled on a full disk were never acknowledged, and are
@@ -34,9 +34,9 @@ impl WriteLoop {
         for state in self.slots.values_mut().filter(|state| !state.is_offline()) {
             let (checkpoint, saver) = (state.take_checkpoint(), state.saver.clone());
             let Some(log) = state.take_log() else { continue };
-            let task_guard = task_guard.clone();
+            let (task_guard, metrics) = (task_guard.clone(), self.metrics.clone());
             self.pool.sync(move || {
-                close(*log, checkpoint, &saver);
+                close(*log, checkpoint, &saver, &metrics);
                 drop(task_guard);
             });
         }
@@ -47,10 +47,10 @@ impl WriteLoop {
     }
 }
 
-fn close(log: Log, checkpoint: Option<Box<Checkpoint>>, saver: &CheckpointSaver) {
+fn close(log: Log, checkpoint: Option<Box<Checkpoint>>, saver: &CheckpointSaver, metrics: &Metrics) {
     let (directory, file) = (log.directory().to_owned(), log.checkpoint_file());
     let closed = log.close().and_then(|()| match checkpoint {
-        Some(checkpoint) => saver.save(&checkpoint, &file),
+        Some(checkpoint) => saver.save(&checkpoint, &file).inspect(|()| metrics.checkpoints.inc()),
         None => Ok(()),
     });
     if let Err(error) = closed {
