@@ -9,9 +9,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use leat_disk::Pool;
-use leat_storage::Error;
+use leat_storage::{Download, Error};
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::clock::now_ms;
 use crate::partition::Partition;
@@ -61,9 +61,19 @@ pub async fn on_pool<T: Send + 'static>(
         pool.spawn(move || drop(reply.send(read())));
         match result.await.map_err(|_| ReadError::Stopping)? {
             Err(Error::NotCached(download)) if pins.len() < DOWNLOADS_MAX => {
-                pins.push(timeout_at(deadline, download).await.map_err(|_| ReadError::TimedOut)??);
+                pins.push(timeout_at(deadline, poll_regularly(download)).await.map_err(|_| ReadError::TimedOut)??);
             }
             result => return Ok(result?),
+        }
+    }
+}
+
+/// Waits for a future that depends on downloads: see [`Download::POLL_INTERVAL`].
+pub async fn poll_regularly<F: Future + Unpin>(mut downloads: F) -> F::Output {
+    loop {
+        // Boxed, so that the timer does not enlarge the future of every fetch.
+        if let Ok(output) = Box::pin(timeout(Download::POLL_INTERVAL, &mut downloads)).await {
+            return output;
         }
     }
 }

@@ -162,6 +162,22 @@ fn many_cold_partitions_are_all_served_within_the_limit_through_a_tiny_cache() {
 }
 
 #[test]
+fn clients_that_do_not_read_their_responses_do_not_block_the_cache() {
+    if skip_unless_leat("clients_that_do_not_read_their_responses_do_not_block_the_cache") {
+        return;
+    }
+    let broker = TieredBroker::start(&[TINY_CACHE, "socket.send.buffer.bytes=16384"]);
+    let (mut large, mut other) = (broker.topic("large", &[("local.retention.ms", "1")]), cold_topic(&broker, "other"));
+    large.append(batch(&[&"x".repeat(1_046_000)]));
+    wait_until_only_remote(&mut large, 0);
+    wait_until("the batch fills the cache", || !fetched_batches(&large.fetch(0)).is_empty());
+    let request = large.fetch_request(0);
+    (0..10).for_each(|_| large.connection.send(12, &request));
+    wait_until("the broker is responding", || large.connection.has_response());
+    assert_values(&mut other, 0..40);
+}
+
+#[test]
 fn a_damaged_or_missing_object_is_an_error_until_it_is_restored() {
     if skip_unless_leat("a_damaged_or_missing_object_is_an_error_until_it_is_restored") {
         return;

@@ -7,8 +7,9 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use leat_node::remote_read;
 use leat_node::server::Server;
-use leat_storage::{Download, Error, Pinned};
+use leat_storage::{Download, Error, LogReader, Pinned};
 use tokio::time::Instant;
 
 /// A request waits for one download for each MiB of its size limit, within these bounds. The other
@@ -41,9 +42,11 @@ impl<K: Copy + PartialEq> Downloads<K> {
         !self.pending.is_empty() || !self.failures.is_empty() || !self.pins.is_empty()
     }
 
-    /// Whether a partition's remote records may be read now, which may start a download.
-    pub(crate) fn can_read(&self, key: K) -> bool {
-        self.pending.len() < self.pending_max && !self.pending.iter().any(|(pending, _)| *pending == key)
+    /// Whether a partition's remote records may be read now, which may start a download. Cached ones
+    /// are read even at the limit, since the pending downloads may be waiting for their space.
+    pub(crate) fn can_read(&self, key: K, reader: &LogReader, offset: i64) -> bool {
+        !self.pending.iter().any(|(pending, _)| *pending == key)
+            && (self.pending.len() < self.pending_max || !reader.needs_download(offset))
     }
 
     /// Why the partition could not be read from the store. It is not tried again in this request.
@@ -73,7 +76,7 @@ impl<K: Copy + PartialEq> Downloads<K> {
 
     /// Waits until at least one download has ended; forever if none is pending. Cancel safe.
     pub(crate) async fn next(&mut self) {
-        std::future::poll_fn(|context| {
+        let any_ended = std::future::poll_fn(|context| {
             let count = self.pending.len();
             self.pending.retain_mut(|(key, download)| {
                 match download.poll_unpin(context) {
@@ -84,7 +87,7 @@ impl<K: Copy + PartialEq> Downloads<K> {
                 false
             });
             if self.pending.len() < count { Poll::Ready(()) } else { Poll::Pending }
-        })
-        .await;
+        });
+        remote_read::poll_regularly(any_ended).await;
     }
 }

@@ -38,6 +38,9 @@ use leat_node::view::Node;
 /// `sendfile`.
 const COPY_BYTES_MAX: u32 = 16 << 10;
 
+/// A response takes no more remote records once it has copied this many bytes of them.
+const REMOTE_COPY_BYTES_MAX: u64 = 1 << 20;
+
 /// First version whose clients can be redirected to a follower.
 const FOLLOWER_FETCH_VERSION: i16 = 11;
 
@@ -103,6 +106,8 @@ struct ReadPass {
     record_counts: Vec<u64>,
     files: Vec<FileRange>,
     bytes: u64,
+    /// The part of `bytes` for which [`FileRange::must_be_copied`] held.
+    copied_bytes: u64,
     /// The log has more data than fits in the response.
     has_more: bool,
     /// An error or a redirect must be returned immediately.
@@ -271,6 +276,7 @@ impl<'a> Fetch<'a> {
             record_counts,
             files: Vec::new(),
             bytes: 0,
+            copied_bytes: 0,
             has_more: false,
             must_respond_now: false,
             cold: Vec::new(),
@@ -381,6 +387,11 @@ impl<'a> Fetch<'a> {
             pass.has_more |= slice.next_offset < max_offset;
             record_count = u64::try_from(slice.next_offset - read.fetch_offset).unwrap_or(0);
             for range in slice.ranges {
+                if range.must_be_copied() {
+                    pass.copied_bytes += u64::from(range.len);
+                    records.0.push(Part::Bytes(range.read_to_bytes().map_err(|it| to_error_code(partition, &it))?));
+                    continue;
+                }
                 let id = u32::try_from(pass.files.len()).unwrap_or(u32::MAX);
                 records.0.push(Part::External { id, len: range.len });
                 pass.files.push(range);
@@ -433,9 +444,10 @@ fn read_log(
     downloads: &mut Downloads<usize>,
 ) -> Result<FetchSlice, ErrorCode> {
     let position = pass.data.len();
-    let is_deferred = downloads.is_used()
+    let is_full = pass.copied_bytes >= REMOTE_COPY_BYTES_MAX;
+    let is_deferred = (is_full || downloads.is_used())
         && reader.is_remote(offsets.start)
-        && (downloads.failure(position).is_some() || !downloads.can_read(position));
+        && (is_full || downloads.failure(position).is_some() || !downloads.can_read(position, reader, offsets.start));
     if !is_deferred {
         match reader.try_read(offsets.start, offsets.end, bytes_limit, pass.bytes == 0) {
             Err(error) if remote_read::is_remote(&error) => downloads.add(position, error),

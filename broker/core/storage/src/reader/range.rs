@@ -85,6 +85,12 @@ impl FileRange {
         Self { position, len, origin: Origin::Chunk(part) }
     }
 
+    /// Whether to copy the range instead of keeping it until a client has read it, so that stalled
+    /// clients hold at most half of the cache of remote data.
+    pub fn must_be_copied(&self) -> bool {
+        matches!(&self.origin, Origin::Chunk(part) if part.is_cache_mostly_held())
+    }
+
     pub fn source(&self) -> RangeSource<'_> {
         match &self.origin {
             Origin::Segment(origin) => RangeSource::File(origin.file.as_fd()),

@@ -65,6 +65,13 @@ impl LogReader {
         self.shared.view.load().chunk_for_offset(offset).is_some() && offset >= self.log_start_offset()
     }
 
+    /// Whether a read at this offset would have to wait for the object store.
+    pub fn needs_download(&self, offset: i64) -> bool {
+        let is_cached =
+            |chunk: &Chunk| self.cache(chunk).is_ok_and(|it| it.has_offset(self.shared.group, chunk, offset));
+        self.shared.view.load().chunk_for_offset(offset).is_some_and(|chunk| !is_cached(chunk))
+    }
+
     pub(super) fn cache(&self, chunk: &Chunk) -> Result<&Arc<Cache>> {
         let what = "this broker has no object store; set leat.remote.url as on the broker that uploaded the chunk";
         self.shared.env.remote_cache().ok_or_else(|| Error::remote(self.shared.group, chunk, what))
@@ -97,6 +104,7 @@ impl LogReader {
         let (first, limit) = (part.slot_of_offset(offsets.start), part.slot_of_offset(offsets.end));
         let end = part.end_within(first..limit, max_bytes.into()).max(first + usize::from(at_least_one)).min(limit);
         if end == first {
+            part.read_ahead(0, false, std::iter::empty());
             return Ok(slice);
         }
         let mut slot = first;
@@ -112,7 +120,9 @@ impl LogReader {
         let next_chunk =
             |chunk: &Chunk| view.chunk_for_offset(chunk.end_offset).filter(|_| chunk.end_offset < offsets.end);
         let next_chunks = std::iter::successors(next_chunk(chunk), |chunk| next_chunk(chunk));
-        part.read_ahead(slice.len, slice.next_offset == part.end().base_offset, next_chunks);
+        let is_at_end =
+            slice.next_offset == part.end().base_offset || view.chunk_for_offset(slice.next_offset).is_none();
+        part.read_ahead(slice.len, is_at_end, next_chunks);
         Ok(slice)
     }
 

@@ -17,11 +17,6 @@ use super::{Chunk, ChunkSource, Download};
 use crate::error::{Error, Result};
 use crate::hard_state::GroupId;
 
-/// The size of a ranged read: large enough that the request's latency and price matter little.
-const PART_BYTES_MAX: u64 = 4 << 20;
-/// A small cache uses smaller parts, down to single blocks, to hold at least this many.
-const PARTS_MIN: u64 = 16;
-
 /// Counters of the cache of remote data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct CacheStats {
@@ -44,7 +39,6 @@ pub struct CacheStats {
 
 pub(crate) struct Cache {
     source: Arc<dyn ChunkSource>,
-    pub(super) part_bytes: u32,
     slots: Mutex<Slots>,
     pub(super) searches: RecentSearches,
 }
@@ -59,12 +53,7 @@ pub(crate) struct PartGuard {
 
 impl Cache {
     pub(crate) fn new(source: Arc<dyn ChunkSource>, budget_bytes: u64) -> Arc<Self> {
-        Arc::new(Self {
-            source,
-            part_bytes: PART_BYTES_MAX.min(budget_bytes / PARTS_MIN) as u32,
-            slots: Mutex::new(Slots::new(budget_bytes)),
-            searches: RecentSearches::default(),
-        })
+        Arc::new(Self { source, slots: Mutex::new(Slots::new(budget_bytes)), searches: RecentSearches::default() })
     }
 
     pub(crate) fn stats(&self) -> CacheStats {
@@ -72,7 +61,8 @@ impl Cache {
     }
 
     pub(crate) fn footer(self: &Arc<Self>, group: GroupId, chunk: &Chunk) -> Result<Arc<Footer>> {
-        match self.get(&Key { group, chunk: *chunk, blocks: None }, &[])? {
+        let key = Key { group, chunk: *chunk, blocks: None };
+        match self.content(&key, self.update(|slots, now| slots.get(&key, &[], now)))? {
             Content::Footer(footer) => Ok(footer),
             Content::Part(_) => unreachable!("a key without blocks names a footer"),
         }
@@ -86,16 +76,23 @@ impl Cache {
         footer: &Footer,
         block: usize,
     ) -> Result<PartGuard> {
-        let blocks = footer.part_of(block, self.part_bytes);
-        let key = Key { group, chunk: *chunk, blocks: Some(blocks.clone()) };
-        match self.get(&key, &footer.blocks[blocks])? {
+        let (lookup, key) = self.update(|slots, now| {
+            let blocks = slots.choose_part((group, *chunk), footer, block, now);
+            let key = Key { group, chunk: *chunk, blocks: Some(blocks.clone()) };
+            (slots.get(&key, &footer.blocks[blocks], now), key)
+        });
+        match self.content(&key, lookup)? {
             Content::Part(part) => Ok(PartGuard { part, cache: self.clone(), key }),
             Content::Footer(_) => unreachable!("a key with blocks names a part"),
         }
     }
 
-    fn get(self: &Arc<Self>, key: &Key, blocks: &[Block]) -> Result<Content> {
-        match self.update(|slots, now| slots.get(key, blocks, now)) {
+    pub(crate) fn has_offset(&self, group: GroupId, chunk: &Chunk, offset: i64) -> bool {
+        self.slots.lock().has_offset(group, *chunk, offset)
+    }
+
+    fn content(self: &Arc<Self>, key: &Key, lookup: Lookup) -> Result<Content> {
+        match lookup {
             Lookup::Hit(content) => Ok(content),
             Lookup::Miss(pin) => Err(Error::NotCached(Download::new(self.clone(), key.clone(), pin))),
             Lookup::Failed(what) => Err(Error::remote(key.group, &key.chunk, what)),
@@ -168,6 +165,10 @@ impl Drop for Request {
 }
 
 impl PartGuard {
+    pub(crate) fn is_cache_mostly_held(&self) -> bool {
+        self.cache.slots.lock().is_mostly_held()
+    }
+
     /// An error about the part's chunk.
     pub(crate) fn error(&self, what: impl fmt::Display) -> Error {
         Error::remote(self.key.group, &self.key.chunk, what.to_string())

@@ -104,6 +104,7 @@ fn ranges_keep_their_parts_and_downloads_wait_for_them_in_order() {
     let [cancelled, mut first, mut second] = [4, 6, 8].map(|offset| not_cached(read_one(&fixture.reader, offset)));
     assert_eq!((fixture.stats().queued, fixture.source.pending()), (3, 0));
     drop(cancelled);
+    assert!(poll(&mut first).is_pending());
     slices.pop();
     fixture.source.complete_all();
     assert!(poll(&mut first).is_ready() && poll(&mut second).is_pending(), "an unread pin keeps its part");

@@ -12,16 +12,15 @@ use crate::error::{Error, Result};
 
 /// How long [`Download::wait`] waits for space in the cache.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often it checks whether idle pins have expired, which nothing signals.
-const QUEUE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A download in progress, or one that waits for space in the cache. As a future it needs no
-/// runtime and has no timeout: clients that do not read their responses can occupy the cache.
+/// runtime and has no timeout. Polling it shows that the reader has nothing else to read, which
+/// lets it evict more.
 /// Dropping it cancels the download only if that has not started and nobody else waits for it.
 #[derive(Debug, Clone)]
 pub struct Download(Pinned);
 
-/// Keeps downloaded data in the cache. Once the data has been read, or was left unread for ten
+/// Keeps downloaded data in the cache. Once the data has been read, or was left unread for five
 /// seconds, it is evicted if no other download could start otherwise. It is therefore safe to wait
 /// for one download while holding the result of another.
 #[derive(Debug, Clone)]
@@ -35,6 +34,9 @@ struct PinGuard {
 }
 
 impl Download {
+    /// How often to poll without a wakeup: nothing signals that other readers have stalled.
+    pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
     pub(super) fn new(cache: Arc<Cache>, key: Key, id: u64) -> Self {
         Self(Pinned(Arc::new(PinGuard { cache, key, id })))
     }
@@ -54,7 +56,7 @@ impl Download {
                 let what = "other reads occupy the cache; retry, or raise leat.remote.cache.bytes";
                 return Err(Error::remote(key.group, &key.chunk, what));
             }
-            thread::park_timeout(QUEUE_CHECK_INTERVAL);
+            thread::park_timeout(Self::POLL_INTERVAL);
         }
     }
 }

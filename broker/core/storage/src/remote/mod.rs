@@ -25,6 +25,8 @@ mod format_tests;
 #[cfg(test)]
 mod model_tests;
 #[cfg(test)]
+mod replay_tests;
+#[cfg(test)]
 mod testing;
 
 pub use self::cache::CacheStats;

@@ -23,7 +23,7 @@ impl PartGuard {
         next_chunks: impl Iterator<Item = &'a Chunk>,
         now: Instant,
     ) {
-        let (group, part_bytes) = (self.key.group, self.cache.part_bytes);
+        let (group, part_bytes) = (self.key.group, slots.part_bytes());
         let (mut remaining, mut next_block) = (window, self.key.blocks.as_ref().map_or(0, |blocks| blocks.end));
         for chunk in std::iter::once(self.key.chunk).chain(next_chunks.copied()) {
             if remaining == 0 {
@@ -36,7 +36,7 @@ impl PartGuard {
                 continue;
             };
             while block < footer.blocks.len() && remaining > 0 {
-                let blocks = footer.part_of(block, part_bytes);
+                let blocks = slots.choose_part((group, chunk), &footer, block, now);
                 (block, remaining) = (blocks.end, remaining - 1);
                 let key = Key { group, chunk, blocks: Some(blocks.clone()) };
                 if !slots.read_part_ahead(key, &footer.blocks[blocks], window, now) {

@@ -4,12 +4,15 @@
 //! A part counts against the budget from the start of its download until it is evicted, and is not
 //! evicted while it is being read or sent. Downloads that do not fit wait in a FIFO queue.
 
+mod eviction;
+
 use std::collections::{HashMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::{Duration, Instant};
 
+use self::eviction::{BYTES_READ_PER_WASTED, Eviction, WASTE_BYTES_MAX};
 use super::format::{Block, Footer};
 use super::part::Part;
 use super::{CacheStats, Chunk};
@@ -18,8 +21,10 @@ use crate::hard_state::GroupId;
 /// Footers and failures that are kept, in addition to the budget. A footer of a 64 MiB chunk takes
 /// about 5 KiB.
 const UNCHARGED_SLOTS_MAX: usize = 1024;
-/// A part that was not read for this long has lost its reader.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The size of a ranged read: large enough that the request's latency and price matter little.
+const PART_BYTES_MAX: u64 = 4 << 20;
+/// A small cache uses smaller parts, down to single blocks, to hold at least this many.
+const PARTS_MIN: u64 = 16;
 /// Reads return a download's error for this long. It doubles with each consecutive failure.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
@@ -87,18 +92,8 @@ struct Slot {
     /// The read-ahead window of the reader that it was downloaded for; 0 if there is none.
     window: u32,
     bytes_read: u64,
-    is_read_to_end: bool,
-}
-
-/// Why a part can be evicted, in the order of preference.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Eviction {
-    Finished,
-    ReadAhead,
-    PartlyRead,
-    /// Its pins have served their purpose. Their owners may be waiting for other downloads, so
-    /// honoring them could deadlock.
-    Pinned,
+    /// Its last reader needs no more of it.
+    is_finished: bool,
 }
 
 impl Slot {
@@ -114,30 +109,14 @@ impl Slot {
             is_read_ahead: false,
             window: 0,
             bytes_read: 0,
-            is_read_to_end: false,
+            is_finished: false,
         }
-    }
-
-    fn is_idle(&self, now: Instant) -> bool {
-        now.saturating_duration_since(self.last_used) >= IDLE_TIMEOUT
     }
 
     fn is_failing(&self, now: Instant) -> bool {
         self.failures >= FAILURES_MIN
             && !matches!(self.state, State::Ready(_))
             && now.saturating_duration_since(self.last_used) < FAILURE_MEMORY
-    }
-
-    fn eviction(&self, now: Instant) -> Option<Eviction> {
-        if !matches!(self.state, State::Ready(Content::Part(_))) || self.readers > 0 {
-            None
-        } else if !self.pins.is_empty() {
-            (self.unread_pins == 0 || self.is_idle(now)).then_some(Eviction::Pinned)
-        } else if self.is_read_to_end || self.is_idle(now) {
-            Some(Eviction::Finished)
-        } else {
-            Some(if self.is_read_ahead { Eviction::ReadAhead } else { Eviction::PartlyRead })
-        }
     }
 }
 
@@ -147,6 +126,13 @@ pub(super) struct Slots {
     budget_bytes: u64,
     slots: HashMap<Key, Slot>,
     queue: VecDeque<Key>,
+    /// The length of the front of the queue, whose readers have nothing else to read.
+    awaited_count: usize,
+    /// The next download does not fit, and nothing has happened since that could change that.
+    is_queue_blocked: bool,
+    /// The cost of the parts that are being read or sent.
+    held_bytes: u64,
+    waste_allowance: i64,
     loading_parts: usize,
     next_pin: u64,
     stats: CacheStats,
@@ -159,6 +145,10 @@ impl Slots {
             budget_bytes,
             slots: HashMap::new(),
             queue: VecDeque::new(),
+            awaited_count: 0,
+            is_queue_blocked: false,
+            held_bytes: 0,
+            waste_allowance: WASTE_BYTES_MAX,
             loading_parts: 0,
             next_pin: 0,
             stats: CacheStats::default(),
@@ -169,6 +159,55 @@ impl Slots {
     pub(super) fn stats(&self, now: Instant) -> CacheStats {
         let failing = self.slots.values().filter(|slot| slot.is_failing(now)).count() as u64;
         CacheStats { queued: self.queue.len() as u64, failing, ..self.stats }
+    }
+
+    pub(super) fn part_bytes(&self) -> u32 {
+        PART_BYTES_MAX.min(self.budget_bytes / PARTS_MIN) as u32
+    }
+
+    /// The blocks of the cached or requested part that has `block`. A part is either one block, or
+    /// the rest of a [`Footer::part_of`].
+    fn find_part(&self, (group, chunk): (GroupId, Chunk), footer: &Footer, block: usize) -> Option<Range<usize>> {
+        let whole = footer.part_of(block, self.part_bytes());
+        let mut candidates =
+            (whole.start..=block).map(|start| start..whole.end).chain(std::iter::once(block..block + 1));
+        candidates.find(|blocks| self.slots.contains_key(&Key { group, chunk, blocks: Some(blocks.clone()) }))
+    }
+
+    /// The blocks of the part that has `block`, or that is to be downloaded for it.
+    pub(super) fn choose_part(
+        &self,
+        object: (GroupId, Chunk),
+        footer: &Footer,
+        block: usize,
+        now: Instant,
+    ) -> Range<usize> {
+        self.find_part(object, footer, block).unwrap_or_else(|| {
+            let rest = block..footer.part_of(block, self.part_bytes()).end;
+            let is_single =
+                rest.len() == 1 || self.find_part(object, footer, block + 1).is_some() || self.is_crowded(now);
+            if is_single { block..block + 1 } else { rest }
+        })
+    }
+
+    /// Whether downloads wait, or whole parts for all readers would nearly fill the cache.
+    fn is_crowded(&self, now: Instant) -> bool {
+        let has_reader = |slot: &&Slot| slot.cost > 0 && !slot.is_finished && !slot.is_read_ahead && !slot.is_idle(now);
+        let whole_parts = self.budget_bytes / u64::from(self.part_bytes().max(1));
+        !self.queue.is_empty() || self.slots.values().filter(has_reader).count() as u64 > whole_parts * 3 / 4
+    }
+
+    /// Whether the records at `offset` can be read without waiting.
+    pub(super) fn has_offset(&self, group: GroupId, chunk: Chunk, offset: i64) -> bool {
+        let state = |blocks| self.slots.get(&Key { group, chunk, blocks }).map(|slot| &slot.state);
+        let Some(State::Ready(Content::Footer(footer))) = state(None) else { return false };
+        let block = footer.blocks.partition_point(|block| block.offsets.end <= offset);
+        self.find_part((group, chunk), footer, block).is_some_and(|it| matches!(state(Some(it)), Some(State::Ready(_))))
+    }
+
+    /// Whether more than half of the budget is being read or sent.
+    pub(super) fn is_mostly_held(&self) -> bool {
+        self.held_bytes > self.budget_bytes / 2
     }
 
     /// Looks up a footer, or the part of `blocks`, and requests it if it is missing.
@@ -182,6 +221,9 @@ impl Slots {
             State::Ready(content) => {
                 slot.unread_pins = slot.unread_pins.saturating_sub(1);
                 if let Content::Part(_) = content {
+                    // A lookup needs the part only once. Other readers call `record_read`.
+                    slot.is_finished |= slot.bytes_read == 0;
+                    self.held_bytes += if slot.readers == 0 { slot.cost } else { 0 };
                     slot.readers += 1;
                     self.stats.hits += 1;
                 }
@@ -199,6 +241,7 @@ impl Slots {
             self.effects.downloads.push((key.clone(), Vec::new()));
         } else if needs_download {
             (slot.state, slot.cost) = (State::Queued(blocks.to_vec()), cost);
+            self.is_queue_blocked &= !self.queue.is_empty();
             self.queue.push_back(key.clone());
         }
         self.stats.misses += 1;
@@ -218,6 +261,8 @@ impl Slots {
     pub(super) fn release(&mut self, key: &Key) {
         if let Some(slot) = self.slots.get_mut(key) {
             slot.readers -= 1;
+            self.held_bytes -= if slot.readers == 0 { slot.cost } else { 0 };
+            self.is_queue_blocked &= !slot.is_finished && (self.awaited_count == 0 || self.waste_allowance <= 0);
         }
     }
 
@@ -227,14 +272,22 @@ impl Slots {
         // A waker can own the task that owns another pin, so it is not dropped under the lock.
         self.effects.wakers.extend(slot.pins.remove(&pin).into_iter().flatten());
         slot.unread_pins = slot.unread_pins.min(slot.pins.len());
+        self.is_queue_blocked = false;
         if slot.pins.is_empty() && matches!(slot.state, State::Queued(_)) {
             self.slots.remove(key);
+            self.awaited_count -= usize::from(self.queue.iter().take(self.awaited_count).any(|queued| queued == key));
             self.queue.retain(|queued| queued != key);
         }
     }
 
     /// The result of a pin's download. If there is none yet, `waker` is woken when there is.
     pub(super) fn poll(&mut self, key: &Key, pin: u64, waker: &Waker) -> Poll<Result<(), String>> {
+        if let Some(position) = self.queue.iter().skip(self.awaited_count).position(|queued| queued == key) {
+            self.queue.swap(self.awaited_count, self.awaited_count + position);
+            self.awaited_count += 1;
+        }
+        // Parts may have stalled since the last attempt.
+        self.is_queue_blocked = false;
         let slot = self.slots.get_mut(key);
         match slot.and_then(|slot| Some((&slot.state, slot.pins.get_mut(&pin)?))) {
             // Without a slot, the download succeeded and was evicted; the next read starts another.
@@ -257,6 +310,7 @@ impl Slots {
     pub(super) fn finish(&mut self, key: &Key, result: Result<Content, String>, len: u64, now: Instant) {
         let Some(slot) = self.slots.get_mut(key) else { return };
         self.loading_parts -= usize::from(key.blocks.is_some());
+        self.is_queue_blocked = false;
         self.stats.downloads += 1;
         self.stats.downloaded_bytes += len;
         slot.last_used = now;
@@ -293,7 +347,8 @@ impl Slots {
     pub(super) fn record_read(&mut self, key: &Key, len: u64, is_at_end: bool) -> u32 {
         let Some(slot) = self.slots.get_mut(key) else { return 0 };
         slot.bytes_read += len;
-        slot.is_read_to_end = is_at_end;
+        slot.is_finished = is_at_end;
+        self.waste_allowance = WASTE_BYTES_MAX.min(self.waste_allowance + (len / BYTES_READ_PER_WASTED).cast_signed());
         let is_sequential = slot.window > 0 || is_at_end || slot.bytes_read >= slot.cost / 4;
         if is_sequential { (2 * slot.window).clamp(2, READ_AHEAD_PARTS_MAX) } else { 0 }
     }
@@ -319,14 +374,16 @@ impl Slots {
     /// waiting for.
     pub(super) fn read_part_ahead(&mut self, key: Key, blocks: &[Block], window: u32, now: Instant) -> bool {
         if let Some(slot) = self.slots.get_mut(&key) {
-            slot.window = slot.window.max(window);
+            (slot.window, slot.last_used) = (slot.window.max(window), now);
             return true;
+        }
+        if self.is_crowded(now) {
+            return false;
         }
         let cost = self.cost(blocks);
         let ahead = self.slots.values().filter(|slot| slot.is_read_ahead && !slot.is_idle(now));
         let ahead_bytes = cost + ahead.map(|slot| slot.cost).sum::<u64>();
-        if !self.queue.is_empty() || ahead_bytes > self.budget_bytes / 2 || !self.reserve(cost, Eviction::Finished, now)
-        {
+        if ahead_bytes > self.budget_bytes / 2 || !self.reserve(cost, Eviction::Finished, now) {
             return false;
         }
         self.slots.insert(key.clone(), Slot { cost, window, is_read_ahead: true, ..Slot::new(now) });
@@ -336,49 +393,24 @@ impl Slots {
 
     /// Starts the queued downloads that fit, and returns the effects of all calls so far.
     pub(super) fn take_effects(&mut self, now: Instant) -> Effects {
-        while let Some(key) = self.queue.front().cloned() {
-            let limit = if self.loading_parts == 0 { Eviction::Pinned } else { Eviction::PartlyRead };
+        while !self.is_queue_blocked
+            && let Some(key) = self.queue.front().cloned()
+        {
+            let limit = match self.awaited_count > 0 {
+                false => Eviction::Finished,
+                true if self.loading_parts == 0 => Eviction::Pinned,
+                true => Eviction::PartlyRead,
+            };
             if !self.reserve(self.slots[&key].cost, limit, now) {
+                self.is_queue_blocked = true;
                 break;
             }
             self.queue.pop_front();
+            self.awaited_count = self.awaited_count.saturating_sub(1);
             let state = self.slots.get_mut(&key).map(|slot| std::mem::replace(&mut slot.state, State::Loading));
             let Some(State::Queued(blocks)) = state else { unreachable!("the queue has only queued slots") };
             self.effects.downloads.push((key, blocks));
         }
         std::mem::take(&mut self.effects)
-    }
-
-    /// Charges a download to the budget if evictions up to `limit` free enough. One that is larger
-    /// than the budget needs the whole cache.
-    fn reserve(&mut self, cost: u64, limit: Eviction, now: Instant) -> bool {
-        let mut excess = self.stats.used_bytes.saturating_sub(self.budget_bytes.saturating_sub(cost));
-        if excess > 0 {
-            let mut candidates: Vec<_> = (self.slots.iter())
-                .filter_map(|(key, slot)| Some((slot.eviction(now).filter(|eviction| *eviction <= limit)?, key, slot)))
-                .collect();
-            candidates.sort_unstable_by_key(|(eviction, _, slot)| (*eviction, slot.last_used));
-            let mut victims = Vec::new();
-            for (_, key, slot) in candidates {
-                if excess > 0 {
-                    excess = excess.saturating_sub(slot.cost);
-                    victims.push(key.clone());
-                }
-            }
-            if excess > 0 {
-                return false;
-            }
-            victims.iter().for_each(|key| self.evict(key));
-        }
-        self.stats.used_bytes += cost;
-        self.loading_parts += 1;
-        true
-    }
-
-    fn evict(&mut self, key: &Key) {
-        if let Some(Slot { state: State::Ready(content), cost, .. }) = self.slots.remove(key) {
-            self.stats.used_bytes -= cost;
-            self.effects.evicted.push(content);
-        }
     }
 }

@@ -258,7 +258,10 @@ impl Fetch<'_> {
                 break;
             };
             // Records are acquired only once they are read, so waiting costs no delivery attempt.
-            if downloads.is_used() && reader.is_remote(fetch_offset) && !downloads.can_read(topic_partition) {
+            if downloads.is_used()
+                && reader.is_remote(fetch_offset)
+                && !downloads.can_read(topic_partition, &reader, fetch_offset)
+            {
                 break;
             }
             let clean_end = reader.clean_end();
