@@ -6,6 +6,7 @@
 //! ```
 
 mod cgroup;
+mod chunk_source;
 mod handover;
 mod sizing;
 #[cfg(test)]
@@ -23,7 +24,7 @@ use leat_metadata::record::{BrokerRegistered, Endpoint, FeatureSet, Kind};
 use leat_metadata::{self, LEAT_FEATURE_NAME, SUPPORTED_LEVELS};
 use leat_net::AcceptedConnection;
 use leat_net::fetch_session::SessionCache;
-use leat_object_store::{ChunkReader, Store, StoreConfig};
+use leat_object_store::{Store, StoreConfig};
 use leat_protocol::Uuid;
 use leat_storage::{DataDir, Env, GroupId, Inventory, OpenFiles};
 use tokio::sync::{mpsc, watch};
@@ -132,10 +133,6 @@ impl Broker {
             false => DataDir::open(&env, &directory, Some(&cluster_id), config.node_id)?,
         };
         if let Some(store) = &store {
-            env.set_chunk_source(
-                Arc::new(ChunkReader::new(store.clone(), &cluster_id)),
-                config.leat_remote_cache_bytes,
-            );
             store.log_reachability(&cluster_id);
         }
         let strays = Arc::new(Strays::open(&env, &data_dir)?);
@@ -176,6 +173,7 @@ impl Broker {
             strays: strays.clone(),
             shard_count,
         });
+        chunk_source::install(&server);
         if is_stored {
             incarnations::save(&server);
         }

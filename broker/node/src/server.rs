@@ -82,6 +82,8 @@ pub struct Server {
     pub incarnations_lock: Mutex<()>,
     pub pool: Pool,
     store: Option<Store>,
+    /// Throttles the downloads for readers of tiered topics.
+    pub download_throttle: Arc<throttle::SharedThrottle>,
     /// Throttles the data sent to replicas that are catching up.
     pub catch_up_throttle: Arc<throttle::SharedThrottle>,
     /// `producer.id.expiration.ms`.
@@ -146,6 +148,9 @@ impl Server {
             directory,
             directory_id,
             listeners,
+            download_throttle: Arc::new(throttle::SharedThrottle::new(
+                config.remote_log_manager_fetch_max_bytes_per_second,
+            )),
             catch_up_throttle: Arc::new(throttle::SharedThrottle::new(config.leader_replication_throttled_rate)),
             producer_expiration_ms: Arc::new(AtomicU64::new(config.producer_id_expiration_ms)),
             audit: Audit::new(config.leat_audit_file.is_some() || config.leat_audit_topic_enable),
@@ -287,6 +292,7 @@ impl Server {
             cluster.iter().map(|(key, value)| (key.as_str(), value.as_str())),
             broker_overrides.iter().map(|(key, value)| (key.as_str(), value.as_str())),
         );
+        self.download_throttle.set_rate(config.remote_log_manager_fetch_max_bytes_per_second);
         self.catch_up_throttle.set_rate(config.leader_replication_throttled_rate);
         self.producer_expiration_ms.store(config.producer_id_expiration_ms, Ordering::Relaxed);
         self.config.store(Arc::new(config));

@@ -363,6 +363,12 @@ pub(super) fn handle_fetch_error(
     else {
         return false;
     };
+    if code == ErrorCode::KAFKA_STORAGE_ERROR && partition_state.record_storage_failure(offset, Instant::now()) {
+        tracing::warn!(
+            %partition, offset,
+            "waiting for records that the broker cannot read from its object store or disk; see `leat cluster health`"
+        );
+    }
     let from_follower = partition_state.preferred_replica.take().is_some();
     partition_state.retry_at = (!has_new_leader).then(|| Instant::now() + inner.cluster.retry_backoff().after(1));
     // An offset reset drops buffered records, so it is deferred until they have been polled.

@@ -1,11 +1,16 @@
 //! Per-partition consumer state: its position, and anything that blocks fetching.
 
+use std::time::Duration;
+
 use leat_protocol::Str;
 use tokio::time::Instant;
 
 use super::Start;
 use super::chunk::Chunk;
 use crate::{CommittedOffset, Error, IsolationLevel, TopicPartition};
+
+const STORAGE_WARNING_DELAY: Duration = Duration::from_secs(2);
+const STORAGE_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The state of one assigned partition.
 #[derive(Debug)]
@@ -34,6 +39,8 @@ pub(super) struct PartitionState {
     pub(super) stream_id: Option<u64>,
     /// The partition is not fetched before this time.
     pub(super) retry_at: Option<Instant>,
+    /// The offset at which fetches last failed with a storage error, and when to warn of that.
+    pub(super) storage_failure: Option<(i64, Instant)>,
     /// The error that stops reading until a seek.
     pub(super) fatal_error: Option<Error>,
     pub(super) end_offsets: Option<EndOffsets>,
@@ -70,6 +77,14 @@ pub(super) struct FetchedPartition {
 }
 
 impl PartitionState {
+    /// Records a storage error at `offset`. Returns whether it has lasted long enough for a warning.
+    pub(super) fn record_storage_failure(&mut self, offset: i64, now: Instant) -> bool {
+        let earlier = self.storage_failure.filter(|(failed_offset, _)| *failed_offset == offset);
+        let warn_at = earlier.map_or(now + STORAGE_WARNING_DELAY, |(_, warn_at)| warn_at);
+        self.storage_failure = Some((offset, if now < warn_at { warn_at } else { now + STORAGE_WARNING_INTERVAL }));
+        now >= warn_at
+    }
+
     pub(super) fn new(generation: u64) -> Self {
         Self {
             generation,
@@ -85,6 +100,7 @@ impl PartitionState {
             paused: false,
             stream_id: None,
             retry_at: None,
+            storage_failure: None,
             fatal_error: None,
             end_offsets: None,
             preferred_replica: None,

@@ -17,7 +17,7 @@ use super::fixture::{
 use crate::api::Api;
 use crate::groups::shares::{ACCEPT, REJECT, ShareMember};
 use crate::harness::{
-    FAST_GROUP_SETTINGS, FOREVER_MS, Partition, TransactionalProducer, batch, fetched_batches, keyed_batch,
+    FAST_GROUP_SETTINGS, FOREVER_MS, Partition, Process, TransactionalProducer, batch, fetched_batches, keyed_batch,
     leat_command, now_ms, skip_unless_leat, values, wait_until,
 };
 use crate::legacy::wire;
@@ -205,6 +205,40 @@ fn a_damaged_or_missing_object_is_an_error_until_it_is_restored() {
         assert_values(&mut partition, 0..40);
         wait_until("the problem is gone", || !is_reported());
     }
+}
+
+#[test]
+fn consume_reports_that_it_waits_for_a_failing_store() {
+    if skip_unless_leat("consume_reports_that_it_waits_for_a_failing_store") {
+        return;
+    }
+    let broker = TieredBroker::start(&[]);
+    let partition = cold_topic(&broker, "waiting");
+    broker.bucket.take_down();
+    let arguments = ["consume", &partition.topic, "--exit", "--bootstrap-server", &broker.target().bootstrap()];
+    let consumer = Process::spawn(leat_command().args(arguments), None);
+    wait_until("a warning", || consumer.log().contains("cannot read from its object store"));
+    broker.bucket.bring_up();
+    assert_eq!(consumer.finish().ok().lines().count(), 40);
+}
+
+#[test]
+fn downloads_wait_for_their_rate_limit() {
+    const KEY: &str = "remote.log.manager.fetch.max.bytes.per.second";
+    if skip_unless_leat("downloads_wait_for_their_rate_limit") {
+        return;
+    }
+    let broker = TieredBroker::start(&[&format!("{KEY}=1")]);
+    let mut partition = cold_topic(&broker, "limited");
+    // The footer alone takes minutes at this rate.
+    for _ in 0..3 {
+        let data = partition.fetch(0);
+        assert!(data.error_code == ErrorCode::NONE && fetched_batches(&data).is_empty());
+    }
+    let (setting, address) = (format!("{KEY}=100000000"), broker.target().bootstrap());
+    let arguments = ["config", "broker", "--config", &setting, "--bootstrap-server", &address];
+    Process::spawn(leat_command().args(arguments), None).finish().ok();
+    assert_values(&mut partition, 0..40);
 }
 
 #[test]

@@ -236,6 +236,9 @@ broker_keys! {
     remote_log_manager_copy_max_bytes_per_second: u64 = "remote.log.manager.copy.max.bytes.per.second", long(1), Bytes, Some("9223372036854775807"), Dynamic,
         "The maximum bytes per second that this broker uploads for tiered topics.",
         "As Kafka: no limit.";
+    remote_log_manager_fetch_max_bytes_per_second: u64 = "remote.log.manager.fetch.max.bytes.per.second", long(1), Bytes, Some("9223372036854775807"), Dynamic,
+        "The maximum bytes per second that this broker downloads for readers of tiered topics.",
+        "As Kafka: no limit.";
     remote_fetch_max_wait_ms: u64 = "remote.fetch.max.wait.ms", int(1), Ms, Some("500"), Dynamic,
         "How long a fetch waits for records from the store. The download continues for the next fetch.",
         "As Kafka.";

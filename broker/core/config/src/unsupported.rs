@@ -133,7 +133,6 @@ pub(super) const UNSUPPORTED: &[Key] = &[
     tiered_storage("remote.log.manager.copy.quota.window.num", int(1), Some("11")),
     tiered_storage("remote.log.manager.copy.quota.window.size.seconds", int(1), Some("1")),
     tiered_storage("remote.log.manager.expiration.thread.pool.size", int(1), Some("10")),
-    tiered_storage("remote.log.manager.fetch.max.bytes.per.second", long(1), Some("9223372036854775807")),
     tiered_storage("remote.log.manager.fetch.quota.window.num", int(1), Some("11")),
     tiered_storage("remote.log.manager.fetch.quota.window.size.seconds", int(1), Some("1")),
     tiered_storage("remote.log.manager.follower.thread.pool.size", int(1), Some("2")),

@@ -244,7 +244,7 @@ impl Store {
     }
 
     /// Runs a task on the threads for reads. After [`Self::close`], the task is dropped.
-    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.shared.reads.handle.spawn(task);
     }
 
