@@ -193,6 +193,8 @@ impl Broker {
             is_same_boot: data_dir.same_boot(),
             checkpoint_interval_bytes: config.leat_checkpoint_interval_bytes,
             election_timeout_ms: config.leat_election_timeout_ms,
+            // A follower joins the in-sync replicas with a lag of up to a second.
+            replica_lag_ms_max: config.replica_lag_time_max_ms.max(1_000).unsigned_abs(),
             rebalances_leaders: config.auto_leader_rebalance_enable,
             producer_expiration_ms: server.producer_expiration_ms.clone(),
             machine_factory: cluster::machine_factory(&server, topic_observer.clone()),

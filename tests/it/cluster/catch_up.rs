@@ -2,7 +2,7 @@
 
 use super::members::create_topic_on;
 use super::{elect_preferred, wait_in_sync};
-use crate::harness::{Cluster, Partition, batch, skip_unless_leat, wait_until};
+use crate::harness::{Cluster, Partition, batch, describe_topic, skip_unless_leat, wait_until};
 
 const BATCH_BYTES: usize = 100_000;
 
@@ -79,4 +79,23 @@ async fn a_catch_up_does_not_delay_other_partitions() {
     current.append_at(0, batch(&["new"]));
     wait_until("the new record is replicated", || follower_has(&cluster, &current, 0));
     assert!(!follower_has(&cluster, &behind, 99));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_leaves_the_in_sync_replicas_after_the_configured_lag() {
+    if skip_unless_leat("a_follower_leaves_the_in_sync_replicas_after_the_configured_lag") {
+        return;
+    }
+    let lags = ["1:replica.lag.time.max.ms=1000", "2:replica.lag.time.max.ms=600000"];
+    let cluster = Cluster::builder(3).timeouts(3_000, 60_000).set(&lags).start();
+    let mut strict = topic(&cluster, "strict").await;
+    create_topic_on(&cluster, "lenient", &[2, 1, 3]).await;
+    elect_preferred(&cluster, "lenient", 2).await;
+    wait_in_sync(&cluster.address(1), "lenient", 0).await;
+    cluster.pause(3);
+    fill(&mut Partition { topic: "lenient".to_owned(), connection: cluster.connect(2) }, 1);
+    fill(&mut strict, 1);
+    let is_in_sync = |topic| describe_topic(&mut cluster.connect(1), topic).partitions[0].isr_nodes.contains(&3);
+    wait_until("the follower has left", || !is_in_sync("strict"));
+    assert!(is_in_sync("lenient"));
 }

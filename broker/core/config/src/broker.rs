@@ -527,6 +527,9 @@ broker_keys! {
         "The initial brokers of the cluster, including this one, as the HOST:PORT of each one's \
          `leat.peer.listen`. The list must be the same on all of them.",
         "A broker without a list forms a single-broker cluster.";
+    replica_lag_time_max_ms: i64 = "replica.lag.time.max.ms", long(i64::MIN), Ms, Some("30000"), Start,
+        "A follower that has not reached the end of its leader's log for this long leaves the in-sync replicas. Values below 1000 count as 1000.",
+        "As Kafka.";
     leat_election_timeout_ms: u64 = "leat.election.timeout.ms", Kind::Int(500, 60_000), Ms, Some("1000"), Start,
         "A follower that does not hear from an active leader for one to two times this long starts an election, and a \
          leader without a majority steps down. Rounded up to 100 ms. Use the same value on all brokers.",

@@ -173,7 +173,6 @@ pub(super) const IGNORED_KAFKA_KEYS: &[Key] = &[
     define("replica.fetch.response.max.bytes", int(0), Some("10485760")),
     define("replica.fetch.wait.max.ms", INT, Some("500")),
     define("replica.high.watermark.checkpoint.interval.ms", LONG, Some("5000")),
-    define("replica.lag.time.max.ms", LONG, Some("30000")),
     define("replica.socket.receive.buffer.bytes", INT, Some("65536")),
     define("replica.socket.timeout.ms", INT, Some("30000")),
     define("replication.quota.window.num", int(1), Some("11")),

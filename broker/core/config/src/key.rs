@@ -234,7 +234,9 @@ pub fn items(text: &str) -> impl Iterator<Item = &str> {
 }
 
 fn range(min: i64, max: i64, type_max: i64) -> String {
-    if max == type_max {
+    if (min, max) == (i64::MIN, i64::MAX) {
+        "a whole number".to_owned()
+    } else if max == type_max {
         format!("a whole number of at least {min}")
     } else {
         format!("a whole number from {min} to {max}")

@@ -3,14 +3,11 @@
 //! A follower joins the in-sync set when it reaches the commit index, or reaches within
 //! `CAUGHT_UP_TICKS` what was then the leader's log end: under load it may never have the newest
 //! entry. It leaves when its node goes down, when it starts to recover, or when it has not reached
-//! such a log end for `LAG_TICKS_MAX`.
+//! such a log end for `replica.lag.time.max.ms`.
 
 use raft::eraftpb::{Message, MessageType};
 
 use super::Replica;
-
-/// The default of Kafka's `replica.lag.time.max.ms`, 30 s.
-const LAG_TICKS_MAX: usize = 300;
 
 /// A follower that lags by at most this many ticks can join the in-sync set, and can take over
 /// leadership without a long pause.
@@ -62,9 +59,9 @@ impl<T> Replica<T> {
     }
 
     /// The first entry that a follower still needs, among those that can catch up from the log and
-    /// lag by at most `LAG_TICKS_MAX`. `u64::MAX` if there is no such follower.
+    /// lag by at most `replica.lag.time.max.ms`. `u64::MAX` if there is no such follower.
     pub fn first_index_needed_by_followers(&self) -> u64 {
-        let followers = self.followers.0.iter().filter(|follower| follower.lag_ticks <= LAG_TICKS_MAX);
+        let followers = self.followers.0.iter().filter(|follower| follower.lag_ticks <= self.settings.lag_ticks_max);
         let next_indexes = followers.filter_map(|follower| Some(self.node.raft.prs().get(follower.id)?.matched + 1));
         next_indexes.filter(|&index| index >= self.first_index()).min().unwrap_or(u64::MAX)
     }
@@ -102,7 +99,7 @@ impl<T> Replica<T> {
             let Some(progress) = raft.prs().get(follower.id) else { return false };
             let written = self.write_progress.last_index.get(&follower.id).copied().unwrap_or_default();
             follower.lag_ticks = if progress.matched.max(written) < last { follower.lag_ticks + 1 } else { 0 };
-            follower.is_in_sync &= follower.lag_ticks <= LAG_TICKS_MAX;
+            follower.is_in_sync &= follower.lag_ticks <= self.settings.lag_ticks_max;
             true
         });
     }

@@ -20,6 +20,8 @@ pub struct Settings {
     pub election_ticks: usize,
     /// The election timeout is derived from this seed, the replica's id and its term.
     pub election_seed: u64,
+    /// `replica.lag.time.max.ms`, in ticks.
+    pub lag_ticks_max: usize,
     /// `min.insync.replicas`.
     pub min_insync_replicas: usize,
 }
@@ -35,6 +37,7 @@ impl Default for Settings {
             producer_expiration_ms: 86_400_000,
             election_ticks: 10,
             election_seed: 0,
+            lag_ticks_max: 300,
             min_insync_replicas: 1,
         }
     }

@@ -72,6 +72,7 @@ pub struct ShardContext {
     /// Bytes of log between two checkpoints of a partition.
     pub checkpoint_interval_bytes: u64,
     pub election_timeout_ms: u64,
+    pub replica_lag_ms_max: u64,
     /// Whether leadership returns to the preferred leaders without a request.
     pub rebalances_leaders: bool,
     pub producer_expiration_ms: Arc<AtomicU64>,

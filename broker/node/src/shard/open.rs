@@ -259,6 +259,7 @@ pub(super) fn settings(context: &ShardContext, partition: &Partition, applies_re
         election_ticks: context.election_timeout_ms.div_ceil(leat_replica::TICK_MS) as usize,
         // Staggers the elections of partitions that lose their leaders at the same time.
         election_seed: u64::from(partition.index().unsigned_abs()) << 32,
+        lag_ticks_max: context.replica_lag_ms_max.div_ceil(leat_replica::TICK_MS) as usize,
         min_insync_replicas: usize::try_from(config.min_insync_replicas).unwrap_or(1),
     }
 }

@@ -94,6 +94,7 @@ impl World {
             unapplied_bytes_max: 32 << 20,
             producer_expiration_ms: 86_400_000,
             election_ticks: 10,
+            lag_ticks_max: 300,
             election_seed,
             min_insync_replicas: 1,
         };
