@@ -1,8 +1,13 @@
 //! Restarts of a broker: planned with many partitions, and after a power loss.
 
+use std::fs;
+use std::time::Duration;
+
+use leat_client::NewTopic;
 use leat_protocol::ErrorCode;
 
-use crate::harness::{Cluster, create_topic, describe_topic, skip_unless_leat, wait_until};
+use super::{admin, elect_preferred, leader, wait_in_sync};
+use crate::harness::{Cluster, Partition, batch, create_topic, describe_topic, skip_unless_leat, wait_until};
 
 #[test]
 fn a_shutdown_hands_over_every_leadership_and_the_restart_rejoins_every_partition() {
@@ -32,4 +37,33 @@ fn a_shutdown_hands_over_every_leadership_and_the_restart_rejoins_every_partitio
     }
     cluster.restart(3);
     topics.iter().for_each(|topic| wait_for_in_sync(topic));
+}
+
+/// Broker 1 loses the record with its page cache, broker 3 never had it, and broker 2 is away.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_power_loss_loses_no_record_of_a_relaxed_topic() {
+    if skip_unless_leat("one_power_loss_loses_no_record_of_a_relaxed_topic") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    let topic = NewTopic::new("relaxed").replicas(&[1, 2, 3]).config("flush.messages", "1000");
+    admin(&cluster.bootstrap()).await.create_topic(topic).await.unwrap();
+    elect_preferred(&cluster, "relaxed", 1).await;
+    wait_in_sync(&cluster.address(1), "relaxed", 0).await;
+    cluster.terminate(3);
+    let log = cluster.directory(1).join(format!("relaxed-0/{:020}.log", 0));
+    let synced = fs::read(&log).unwrap();
+    Partition { topic: "relaxed".to_owned(), connection: cluster.connect(1) }.append_at(0, batch(&["acknowledged"]));
+    cluster.kill_nodes(&[1, 2]);
+    fs::write(&log, synced).unwrap();
+    fs::remove_file(cluster.directory(1).join("boot")).unwrap();
+
+    cluster.restart_nodes(&[1, 3]);
+    // Time for the election that must not happen.
+    let _ = tokio::time::timeout(Duration::from_secs(7), leader(&cluster.address(1), "relaxed", 0, None)).await;
+    cluster.restart(2);
+    wait_in_sync(&cluster.address(1), "relaxed", 0).await;
+    let mut partition = Partition { topic: "relaxed".to_owned(), connection: cluster.connect(1) };
+    assert_eq!(partition.offset_at_leader(-1), 1);
+    assert_eq!(partition.read(0), [(0, "acknowledged".to_owned())]);
 }

@@ -3,9 +3,9 @@
 //!
 //! A follower's append response waits for its sync. A copy with a special context, the write ack,
 //! is sent as soon as the entries are written. It is meant only for the leader of its term and
-//! never reaches raft. Unless a machine of that majority loses power, the next leader has
-//! everything that a majority has written, because each voter compares the candidate's log with all
-//! that it has received.
+//! never reaches raft. The next leader has everything that a majority has written, because each
+//! voter compares the candidate's log with all that it has received, and one that has lost power
+//! recovers before it votes.
 
 use std::collections::BTreeMap;
 

@@ -4,8 +4,8 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use leat_metadata::FORCED_RECOVERY_LEVEL;
-use leat_storage::{Error, GroupId, InventoryEntry, some_of};
+use leat_metadata::{FORCED_RECOVERY_LEVEL, INTEGRITY_LEVEL};
+use leat_storage::{Error, GroupId, HardState, InventoryEntry, some_of};
 
 use leat_node::partition::Partition;
 use leat_node::server::Server;
@@ -80,6 +80,29 @@ pub fn resolve_lost_state(server: &Server) -> Result<(), Error> {
         );
     }
     server.hard_states.lock().resolve_lost_votes(assigned.iter().map(|partition| partition.group))
+}
+
+/// Makes the replicas of relaxed topics recover if the page cache was lost: they have acknowledged
+/// records that were only there. Otherwise such a replica could elect one that never had them.
+pub fn mark_unsynced_replicas(server: &Server, is_page_cache_intact: bool) -> Result<(), Error> {
+    if is_page_cache_intact || server.image().level() < INTEGRITY_LEVEL {
+        return Ok(());
+    }
+    let (mut hard_states, mut count) = (server.hard_states.lock(), 0);
+    for partition in server.partitions.all().iter().filter(|it| it.is_replicated() && !it.config().is_durable()) {
+        if let Some(stored) = hard_states.get(partition.group).filter(|stored| stored.loss_count().is_none()) {
+            hard_states.record(partition.group, HardState::lost(stored.term, 1));
+            count += 1;
+        }
+    }
+    if count == 0 {
+        return Ok(());
+    }
+    tracing::warn!(
+        partitions = count,
+        "the machine stopped uncleanly; replicas with flush.messages above 1 catch up before they vote"
+    );
+    server.env.with_reserve(|| hard_states.sync())
 }
 
 /// Forgets the partitions that were deleted or moved away while the broker was down. Call this at
