@@ -266,6 +266,7 @@ impl Broker {
         let shutdown = broker.server.stopping.subscribe();
         let connections_max = config.max_connections as usize;
         let server = broker.server.clone();
+        let coordinators = broker.services.coordinators.clone();
         let (stop, repair_stop) = (broker.server.stopping.subscribe(), broker.server.stopping.subscribe());
         broker.server.shards()[0].send(Command::Run(Box::new(move || {
             tokio::task::spawn_local(async move {
@@ -277,6 +278,7 @@ impl Broker {
                 tokio::task::spawn_local(cluster::repair(server.clone(), repair_stop));
             }
             tokio::task::spawn_local(recovery::deleted_dirs::run(server.clone(), stop.clone()));
+            tokio::task::spawn_local(coordinators.abort_hanging_transactions());
             tokio::task::spawn_local(monitor::run(server.clone()));
             tokio::task::spawn_local(recovery::strays::run(server.clone(), stop.clone()));
             tokio::task::spawn_local(retention::run(server, stop));

@@ -24,6 +24,7 @@ async fn handle(server: &Arc<Server>, coordinators: &Arc<Coordinators>, pipeline
             Ok(()) => Ok(PeerResponse::default()),
             Err(code) => Err(ApiError::from(code)),
         },
+        PeerRequest::FindTransactions(request) => coordinators::handle_find_transactions(coordinators, request).await,
         PeerRequest::ShareState(request) => coordinators::handle_share_state(coordinators, request).await,
         PeerRequest::Records(records_request) => pipelines::handle_records_request(server, *records_request).await,
         PeerRequest::ReadIndex(group) => {

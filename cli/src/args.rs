@@ -4,7 +4,7 @@ use clap::{Parser, Subcommand};
 
 use crate::commands::{
     acl, backup, bench, broker, cluster, completions, config, consume, demo, doctor, group, load, log, man, offsets,
-    produce, quota, records, restore, schema, sql, strays, token, topic, user, version,
+    produce, quota, records, restore, schema, sql, strays, token, topic, transaction, user, version,
 };
 use crate::terminal::error::{EXIT_CODES, Result};
 
@@ -68,6 +68,8 @@ pub(crate) enum Command {
     Schema(schema::Command),
     #[command(subcommand)]
     Group(group::Command),
+    #[command(subcommand)]
+    Transaction(transaction::Command),
     Config(config::Args),
     #[command(subcommand)]
     User(user::Command),
@@ -108,6 +110,7 @@ impl Command {
             Command::Sql(args) => sql::run(args),
             Command::Schema(command) => schema::run(command),
             Command::Group(command) => group::run(command),
+            Command::Transaction(command) => transaction::run(command),
             Command::Config(args) => config::run(args),
             Command::User(command) => user::run(command),
             Command::Token(command) => token::run(command),

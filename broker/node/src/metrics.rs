@@ -42,6 +42,8 @@ pub struct Metrics {
     pub recovering_replicas: IntGauge,
     pub unclean_elections: IntCounter,
     pub(crate) broker_mode: IntGauge,
+    pub(crate) hanging_transactions: IntGauge,
+    pub(crate) hanging_transactions_aborted: IntCounter,
     pub controller_moves_started: IntCounter,
     pub controller_moves_pending: IntGauge,
     pub backup_last_success: IntGauge,
@@ -122,6 +124,17 @@ impl Default for Metrics {
             broker_mode: register(
                 &registry,
                 IntGauge::new("leat_broker_mode", "0 if the broker is active, 1 in maintenance, 2 decommissioning."),
+            ),
+            hanging_transactions: register(
+                &registry,
+                IntGauge::new(
+                    "leat_hanging_transactions",
+                    "Transactions that hang in partitions that this broker leads.",
+                ),
+            ),
+            hanging_transactions_aborted: counter(
+                "leat_hanging_transactions_aborted_total",
+                "Transactions that this broker aborted in a partition because no coordinator knew them.",
             ),
             controller_moves_started: counter(
                 "leat_controller_moves_started_total",

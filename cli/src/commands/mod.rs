@@ -24,5 +24,6 @@ pub(crate) mod sql;
 pub(crate) mod strays;
 pub(crate) mod token;
 pub(crate) mod topic;
+pub(crate) mod transaction;
 pub(crate) mod user;
 pub(crate) mod version;

@@ -147,6 +147,7 @@ fn is_not_found(code: ErrorCode) -> bool {
         ErrorCode::UNKNOWN_TOPIC_ID,
         ErrorCode::OFFSET_OUT_OF_RANGE,
         ErrorCode::GROUP_ID_NOT_FOUND,
+        ErrorCode::TRANSACTIONAL_ID_NOT_FOUND,
     ]
     .contains(&code)
 }

@@ -218,6 +218,13 @@ impl Cluster {
         }
     }
 
+    /// Runs `leat` with the words of `args`, and a broker as its bootstrap server.
+    pub(crate) fn cli(&self, node: usize, args: &str) -> super::CommandOutput {
+        let mut command = super::leat_command();
+        command.args(args.split(' ')).args(["--bootstrap-server", &self.address(node), "--timeout", "60"]);
+        command.output().expect("the binary runs").into()
+    }
+
     pub(crate) fn connect(&self, node: usize) -> Connection {
         Connection::open(self.address(node).parse().expect("an address"))
     }

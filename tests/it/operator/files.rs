@@ -26,7 +26,7 @@ pub(super) fn delete_partition(cluster: &Cluster, node: usize, topic: &str) {
     remove(&partition_directory(&cluster.directory(node), topic));
 }
 
-pub(super) fn back_up(cluster: &Cluster, node: usize) {
+pub(crate) fn back_up(cluster: &Cluster, node: usize) {
     replace_with_copy(&cluster.directory(node), &backup_directory(cluster, node));
 }
 
@@ -36,7 +36,7 @@ pub(super) fn restore(cluster: &Cluster, node: usize) {
 
 /// Restores one partition's directory from the backup. If the backup does not have it, it is
 /// removed from the broker too.
-pub(super) fn restore_partition(cluster: &Cluster, node: usize, topic: &str) {
+pub(crate) fn restore_partition(cluster: &Cluster, node: usize, topic: &str) {
     let from = partition_directory(&backup_directory(cluster, node), topic);
     replace_with_copy(&from, &partition_directory(&cluster.directory(node), topic));
 }

@@ -20,7 +20,7 @@ mod admin;
 mod deletion;
 mod disks;
 mod feature_levels;
-mod files;
+pub(crate) mod files;
 mod forced_recovery;
 mod identity;
 mod membership;

@@ -1,9 +1,10 @@
 //! Transactions on the wire: what consumers see, who can write in them, and how they end. All
-//! modules except `durable` and `coordinators` also pass on Apache Kafka.
+//! modules except `durable`, `hanging` and `coordinators` also pass on Apache Kafka.
 
 mod admin;
 mod coordinators;
 mod durable;
+mod hanging;
 mod late_offsets;
 mod offsets;
 mod producers;

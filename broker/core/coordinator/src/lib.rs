@@ -70,6 +70,9 @@ pub trait StateMachine: Send + 'static {
     /// Applies the marker of a transaction that has records in the log.
     fn replay_marker(&mut self, _producer_id: i64, _committed: bool) {}
 
+    /// Called where the log was rolled back: records after those replayed so far may be lost.
+    fn replay_rollback(&mut self) {}
+
     /// Starts the timers after the log has been replayed.
     fn start(&mut self, now: Now);
 

@@ -193,6 +193,7 @@ impl Server {
             | PeerRequest::Report(_)
             | PeerRequest::EndTransaction(_)
             | PeerRequest::VerifyTransaction(_)
+            | PeerRequest::FindTransactions(_)
             | PeerRequest::ShareState(_)
             | PeerRequest::Api(_)
             | PeerRequest::Backup(_)

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use leat_coordinator::{Now, StateMachine, Write, WriteTransaction};
 use leat_protocol::ErrorCode;
 use leat_protocol::records::{self, BatchError, BatchHeader, Builder, Compression, Marker, NO_SEQUENCE};
-use leat_replica::{Acks, ProposalOutcome};
+use leat_replica::{Acks, ProposalOutcome, TERMS_SKIPPED_PER_LOSS};
 use leat_storage::LogReader;
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::sleep;
@@ -85,6 +85,18 @@ enum ExitReason {
 struct Replay<M> {
     machine: M,
     next_offset: i64,
+    /// The leader epoch of the last replayed batch.
+    epoch: i32,
+}
+
+impl<M: StateMachine> Replay<M> {
+    /// Leader epochs jump where a log has continued after a possible loss.
+    fn advance_epoch(&mut self, epoch: i32) {
+        if epoch > self.epoch && u64::from(epoch.abs_diff(self.epoch)) >= TERMS_SKIPPED_PER_LOSS {
+            self.machine.replay_rollback();
+        }
+        self.epoch = self.epoch.max(epoch);
+    }
 }
 
 impl<M: StateMachine> Actor<M> {
@@ -162,7 +174,7 @@ impl<M: StateMachine> Actor<M> {
         }
         let started = Instant::now();
         let until = self.partition.high_watermark();
-        let mut progress = Replay { machine: (self.factory)(), next_offset: self.partition.log_start() };
+        let mut progress = Replay { machine: (self.factory)(), next_offset: self.partition.log_start(), epoch: 0 };
         let mut records = 0;
         while progress.next_offset < until {
             let Some(reader) = self.partition.reader() else { break };
@@ -180,6 +192,7 @@ impl<M: StateMachine> Actor<M> {
             (progress, count) = replayed.map_err(|_| LoadError::Stopping)??;
             records += count;
         }
+        progress.advance_epoch(self.partition.leader_epoch());
         let mut machine = progress.machine;
         machine.start(clock::now());
         if records > 0 {
@@ -380,11 +393,13 @@ fn replay<M: StateMachine>(
     for range in slice.ranges {
         let mut bytes = range.read_to_bytes()?;
         while !bytes.is_empty() {
-            let size = BatchHeader::parse(&bytes)?.size();
+            let header = BatchHeader::parse(&bytes)?;
+            let size = header.size();
             if size > bytes.len() {
                 return Err(LoadError::TruncatedBatch { size, left: bytes.len() });
             }
             let batch = bytes.split_to(size);
+            state.advance_epoch(header.partition_leader_epoch);
             count += replay_batch(&mut state.machine, &batch, now)?;
         }
     }

@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 
 use super::Coordinators;
 use crate::clock::now_ms;
-use crate::partition::{NO_LEADER, Partition};
+use crate::partition::{EndCondition, NO_LEADER, Partition};
 use crate::peers::{EndTransaction, PeerRequest};
 use crate::server::Server;
 use crate::shard::{ReplicaCommand, Ticket};
@@ -156,6 +156,18 @@ pub async fn write_local_marker(
     marker: Marker,
     is_epoch_bumped: bool,
 ) -> MarkerResult {
+    write_local_marker_if(coordinators, group, producer, marker, is_epoch_bumped, EndCondition::Always).await
+}
+
+/// Like [`write_local_marker`]. If the condition does not hold, fails as on a change of leader.
+pub(super) async fn write_local_marker_if(
+    coordinators: &Coordinators,
+    group: GroupId,
+    producer: Producer,
+    marker: Marker,
+    is_epoch_bumped: bool,
+    condition: EndCondition,
+) -> MarkerResult {
     let server = &coordinators.server;
     let api_error = |code: ErrorCode| ApiError::from(code);
     let partition = server.partition_of(group).filter(|partition| partition.is_local_leader());
@@ -167,10 +179,10 @@ pub async fn write_local_marker(
         let Producer { id: producer_id, epoch: producer_epoch } = producer;
         let request = groups::Request::EndTransaction { producer_id, producer_epoch, marker, is_epoch_bumped, reply };
         let index = usize::try_from(group.partition).unwrap_or(usize::MAX);
-        partition.gate.end(producer_id, || coordinators.groups.send_to(index, request));
+        partition.gate.end(producer_id, condition, || coordinators.groups.send_to(index, request));
         return response.await.unwrap_or(Err(ErrorCode::NOT_COORDINATOR)).map_err(api_error);
     }
-    match propose_marker(server, &partition, producer, marker, is_epoch_bumped).await {
+    match propose_marker(server, &partition, producer, marker, is_epoch_bumped, condition).await {
         Ok(ProposalOutcome::Appended { .. } | ProposalOutcome::Duplicate { .. }) => Ok(()),
         Ok(ProposalOutcome::Rejected(code, reason)) => Err(ApiError::new(code, reason)),
         Ok(ProposalOutcome::NotLeader) => Err(api_error(ErrorCode::NOT_LEADER_OR_FOLLOWER)),
@@ -184,6 +196,7 @@ async fn propose_marker(
     producer: Producer,
     marker: Marker,
     is_epoch_bumped: bool,
+    condition: EndCondition,
 ) -> Result<ProposalOutcome, BatchError> {
     let batch = marker.batch(producer.id, producer.epoch, now_ms())?;
     let header = BatchHeader::parse(&batch)?;
@@ -196,6 +209,6 @@ async fn propose_marker(
         acks: Acks::All,
         ticket,
     };
-    partition.gate.end(producer.id, || server.shard(partition).send_to(partition, proposal));
+    partition.gate.end(producer.id, condition, || server.shard(partition).send_to(partition, proposal));
     Ok(response.await.unwrap_or(ProposalOutcome::NotLeader))
 }

@@ -5,11 +5,14 @@
 //!   handlers --Request--> groups, transactions: key -> partition --> actor: log <-> machine
 //!                                                                      |
 //!                              markers: transaction markers, sent to the leaders of all its partitions
+//!   hanging: open transactions of locally led partitions --lookup--> all transaction coordinators
 //!   shares: share-group state of locally led partitions --> each group's coordinator
 //! ```
 
 mod actor;
 mod groups;
+mod hanging;
+mod lookup;
 mod markers;
 mod router;
 mod shares;
@@ -26,6 +29,7 @@ use leat_metadata::Topic;
 use leat_protocol::Uuid;
 use leat_storage::GroupId;
 
+pub use self::lookup::handle_find_transactions;
 pub use self::markers::{handle_end_transaction, write_local_marker};
 pub use self::shares::{SharePartitionHandle, handle_share_state};
 pub use self::topics::create as create_topic;

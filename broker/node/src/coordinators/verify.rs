@@ -10,7 +10,7 @@ use leat_metadata::GROUP_PROTOCOLS_LEVEL;
 use leat_protocol::{ErrorCode, Str};
 use tokio::sync::oneshot;
 
-use super::Coordinators;
+use super::{Coordinators, hanging};
 use crate::partition::{NO_LEADER, Partition, VerificationCallback};
 use crate::peers::{PeerRequest, VerifyTransaction};
 use crate::shard::Command;
@@ -82,7 +82,10 @@ pub fn verify_then(
         tokio::task::spawn_local(async move {
             // Each repetition needs another marker of this producer in this partition.
             loop {
-                let result = verify(&coordinators, &partition, &transaction).await;
+                let mut result = verify(&coordinators, &partition, &transaction).await;
+                if result.is_ok() {
+                    result = hanging::abort_earlier_epoch(&coordinators, &partition, transaction.producer).await;
+                }
                 if partition.gate.complete(partition.leader_epoch(), producer, request_id, result) {
                     break;
                 }

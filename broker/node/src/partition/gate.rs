@@ -6,7 +6,7 @@
 //! Writes are admitted in arrival order. A write admitted before a transaction's marker is never
 //! appended after it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use leat_protocol::ErrorCode;
@@ -19,6 +19,14 @@ pub type VerificationCallback = Box<dyn FnOnce(Result<(), ErrorCode>) + Send>;
 /// How many producers' lowest sequences a partition remembers. Above that, it forgets those with
 /// the lowest ids, which may then start at any sequence.
 const LOWEST_SEQUENCES_MAX: usize = 4096;
+
+/// When [`TransactionGate::end`] sends its marker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EndCondition {
+    Always,
+    /// Only if the producer has had neither a write nor a marker since [`TransactionGate::watch`].
+    IfIdle,
+}
 
 /// Tracks the verified transactions of one partition and queues writes that await verification.
 #[derive(Default)]
@@ -35,6 +43,8 @@ struct GateState {
     transactions: BTreeMap<(i64, i16), TransactionState>,
     /// The lowest sequence that each producer and epoch has sent since its last marker.
     lowest_sequences: BTreeMap<(i64, i16), i32>,
+    /// The producers given to `watch` that have had neither a write nor a marker since.
+    idle_producers: BTreeSet<i64>,
 }
 
 enum TransactionState {
@@ -60,7 +70,10 @@ impl TransactionGate {
     pub fn admit(&self, leader_epoch: i32, producer: (i64, i16), callback: VerificationCallback) -> Option<u64> {
         let mut state = self.lock_for_epoch(leader_epoch);
         match state.transactions.get_mut(&producer) {
-            Some(TransactionState::Open) => callback(Ok(())),
+            Some(TransactionState::Open) => {
+                state.idle_producers.remove(&producer.0);
+                callback(Ok(()));
+            }
             Some(TransactionState::Verifying { waiting, .. }) => waiting.push(callback),
             None => {
                 state.last_request_id += 1;
@@ -98,7 +111,10 @@ impl TransactionGate {
             _ => return true,
         };
         match result {
-            Ok(()) => state.transactions.insert(producer, TransactionState::Open),
+            Ok(()) => {
+                state.idle_producers.remove(&producer.0);
+                state.transactions.insert(producer, TransactionState::Open)
+            }
             Err(_) => state.transactions.remove(&producer),
         };
         waiting.into_iter().for_each(|callback| callback(result));
@@ -117,11 +133,19 @@ impl TransactionGate {
         lowest
     }
 
+    /// Replaces the producers that [`EndCondition::IfIdle`] can apply to.
+    pub(crate) fn watch(&self, leader_epoch: i32, producer_ids: BTreeSet<i64>) {
+        self.lock_for_epoch(leader_epoch).idle_producers = producer_ids;
+    }
+
     /// Ends a producer's transaction. `send_marker` runs under the lock, so that no admitted write
     /// can follow the marker. Writes that await verification keep waiting: in transaction version
     /// 2, the next transaction's first writes usually arrive before the marker.
-    pub fn end(&self, producer_id: i64, send_marker: impl FnOnce()) {
+    pub(crate) fn end(&self, producer_id: i64, condition: EndCondition, send_marker: impl FnOnce()) {
         let mut state = self.0.lock();
+        if !state.idle_producers.remove(&producer_id) && condition == EndCondition::IfIdle {
+            return;
+        }
         state.transactions.retain(|(id, _), transaction| match transaction {
             _ if *id != producer_id => true,
             TransactionState::Open => false,
@@ -140,6 +164,7 @@ impl TransactionGate {
             state.leader_epoch = leader_epoch;
             state.transactions.clear();
             state.lowest_sequences.clear();
+            state.idle_producers.clear();
         }
         state
     }
@@ -186,12 +211,29 @@ mod tests {
     fn verification_from_before_a_marker_is_repeated() {
         let (gate, results) = (TransactionGate::default(), Results::default());
         let request_id = gate.admit(1, PRODUCER, callback(&results, "a")).expect("a verification request");
-        gate.end(PRODUCER.0, || results.lock().push(("end", Ok(()))));
+        gate.end(PRODUCER.0, EndCondition::Always, || results.lock().push(("end", Ok(()))));
         assert_eq!(gate.admit(1, PRODUCER, callback(&results, "b")), None);
         assert!(!gate.complete(1, PRODUCER, request_id, Ok(())));
         let rejection = Err(ErrorCode::TRANSACTION_ABORTABLE);
         assert!(gate.complete(1, PRODUCER, request_id, rejection));
         assert_eq!(*results.lock(), [("end", Ok(())), ("a", rejection), ("b", rejection)]);
+    }
+
+    #[test]
+    fn a_write_or_a_marker_prevents_a_conditional_end() {
+        let (gate, results) = (TransactionGate::default(), Results::default());
+        let ends_after = |event: &dyn Fn()| {
+            gate.watch(1, BTreeSet::from([PRODUCER.0]));
+            event();
+            let mut is_sent = false;
+            gate.end(PRODUCER.0, EndCondition::IfIdle, || is_sent = true);
+            is_sent
+        };
+        let request_id = gate.admit(1, PRODUCER, callback(&results, "a")).expect("a verification request");
+        assert!(!ends_after(&|| assert!(gate.complete(1, PRODUCER, request_id, Ok(())))));
+        assert!(!ends_after(&|| assert_eq!(gate.admit(1, PRODUCER, callback(&results, "b")), None)));
+        assert!(!ends_after(&|| gate.end(PRODUCER.0, EndCondition::Always, || {})));
+        assert!(ends_after(&|| gate.end(PRODUCER.0 + 1, EndCondition::Always, || {})));
     }
 
     #[test]

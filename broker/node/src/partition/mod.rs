@@ -18,6 +18,7 @@ use leat_storage::{GroupId, LogReader, RemoteLog};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+pub(crate) use self::gate::EndCondition;
 pub use self::gate::VerificationCallback;
 pub use self::registry::{LocalPartitions, Registry};
 pub use self::uploads::UploadProgress;

@@ -1,6 +1,6 @@
 //! InitProducerId: a producer takes over a transactional id. It gets a new epoch, or a new producer
-//! id if the epochs are exhausted (KIP-360). If the previous producer left a transaction open, it
-//! is aborted first.
+//! id if the epochs are exhausted (KIP-360) or the log was rolled back. If the previous producer left
+//! a transaction open, it is aborted first.
 
 use leat_protocol::{ErrorCode, Str};
 
@@ -71,6 +71,12 @@ impl Transactions {
 fn grant_epoch(entry: &Entry, expected: Option<Producer>, new_producer_id: i64) -> Result<EpochGrant, ErrorCode> {
     let Transaction { producer_id, producer_epoch, previous_producer_id, .. } = entry.transaction;
     let current = Producer { id: producer_id, epoch: producer_epoch };
+    if entry.is_rolled_back {
+        // The owner can be ahead of the log, or one epoch behind it after an abort.
+        let is_owner = |it: Producer| it.id == producer_id && it.epoch >= producer_epoch.saturating_sub(1);
+        let grant = EpochGrant::New(Producer { id: new_producer_id, epoch: 0 });
+        return expected.is_none_or(is_owner).then_some(grant).ok_or(ErrorCode::PRODUCER_FENCED);
+    }
     if let Some(expected) = expected.filter(|expected| producer_epoch >= 0 && *expected != current) {
         let is_retry_of_epoch_bump = (expected.id == producer_id && expected.epoch == entry.last_epoch)
             || entry.transaction.is_bumped_from(expected);

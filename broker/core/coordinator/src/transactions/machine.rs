@@ -68,6 +68,9 @@ pub(super) struct Entry {
     /// The producer epoch before the current one. A producer that missed the new epoch retries with
     /// this one.
     pub(super) last_epoch: i16,
+    /// Later records of this id may be lost. Partitions may then have records and epochs of its
+    /// producer id that the coordinator does not know, so that id must not be used again.
+    pub(super) is_rolled_back: bool,
     /// A write for this id is pending.
     is_write_pending: bool,
     /// The id of the last marker request for this transactional id.
@@ -117,6 +120,7 @@ impl Entry {
         Entry {
             transaction,
             last_epoch: -1,
+            is_rolled_back: false,
             is_write_pending: false,
             marker_request_id: 0,
             transaction_deadline_ms: None,
@@ -131,6 +135,7 @@ impl Entry {
 
     pub(super) fn validate_producer(&self, producer: Producer) -> Result<(), ErrorCode> {
         match &self.transaction {
+            _ if self.is_rolled_back => Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING),
             current if current.producer_id != producer.id => Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING),
             current if current.producer_epoch != producer.epoch => Err(ErrorCode::PRODUCER_FENCED),
             _ => Ok(()),
@@ -400,7 +405,7 @@ impl Transactions {
         // A send fails only if the client has disconnected.
         match action {
             SaveAction::Init(reply, last_epoch) => {
-                entry.last_epoch = last_epoch;
+                (entry.last_epoch, entry.is_rolled_back) = (last_epoch, false);
                 let _ = reply.send(Ok(producer));
             }
             SaveAction::PartitionsAdded(replies) => {
@@ -438,11 +443,19 @@ impl StateMachine for Transactions {
         match value {
             Some(value) => {
                 let transaction = Transaction::decode(value)?;
-                self.entries.insert(id, Entry::new(transaction));
+                let previous = self.entries.get(&id).filter(|it| it.transaction.producer_id == transaction.producer_id);
+                // An earlier release lets the producer continue, and writes these two states.
+                let has_continued = matches!(transaction.state, State::Empty | State::Ongoing);
+                let is_rolled_back = previous.is_some_and(|previous| previous.is_rolled_back) && !has_continued;
+                self.entries.insert(id, Entry { is_rolled_back, ..Entry::new(transaction) });
             }
             None => drop(self.entries.remove(&id)),
         }
         Ok(())
+    }
+
+    fn replay_rollback(&mut self) {
+        self.entries.values_mut().for_each(|entry| entry.is_rolled_back = true);
     }
 
     fn start(&mut self, now: Now) {

@@ -66,6 +66,11 @@ impl State {
         }
     }
 
+    /// Whether the transaction's partitions are still to get a marker.
+    pub fn is_unfinished(self) -> bool {
+        self == State::Ongoing || self.pending_outcome().is_some()
+    }
+
     pub(super) fn prepared(committed: bool) -> State {
         if committed { State::PrepareCommit } else { State::PrepareAbort }
     }

@@ -82,6 +82,16 @@ pub struct ActiveProducer {
     pub txn_first_offset: Option<i64>,
 }
 
+/// A transaction that has records in the log, and no marker, not even an uncommitted one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct OpenTransaction {
+    pub producer_id: i64,
+    pub epoch: i16,
+    pub first_offset: i64,
+    /// The coordinator epoch of the producer's last committed marker; -1 for none.
+    pub coordinator_epoch: i32,
+}
+
 impl ProducerState {
     /// Checks a client's batch before it is assigned offsets. Changes nothing.
     #[must_use]
@@ -205,6 +215,18 @@ impl ProducerState {
     #[must_use]
     pub fn first_unstable_offset(&self) -> Option<i64> {
         self.0.as_ref()?.transactions.first_unstable_offset()
+    }
+
+    #[must_use]
+    pub fn open_transaction(&self, producer_id: i64) -> Option<OpenTransaction> {
+        self.0.as_ref()?.producers.get(&producer_id)?.open_transaction(producer_id)
+    }
+
+    /// The open transactions of the producers that have one in the committed state.
+    #[must_use]
+    pub fn open_transactions(&self) -> Vec<OpenTransaction> {
+        let producer_ids = self.0.iter().flat_map(|state| state.transactions.open_producer_ids());
+        producer_ids.filter_map(|id| self.open_transaction(id)).collect()
     }
 
     /// The transactions that were aborted since the log start.

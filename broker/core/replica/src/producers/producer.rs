@@ -8,7 +8,7 @@ use leat_protocol::records::{BatchHeader, Marker, NO_SEQUENCE};
 use super::check_result::{Rejection, Verdict};
 use super::clock::LogClock;
 use super::transactions::Transactions;
-use super::{ActiveProducer, BATCHES_RETAINED};
+use super::{ActiveProducer, BATCHES_RETAINED, OpenTransaction};
 
 /// Kafka's `NO_PRODUCER_EPOCH`: the epoch is unknown. A producer that sends it is never rejected as
 /// out of order.
@@ -285,6 +285,15 @@ impl Producer {
 
     pub(super) fn has_open_transaction_in(&self, epoch: i16) -> bool {
         self.has_open_transaction() && self.latest_epoch_and_batch().0 == epoch
+    }
+
+    pub(super) fn open_transaction(&self, producer_id: i64) -> Option<OpenTransaction> {
+        let mut first_offset = self.txn_first_offset;
+        for pending in &self.pending {
+            first_offset = pending.has_open_transaction.then_some(first_offset.unwrap_or(pending.batch.base_offset));
+        }
+        let (epoch, coordinator_epoch) = (self.latest_epoch_and_batch().0, self.coordinator_epoch);
+        Some(OpenTransaction { producer_id, epoch, first_offset: first_offset?, coordinator_epoch })
     }
 
     pub(super) fn is_unused(&self) -> bool {

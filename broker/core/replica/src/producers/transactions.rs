@@ -77,6 +77,10 @@ impl Transactions {
         open.into_iter().chain(pending).min()
     }
 
+    pub(super) fn open_producer_ids(&self) -> impl Iterator<Item = i64> {
+        self.open.values().copied()
+    }
+
     pub(super) fn aborted(&self) -> &AbortedList {
         &self.aborted
     }

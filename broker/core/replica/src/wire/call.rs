@@ -12,7 +12,7 @@ pub struct Call {
     pub id: u64,
     #[prost(
         oneof = "PeerRequest",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 23, 60, 61, 68"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 23, 60, 61, 68, 80"
     )]
     pub request: Option<PeerRequest>,
 }
@@ -53,6 +53,10 @@ pub enum PeerRequest {
     /// partition.
     #[prost(message, tag = "11")]
     VerifyTransaction(VerifyTransaction),
+    /// Returns a coordinator's unfinished transactions of some producers; from feature level 5. The
+    /// node's `coordinators` module defines the encoding.
+    #[prost(bytes = "bytes", tag = "80")]
+    FindTransactions(Bytes),
     /// Returns the progress of the pipeline stages that run on the receiver. The response's body is
     /// [`Stages`].
     #[prost(message, tag = "12")]
