@@ -85,6 +85,11 @@ pub enum Change {
     SetBalancing {
         enabled: bool,
     },
+    /// Pins the voters of the metadata.
+    SetVoters {
+        /// One, three or five brokers; empty to let the cluster choose by rack.
+        brokers: Vec<i32>,
+    },
 }
 
 /// The brokers of a partition, its preferred leader first.

@@ -27,6 +27,7 @@ mod repair;
 mod restart;
 mod scrubbing;
 mod survivor;
+mod voters;
 
 use std::time::{Duration, Instant};
 

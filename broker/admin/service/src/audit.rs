@@ -102,6 +102,7 @@ pub(crate) fn describe(image: &Image, record: &Record) -> Value {
             "topic": topic(&pinned.topic_id),
             "partitions": pinned.partitions,
         }),
+        Kind::VotersPinned(pinned) => json!({ "action": "set_voters", "brokers": pinned.nodes }),
         Kind::BrokerModeChanged(changed) => broker_mode(image, changed),
         Kind::TopicConfigChanged(changed) => config("Topic", topic(&changed.topic_id).into(), &changed.changes),
         Kind::GroupConfigChanged(changed) => config("Group", changed.group.as_str().into(), &changed.changes),

@@ -154,6 +154,8 @@ impl Image {
             Some(Kind::TopicRestoreStarted(record)) => self.start_topic_restore(record)?,
             Some(Kind::TopicRestoreCompleted(record)) => self.complete_topic_restore(record)?,
             Some(Kind::BrokerModeChanged(record)) => self.change_broker_mode(record)?,
+            Some(Kind::VotersChanged(record)) => self.change_voters(&record.nodes, &record.initial_voters)?,
+            Some(Kind::VotersPinned(record)) => self.pin_voters(record)?,
             Some(Kind::BrokerConfigChanged(record)) => self.change_broker_config(record),
             Some(Kind::FeatureSet(record)) => self.set_feature(record)?,
             Some(Kind::BrokerRegistered(record)) => self.register_broker(record)?,
@@ -252,12 +254,7 @@ impl Image {
     fn reassign_partition(&mut self, record: &PartitionReassigned) -> Result<Outcome, RecordError> {
         if topic_id(&record.topic_id)?.is_nil() {
             let nodes = record.target.as_ref().map_or(&[][..], |target| &target.nodes[..]);
-            let all_have_replicas = self.metadata.set_voter_nodes(nodes);
-            return if all_have_replicas {
-                Ok(Outcome::Done)
-            } else {
-                Err(RecordError::Invalid("a voter has no replica"))
-            };
+            return self.change_voters(nodes, &[]);
         }
         let mut partition = self.clone_partition(&record.topic_id, record.partition)?;
         if partition.recovery.is_some() {
@@ -356,7 +353,7 @@ impl Image {
             };
         }
         self.init_metadata_replicas(&record.initial_voters);
-        self.metadata.join(Replica { id: self.next_metadata_replica_id, node_id: record.node_id });
+        self.add_metadata_replica(Replica { id: self.next_metadata_replica_id, node_id: record.node_id });
         self.next_metadata_replica_id += 1;
         let BrokerJoined { node_id, directory_id, peer, .. } = record.clone();
         let broker =
@@ -382,7 +379,7 @@ impl Image {
             return Err(RecordError::Invalid("the last broker cannot be removed"));
         }
         self.init_metadata_replicas(&record.initial_voters);
-        self.metadata.leave(node_id);
+        self.remove_metadata_replica(node_id);
         self.brokers.remove(&node_id);
         self.broker_configs.remove(&node_id);
         self.forget_mode(node_id);
@@ -398,8 +395,7 @@ impl Image {
     /// before.
     pub(super) fn init_metadata_replicas(&mut self, initial_voters: &[MetadataReplica]) {
         if self.metadata.replicas.is_empty() {
-            let replicas = initial_voters.iter().map(|voter| Replica { id: voter.replica_id, node_id: voter.node_id });
-            self.metadata = Partition::new(replicas.collect());
+            self.metadata = self.metadata_or(initial_voters).into_owned();
             self.next_metadata_replica_id = initial_voters.iter().map(|voter| voter.replica_id).max().unwrap_or(0) + 1;
         }
     }

@@ -63,6 +63,7 @@ pub struct Image {
     pub(super) savepoints: OrdMap<String, Arc<Savepoint>>,
     pub(super) metadata: Partition,
     pub(super) next_metadata_replica_id: u64,
+    pub(super) pinned_voters: Vec<i32>,
     /// Node ids of removed brokers.
     pub(super) removed_brokers: OrdSet<i32>,
     /// The brokers that are not active.
@@ -102,6 +103,7 @@ impl Default for Image {
             savepoints: OrdMap::new(),
             metadata: Partition::default(),
             next_metadata_replica_id: 0,
+            pinned_voters: Vec::new(),
             removed_brokers: OrdSet::new(),
             broker_modes: OrdMap::new(),
             vacated_brokers: OrdSet::new(),

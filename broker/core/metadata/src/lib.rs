@@ -9,6 +9,7 @@
 //! tiered      the topics that may have chunks in the object store
 //! partition   the replicas of a partition
 //! placer      chooses the brokers of replicas
+//! voters      chooses the voters of the metadata
 //! operations  modes of brokers, and pinned partitions
 //! precondition  rejects an automatic change that was planned before an operator's
 //! statement   a stream, a table or a pipeline
@@ -60,6 +61,7 @@ mod token;
 mod topic;
 pub mod topics;
 mod users;
+mod voters;
 
 pub use apply::{Outcome, Outcomes, RecordError};
 pub use error::{ApiError, ErrorKind};
@@ -82,3 +84,4 @@ pub use statement::{PLAN_BYTES_MAX, PipelineTopicIds, Statement, StatementText, 
 pub use topic::Topic;
 pub use topic::{AUDIT_TOPIC, is_internal};
 pub use users::SCRAM_USERS_LEVEL;
+pub use voters::METADATA_VOTERS_MAX;

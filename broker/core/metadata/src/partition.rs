@@ -60,15 +60,6 @@ pub struct Reassignment {
     pub was_pinned: bool,
 }
 
-/// The maximum number of metadata voters.
-const METADATA_VOTERS_MAX: usize = 5;
-
-/// The number of voters among this many metadata replicas: the largest odd number that fits, up to
-/// `METADATA_VOTERS_MAX`.
-fn voter_count(replicas: usize) -> usize {
-    replicas.saturating_sub((replicas + 1) % 2).min(METADATA_VOTERS_MAX)
-}
-
 impl Partition {
     /// A new partition with these replicas.
     pub fn new(replicas: Vec<Replica>) -> Self {
@@ -123,65 +114,6 @@ impl Partition {
     /// forced recovery must not reuse the terms of those it replaces.
     pub fn min_term(&self) -> u64 {
         self.recovery.as_ref().filter(|recovery| recovery.last_index == 0).map_or(0, |recovery| recovery.term)
-    }
-
-    /// Adds a new broker's replica to the metadata group. The number of voters is odd and at most
-    /// five: one more voter would not tolerate more failures.
-    pub(super) fn join(&mut self, replica: Replica) {
-        self.observers.push(replica);
-        self.set_voters(self.replicas.clone());
-    }
-
-    /// Removes the replica of a removed broker. To keep the number of voters odd, an observer is
-    /// promoted or another voter is demoted.
-    pub(super) fn leave(&mut self, node_id: i32) {
-        let removed = self.replica_on(node_id);
-        self.observers.retain(|replica| replica.node_id != node_id);
-        self.set_voters(self.replicas.iter().copied().filter(|replica| replica.node_id != node_id).collect());
-        if let (Some(removed), Some(reassignment)) = (removed, &mut self.reassignment)
-            && !reassignment.leaving.contains(&removed)
-        {
-            reassignment.leaving.push(removed);
-        }
-    }
-
-    /// The brokers that should be metadata voters, given which are alive and which count as
-    /// permanently lost. Only a live broker can become a voter. A lost broker is replaced by a live
-    /// observer, if there is one.
-    pub fn choose_voters(&self, is_alive: impl Fn(i32) -> bool, is_lost: impl Fn(i32) -> bool) -> Vec<i32> {
-        let is_being_added = |replica: &Replica| self.adding().any(|added| added == *replica);
-        let eligible = self.replicas.iter().filter(|replica| !is_being_added(replica) || is_alive(replica.node_id));
-        let (lost, remaining): (Vec<_>, Vec<_>) = eligible.partition(|replica| is_lost(replica.node_id));
-        let live_observers: Vec<_> = self.observers.iter().filter(|replica| is_alive(replica.node_id)).collect();
-        // A loss alone does not reduce the number of voters: commits must reach as many disks as
-        // before.
-        let count = voter_count(remaining.len() + live_observers.len()).max(voter_count(remaining.len() + lost.len()));
-        remaining.into_iter().chain(live_observers).chain(lost).take(count).map(|replica| replica.node_id).collect()
-    }
-
-    /// Makes these brokers the metadata voters and all others observers. Returns false if one of
-    /// them has no metadata replica.
-    pub(super) fn set_voter_nodes(&mut self, nodes: &[i32]) -> bool {
-        let all = self.replicas.iter().chain(&self.observers).copied();
-        let (voters, observers): (Vec<_>, Vec<_>) = all.partition(|replica| nodes.contains(&replica.node_id));
-        if voters.is_empty() || voters.len() != nodes.len() {
-            return false;
-        }
-        self.observers = observers;
-        self.reassign(voters);
-        true
-    }
-
-    /// Makes these replicas the voters. Promotes observers if there are too few, and demotes the
-    /// last ones if there are too many.
-    fn set_voters(&mut self, mut replicas: Vec<Replica>) {
-        let target_voter_count = voter_count(replicas.len() + self.observers.len());
-        if target_voter_count > replicas.len() {
-            replicas.extend(self.observers.drain(..target_voter_count - replicas.len()));
-        } else {
-            self.observers.splice(0..0, replicas.split_off(target_voter_count));
-        }
-        self.reassign(replicas);
     }
 
     /// Starts a reassignment to these replicas.

@@ -20,7 +20,7 @@ use prost::Message;
 pub use self::access::{AclRule, QuotaChanged, QuotaPart};
 pub use self::broker::{
     BrokerConfigChanged, BrokerJoined, BrokerMode, BrokerModeChanged, BrokerRegistered, BrokerUnregistered, Endpoint,
-    FeatureSet, MetadataReplica, OthersLost, ProducerIdsAllocated, SurvivingReplica,
+    FeatureSet, MetadataReplica, OthersLost, ProducerIdsAllocated, SurvivingReplica, VotersChanged, VotersPinned,
 };
 pub use self::group::GroupConfigChanged;
 pub use self::restore::{RestoreSource, TopicRestoreCompleted, TopicRestoreStarted};
@@ -53,7 +53,7 @@ pub struct Record {
     /// What changes; `None` is a kind that this release does not know.
     #[prost(
         oneof = "Kind",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 16, 17, 24, 25, 26, 27, 28, 29, 32, 33, 34, 35, 36, 37, 38, 40, 41, 42, 43, 44, 45, 48, 49, 50, 51, 52, 84, 85, 86"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 16, 17, 24, 25, 26, 27, 28, 29, 32, 33, 34, 35, 36, 37, 38, 40, 41, 42, 43, 44, 45, 48, 49, 50, 51, 52, 80, 81, 84, 85, 86"
     )]
     pub kind: Option<Kind>,
     /// If set, the record is rejected unless the image matches it. Set from level 4 on.
@@ -141,6 +141,12 @@ pub enum Kind {
     /// A broker enters or leaves maintenance, or its decommissioning starts or is cancelled.
     #[prost(message, tag = "29")]
     BrokerModeChanged(BrokerModeChanged),
+    /// The metadata gets other voters.
+    #[prost(message, tag = "80")]
+    VotersChanged(VotersChanged),
+    /// An operator chooses the metadata voters, or leaves that to the cluster.
+    #[prost(message, tag = "81")]
+    VotersPinned(VotersPinned),
     /// A stream, a table or a pipeline is defined.
     #[prost(message, boxed, tag = "32")]
     StatementStored(Box<StatementStored>),

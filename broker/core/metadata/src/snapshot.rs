@@ -73,6 +73,8 @@ struct Body {
     metadata: Option<PartitionBody>,
     #[prost(uint64, tag = "10")]
     next_metadata_replica_id: u64,
+    #[prost(int32, repeated, tag = "80")]
+    pinned_voters: Vec<i32>,
     #[prost(message, repeated, tag = "11")]
     statements: Vec<StatementBody>,
     /// How many statement numbers have been assigned.
@@ -244,6 +246,7 @@ impl Image {
                 .collect(),
             metadata: (!self.metadata.replicas.is_empty()).then(|| partition_body(&self.metadata)),
             next_metadata_replica_id: self.next_metadata_replica_id,
+            pinned_voters: self.pinned_voters.clone(),
             statements: self.statements().map(|statement| statement_body(statement)).collect(),
             last_statement_number: self.next_statement_number - 1,
             removed_brokers: self.removed_brokers.iter().copied().collect(),
@@ -288,6 +291,7 @@ impl Image {
             cluster_configs: Arc::new(overrides(body.cluster_configs)),
             metadata: body.metadata.map(partition_from_body).unwrap_or_default(),
             next_metadata_replica_id: body.next_metadata_replica_id,
+            pinned_voters: body.pinned_voters,
             removed_brokers: body.removed_brokers.into_iter().collect(),
             broker_modes: body.broker_modes.into_iter().map(|change| (change.node_id, change)).collect(),
             vacated_brokers: body.vacated_brokers.into_iter().collect(),

@@ -1,5 +1,5 @@
-//! Moves the replicas of a lost broker, and its metadata vote, to other brokers. Runs on the
-//! metadata leader.
+//! Moves the replicas of a lost broker to other brokers, and changes the metadata voters. Runs on
+//! the metadata leader.
 //!
 //! Nothing moves unless a majority of the brokers is alive: a partitioned minority must not rebuild
 //! the whole cluster. Only a partition with a leader can change its replicas.
@@ -9,8 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leat_metadata::record::{BrokerMode, Kind, PartitionReassigned, Placement};
-use leat_metadata::{Image, Partition, Placer, Record, Replica, Topic};
-use leat_protocol::Uuid;
+use leat_metadata::{Image, Partition, Placer, Record, Topic};
 use leat_storage::GroupId;
 use tokio::sync::watch;
 
@@ -48,9 +47,10 @@ pub async fn run(server: Arc<Server>, mut stop: watch::Receiver<bool>) {
             continue;
         }
         let down = absent.absent_longer_than(BROKER_DOWN_TIMEOUT);
-        if plan_voter_change(&image, &down, &lost).is_some() {
+        let plan_voters = |image: &Image| image.plan_voters(&server.initial_voters(), &down, &lost);
+        if plan_voters(&image).is_some() {
             tracing::info!(?down, ?lost, "changing the metadata voters");
-            server.commit_best_effort(|image| plan_voter_change(image, &down, &lost).into_iter().collect()).await;
+            server.commit_best_effort(|image| plan_voters(image).into_iter().collect()).await;
         }
         let writable = server.peers.writable();
         let has_leader = |group: GroupId| server.leader_of(group).is_some();
@@ -110,22 +110,6 @@ impl AbsenceTracker {
     fn absent_longer_than(&self, duration: Duration) -> Vec<i32> {
         self.0.iter().filter(|(_, checks)| CHECK_INTERVAL * **checks > duration).map(|(node, _)| *node).collect()
     }
-}
-
-/// Returns the record that changes the metadata voters, if they should change.
-fn plan_voter_change(image: &Image, down: &[i32], lost: &[i32]) -> Option<Record> {
-    let metadata = image.metadata();
-    // A voter change needs a majority of the new voters. If that majority is down, treat the down
-    // voters as lost and replace them immediately.
-    let voters_up = metadata.replicas.iter().filter(|replica| !down.contains(&replica.node_id)).count();
-    let lost = if metadata.reassignment.is_some() && voters_up * 2 <= metadata.replicas.len() { down } else { lost };
-    let nodes = metadata.choose_voters(|node| !down.contains(&node), |node| lost.contains(&node));
-    let is_voter = |replica: &Replica| nodes.contains(&replica.node_id);
-    if nodes.len() == metadata.replicas.len() && metadata.replicas.iter().all(is_voter) {
-        return None;
-    }
-    let (topic_id, target) = (Uuid::nil().as_bytes().to_vec(), Some(Placement::new(nodes)));
-    Some(Kind::PartitionReassigned(PartitionReassigned { topic_id, partition: 0, target }).into())
 }
 
 /// The number of reassignments that can make progress: the partition has a leader and all its
@@ -191,6 +175,7 @@ fn plan(
 mod tests {
     use super::*;
     use leat_metadata::record::{BrokerJoined, BrokerRegistered, MetadataReplica, ReassignmentCompleted, TopicCreated};
+    use leat_protocol::Uuid;
 
     /// Builds an image with brokers numbered from 0 and one topic with the given replica
     /// assignments.
@@ -283,7 +268,7 @@ mod tests {
 
     /// The metadata voters once no further change is needed.
     fn settled_voters(image: &mut Image, down: &[i32], lost: &[i32]) -> Vec<i32> {
-        while let Some(record) = plan_voter_change(image, down, lost) {
+        while let Some(record) = image.plan_voters(&[], down, lost) {
             image.apply(&record).unwrap();
         }
         let mut voters: Vec<i32> = image.metadata().replicas.iter().map(|replica| replica.node_id).collect();

@@ -8,10 +8,11 @@ use crate::harness::wait_until;
 
 pub(super) const RESTART: &str = "Restart and upgrade";
 const ADD: &str = "Add a broker";
+const VOTERS: &str = "Racks and metadata voters";
 const MOVE: &str = "Move partitions";
 const BALANCING: &str = "Balancing";
 const REMOVE: &str = "Remove a broker";
-pub(super) const SECTIONS: &[&str] = &[SEVERAL_MACHINES, HEALTH, RESTART, ADD, MOVE, BALANCING, REMOVE];
+pub(super) const SECTIONS: &[&str] = &[SEVERAL_MACHINES, HEALTH, RESTART, ADD, VOTERS, MOVE, BALANCING, REMOVE];
 
 /// At the rate of [`THROTTLE`], a move of these 5 MB outlasts the test.
 const RECORDS: usize = 5000;
@@ -29,6 +30,8 @@ fn a_cluster_is_restarted_grown_balanced_and_shrunk_without_losing_a_record() {
 
     restart_and_upgrade(&mut operator);
     add_a_broker(&mut operator);
+    operator.open(VOTERS);
+    operator.follow_rest();
     move_partitions(&mut operator);
     interrupt_a_move(&mut operator);
     balance(&mut operator);

@@ -185,6 +185,7 @@ fn audited_names(change: &Change) -> Vec<String> {
         | Change::EndMaintenance { broker }
         | Change::Decommission { broker, .. }
         | Change::CancelDecommission { broker } => vec![broker.to_string()],
+        Change::SetVoters { brokers } => brokers.iter().map(i32::to_string).collect(),
         _ => Vec::new(),
     }
 }

@@ -41,6 +41,10 @@ pub(super) fn start(cluster: Cluster<'_>, node: i32, allows_fewer_replicas: bool
     let moves = forecast(cluster, node, &hosted, &remaining)?;
     let summary = format!("Move {replicas} off broker {node}, and then remove it from the cluster.");
     let mut plan = plan_with_warnings(cluster, summary, &moves);
+    if image.pinned_voters().contains(&node) {
+        plan.warnings
+            .push(format!("Broker {node} is a pinned voter: after its removal, the cluster chooses the voters."));
+    }
     if let [voter] = voters[..] {
         plan.warnings.push(format!("Broker {voter} will be the only metadata voter: nothing can change without it."));
     }
@@ -108,15 +112,9 @@ fn check_only_replicas(cluster: Cluster<'_>, node: i32, hosted: &[TopicPartition
 
 /// Checks that a majority of the future metadata voters is alive, and returns them.
 fn check_metadata_majority(cluster: Cluster<'_>, node: i32, remaining: &[i32]) -> Result<Vec<i32>, ApiError> {
-    /// As in the metadata, which keeps the number odd and prefers the current voters.
-    const VOTERS_MAX: usize = 5;
-    let metadata = cluster.image.metadata();
-    let mut voters: Vec<i32> = match metadata.replicas.is_empty() {
-        true => cluster.observed.initial_voters.iter().map(|voter| voter.node_id).collect(),
-        false => metadata.replicas.iter().chain(&metadata.observers).map(|replica| replica.node_id).collect(),
-    };
-    voters.retain(|voter| remaining.contains(voter));
-    voters.truncate(voters.len().saturating_sub((voters.len() + 1) % 2).min(VOTERS_MAX));
+    let mut members = crate::health::metadata_partition(cluster).nodes();
+    members.retain(|member| remaining.contains(member));
+    let voters = cluster.image.voters_among(&members);
     let down: Vec<i32> = voters.iter().copied().filter(|voter| !is_alive(cluster, *voter)).collect();
     if down.is_empty() || down.len() * 2 < voters.len() {
         return Ok(voters);

@@ -6,6 +6,7 @@
 //! leaders          elections and maintenance
 //! decommissioning  its start and its cancellation
 //! settings         the feature level and automatic balancing
+//! voters           the voters of the metadata
 //! selection        the topics, partitions and brokers that a change names
 //! effect           the moves of a change, and each broker's load before and after them
 //! warnings         the risks of a set of moves
@@ -21,6 +22,7 @@ mod selection;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod voters;
 mod warnings;
 
 use leat_cluster_api::{Change, Plan};
@@ -67,6 +69,7 @@ pub fn plan(cluster: Cluster<'_>, change: &Change) -> Result<PlannedChange, ApiE
         }
         Change::CancelDecommission { broker } => decommissioning::cancel(cluster, *broker)?,
         Change::SetBalancing { enabled } => settings::set_balancing(cluster, *enabled)?,
+        Change::SetVoters { brokers } => voters::pin(cluster, brokers)?,
         _ => return Err(ApiError::new(ErrorCode::UNSUPPORTED_VERSION, "This release does not support the change.")),
     };
     check_size(planned.records.len())?;

@@ -146,12 +146,16 @@ pub(super) fn check_targets(image: &Image, nodes: &[i32]) -> Result<(), ApiError
 
 /// Checks that every broker knows the records of modes and pins.
 pub(super) fn require_operations_level(image: &Image, feature: &str) -> Result<(), ApiError> {
+    require_level(image, CLUSTER_OPERATIONS_LEVEL, feature)
+}
+
+pub(super) fn require_level(image: &Image, required: u32, feature: &str) -> Result<(), ApiError> {
     let level = image.level();
-    if level >= CLUSTER_OPERATIONS_LEVEL {
+    if level >= required {
         return Ok(());
     }
     Err(super::conflict(format!(
-        "{feature} needs feature level {CLUSTER_OPERATIONS_LEVEL}, and the cluster is at {level}: upgrade all \
+        "{feature} needs feature level {required}, and the cluster is at {level}: upgrade all \
          brokers, then run `leat cluster upgrade`."
     )))
 }

@@ -5,6 +5,7 @@
 //! partitions  offline and under-replicated partitions, apart from brief elections
 //! brokers     brokers that are down, full, in maintenance or not upgraded
 //! placement   racks, balance and decommissioning
+//! racks       racks whose loss would cost a majority
 //! moves       the progress of moves, and what blocks them
 //! restart     whether a broker can stop
 //! ```
@@ -15,6 +16,7 @@ mod partitions;
 mod placement;
 mod problem;
 mod quorum;
+mod racks;
 mod restart;
 #[cfg(test)]
 mod tests;
@@ -24,5 +26,6 @@ mod tracker;
 pub use self::brokers::{feature_level_max, runs_older_release};
 pub use self::moves::moves;
 pub use self::quorum::{has_metadata_quorum, metadata_partition};
+pub(crate) use self::racks::{rack_count, rack_name};
 pub use self::restart::check_restart;
 pub use self::tracker::{BrokerCondition, Evidence, Findings, FirstSeen, Tracker};

@@ -19,7 +19,7 @@ pub(super) const DECOMMISSION_IDLE_MS: i64 = 120_000;
 const EVEN_REPLICA_DIFFERENCE: usize = 2;
 
 pub(super) fn problems(evidence: Evidence<'_>) -> impl Iterator<Item = Problem> {
-    rack_violations(evidence).into_iter().chain(imbalance(evidence.cluster))
+    rack_violations(evidence).into_iter().chain(super::racks::majorities(evidence)).chain(imbalance(evidence.cluster))
 }
 
 fn partitions(image: &Image) -> impl Iterator<Item = &Partition> {

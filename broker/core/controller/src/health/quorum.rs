@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use leat_metadata::{Partition, Replica, Topic};
+use leat_metadata::{Partition, Topic};
 
 use crate::Cluster;
 
@@ -23,11 +23,7 @@ pub(super) fn min_insync_replicas(cluster: Cluster<'_>, topic: &Topic) -> usize 
 
 /// The replicas of the metadata. It has none if it is a standalone broker's.
 pub fn metadata_partition(cluster: Cluster<'_>) -> Cow<'_, Partition> {
-    if !cluster.image.metadata().replicas.is_empty() {
-        return Cow::Borrowed(cluster.image.metadata());
-    }
-    let voters = cluster.observed.initial_voters.iter();
-    Cow::Owned(Partition::new(voters.map(|voter| Replica { id: voter.replica_id, node_id: voter.node_id }).collect()))
+    cluster.image.metadata_or(&cluster.observed.initial_voters)
 }
 
 /// Whether a majority of the metadata's voters is alive. A leader takes a moment to notice that it

@@ -80,6 +80,26 @@ pub struct BrokerUnregistered {
     pub initial_voters: Vec<MetadataReplica>,
 }
 
+/// The metadata gets other voters; from level 5. Unlike a reassignment, this also applies while the
+/// image does not list the metadata's replicas.
+#[derive(Clone, PartialEq, Message)]
+pub struct VotersChanged {
+    /// Their node ids.
+    #[prost(int32, repeated, tag = "1")]
+    pub nodes: Vec<i32>,
+    /// The metadata group's initial voters, which its log does not record.
+    #[prost(message, repeated, tag = "2")]
+    pub initial_voters: Vec<MetadataReplica>,
+}
+
+/// An operator chooses the metadata voters; from level 5. The metadata leader then changes them.
+#[derive(Clone, PartialEq, Message)]
+pub struct VotersPinned {
+    /// Their node ids in ascending order; empty if the cluster chooses.
+    #[prost(int32, repeated, tag = "1")]
+    pub nodes: Vec<i32>,
+}
+
 /// What an operator has asked of a broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]

@@ -118,7 +118,7 @@ fn report_next_steps(change: &Change, target: &Target) {
         Change::StartMaintenance { broker, .. } => ("describe", Some(format!("maintenance end {broker}"))),
         Change::Decommission { broker, .. } => ("describe", Some(format!("decommission {broker} --cancel"))),
         Change::SetBalancing { .. } => ("balance --wait", Some("balance off".to_owned())),
-        Change::ElectLeaders { .. } => ("describe", None),
+        Change::ElectLeaders { .. } | Change::SetVoters { .. } => ("describe", None),
         _ => ("moves --wait", None),
     };
     report!("The change continues in the cluster. To wait for it, repeat the command.");

@@ -32,6 +32,8 @@ pub(crate) enum Goal {
     /// The broker is in maintenance, and leads nothing that another broker could lead.
     Drained(i32),
     Unregistered(i32),
+    /// Exactly these brokers vote on the metadata.
+    Voting(Vec<i32>),
     Balanced,
 }
 
@@ -48,6 +50,7 @@ impl Goal {
             Change::StartMaintenance { broker, .. } => Goal::Drained(*broker),
             Change::Decommission { broker, .. } => Goal::Unregistered(*broker),
             Change::SetBalancing { enabled: true } => Goal::Balanced,
+            Change::SetVoters { brokers } if !brokers.is_empty() => Goal::Voting(brokers.clone()),
             _ => return None,
         })
     }
@@ -60,6 +63,7 @@ impl Goal {
             Goal::Elected(_) => "Done: every preferred leader that is in sync leads.".to_owned(),
             Goal::Drained(broker) => format!("Done: broker {broker} leads nothing that another broker could lead."),
             Goal::Unregistered(broker) => format!("Done: broker {broker} has left the cluster."),
+            Goal::Voting(_) => "Done: the chosen brokers are the voters.".to_owned(),
             Goal::Balanced => "Done: no move would improve the balance.".to_owned(),
         }
     }
@@ -107,6 +111,7 @@ impl Goal {
             }
             Goal::Drained(broker) => drained(admin, *broker).await,
             Goal::Unregistered(broker) => unregistered(admin, *broker).await,
+            Goal::Voting(brokers) => voting(admin, brokers).await,
             Goal::Balanced => Ok(balanced(&status(admin, None).await?)),
         }
     }
@@ -236,6 +241,24 @@ async fn unregistered(admin: &Admin, id: i32) -> Result<Observation> {
         replicas => format!("{} left on broker {id}", format_count(replicas, "replica")),
     };
     Ok(Observation::Pending(Pending { text, remaining: Some(broker.replicas), obstacle }))
+}
+
+async fn voting(admin: &Admin, brokers: &[i32]) -> Result<Observation> {
+    if admin.plan_change(&Change::SetVoters { brokers: brokers.to_vec() }).await.map_err(convert)?.has_effect {
+        return Ok(Observation::Abandoned("another choice of voters has replaced this one".to_owned()));
+    }
+    let quorum = admin.describe_metadata_quorum().await.map_err(convert)?;
+    let voters: BTreeSet<i32> = quorum.voters.iter().map(|voter| voter.id).collect();
+    let left = voters.symmetric_difference(&brokers.iter().copied().collect()).count();
+    Ok(count_down(left as u64, "voter change", first_absent(&status(admin, None).await?, brokers)))
+}
+
+/// Describes the first of these brokers that is not up.
+fn first_absent(status: &ClusterStatus, brokers: &[i32]) -> Option<String> {
+    brokers.iter().find_map(|id| match find_broker(status, *id).filter(|broker| !broker.addresses.is_empty()) {
+        None => Some(format!("broker {id} has not registered")),
+        Some(broker) => (!broker.alive).then(|| format!("broker {id} is down")),
+    })
 }
 
 fn balanced(status: &ClusterStatus) -> Observation {

@@ -1,8 +1,8 @@
 //! Commands for any cluster, which reach it through its client listeners.
 //!
 //! ```text
-//! health, describe, wait_safe, moves                      show
-//! reassign, partitions, broker_mode, balance, upgrade     change, through `change`
+//! health, describe, wait_safe, moves                              show
+//! reassign, partitions, broker_mode, balance, voters, upgrade     change, through `change`
 //!
 //! target      which cluster, and the options that select it in a suggested command
 //! change      plan, execute, follow          plan   prints a plan
@@ -25,6 +25,7 @@ mod plan;
 mod reassign;
 mod target;
 mod upgrade;
+mod voters;
 mod wait_safe;
 mod watch;
 
@@ -50,6 +51,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Maintenance(broker_mode::Maintenance),
     Decommission(broker_mode::Decommission),
+    Voters(voters::Args),
     Upgrade(upgrade::Args),
 }
 
@@ -69,6 +71,7 @@ pub(super) fn run(command: Command) -> Result<()> {
             Command::Balance(args) => balance::run(args).await,
             Command::Maintenance(args) => args.run().await,
             Command::Decommission(args) => args.run().await,
+            Command::Voters(args) => voters::run(args).await,
             Command::Upgrade(args) => upgrade::run(args).await,
         }
     })

@@ -188,13 +188,31 @@ fn a_bad_placement_is_a_warning_only_if_the_balancer_will_not_fix_it() {
         (vec![Imbalance], vec!["leat cluster balance on".to_owned()])
     );
     fixture.register(4, Some("other"));
-    assert_eq!((fixture.kinds_after(0), fixture.problems()[0].severity), (vec![RackViolations], Severity::Warning));
+    let violation =
+        |fixture: &mut Fixture| fixture.problems().into_iter().find(|it| it.kind == RackViolations).unwrap();
+    assert!(!fixture.kinds_after(0).contains(&Imbalance));
+    assert_eq!(violation(&mut fixture).severity, Severity::Warning);
     fixture.settings.is_balancing_enabled = true;
-    assert_eq!(fixture.problems()[0].severity, Severity::Notice);
+    assert_eq!(violation(&mut fixture).severity, Severity::Notice);
     let topic_id = fixture.image.topic("b").unwrap().id.as_bytes().to_vec();
     fixture.apply(Kind::PartitionsPinned(PartitionsPinned { topic_id, partitions: vec![0], is_pinned: true }));
-    assert_eq!(
-        (fixture.problems()[0].severity, fixture.commands()),
-        (Severity::Warning, vec!["leat cluster unpin b".to_owned()])
-    );
+    let pinned = violation(&mut fixture);
+    assert_eq!((pinned.severity, pinned.command.as_deref()), (Severity::Warning, Some("leat cluster unpin b")));
+}
+
+#[test]
+fn each_rack_whose_loss_costs_a_majority_is_named() {
+    let mut fixture = Fixture::new(4);
+    (1..).zip(["a", "a", "b", "b"]).for_each(|(node, rack)| fixture.register(node, Some(rack)));
+    fixture.create("orders", &[1, 3, 4]);
+    fixture.create("secret", &[1, 3, 4]);
+    fixture.create("unreplicated", &[1]);
+    let problem = fixture.problems().remove(0);
+    let detail = "Without rack a, the metadata would be offline. Without rack b, 2 partitions would be offline.";
+    assert_eq!((problem.severity, &*problem.detail), (Severity::Warning, detail));
+    assert_eq!(problem.topics, ["orders"]);
+    [2, 4].into_iter().for_each(|node| fixture.register(node, Some("c")));
+    assert_eq!(fixture.kinds_after(0), []);
+    fixture.create("pair", &[1, 3]);
+    assert_eq!(fixture.problems()[0].severity, Severity::Notice);
 }
