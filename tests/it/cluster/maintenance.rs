@@ -7,7 +7,7 @@ use super::balancing::{assignments, wait_for_status};
 use super::history::Load;
 use super::members::{connect, create_topic_on};
 use super::{admin, wait_for_leader, wait_in_sync};
-use crate::harness::{Cluster, skip_unless_leat};
+use crate::harness::{Cluster, CommandOutput, leat_command, skip_unless_leat, wait_until};
 use crate::reassignments::elect;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -56,4 +56,34 @@ async fn a_broker_in_maintenance_keeps_its_replicas_but_does_not_lead() {
     .await;
     wait_for_leader(&via, "kept", 0, node).await;
     load.finish(&via).await;
+}
+
+#[test]
+fn only_one_of_two_operators_reserves_a_restart() {
+    if skip_unless_leat("only_one_of_two_operators_reserves_a_restart") {
+        return;
+    }
+    let cluster = Cluster::start(3, &[]);
+    let reserve = |node: usize| {
+        let mut command = leat_command();
+        command.args([
+            "cluster",
+            "wait-safe",
+            &node.to_string(),
+            "--reserve",
+            "--wait",
+            "120",
+            "-b",
+            &cluster.address(node),
+        ]);
+        std::thread::spawn(move || CommandOutput::from(command.output().unwrap()).ok())
+    };
+    let operators = [reserve(1), reserve(2)];
+    let first = wait_until("one may restart", || operators.iter().position(|it| it.is_finished()));
+    cluster.cli(3, "cluster wait-safe 3 --reserve --wait 0").failed(1);
+    assert!(!operators[1 - first].is_finished());
+    cluster.cli(3, &format!("cluster maintenance end {} --execute", first + 1)).ok();
+    for operator in operators {
+        assert!(operator.join().unwrap().contains("It is safe"));
+    }
 }

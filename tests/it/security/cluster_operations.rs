@@ -50,6 +50,8 @@ async fn cluster_operations_are_authorized_and_audited() {
     allow(AclOperation::Alter, AclResource::Cluster, "kafka-cluster").await;
     let assignments = vec![Assignment { topic: "public".into(), partition: 0, replicas: vec![node] }; 200];
     assert!(!is_denied(ann.plan_change(&Change::Reassign { assignments }).await), "a large change is parsed");
+    let unregistration = ann.unregister_broker(node).await.expect_err("it has replicas").to_string();
+    assert!(unregistration.contains("holds") && !unregistration.contains("secret"), "{unregistration}");
     assert!(!ann.plan_change(&pin).await.expect("a plan").executed);
     assert!(ann.execute_change(&pin).await.expect("a change").executed);
     let events = fixture.audit_until(|event| event["request"] == "ChangeCluster" && event["changes"][0].is_object());
@@ -58,4 +60,11 @@ async fn cluster_operations_are_authorized_and_audited() {
     let [denied, executed] = changes[..] else { panic!("plans are not audited: {changes:?}") };
     assert!(denied.to_string().contains("CLUSTER_AUTHORIZATION_FAILED"), "{denied}");
     assert_eq!((&executed["principal"], &executed["names"]), (&json!("User:ann"), &json!(["public"])));
+
+    fixture.admin.delete_topics(&["public"]).await.expect("a response").remove(0).expect("a deletion");
+    let evacuation = Change::Move { topic: None, partitions: Vec::new(), from: vec![node], to: Vec::new() };
+    for (client, is_hidden) in [(&ann, true), (&fixture.admin, false)] {
+        let rejection = client.plan_change(&evacuation).await.expect_err("there is no other broker").to_string();
+        assert_eq!(rejection.contains("Partition <hidden topic>-0"), is_hidden, "{rejection}");
+    }
 }

@@ -10,8 +10,9 @@ use std::time::Duration;
 use leat_authorizer::operation::Alter;
 use leat_authorizer::{Authorized, Caller, Cluster};
 use leat_controller::controller::plan_unregistration;
-use leat_metadata::Image;
+use leat_metadata::acl::{Operation, Resource};
 use leat_metadata::record::BrokerUnregistered;
+use leat_metadata::{Image, Kind, RecordError};
 use leat_node::peers::LiveNodes;
 
 use crate::audit::Changes;
@@ -29,13 +30,27 @@ impl Admin<'_> {
         let unregistered = async {
             let cluster = self.authorize_cluster(caller)?;
             let record = BrokerUnregistered { node_id, initial_voters: server.initial_voters() };
-            self.commit_one(&mut changes, |image| plan(&cluster, image, record, &server.peers.alive())).await?;
+            let result = self
+                .commit_one(&mut changes, |image| plan(&cluster, image, record.clone(), &server.peers.alive()))
+                .await;
+            result.map_err(|error| self.name_hosted_topic(caller, record, &error).unwrap_or(error))?;
             server.wait_for_voter_change(RECONFIGURATION_TIMEOUT).await;
             Ok(())
         };
         let result = unregistered.await;
         self.audit(caller, "UnregisterBroker", [node_id], result.as_ref().err(), changes);
         result
+    }
+
+    /// Adds a topic to the rejection of a broker that has replicas, if the caller can describe it.
+    fn name_hosted_topic(self, caller: &Caller, record: BrokerUnregistered, error: &Error) -> Option<Error> {
+        let rejection = Image::clone(&self.server.image()).apply(&Kind::BrokerUnregistered(record).into()).err()?;
+        let RecordError::HoldsPartitions { node_id, partitions, topic } = &rejection else { return None };
+        let is_visible = self.with_authorizer(caller, |it| it.permits(Operation::Describe, Resource::Topic, topic));
+        let message = format!(
+            "Broker {node_id} holds {partitions} partitions, one of them of '{topic}': move them to others first."
+        );
+        (is_visible && error.code() == rejection.error_code()).then(|| Error::rejected(error.code(), message))
     }
 }
 

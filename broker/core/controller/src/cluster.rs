@@ -1,6 +1,6 @@
 //! The input of every decision: the committed metadata, and what one broker has observed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use leat_cluster_api::Disk;
 use leat_config::Config;
@@ -19,6 +19,14 @@ pub struct Cluster<'a> {
     pub settings: &'a Settings,
 }
 
+impl Cluster<'_> {
+    /// A partition's name in a rejection.
+    pub(crate) fn partition_name(&self, (topic_id, index): PartitionId) -> String {
+        let topic = self.image.topic_by_id(topic_id).filter(|_| !self.observed.hidden_topics.contains(&topic_id));
+        format!("{}-{index}", topic.map_or("<hidden topic>", |topic| &topic.name))
+    }
+}
+
 /// The state that is not in the metadata. It can be incomplete and slightly outdated.
 #[derive(Clone, Debug, Default)]
 pub struct Observations {
@@ -32,6 +40,8 @@ pub struct Observations {
     pub metadata: PartitionObservation,
     /// The metadata's voters for as long as [`Image::metadata`] lists none.
     pub initial_voters: Vec<MetadataReplica>,
+    /// The topics that the caller of a change is not authorized to describe.
+    pub hidden_topics: BTreeSet<Uuid>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -66,6 +76,7 @@ impl PartitionObservation {
 #[derive(Clone, Debug)]
 pub struct Settings {
     pub is_balancing_enabled: bool,
+    pub rebalances_leaders: bool,
     pub delay_ms: u64,
     pub moves_max: usize,
     pub tolerance_percent: u32,
@@ -80,6 +91,7 @@ impl Settings {
         let is_enabled = config.leat_balancer_enable.unwrap_or(image.balances_by_default());
         Settings {
             is_balancing_enabled: is_enabled && image.level() >= CLUSTER_OPERATIONS_LEVEL,
+            rebalances_leaders: config.auto_leader_rebalance_enable,
             delay_ms: config.leat_balancer_delay_ms,
             moves_max: config.leat_balancer_moves_max as usize,
             tolerance_percent: config.leat_balancer_tolerance_percent,

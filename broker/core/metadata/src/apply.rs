@@ -77,13 +77,13 @@ pub enum RecordError {
     #[error("Broker {0} was removed from the cluster.")]
     BrokerRemoved(i32),
     /// Removing the broker would lose the data of its replicas.
-    #[error("Broker {node_id} holds {partitions} partitions, one of them of '{topic}': move them to others first.")]
+    #[error("Broker {node_id} holds {partitions} partitions: move them to others first.")]
     HoldsPartitions {
         /// The broker.
         node_id: i32,
         /// The number of partitions.
         partitions: usize,
-        /// One of the topics.
+        /// One of the topics. The message omits it, because the caller may not be authorized.
         topic: Str,
     },
     /// The feature level cannot be lowered, because logs may have entries that need the current

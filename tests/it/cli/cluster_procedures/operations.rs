@@ -80,10 +80,12 @@ fn restart_and_upgrade(operator: &mut Operator) {
 
 fn add_a_broker(operator: &mut Operator) {
     operator.open(ADD);
+    let mut early = operator.spawn("leat cluster balance --wait --broker 4");
+    early.wait_for_output("broker 4 has not registered");
     operator.follow_through("leat broker");
-    wait_for_brokers(operator, "", 4);
-    operator.follow_rest();
+    early.finish().ok();
     assert_ne!(broker(operator, 4)["replicas"], 0);
+    operator.follow_rest();
     // From here on, only the test's commands move partitions.
     operator.run("leat cluster balance off --execute").ok();
     operator.run("leat cluster moves --wait").ok();

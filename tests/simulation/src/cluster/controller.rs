@@ -24,6 +24,7 @@ pub(super) fn settings(image: &Image) -> Settings {
         tolerance_percent: 10,
         disk_high_percent: 80,
         disk_low_percent: 10,
+        rebalances_leaders: true,
         min_insync_replicas: 1,
     }
 }
@@ -49,6 +50,7 @@ impl World {
             partitions: ids.map(partition).collect(),
             metadata: observe_group(&reporting, GroupId::METADATA),
             initial_voters: self.initial_voters(),
+            ..Observations::default()
         }
     }
 

@@ -46,7 +46,7 @@ impl Admin<'_> {
             let cluster = self.authorize_cluster(caller)?;
             let mut plan = match execute {
                 true => self.execute_change(&cluster, caller, change, &mut changes).await?,
-                false => self.plan_change(&cluster, change).await?.1.plan,
+                false => self.plan_change(&cluster, caller, change).await?.1.plan,
             };
             if !self.server.config().auto_leader_rebalance_enable && relies_on_rebalancing(change, &plan) {
                 plan.warnings.push(NO_REBALANCING_WARNING.to_owned());
@@ -67,12 +67,22 @@ impl Admin<'_> {
     }
 
     /// Returns the plan, and the image that it is based on.
-    async fn plan_change(self, _: &Authorized<Alter, Cluster>, change: &Change) -> Result<(Arc<Image>, PlannedChange)> {
+    async fn plan_change(
+        self,
+        _: &Authorized<Alter, Cluster>,
+        caller: &Caller,
+        change: &Change,
+    ) -> Result<(Arc<Image>, PlannedChange)> {
         self.server.refresh_image().await?;
         let monitor = Monitor::of(self.server).ok_or(Error::from(ErrorCode::BROKER_NOT_AVAILABLE))?;
         let _turn = monitor.planning.lock().await;
-        let observed = observe(self.server).await;
+        let mut observed = observe(self.server).await;
         let (image, change) = (self.server.image(), change.clone());
+        observed.hidden_topics = self.with_authorizer(caller, |authorizer| {
+            let hidden =
+                image.topics().filter(|it| !authorizer.permits(Operation::Describe, Resource::Topic, &it.name));
+            hidden.map(|topic| topic.id).collect()
+        });
         let settings = Settings::new(&self.server.config(), &image);
         let (reply, result) = oneshot::channel();
         self.server.pool.compute(move || {
@@ -95,7 +105,8 @@ impl Admin<'_> {
         changes: &mut Changes,
     ) -> Result<Plan> {
         for _ in 0..ATTEMPTS_MAX {
-            let (image, PlannedChange { mut plan, records, elections }) = self.plan_change(cluster, change).await?;
+            let (image, PlannedChange { mut plan, records, elections }) =
+                self.plan_change(cluster, caller, change).await?;
             let Some(results) = self.commit_if_current(&image, records, changes).await else { continue };
             plan.warnings.extend(check_results(results)?);
             plan.warnings.extend(self.run_elections(caller, &image, &elections).await?);

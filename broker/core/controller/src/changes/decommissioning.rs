@@ -82,13 +82,12 @@ fn check_broker_count(cluster: Cluster<'_>, node: i32, remaining: usize) -> Resu
     let mut too_large = all_partitions(cluster.image).filter(|source| required(source) > remaining);
     let Some(first) = too_large.next() else { return Ok(()) };
     Err(conflict(format!(
-        "Without broker {node}, {} would remain: too few for the replicas of {}, such as the {} of {}-{}. Add a \
+        "Without broker {node}, {} would remain: too few for the replicas of {}, such as the {} of {}. Add a \
          broker, lower the replication factor, or use --allow-fewer-replicas.",
         count(remaining, "broker"),
         count(1 + too_large.count(), "partition"),
         first.partition.replicas.len(),
-        first.topic.name,
-        first.index,
+        cluster.partition_name(first.id()),
     )))
 }
 
@@ -102,11 +101,10 @@ fn check_only_replicas(cluster: Cluster<'_>, node: i32, hosted: &[TopicPartition
     let mut stranded = hosted.iter().filter(is_only_replica);
     let Some(first) = stranded.next().filter(|_| !is_alive(cluster, node)) else { return Ok(()) };
     Err(conflict(format!(
-        "Broker {node} is down and has the only replica of {}, such as {}-{}. Start it or, to give up that data, \
+        "Broker {node} is down and has the only replica of {}, such as {}. Start it or, to give up that data, \
          delete the topics or run `leat topic recover --allow-empty`.",
         count(1 + stranded.count(), "partition"),
-        first.topic.name,
-        first.index,
+        cluster.partition_name(first.id()),
     )))
 }
 

@@ -12,7 +12,8 @@
 //! warnings         the risks of a set of moves
 //! ```
 //!
-//! Warnings name no topic, because the caller may not be authorized to describe it.
+//! Warnings name no topic, because the caller may not be authorized to describe it. Rejections
+//! use `Cluster::partition_name` for partitions that the change does not name.
 
 mod decommissioning;
 mod effect;

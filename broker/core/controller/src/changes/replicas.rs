@@ -82,7 +82,7 @@ fn place_manually(
         (_, 0) => format!("Move and pin {moved}."),
         (_, pins) => format!("Move and pin {moved}, and pin {pins} more in place."),
     };
-    let mut records = move_records(moves, |nodes| Placement::manual(cluster.image, nodes))?;
+    let mut records = move_records(cluster, moves, |nodes| Placement::manual(cluster.image, nodes))?;
     records.extend(pin_records(&unpinned, true));
     Ok(PlannedChange::new(plan_with_warnings(cluster, summary, moves), records))
 }
@@ -115,7 +115,7 @@ pub(super) fn set_replication_factor(
         let warning = "The cluster adds replicas to an internal topic again, up to its configured replication factor.";
         plan.warnings.push(warning.to_owned());
     }
-    Ok(PlannedChange::new(plan, move_records(&moves, Placement::new)?))
+    Ok(PlannedChange::new(plan, move_records(cluster, &moves, Placement::new)?))
 }
 
 /// Checks that a partition keeps enough replicas.
@@ -134,10 +134,14 @@ fn check_shrink(cluster: Cluster<'_>, topic: &Topic, before: usize, after: usize
     Err(ApiError::new(ErrorCode::INVALID_REPLICATION_FACTOR, message))
 }
 
-fn move_records(moves: &[ReplicaMove<'_>], place: impl Fn(Vec<i32>) -> Placement) -> Result<Vec<Record>, ApiError> {
+fn move_records(
+    cluster: Cluster<'_>,
+    moves: &[ReplicaMove<'_>],
+    place: impl Fn(Vec<i32>) -> Placement,
+) -> Result<Vec<Record>, ApiError> {
     if let Some(ReplicaMove { source, .. }) = moves.iter().find(|it| it.source.partition.recovery.is_some()) {
-        let (topic, index) = (&source.topic.name, source.index);
-        let message = format!("Partition {topic}-{index} is being recovered: try again when it has a leader.");
+        let name = cluster.partition_name(source.id());
+        let message = format!("Partition {name} is being recovered: try again when it has a leader.");
         return Err(ApiError::new(ErrorCode::REASSIGNMENT_IN_PROGRESS, message));
     }
     Ok(moves.iter().map(|it| reassigned(&it.source, Some(place(it.to.clone())))).collect())

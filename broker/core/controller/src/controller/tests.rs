@@ -32,6 +32,7 @@ impl Fixture {
             tolerance_percent: 10,
             disk_high_percent: 80,
             disk_low_percent: 10,
+            rebalances_leaders: true,
             min_insync_replicas: 1,
         };
         let voter = |node_id| MetadataReplica { node_id, replica_id: node_id as u64 };

@@ -19,7 +19,10 @@ pub(super) const DECOMMISSION_IDLE_MS: i64 = 120_000;
 const EVEN_REPLICA_DIFFERENCE: usize = 2;
 
 pub(super) fn problems(evidence: Evidence<'_>) -> impl Iterator<Item = Problem> {
-    rack_violations(evidence).into_iter().chain(super::racks::majorities(evidence)).chain(imbalance(evidence.cluster))
+    rack_violations(evidence)
+        .into_iter()
+        .chain(super::racks::majorities(evidence))
+        .chain(imbalance(evidence.cluster).or_else(|| uneven_leaders(evidence.cluster)))
 }
 
 fn partitions(image: &Image) -> impl Iterator<Item = &Partition> {
@@ -112,6 +115,30 @@ fn imbalance(cluster: Cluster<'_>) -> Option<Problem> {
     let summary = "Replicas are spread unevenly".to_owned();
     let found = problem(ProblemKind::Imbalance, summary, detail, "Turn balancing on, or move partitions.");
     Some(Problem { command: operations_command(cluster, "leat cluster balance on"), ..found })
+}
+
+/// A broker that leads too few partitions, which only an operator's election changes.
+fn uneven_leaders(cluster: Cluster<'_>) -> Option<Problem> {
+    if cluster.settings.rebalances_leaders {
+        return None;
+    }
+    // Of each broker: the partitions that it leads now, and after an election.
+    let mut counts: BTreeMap<i32, (usize, usize)> = BTreeMap::new();
+    for ((topic_id, index), observed) in &cluster.observed.partitions {
+        let Some(leader) = observed.leader else { continue };
+        let preferred = cluster.image.topic_by_id(*topic_id).and_then(|it| it.partition(*index)?.replicas.first());
+        let can_lead =
+            |node: &i32| observed.in_sync.contains(node) && cluster.image.broker_mode(*node) == BrokerMode::Active;
+        counts.entry(leader).or_default().0 += 1;
+        counts.entry(preferred.map(|replica| replica.node_id).filter(can_lead).unwrap_or(leader)).or_default().1 += 1;
+    }
+    let tolerance = |share: usize| (share * cluster.settings.tolerance_percent as usize / 100).max(1);
+    let (node, (led, share)) = counts.into_iter().find(|(_, (led, share))| led + tolerance(*share) < *share)?;
+    let led = counted(led, "partition");
+    let detail = format!("Broker {node} leads {led} instead of {share}, and auto.leader.rebalance.enable is false.");
+    let summary = "Leaders are spread unevenly".to_owned();
+    let found = problem(ProblemKind::Imbalance, summary, detail, "Elect the preferred leaders.");
+    Some(Problem { command: Some("leat cluster elect-leaders".to_owned()), ..found })
 }
 
 /// Of each broker that is being decommissioned: its replicas, and since when it has had that many

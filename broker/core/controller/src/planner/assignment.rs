@@ -211,7 +211,6 @@ impl<'a> Assignment<'a> {
     }
 
     fn name(&self, index: usize) -> String {
-        let (topic, partition) = self.layout.partitions[index].id;
-        format!("{}-{partition}", self.cluster.image.topic_by_id(topic).map_or("", |topic| &topic.name))
+        self.cluster.partition_name(self.layout.partitions[index].id)
     }
 }

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::change::{ChangeOptions, follow};
 use super::goal::Goal;
-use super::plan;
+use super::{non_negative, plan};
 use crate::operation_error::convert;
 use crate::terminal::error::{Error, Result};
 use crate::terminal::output::{Out, format_count};
@@ -21,7 +21,7 @@ limits the bytes per second that each broker sends.
 
 Examples:
   leat cluster balance --bootstrap-server host-a:9092
-  leat cluster balance --wait
+  leat cluster balance --wait --broker 4
   leat cluster balance on --execute
   leat config broker --config leader.replication.throttled.rate=50000000")]
 pub(crate) struct Args {
@@ -31,6 +31,11 @@ pub(crate) struct Args {
     /// Show the state, then wait until the cluster is balanced
     #[arg(long, conflicts_with = "setting")]
     wait: bool,
+
+    /// First wait until these brokers have joined and are up
+    #[arg(long, value_name = "ID", value_delimiter = ',', value_parser = non_negative())]
+    #[arg(requires = "wait", conflicts_with = "setting")]
+    broker: Vec<i32>,
 
     #[command(flatten)]
     options: ChangeOptions,
@@ -64,7 +69,7 @@ pub(super) async fn run(args: Args) -> Result<()> {
         let command = target.command("leat cluster balance on --execute");
         return Err(Error::Failed(format!("balancing is off; `{command}` turns it on")));
     }
-    follow(&target, admin, &Goal::Balanced).await
+    follow(&target, admin, &Goal::Balanced(args.broker.clone())).await
 }
 
 fn print(options: &ChangeOptions, balancer: &BalancerStatus, plan: Option<&Plan>) -> Result<()> {

@@ -34,7 +34,8 @@ pub(crate) enum Goal {
     Unregistered(i32),
     /// Exactly these brokers vote on the metadata.
     Voting(Vec<i32>),
-    Balanced,
+    /// These brokers are up, and the cluster is balanced.
+    Balanced(Vec<i32>),
 }
 
 impl Goal {
@@ -49,7 +50,7 @@ impl Goal {
             Change::ElectLeaders { .. } => Goal::Elected(change.clone()),
             Change::StartMaintenance { broker, .. } => Goal::Drained(*broker),
             Change::Decommission { broker, .. } => Goal::Unregistered(*broker),
-            Change::SetBalancing { enabled: true } => Goal::Balanced,
+            Change::SetBalancing { enabled: true } => Goal::Balanced(Vec::new()),
             Change::SetVoters { brokers } if !brokers.is_empty() => Goal::Voting(brokers.clone()),
             _ => return None,
         })
@@ -64,7 +65,7 @@ impl Goal {
             Goal::Drained(broker) => format!("Done: broker {broker} leads nothing that another broker could lead."),
             Goal::Unregistered(broker) => format!("Done: broker {broker} has left the cluster."),
             Goal::Voting(_) => "Done: the chosen brokers are the voters.".to_owned(),
-            Goal::Balanced => "Done: no move would improve the balance.".to_owned(),
+            Goal::Balanced(_) => "Done: no move would improve the balance.".to_owned(),
         }
     }
 
@@ -112,7 +113,7 @@ impl Goal {
             Goal::Drained(broker) => drained(admin, *broker).await,
             Goal::Unregistered(broker) => unregistered(admin, *broker).await,
             Goal::Voting(brokers) => voting(admin, brokers).await,
-            Goal::Balanced => Ok(balanced(&status(admin, None).await?)),
+            Goal::Balanced(brokers) => Ok(balanced(&status(admin, None).await?, brokers)),
         }
     }
 }
@@ -261,7 +262,10 @@ fn first_absent(status: &ClusterStatus, brokers: &[i32]) -> Option<String> {
     })
 }
 
-fn balanced(status: &ClusterStatus) -> Observation {
+fn balanced(status: &ClusterStatus, brokers: &[i32]) -> Observation {
+    if let Some(text) = first_absent(status, brokers) {
+        return Observation::Pending(Pending { text, ..Pending::default() });
+    }
     let detail = Some(status.balancer.detail.clone());
     match (status.balancer.state, moving(status, |_| true)) {
         (BalancerState::Off, _) => Observation::Abandoned("balancing is off".to_owned()),

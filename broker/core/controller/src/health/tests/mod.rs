@@ -38,6 +38,7 @@ impl Fixture {
             tolerance_percent: 5,
             disk_high_percent: 80,
             disk_low_percent: 10,
+            rebalances_leaders: true,
             min_insync_replicas: 1,
         };
         let voters: Vec<i32> = (1..=broker_count.min(3)).collect();

@@ -216,3 +216,18 @@ fn each_rack_whose_loss_costs_a_majority_is_named() {
     fixture.create("pair", &[1, 3]);
     assert_eq!(fixture.problems()[0].severity, Severity::Notice);
 }
+
+#[test]
+fn uneven_leaders_are_a_notice_if_only_an_operator_can_even_them() {
+    let mut fixture = Fixture::new(3);
+    for topic in ["a", "b", "c"] {
+        fixture.create(topic, &[1, 2, 3]);
+        fixture.partition(topic).leader = Some(2);
+    }
+    assert_eq!(fixture.kinds_after(0), []);
+    fixture.settings.rebalances_leaders = false;
+    assert_eq!(fixture.commands(), ["leat cluster elect-leaders"]);
+    assert_eq!(fixture.problems()[0].severity, Severity::Notice);
+    fixture.set_mode(1, BrokerMode::Maintenance);
+    assert!(!fixture.kinds_after(0).contains(&Imbalance));
+}

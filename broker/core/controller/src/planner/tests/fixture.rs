@@ -175,6 +175,7 @@ impl Fixture {
             tolerance_percent: 10,
             disk_high_percent: 80,
             disk_low_percent: 10,
+            rebalances_leaders: true,
             min_insync_replicas: 1,
         };
         planner(Cluster { image, observed: &self.observe(image), settings: &settings })
