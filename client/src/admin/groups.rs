@@ -1,7 +1,8 @@
 //! Listing and deleting groups, and managing their committed offsets.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use leat_protocol::messages::{
@@ -10,6 +11,7 @@ use leat_protocol::messages::{
 };
 use leat_protocol::{ErrorCode, Str};
 
+use super::attempts::abandoned_retry;
 use super::{Admin, Attempts, Target, by_topic, missing};
 use crate::committed::{self, ConsumerGroupMetadata};
 use crate::net::Connection;
@@ -111,7 +113,8 @@ impl Admin {
     }
 
     /// Deletes empty groups and their offsets. Results are in input order. The deletions complete
-    /// even if this future is dropped.
+    /// even if this future is dropped. A deletion is not retried if the group has committed other
+    /// offsets meanwhile.
     ///
     /// # Errors
     /// Each group has its own result.
@@ -125,10 +128,11 @@ impl Admin {
         let coordinator = self.coordinator(group);
         let request = DeleteGroupsRequest { groups_names: vec![group.into()] };
         let (api_timeout, timeout) = self.timeouts();
-        let attempts = Attempts::default();
+        let (attempts, original) = (Attempts::default(), OriginalOffsets::default());
         let attempt = |connection: Arc<Connection>| {
-            let (request, attempts) = (&request, &attempts);
+            let (request, attempts, original) = (&request, &attempts, &original);
             async move {
+                original.check(&connection, timeout, group, None).await?;
                 let response = attempts.send(&connection, request, timeout).await?;
                 let Some(result) = response.results.first() else { return missing("DeleteGroups", group) };
                 Error::check(result.error_code, None, || format!("deletion of group {group}"))
@@ -138,7 +142,7 @@ impl Admin {
     }
 
     /// Deletes a group's committed offsets for partitions of topics that no member subscribes to.
-    /// Results are in input order.
+    /// Results are in input order. The deletion is not retried if one of the offsets has changed.
     ///
     /// # Errors
     /// The group does not exist, or its coordinator did not respond within
@@ -156,9 +160,11 @@ impl Admin {
         };
         let request = OffsetDeleteRequest { group_id: group.into(), topics: by_topic(partitions).map(topic).collect() };
         let (api_timeout, timeout) = self.timeouts();
+        let original = OriginalOffsets::default();
         let attempt = |connection: Arc<Connection>| {
-            let request = &request;
+            let (request, original) = (&request, &original);
             async move {
+                original.check(&connection, timeout, group, Some(partitions)).await?;
                 let response = connection.call(request, timeout).await?;
                 Error::check(response.error_code, None, || format!("offsets of group {group}"))?;
                 Ok(response)
@@ -174,5 +180,33 @@ impl Admin {
             Error::check(entry.error_code, None, || format!("offset of {partition} of group {group}"))
         };
         Ok(partitions.iter().map(to_result).collect())
+    }
+}
+
+/// A group's offsets before the first attempt of a deletion. Groups have no ids, so only the offsets
+/// show that a retry would delete something newer.
+#[derive(Default)]
+struct OriginalOffsets(OnceLock<HashMap<TopicPartition, CommittedOffset>>);
+
+impl OriginalOffsets {
+    async fn check(
+        &self,
+        connection: &Connection,
+        timeout: Duration,
+        group: &str,
+        partitions: Option<&[TopicPartition]>,
+    ) -> Result<(), Error> {
+        let results = match committed::fetch(connection, timeout, &group.into(), partitions, false).await {
+            Err(error) if error.is_retryable() => return Err(error),
+            // The deletion reports any other error that applies to it.
+            results => results.unwrap_or_default(),
+        };
+        let current: HashMap<_, _> =
+            results.into_iter().filter_map(|(key, result)| Some((key, result.ok()??))).collect();
+        let original = self.0.get_or_init(|| current.clone());
+        if current.iter().all(|(partition, offset)| original.get(partition) == Some(offset)) {
+            return Ok(());
+        }
+        Err(abandoned_retry(&format!("group {group}"), "the group has committed offsets since"))
     }
 }

@@ -8,6 +8,7 @@ use leat_protocol::messages::{
 };
 use leat_protocol::{ErrorCode, Str, Uuid};
 
+use super::attempts::abandoned_retry;
 use super::{Admin, Attempts, Target, check_controller, check_item, missing};
 use crate::Error;
 
@@ -183,9 +184,9 @@ impl Admin {
     }
 
     /// Deletes topics with all their records. A retry identifies the topics by the ids that they had
-    /// at the start of the call, so it does not delete one that was recreated meanwhile. Brokers
-    /// before Kafka 2.8 have no topic ids, and neither has a topic that is too new to be listed:
-    /// those are retried by name.
+    /// at the start of the call, so it does not delete one that was recreated meanwhile. A topic
+    /// that is too new to be listed is not retried. Brokers before Kafka 2.8 have no topic ids, so
+    /// there a retry uses names.
     ///
     /// # Errors
     /// No broker responded within `default.api.timeout.ms`. Each topic has its own result.
@@ -208,20 +209,26 @@ impl Admin {
             let index = listed.binary_search_by(|topic| (*topic.name).cmp(name)).ok()?;
             Some(listed[index].id).filter(|id| !id.is_nil())
         };
-        let mut retry_request = request.clone();
-        for topic in &mut retry_request.topics {
-            if let Some(topic_id) = topic.name.as_deref().and_then(id_of) {
-                *topic = DeleteTopicState { name: None, topic_id };
-            }
-        }
+        let ids = names.iter().filter_map(|name| id_of(name));
+        let topics = ids.map(|topic_id| DeleteTopicState { name: None, topic_id }).collect();
+        let retry_request = DeleteTopicsRequest { topics, ..request.clone() };
         let check = |response: &leat_protocol::messages::DeleteTopicsResponse| {
             check_controller(response.responses.iter().map(|t| t.error_code))
         };
         let attempts = Attempts::default();
         let response =
             self.call_with_retry_request(&attempts, Target::Controller, &request, &retry_request, check).await?;
+        let is_skipped = |name: &&str| supports_topic_ids && attempts.count() > 1 && id_of(name).is_none();
+        let remaining = if names.iter().any(is_skipped) { self.list_topics().await? } else { Vec::new() };
         let to_result = |name: &&str| {
-            let id = id_of(name);
+            let (id, context) = (id_of(name), format!("delete topic {name}"));
+            if is_skipped(name) {
+                let code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+                return match remaining.iter().any(|topic| *topic.name == **name) {
+                    true => Err(abandoned_retry(&context, "the topic may have been created since")),
+                    false => attempts.annotate(code, check_item(code, &None, || context)),
+                };
+            }
             let result = response
                 .responses
                 .iter()
@@ -231,7 +238,7 @@ impl Admin {
                 ErrorCode::UNKNOWN_TOPIC_ID => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
                 code => code,
             };
-            let deleted = check_item(code, &result.error_message, || format!("delete topic {name}"));
+            let deleted = check_item(code, &result.error_message, || context);
             attempts.annotate(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, deleted)
         };
         Ok(names.iter().map(to_result).collect())

@@ -2,9 +2,9 @@
 //! single-broker cluster.
 
 use std::process::{Command, Output};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use leat_client::{Admin, Error, ErrorCode, NewPartitions, NewTopic};
+use leat_client::{Admin, CommittedOffset, Error, ErrorCode, NewPartitions, NewTopic, TopicPartition};
 use leat_protocol::ApiKey;
 use leat_tests::wait::wait_until_async;
 use tokio::task::JoinHandle;
@@ -148,4 +148,67 @@ pub(crate) async fn a_retried_delete_removes_only_the_original_topic(bootstrap: 
         assert_eq!(result.is_err(), is_recreated, "{result:?}");
         assert_eq!(delete(&other).await.is_ok(), is_recreated);
     }
+}
+
+/// Runs a deletion whose requests are lost until `between_attempts` has completed.
+async fn retry_after<T>(
+    bootstrap: &str,
+    api: ApiKey,
+    delete: impl AsyncFnOnce(Admin) -> T,
+    between_attempts: impl Future,
+) -> T {
+    let (address, faults) = proxy::start(bootstrap, api, Fault::RequestLost).await;
+    let is_done = AtomicBool::new(false);
+    let interference = async {
+        wait_until_async("a request is lost", async || faults.broken.load(Ordering::Relaxed) > 0).await;
+        between_attempts.await;
+        // An attempt that has passed its check by now must be lost too.
+        let lost = faults.broken.load(Ordering::Relaxed);
+        let is_lost = || faults.broken.load(Ordering::Relaxed) > lost;
+        wait_until_async("the attempt has ended", async || is_lost() || is_done.load(Ordering::Relaxed)).await;
+        faults.suspend(true);
+    };
+    let deletion = async {
+        let result = delete(admin(&address).await).await;
+        is_done.store(true, Ordering::Relaxed);
+        result
+    };
+    tokio::join!(deletion, interference).0
+}
+
+pub(crate) async fn retried_deletions_spare_newer_topics_and_offsets(bootstrap: &str) {
+    if !is_one_broker(bootstrap).await {
+        return;
+    }
+    let (name, other, abandoned) =
+        (unique("newer"), admin(bootstrap).await, (ErrorCode::OPERATION_NOT_ATTEMPTED, true));
+    let create_topic = async || create(bootstrap, NewTopic::new(&*name).partitions(1)).await;
+    let delete_topic = async |admin: Admin| admin.delete_topics(&[&name]).await.unwrap().remove(0);
+    assert_eq!(rejection(retry_after(bootstrap, ApiKey::DeleteTopics, &delete_topic, create_topic()).await), abandoned);
+
+    let partition = || TopicPartition::new(&*name, 0);
+    let delete_records = async |admin: Admin| admin.delete_records(&[(partition(), -1)]).await.remove(0);
+    retry_after(bootstrap, ApiKey::DeleteRecords, &delete_records, async {}).await.unwrap();
+    let recreate = async {
+        delete_topic(other.clone()).await.unwrap();
+        create_topic().await;
+    };
+    // A retry can also find the topic missing.
+    retry_after(bootstrap, ApiKey::DeleteRecords, &delete_records, recreate).await.unwrap_err();
+
+    let commit = async |offset: i64| {
+        other
+            .alter_group_offsets(&name, &[(partition(), CommittedOffset::from(offset))])
+            .await
+            .unwrap()
+            .remove(0)
+            .unwrap();
+    };
+    commit(1).await;
+    let delete_group = async |admin: Admin| admin.delete_groups(&[&name]).await.remove(0);
+    assert_eq!(rejection(retry_after(bootstrap, ApiKey::DeleteGroups, &delete_group, commit(2)).await), abandoned);
+    let delete_offsets = async |admin: Admin| admin.delete_group_offsets(&name, &[partition()]).await;
+    assert_eq!(rejection(retry_after(bootstrap, ApiKey::OffsetDelete, delete_offsets, commit(3)).await), abandoned);
+    assert_eq!(other.list_group_offsets(&name).await.unwrap()[&partition()].offset, 3);
+    retry_after(bootstrap, ApiKey::DeleteGroups, &delete_group, async {}).await.unwrap();
 }
