@@ -60,6 +60,9 @@ pub enum Change {
         /// Null for the highest level that all brokers support.
         level: Option<u32>,
     },
+    /// Makes this cluster the owner of the object store that most of its brokers use. Any other
+    /// cluster with the same id stops uploading and deleting there.
+    TakeOverStore,
     /// Moves leadership off a broker, and keeps its replicas on it while it is down.
     StartMaintenance {
         broker: i32,

@@ -55,6 +55,7 @@ const COMMANDS: &[(&str, &str, &[Client], i32)] = &[
     ("cluster unpin", "t", &[Admin], OK),
     ("cluster replication-factor", "t 1", &[Admin], OK),
     ("cluster elect-leaders", "", &[Admin], OK),
+    ("cluster take-over-store", "", &[Admin], OK),
     ("cluster upgrade", "", &[Admin], OK),
     ("cluster maintenance start", "0 --force", &[Admin], OK),
     ("cluster maintenance end", "0", &[Admin], OK),

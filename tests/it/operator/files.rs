@@ -56,7 +56,7 @@ pub(super) fn restore_disk_snapshot(cluster: &Cluster, node: usize) {
 }
 
 /// Makes `to` a copy of `from`.
-pub(super) fn replace_with_copy(from: &Path, to: &Path) {
+pub(crate) fn replace_with_copy(from: &Path, to: &Path) {
     remove(to);
     if !from.exists() {
         return;

@@ -11,8 +11,8 @@ use leat_protocol::messages::{
 use tempfile::TempDir;
 
 use crate::harness::{
-    Cluster, Partition, TIMEOUT_MS, Target, batch, describe_topic, fetched_batches, topic_id, unique, values,
-    wait_until,
+    Cluster, CommandOutput, Partition, TIMEOUT_MS, Target, batch, describe_topic, fetched_batches, leat_command,
+    topic_id, unique, values, wait_until,
 };
 
 /// The timestamps with which ListOffsets returns the log end, the log start, the local start, and
@@ -136,8 +136,7 @@ impl TieredBroker {
     }
 
     pub(crate) fn has_problem(&self, kind: &str) -> bool {
-        let health = crate::api::Api::at(self.cluster.http_address(1)).get("/v1/cluster/health").expect("the health");
-        health["problems"].as_array().expect("a list").iter().any(|problem| problem["kind"] == kind)
+        problem(&self.cluster, 1, kind).is_some()
     }
 
     pub(crate) fn log(&self) -> String {
@@ -148,6 +147,30 @@ impl TieredBroker {
     pub(crate) fn topic(&self, prefix: &str, configs: &[(&str, &str)]) -> Partition {
         Partition::with_configs(self.target(), prefix, &tiered_with(configs))
     }
+}
+
+/// The first problem of a kind in a node's health check.
+pub(crate) fn problem(cluster: &Cluster, node: usize, kind: &str) -> Option<serde_json::Value> {
+    let health = crate::api::Api::at(cluster.http_address(node)).get("/v1/cluster/health").expect("the health");
+    health["problems"].as_array().expect("a list").iter().find(|problem| problem["kind"] == kind).cloned()
+}
+
+/// Runs `leat` with the words of `args` against a cluster.
+pub(crate) fn run_leat(cluster: &Cluster, args: &str) -> CommandOutput {
+    leat_command().args(args.split(' ')).args(["-b", &cluster.bootstrap()]).output().expect("leat").into()
+}
+
+/// The files below a directory, at any depth.
+pub(crate) fn files_below(directory: &Path) -> Vec<PathBuf> {
+    files_in(directory)
+        .into_iter()
+        .flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] })
+        .collect()
+}
+
+/// Whether a node has the first segment of partition 0.
+pub(crate) fn has_first_segment(cluster: &Cluster, node: usize, topic: &str) -> bool {
+    cluster.directory(node).join(format!("{topic}-0/{:020}.log", 0)).exists()
 }
 
 /// [`TIERED`], with `configs` added or replacing its keys.

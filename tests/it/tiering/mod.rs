@@ -2,6 +2,7 @@
 
 mod deletion;
 pub(crate) mod fixture;
+mod ownership;
 mod pipelines;
 mod reads;
 mod replicas;

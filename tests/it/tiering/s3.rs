@@ -6,7 +6,8 @@ use leat_protocol::ErrorCode;
 use leat_tests::object_store::{self, Fault, Minio, Proxy};
 
 use super::fixture::{
-    EARLIEST_LOCAL, FAST_SETTINGS, alter, assert_values, at_leader, fill, replicated_topic, wait_until_only_remote,
+    EARLIEST_LOCAL, FAST_SETTINGS, alter, assert_values, at_leader, fill, problem, replicated_topic,
+    wait_until_only_remote,
 };
 use crate::harness::{Cluster, wait_until};
 
@@ -22,12 +23,16 @@ fn every_record_and_no_orphan_survives_faults_and_a_killed_leader() {
     let mut cluster = Cluster::start(3, &settings);
     let (_, mut partition) = replicated_topic(&cluster, "s3", &[]);
 
-    proxy.fail("", Fault::BlackHole);
+    wait_until("the store is claimed", || proxy.requests("PUT") > 2 && minio.object_count() == 1);
+    fill(&mut partition, 1);
+    wait_until_only_remote(&mut partition, 0);
+    let puts = proxy.requests("PUT");
+    proxy.fail("PUT", Fault::BlackHole);
     fill(&mut partition, 40);
-    wait_until("an upload hangs", || proxy.requests("PUT") > 0);
+    wait_until("an upload hangs", || proxy.requests("PUT") > puts);
     let end = fill(&mut partition, 10);
     assert_values(&mut partition, 0..end);
-    assert_eq!(partition.offset_at_leader(EARLIEST_LOCAL), 0);
+    assert_eq!(partition.offset_at_leader(EARLIEST_LOCAL), 1);
     proxy.clear();
     proxy.fail_next(3, "PUT", Fault::LoseResponse);
     proxy.fail_next(3, "PUT", Fault::Unavailable);
@@ -42,7 +47,13 @@ fn every_record_and_no_orphan_survives_faults_and_a_killed_leader() {
     wait_until_only_remote(&mut partition, end - 1);
     assert_values(&mut partition, 0..end);
 
-    assert!(minio.object_count() > 0);
+    assert!(minio.object_count() > 1);
+    for method in ["DELETE", "POST"] {
+        proxy.fail(method, Fault::Unavailable);
+    }
     assert_eq!(alter(&mut partition, &[("retention.ms", "1")]).0, ErrorCode::NONE);
-    wait_until("the bucket is empty", || minio.object_count() == 0);
+    let refusal = || problem(&cluster, cluster.serving_nodes()[0], "failing_deletions");
+    wait_until("health reports the refused deletions", refusal);
+    proxy.clear();
+    wait_until("only the marker is left", || minio.object_count() == 1 && refusal().is_none());
 }

@@ -104,6 +104,7 @@ pub(crate) fn describe(image: &Image, record: &Record) -> Value {
         }),
         Kind::VotersPinned(pinned) => json!({ "action": "set_voters", "brokers": pinned.nodes }),
         Kind::BrokerModeChanged(changed) => broker_mode(image, changed),
+        Kind::StoreClaimed(_) => json!({ "action": "take_over_store" }),
         Kind::TopicConfigChanged(changed) => config("Topic", topic(&changed.topic_id).into(), &changed.changes),
         Kind::GroupConfigChanged(changed) => config("Group", changed.group.as_str().into(), &changed.changes),
         Kind::BrokerConfigChanged(changed) => config("Broker", changed.node_id.into(), &changed.changes),

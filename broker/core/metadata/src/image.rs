@@ -11,7 +11,7 @@ use super::acl::Acls;
 use super::level::Levels;
 use super::partition::Partition;
 use super::quota::Quotas;
-use super::record::{BrokerModeChanged, CredentialSet, Endpoint, RestoreSource, TokenSet};
+use super::record::{BrokerModeChanged, CredentialSet, Endpoint, RestoreSource, StoreClaimed, TokenSet};
 use super::savepoint::Savepoint;
 use super::schemas::Schemas;
 use super::security::Security;
@@ -51,6 +51,7 @@ pub struct Image {
     pub(super) topic_names: OrdMap<Uuid, Str>,
     /// The topics that have ever been tiered, including deleted ones that may still have chunks.
     pub(super) tiered_topics: OrdSet<Uuid>,
+    pub(super) store_claim: Option<StoreClaimed>,
     pub(super) brokers: OrdMap<i32, Arc<Broker>>,
     pub(super) cluster_configs: Arc<Overrides>,
     pub(super) broker_configs: OrdMap<i32, Arc<Overrides>>,
@@ -91,6 +92,7 @@ impl Default for Image {
             topics: OrdMap::new(),
             topic_names: OrdMap::new(),
             tiered_topics: OrdSet::new(),
+            store_claim: None,
             brokers: OrdMap::new(),
             cluster_configs: Arc::default(),
             broker_configs: OrdMap::new(),

@@ -36,7 +36,7 @@ impl Image {
             let broker = Broker { node_id: *node_id, listeners, rack, peer: peer.clone(), directory_id, levels };
             (*node_id, Arc::new(broker))
         };
-        // Any field that is not listed describes the old brokers, and starts empty.
+        // Any field that is not listed describes the old brokers or their store, and starts empty.
         let empty = Image { brokers: brokers.iter().map(broker).collect(), ..Image::default() };
         let mut image = Image {
             version: self.version,

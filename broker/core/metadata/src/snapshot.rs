@@ -14,7 +14,7 @@ use super::level::Levels;
 use super::partition::{Partition, Reassignment, Recovery, Replica};
 use super::record::{
     AclRule, BrokerModeChanged, BrokerRegistered, ConfigEntry, CredentialSet, FeatureSet, GroupConfigChanged,
-    QuotaChanged, RestoreSource, SavepointRestored, SavepointSaved, StatementStored, TokenSet,
+    QuotaChanged, RestoreSource, SavepointRestored, SavepointSaved, StatementStored, StoreClaimed, TokenSet,
 };
 use super::savepoint::{Savepoint, SavepointPart};
 use super::schemas::{Schemas, SchemasBody};
@@ -107,6 +107,8 @@ struct Body {
     balances_by_default: bool,
     #[prost(bytes = "vec", repeated, tag = "29")]
     tiered_topics: Vec<Vec<u8>>,
+    #[prost(message, optional, tag = "64")]
+    store_claim: Option<StoreClaimed>,
     #[prost(message, repeated, tag = "30")]
     topic_restores: Vec<TopicRestoreBody>,
 }
@@ -268,6 +270,7 @@ impl Image {
             broker_modes: self.inactive_brokers().copied().collect(),
             vacated_brokers: self.vacated_brokers.iter().copied().collect(),
             balances_by_default: self.balances_by_default,
+            store_claim: self.store_claim,
             tiered_topics: self.tiered_topics.iter().map(|id| id.as_bytes().to_vec()).collect(),
         }
         .encode_to_vec();
@@ -286,6 +289,7 @@ impl Image {
         let body = Body::decode(unframe(bytes)?).map_err(|error| Error::Malformed(error.to_string()))?;
         let mut image = Self {
             version: body.version,
+            store_claim: body.store_claim,
             next_producer_id: body.next_producer_id,
             next_replica_id: body.next_replica_id,
             cluster_configs: Arc::new(overrides(body.cluster_configs)),

@@ -44,6 +44,8 @@ impl Image {
             self.broker_configs.remove(&other);
             self.removed_brokers.insert(other);
         }
+        // The survivor has a new cluster id, and so a prefix of its own in the store.
+        self.store_claim = None;
         self.broker_modes.clear();
         self.vacated_brokers.clear();
         Ok(Outcome::Done)

@@ -1,5 +1,6 @@
-//! The topics that may have chunks in the object store. A deleted one is remembered until its
-//! chunks are gone, since brokers delete nothing under a topic id that they do not know.
+//! The cluster's claim to the object store, and the topics that may have chunks there. A deleted
+//! topic is remembered until its chunks are gone, since brokers delete nothing under a topic id that
+//! they do not know.
 
 use leat_config::Overrides;
 use leat_protocol::Uuid;
@@ -7,9 +8,26 @@ use leat_protocol::Uuid;
 use super::apply::{Outcome, RecordError, topic_id};
 use super::image::Image;
 use super::level::TIERED_STORAGE_LEVEL;
-use super::record::TopicPurged;
+use super::record::{StoreClaimed, TopicPurged};
 
 impl Image {
+    /// `None` until a broker with a store runs at feature level 5.
+    pub fn store_claim(&self) -> Option<StoreClaimed> {
+        self.store_claim
+    }
+
+    pub(super) fn claim_store(&mut self, record: &StoreClaimed) -> Result<Outcome, RecordError> {
+        self.store_claim = Some(match self.store_claim {
+            Some(claim) if claim.token == record.token => {
+                let (term, is_written) = (claim.term.max(record.term), claim.is_written || record.is_written);
+                StoreClaimed { term, is_written, ..claim }
+            }
+            claim if claim.map(|claim| claim.token) == record.previous_token => *record,
+            _ => return Err(RecordError::Invalid("the object store was claimed meanwhile")),
+        });
+        Ok(Outcome::Done)
+    }
+
     /// The topics that have ever had `remote.storage.enable=true`, except the purged ones.
     pub fn tiered_topics(&self) -> impl Iterator<Item = Uuid> {
         self.tiered_topics.iter().copied()

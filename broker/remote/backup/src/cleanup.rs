@@ -28,7 +28,7 @@ pub(crate) async fn expire(service: &Service) -> Result<()> {
     let expired = scheduled.into_iter().skip(retained).filter(is_unused);
     let expired: Vec<String> = expired.map(|id| layout::manifest(cluster_id, id)).collect();
     expired.iter().for_each(|name| tracing::info!(name, "deleting an expired restore point"));
-    Ok(store.delete(expired).await?)
+    service.delete(expired).await
 }
 
 /// The order of the steps fences a deposed leader. Its leadership is confirmed after all reads, so
@@ -69,8 +69,8 @@ pub(crate) async fn sweep(service: &Service, term: u64) -> Result<()> {
     if !pins.is_empty() || !pieces.is_empty() {
         tracing::info!(pins = pins.len(), pieces = pieces.len(), "deleting objects that no restore point uses");
     }
-    store.delete(pins).await?;
-    Ok(store.delete(pieces).await?)
+    service.delete(pins).await?;
+    service.delete(pieces).await
 }
 
 #[derive(Default)]

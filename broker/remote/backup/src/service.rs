@@ -108,10 +108,10 @@ impl Service {
                     return Err(Error::Failed(reason).into());
                 }
                 self.scrub.on_deleting(id);
-                let deleted = store.delete(vec![layout::manifest(cluster_id, id)]).await;
+                let deleted = self.delete(vec![layout::manifest(cluster_id, id)]).await;
                 // The cleanup waits for a running backup, which may share the point's pieces.
                 self.schedule.request_cleanup();
-                deleted.map_err(Error::from)?;
+                deleted?;
                 self.scrub.request_pass();
                 tracing::info!(%id, "deleted a restore point");
                 return Ok(BackupResponse::Deleted);
@@ -205,12 +205,23 @@ impl Service {
 
     async fn coordinate(&self, job: &Job, term: u64, options: Options) -> Result<Manifest> {
         let newest = crate::list(&job.store, &self.server.cluster_id).await?.pop();
+        let claim = leat_tiering::claim(&self.server).await;
+        match options.is_scheduled {
+            // The scheduled points of a copy would make those of its original expire.
+            true => job.store.check_ownership(&claim).await?,
+            false => job.store.check_identity(&claim).await?,
+        }
         // Ids must ascend even if this broker's clock is behind the previous leader's.
         let previous_ms = newest.map_or(0, |id| id.started_ms).max(self.last_started_ms.get());
         let id = PointId { started_ms: now_ms().max(previous_ms + 1), term };
         self.last_started_ms.set(id.started_ms);
         let base = newest.filter(|base| !options.is_full && !self.scrub.has_corrupt_piece(*base));
         Coordinator { service: self, job, id, base, options }.run().await
+    }
+
+    /// Deletes objects, if the cluster owns the store.
+    pub(crate) async fn delete(&self, names: Vec<String>) -> Result<()> {
+        Ok(self.store.delete(&leat_tiering::current_claim(&self.server), names).await?)
     }
 
     /// This broker's term, if it leads the metadata.

@@ -14,6 +14,8 @@ pub enum Error {
     /// `request` is the operation and the object's URL.
     #[error("cannot {request}: {cause}")]
     Request { request: String, cause: String },
+    #[error("{0}; see `leat cluster health`")]
+    Claim(#[from] crate::ClaimError),
     #[error("the object store's client has shut down")]
     Closed,
 }

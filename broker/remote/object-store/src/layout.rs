@@ -2,6 +2,16 @@
 
 use leat_storage::GroupId;
 
+/// The object that names the owner of all objects of a cluster.
+pub fn marker(cluster_id: &str) -> String {
+    format!("{cluster_id}/owner.marker")
+}
+
+/// The prefix below which each broker shows that it uses this store, until the marker has `token`.
+pub fn votes(cluster_id: &str, token: u64) -> String {
+    format!("{cluster_id}/votes/{token:016x}")
+}
+
 /// The prefix of all objects of a topic.
 pub fn topic(cluster_id: &str, topic_id: impl std::fmt::Display) -> String {
     format!("{cluster_id}/topics/{topic_id}")
@@ -27,4 +37,9 @@ pub fn pin(cluster_id: &str, group: GroupId, restore_point: &str) -> String {
 /// The prefix of a cluster's restore points.
 pub fn backups(cluster_id: &str) -> String {
     format!("{cluster_id}/backups")
+}
+
+/// The prefix of the objects with which `leat restore` reserves the id of a new cluster.
+pub fn restore(cluster_id: &str) -> String {
+    format!("{cluster_id}/restore")
 }

@@ -8,6 +8,7 @@
 //! backend     one attempt of a request ──► directory
 //!                                      └─► bucket ──► the object_store crate (provider, redaction) ──► http
 //! config      which store, and how to reach it        layout         the names of Leat's objects
+//! owner       the marker, which guards all deletions
 //! ```
 
 #![forbid(unsafe_code)]
@@ -22,6 +23,7 @@ mod executor;
 mod http;
 pub mod layout;
 mod metrics;
+mod owner;
 pub mod pin;
 mod provider;
 mod redaction;
@@ -32,4 +34,5 @@ pub use backend::{OBJECT_BYTES_MAX, Object};
 pub use chunk_source::ChunkReader;
 pub use config::StoreConfig;
 pub use error::{Error, Result};
+pub use owner::{Claim, ClaimError};
 pub use store::{Store, StoreFuture};

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use leat_config::remote::{Provider, StoreUrl, is_object_name};
+use parking_lot::Mutex;
 use prometheus::proto::MetricFamily;
 
 use crate::backend::{
@@ -19,6 +20,7 @@ use crate::directory::Directory;
 use crate::error::Failure;
 use crate::executor::Executor;
 use crate::metrics::{Metrics, Operation};
+use crate::owner::FailedDeletion;
 use crate::redaction::Redactor;
 use crate::retry::JobRetries;
 use crate::{Error, Result, StoreConfig, http, provider};
@@ -59,6 +61,7 @@ struct Shared {
     /// Azure can respond to a copy before it is complete.
     has_synchronous_copy: bool,
     metrics: Metrics,
+    failed_deletion: Mutex<Option<FailedDeletion>>,
 }
 
 impl Store {
@@ -72,7 +75,7 @@ impl Store {
         let writes = Executor::start("leat-store-put", 1, WRITES_MAX, for_writes, config.timeout, &metrics)?;
         let has_synchronous_copy = !matches!(config.location, StoreUrl::Bucket { provider: Provider::Azure, .. });
         let (url, job_retry_period) = (config.url.clone(), config.job_retry_period);
-        let shared = Shared { url, reads, writes, job_retry_period, has_synchronous_copy, metrics };
+        let shared = Shared { url, reads, writes, job_retry_period, has_synchronous_copy, metrics, failed_deletion: Mutex::default() };
         Ok(Store { shared: Arc::new(shared), job: None })
     }
 
@@ -197,8 +200,12 @@ impl Store {
         Err(self.error(Operation::List, prefix, &too_many_objects()))
     }
 
-    /// Deletes objects; missing ones count as deleted. After an error, any of them may remain.
-    pub fn delete(&self, names: Vec<String>) -> StoreFuture<()> {
+    pub(crate) fn failed_deletion(&self) -> &Mutex<Option<FailedDeletion>> {
+        &self.shared.failed_deletion
+    }
+
+    /// Only for [`Store::delete`].
+    pub(crate) fn delete_unchecked(&self, names: Vec<String>) -> StoreFuture<()> {
         let store = self.clone();
         Box::pin(async move {
             if let Some(name) = names.iter().find(|name| !is_object_name(name)) {

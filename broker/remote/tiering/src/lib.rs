@@ -14,7 +14,9 @@
 #![forbid(unsafe_code)]
 
 mod error;
+mod owner;
 pub mod policy;
+mod problems;
 mod purge;
 mod replica;
 mod service;
@@ -22,5 +24,6 @@ mod status;
 mod sweep;
 mod upload;
 
+pub use self::owner::{claim, current_claim, takeover_record};
 pub use self::service::start;
 pub use self::status::{TierStatus, failing_partitions, has_failing_downloads, status};

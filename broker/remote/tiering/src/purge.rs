@@ -35,7 +35,12 @@ pub(crate) async fn run(service: Rc<Service>, topic_id: Uuid) {
 
 /// Sweeps each partition. Returns whether no partition has a chunk.
 async fn sweep_topic(service: &Service, prefix: &str, schedules: &mut BTreeMap<i32, SweepSchedule>) -> bool {
-    let directories = match service.store.list_prefixes(prefix).await {
+    let listing = async {
+        // In another store, the topic would seem to have no chunks.
+        service.check_store().await?;
+        service.store.list_prefixes(prefix).await
+    };
+    let directories = match listing.await {
         Ok(directories) => directories,
         Err(error) => {
             service.server.metrics.remote_sweeps_failed.inc();

@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 
 use crate::upload::UPLOAD_PERMITS;
-use crate::{purge, replica};
+use crate::{owner, purge, replica};
 
 /// Gives the threads that serve clients priority.
 const NICE_VALUE: i32 = 5;
@@ -67,6 +67,7 @@ async fn supervise(service: Rc<Service>) {
     let (server, mut stopping) = (&service.server, service.server.stopping.subscribe());
     let mut replicas: HashMap<GroupId, JoinHandle<()>> = HashMap::new();
     let mut purges: HashMap<Uuid, JoinHandle<()>> = HashMap::new();
+    spawn_local(owner::run(service.clone()));
     loop {
         replicas.retain(|_, task| !task.is_finished());
         purges.retain(|_, task| !task.is_finished());
@@ -89,6 +90,16 @@ async fn supervise(service: Rc<Service>) {
 }
 
 impl Service {
+    /// Fails unless this broker's store is the cluster's.
+    pub(crate) async fn check_store(&self) -> leat_object_store::Result<()> {
+        match self.store.check_identity(&owner::current_claim(&self.server)).await {
+            Err(leat_object_store::Error::Claim(_)) => {
+                self.store.check_identity(&owner::claim(&self.server).await).await
+            }
+            checked => checked,
+        }
+    }
+
     /// Milliseconds of a monotonic clock.
     pub(crate) fn elapsed_ms(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)

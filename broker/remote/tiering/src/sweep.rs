@@ -62,7 +62,8 @@ impl Service {
             schedule.on_incomplete(self.elapsed_ms(), delay_ms);
         }
         if !expired.is_empty() {
-            self.store.delete(expired.iter().map(|name| format!("{prefix}/{name}")).collect()).await?;
+            let names = expired.iter().map(|name| format!("{prefix}/{name}")).collect();
+            self.store.delete(&crate::claim(&self.server).await, names).await?;
             self.server.metrics.remote_deletions.inc_by(expired.len() as u64);
             tracing::info!(prefix, chunks = expired.len(), "deleted unreferenced chunks");
         }

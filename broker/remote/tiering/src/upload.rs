@@ -139,6 +139,7 @@ impl<'a> Uploader<'a> {
         schedule: &mut SweepSchedule,
     ) -> Result<()> {
         let (service, partition) = (self.service, self.partition);
+        service.check_store().await?;
         let share = (backlog.bytes.min(chunk_bytes) * u64::from(FULL_CHUNK_PERMITS)).div_ceil(chunk_bytes.max(1));
         let permit = service.uploads.acquire_many(u32::try_from(share).unwrap_or(FULL_CHUNK_PERMITS).max(1)).await;
         service.wait_for_throttle().await;
@@ -160,7 +161,7 @@ impl<'a> Uploader<'a> {
         drop(permit);
         if partition.state() == State::Deleted {
             // The metadata leader may have purged the topic already.
-            service.store.delete(vec![name]).await?;
+            service.store.delete(&crate::claim(&service.server).await, vec![name]).await?;
             return Err(not_leader());
         }
         let outcome = match stored {

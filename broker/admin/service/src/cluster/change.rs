@@ -16,6 +16,7 @@ use tokio::sync::oneshot;
 
 use super::monitor::Monitor;
 use super::observe::observe;
+use super::store;
 use crate::audit::Changes;
 use crate::elections::ElectionType;
 use crate::{Admin, Caller, Error, NAMED_PARTITIONS_MAX, Result};
@@ -74,6 +75,9 @@ impl Admin<'_> {
         change: &Change,
     ) -> Result<(Arc<Image>, PlannedChange)> {
         self.server.refresh_image().await?;
+        if *change == Change::TakeOverStore {
+            return Ok((self.server.image(), store::plan_takeover(self.server).await?));
+        }
         let monitor = Monitor::of(self.server).ok_or(Error::from(ErrorCode::BROKER_NOT_AVAILABLE))?;
         let _turn = monitor.planning.lock().await;
         let mut observed = observe(self.server).await;
@@ -110,6 +114,9 @@ impl Admin<'_> {
             let Some(results) = self.commit_if_current(&image, records, changes).await else { continue };
             plan.warnings.extend(check_results(results)?);
             plan.warnings.extend(self.run_elections(caller, &image, &elections).await?);
+            if *change == Change::TakeOverStore && plan.has_effect {
+                plan.warnings.extend(store::wait_for_marker(self.server).await);
+            }
             return Ok(Plan { executed: true, ..plan });
         }
         let reason = "Brokers joined, left or changed their mode while the change was planned: try again.";

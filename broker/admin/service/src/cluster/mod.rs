@@ -9,6 +9,7 @@ pub mod monitor;
 pub mod observe;
 mod report;
 mod status;
+mod store;
 mod survey;
 mod usage;
 

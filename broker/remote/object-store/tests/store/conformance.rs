@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use leat_object_store::{Error, Store};
 
-use crate::{names, pattern};
+use crate::{claim, names, pattern};
 
 /// `store` must be empty. It is closed afterwards.
 pub(crate) async fn check(store: &Store) {
@@ -17,7 +17,7 @@ pub(crate) async fn check(store: &Store) {
     names_stay_below_the_root(store).await;
     writes_survive_deletions_in_their_prefix(store).await;
 
-    store.delete(names(store, "").await).await.unwrap();
+    store.delete(&claim(), names(store, "").await).await.unwrap();
     assert_eq!(store.list("").await.unwrap(), []);
     assert_eq!(store.list_prefixes("").await.unwrap(), [""; 0]);
     store.close(Duration::from_secs(10));
@@ -60,7 +60,7 @@ async fn missing_objects_are_not_found(store: &Store) {
     // More than one request deletes.
     let mut doomed: Vec<_> = (0..1000).map(|number| format!("missing/{number}")).collect();
     doomed.push("data/large".to_owned());
-    store.delete(doomed).await.unwrap();
+    store.delete(&claim(), doomed).await.unwrap();
     assert_eq!(store.size("data/large").await, Ok(None));
 }
 
@@ -80,7 +80,7 @@ async fn copies_outlive_their_source(store: &Store) {
     store.copy("from/a", "to/b/a").await.unwrap();
     store.copy("from/a", "to/b/a").await.unwrap();
     store.put("from/a", Bytes::from("second")).await.unwrap();
-    store.delete(vec!["from/a".to_owned()]).await.unwrap();
+    store.delete(&claim(), vec!["from/a".to_owned()]).await.unwrap();
     assert_eq!(store.get("to/b/a").await.unwrap(), "first");
 }
 
@@ -89,7 +89,7 @@ async fn names_stay_below_the_root(store: &Store) {
         let invalid = Err(Error::InvalidName(name.to_owned()));
         assert_eq!(store.put(name, Bytes::new()).await, invalid);
         assert_eq!(store.copy("to/b/a", name).await, invalid);
-        assert_eq!(store.delete(vec![name.to_owned()]).await, invalid);
+        assert_eq!(store.delete(&claim(), vec![name.to_owned()]).await, invalid);
     }
     assert_eq!(store.list("..").await, Err(Error::InvalidName("..".to_owned())));
 }
@@ -100,7 +100,7 @@ async fn writes_survive_deletions_in_their_prefix(store: &Store) {
         for _ in 0..5 {
             store.put(&name, Bytes::from("x")).await?;
             store.get(&name).await?;
-            store.delete(vec![name.clone()]).await?;
+            store.delete(&claim(), vec![name.clone()]).await?;
         }
         Ok::<_, Error>(())
     });

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 
-use crate::{conformance, names, open_directory};
+use crate::{claim, conformance, names, open_directory};
 
 #[tokio::test]
 async fn a_directory_conforms_and_leaves_nothing_behind() {
@@ -25,7 +25,7 @@ async fn a_missing_root_is_an_error_until_it_appears() {
         store.size("a/b").await.unwrap_err(),
         store.list("a").await.unwrap_err(),
         store.list_prefixes("").await.unwrap_err(),
-        store.delete(vec!["a/b".to_owned()]).await.unwrap_err(),
+        store.delete(&claim(), vec!["a/b".to_owned()]).await.unwrap_err(),
     ] {
         assert!(!error.is_not_found() && error.to_string().contains("create or mount it"), "{error}");
     }
@@ -51,7 +51,7 @@ async fn a_deletion_continues_after_a_failure_and_names_the_object() {
     let store = open_directory(root.path());
     store.put("directory/a", Bytes::new()).await.unwrap();
     store.put("file", Bytes::new()).await.unwrap();
-    let error = store.delete(["missing", "directory", "file"].map(str::to_owned).to_vec()).await.unwrap_err();
+    let error = store.delete(&claim(), ["missing", "directory", "file"].map(str::to_owned).to_vec()).await.unwrap_err();
     assert!(error.to_string().contains("directory: "), "{error}");
     assert_eq!(names(&store, "").await, ["directory/a"]);
 }

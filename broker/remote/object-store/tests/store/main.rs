@@ -6,10 +6,15 @@ mod s3;
 mod scripted;
 
 use bytes::Bytes;
-use leat_object_store::{Store, StoreConfig};
+use leat_object_store::{Claim, Store, StoreConfig};
 
 fn open_directory(root: &std::path::Path) -> Store {
     Store::open(&StoreConfig::new(root.to_str().unwrap(), None, None).unwrap()).unwrap()
+}
+
+/// Owns a store without a marker.
+fn claim() -> Claim {
+    Claim { cluster_id: "cluster".to_owned(), token: None, is_copy: false }
 }
 
 fn pattern(length: usize) -> Bytes {

@@ -7,7 +7,7 @@ use futures_util::future::{Either, join_all, select};
 use leat_object_store::{Store, StoreConfig};
 use leat_tests::object_store::{ACCESS_KEY, BUCKET, Fault, Minio, OPTIONS, Proxy};
 
-use crate::{conformance, names, pattern};
+use crate::{claim, conformance, names, pattern};
 
 fn config(bucket_and_prefix: &str, endpoint: &str) -> StoreConfig {
     StoreConfig::new(&format!("s3://{bucket_and_prefix}"), Some(endpoint), None).unwrap().with_options(OPTIONS).unwrap()
@@ -31,7 +31,7 @@ async fn s3_conforms_and_touches_nothing_outside_its_prefix() {
         store.put("a", Bytes::new()).await.unwrap_err(),
         store.get("a").await.unwrap_err(),
         store.list("").await.unwrap_err(),
-        store.delete(vec!["a".to_owned()]).await.unwrap_err(),
+        store.delete(&claim(), vec!["a".to_owned()]).await.unwrap_err(),
     ] {
         assert!(!error.is_not_found() && error.to_string().contains("create the bucket"), "{error}");
     }

@@ -23,6 +23,7 @@ mod moves;
 mod partitions;
 mod plan;
 mod reassign;
+mod take_over_store;
 mod target;
 mod upgrade;
 mod voters;
@@ -53,6 +54,7 @@ pub(crate) enum Command {
     Decommission(broker_mode::Decommission),
     Voters(voters::Args),
     Upgrade(upgrade::Args),
+    TakeOverStore(take_over_store::Args),
 }
 
 pub(super) fn run(command: Command) -> Result<()> {
@@ -73,6 +75,7 @@ pub(super) fn run(command: Command) -> Result<()> {
             Command::Decommission(args) => args.run().await,
             Command::Voters(args) => voters::run(args).await,
             Command::Upgrade(args) => upgrade::run(args).await,
+            Command::TakeOverStore(args) => take_over_store::run(args).await,
         }
     })
 }

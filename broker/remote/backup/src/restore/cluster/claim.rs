@@ -87,7 +87,7 @@ impl Claim<'_> {
     }
 
     fn prefix(&self) -> String {
-        format!("{}/restore", self.cluster_id)
+        leat_object_store::layout::restore(self.cluster_id)
     }
 
     fn name(&self, node: i32) -> String {

@@ -1,0 +1,48 @@
+//! Plans the takeover of the object store. Unlike other changes, it depends on the store's marker.
+
+use leat_cluster_api::Plan;
+use leat_controller::changes::PlannedChange;
+use leat_metadata::{INTEGRITY_LEVEL, Kind};
+use leat_node::server::Server;
+use leat_object_store::Error as StoreError;
+use leat_protocol::ErrorCode;
+
+use crate::{Error, Result};
+
+const TAKEOVER_WARNING: &str = "Any other cluster with this id stops uploading and deleting, and can lose its \
+    records and restore points in the store. Continue only if there is none, or this one replaces it.";
+
+pub(super) async fn plan_takeover(server: &Server) -> Result<PlannedChange> {
+    let conflict = |message: String| Error::rejected(ErrorCode::POLICY_VIOLATION, message);
+    let (node, level) = (server.node_id, server.image().level());
+    let Some(store) = server.store() else {
+        let plan = Plan { summary: format!("Broker {node} has no object store (leat.remote.url)."), ..Plan::default() };
+        return Ok(PlannedChange { plan, ..PlannedChange::default() });
+    };
+    if level < INTEGRITY_LEVEL {
+        return Err(conflict(format!(
+            "A takeover needs feature level {INTEGRITY_LEVEL}, and the cluster is at {level}: upgrade all brokers, \
+             then run `leat cluster upgrade`."
+        )));
+    }
+    let mut planned = PlannedChange::default();
+    match store.check_ownership(&leat_tiering::current_claim(server)).await {
+        Ok(()) => planned.plan.summary = format!("The cluster already owns the object store of broker {node}."),
+        Err(StoreError::Claim(reason)) => {
+            let summary =
+                format!("Take over the object store that most brokers use; broker {node} finds that {reason}.");
+            planned.plan =
+                Plan { summary, has_effect: true, warnings: vec![TAKEOVER_WARNING.to_owned()], ..Plan::default() };
+            planned.records.push(Kind::StoreClaimed(leat_tiering::takeover_record(server)).into());
+        }
+        Err(error) => return Err(conflict(format!("Broker {node} cannot read the object store: {error}"))),
+    }
+    Ok(planned)
+}
+
+/// Waits for the marker of a takeover. Returns a warning if it is not written in time.
+pub(super) async fn wait_for_marker(server: &Server) -> Option<String> {
+    leat_tiering::claim(server).await;
+    let warning = "The takeover completes once most brokers can write to the same store: see `leat cluster health`.";
+    server.image().store_claim().filter(|claim| !claim.is_written).map(|_| warning.to_owned())
+}

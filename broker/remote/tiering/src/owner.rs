@@ -1,0 +1,190 @@
+//! The cluster's claim to its store: each broker helps to establish it, and reports if its own store
+//! does not confirm it (docs/internals/tiering.md, "Identity and ownership").
+
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use leat_cluster_api::ProblemKind;
+use leat_metadata::INTEGRITY_LEVEL;
+use leat_metadata::record::{Kind, StoreClaimed};
+use leat_node::server::Server;
+use leat_object_store::{Claim, ClaimError, Error as StoreError, layout};
+use leat_replica::TERMS_SKIPPED_PER_LOSS;
+
+use crate::error::{Error, Result};
+use crate::problems;
+use crate::service::Service;
+
+/// How long a new claim may take to get its marker before that counts as a failure.
+const MARKER_TIMEOUT: Duration = Duration::from_secs(10);
+const MARKER_POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The claim that the store must confirm. Waits a while if its marker is still being written.
+pub async fn claim(server: &Server) -> Claim {
+    let deadline = Instant::now() + MARKER_TIMEOUT;
+    while is_pending(server) && Instant::now() < deadline && !*server.stopping.borrow() {
+        tokio::time::sleep(MARKER_POLL_INTERVAL).await;
+    }
+    current_claim(server)
+}
+
+/// The record with which the cluster takes over the store that most of its brokers use.
+pub fn takeover_record(server: &Server) -> StoreClaimed {
+    let (previous_token, term) = (server.image().store_claim().map(|claim| claim.token), metadata_term(server));
+    StoreClaimed { token: rand::random::<u64>().max(1), previous_token, term, is_takeover: true, is_written: false }
+}
+
+/// Like [`claim`], without waiting.
+pub fn current_claim(server: &Server) -> Claim {
+    let image = server.image();
+    let is_copy = image.store_claim().is_some_and(|claim| is_copy(server, claim));
+    let token = match image.store_claim() {
+        // A copy writes no marker, and continues to use a store that has none.
+        Some(claim) => (claim.is_written || !is_copy).then_some(claim.token),
+        // No marker has this token, so nothing is uploaded before the first claim.
+        None => (image.level() >= INTEGRITY_LEVEL).then_some(0),
+    };
+    Claim { cluster_id: server.cluster_id.clone(), token, is_copy }
+}
+
+fn is_pending(server: &Server) -> bool {
+    let image = server.image();
+    image.level() >= INTEGRITY_LEVEL && image.store_claim().is_none_or(|it| !it.is_written && !is_copy(server, it))
+}
+
+/// The metadata group skips terms before it serves anything from restored disks, so no crash and no
+/// race lets a copy act as its original.
+fn is_copy(server: &Server, claim: StoreClaimed) -> bool {
+    metadata_term(server).saturating_sub(claim.term) >= TERMS_SKIPPED_PER_LOSS
+}
+
+fn metadata_term(server: &Server) -> u64 {
+    u64::try_from(server.metadata.leader_epoch()).unwrap_or(0)
+}
+
+/// Runs until the broker stops.
+pub(crate) async fn run(service: Rc<Service>) {
+    let mut monitor = ClaimMonitor { service: &service, owned_token: None, vote: None };
+    let (server, mut failures, mut settled_at) = (&service.server, 0u32, Instant::now());
+    loop {
+        let (claim, checked_at) = (current_claim(server), Instant::now());
+        let result = monitor.step().await;
+        failures = if result.is_ok() { 0 } else { failures.saturating_add(1) };
+        if !is_pending(server) {
+            settled_at = Instant::now();
+        }
+        // During a takeover, the marker and this broker's image change at different times.
+        let is_transient = failures < 2 || (is_pending(server) && settled_at.elapsed() < MARKER_TIMEOUT);
+        match &result {
+            Ok(()) => problems::report_claim(server, None),
+            Err(_) if is_transient => {}
+            Err(error) => {
+                if let Error::Store(StoreError::Claim(error)) = error {
+                    problems::report_claim(server, Some(*error));
+                }
+                if failures.is_power_of_two() {
+                    tracing::warn!(url = service.store.url(), %error, "could not confirm the ownership of the object store");
+                }
+            }
+        }
+        let deletion_error = service.store.deletion_error().await;
+        server
+            .problems
+            .set(ProblemKind::FailingDeletions, deletion_error.map(|it| problems::failing_deletions(server, &it)));
+        let is_stable = !is_pending(server) && failures != 1;
+        loop {
+            tokio::time::sleep(service.poll_interval()).await;
+            if !is_stable || current_claim(server) != claim || checked_at.elapsed() >= service.check_interval() {
+                break;
+            }
+            settled_at = Instant::now();
+        }
+    }
+}
+
+struct ClaimMonitor<'a> {
+    service: &'a Service,
+    /// The token with which this process has been part of the owner.
+    owned_token: Option<u64>,
+    /// The name of this broker's vote, until it is deleted.
+    vote: Option<String>,
+}
+
+impl ClaimMonitor<'_> {
+    /// Advances the claim, and succeeds if it owns this broker's store.
+    async fn step(&mut self) -> Result<()> {
+        let Service { server, store, .. } = self.service;
+        if is_pending(server) && server.image().store_claim().is_none() {
+            let term = self.original_term().await?;
+            self.commit(StoreClaimed { previous_token: None, term, is_takeover: false, ..takeover_record(server) })
+                .await?;
+        }
+        if let Some(claim) = server.image().store_claim() {
+            if !is_copy(server, claim) {
+                self.owned_token = Some(claim.token);
+                if !claim.is_written {
+                    self.write_marker(claim).await?;
+                }
+            } else if self.owned_token == Some(claim.token) {
+                // Other brokers were restored while this one ran, so the cluster is the original.
+                self.commit(StoreClaimed { term: metadata_term(server), ..claim }).await?;
+            }
+        }
+        let claim = current_claim(server);
+        store.check_ownership(&claim).await?;
+        // A failure is reported like that of any deletion.
+        if store.delete(&claim, Vec::from_iter(self.vote.clone())).await.is_ok() {
+            self.vote = None;
+        }
+        Ok(())
+    }
+
+    /// The term of the first claim. If the store has objects already, it is the term in which the
+    /// cluster was created, so that a copy does not become the owner by being upgraded first.
+    async fn original_term(&self) -> Result<u64> {
+        let Service { server, store, .. } = self.service;
+        Ok(match &store.list_prefixes(&server.cluster_id).await?[..] {
+            [] => metadata_term(server),
+            prefixes if prefixes.contains(&layout::restore(&server.cluster_id)) => TERMS_SKIPPED_PER_LOSS,
+            _ => 0,
+        })
+    }
+
+    /// Writes the marker if a majority of the brokers uses this store.
+    async fn write_marker(&mut self, record: StoreClaimed) -> Result<()> {
+        let Service { server, store, .. } = self.service;
+        match store.check_identity(&Claim { token: Some(record.token), ..current_claim(server) }).await {
+            Err(StoreError::Claim(error)) if error == ClaimError::NoMarker || record.is_takeover => {
+                if !self.has_majority(record.token).await? {
+                    return Ok(());
+                }
+                store.write_marker(&server.cluster_id, record.token).await?;
+            }
+            checked => checked?,
+        }
+        self.commit(StoreClaimed { is_written: true, ..record }).await
+    }
+
+    async fn has_majority(&mut self, token: u64) -> Result<bool> {
+        let Service { server, store, .. } = self.service;
+        // The voters of a new cluster may not have registered yet.
+        let brokers = server.image().brokers().count().max(server.metadata.placement().replicas.len());
+        if brokers <= 1 {
+            return Ok(true);
+        }
+        let prefix = layout::votes(&server.cluster_id, token);
+        let (votes, vote) = (store.list(&prefix).await?, format!("{prefix}/{}", server.node_id));
+        let others = votes.iter().filter(|object| object.name != vote).count();
+        if others == votes.len() {
+            store.put(&vote, Vec::new().into()).await?;
+        }
+        self.vote = Some(vote);
+        Ok(others + 1 > brokers / 2)
+    }
+
+    /// The record is rejected if another broker's claim came first, which is as good.
+    async fn commit(&self, record: StoreClaimed) -> Result<()> {
+        let committed = self.service.server.commit_records(vec![Kind::StoreClaimed(record).into()]).await;
+        committed.map(drop).map_err(|error| Error::NotCommitted(error.message))
+    }
+}

@@ -1,0 +1,64 @@
+//! What `leat cluster health` reports about this broker's object store. Only `Problem::topics` may
+//! name a topic.
+
+use leat_cluster_api::{Problem, ProblemKind, Severity};
+use leat_node::server::Server;
+use leat_object_store::{ClaimError, Error as StoreError};
+
+/// Reports why the store does not confirm the cluster's claim, or that it does.
+pub(crate) fn report_claim(server: &Server, error: Option<ClaimError>) {
+    let problem = error.map(|error| unconfirmed_claim(server.node_id, error));
+    for kind in [ProblemKind::WrongObjectStore, ProblemKind::ObjectStoreNotOwned] {
+        server.problems.set(kind, problem.clone().filter(|problem| problem.kind == kind));
+    }
+}
+
+fn unconfirmed_claim(node: i32, error: ClaimError) -> Problem {
+    let (kind, summary, detail, remedy) = match error {
+        ClaimError::NoMarker => (
+            ProblemKind::WrongObjectStore,
+            format!("Broker {node} does not find the cluster's marker in its object store"),
+            "It uses another store than most brokers, or the marker was deleted or damaged. It uploads nothing \
+             and keeps all local segments, so its disk fills up.",
+            "Give all brokers the same leat.remote.url, and mount it if it is a directory. If they have the right \
+             store, write a new marker.",
+        ),
+        ClaimError::OtherOwner => (
+            ProblemKind::ObjectStoreNotOwned,
+            format!("The object store of broker {node} has another owner"),
+            "A copy of this cluster has taken it over, or the store is an outdated copy. The broker neither uploads \
+             nor deletes objects, and keeps all local segments.",
+            "Stop this cluster if the other one replaces it. Otherwise check leat.remote.url, stop the other \
+             cluster, and take the store back.",
+        ),
+        ClaimError::Copy => (
+            ProblemKind::ObjectStoreNotOwned,
+            format!("Broker {node} deletes nothing in the object store"),
+            "The cluster continues from a copy of its disks, and its original may still need the objects. Expired \
+             objects stay, and scheduled backups are suspended.",
+            "If the original is gone for good, take over the store.",
+        ),
+    };
+    Problem {
+        kind,
+        severity: Severity::Warning,
+        summary,
+        detail: detail.to_owned(),
+        remedy: remedy.to_owned(),
+        command: Some("leat cluster take-over-store".to_owned()),
+        broker: Some(node),
+        ..Problem::default()
+    }
+}
+
+pub(crate) fn failing_deletions(server: &Server, error: &StoreError) -> Problem {
+    Problem {
+        kind: ProblemKind::FailingDeletions,
+        severity: Severity::Warning,
+        summary: format!("Broker {} cannot delete objects in the object store", server.node_id),
+        detail: format!("Expired records and restore points stay in the store: {error}"),
+        remedy: "Allow the brokers to delete objects below leat.remote.url. They retry by themselves.".to_owned(),
+        broker: Some(server.node_id),
+        ..Problem::default()
+    }
+}

@@ -1,0 +1,147 @@
+//! The store has an identity and one owner.
+
+use std::thread;
+
+use leat_protocol::ErrorCode;
+
+use super::fixture::{
+    Bucket, TieredBroker, assert_values, at_leader, delete_records, files_below, files_with, fill, has_first_segment,
+    problem, replicated_topic, run_leat, wait_until_only_remote,
+};
+use super::uploads::SETTLE;
+use crate::harness::{Cluster, delete_topic, wait_until};
+use crate::operator::files::replace_with_copy;
+
+pub(super) const TAKE_OVER: &str = "cluster take-over-store --execute";
+pub(super) const WRONG_STORE: &str = "wrong_object_store";
+const NOT_OWNED: &str = "object_store_not_owned";
+
+/// The shared store is down at first, so the odd broker is the first to claim one.
+#[test]
+fn a_broker_with_another_store_uploads_nothing_and_keeps_its_segments() {
+    let (shared, odd) = (Bucket::new(), Bucket::new());
+    shared.take_down();
+    let mut cluster = shared.cluster(3, &[&format!("3:leat.remote.url={}", odd.path().display())]);
+    wait_until("the odd broker has written to its store", || !files_below(odd.path()).is_empty());
+    shared.bring_up();
+    wait_until("health names it", || problem(&cluster, 1, WRONG_STORE).is_some_and(|it| it["broker"] == 3));
+    let topic = replicated_topic(&cluster, "odd", &[]).1.topic;
+    let lead_on = |node: usize| {
+        let replicas = [node, node % 3 + 1, (node + 1) % 3 + 1].map(|node| i32::try_from(node).expect("an id"));
+        let reassigned = crate::reassignments::reassign(&mut cluster.connect(1), &topic, 0, Some(replicas.to_vec()));
+        assert_eq!(reassigned, ErrorCode::NONE);
+        run_leat(&cluster, &format!("cluster elect-leaders {topic} --execute")).ok();
+        at_leader(&cluster, &topic, &[node]).1
+    };
+    let end = fill(&mut lead_on(3), 20);
+    wait_until("its uploads fail", || problem(&cluster, 3, "failing_uploads"));
+    assert!((1..=3).all(|node| has_first_segment(&cluster, node, &topic)));
+
+    let mut partition = lead_on(1);
+    wait_until_only_remote(&mut partition, end - 1);
+    thread::sleep(SETTLE);
+    assert!(has_first_segment(&cluster, 3, &topic));
+    assert!(files_below(odd.path()).iter().all(|path| path.extension().is_none()), "neither chunk nor marker");
+    cluster.kill(3);
+    assert_values(&mut partition, 0..end);
+}
+
+#[test]
+fn a_copy_of_a_cluster_deletes_nothing_until_it_takes_over_and_then_its_original_stops() {
+    let mut original = TieredBroker::start(&[]);
+    let mut partitions = ["trimmed", "deleted", "kept"].map(|prefix| original.topic(prefix, &[]));
+    let point = run_leat(&original.cluster, "backup --json").ok();
+    let point: serde_json::Value = serde_json::from_str(&point).expect("a restore point");
+    let delete_point = format!("backup delete {}", point["id"].as_str().expect("an id"));
+    for partition in &mut partitions {
+        fill(partition, 5);
+        wait_until_only_remote(partition, 4);
+    }
+    let prefixes = partitions.each_mut().map(|partition| original.bucket.prefix(partition));
+    let chunks = || prefixes.each_ref().map(|prefix| files_with(prefix, "chunk"));
+    let mut copy = Cluster::standalone().set(&original.bucket.settings(&[])).build();
+    original.cluster.terminate(1);
+    replace_with_copy(&original.cluster.directory(1), &copy.directory(1));
+    original.cluster.restart(1);
+    let mut kept = partitions[2].reconnect(original.target());
+    fill(&mut kept, 5);
+    wait_until_only_remote(&mut kept, 9);
+    let before = chunks();
+
+    // At its second start, the directory no longer looks like a copy.
+    copy.restart(1);
+    copy.kill(1);
+    copy.restart(1);
+    delete_records(&mut at_leader(&copy, &partitions[0].topic, &[1]).1, 5);
+    assert_eq!(delete_topic(&mut copy.connect(1), &partitions[1].topic), ErrorCode::NONE);
+    assert!(run_leat(&copy, &delete_point).failed(1).contains("a copy of its disks"));
+    wait_until("health names it", || problem(&copy, 1, NOT_OWNED));
+    wait_until("sweeps are refused", || copy.log(1).matches("could not delete unreferenced").count() >= 4);
+    assert!(before.iter().flatten().all(|path| path.exists()) && !original.has_problem(NOT_OWNED));
+    assert_values(&mut kept, 0..10);
+
+    run_leat(&copy, TAKE_OVER).ok();
+    assert!(run_leat(&copy, TAKE_OVER).ok().contains("already owns"));
+    wait_until("the copy deletes", || !before[0][0].exists() && chunks()[1].is_empty());
+    wait_until("health follows", || original.has_problem(NOT_OWNED) && problem(&copy, 1, NOT_OWNED).is_none());
+    delete_records(&mut kept, 10);
+    wait_until("the former owner is refused", || original.log().contains("could not delete unreferenced"));
+    assert!(before[2].iter().all(|path| path.exists()));
+    assert!(run_leat(&original.cluster, &delete_point).failed(1).contains("another owner"));
+    run_leat(&copy, &delete_point).ok();
+}
+
+/// With two brokers, the metadata skips terms as if both had been restored.
+#[test]
+fn one_restored_broker_does_not_cost_the_cluster_its_store() {
+    let bucket = Bucket::new();
+    let mut cluster = bucket.cluster(2, &["default.replication.factor=2"]);
+    let (_, mut partition) = replicated_topic(&cluster, "restored", &[]);
+    let end = fill(&mut partition, 5);
+    wait_until_only_remote(&mut partition, end - 1);
+    let first = files_with(&bucket.prefix(&mut partition), "chunk").remove(0);
+    cluster.kill(2);
+    let backup = cluster.directory(2).with_extension("backup");
+    replace_with_copy(&cluster.directory(2), &backup);
+    replace_with_copy(&backup, &cluster.directory(2));
+    cluster.restart(2);
+    run_leat(&cluster, &format!("records delete {} --partition 0 --before {end}", partition.topic)).ok();
+    wait_until("the chunk is deleted", || !first.exists());
+}
+
+#[test]
+fn a_new_url_is_accepted_once_it_has_a_copy_of_the_objects() {
+    let (mut broker, new) = (TieredBroker::start(&[]), Bucket::new());
+    let mut partition = broker.topic("migrated", &[]);
+    fill(&mut partition, 5);
+    wait_until_only_remote(&mut partition, 4);
+    broker.cluster.overrides.push(format!("leat.remote.url={}", new.path().display()));
+    broker.restart();
+    let mut partition = partition.reconnect(broker.target());
+    let end = fill(&mut partition, 5);
+    wait_until("health names it", || broker.has_problem(WRONG_STORE));
+    assert!(files_below(new.path()).is_empty());
+    replace_with_copy(broker.bucket.path(), new.path());
+    wait_until_only_remote(&mut partition, end - 1);
+    assert_values(&mut partition, 0..end);
+    wait_until("the problem is gone", || !broker.has_problem(WRONG_STORE));
+}
+
+#[test]
+fn a_cluster_from_a_restore_point_owns_its_own_objects() {
+    let original = TieredBroker::start(&[]);
+    let mut partition = original.topic("source", &[]);
+    let end = fill(&mut partition, 5);
+    wait_until_only_remote(&mut partition, end - 1);
+    run_leat(&original.cluster, "backup").ok();
+    let mut restored = Cluster::standalone().set(&original.bucket.settings(&[])).build();
+    let mut restore = crate::harness::leat_command();
+    restore.args(["restore", "--cluster-id", "second", "--from"]).arg(original.bucket.path());
+    let output = restore.arg("--data-dir").arg(restored.directory(1)).output().expect("leat");
+    assert!(output.status.success(), "{output:?}");
+    let copies = files_below(&original.bucket.path().join("second/topics"));
+    restored.restart(1);
+    assert_eq!(delete_topic(&mut restored.connect(1), &partition.topic), ErrorCode::NONE);
+    wait_until("its chunks are deleted", || !copies[0].exists());
+    assert_values(&mut partition, 0..end);
+}
