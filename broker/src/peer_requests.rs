@@ -42,6 +42,8 @@ async fn handle(server: &Arc<Server>, coordinators: &Arc<Coordinators>, pipeline
         PeerRequest::RestorePartitionPartially(group) => {
             leat_backup::restore::topic::handle_request(server, (*group).into(), true)
         }
+        PeerRequest::RepairChunk(request) => leat_tiering::handle_repair(server, *request).await,
+        PeerRequest::LocalStart(request) => leat_tiering::handle_local_start(server, *request).await,
         PeerRequest::Join(join) => server.handle_join(join).await,
         PeerRequest::Report(group) => server.encoded_report((*group).into()).await,
         PeerRequest::DescribeQuorum(_) => server.encoded_quorum().await,

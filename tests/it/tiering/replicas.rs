@@ -88,3 +88,35 @@ fn a_new_replica_copies_only_the_tail() {
     assert!((5 * 4096..10 * 4096).contains(&local_bytes(&cluster, new, &partition.topic)));
     assert_values(&mut partition, 0..end);
 }
+
+#[test]
+fn disabling_tiering_keeps_the_records_that_all_replicas_have() {
+    let bucket = Bucket::new();
+    let mut cluster = bucket.cluster(3, &[]);
+    let (_, mut partition) = replicated_topic(&cluster, "disabled", &[]);
+    let local_start = fill(&mut partition, 5);
+    wait_until_only_remote(&mut partition, local_start - 1);
+    assert_eq!(alter(&mut partition, &[("local.retention.bytes", "-2")]).0, ErrorCode::NONE);
+    let end = fill(&mut partition, 20);
+    wait_until_uploaded(&mut partition, end);
+    let (prefix, follower) = (bucket.prefix(&mut partition), partition.follow_leader() % 3 + 1);
+    cluster.terminate(follower);
+    let disabled = [("remote.storage.enable", "false"), ("remote.log.delete.on.disable", "true")];
+    assert_eq!(alter(&mut partition, &disabled).0, ErrorCode::NONE);
+    wait_until("it waits for the follower", || {
+        (1..=3).any(|node| cluster.log(node).contains("tiering waits for broker"))
+    });
+    assert_values(&mut partition, 0..end);
+
+    cluster.restart(follower);
+    wait_until("the chunks are deleted", || files_with(&prefix, "chunk").is_empty());
+    cluster.kill_nodes(&[1, 2, 3]);
+    cluster.restart_all();
+    let (_, mut partition) = at_leader(&cluster, &partition.topic, &[1, 2, 3]);
+    assert_eq!(partition.offset_at_leader(EARLIEST), local_start);
+    assert_values(&mut partition, local_start..end);
+    let enabled = [("remote.storage.enable", "true"), ("local.retention.bytes", "1")];
+    assert_eq!(alter(&mut partition, &enabled).0, ErrorCode::NONE);
+    wait_until_only_remote(&mut partition, end - 1);
+    assert_values(&mut partition, local_start..end);
+}

@@ -227,6 +227,12 @@ broker_keys! {
     leat_remote_delete_delay_ms: u64 = "leat.remote.delete.delay.ms", long(0), Ms, Some("600000"), Dynamic,
         "How long an object stays in the store after retention has removed its records.",
         "Ten minutes let reads that have already started finish.";
+    leat_remote_scrub_interval_ms: u64 = "leat.remote.scrub.interval.ms", long(0), Ms, Some("2592000000"), Start,
+        "How often each chunk in the store is downloaded and verified; 0 is never.",
+        "30 days, since stores rarely damage objects and may charge for reads. Missing chunks are found daily.";
+    leat_remote_scrub_bytes_per_second: u64 = "leat.remote.scrub.bytes.per.second", long(1), Bytes, Some("16777216"), Start,
+        "The maximum bytes per second that this broker downloads for `leat.remote.scrub.interval.ms`.",
+        "Enough for 40 TB per broker in 30 days.";
     remote_log_storage_system_enable: bool = "remote.log.storage.system.enable", Kind::Bool, None, Some("false"), Start,
         "Accepted for Kafka's configuration files if `leat.remote.url` is set, which alone enables tiered storage.",
         "As Kafka.";

@@ -137,7 +137,7 @@ topic_keys! {
     remote_log_copy_disable: bool = plain "remote.log.copy.disable", Kind::Bool, None, "false", &[],
         "Stops the uploads of a tiered topic. Its records in the object store stay readable.";
     remote_log_delete_on_disable: bool = plain "remote.log.delete.on.disable", Kind::Bool, None, "false", &[],
-        "Allows remote.storage.enable to be turned off, which deletes every uploaded record, even if a disk still has it.";
+        "Allows remote.storage.enable to be turned off, which deletes the records that are not on the disk of every replica.";
     remote_storage_enable: bool = plain "remote.storage.enable", Kind::Bool, None, "false", &[],
         "Whether records are uploaded to the object store (leat.remote.url), so that the brokers' disks hold \
          only those within local.retention.ms and local.retention.bytes.";

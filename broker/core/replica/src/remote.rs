@@ -30,6 +30,10 @@ impl Tiers {
                 }
                 // Any replica may have deleted its local copy of any chunk.
                 RemoteChange::Cleared => std::mem::take(&mut self.remote).chunks().last()?.end_offset,
+                RemoteChange::Disabled { log_start } => {
+                    self.remote = RemoteLog::default();
+                    log_start
+                }
             },
             _ => return None,
         };

@@ -120,6 +120,7 @@ fn dump_frame(
                     writeln!(out, "chunk {} {ranges} bytes {len}", chunk.name())
                 }
                 Ok(RemoteChange::Cleared) => writeln!(out, "chunks cleared"),
+                Ok(RemoteChange::Disabled { log_start }) => writeln!(out, "chunks cleared, log start {log_start}"),
                 Err(_) => writeln!(out, "payload {}", payload.len()),
             };
         }

@@ -186,6 +186,8 @@ impl Server {
             | PeerRequest::Stages(_)
             | PeerRequest::RestorePartition(_)
             | PeerRequest::RestorePartitionPartially(_)
+            | PeerRequest::RepairChunk(_)
+            | PeerRequest::LocalStart(_)
             | PeerRequest::ReadIndex(_)
             | PeerRequest::Term(_)
             | PeerRequest::VerifyReplica(_)

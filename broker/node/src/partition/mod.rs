@@ -119,6 +119,8 @@ pub struct Partition {
     offline_reason: ArcSwapOption<String>,
     pub traffic: Traffic,
     upload_progress: ArcSwapOption<UploadProgress>,
+    /// Held from the check that the topic is tiered until its uploaded segments are deleted.
+    pub local_trim_lock: tokio::sync::Mutex<()>,
     waiters: Waiters,
 }
 
@@ -168,6 +170,7 @@ impl Partition {
             offline_reason: ArcSwapOption::empty(),
             traffic: Traffic::default(),
             upload_progress: ArcSwapOption::empty(),
+            local_trim_lock: tokio::sync::Mutex::default(),
             waiters: Waiters::default(),
         }
     }

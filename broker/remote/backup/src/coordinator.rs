@@ -289,7 +289,8 @@ impl Coordinator<'_> {
         };
         let result = write.await;
         if result.is_err()
-            && let Err(error) = self.job.store.delete(&leat_tiering::current_claim(&self.service.server), vec![manifest.name()]).await
+            && let Err(error) =
+                self.job.store.delete(&leat_tiering::current_claim(&self.service.server), vec![manifest.name()]).await
         {
             tracing::warn!(id = %self.id, %error, "the manifest of a failed backup may exist; verify or delete it");
         }

@@ -75,7 +75,15 @@ impl Store {
         let writes = Executor::start("leat-store-put", 1, WRITES_MAX, for_writes, config.timeout, &metrics)?;
         let has_synchronous_copy = !matches!(config.location, StoreUrl::Bucket { provider: Provider::Azure, .. });
         let (url, job_retry_period) = (config.url.clone(), config.job_retry_period);
-        let shared = Shared { url, reads, writes, job_retry_period, has_synchronous_copy, metrics, failed_deletion: Mutex::default() };
+        let shared = Shared {
+            url,
+            reads,
+            writes,
+            job_retry_period,
+            has_synchronous_copy,
+            metrics,
+            failed_deletion: Mutex::default(),
+        };
         Ok(Store { shared: Arc::new(shared), job: None })
     }
 

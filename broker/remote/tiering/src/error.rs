@@ -13,6 +13,10 @@ pub(crate) enum Error {
     NoEntriesAtLogStart(i64),
     #[error("a pipeline still needs offset {0}, so the remote records are not deleted yet; resume or drop it")]
     NeededByPipeline(i64),
+    #[error("disabling tiering waits for {0}")]
+    DisablingWaits(String),
+    #[error("this replica does not have all entries of the chunk")]
+    NoLocalCopy,
     #[error("the change was not committed: {0}")]
     NotCommitted(String),
     #[error("{0} is damaged, so no chunk next to it is deleted; delete it unless a restore point needs it")]

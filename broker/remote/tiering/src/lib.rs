@@ -2,28 +2,39 @@
 //! (docs/internals/tiering.md).
 //!
 //! ```text
-//! policy   when to upload, and what to delete: pure functions
-//! service  the thread, which runs one task for each tiered replica and each deleted topic
-//! replica  that task: local retention on every replica; uploads and sweeps on the leader
-//! upload   builds a chunk, stores it, and commits it to the partition's list
-//! sweep    lists a prefix, and deletes the chunks that nothing references
-//! purge    sweeps a deleted topic until it has no chunks
-//! status   what is where, for metrics and describe requests
+//! policy           when to upload and to scrub, and what to delete: pure functions
+//! service          the thread, which runs one task for each tiered replica and each deleted topic
+//! owner            establishes and checks the cluster's claim to the store
+//! replica          a replica's task: local retention and the scrub; uploads and sweeps on the leader
+//! upload           builds a chunk, stores it, and commits it to the partition's list
+//! local_retention  deletes the segments whose chunks are verified
+//! scrub, repair    which chunks to verify; verifies one, and uploads it again
+//! disable          where the log starts when tiering is turned off
+//! peers            requests between replicas
+//! sweep            lists a prefix, and deletes the chunks that nothing references
+//! purge            sweeps a deleted topic until it has no chunks
+//! status, problems what is where, and what is wrong
 //! ```
 
 #![forbid(unsafe_code)]
 
+mod disable;
 mod error;
+mod local_retention;
 mod owner;
+mod peers;
 pub mod policy;
 mod problems;
 mod purge;
+mod repair;
 mod replica;
+mod scrub;
 mod service;
 mod status;
 mod sweep;
 mod upload;
 
 pub use self::owner::{claim, current_claim, takeover_record};
+pub use self::peers::{handle_local_start, handle_repair};
 pub use self::service::start;
 pub use self::status::{TierStatus, failing_partitions, has_failing_downloads, status};

@@ -1,7 +1,9 @@
 //! When to upload and what to delete. Nothing here reads a clock, a disk or the store.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
+use leat_replica::TERMS_SKIPPED_PER_LOSS;
 use leat_storage::{Chunk, RemoteLog, UploadBacklog};
 
 /// The bounds of the time between two sweeps of a prefix.
@@ -46,11 +48,30 @@ pub fn unreferenced<'a>(names: impl Iterator<Item = &'a str>, remote: &RemoteLog
     names.filter(is_resolved).filter(|name| !listed.contains(*name)).map(str::to_owned).collect()
 }
 
-/// Whether one of these chunks starts after `high_watermark`. Only committed entries are uploaded, so
-/// the partition has then lost its log, and the chunks may be the only copy of its records.
-pub fn is_any_beyond(chunk_names: &BTreeSet<String>, high_watermark: i64) -> bool {
-    let base_offset = |name: &String| name.split_once('-')?.0.parse::<i64>().ok();
-    chunk_names.iter().filter_map(base_offset).any(|base_offset| base_offset > high_watermark)
+/// Whether a log with `offsets`, which is led in `term`, has no use for an [`unreferenced`] chunk:
+/// retention has passed it, or listed chunks have replaced it. Any other may be the only copy of
+/// records that the log has lost in a restore or a forced recovery.
+pub fn is_superseded(name: &str, size: u64, remote: &RemoteLog, offsets: &Range<i64>, term: u64) -> bool {
+    let base_offset = name.split_once('-').and_then(|(digits, _)| digits.parse::<i64>().ok());
+    let Some((base_offset, uploaded_in)) = base_offset.zip(Chunk::term_of_name(name)) else { return false };
+    if base_offset < offsets.start {
+        return true;
+    }
+    // After a loss, offsets are reused. The lost log may have had later terms than the one that was
+    // left, so the gap can be less than a whole skip.
+    if term.saturating_sub(uploaded_in) >= TERMS_SKIPPED_PER_LOSS / 2 {
+        return false;
+    }
+    let replacements = remote.chunks().iter().filter(|it| it.base_offset >= base_offset || it.end_offset > base_offset);
+    // A log without records drops its last chunks, which have only control frames.
+    *offsets == (base_offset..base_offset) || replacements.map(|chunk| u64::from(chunk.len)).sum::<u64>() >= size
+}
+
+/// Whether a chunk's turn to be verified is in this period of Unix time. Its nonce fixes its place in
+/// each interval, so the work is spread evenly, and a new leader needs no record of the progress.
+pub fn is_scrub_due(chunk: &Chunk, period_ms: &Range<u64>, interval_ms: u64) -> bool {
+    let turns_until = |ms: u64| ms.saturating_add(chunk.nonce % interval_ms) / interval_ms;
+    interval_ms > 0 && turns_until(period_ms.end) > turns_until(period_ms.start)
 }
 
 /// Times the sweeps of one prefix. After anything that can leave an object behind, the interval
@@ -133,9 +154,23 @@ mod tests {
     }
 
     #[test]
-    fn a_chunk_after_the_high_watermark_reveals_a_lost_log() {
-        let names = BTreeSet::from([0, 70].map(|base_offset| Chunk { base_offset, ..chunk(1, 1) }.name()));
-        assert!(is_any_beyond(&names, 69) && !is_any_beyond(&names, 70));
+    fn a_chunk_that_may_have_lost_records_stays_until_the_log_start_passes_it() {
+        let mut remote = RemoteLog::default();
+        assert!(remote.add(Chunk { end_offset: 70, len: 700, ..chunk(1, 1) }, 0));
+        let check = |base_offset, size, offsets: Range<i64>, term| {
+            is_superseded(&Chunk { base_offset, ..chunk(1, 2) }.name(), size, &remote, &offsets, term)
+        };
+        assert!(check(0, 700, 0..70, 2), "a failed upload");
+        assert!(!check(0, 701, 0..70, 2) && !check(70, 10, 0..70, 2), "an undetected rollback");
+        assert!(!check(0, 10, 0..70, TERMS_SKIPPED_PER_LOSS) && check(0, 10, 1..70, TERMS_SKIPPED_PER_LOSS));
+    }
+
+    #[test]
+    fn a_chunk_is_scrubbed_once_in_each_interval() {
+        for (nonce, interval_ms, expected) in [(0, 1000, 3), (u64::MAX, 1000, 3), (5, 0, 0)] {
+            let periods = (0..3000).step_by(30).map(|start| start..start + 30);
+            assert_eq!(periods.filter(|it| is_scrub_due(&chunk(1, nonce), it, interval_ms)).count(), expected);
+        }
     }
 
     #[test]

@@ -1,9 +1,12 @@
 //! What `leat cluster health` reports about this broker's object store. Only `Problem::topics` may
 //! name a topic.
 
+use std::collections::BTreeSet;
+
 use leat_cluster_api::{Problem, ProblemKind, Severity};
 use leat_node::server::Server;
-use leat_object_store::{ClaimError, Error as StoreError};
+use leat_object_store::{ClaimError, Error as StoreError, layout};
+use leat_storage::{Chunk, GroupId};
 
 /// Reports why the store does not confirm the cluster's claim, or that it does.
 pub(crate) fn report_claim(server: &Server, error: Option<ClaimError>) {
@@ -61,4 +64,27 @@ pub(crate) fn failing_deletions(server: &Server, error: &StoreError) -> Problem 
         broker: Some(server.node_id),
         ..Problem::default()
     }
+}
+
+/// Reports the chunks that are missing or damaged, and that no replica could upload again.
+pub(crate) fn report_chunks(server: &Server, damaged: &[(GroupId, Chunk)]) {
+    let (image, node) = (server.image(), server.node_id);
+    let topics = damaged.iter().filter_map(|(group, _)| Some(&*image.topic_by_id(group.topic_id)?.name));
+    let first = damaged.iter().min_by_key(|(group, chunk)| (*group, chunk.first_index));
+    let problem = first.map(|(group, chunk)| Problem {
+        kind: ProblemKind::MissingChunks,
+        severity: Severity::Critical,
+        summary: format!("Broker {node} finds missing or damaged chunks in the object store: {}", damaged.len()),
+        detail: format!(
+            "No replica could upload them again, so consumers may not get past their records. The first is {}.",
+            layout::chunk(&server.cluster_id, *group, chunk)
+        ),
+        remedy: "Put the objects back, or give up their records with `leat records delete`: the broker's log has \
+                 each name and command. Check the bucket's lifecycle rules."
+            .to_owned(),
+        broker: Some(node),
+        topics: BTreeSet::from_iter(topics).into_iter().map(str::to_owned).collect(),
+        ..Problem::default()
+    });
+    server.problems.set(ProblemKind::MissingChunks, problem);
 }

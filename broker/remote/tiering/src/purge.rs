@@ -11,6 +11,7 @@ use leat_storage::RemoteLog;
 
 use crate::policy::{self, SweepSchedule};
 use crate::service::Service;
+use crate::sweep::Listing;
 
 /// Runs until the topic is purged, or this node no longer leads the metadata.
 pub(crate) async fn run(service: Rc<Service>, topic_id: Uuid) {
@@ -50,7 +51,9 @@ async fn sweep_topic(service: &Service, prefix: &str, schedules: &mut BTreeMap<i
     };
     let mut is_empty = true;
     for index in directories.iter().filter_map(|name| name.trim_end_matches('/').rsplit('/').next()?.parse().ok()) {
-        let select = |names: Vec<&str>| Some(policy::unreferenced(names.into_iter(), &RemoteLog::default(), u64::MAX));
+        let select = |listing: &Listing<'_>| {
+            Some(policy::unreferenced(listing.keys().copied(), &RemoteLog::default(), u64::MAX))
+        };
         is_empty &= service.sweep(&format!("{prefix}/{index}"), schedules.entry(index).or_default(), select).await;
     }
     is_empty

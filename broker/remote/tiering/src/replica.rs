@@ -1,5 +1,5 @@
-//! The task of one replica of a tiered topic. Local retention runs beside the leader's work, so
-//! that it continues while a request to the store hangs.
+//! The task of one replica of a tiered topic. Local retention, the scrub and the leader's work run
+//! side by side, so that none waits for another's request to the store.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -7,15 +7,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use leat_node::clock::now_ms;
 use leat_node::partition::{Partition, State};
 use leat_object_store::layout;
 use leat_storage::RemoteLog;
 
-use crate::error::Result;
 use crate::policy::{self, SweepSchedule};
 use crate::service::Service;
+use crate::sweep::Listing;
 use crate::upload::Uploader;
+use crate::{disable, local_retention, scrub};
 
 /// Runs until the partition is removed from this node.
 pub(crate) async fn run(service: Rc<Service>, partition: Arc<Partition>) {
@@ -30,7 +30,9 @@ pub(crate) async fn run(service: Rc<Service>, partition: Arc<Partition>) {
             tokio::time::sleep(service.poll_interval()).await;
         }
     };
-    tokio::join!(retain_locally(&service, &partition, &local_start_index), lead_each_term);
+    let retain_locally = local_retention::run(&service, &partition, &local_start_index);
+    tokio::join!(retain_locally, scrub::run(&service, &partition), lead_each_term);
+    service.suspects.retain(partition.group, |_| false);
 }
 
 /// The term in which this node leads, once it has applied all entries of earlier terms.
@@ -47,13 +49,13 @@ fn established_term(partition: &Partition) -> Option<u64> {
 
 /// Tells when a busy log needs a check before `remote.log.manager.task.interval.ms` has passed.
 #[derive(Default)]
-struct CheckTimer {
+pub(crate) struct CheckTimer {
     last: Option<(Instant, u64)>,
 }
 
 impl CheckTimer {
     /// Whether the interval has passed, the disk is full, or `progress` has changed.
-    fn is_due(&mut self, service: &Service, progress: u64) -> bool {
+    pub(crate) fn is_due(&mut self, service: &Service, progress: u64) -> bool {
         let is_recent = |(at, seen): (Instant, u64)| seen == progress && at.elapsed() < service.check_interval();
         let is_due = !self.last.is_some_and(is_recent) || service.server.env.is_reserve_released();
         if is_due {
@@ -61,48 +63,6 @@ impl CheckTimer {
         }
         is_due
     }
-}
-
-async fn retain_locally(service: &Service, partition: &Arc<Partition>, local_start_index: &Cell<u64>) {
-    let mut timer = CheckTimer::default();
-    while !partition.is_removed() {
-        let remote_end = partition.remote().chunks().last().map_or(0, |chunk| chunk.next_index);
-        if timer.is_due(service, remote_end) {
-            match trim_local(service, partition).await {
-                Ok(index) => local_start_index.set(index),
-                Err(_) if partition.is_removed() => {}
-                Err(error) => {
-                    tracing::warn!(partition = %partition.dir_name(), %error, "could not check the local retention of a log");
-                }
-            }
-        }
-        tokio::time::sleep(service.poll_interval()).await;
-    }
-}
-
-/// Deletes the segments that exceed `local.retention.*` and are uploaded. Returns the index at which
-/// the local log would start if all were uploaded, or 0.
-async fn trim_local(service: &Service, partition: &Arc<Partition>) -> Result<u64> {
-    let (server, config) = (&service.server, partition.config());
-    let shard = server.shard(partition);
-    // A partition that was never written to has no directory, and nothing to upload.
-    if partition.state() == State::Closed && server.directory.join(partition.dir_name()).exists() {
-        shard.open(partition).await;
-    }
-    let is_tiered = config.remote_storage_enable && partition.state() == State::Open;
-    let Some(reader) = partition.reader().filter(|_| is_tiered) else { return Ok(0) };
-    let Some(results_end) = shard.pipeline_results_end(partition).await else { return Ok(0) };
-    let (ms, mut bytes) = (config.local_retention_ms, config.local_retention_bytes);
-    if server.env.is_reserve_released() {
-        // The disk is full: every closed segment is better read from the store.
-        bytes = Some(bytes.map_or(1, |bytes| bytes.min(1)));
-    }
-    let start = reader.local_retention_start(now_ms(), ms, bytes, partition.high_watermark(), results_end)?;
-    let Some((index, offset)) = start else { return Ok(0) };
-    if !partition.remote().is_empty() && !server.holds_local_segments(partition) {
-        shard.trim_local(partition, offset).await;
-    }
-    Ok(index)
 }
 
 /// Uploads and sweeps while this node leads in `term`. The two alternate, so that a sweep never
@@ -126,23 +86,42 @@ async fn lead(service: &Service, partition: &Arc<Partition>, term: u64, local_st
         let can_sweep = service.sweeps.available_permits() > 0;
         if schedule.is_due(service.elapsed_ms()) && is_intact && can_sweep {
             let prefix = layout::partition(&service.server.cluster_id, partition.group);
-            let select = |names: Vec<&str>| {
-                let unreferenced = policy::unreferenced(names.into_iter(), &partition.remote(), term);
-                if policy::is_any_beyond(&unreferenced, partition.high_watermark()) {
-                    tracing::error!(
-                        partition = %partition.dir_name(), prefix,
-                        "the object store has chunks after the end of this log, so the log was lost; they are not \
-                         deleted until the log grows past them: copy them, or restore the topic from a restore point"
-                    );
-                    return is_leading(partition, term).then(BTreeSet::new);
-                }
+            let select = |listing: &Listing<'_>| {
+                let deletable = compare(service, partition, term, &remote, listing);
                 // Checked last: a log that is being replaced publishes an empty list.
-                is_leading(partition, term).then_some(unreferenced)
+                is_leading(partition, term).then_some(deletable)
             };
             service.sweep(&prefix, &mut schedule, select).await;
         }
         if wait == Duration::ZERO { tokio::task::yield_now().await } else { tokio::time::sleep(wait).await }
     }
+}
+
+/// Compares a listing with the partition's chunks, both ways. Passes those that it lacks to the scrub,
+/// and returns the names that can be deleted. `expected` is the list before the listing.
+fn compare(
+    service: &Service,
+    partition: &Partition,
+    term: u64,
+    expected: &RemoteLog,
+    listing: &Listing<'_>,
+) -> BTreeSet<String> {
+    for chunk in expected.chunks().iter().filter(|chunk| listing.get(&*chunk.name()) != Some(&chunk.len.into())) {
+        service.suspects.add(partition.group, *chunk);
+    }
+    let (remote, offsets) = (partition.remote(), partition.log_start()..partition.high_watermark());
+    let is_discarded = disable::is_requested(partition);
+    let (deletable, kept): (BTreeSet<_>, BTreeSet<_>) = policy::unreferenced(listing.keys().copied(), &remote, term)
+        .into_iter()
+        .partition(|name| is_discarded || policy::is_superseded(name, listing[&**name], &remote, &offsets, term));
+    if let Some(first) = kept.first() {
+        tracing::warn!(
+            partition = %partition.dir_name(), chunks = kept.len(), first,
+            "the object store has chunks that may have records which this log has lost; they stay until the log \
+             start passes them"
+        );
+    }
+    deletable
 }
 
 pub(crate) fn is_leading(partition: &Partition, term: u64) -> bool {

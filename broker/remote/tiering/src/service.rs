@@ -13,14 +13,19 @@ use leat_node::server::Server;
 use leat_object_store::Store;
 use leat_protocol::Uuid;
 use leat_storage::GroupId;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::{JoinHandle, LocalSet, spawn_local};
 
-use crate::upload::UPLOAD_PERMITS;
-use crate::{owner, purge, replica};
+use crate::scrub::Suspects;
+use crate::{owner, problems, purge, replica};
 
 /// Gives the threads that serve clients priority.
 const NICE_VALUE: i32 = 5;
+
+/// A full chunk takes `FULL_CHUNK_PERMITS`, and a smaller one its share. So a broker has at most
+/// three full chunks in memory, and at most twelve transfers in progress.
+const MEMORY_PERMITS: usize = 12;
+const FULL_CHUNK_PERMITS: u32 = 4;
 
 /// The number of prefixes that are swept at a time.
 const SWEEPS_MAX: usize = 4;
@@ -32,10 +37,12 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct Service {
     pub(crate) server: Arc<Server>,
     pub(crate) store: Store,
-    /// Bounds the memory of uploads. Its queue is FIFO, so partitions take turns chunk by chunk.
-    pub(crate) uploads: Semaphore,
+    /// Bounds the chunks in memory. Its queue is FIFO, so partitions take turns chunk by chunk.
+    memory: Semaphore,
     pub(crate) sweeps: Semaphore,
     pub(crate) throttle: RefCell<Throttle>,
+    pub(crate) scrub_throttle: RefCell<Throttle>,
+    pub(crate) suspects: Suspects,
     started: Instant,
 }
 
@@ -45,9 +52,11 @@ pub fn start(server: &Arc<Server>) -> std::io::Result<Option<thread::JoinHandle<
     let service = Service {
         server: server.clone(),
         store,
-        uploads: Semaphore::new(UPLOAD_PERMITS as usize),
+        memory: Semaphore::new(MEMORY_PERMITS),
         sweeps: Semaphore::new(SWEEPS_MAX),
         throttle: RefCell::new(Throttle::new(Instant::now())),
+        scrub_throttle: RefCell::new(Throttle::new(Instant::now())),
+        suspects: Suspects::default(),
         started: Instant::now(),
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
@@ -83,13 +92,32 @@ async fn supervise(service: Rc<Service>) {
         for id in image.topics_to_purge().filter(|_| server.metadata.is_ready_leader()) {
             purges.entry(id).or_insert_with(|| spawn_local(purge::run(service.clone(), id)));
         }
+        problems::report_chunks(server, &service.suspects.damaged());
         if tokio::time::timeout(service.poll_interval(), stopping.wait_for(|stop| *stop)).await.is_ok() {
             return;
         }
     }
 }
 
+/// Waits until a throttle allows another chunk.
+pub(crate) async fn wait_for(throttle: &RefCell<Throttle>, bytes_per_second: impl Fn() -> u64) {
+    loop {
+        let wait = throttle.borrow_mut().wait_time(Instant::now(), bytes_per_second() as f64);
+        if wait.is_zero() {
+            return;
+        }
+        tokio::time::sleep(wait).await;
+    }
+}
+
 impl Service {
+    /// Waits until a chunk of up to `bytes` can be uploaded or verified.
+    pub(crate) async fn reserve_memory(&self, bytes: u64) -> Option<SemaphorePermit<'_>> {
+        let chunk_bytes = self.server.config().leat_remote_chunk_bytes.max(1);
+        let share = (bytes.min(chunk_bytes) * u64::from(FULL_CHUNK_PERMITS)).div_ceil(chunk_bytes);
+        self.memory.acquire_many(u32::try_from(share).unwrap_or(FULL_CHUNK_PERMITS).max(1)).await.ok()
+    }
+
     /// Fails unless this broker's store is the cluster's.
     pub(crate) async fn check_store(&self) -> leat_object_store::Result<()> {
         match self.store.check_identity(&owner::current_claim(&self.server)).await {

@@ -1,7 +1,7 @@
 //! Deletes unreferenced chunks under one partition's prefix. An object with any other name, or in a
 //! deeper directory, is never touched.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use leat_object_store::layout::PIN_SUFFIX;
 use leat_object_store::pin;
@@ -9,6 +9,9 @@ use leat_object_store::pin;
 use crate::error::{Error, Result};
 use crate::policy::SweepSchedule;
 use crate::service::Service;
+
+/// The sizes of the objects below a prefix, by the rest of their names.
+pub(crate) type Listing<'a> = BTreeMap<&'a str, u64>;
 
 impl Service {
     /// Lists `prefix`, lets `select` choose the unreferenced chunks among the names, and deletes those
@@ -18,7 +21,7 @@ impl Service {
         &self,
         prefix: &str,
         schedule: &mut SweepSchedule,
-        select: impl FnOnce(Vec<&str>) -> Option<BTreeSet<String>>,
+        select: impl FnOnce(&Listing<'_>) -> Option<BTreeSet<String>>,
     ) -> bool {
         let _permit = self.sweeps.acquire().await;
         self.try_sweep(prefix, schedule, select).await.unwrap_or_else(|error| {
@@ -33,12 +36,12 @@ impl Service {
         &self,
         prefix: &str,
         schedule: &mut SweepSchedule,
-        select: impl FnOnce(Vec<&str>) -> Option<BTreeSet<String>>,
+        select: impl FnOnce(&Listing<'_>) -> Option<BTreeSet<String>>,
     ) -> Result<bool> {
         let (started_ms, delay_ms) = (self.elapsed_ms(), self.delete_delay_ms());
         let objects = self.store.list(prefix).await?;
-        let names = objects.iter().filter_map(|object| object.name.strip_prefix(prefix)?.strip_prefix('/'));
-        let Some(unreferenced) = select(names.collect()) else { return Ok(false) };
+        let sizes = objects.iter().filter_map(|it| Some((it.name.strip_prefix(prefix)?.strip_prefix('/')?, it.size)));
+        let Some(unreferenced) = select(&sizes.collect()) else { return Ok(false) };
         let unreferenced_count = unreferenced.len();
         let mut expired = schedule.on_listing(unreferenced, started_ms, self.elapsed_ms(), delay_ms);
         let expired_count = expired.len();

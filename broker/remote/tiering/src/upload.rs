@@ -9,17 +9,13 @@ use leat_node::partition::{Partition, State, UploadProgress};
 use leat_object_store::layout;
 use leat_protocol::records::entry::{self, EntryKind};
 use leat_replica::ProposalOutcome;
-use leat_storage::{Chunk, LogReader, RemoteChange, RemoteLog, UploadBacklog};
+use leat_storage::{Chunk, LogReader, RemoteChange, UploadBacklog};
 
+use crate::disable;
 use crate::error::{Error, Result};
 use crate::policy::{self, SweepSchedule, UploadTriggers};
 use crate::replica::is_leading;
-use crate::service::Service;
-
-/// A full chunk takes `FULL_CHUNK_PERMITS`, and a smaller one its share. So a broker has at most
-/// three full chunks in memory, and at most twelve uploads in progress.
-pub(crate) const UPLOAD_PERMITS: u32 = 12;
-const FULL_CHUNK_PERMITS: u32 = 4;
+use crate::service::{Service, wait_for};
 
 /// Bytes of control frames that one check searches for a pipeline's snapshot.
 const SNAPSHOT_SEARCH_BYTES: u64 = 256 << 10;
@@ -69,7 +65,6 @@ impl<'a> Uploader<'a> {
     async fn change_list(&mut self, local_start_index: u64, schedule: &mut SweepSchedule) -> Result<bool> {
         let (config, remote) = (self.partition.config(), self.partition.remote());
         let is_uploading = config.remote_storage_enable && !config.remote_log_copy_disable;
-        let is_discarded = !config.remote_storage_enable && config.remote_log_delete_on_disable;
         // Retention leaves a chunk of control frames at the log start. Only pipelines could need it.
         let is_useless = |chunk: &Chunk| chunk.base_offset == chunk.end_offset && !chunk.has_pipeline_frames;
         let has_no_records = self.partition.log_start() == self.partition.high_watermark();
@@ -80,8 +75,11 @@ impl<'a> Uploader<'a> {
         };
         let is_obsolete = (has_no_records && remote.chunks().iter().all(is_useless))
             || remote.chunks().last().is_some_and(is_detached);
-        if !remote.is_empty() && (is_discarded || is_obsolete) {
-            return self.clear(&remote).await.map(|()| true);
+        if let Some(last) = remote.chunks().last().filter(|_| is_obsolete || disable::is_requested(self.partition)) {
+            let (server, partition) = (&self.service.server, self.partition);
+            let change =
+                if is_obsolete { RemoteChange::Cleared } else { disable::plan(server, partition, last).await? };
+            return committed(server.shard(partition).change_remote(partition, change, self.term).await).map(|()| true);
         }
         let reader = self.partition.reader().filter(|_| is_uploading && !has_no_records);
         let backlog = reader.as_ref().map(|reader| self.backlog(reader)).transpose()?.flatten();
@@ -140,9 +138,8 @@ impl<'a> Uploader<'a> {
     ) -> Result<()> {
         let (service, partition) = (self.service, self.partition);
         service.check_store().await?;
-        let share = (backlog.bytes.min(chunk_bytes) * u64::from(FULL_CHUNK_PERMITS)).div_ceil(chunk_bytes.max(1));
-        let permit = service.uploads.acquire_many(u32::try_from(share).unwrap_or(FULL_CHUNK_PERMITS).max(1)).await;
-        service.wait_for_throttle().await;
+        let permit = service.reserve_memory(backlog.bytes).await;
+        wait_for(&service.throttle, || service.server.config().remote_log_manager_copy_max_bytes_per_second).await;
         if !is_leading(partition, self.term) {
             return Err(not_leader());
         }
@@ -188,20 +185,6 @@ impl<'a> Uploader<'a> {
             outcome => committed(outcome),
         }
     }
-
-    /// Empties the list, which moves the log start to its end.
-    async fn clear(&self, remote: &RemoteLog) -> Result<()> {
-        let server = &self.service.server;
-        let end_offset = remote.chunks().last().map_or(0, |chunk| chunk.end_offset);
-        if end_offset > self.partition.log_start() {
-            let held_offset = server.first_held_offset(self.partition).await.unwrap_or(0);
-            if held_offset < end_offset {
-                return Err(Error::NeededByPipeline(held_offset));
-            }
-            tracing::info!(partition = %self.partition.dir_name(), end_offset, "tiering is disabled; deleting the remote records");
-        }
-        committed(server.shard(self.partition).change_remote(self.partition, RemoteChange::Cleared, self.term).await)
-    }
 }
 
 fn committed(outcome: ProposalOutcome) -> Result<()> {
@@ -214,18 +197,4 @@ fn committed(outcome: ProposalOutcome) -> Result<()> {
 
 fn not_leader() -> Error {
     Error::NotCommitted("this replica does not lead, or awaits repair".to_owned())
-}
-
-impl Service {
-    /// Waits until `remote.log.manager.copy.max.bytes.per.second` allows another chunk.
-    async fn wait_for_throttle(&self) {
-        loop {
-            let rate = self.server.config().remote_log_manager_copy_max_bytes_per_second as f64;
-            let wait = self.throttle.borrow_mut().wait_time(std::time::Instant::now(), rate);
-            if wait.is_zero() {
-                return;
-            }
-            tokio::time::sleep(wait).await;
-        }
-    }
 }

@@ -63,6 +63,13 @@ pub(super) fn run(args: &Args) -> Result<()> {
     let Survivor { node_id, cluster_id, partitions, .. } = &survivor;
     let missing = partitions.iter().filter(|partition| partition.log.is_none()).count() as u64;
     let missing = format_count(missing, "partition");
+    if let Some(former_id) = &survivor.tiered_cluster_id {
+        let new_id = if args.execute { cluster_id.as_str() } else { "NEW_CLUSTER_ID" };
+        report!(
+            "Tiered records stay below the former cluster id. To read them, copy {former_id}/topics to \
+             {new_id}/topics in the object store."
+        );
+    }
     if args.execute {
         report!(
             "node {node_id} is now the only member of cluster {cluster_id}. Start it as before; the other \

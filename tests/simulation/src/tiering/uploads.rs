@@ -57,7 +57,7 @@ impl World {
     fn change(&mut self, node_index: usize, change: RemoteChange, term: u64) -> Result<(), String> {
         let token = match change {
             RemoteChange::ChunkAdded(chunk) => Caller::Uploader(chunk),
-            RemoteChange::Cleared => Caller::Nobody,
+            RemoteChange::Cleared | RemoteChange::Disabled { .. } => Caller::Nobody,
         };
         self.event(node_index, Event::ChangeRemote { change, term, token })
     }

@@ -42,6 +42,8 @@ use leat_node::peers::new_cluster_id;
 #[derive(Debug)]
 pub struct Survivor {
     pub cluster_id: String,
+    /// The cluster id below which the object store has its chunks, if any topic was tiered.
+    pub tiered_cluster_id: Option<String>,
     pub node_id: i32,
     bootstrap: BootstrapInfo,
     image: Image,
@@ -82,7 +84,8 @@ impl Survivor {
                 partitions.push(Survived { topic: topic.name.to_string(), partition, nodes: placement.nodes(), log });
             }
         }
-        Ok(Survivor { cluster_id, node_id, bootstrap, image, metadata, partitions })
+        let tiered_cluster_id = image.tiered_topics().next().map(|_| cluster_id.clone());
+        Ok(Survivor { cluster_id, tiered_cluster_id, node_id, bootstrap, image, metadata, partitions })
     }
 
     /// Marks a data directory as restored from a backup: each of its replicas recovers at the next

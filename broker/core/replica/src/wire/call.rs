@@ -12,7 +12,7 @@ pub struct Call {
     pub id: u64,
     #[prost(
         oneof = "PeerRequest",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 23, 60, 61, 68, 80"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 23, 60, 61, 64, 65, 68, 80"
     )]
     pub request: Option<PeerRequest>,
 }
@@ -95,6 +95,13 @@ pub enum PeerRequest {
     /// defines the encoding.
     #[prost(bytes = "bytes", tag = "19")]
     Backup(Bytes),
+    /// Uploads a chunk again from the receiver's replica; from feature level 5.
+    #[prost(message, tag = "64")]
+    RepairChunk(ChunkRequest),
+    /// Returns, as the reply's `index`, the first offset on the receiver's disk, once it has seen that
+    /// tiering is disabled and lists the chunk; from feature level 5.
+    #[prost(message, tag = "65")]
+    LocalStart(ChunkRequest),
     /// Starts or continues the restore of a partition that the receiver leads. The reply's `index`
     /// is its end offset, and its `body` is not empty once the partition is complete.
     #[prost(message, tag = "23")]
@@ -143,6 +150,15 @@ pub struct CompareEntries {
     /// The checksum of a majority. A replica with another one replaces the entries.
     #[prost(fixed32, optional, tag = "4")]
     pub majority_checksum: Option<u32>,
+}
+
+/// A chunk in the list of a partition.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct ChunkRequest {
+    #[prost(message, required, tag = "1")]
+    pub group: Group,
+    #[prost(uint64, tag = "2")]
+    pub first_index: u64,
 }
 
 /// Selects the stages of one pipeline, or of all.

@@ -17,8 +17,8 @@ use leat_storage::GroupId;
 use prost::Message;
 
 pub use self::call::{
-    Call, CommitIndex, CompareEntries, DescribeQuorum, Emit, EndTransaction, Join, PeerRequest, Punctuation,
-    RecordsRequest, Reply, ReportedNode, ReportedStage, ShareState, Stages, StagesRequest, VerifyReplica,
+    Call, ChunkRequest, CommitIndex, CompareEntries, DescribeQuorum, Emit, EndTransaction, Join, PeerRequest,
+    Punctuation, RecordsRequest, Reply, ReportedNode, ReportedStage, ShareState, Stages, StagesRequest, VerifyReplica,
     VerifyTransaction,
 };
 

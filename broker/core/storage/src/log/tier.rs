@@ -45,7 +45,7 @@ impl RemoteTier {
 }
 
 /// The position of the last segment that starts at or before both `index` and `offset`.
-fn count_before(segments: &[Arc<Segment>], index: u64, offset: i64) -> usize {
+pub(crate) fn count_before(segments: &[Arc<Segment>], index: u64, offset: i64) -> usize {
     let starts_in_time = |segment: &Arc<Segment>| {
         segment.base_offset <= offset && segment.header().is_ok_and(|header| header.first_index <= index)
     };

@@ -1,5 +1,6 @@
 //! Builds a chunk from local entries (docs/disk.md, "Chunks").
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -7,6 +8,7 @@ use leat_protocol::records::BatchHeader;
 
 use super::LogReader;
 use crate::error::{Error, Result};
+use crate::log::tier::count_before;
 use crate::log::{LogIdentity, View};
 use crate::remote::Chunk;
 use crate::remote::format::{BLOCK_BYTES, Footer};
@@ -15,6 +17,13 @@ use crate::segment::name::FileKind;
 
 /// A chunk is built in memory, and its positions have 32 bits.
 const CHUNK_BYTES_MAX: u64 = 1 << 30;
+
+/// The fields of an uploaded chunk's header that its entries do not determine.
+#[derive(Clone, Copy)]
+struct OriginalHeader {
+    log_start_offset: i64,
+    created_ms: i64,
+}
 
 impl LogReader {
     /// Builds a chunk of at most `bytes_max` bytes from the first of the entries
@@ -44,7 +53,40 @@ impl LogReader {
         bytes_max: u64,
         block_bytes: u32,
     ) -> Result<(Chunk, Bytes)> {
-        self.with_view(|view| self.build_chunk_in(view, entries.clone(), bytes_max.min(CHUNK_BYTES_MAX), block_bytes))
+        self.with_view(|view| {
+            self.build_chunk_in(view, entries.clone(), bytes_max.min(CHUNK_BYTES_MAX), block_bytes, None)
+        })
+    }
+
+    /// Builds the object of a listed chunk again, byte for byte. `None` if its entries are not all
+    /// local, or yield another object. Blocks on the disk.
+    ///
+    /// # Errors
+    /// The entries are corrupt.
+    pub fn rebuild_chunk(&self, chunk: &Chunk) -> Result<Option<Bytes>> {
+        if chunk.first_index < self.first_index() || chunk.next_index > self.next_index() {
+            return Ok(None);
+        }
+        // Release 0.3.0 wrote the log start at the time of the upload into the header.
+        for log_start_offset in BTreeSet::from([0, self.log_start_offset()]) {
+            let original = Some(OriginalHeader { log_start_offset, created_ms: chunk.written_ms });
+            let (built, object) = self.with_view(|view| {
+                self.build_chunk_in(view, chunk.first_index..chunk.next_index, CHUNK_BYTES_MAX, BLOCK_BYTES, original)
+            })?;
+            if (built.len, built.footer_crc) == (chunk.len, chunk.footer_crc) {
+                return Ok(Some(object));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The index and offset at which the local log starts without the segments that end at or before
+    /// both `offset` and the end of `chunk`. `None` if there is no such segment.
+    pub fn local_start_after(&self, chunk: &Chunk, offset: i64) -> Option<(u64, i64)> {
+        let segments = &self.shared.view.load_full().segments;
+        let count = count_before(segments, chunk.next_index, chunk.end_offset.min(offset));
+        let first = segments.get(count).filter(|_| count > 0)?;
+        Some((first.header().ok()?.first_index, first.base_offset))
     }
 
     fn build_chunk_in(
@@ -53,6 +95,7 @@ impl LogReader {
         entries: Range<u64>,
         bytes_max: u64,
         block_bytes: u32,
+        original: Option<OriginalHeader>,
     ) -> Result<(Chunk, Bytes)> {
         let first_index = entries.start;
         self.check_not_compacted(view, first_index)?;
@@ -95,6 +138,9 @@ impl LogReader {
             |position: usize| BatchHeader::parse(&object[position..]).map_err(|error| corrupt(error.to_string()));
         let (first, last) = (parse_at(header_len)?, parse_at(len - last_frame_len)?);
         (header.base_offset, header.created_ms) = (first.base_offset, last_segment.modified_ms()?);
+        if let Some(original) = original {
+            (header.log_start_offset, header.created_ms) = (original.log_start_offset, original.created_ms);
+        }
         object[..header_len].copy_from_slice(&header.encode());
         let footer = Footer::index(&object, header_len, first_index, block_bytes).map_err(corrupt)?;
         if footer.blocks.last().is_none_or(|block| block.entries.end != next_index) {
@@ -139,7 +185,7 @@ impl LogReader {
             first_index,
             previous_index,
             previous_term: self.term_of(previous_index).unwrap_or(0),
-            log_start_offset: self.log_start_offset(),
+            log_start_offset: 0,
             created_ms: 0,
             producers_checksum: 0,
             membership_index: 0,

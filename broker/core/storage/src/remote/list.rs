@@ -11,6 +11,7 @@ use crate::frame::FieldReader;
 
 const CHUNK_ADDED: u8 = 1;
 const CLEARED: u8 = 2;
+const DISABLED: u8 = 3;
 
 /// An immutable object with consecutive Raft entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -87,8 +88,11 @@ impl Chunk {
 pub enum RemoteChange {
     /// The chunk is uploaded.
     ChunkAdded(Chunk),
-    /// Tiering was disabled: the log starts where its chunks end, and the list is emptied.
+    /// The log starts where its chunks end, and the list is emptied.
     Cleared,
+    /// The list is emptied, and the log starts at an offset from which every replica has it on its
+    /// disk. From feature level 5.
+    Disabled { log_start: i64 },
 }
 
 impl RemoteChange {
@@ -100,6 +104,7 @@ impl RemoteChange {
                 out.into()
             }
             Self::Cleared => Bytes::from_static(&[CLEARED]),
+            Self::Disabled { log_start } => [&[DISABLED][..], &log_start.to_be_bytes()].concat().into(),
         }
     }
 
@@ -111,6 +116,7 @@ impl RemoteChange {
         let change = match fields.u8()? {
             CHUNK_ADDED => Self::ChunkAdded(Chunk::decode(&mut fields)?),
             CLEARED => Self::Cleared,
+            DISABLED => Self::Disabled { log_start: fields.i64()? },
             operation => return Err(Error::corrupt(path, 0, format!("unknown operation {operation}"))),
         };
         fields.finish().map(|()| change)

@@ -17,7 +17,8 @@ fn response(status: &str, headers: &str, body: &str) -> String {
     format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {}\r\n{headers}\r\n{body}", body.len())
 }
 
-/// Serves the same response to every request. Returns the endpoint and the requests' heads.
+/// Serves the same response to every request, but has no marker. Returns the endpoint and the
+/// requests' heads.
 fn serve(response: String, tls: Option<Arc<ServerConfig>>) -> (String, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = format!("http{}://{}", if tls.is_some() { "s" } else { "" }, listener.local_addr().unwrap());
@@ -39,7 +40,9 @@ fn respond(stream: impl Read + Write, response: &str) -> String {
     while reader.read_line(&mut head).is_ok_and(|length| length > 2) {}
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
     let _ = reader.read_exact(&mut vec![0; length.unwrap_or(0)]);
-    let _ = reader.get_mut().write_all(response.as_bytes());
+    let not_found =
+        head.contains(".marker ").then(|| self::response("404 Not Found", "", "<Error><Code>NoSuchKey</Code></Error>"));
+    let _ = reader.get_mut().write_all(not_found.as_deref().unwrap_or(response).as_bytes());
     head
 }
 
@@ -107,12 +110,13 @@ async fn wrong_responses_are_errors() {
     let denial =
         "<DeleteResult><Error><Key>y</Key><Code>AccessDenied</Code><Message>no</Message></Error></DeleteResult>";
     let denies_one_key = s3_responding(response("200 OK", "", denial));
+    let claim = crate::claim();
     let (whole, short, huge, moved, denied) = tokio::join!(
         ignores_range.get_range("x", 1..3),
         short_range.get_range("x", 1..3),
         huge.get("x"),
         moved.get("x"),
-        denies_one_key.delete(vec!["x".to_owned(), "y".to_owned()]),
+        denies_one_key.delete(&claim, vec!["x".to_owned(), "y".to_owned()]),
     );
     for (error, reason) in [
         (whole.unwrap_err(), "non-partial"),

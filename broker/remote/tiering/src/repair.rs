@@ -1,0 +1,82 @@
+//! Verifies a chunk's object, and uploads it again if it is missing or damaged. The new object has
+//! the same name and bytes, so a repair changes no list, and also repairs restore points.
+
+use std::sync::Arc;
+
+use leat_metadata::INTEGRITY_LEVEL;
+use leat_node::partition::Partition;
+use leat_node::peers::PeerRequest;
+use leat_node::server::Server;
+use leat_object_store::layout;
+use leat_storage::Chunk;
+use leat_storage::remote::verify_chunk;
+
+use crate::error::{Error, Result};
+use crate::peers;
+use crate::service::Service;
+
+impl Service {
+    /// Reads every byte of a chunk, and repairs it from any replica if necessary. Returns whether the
+    /// store has it intact. If not, the scrub reports it and tries again.
+    pub(crate) async fn verify_or_repair(&self, partition: &Arc<Partition>, chunk: Chunk) -> Result<bool> {
+        let name = layout::chunk(&self.server.cluster_id, partition.group, &chunk);
+        let _permit = self.reserve_memory(chunk.len.into()).await;
+        let mut is_intact = self.is_intact(&name, &chunk).await?;
+        if !is_intact && is_listed(partition, &chunk) {
+            self.check_store().await?;
+            is_intact = self.repair(partition, chunk).await && self.is_intact(&name, &chunk).await?;
+            if !is_intact && self.suspects.confirm(partition.group, chunk) {
+                let (topic, index, end) = (&partition.topic, partition.index(), chunk.end_offset);
+                tracing::error!(
+                    partition = %partition.dir_name(), object = name, offsets = ?(chunk.base_offset..end),
+                    "a chunk is missing or damaged, and no replica could upload it again; put the object back, or give \
+                     up its records and all earlier ones: `leat records delete {topic} --partition {index} --before {end}`"
+                );
+            }
+        }
+        if is_intact {
+            self.suspects.retain(partition.group, |suspect| *suspect != chunk);
+        }
+        Ok(is_intact)
+    }
+
+    async fn is_intact(&self, name: &str, chunk: &Chunk) -> Result<bool> {
+        // Checked first, so that a foreign object cannot size the download.
+        if self.store.size(name).await? != Some(chunk.len.into()) {
+            return Ok(false);
+        }
+        Ok(verify_chunk(chunk, &self.store.get(name).await?).is_ok())
+    }
+
+    /// Returns whether a replica has uploaded the chunk.
+    async fn repair(&self, partition: &Arc<Partition>, chunk: Chunk) -> bool {
+        let server = &self.server;
+        match upload_again(server, partition, chunk).await {
+            Ok(()) => return true,
+            Err(Error::NoLocalCopy) => {}
+            Err(error) => tracing::warn!(partition = %partition.dir_name(), %error, "could not upload a chunk again"),
+        }
+        for node in peers::of(server, partition).into_iter().filter(|_| server.image().level() >= INTEGRITY_LEVEL) {
+            if server.peers.request(node, PeerRequest::RepairChunk(peers::request(partition, &chunk))).await.is_ok() {
+                return true;
+            }
+        }
+        false
+    }
+}
+
+/// Uploads a chunk from this broker's replica. Does not block.
+pub(crate) async fn upload_again(server: &Arc<Server>, partition: &Partition, chunk: Chunk) -> Result<()> {
+    let (store, reader) = server.store().zip(partition.reader()).ok_or(Error::NoLocalCopy)?;
+    let object = server.run_blocking(move |_| reader.rebuild_chunk(&chunk)).await;
+    let object = object.transpose()?.flatten().ok_or(Error::NoLocalCopy)?;
+    let name = layout::chunk(&server.cluster_id, partition.group, &chunk);
+    store.check_identity(&crate::current_claim(server)).await?;
+    store.put(&name, object).await?;
+    tracing::warn!(partition = %partition.dir_name(), object = name, "uploaded a missing or damaged chunk again");
+    Ok(())
+}
+
+pub(crate) fn is_listed(partition: &Partition, chunk: &Chunk) -> bool {
+    !partition.is_removed() && partition.remote().chunk_of_entry(chunk.first_index) == Some(chunk)
+}
