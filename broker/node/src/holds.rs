@@ -21,6 +21,12 @@ pub trait RetentionHold: Debug + Send + Sync {
         partition: &'a Arc<Partition>,
     ) -> BoxFuture<'a, Option<i64>>;
 
+    /// The offsets from which running readers replay the partition after a restart, as of the last
+    /// [`RetentionHold::first_offset`].
+    fn replay_offsets(&self, _image: &Image, _partition: &Partition) -> Vec<i64> {
+        Vec::new()
+    }
+
     /// Whether the reader needs the partition's local segments, even those that are uploaded.
     fn needs_local_segments(&self, _partition: &Partition) -> bool {
         false

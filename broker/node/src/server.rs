@@ -407,6 +407,14 @@ impl Server {
         self.retention_holds.lock().iter().any(|hold| hold.needs_local_segments(partition))
     }
 
+    /// The offsets from which running readers replay the partition after a restart; `None` if they
+    /// cannot be determined now.
+    pub async fn replay_offsets(&self, partition: &Arc<Partition>) -> Option<Vec<i64>> {
+        self.first_held_offset(partition).await?;
+        let image = self.image();
+        Some(self.retention_holds.lock().iter().flat_map(|hold| hold.replay_offsets(&image, partition)).collect())
+    }
+
     /// The lowest offset of the partition that any retention hold needs; `i64::MAX` if there is
     /// none.
     /// `None` if that cannot be determined now; then nothing may be deleted.

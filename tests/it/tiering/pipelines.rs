@@ -8,8 +8,9 @@ use leat_protocol::records::Compression;
 use serde_json::{Value as Json, json};
 use tokio::runtime::Runtime;
 
-use super::fixture::{LATEST, TieredBroker, VALUE_BYTES, wait_until_only_remote};
+use super::fixture::{LATEST, TieredBroker, VALUE_BYTES, wait_until_only_remote, wait_until_uploaded};
 use super::reads::first_chunk;
+use super::uploads::SETTLE;
 use crate::harness::{Partition, keyed_batch, now_ms, skip_unless_leat, wait_until};
 
 /// A broker with the stream `events`, in whose topic the record at offset n is `{"n": n}`.
@@ -124,4 +125,26 @@ fn a_pipeline_starts_and_resumes_on_remote_records_and_outlasts_a_failing_store(
     fixture.execute("RESUME ALL;");
     fixture.append(100..105);
     fixture.expect_results("copied", 0..105);
+}
+
+#[test]
+fn pipelines_that_have_caught_up_start_and_restart_without_the_store() {
+    if skip_unless_leat("pipelines_that_have_caught_up_start_and_restart_without_the_store") {
+        return;
+    }
+    let mut fixture = Fixture::start();
+    fixture.execute("SET 'auto.offset.reset'='earliest'; CREATE STREAM older AS SELECT n FROM events;");
+    fixture.expect_results("older", 0..40);
+    fixture.append(40..110);
+    fixture.expect_results("older", 0..110);
+    // The chunks have snapshots of the older pipeline, which the newer one must not search.
+    wait_until_only_remote(&mut fixture.events, 45);
+    wait_until_uploaded(&mut fixture.events, 110);
+    std::thread::sleep(SETTLE);
+    fixture.broker.bucket.take_down();
+    fixture.restart();
+    fixture.execute("SET 'auto.offset.reset'='latest'; CREATE STREAM newer AS SELECT n FROM events;");
+    fixture.append(110..115);
+    fixture.expect_results("older", 0..115);
+    fixture.expect_results("newer", 110..115);
 }

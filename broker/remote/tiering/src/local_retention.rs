@@ -18,6 +18,10 @@ use crate::service::Service;
 /// follower can postpone a deletion.
 const VERIFICATION_AGE_MAX: Duration = Duration::from_secs(60);
 
+/// A pipeline whose replay exceeds this many times `leat.pipeline.base.bytes` is far behind, and must
+/// not fill the disk.
+const REPLAY_SNAPSHOT_INTERVALS_MAX: u64 = 64;
+
 /// Runs until the partition is removed from this node. Sets `local_start_index` to the index at which
 /// the local log would start if all were uploaded, or to 0.
 pub(crate) async fn run(service: &Service, partition: &Arc<Partition>, local_start_index: &Cell<u64>) {
@@ -64,7 +68,22 @@ impl LocalRetention<'_> {
         let start = reader.local_retention_start(now_ms(), ms, bytes, partition.high_watermark(), results_end)?;
         local_start_index.set(start.map_or(0, |(index, _)| index));
         let Some((_, offset)) = start else { return Ok(()) };
+        let offset = if server.env.is_reserve_released() { offset } else { offset.min(self.replay_start().await) };
         self.delete_below(&reader, offset).await
+    }
+
+    /// The offset from which pipelines need the local log to restart without the store.
+    async fn replay_start(&self) -> i64 {
+        let (server, remote) = (&self.service.server, self.partition.remote());
+        let Some(offsets) = server.replay_offsets(self.partition).await else { return 0 };
+        let bytes_max = server.config().leat_pipeline_base_bytes.saturating_mul(REPLAY_SNAPSHOT_INTERVALS_MAX);
+        let starts = offsets.into_iter().filter_map(|offset| {
+            let chunks = &remote.chunks()[remote.chunks().partition_point(|chunk| chunk.end_offset <= offset)..];
+            let (first, later) = chunks.split_first()?;
+            // The search for a pipeline's start reads back to the first entry of its chunk.
+            (later.iter().map(|chunk| u64::from(chunk.len)).sum::<u64>() <= bytes_max).then_some(first.base_offset - 1)
+        });
+        starts.min().unwrap_or(i64::MAX)
     }
 
     /// Verifies one chunk at a time, and deletes the segments below `offset` that end in it.

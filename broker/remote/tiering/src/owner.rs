@@ -4,6 +4,7 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use leat_cluster_api::ProblemKind;
 use leat_metadata::INTEGRITY_LEVEL;
 use leat_metadata::record::{Kind, StoreClaimed};
@@ -176,7 +177,7 @@ impl ClaimMonitor<'_> {
         let (votes, vote) = (store.list(&prefix).await?, format!("{prefix}/{}", server.node_id));
         let others = votes.iter().filter(|object| object.name != vote).count();
         if others == votes.len() {
-            store.put(&vote, Vec::new().into()).await?;
+            store.put(&vote, Bytes::new()).await?;
         }
         self.vote = Some(vote);
         Ok(others + 1 > brokers / 2)

@@ -4,9 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::clock::now_ms;
 use leat_node::partition::{Partition, State, UploadProgress};
 use leat_object_store::layout;
+use leat_pipeline::operator::{self, Control, Entry};
+use leat_protocol::records;
 use leat_protocol::records::entry::{self, EntryKind};
 use leat_replica::ProposalOutcome;
 use leat_storage::{Chunk, LogReader, RemoteChange, UploadBacklog};
@@ -144,7 +148,7 @@ impl<'a> Uploader<'a> {
             return Err(not_leader());
         }
         let entries = &backlog.entries;
-        let (chunk, bytes) =
+        let (mut chunk, bytes) =
             match reader.build_chunk(entries.start, entries.end, chunk_bytes, self.term, rand::random()) {
                 // Retention has passed the entries meanwhile.
                 Err(_) if reader.first_index() > entries.start && partition.log_start() > backlog.offsets.start => {
@@ -152,6 +156,9 @@ impl<'a> Uploader<'a> {
                 }
                 built => built?,
             };
+        if chunk.has_pipeline_frames && service.server.image().level() >= INTEGRITY_LEVEL {
+            chunk.newest_pipeline = newest_pipeline(&bytes);
+        }
         service.throttle.borrow_mut().record(chunk.len.into());
         let name = layout::chunk(&service.server.cluster_id, partition.group, &chunk);
         let stored = service.store.put(&name, bytes).await;
@@ -185,6 +192,17 @@ impl<'a> Uploader<'a> {
             outcome => committed(outcome),
         }
     }
+}
+
+/// The highest number of a pipeline that has its start or a snapshot in a chunk's object, or 0.
+fn newest_pipeline(object: &Bytes) -> Option<u64> {
+    records::split(object).try_fold(0, |newest: u64, frame| {
+        Some(match operator::parse(frame.ok()?.1).ok()? {
+            Entry::Control(Control::Start(start)) => newest.max(start.pipeline),
+            Entry::Control(Control::Snapshot(part)) => newest.max(part.pipeline),
+            _ => newest,
+        })
+    })
 }
 
 fn committed(outcome: ProposalOutcome) -> Result<()> {

@@ -231,7 +231,7 @@ fn control_entries(
     let (reader, mut index) = (partition.reader(), before);
     let mut before = move || {
         let Some(reader) = &reader else { return Ok(None) };
-        while let Some(control_index) = step(|| last_control_frame(reader, first_index, index))? {
+        while let Some(control_index) = step(|| reader.last_control_frame_between(first_index, index))? {
             index = control_index;
             if let Some(frame) = step(|| reader.read_entries(index, index + 1, READ_BYTES_MAX))?.pop() {
                 return Ok(Some((control_index, frame)));
@@ -247,21 +247,10 @@ fn control_entries(
     })
 }
 
-/// The index of the last control frame among the entries `first_index..before`. If these are local,
-/// the result does not depend on the object store.
-fn last_control_frame(reader: &LogReader, first_index: u64, before: u64) -> leat_storage::Result<Option<u64>> {
-    if first_index >= before {
-        return Ok(None);
-    }
-    match reader.last_control_frame_before(before) {
-        Err(error) if remote_read::is_remote(&error) && first_index >= reader.first_index() => Ok(None),
-        result => Ok(result?.filter(|index| *index >= first_index)),
-    }
-}
-
 /// Scans backwards from the end for a stage's `Start` entry and its latest snapshot.
 pub fn find_recovery_point(partition: &Partition, pipeline: u64, stage: Stage) -> Result<RecoveryPoint, Error> {
-    RecoveryPoint::scan(control_entries(partition, 0, partition.applied() + 1), pipeline, stage)
+    let first_index = partition.remote().first_index_of_pipeline(pipeline);
+    RecoveryPoint::scan(control_entries(partition, first_index, partition.applied() + 1), pipeline, stage)
 }
 
 /// The last entry whose emissions the leader of an exchange stage has confirmed as delivered,
@@ -355,7 +344,8 @@ pub fn next_offset(
     cached_offset: Option<i64>,
 ) -> Result<Option<i64>, Error> {
     let mut start_offset = None;
-    for control in control_entries(partition, last_scanned_index + 1, partition.applied() + 1) {
+    let first_index = partition.remote().first_index_of_pipeline(pipeline).max(last_scanned_index + 1);
+    for control in control_entries(partition, first_index, partition.applied() + 1) {
         match control? {
             // A leader writes the last part of a snapshot only after all the other parts are
             // committed.

@@ -64,6 +64,12 @@ impl RetentionHold for RetentionHolds {
     ) -> BoxFuture<'a, Option<i64>> {
         Box::pin(first_held_offset(self, image, pool, partition))
     }
+
+    fn replay_offsets(&self, image: &Image, partition: &Partition) -> Vec<i64> {
+        let holds = self.scanned.lock().get(&partition.group).cloned().unwrap_or_default();
+        let is_running = |hold: &&StageHold| image.statements().any(|it| it.number == hold.pipeline && !it.paused);
+        holds.iter().filter(is_running).map(|hold| hold.next_offset.map_or(0, min_retained_offset)).collect()
+    }
 }
 
 /// The first offset of a partition that pipelines still need; `i64::MAX` if none reads it.

@@ -148,10 +148,22 @@ impl LogReader {
     /// Raft index of the last control frame before entry `index`.
     /// In chunks it finds only the frames that pipelines recover from, and so no ticks.
     pub fn last_control_frame_before(&self, index: u64) -> Result<Option<u64>> {
-        self.with_view(|view| match last_control_frame_before_in(view, index)? {
-            None => self.last_remote_pipeline_frame_before(view, index.min(view.first_index)),
+        self.last_control_frame_between(0, index)
+    }
+
+    /// Like [`LogReader::last_control_frame_before`], among the entries from `first_index` on. It
+    /// downloads no chunk that ends before them, and none if they are local.
+    pub fn last_control_frame_between(&self, first_index: u64, index: u64) -> Result<Option<u64>> {
+        if first_index >= index {
+            return Ok(None);
+        }
+        let last = self.with_view(|view| match last_control_frame_before_in(view, index)? {
+            None if first_index < view.first_index => {
+                self.last_remote_pipeline_frame_before(view, first_index, index.min(view.first_index))
+            }
             local => Ok(local),
-        })
+        });
+        Ok(last?.filter(|last| *last >= first_index))
     }
 
     /// The header of one entry.

@@ -160,10 +160,15 @@ impl LogReader {
 
     /// The index of the last pipeline frame in chunks before entry `index`. Downloads only the block
     /// that has it.
-    pub(super) fn last_remote_pipeline_frame_before(&self, view: &View, index: u64) -> Result<Option<u64>> {
+    pub(super) fn last_remote_pipeline_frame_before(
+        &self,
+        view: &View,
+        first_index: u64,
+        index: u64,
+    ) -> Result<Option<u64>> {
         let chunks = view.remote_only_chunks();
         let earlier = &chunks[..chunks.partition_point(|chunk| chunk.first_index < index)];
-        for chunk in earlier.iter().rev().filter(|chunk| chunk.has_pipeline_frames) {
+        for chunk in earlier.iter().rev().filter(|chunk| chunk.has_pipeline_frames && chunk.next_index > first_index) {
             let footer = self.footer(chunk)?;
             let has_frame = |block: &Block| block.first_pipeline_index.is_some_and(|first| first < index);
             let Some(block) = footer.blocks.iter().rposition(has_frame) else { continue };

@@ -46,6 +46,15 @@ fn chunk_golden_bytes() {
     change.push(1);
     assert_eq!(RemoteChange::ChunkAdded(chunk).encode(), change);
     assert_eq!(RemoteChange::decode(&change).unwrap(), RemoteChange::ChunkAdded(chunk));
+
+    change.pop();
+    change.extend([2, 0, 0, 0, 0, 0, 0, 0, 9]);
+    let added = RemoteChange::ChunkAdded(Chunk { newest_pipeline: Some(9), ..chunk });
+    for (change, bytes) in [(added, change), (RemoteChange::Disabled { log_start: 7 }, vec![3, 0, 0, 0, 0, 0, 0, 0, 7])]
+    {
+        assert_eq!(change.encode(), bytes);
+        assert_eq!(RemoteChange::decode(&bytes).unwrap(), change);
+    }
 }
 
 #[test]

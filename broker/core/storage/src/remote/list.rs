@@ -13,6 +13,9 @@ const CHUNK_ADDED: u8 = 1;
 const CLEARED: u8 = 2;
 const DISABLED: u8 = 3;
 
+/// In place of the flag `has_pipeline_frames`: it is set, and `newest_pipeline` follows.
+const HAS_NEWEST_PIPELINE: u8 = 2;
+
 /// An immutable object with consecutive Raft entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Chunk {
@@ -36,6 +39,9 @@ pub struct Chunk {
     pub footer_crc: u32,
     /// Whether it has control frames of pipelines.
     pub has_pipeline_frames: bool,
+    /// If it has: no pipeline with a higher number has its start or a snapshot in it. Unknown below
+    /// feature level 5.
+    pub newest_pipeline: Option<u64>,
 }
 
 impl Chunk {
@@ -62,11 +68,12 @@ impl Chunk {
         for field in [self.len, self.footer_len, self.footer_crc] {
             out.extend_from_slice(&field.to_be_bytes());
         }
-        out.push(self.has_pipeline_frames.into());
+        out.push(if self.newest_pipeline.is_some() { HAS_NEWEST_PIPELINE } else { self.has_pipeline_frames.into() });
+        out.extend(self.newest_pipeline.into_iter().flat_map(u64::to_be_bytes));
     }
 
     fn decode(fields: &mut FieldReader<'_>) -> Result<Chunk> {
-        Ok(Chunk {
+        let chunk = Chunk {
             first_index: fields.u64()?,
             next_index: fields.u64()?,
             term: fields.u64()?,
@@ -78,8 +85,11 @@ impl Chunk {
             len: fields.u32()?,
             footer_len: fields.u32()?,
             footer_crc: fields.u32()?,
-            has_pipeline_frames: fields.u8()? != 0,
-        })
+            ..Chunk::default()
+        };
+        let flag = fields.u8()?;
+        let newest_pipeline = (flag == HAS_NEWEST_PIPELINE).then(|| fields.u64()).transpose()?;
+        Ok(Chunk { has_pipeline_frames: flag != 0, newest_pipeline, ..chunk })
     }
 }
 
@@ -177,6 +187,13 @@ impl RemoteLog {
     pub fn chunk_of_entry(&self, index: u64) -> Option<&Chunk> {
         let chunk = self.chunks.get(self.chunks.partition_point(|chunk| chunk.next_index <= index))?;
         (chunk.first_index <= index).then_some(chunk)
+    }
+
+    /// An index before which no chunk has the start or a snapshot of this pipeline.
+    pub fn first_index_of_pipeline(&self, pipeline: u64) -> u64 {
+        let is_older =
+            |chunk: &&Chunk| !chunk.has_pipeline_frames || chunk.newest_pipeline.is_some_and(|it| it < pipeline);
+        self.chunks.iter().take_while(is_older).last().map_or(0, |chunk| chunk.next_index)
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
