@@ -49,19 +49,16 @@ fn unconfirmed_claim(node: i32, error: ClaimError) -> Problem {
         detail: detail.to_owned(),
         remedy: remedy.to_owned(),
         command: Some("leat cluster take-over-store".to_owned()),
-        broker: Some(node),
         ..Problem::default()
     }
 }
 
 pub(crate) fn failing_deletions(server: &Server, error: &StoreError) -> Problem {
     Problem {
-        kind: ProblemKind::FailingDeletions,
         severity: Severity::Warning,
         summary: format!("Broker {} cannot delete objects in the object store", server.node_id),
         detail: format!("Expired records and restore points stay in the store: {error}"),
         remedy: "Allow the brokers to delete objects below leat.remote.url. They retry by themselves.".to_owned(),
-        broker: Some(server.node_id),
         ..Problem::default()
     }
 }
@@ -72,7 +69,6 @@ pub(crate) fn report_chunks(server: &Server, damaged: &[(GroupId, Chunk)]) {
     let topics = damaged.iter().filter_map(|(group, _)| Some(&*image.topic_by_id(group.topic_id)?.name));
     let first = damaged.iter().min_by_key(|(group, chunk)| (*group, chunk.first_index));
     let problem = first.map(|(group, chunk)| Problem {
-        kind: ProblemKind::MissingChunks,
         severity: Severity::Critical,
         summary: format!("Broker {node} finds missing or damaged chunks in the object store: {}", damaged.len()),
         detail: format!(
@@ -82,7 +78,6 @@ pub(crate) fn report_chunks(server: &Server, damaged: &[(GroupId, Chunk)]) {
         remedy: "Put the objects back, or give up their records with `leat records delete`: the broker's log has \
                  each name and command. Check the bucket's lifecycle rules."
             .to_owned(),
-        broker: Some(node),
         topics: BTreeSet::from_iter(topics).into_iter().map(str::to_owned).collect(),
         ..Problem::default()
     });
