@@ -20,9 +20,9 @@ const REVOKED_SESSIONS_MAX: usize = 64;
 pub(crate) struct Security {
     #[prost(message, repeated, tag = "1")]
     brokers: Vec<AccessControlChanged>,
-    /// What all brokers enforce. It applies to those that are not listed.
+    /// What the original of a restored cluster enforced. It applies while no broker is listed.
     #[prost(message, required, tag = "2")]
-    common: AccessControl,
+    inherited: AccessControl,
     /// Newest first.
     #[prost(message, repeated, tag = "3")]
     bootstrap_credentials: Vec<CredentialSet>,
@@ -34,11 +34,12 @@ pub(crate) struct Security {
 impl Security {
     /// Each broker of a restored cluster must enforce what any of the original's did.
     pub(super) fn for_new_cluster(&self) -> Security {
-        let common = self.brokers.iter().fold(self.common, |any, broker| AccessControl {
-            authenticates: any.authenticates || broker.enforced.authenticates,
-            authorizes: any.authorizes || broker.enforced.authorizes,
+        let inherited = self.brokers.iter().map(|broker| broker.enforced).reduce(|any, one| AccessControl {
+            authenticates: any.authenticates || one.authenticates,
+            authorizes: any.authorizes || one.authorizes,
         });
-        Security { common, bootstrap_credentials: self.bootstrap_credentials.clone(), ..Security::default() }
+        let inherited = inherited.unwrap_or(self.inherited);
+        Security { inherited, bootstrap_credentials: self.bootstrap_credentials.clone(), ..Security::default() }
     }
 }
 
@@ -46,7 +47,12 @@ impl Image {
     /// What a broker enforced when it last ran. For a new broker, what all others enforce.
     pub fn access_control(&self, node_id: i32) -> AccessControl {
         let listed = self.security.brokers.iter().find(|broker| broker.node_id == node_id);
-        listed.map_or(self.security.common, |broker| broker.enforced)
+        let registered = self.security.brokers.iter().filter(|broker| self.broker(broker.node_id).is_some());
+        let by_all = registered.map(|broker| broker.enforced).reduce(|all, one| AccessControl {
+            authenticates: all.authenticates && one.authenticates,
+            authorizes: all.authorizes && one.authorizes,
+        });
+        listed.map(|broker| broker.enforced).or(by_all).unwrap_or(self.security.inherited)
     }
 
     /// The hashes of the values that `leat.bootstrap.user` has had while the cluster had users.
@@ -64,12 +70,7 @@ impl Image {
         let others = self.brokers().map(|broker| broker.node_id).filter(|node_id| *node_id != record.node_id);
         let others = others.map(|node_id| AccessControlChanged { node_id, enforced: self.access_control(node_id) });
         let brokers: Vec<_> = others.chain([record]).collect();
-        let security = Arc::make_mut(&mut self.security);
-        security.common = AccessControl {
-            authenticates: brokers.iter().all(|broker| broker.enforced.authenticates),
-            authorizes: brokers.iter().all(|broker| broker.enforced.authorizes),
-        };
-        security.brokers = brokers;
+        Arc::make_mut(&mut self.security).brokers = brokers;
         Outcome::Done
     }
 
@@ -106,7 +107,10 @@ mod tests {
         }
         image.change_access_control(AccessControlChanged { node_id: 1, enforced });
         assert_eq!([1, 2, 3].map(|node| image.access_control(node)), [enforced, open, open]);
-        assert_eq!(image.security.for_new_cluster().common, enforced);
+        assert_eq!(image.security.for_new_cluster().inherited, enforced);
+        let mut without_the_open_one = image.clone();
+        without_the_open_one.brokers.remove(&2);
+        assert_eq!(without_the_open_one.access_control(3), enforced);
         image.change_access_control(AccessControlChanged { node_id: 2, enforced });
         assert_eq!(image.access_control(3), enforced);
         image.change_access_control(AccessControlChanged { node_id: 1, enforced: open });

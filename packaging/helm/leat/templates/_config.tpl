@@ -11,7 +11,7 @@
 {{- $hosts := list $name $short (printf "%s.svc" $short) (include "leat.serviceHost" .) (printf "*.%s" (include "leat.podDomain" .)) -}}
 leat.node.id.from.hostname: true
 leat.http.allowed.hosts: {{ concat $hosts .Values.http.allowedHosts | join "," | quote }}
-{{- if .Values.external.domain }}
+{{- if (.Values.external).domain }}
 {{- $protocol := include "leat.protocol" . }}
 listener.security.protocol.map: {{ $protocol }}:{{ $protocol }},EXTERNAL:{{ $protocol }}
 {{- if ne .Values.tls.clientAuth "none" }}
@@ -86,7 +86,7 @@ super.users: {{ prepend .Values.sasl.superUsers (printf "User:%s" .Values.sasl.b
 {{- fail "sasl.enabled needs a first user: set sasl.bootstrapUser.secretName" -}}
 {{- end -}}
 {{- $isSecured := and $tls.secretName $tls.clients (or .Values.sasl.enabled (eq $tls.clientAuth "required")) -}}
-{{- if and .Values.external.domain (not (or $isSecured .Values.external.allowInsecure)) -}}
+{{- if and (.Values.external).domain (not (or $isSecured (.Values.external).allowInsecure)) -}}
 {{- fail "external.domain would publish the brokers without TLS or authentication: enable both, or set external.allowInsecure" -}}
 {{- end -}}
 {{- if and $monitor.basicAuthSecretName (not $tls.secretName) -}}

@@ -1,4 +1,4 @@
-{{- $external := .Values.external -}}
+{{- $external := .Values.external | default dict -}}
 {{- $name := include "leat.fullname" . -}}
 {{- if $external.domain -}}
 {{- /* Clients bootstrap through the first service, and then connect to each broker's own. */ -}}

@@ -1,5 +1,5 @@
 {{- $name := include "leat.fullname" . -}}
-{{- if .Values.recovery.args -}}
+{{- if (.Values.recovery).args -}}
 {{- if lt (int .Values.recovery.broker) 0 }}{{ fail "recovery.args needs recovery.broker: the id of the stopped broker" }}{{ end -}}
 # Runs one command on a stopped broker's volume. It lacks the brokers' labels, so no service selects it.
 apiVersion: v1

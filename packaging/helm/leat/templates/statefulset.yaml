@@ -1,7 +1,7 @@
 {{- $name := include "leat.fullname" . -}}
 {{- $host := printf "$(POD_NAME).%s" (include "leat.podDomain" .) -}}
 {{- $protocol := include "leat.protocol" . -}}
-{{- $external := .Values.external -}}
+{{- $external := .Values.external | default dict -}}
 {{- $annotations := dict "checksum/config" (include "leat.properties" . | sha256sum) -}}
 {{- /* A scraper that follows annotations has no credentials. */ -}}
 {{- if and .Values.metrics.annotations (or .Values.metrics.open (not (or .Values.sasl.enabled (eq .Values.tls.clientAuth "required")))) -}}

@@ -91,6 +91,8 @@ def validate(directory: Path) -> None:
         for manifest in (manifest for (kind, _), manifest in render(values).items() if kind != "ServiceMonitor"):
             for kubernetes in KUBERNETES_VERSIONS:
                 kubernetes_validate.validate(manifest, kubernetes, strict=True)
+    # `helm upgrade --reuse-values` omits the defaults that the previous chart lacked.
+    assert render(PLAINTEXT | {"external": None, "recovery": None}) == render(PLAINTEXT)
     for values, message in INVALID:
         expect_failure(lambda: render(values), message)
 
