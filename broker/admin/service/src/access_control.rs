@@ -54,9 +54,9 @@ pub async fn store(server: &Server) -> bool {
     if image.level() < INTEGRITY_LEVEL {
         return false;
     }
-    let (enforced, mut records) = (enforced(&config), Vec::<Record>::new());
-    if image.access_control(node_id) != enforced {
-        records.push(Kind::AccessControlChanged(AccessControlChanged { node_id, enforced }).into());
+    let (change, mut records) = (AccessControlChanged { node_id, enforced: enforced(&config) }, Vec::<Record>::new());
+    if image.needs_access_control_record(change) {
+        records.push(Kind::AccessControlChanged(change).into());
     }
     if image.has_users() {
         records.extend(unused_bootstrap_credential(&config, &image).map(|it| Kind::BootstrapPasswordUsed(it).into()));

@@ -55,6 +55,15 @@ impl Image {
         listed.map(|broker| broker.enforced).or(by_all).unwrap_or(self.security.inherited)
     }
 
+    /// Whether a broker must commit this record. A secured one is always listed, since the others
+    /// may be removed. A cluster that was never secured lists none.
+    pub fn needs_access_control_record(&self, record: AccessControlChanged) -> bool {
+        match record.enforced == AccessControl::default() {
+            true => self.access_control(record.node_id) != record.enforced,
+            false => !self.security.brokers.contains(&record),
+        }
+    }
+
     /// The hashes of the values that `leat.bootstrap.user` has had while the cluster had users.
     pub fn bootstrap_credentials(&self) -> &[CredentialSet] {
         &self.security.bootstrap_credentials
@@ -113,6 +122,8 @@ mod tests {
         assert_eq!(without_the_open_one.access_control(3), enforced);
         image.change_access_control(AccessControlChanged { node_id: 2, enforced });
         assert_eq!(image.access_control(3), enforced);
+        let is_needed = |node_id| image.needs_access_control_record(AccessControlChanged { node_id, enforced });
+        assert_eq!([2, 3].map(is_needed), [false, true]);
         image.change_access_control(AccessControlChanged { node_id: 1, enforced: open });
         assert_eq!([1, 2].map(|node| image.access_control(node)), [open, enforced]);
         assert_eq!(Image::from_snapshot(&image.to_snapshot()), Ok(image));
