@@ -143,7 +143,7 @@ fn a_move_repairs_the_retained_replica_before_it_drops_the_others() {
     if skip_unless_leat("a_move_repairs_the_retained_replica_before_it_drops_the_others") {
         return;
     }
-    let cluster = Cluster::start(3, &NO_SCRUBBER);
+    let mut cluster = Cluster::start(3, &NO_SCRUBBER);
     for (topic, nodes) in [("follower", [1, 2, 3]), ("leader", [2, 1, 3])] {
         fill(&cluster, topic, &nodes, "delete");
         let files = segments_on(&cluster, 2, topic);
@@ -157,6 +157,16 @@ fn a_move_repairs_the_retained_replica_before_it_drops_the_others() {
         wait_for_all_records(&cluster, 2, topic);
     }
     wait_until("health reports that the scrubber is off", || has_problem(&cluster, "unverified_replicas"));
+
+    fill(&cluster, "lost", &[1, 2, 3], "delete");
+    cluster.kill(3);
+    let removed = segments_on(&cluster, 2, "lost").remove(1);
+    fs::remove_file(&removed).unwrap();
+    wait_until("the move starts", || reassign(&mut cluster.connect(1), "lost", 0, Some(vec![1, 2])) == ErrorCode::NONE);
+    wait_until("the move ends", || {
+        describe_topic(&mut cluster.connect(1), "lost").partitions[0].replica_nodes == [1, 2]
+    });
+    assert!(removed.exists());
 }
 
 #[test]

@@ -578,7 +578,7 @@ broker_keys! {
         "Health checks warn of a broker whose volume has less than this share free, and less than 20 GiB; 0 is never.",
         "On a large volume, 20 GiB leave time to act.";
     leat_scrub_bytes_per_second: u64 = "leat.scrub.bytes.per.second", long(0), Bytes, Some("8388608"), Dynamic,
-        "The maximum rate at which the scrubber reads this broker's logs to find damage; 0 turns it off. Replicas are still verified before a move drops others.",
+        "The maximum rate at which the scrubber reads this broker's logs to find damage; 0 turns it off. Unless it is off, followers also read what their leaders' scrubbers compare. Replicas are always verified before a move drops others.",
         "8 MiB is a small share of any disk, and covers 5 TB in a week.";
     leat_scrub_interval_ms: u64 = "leat.scrub.interval.ms", long(1), Ms, Some("604800000"), Dynamic,
         "The longest time between the starts of two passes of the scrubber. Short passes repeat sooner. Health checks report a pass that takes longer.",

@@ -582,7 +582,7 @@ impl OpenReplica {
         }
         let ids = |replicas: &[leat_metadata::Replica]| replicas.iter().map(|replica| replica.id).collect();
         let target = Members { voters: ids(&placement.replicas), learners: ids(&placement.observers) };
-        if self.awaits_verification(partition.group, &placement.replicas, &target, context) {
+        if self.awaits_verification(partition.group, &placement, &target, context) {
             return;
         }
         let Some(committed) = self.replica.completed_change(&target) else {

@@ -16,12 +16,19 @@ pub(super) struct Comparison<'a> {
     server: &'a Arc<Server>,
     partition: &'a Partition,
     /// Whether replicas differ, and no majority shows which is right.
-    pub(super) is_unresolved: bool,
+    is_unresolved: bool,
+    /// Whether a replica did not return a checksum.
+    is_partial: bool,
 }
 
 impl<'a> Comparison<'a> {
     pub(super) fn new(server: &'a Arc<Server>, partition: &'a Partition) -> Self {
-        Self { server, partition, is_unresolved: false }
+        Self { server, partition, is_unresolved: false, is_partial: false }
+    }
+
+    /// `None` if the comparison was inconclusive. A follower leaves the verdict to its leader.
+    pub(super) fn has_diverged(&self) -> Option<bool> {
+        (self.is_unresolved || !self.is_partial).then_some(self.is_unresolved)
     }
 
     pub(super) async fn add(&mut self, digest: &Digest) {
@@ -40,6 +47,7 @@ impl<'a> Comparison<'a> {
         for &node in nodes.iter().filter(|node| **node != server.node_id && alive.contains_key(node)) {
             checksums.extend(self.call(node, request).await.map(|checksum| (node, checksum)));
         }
+        self.is_partial |= checksums.len() < nodes.len();
         if checksums.iter().all(|(_, checksum)| *checksum == digest.checksum) {
             return;
         }
@@ -63,10 +71,11 @@ impl<'a> Comparison<'a> {
 }
 
 /// Returns the checksum of the local replica's entries. Fails unless it has applied them and still
-/// has them, uncompacted.
+/// has them, uncompacted, or if the scrubber is off.
 pub async fn handle_comparison(server: &Arc<Server>, request: CompareEntries) -> Result<u64, ApiError> {
     let checksum = server.run_blocking(move |server| {
-        let partition = server.partition_of(request.group.into())?;
+        let partition =
+            server.partition_of(request.group.into()).filter(|_| server.config().leat_scrub_bytes_per_second > 0)?;
         let (reader, entries) = (partition.reader()?, request.first_index..request.next_index);
         let is_applied = !entries.is_empty() && entries.end <= partition.applied() + 1;
         if partition.state() != State::Open || partition.is_recovering() || !is_applied {

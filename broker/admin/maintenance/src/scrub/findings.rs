@@ -23,7 +23,8 @@ pub(super) struct Findings {
 }
 
 impl Findings {
-    pub(super) fn record(&mut self, partition: &Partition, is_unreadable: bool, has_diverged: bool) {
+    pub(super) fn record(&mut self, partition: &Partition, is_unreadable: bool, has_diverged: Option<bool>) {
+        let has_diverged = has_diverged.unwrap_or_else(|| self.diverged.contains_key(&partition.group));
         for (replicas, is_affected) in [
             (&mut self.unreadable, is_unreadable),
             (&mut self.diverged, has_diverged),

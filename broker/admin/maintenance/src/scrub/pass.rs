@@ -21,6 +21,10 @@ const START_DELAY: Duration = Duration::from_secs(5);
 const PERIOD_FACTOR: u32 = 10;
 const PERIOD_MIN: Duration = Duration::from_secs(30);
 
+/// A repair reuses the segments that were not verified yet, so a replaced log is verified again. The
+/// limit keeps one failing log from starving the others.
+const ATTEMPTS_MAX: usize = 16;
+
 const CURSOR_SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) struct Scrubber {
@@ -73,8 +77,15 @@ impl Scrubber {
             let has_log =
                 |it: &Arc<Partition>| it.state() != State::Closed || server.directory.join(it.dir_name()).exists();
             if let Some(partition) = server.partition_of(group).filter(has_log) {
-                let offset = if group == first.group { first.offset } else { 0 };
-                self.scrub(&partition, Cursor { group, offset, ..first }).await;
+                let mut offset = if group == first.group { first.offset } else { 0 };
+                for _ in 0..ATTEMPTS_MAX {
+                    let log_id = partition.log_id();
+                    self.scrub(&partition, Cursor { group, offset, ..first }).await;
+                    if partition.log_id() == log_id || partition.is_removed() {
+                        break;
+                    }
+                    offset = 0;
+                }
             }
             if !self.is_enabled() {
                 return;
@@ -102,7 +113,7 @@ impl Scrubber {
             let rate = || server.config().leat_scrub_bytes_per_second;
             pace(&mut self.throttle, step.bytes.max(STEP_COST_BYTES_MIN), rate).await;
         }
-        self.findings.record(partition, scrub.has_failed, comparison.is_unresolved);
+        self.findings.record(partition, scrub.has_failed, comparison.has_diverged());
     }
 
     pub(super) fn save_cursor(&mut self) {
