@@ -1,7 +1,11 @@
 //! Whether this broker is fenced: unable to follow the cluster, so that clients should use another.
 //! No guarantee depends on this state; Raft alone decides what a partition may acknowledge.
 
+use std::sync::atomic::AtomicU64;
+use std::time::{Duration, Instant};
+
 use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
 
 /// Why a broker is fenced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -13,15 +17,39 @@ pub enum FenceReason {
 }
 
 #[derive(Debug, Default)]
-pub struct Fence(ArcSwapOption<FenceReason>);
+pub struct Fence {
+    reason: ArcSwapOption<FenceReason>,
+    /// The start of the first disk probe since the last one that succeeded.
+    probing_since: Mutex<Option<Instant>>,
+    /// The number of periodic checks so far: a coarse clock that is cheap to read.
+    pub(crate) check_count: AtomicU64,
+}
 
 impl Fence {
     /// `None` unless the broker is fenced.
     pub fn reason(&self) -> Option<FenceReason> {
-        self.0.load().as_deref().copied()
+        self.reason.load().as_deref().copied()
+    }
+
+    /// Runs a periodic write, which reveals a failed disk even if no partition writes.
+    pub fn probe_disk(
+        &self,
+        write: impl FnOnce() -> Result<(), leat_storage::Error>,
+    ) -> Result<(), leat_storage::Error> {
+        self.probing_since.lock().get_or_insert_with(Instant::now);
+        let result = write();
+        if result.as_ref().err().is_none_or(|error| error.is_full()) {
+            *self.probing_since.lock() = None;
+        }
+        result
+    }
+
+    /// Whether disk probes have been hanging or failing for longer than `timeout`.
+    pub(crate) fn is_disk_probe_overdue(&self, timeout: Duration) -> bool {
+        self.probing_since.lock().is_some_and(|since| since.elapsed() > timeout)
     }
 
     pub(crate) fn set(&self, reason: Option<FenceReason>) {
-        self.0.store(reason.map(Into::into));
+        self.reason.store(reason.map(Into::into));
     }
 }

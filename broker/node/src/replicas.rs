@@ -1,6 +1,7 @@
 //! Finds and opens the local replica that a client's request is for.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use leat_metadata::Topic;
 use leat_protocol::ErrorCode;
@@ -19,10 +20,22 @@ impl Server {
         self.partitions.get(topic.id, index).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
     }
 
-    /// The brokers whose replicas keep up with a partition's leader. Only these are given consumers.
-    pub fn read_replicas(&self, group: GroupId) -> impl Iterator<Item = i32> {
-        let in_sync = self.leader_of(group).into_iter().flat_map(|report| report.in_sync);
-        in_sync.filter(move |node| self.peers.alive().contains_key(node) && self.peers.can_lead(*node, group))
+    /// The first accepted broker whose replica keeps up with a partition's leader. Only these are
+    /// given consumers.
+    pub fn find_read_replica(&self, group: GroupId, accept: impl Fn(i32) -> bool) -> Option<i32> {
+        let (in_sync, alive) = (self.leader_of(group)?.in_sync, self.peers.alive());
+        in_sync.into_iter().find(|&node| accept(node) && alive.contains_key(&node) && self.peers.can_lead(node, group))
+    }
+
+    /// The lookup takes locks, so a positive result is reused until the next check of the fence.
+    fn is_read_replica(&self, partition: &Partition) -> bool {
+        let now = self.peers.fence.check_count.load(Ordering::Relaxed);
+        if now < partition.read_replica_until.load(Ordering::Relaxed) {
+            return true;
+        }
+        let keeps_up = self.find_read_replica(partition.group, |node| node == self.node_id).is_some();
+        partition.read_replica_until.store(now + u64::from(keeps_up), Ordering::Relaxed);
+        keeps_up
     }
 
     /// Whether the local follower may serve a fetch. One that does not keep up serves the records
@@ -30,7 +43,7 @@ impl Server {
     pub fn serves_follower_fetch(&self, partition: &Partition, has_records: bool) -> bool {
         partition.leader().0 != NO_LEADER
             && self.peers.fence.reason() != Some(FenceReason::DiskFailed)
-            && (has_records || self.read_replicas(partition.group).any(|node| node == self.node_id))
+            && (has_records || self.is_read_replica(partition))
     }
 
     /// Opens a replica if it is closed, and checks that it can serve requests.

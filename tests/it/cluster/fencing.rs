@@ -116,3 +116,16 @@ async fn a_broker_with_a_hung_disk_releases_its_consumers_and_its_idle_partition
     wait_until("it serves again", || is_redirected() && fetch_from_rack_c(3).0 == ErrorCode::NONE);
     wait_until("it is ready again", || probe(&cluster, 3, "/readyz"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs strace and permission to trace"]
+async fn an_idle_broker_notices_that_its_disk_hangs() {
+    if skip_unless_leat("an_idle_broker_notices_that_its_disk_hangs") {
+        return;
+    }
+    let cluster = Cluster::builder(1).timeouts(2_000, 3_000).start();
+    let hung_disk = cluster.slow_disk(1, 600_000);
+    wait_until_fenced(&cluster, 1, "disk", 1);
+    drop(hung_disk);
+    wait_until("it is ready again", || probe(&cluster, 1, "/readyz"));
+}

@@ -1,6 +1,7 @@
 //! Fences this broker while it has no majority or no working disk, and reports that and its broken
 //! links to health checks.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use leat_cluster_api::{Problem, ProblemKind, Severity};
@@ -11,8 +12,11 @@ use crate::server::Server;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How long a disk must stay stalled. Slow syncs that do complete then never fence a broker.
+/// How long a disk must stay stalled without completing any sync.
 const DISK_FAULT_MIN: Duration = Duration::from_secs(5);
+
+/// Together with [`DISK_FAULT_MIN`], it exceeds the time between probes, so one error is tolerated.
+const DISK_PROBE_TIMEOUT: Duration = Duration::from_secs(8);
 
 impl Server {
     /// Runs until the future is dropped. Needs neither a shard nor the disk to respond.
@@ -20,8 +24,11 @@ impl Server {
         // Checks are counted instead of time: after a pause of this process, its peers only seem down.
         let mut failed_checks = 0;
         loop {
+            let sync_count = self.metrics.syncs.get_sample_count();
             tokio::time::sleep(CHECK_INTERVAL).await;
-            let fault = if self.is_serving() { self.detect_fault() } else { None };
+            self.peers.fence.check_count.fetch_add(1, Ordering::Relaxed);
+            let has_synced = self.metrics.syncs.get_sample_count() > sync_count;
+            let fault = if self.is_serving() { self.detect_fault(has_synced) } else { None };
             failed_checks = if fault.is_some() { failed_checks + 1 } else { 0 };
             let reason = fault.filter(|fault| CHECK_INTERVAL * failed_checks > self.fence_delay(*fault));
             if reason != self.peers.fence.reason() {
@@ -31,15 +38,18 @@ impl Server {
         }
     }
 
-    fn detect_fault(&self) -> Option<FenceReason> {
-        if self.metadata.state() == State::Offline {
+    /// A disk that has synced anything since the last check is at most overloaded.
+    fn detect_fault(&self, has_synced: bool) -> Option<FenceReason> {
+        let is_metadata_offline = self.metadata.state() == State::Offline;
+        if is_metadata_offline || self.peers.fence.is_disk_probe_overdue(DISK_PROBE_TIMEOUT) {
             // The other brokers must not return leadership to this one.
             self.peers.set_disk_stalled(self.node_id);
         }
         if !self.metadata.placement().has_majority(|node| self.peers.alive().contains_key(&node)) {
             return Some(FenceReason::NoMajority);
         }
-        (self.peers.is_disk_stalled(self.node_id) && !self.is_disk_full()).then_some(FenceReason::DiskFailed)
+        let is_stalled = self.peers.is_disk_stalled(self.node_id) && !has_synced && !self.is_disk_full();
+        (is_stalled || is_metadata_offline).then_some(FenceReason::DiskFailed)
     }
 
     /// A full disk still serves reads, and the requests that free its space.

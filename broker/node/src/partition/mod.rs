@@ -104,6 +104,8 @@ pub struct Partition {
     /// The leader and its epoch, packed into one word so that they are read atomically.
     leadership: AtomicU64,
     leader_ready: AtomicBool,
+    /// The check of the fence until which this follower is known to keep up with its leader.
+    pub(crate) read_replica_until: AtomicU64,
     disk_full: AtomicBool,
     recovering: AtomicBool,
     rolled_back: AtomicBool,
@@ -158,6 +160,7 @@ impl Partition {
             applied_changed: Notify::new(),
             leadership: AtomicU64::new(pack_leadership(leader, leader_epoch)),
             leader_ready: AtomicBool::new(leader == node_id),
+            read_replica_until: AtomicU64::new(0),
             disk_full: AtomicBool::new(false),
             recovering: AtomicBool::new(false),
             rolled_back: AtomicBool::new(false),

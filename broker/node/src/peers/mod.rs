@@ -95,6 +95,8 @@ pub struct Peers {
     addresses: Mutex<Addresses>,
     addresses_changed: Notify,
     routes: Mutex<Routes>,
+    /// Notifies all probes of a change of the live nodes.
+    probe_trigger: Notify,
     /// The relay of each node whose direct link is broken.
     relays: watch::Sender<BTreeMap<i32, i32>>,
     /// The live nodes and their incarnations, including this node.
@@ -163,6 +165,7 @@ impl Peers {
             addresses_changed: Notify::new(),
             routes: Mutex::new(Routes::new(liveness_timeout)),
             relays: watch::Sender::default(),
+            probe_trigger: Notify::new(),
             alive,
             alive_changed: Notify::new(),
             disk_stalls: Mutex::default(),
@@ -464,6 +467,7 @@ impl Peers {
         tracing::info!(nodes = ?alive.keys().collect::<Vec<_>>(), "live brokers");
         self.alive.store(Arc::new(alive));
         self.alive_changed.notify_one();
+        self.probe_trigger.notify_waiters();
     }
 
     /// Sends a batch that this broker produced, such as a pipeline's results, to the node that

@@ -19,11 +19,24 @@ pub(super) async fn run(peers: &Peers, node: i32) {
     loop {
         if peers.local.cluster_level.load(Ordering::Relaxed) >= INTEGRITY_LEVEL {
             peers.update_routes(|routes| routes.insert(node));
-            if let Err(error) = send_probes(peers, node).await {
-                tracing::trace!(node, %error, "a probe failed");
+            tokio::select! {
+                result = send_probes(peers, node) => tracing::trace!(node, ?result, "a probe failed"),
+                // The attempt may be waiting for a machine that no longer exists.
+                () = wait_for_return(peers, node) => continue,
             }
         }
         sleep(PROBE_INTERVAL).await;
+    }
+}
+
+/// Waits until a node is alive after it was down, or has restarted.
+async fn wait_for_return(peers: &Peers, node: i32) {
+    loop {
+        let before = peers.alive().get(&node).copied();
+        peers.probe_trigger.notified().await;
+        if peers.alive().get(&node).is_some_and(|incarnation| Some(*incarnation) != before) {
+            return;
+        }
     }
 }
 

@@ -19,7 +19,7 @@ use tokio::task::LocalSet;
 
 use super::control::{self, PEER_HEARTBEAT_INTERVAL};
 use super::frame::{FrameReader, PEER_FRAME_BYTES_MAX, invalid};
-use super::handshake::{self, AcceptedPeer, PeerConnection};
+use super::handshake::{self, PeerConnection};
 use super::leader_cache::LeaderReport;
 use super::snapshot_transfer::{self, SnapshotSource};
 use super::socket::DetachedSocket;
@@ -145,7 +145,8 @@ async fn serve(peers: Arc<Peers>, stream: TcpStream, host: IpAddr, callbacks: Ar
     let accepted_at = Instant::now();
     let received = handshake::receive(stream, &peers.local, &callbacks.registered_directory_id).await;
     let mut peer = received.inspect_err(|error| (callbacks.on_handshake_error)(host, error))?;
-    if peer.purpose == Purpose::Relay {
+    let is_relayed = peer.purpose == Purpose::Relay;
+    if is_relayed {
         let Some(source) = relay::accept(&peers, peer, &callbacks).await? else { return Ok(()) };
         peer = source;
     }
@@ -157,7 +158,11 @@ async fn serve(peers: Arc<Peers>, stream: TcpStream, host: IpAddr, callbacks: Ar
     }
     match peer.purpose {
         Purpose::Query | Purpose::Relay => {}
-        Purpose::Control => serve_control(&peers, peer, accepted_at, &callbacks).await,
+        Purpose::Control => {
+            let address = (!is_relayed).then_some(peer.address);
+            peers.local.liveness.lock().on_connect(peer.connection.node_id, address, accepted_at);
+            serve_control(&peers, peer.connection, accepted_at, &callbacks).await;
+        }
         Purpose::Replication => serve_replication(peer.shard, peer.connection, peers, callbacks),
         Purpose::Snapshot => serve_snapshot(peer.connection, &callbacks).await,
         Purpose::Tunnel => tunnel::serve(peer.connection, &callbacks).await?,
@@ -168,9 +173,13 @@ async fn serve(peers: Arc<Peers>, stream: TcpStream, host: IpAddr, callbacks: Ar
 
 /// Reads a control link until it closes, or the node opens another. A call that a broken link has
 /// delayed must not run after its retry: it could end a producer's next transaction.
-async fn serve_control(peers: &Arc<Peers>, peer: AcceptedPeer, accepted_at: Instant, callbacks: &PeerCallbacks) {
-    let PeerConnection { mut reader, mut writer, node_id, incarnation } = peer.connection;
-    peers.local.liveness.lock().on_connect(node_id, peer.address, accepted_at);
+async fn serve_control(
+    peers: &Arc<Peers>,
+    connection: PeerConnection,
+    accepted_at: Instant,
+    callbacks: &PeerCallbacks,
+) {
+    let PeerConnection { mut reader, mut writer, node_id, incarnation } = connection;
     let is_latest = || peers.local.liveness.lock().is_latest_connection(node_id, accepted_at);
     let (replies, mut reply_receiver) = mpsc::unbounded_channel::<Reply>();
     let writer_task = tokio::task::spawn_local(async move {

@@ -430,7 +430,7 @@ impl<'a> Fetch<'a> {
         if is_in_rack(server.node_id) {
             return None;
         }
-        server.read_replicas(partition.group).find(|node| is_in_rack(*node))
+        server.find_read_replica(partition.group, is_in_rack)
     }
 }
 

@@ -75,7 +75,7 @@ pub fn save(server: &Server) {
         }
         tracked.clone()
     });
-    match incarnations.save(&server.env, &server.directory) {
+    match server.peers.fence.probe_disk(|| incarnations.save(&server.env, &server.directory)) {
         Ok(()) => tracker.set_saved(incarnations.current()),
         Err(error) if error.is_full() => {}
         Err(error) => tracing::warn!(%error, "could not save the broker's incarnation"),

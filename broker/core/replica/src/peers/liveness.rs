@@ -15,9 +15,9 @@ struct LastHeartbeat {
 #[derive(Debug)]
 struct ControlConnection {
     accepted_at: Instant,
-    /// The peer address of the process that opened it.
-    address: String,
-    is_open: bool,
+    /// The peer address of the process that opened it, while the connection shows that this process
+    /// exists: it is open, and not relayed.
+    address: Option<String>,
 }
 
 /// The last heartbeat of each other node, and the latest control connection from it.
@@ -42,9 +42,9 @@ impl Liveness {
 
     /// Records a control connection from a node. A node opens one at a time, so they are accepted
     /// in order, although their handshakes may complete in any.
-    pub fn on_connect(&mut self, node: i32, address: String, accepted_at: Instant) {
+    pub fn on_connect(&mut self, node: i32, address: Option<String>, accepted_at: Instant) {
         if self.is_latest_connection(node, accepted_at) {
-            self.connections.insert(node, ControlConnection { accepted_at, address, is_open: true });
+            self.connections.insert(node, ControlConnection { accepted_at, address });
         }
     }
 
@@ -54,7 +54,7 @@ impl Liveness {
 
     /// Records that the latest control connection from this incarnation of the node was closed.
     pub fn on_disconnect(&mut self, node: i32, incarnation: u64) {
-        self.connections.entry(node).and_modify(|connection| connection.is_open = false);
+        self.connections.entry(node).and_modify(|connection| connection.address = None);
         if let Some(last) = self.heartbeats.get_mut(&node).filter(|last| last.incarnation == incarnation) {
             last.heartbeat_count = 0;
         }
@@ -69,7 +69,8 @@ impl Liveness {
     /// One at another address need not be alive: its open connection shows that it may only hang.
     pub fn other_incarnation_heartbeats(&self, node: i32, incarnation: u64, address: &str) -> Option<u64> {
         let last = self.heartbeats.get(&node)?;
-        let exists = last.is_alive || self.connections.get(&node).is_some_and(|it| it.is_open && it.address != address);
+        let exists = last.is_alive
+            || self.connections.get(&node).and_then(|it| it.address.as_deref()).is_some_and(|it| it != address);
         (last.incarnation != incarnation && exists && last.heartbeat_count > 0).then_some(last.heartbeat_count)
     }
 

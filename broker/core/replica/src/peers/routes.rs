@@ -16,6 +16,10 @@ const REPORT_TTL: Duration = PROBE_INTERVAL.saturating_mul(2);
 /// More reports than fit in [`REPORT_TTL`], during which a node that has stopped is still reported.
 const REPORTS_MIN: u128 = 4;
 
+/// A link that keeps breaking must work for up to 2 to this power times as long as detecting the
+/// break took. After twice that time, its breaks are forgotten.
+const BREAK_COUNT_MAX: u32 = 8;
+
 /// The state of this node's direct link to each other node.
 #[derive(Debug)]
 pub struct Routes {
@@ -32,6 +36,8 @@ struct Link {
     report_counts: BTreeMap<i32, u128>,
     /// The number of responses since the link was last found broken.
     response_count: u128,
+    /// How often the link has recently broken.
+    break_count: u32,
     relay: Option<i32>,
 }
 
@@ -63,8 +69,11 @@ impl Routes {
         link.report_counts.clear();
         link.response_count += 1;
         // Each change of route closes connections, so a link must first prove to be stable.
-        if !has_working_relay || link.response_count >= 2 * threshold {
+        if !has_working_relay || link.response_count >= threshold << link.break_count {
             link.relay = None;
+        }
+        if link.response_count >= threshold << (BREAK_COUNT_MAX + 1) {
+            link.break_count = 0;
         }
     }
 
@@ -99,6 +108,7 @@ impl Link {
         let count = self.report_counts.entry(reporter).or_default();
         *count += 1;
         if *count >= threshold {
+            self.break_count = (self.break_count + u32::from(self.relay.is_none())).min(BREAK_COUNT_MAX);
             self.relay = self.relay.filter(|relay| self.report_counts.contains_key(relay)).or(Some(reporter));
             self.report_counts.clear();
             self.response_count = 0;
@@ -130,5 +140,8 @@ mod tests {
         assert_eq!(relay_after(8, &[4], &[2]), Some(4), "a failed relay is replaced");
         assert_eq!(relay_after(3, &[2, 4], &[2]), Some(4), "the link may fail again");
         assert_eq!(relay_after(5, &[2, 4], &[2]), None);
+        assert_eq!(relay_after(4, &[4], &[2]), Some(4));
+        assert_eq!(relay_after(8, &[2, 4], &[2]), Some(4), "a link that flaps has to work for longer");
+        assert_eq!(relay_after(8, &[2, 4], &[2]), None);
     }
 }
