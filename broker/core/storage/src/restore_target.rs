@@ -171,17 +171,19 @@ pub fn substitute_chunk(group: GroupId, lost: &Chunk, frames: &[u8]) -> Result<(
     let previous = (lost.first_index.saturating_sub(1), 0);
     let header = first_header(identity, lost.base_offset, previous, Bytes::new(), lost.written_ms);
     let mut object = [&header[..], frames].concat();
-    let footer = Footer::index(&object, header.len(), lost.first_index, BLOCK_BYTES)
-        .map_err(|what| Error::Remote { object: lost.name(), what })?
-        .encode(i32::try_from(lost.term).unwrap_or(i32::MAX));
+    let index = Footer::index(&object, header.len(), lost.first_index, BLOCK_BYTES)
+        .map_err(|what| Error::Remote { object: lost.name(), what })?;
+    let has_pipeline_frames = index.blocks.iter().any(|block| block.first_pipeline_index.is_some());
+    let footer = index.encode(i32::try_from(lost.term).unwrap_or(i32::MAX));
     object.extend_from_slice(&footer);
     let chunk = Chunk {
         nonce: lost.nonce.wrapping_add(1),
-        max_timestamp: -1,
+        max_timestamp: index.blocks.iter().map(|block| block.max_timestamp).max().unwrap_or(-1),
         len: object.len() as u32,
         footer_len: footer.len() as u32,
         footer_crc: crc32fast::hash(&footer),
-        has_pipeline_frames: false,
+        has_pipeline_frames,
+        newest_pipeline: lost.newest_pipeline.filter(|_| has_pipeline_frames),
         ..*lost
     };
     let object = Bytes::from(object);

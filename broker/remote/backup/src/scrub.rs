@@ -17,8 +17,9 @@ use crate::verify::{MISSING, Verifier};
 use crate::{Error, PointId, Result, layout};
 
 /// The pause after a pass is this many times `remote.log.manager.task.interval.ms`, ten minutes by
-/// default, or this many times the duration of the pass if that is longer.
+/// default, or this many times the duration of the pass beyond [`SHORT_PASS`] if that is longer.
 const PAUSE_FACTOR: u32 = 20;
+const SHORT_PASS: Duration = Duration::from_secs(2);
 
 /// What a pass downloads of pieces and chunks that are not suspected: below 1 MiB/s by default.
 const PASS_BYTES_MAX: u64 = 512 << 20;
@@ -36,7 +37,7 @@ pub(crate) struct Scrub {
     newest: Cell<Option<PointId>>,
     /// One corrupt piece or chunk of each restore point, which the next pass reads in any case.
     suspects: RefCell<HashSet<String>>,
-    /// The result of the last complete pass.
+    /// The result of the last complete pass, and of the verifications since.
     damage: RefCell<BTreeMap<PointId, Vec<DamagedObject>>>,
 }
 
@@ -56,7 +57,10 @@ impl Scrub {
     /// Lets the health follow an operator's verification at once.
     pub(crate) fn on_verified(&self, result: &Verification) {
         self.suspect(&result.damaged);
-        if result.damaged_count > 0 || !self.damage.borrow().is_empty() {
+        if let Some(id) = result.id.parse::<PointId>().ok().filter(|_| result.damaged_count > 0) {
+            self.damage.borrow_mut().insert(id, result.damaged.clone());
+        }
+        if !self.damage.borrow().is_empty() {
             self.request_pass();
         }
     }
@@ -103,7 +107,8 @@ async fn run_passes(service: &Service) {
             true
         });
         server.problems.set(ProblemKind::DamagedRestorePoints, problem(&scrub.damage.borrow()));
-        let (pause, ended_at) = (interval.max(started_at.elapsed()).saturating_mul(PAUSE_FACTOR), Instant::now());
+        let excess = started_at.elapsed().saturating_sub(SHORT_PASS);
+        let (pause, ended_at) = (interval.max(excess).saturating_mul(PAUSE_FACTOR), Instant::now());
         // A cluster without backups sends no further requests.
         let is_time = || ended_at.elapsed() >= pause && (has_points || scrub.newest.get().is_some());
         while !scrub.is_due.take() && !is_time() {
@@ -116,6 +121,10 @@ async fn run_passes(service: &Service) {
 #[derive(Default)]
 struct Cycle {
     passes: u64,
+    /// What the last pass has left for later ones.
+    unread_bytes: u64,
+    /// Whether the store failed a read of the last pass.
+    has_failed: bool,
     /// The modification times of the objects that were read and are intact, by name.
     intact: HashMap<String, i64>,
 }
@@ -139,10 +148,15 @@ impl Cycle {
     async fn check_points(&mut self, service: &Service, ids: &[PointId]) -> Result<Vec<(PointId, Vec<DamagedObject>)>> {
         let (cluster_id, scrub) = (&*service.server.cluster_id, &service.scrub);
         let (budget, intact) = (Cell::new(PASS_BYTES_MAX), RefCell::new(&mut self.intact));
-        let reads = RefCell::new(HashMap::new());
+        let (reads, sizes) = (RefCell::new(HashMap::<String, i64>::new()), RefCell::new(HashMap::<String, u64>::new()));
+        // A random sample, so that every partition has its turn even if the passes never catch up.
+        let share = PASS_BYTES_MAX as f64 / self.unread_bytes.max(PASS_BYTES_MAX) as f64;
+        let had_failed = std::mem::take(&mut self.has_failed);
         let should_read = |object: &Object| {
+            let is_first_use = sizes.borrow_mut().insert(object.name.clone(), object.size).is_none();
             let is_unread = intact.borrow().get(&object.name) != Some(&object.modified_ms);
-            let should_read = (is_unread && budget.get() > 0) || scrub.suspects.borrow().contains(&object.name);
+            let is_sampled = is_first_use && is_unread && budget.get() > 0 && rand::random::<f64>() < share;
+            let should_read = is_sampled || scrub.suspects.borrow().contains(&object.name);
             if should_read {
                 budget.set(budget.get().saturating_sub(object.size));
                 intact.borrow_mut().remove(&object.name);
@@ -164,15 +178,31 @@ impl Cycle {
                     result.damaged
                 }
                 Err(Error::UnknownPoint { .. }) => continue,
-                Err(error @ Error::Store(_)) => return Err(error),
+                Err(error @ Error::Store(_)) => {
+                    // If it fails again, an object may be archived, or on a bad disk.
+                    self.has_failed = true;
+                    scrub
+                        .suspects
+                        .borrow_mut()
+                        .extend(reads.into_keys().filter(|name| error.to_string().contains(name.as_str())));
+                    if !had_failed {
+                        return Err(error);
+                    }
+                    manifest_damage(cluster_id, id, error)
+                }
                 Err(error) => manifest_damage(cluster_id, id, error),
             };
             scrub.suspect(&damaged);
             damage.extend((!damaged.is_empty()).then_some((id, damaged)));
         }
+        let sizes = sizes.take();
+        self.intact.retain(|name, _| sizes.contains_key(name));
+        self.unread_bytes =
+            sizes.iter().filter(|(name, _)| !self.intact.contains_key(*name)).map(|(_, size)| *size).sum();
         self.passes += 1;
-        if self.passes >= CYCLE_PASSES_MIN && budget.get() > 0 {
-            *self = Cycle::default();
+        if self.passes >= CYCLE_PASSES_MIN && self.unread_bytes < PASS_BYTES_MAX {
+            self.passes = 0;
+            self.intact.clear();
         }
         Ok(damage)
     }
@@ -194,8 +224,11 @@ fn problem(damage: &BTreeMap<PointId, Vec<DamagedObject>>) -> Option<Problem> {
             1 => "1 restore point is damaged or incomplete".to_owned(),
             count => format!("{count} restore points are damaged or incomplete"),
         },
-        detail: format!("Objects are missing or damaged in {}. A restore can fail, or lack records.", ids.join(", ")),
-        remedy: "Put the objects back, or take a new restore point and delete the damaged ones.".to_owned(),
+        detail: format!(
+            "Objects are missing, damaged or unreadable in {}. A restore can fail, or lack records.",
+            ids.join(", ")
+        ),
+        remedy: "Put the objects back, or run `leat backup --full` and delete the damaged points.".to_owned(),
         command: Some(format!("leat backup verify {newest}")),
         topics: topics.into_iter().take(NAMES_MAX).map(str::to_owned).collect(),
         ..Problem::default()

@@ -239,6 +239,12 @@ fn print(summary: &Summary, command: &[String], options: &Options) -> Result<()>
     if !summary.omissions.is_empty() {
         report!("Warning: consumers skip these offsets. Recreate the pipelines that read or write these topics.");
     }
+    if summary.omissions.iter().any(|omission| omission.topic == "__consumer_offsets") {
+        report!(
+            "Warning: groups may have earlier offsets, or none. An offset whose transaction has lost its commit \
+             marker blocks read_committed consumers; give those a new group id."
+        );
+    }
     if !summary.expiring_topics.is_empty() {
         report!(
             "Warning: retention will delete expired records of {}. To keep them, start the brokers with --set \

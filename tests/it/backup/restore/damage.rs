@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::{back_up, fails, file_name, files, notices, ok, ok_with_input, only_prefix, run, strs};
 use crate::harness::{Cluster, Partition, Process, TransactionalProducer, batch, wait_until};
-use crate::tiering::fixture::{Bucket, TieredBroker, fill, wait_until_only_remote};
+use crate::tiering::fixture::{Bucket, TieredBroker, fill, wait_until_only_remote, wait_until_uploaded};
 
 const PROBLEM: &str = "damaged_restore_points";
 
@@ -170,6 +170,38 @@ fn transactions_keep_their_outcome_if_their_markers_are_lost() {
     let added = restored.add();
     ok(&restored.bootstrap(), &format!("cluster move {topic} --replicas {added} --execute"));
     assert_eq!(offsets(&restored.address(added), topic), [1, 5]);
+}
+
+#[test]
+fn records_that_are_in_both_a_piece_and_a_chunk_survive_the_loss_of_either() {
+    // Only full chunks are uploaded, so the segment is not wholly remote.
+    let broker = TieredBroker::start(&["leat.remote.upload.interval.ms=3600000"]);
+    let mut both = broker.topic("both", &[("segment.bytes", "1048576"), ("local.retention.bytes", "-2")]);
+    fill(&mut both, 20);
+    wait_until_uploaded(&mut both, 10);
+    let (bootstrap, topic, url) = (&broker.target().bootstrap(), &both.topic, broker.bucket.path().display());
+    back_up(bootstrap);
+    let [piece, chunk] = ["piece", "chunk"].map(|kind| super::largest(broker.bucket.path(), kind));
+    let intact = fs::read(&piece).unwrap();
+    let restore_cluster = || {
+        let (own, directory) = (Bucket::new(), tempfile::tempdir().unwrap());
+        let (settings, data) = (own.settings(&[]), directory.path().join("data"));
+        let restore = format!("restore --from {url} --data-dir {} --set {} --skip-lost", data.display(), settings[0]);
+        let kept = unlisted(&notices("", &restore), topic, 20);
+        assert!(file_name(&object_with(own.path(), "5....")).ends_with(".chunk"));
+        let restored = Process::start(&data, "127.0.0.1:0", &strs(&settings));
+        assert_eq!(offsets(&restored.target.bootstrap(), topic), kept);
+        kept
+    };
+    replace(&piece, None);
+    let listed = notices(bootstrap, &format!("restore --topic {topic} --as copy --skip-lost"));
+    let kept = unlisted(&listed, topic, 20);
+    assert!(kept.len() >= 10 && offsets(bootstrap, "copy") == kept, "{listed}");
+    drop(broker.cluster);
+    assert_eq!(restore_cluster(), kept);
+    replace(&piece, Some(&intact));
+    replace(&chunk, None);
+    assert_eq!(restore_cluster().len(), 20);
 }
 
 #[test]

@@ -39,6 +39,8 @@ fn another_clusters_topic_needs_its_id_and_with_access_control_the_brokers_conse
     let prefix = only_prefix(other.bucket.path());
     let restore = format!("restore --topic orders --source {}", file_name(&prefix));
     fails(ours, "restore --topic orders", 4, "has no restore points of cluster");
+    let manifest = super::largest(&prefix, "manifest");
+    ok(ours, &format!("restore --topic orders --as named --point {}", manifest.file_stem().unwrap().display()));
     ok(ours, &format!("{restore} --as open"));
 
     ok(theirs, &format!("user add ann --write {}", own.directory(1).with_extension("properties").display()));

@@ -10,6 +10,7 @@
 mod batch;
 pub mod cluster;
 mod error;
+mod object;
 mod point;
 pub mod topic;
 

@@ -6,13 +6,14 @@ use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use leat_object_store::layout;
 use leat_storage::restore_target::substitute_chunk;
-use leat_storage::{Checkpoint, Chunk, GroupId, RemoteLog};
+use leat_storage::{Chunk, RemoteLog};
 
 use super::Context;
-use super::filler::LostEntries;
-use crate::PartitionEntry;
+use super::frames::FrameWriter;
 use crate::piece::read_chunk;
+use crate::restore::object::LogObject;
 use crate::restore::{Error, Result};
+use crate::{PartitionEntry, PartitionSnapshot};
 
 const CONCURRENT_COPIES: usize = 16;
 
@@ -24,13 +25,13 @@ pub(super) const MEMORY_BYTES_MAX: u32 = 256 << 20;
 pub(super) async fn restore(
     context: &Context<'_>,
     entry: &PartitionEntry,
-    checkpoint: &Checkpoint,
+    snapshot: &PartitionSnapshot,
     copies: bool,
     advance: &dyn Fn(u64),
 ) -> Result<RemoteLog> {
     let Context { source, destination, manifest, cluster_id, .. } = context;
     let mut existing = HashMap::new();
-    if copies && !checkpoint.remote.is_empty() {
+    if copies && !snapshot.checkpoint.remote.is_empty() {
         let objects = destination.list(&layout::partition(cluster_id, entry.group)).await?;
         existing.extend(objects.into_iter().map(|object| (object.name, object.size)));
     }
@@ -39,8 +40,8 @@ pub(super) async fn restore(
         let from = layout::chunk(&manifest.cluster_id, entry.group, original);
         let (chunk, substitute) = match context.losses.reason(entry, &from) {
             Some(reason) => {
-                context.omit(entry.omission(Some(original.base_offset..original.end_offset), reason));
-                substitute(entry.group, original, checkpoint).map(|(chunk, object)| (chunk, Some(object)))?
+                let (chunk, object) = substitute(context, entry, snapshot, original, &reason).await?;
+                (chunk, Some(object))
             }
             None => (*original, None),
         };
@@ -61,7 +62,8 @@ pub(super) async fn restore(
         advance(if copies { original.len.into() } else { 0 });
         Ok(chunk)
     };
-    let chunks = stream::iter(checkpoint.remote.chunks()).map(|chunk| restore_one(chunk)).buffered(CONCURRENT_COPIES);
+    let chunks =
+        stream::iter(snapshot.checkpoint.remote.chunks()).map(|chunk| restore_one(chunk)).buffered(CONCURRENT_COPIES);
     let mut list = RemoteLog::default();
     match chunks.try_collect::<Vec<Chunk>>().await?.into_iter().all(|chunk| list.add(chunk, chunk.base_offset)) {
         true => Ok(list),
@@ -69,12 +71,20 @@ pub(super) async fn restore(
     }
 }
 
-fn substitute(group: GroupId, lost: &Chunk, checkpoint: &Checkpoint) -> Result<(Chunk, Bytes)> {
-    let (indexes, offsets) = (lost.first_index..lost.next_index, lost.base_offset..lost.end_offset);
-    let mut frames = Vec::new();
-    LostEntries { indexes, offsets, terms: (0, i32::MAX) }.fill(checkpoint, |frame| {
+async fn substitute(
+    context: &Context<'_>,
+    entry: &PartitionEntry,
+    snapshot: &PartitionSnapshot,
+    lost: &Chunk,
+    reason: &str,
+) -> Result<(Chunk, Bytes)> {
+    let mut frames: Vec<u8> = Vec::new();
+    let mut output = |frame: &[u8]| -> Result<()> {
         frames.extend_from_slice(frame);
         Ok(())
-    })?;
-    Ok(substitute_chunk(group, lost, &frames)?)
+    };
+    let mut writer = FrameWriter::new(context, entry, snapshot, lost.base_offset, 0, &mut output);
+    writer.write_lost(LogObject::Chunk(lost), reason).await?;
+    writer.fill_until(lost.end_offset)?;
+    Ok(substitute_chunk(entry.group, lost, &frames)?)
 }

@@ -15,8 +15,8 @@ use crate::restore::{Error, Result, batch};
 pub(super) struct LostEntries {
     pub(super) indexes: Range<u64>,
     pub(super) offsets: Range<i64>,
-    /// The terms of the entries before and after them. The checkpoint has none below the log start.
-    pub(super) terms: (i32, i32),
+    /// The term of the entry before them. The checkpoint has none below the log start.
+    pub(super) previous_term: i32,
 }
 
 impl LostEntries {
@@ -29,8 +29,7 @@ impl LostEntries {
         let mut aborts = producers.aborted().between(offset, end).into_iter().peekable();
         for index in self.indexes.clone() {
             let (started, later) = epochs.split_at(epochs.partition_point(|epoch| epoch.first_index <= index));
-            let term = started.last().and_then(|epoch| i32::try_from(epoch.term).ok()).unwrap_or(self.terms.0);
-            let term = term.min(self.terms.1);
+            let term = started.last().and_then(|epoch| i32::try_from(epoch.term).ok()).unwrap_or(self.previous_term);
             let term_end = later.first().map_or(end, |next| next.start_offset.min(end));
             // Entry 1 is always the first leader's no-op.
             if offset >= term_end || index == 1 {

@@ -11,6 +11,7 @@
 mod chunks;
 mod claim;
 mod filler;
+mod frames;
 mod log;
 mod losses;
 mod partitions;

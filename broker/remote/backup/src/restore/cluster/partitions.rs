@@ -91,7 +91,7 @@ async fn restore(context: &Context<'_>, job: Job<'_>, advance: &dyn Fn(u64)) -> 
         }
         None => context.manifest.read_snapshot(context.source, entry).await?,
     };
-    let Some(mut snapshot) = snapshot.filter(|snapshot| snapshot.checkpoint.applied > 0) else {
+    let Some(snapshot) = snapshot.filter(|snapshot| snapshot.checkpoint.applied > 0) else {
         missing.iter().try_for_each(|it| log::write_empty(context, it, &membership, entry.end_offset))?;
         return Ok(log::EMPTY_LOG_TERM);
     };
@@ -101,10 +101,10 @@ async fn restore(context: &Context<'_>, job: Job<'_>, advance: &dyn Fn(u64)) -> 
     if i32::try_from(term).is_err() {
         return Err(Error::Inconsistent(format!("{}-{partition} has no leader epochs left", entry.topic)));
     }
-    snapshot.checkpoint.remote = chunks::restore(context, entry, &snapshot.checkpoint, copies_chunks, advance).await?;
+    let remote = chunks::restore(context, entry, &snapshot, copies_chunks, advance).await?;
     // A log that an earlier attempt has written is read again only to list what it lacks.
     if !missing.is_empty() || context.losses.affect(entry) {
-        log::write_snapshot(context, entry, &snapshot, &missing, &membership, advance).await?;
+        log::write_snapshot(context, entry, &snapshot, remote, &missing, &membership, advance).await?;
     } else {
         if entry.log_start_offset < entry.end_offset {
             context.note_timestamp(entry, context.manifest.created_ms);

@@ -59,10 +59,7 @@ pub async fn plan(server: &Server, request: &RestoreTopic) -> Result<Plan> {
     }
     let existing = image.topic(name);
     let manifest = match existing.map(|topic| image.restore_source(topic.id)) {
-        None => {
-            let source = request.source.as_deref().unwrap_or(&server.cluster_id);
-            point::find_in(store, source, request.point.as_deref()).await?
-        }
+        None => find_point(store, &server.cluster_id, request).await?,
         Some(Some(source)) if continues(request, source) => source::load_manifest(store, source).await?,
         Some(Some(RestoreSource { topic, point, .. })) => {
             return Err(Error::InUse(format!(
@@ -96,6 +93,18 @@ pub async fn plan(server: &Server, request: &RestoreTopic) -> Result<Plan> {
         configs,
         description,
     })
+}
+
+/// Uses another cluster only if the request names it or one of its restore points.
+async fn find_point(store: &Store, own_cluster: &str, request: &RestoreTopic) -> Result<crate::Manifest> {
+    let (source, id) = (request.source.as_deref(), request.point.as_deref());
+    match point::find_in(store, source.unwrap_or(own_cluster), id).await {
+        Err(error @ Error::NotFound(_)) if source.is_none() && id.is_some_and(|id| id != point::LATEST) => {
+            // The other error could name the other clusters.
+            point::find(store, None, id).await.map_err(|_| error)
+        }
+        found => found,
+    }
 }
 
 fn continues(request: &RestoreTopic, source: &RestoreSource) -> bool {

@@ -3,18 +3,18 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use crate::{Manifest, PartitionEntry, PartitionSnapshot, read_piece};
+use crate::{Manifest, PartitionEntry, PartitionSnapshot};
 use bytes::Bytes;
 use futures_util::stream::{self, Stream, StreamExt as _};
 use leat_metadata::Topic;
 use leat_metadata::record::RestoreSource;
 use leat_node::server::Server;
-use leat_object_store::{Store, layout};
+use leat_object_store::Store;
 use leat_protocol::records::{self, BatchHeader};
 use leat_storage::{Chunk, GroupId};
 use tokio::sync::OnceCell;
 
-use crate::piece::read_chunk;
+use crate::restore::object::LogObject;
 use crate::restore::{Error, Result, point};
 
 /// With chunks of 64 MiB, a partition's restore holds at most 192 MiB.
@@ -73,22 +73,33 @@ impl Source {
         let local_start = snapshot.parts.first().map_or(i64::MAX, |part| part.base_offset);
         let is_needed = move |chunk: &&Chunk| chunk.base_offset.max(offset) < chunk.end_offset.min(local_start);
         let chunks = snapshot.checkpoint.remote.chunks().iter().filter(is_needed);
-        let chunks = stream::iter(chunks).map(move |chunk| self.read_chunk(group, chunk));
         let first_part = snapshot.parts.partition_point(|part| part.base_offset <= offset).saturating_sub(1);
         let pieces = snapshot.parts[first_part..].iter().flat_map(|part| &part.pieces);
-        let pieces = stream::iter(pieces).map(move |piece| async move {
-            let frames = read_piece(&self.store, &self.manifest.cluster_id, piece).await?;
-            records::split(&frames).map(|frame| Ok(frame?.1)).collect::<Result<Vec<Bytes>>>()
-        });
-        chunks
+        stream::iter(chunks.map(LogObject::Chunk).chain(pieces.map(LogObject::Piece)))
+            .map(move |object| self.read(group, snapshot, object))
             .buffered(READ_AHEAD_OBJECTS)
-            .chain(pieces.buffered(READ_AHEAD_OBJECTS))
+            .flat_map(stream::iter)
             .map(|frames| data_batches(frames?))
     }
 
-    async fn read_chunk(&self, group: GroupId, chunk: &Chunk) -> Result<Vec<Bytes>> {
-        let name = layout::chunk(&self.manifest.cluster_id, group, chunk);
-        Ok(read_chunk(&self.store, &name, chunk).await?.1)
+    /// The frames of an object. If it is lost: those of them that other objects have, with an error
+    /// wherever some may be missing.
+    async fn read(
+        &self,
+        group: GroupId,
+        snapshot: &PartitionSnapshot,
+        object: LogObject<'_>,
+    ) -> Vec<Result<Vec<Bytes>>> {
+        let cluster_id = &self.manifest.cluster_id;
+        let mut results = vec![object.read(&self.store, cluster_id, group).await];
+        if matches!(&results[0], Err(Error::Backup(error)) if error.is_damage()) {
+            for (other, indexes) in object.overlaps(snapshot) {
+                results.push(other.read(&self.store, cluster_id, group).await.map(|it| other.select(it, &indexes)));
+            }
+            let rest = crate::Error::damaged(&object.name(cluster_id, group), "no other object has these records");
+            results.push(Err(Error::Backup(rest)));
+        }
+        results
     }
 }
 
