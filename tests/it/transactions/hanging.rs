@@ -111,6 +111,7 @@ fn a_later_epoch_does_not_continue_a_transaction_whose_marker_was_lost() {
     roll_back(&mut cluster, &partition.topic);
 
     (partition, producer.connection) = (partition.reconnect(cluster.target(1)), cluster.connect(1));
+    wait_until("the partition has lost its marker", || partition.list_offset(-1).offset == 1);
     producer.send(&mut partition, &["committed"]);
     assert_eq!(producer.end_txn(true), ErrorCode::NONE);
     assert_eq!(final_values(&mut partition), ["committed"]);

@@ -188,6 +188,7 @@ impl MetadataMachine {
             (
                 Kind::BrokerJoined(_)
                 | Kind::BrokerUnregistered(_)
+                | Kind::VotersChanged(_)
                 | Kind::PartitionReassigned(_)
                 | Kind::ReassignmentCompleted(_),
                 _,
