@@ -233,13 +233,12 @@ impl Broker {
         })));
         broker.start_peer_listener(peer_listener)?;
         broker.open_metadata()?;
-        // Before the wait for the cluster too, because the next start would not know of the reboot.
-        recovery::inventory::mark_unsynced_replicas(&broker.server, context.is_same_boot)?;
         // Twice: the cluster may be out of reach for long, and a new broker has no metadata before.
         broker.check_access_control()?;
         broker.catch_up()?;
         broker.check_access_control()?;
         recovery::inventory::mark_unsynced_replicas(&broker.server, context.is_same_boot)?;
+        broker.data_dir.iter_mut().try_for_each(DataDir::confirm_boot)?;
         recovery::inventory::resolve_lost_state(&broker.server)?;
         leat_backup::restore::cluster::check_first_start(&broker.server)
             .map_err(|error| Error::Failed(error.to_string()))?;

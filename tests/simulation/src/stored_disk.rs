@@ -402,7 +402,9 @@ impl Disk for StoredDisk {
     fn open(&mut self, params: &OpenParams) -> Result<OpenOutcome, String> {
         self.replica_id = params.replica_id;
         let directory = self.log_dir();
-        let data_dir = DataDir::open(&self.env, self.directory.path(), Some("cluster"), 0).map_err(error_message)?;
+        let mut data_dir =
+            DataDir::open(&self.env, self.directory.path(), Some("cluster"), 0).map_err(error_message)?;
+        data_dir.confirm_boot().map_err(error_message)?;
         let hard_states =
             HardStateStore::open(&self.env, self.directory.path(), data_dir.same_boot()).map_err(error_message)?;
         let checkpoint = match Checkpoint::load(&self.env, &directory) {

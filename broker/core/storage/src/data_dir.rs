@@ -36,6 +36,8 @@ pub struct DataDir {
     node_id: i32,
     boot_id: String,
     page_cache_intact: bool,
+    /// The `boot` file still shows a power loss: see [`DataDir::confirm_boot`].
+    is_boot_unconfirmed: bool,
     _lock: DirectoryLock,
 }
 
@@ -146,13 +148,10 @@ impl DataDir {
             node_id,
             boot_id,
             page_cache_intact,
+            is_boot_unconfirmed: !page_cache_intact && !is_new && !env.is_page_cache_suspect(),
             _lock: lock,
         };
-        match env.with_reserve(|| dir.write_boot_file(false)) {
-            // Without the `boot` file, the next startup trusts only synced data.
-            Err(error) if error.is_full() => ownership::remove(fs, &boot_path)?,
-            result => result?,
-        }
+        dir.mark_running()?;
         env.set_boot_file(&boot_path);
         dir.remove_leftovers()?;
         Ok(dir)
@@ -225,6 +224,20 @@ impl DataDir {
         Ok(unknown_entries)
     }
 
+    /// Call this once the consequences of a power loss are on stable storage. Until then, every
+    /// start finds that [`DataDir::same_boot`] is false.
+    pub fn confirm_boot(&mut self) -> Result<()> {
+        if std::mem::take(&mut self.is_boot_unconfirmed) { self.mark_running() } else { Ok(()) }
+    }
+
+    fn mark_running(&self) -> Result<()> {
+        match self.env.with_reserve(|| self.write_boot_file(false)) {
+            // Without the `boot` file, the next startup trusts only synced data.
+            Err(error) if error.is_full() => ownership::remove(&*self.env.fs, &self.path.join("boot")),
+            result => result,
+        }
+    }
+
     /// Marks the shutdown as clean. Call it last, after every log is closed and all hard state is
     /// synced.
     pub fn close(self) -> Result<()> {
@@ -232,6 +245,9 @@ impl DataDir {
     }
 
     fn write_boot_file(&self, is_clean_shutdown: bool) -> Result<()> {
+        if self.is_boot_unconfirmed {
+            return Ok(());
+        }
         let mut body = Vec::new();
         let cache_suspect = self.env.is_page_cache_suspect();
         frame::put_string(
@@ -425,6 +441,9 @@ mod tests {
         assert!(open().same_boot());
         fs.crash().unwrap();
         assert!(!open().same_boot());
+        open().close().unwrap();
+        assert!(!open().same_boot(), "no start has handled the power loss");
+        open().confirm_boot().unwrap();
         open().close().unwrap();
         fs.crash().unwrap();
         assert!(open().same_boot());
