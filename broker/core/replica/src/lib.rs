@@ -463,7 +463,8 @@ impl<T> Replica<T> {
                 self.node.mut_store().set_hard_state(hard_state.clone());
             }
             let ready_number = ready.number();
-            let has_writes = !frames.is_empty() || changed_hard_state.is_some();
+            let must_sync = changed_hard_state.is_some() || self.delays_rejection(ready.persisted_messages());
+            let has_writes = !frames.is_empty() || must_sync;
             // 3. A leader sends messages in parallel with its own write, but not before its term is
             //    on stable storage: a single voter leads at once, and after a crash it would lead
             //    in the same term again.
@@ -492,7 +493,7 @@ impl<T> Replica<T> {
                 is_write_ack_sent: false,
             });
             if has_writes {
-                let only_records = changed_hard_state.is_none() && self.are_all_records(&entries);
+                let only_records = !must_sync && self.are_all_records(&entries);
                 let can_defer_sync = self.can_defer_sync(only_records, bytes);
                 let is_follower_write =
                     !self.is_leader() && !self.settings.applies_records && self.has_records(&entries);

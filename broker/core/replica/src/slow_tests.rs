@@ -377,3 +377,19 @@ fn a_catch_up_resumes_at_a_lost_append() {
         assert!(catch_up_slowly(12, 0, Some(lost)) <= 12 + 2 * (7 - lost), "append {lost} is lost");
     }
 }
+
+#[test]
+fn a_relaxed_follower_syncs_at_once_to_reject_an_append() {
+    let mut group = Group::with_leader();
+    group.replicas[1].configure(Settings { acks_before_sync: true, ..Settings::default() });
+    (0..3).for_each(|token| group.propose(token, 1, Acks::All));
+    let mut effects = Effects::default();
+    // The second append is lost.
+    for append in take(&mut group.messages).into_iter().filter(|it| it.to == 2 && !it.entries.is_empty()).step_by(2) {
+        group.replicas[1].step(Event::Message(Box::new(append)), &mut effects);
+    }
+    assert_eq!(effects.writes.iter().map(|write| write.can_defer_sync).collect::<Vec<_>>(), [true, false]);
+    let ready_number = effects.writes[1].ready_number;
+    group.replicas[1].step(Event::Synced { ready_number }, &mut effects);
+    assert!(effects.messages.iter().any(|message| message.reject));
+}

@@ -61,6 +61,13 @@ impl<T> Replica<T> {
         can_defer
     }
 
+    /// Whether one of these messages rejects an append, and would wait for a deferred sync. The
+    /// leader sends no usable entries until it arrives.
+    pub(super) fn delays_rejection(&self, messages: &[Message]) -> bool {
+        self.write_progress.deferred_bytes > 0
+            && messages.iter().any(|it| it.reject && it.get_msg_type() == MessageType::MsgAppendResponse)
+    }
+
     /// Whether so much is unsynced that written entries must wait for their sync.
     pub(super) fn is_behind_with_syncs(&self) -> bool {
         self.settings.acks_before_sync && !self.is_only_member() && self.disk.unsynced_bytes > UNSYNCED_BYTES_MAX

@@ -1,7 +1,7 @@
 //! Keeps partitions that write faster than a link carries from delaying the others on it.
 //!
 //! An append that has been queued for too long is sent without its entries, as are those that
-//! continue it. The follower rejects the next one, and then catches up over another connection.
+//! continue it. The follower rejects them, and then catches up over another connection.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -24,7 +24,10 @@ impl DroppedEntries {
         let follows_gap = !self.0.is_empty() && self.0.remove(&group) == Some(append.index);
         let bytes = || append.entries.iter().map(|entry| entry.data.len()).sum::<usize>();
         if follows_gap || waited >= QUEUE_TIMEOUT && bytes() >= EXPIRING_BYTES_MIN {
-            self.0.insert(group, append.index + append.take_entries().len() as u64);
+            if let Some(last) = append.take_entries().last() {
+                (append.index, append.log_term) = (last.index, last.term);
+            }
+            self.0.insert(group, append.index);
         }
     }
 }
