@@ -376,7 +376,8 @@ impl Broker {
         let started = std::time::Instant::now();
         monitor::announce_shutdown(&self.server);
         self.server.peers.announce_shutdown();
-        let handed_over_at = handover::run(&self.server, &self.handover_count);
+        handover::run(&self.server, &self.handover_count);
+        let handed_over_at = std::time::Instant::now();
         self.server.stopping.send_replace(true);
         while Arc::strong_count(&self.connection_refcount) > 1 && handed_over_at.elapsed() < timeout {
             thread::sleep(Duration::from_millis(1));

@@ -10,9 +10,22 @@ use leat_node::shard::Command;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// Hands over all leaderships, and counts them in `progress`.
+pub(super) fn run(server: &Server, progress: &AtomicU64) {
+    // The second round is for the transfers to this broker that were under way.
+    let remaining = (0..2).map(|_| hand_over(server, progress)).find(|remaining| *remaining > 0);
+    if let Some(partitions) = remaining
+        && server.peers.alive().keys().any(|node| !server.peers.is_stopping(*node))
+    {
+        tracing::warn!(partitions, "no other broker took over leadership of these partitions; shutting down anyway");
+    }
+    // The next phase of the shutdown has its own timeout.
+    progress.fetch_add(1, Ordering::Relaxed);
+}
+
 /// Waits until each new leader has announced itself, because it may need this broker's vote. Gives
-/// up only once none has for a while. Counts them in `progress`, and returns when it last did.
-pub(super) fn run(server: &Server, progress: &AtomicU64) -> Instant {
+/// up only once none has for a while, and returns how many remain.
+fn hand_over(server: &Server, progress: &AtomicU64) -> usize {
     let config = server.config();
     // Raft abandons a transfer after one election timeout, so this allows a second attempt.
     let timeout = Duration::from_millis(config.leat_stop_timeout_ms.min(2 * config.leat_election_timeout_ms));
@@ -32,13 +45,7 @@ pub(super) fn run(server: &Server, progress: &AtomicU64) -> Instant {
             progressed_at = Instant::now();
         }
     }
-    if !pending.is_empty() && server.peers.alive().keys().any(|node| !server.peers.is_stopping(*node)) {
-        tracing::warn!(
-            partitions = pending.len(),
-            "no other broker took over leadership of these partitions; shutting down anyway"
-        );
-    }
-    progressed_at
+    pending.len()
 }
 
 /// Whether the partition has a replica on a broker that is up and is not stopping too.

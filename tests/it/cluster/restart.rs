@@ -5,17 +5,32 @@ use std::time::Duration;
 
 use leat_client::NewTopic;
 use leat_protocol::ErrorCode;
+use leat_protocol::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest};
 
 use super::{admin, elect_preferred, leader, wait_in_sync};
-use crate::harness::{Cluster, Partition, batch, create_topic, describe_topic, skip_unless_leat, wait_until};
+use crate::harness::{Cluster, Partition, TIMEOUT_MS, batch, describe_topic, skip_unless_leat, wait_until};
+
+fn create_led_by_broker_3(cluster: &Cluster, name: &str, partitions: i32) {
+    let assignment = |partition_index| CreatableReplicaAssignment { partition_index, broker_ids: vec![3, 1, 2] };
+    let assignments = (0..partitions).map(assignment).collect();
+    let topic = CreatableTopic {
+        name: name.into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments,
+        ..CreatableTopic::default()
+    };
+    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, ..CreateTopicsRequest::default() };
+    assert_eq!(cluster.connect(1).call(7, &request).topics[0].error_code, ErrorCode::NONE);
+}
 
 #[test]
 fn a_shutdown_hands_over_every_leadership_and_the_restart_rejoins_every_partition() {
     if skip_unless_leat("a_shutdown_hands_over_every_leadership_and_the_restart_rejoins_every_partition") {
         return;
     }
-    // Each broker leads more partitions than a shard transfers at a time.
-    let topics: Vec<_> = (0..leat_tests::tier::pick(6, 67)).map(|number| format!("many-{number}")).collect();
+    // Broker 3 leads more partitions than a shard transfers at a time.
+    let topics: Vec<_> = (0..leat_tests::tier::pick(2, 66)).map(|number| format!("many-{number}")).collect();
     // Behind proxies, the others do not notice the exit, so only a handover moves leadership.
     let mut cluster = Cluster::builder(3).proxies().timeouts(10_000, 60_000).set(&["leat.shards=1"]).start();
     let mut connection = cluster.connect(1);
@@ -26,7 +41,7 @@ fn a_shutdown_hands_over_every_leadership_and_the_restart_rejoins_every_partitio
         });
     };
     for topic in &topics {
-        assert_eq!(create_topic(&mut cluster.connect(1), topic, 150, &[]).error_code, ErrorCode::NONE);
+        create_led_by_broker_3(&cluster, topic, 150);
         wait_for_in_sync(topic);
     }
     cluster.terminate(3);

@@ -19,8 +19,7 @@ use crate::terminal::output::Out;
 use crate::terminal::signals::Signals;
 
 /// A shutdown may make no progress for this long, plus `leat.stop.timeout.ms`. Then the process
-/// exits, and the next start recovers as after a crash. The sum is below the 10 s that Docker gives
-/// a container.
+/// exits, and the next start recovers as after a crash.
 const DISK_CLOSE_TIMEOUT: Duration = Duration::from_secs(6);
 const PROGRESS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the broker is checked for a fatal error.
