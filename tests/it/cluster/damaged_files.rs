@@ -123,7 +123,9 @@ fn a_single_broker_repairs_or_reports_damage_to_each_kind_of_file() {
     for (file, damage) in cases(&populated().directory(1)) {
         let mut cluster = populated();
         damage.apply(&cluster.directory(1).join(&file));
-        let is_index = file.extension().is_some_and(|extension| extension != "log");
+        let is_index = file
+            .extension()
+            .is_some_and(|extension| ["index", "timeindex", "entries"].iter().any(|index| extension == *index));
         if !try_start(&mut cluster, 1, &file) {
             assert!(!is_index);
             continue;

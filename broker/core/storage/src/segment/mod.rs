@@ -415,6 +415,10 @@ impl Segment {
     }
 
     fn rebuild(&self, header: &SegmentHeader, header_len: u32, log: Arc<dyn File>) -> Result<SegmentFiles> {
+        // Otherwise each retry of a fetch would scan the segment again.
+        if self.verified.is_corrupt() {
+            return Err(Error::corrupt(&self.path(FileKind::Log), 0, "its indexes cannot be rebuilt"));
+        }
         rebuild::rebuild(&*self.env.fs, &self.directory, header, log.clone())?;
         // The rebuilt indexes may have fewer entries than the lost ones.
         self.is_loaded.store(false, Ordering::Release);
