@@ -142,13 +142,13 @@ fn the_chunks_of_a_lost_log_stay_until_the_new_log_start_passes_them() {
     broker.cluster.restart(1);
     wait_until("the partition is offline", || broker.has_problem("offline_partitions"));
     run_leat(&broker.cluster, "topic recover --allow-empty --execute").ok();
-    let (_, mut partition) = at_leader(&broker.cluster, &partition.topic, &[1]);
+    let mut partition = partition.reconnect(broker.target());
     let end = fill(&mut partition, 20);
     wait_until_only_remote(&mut partition, end - 1);
     // A new leader sweeps at once.
     broker.restart();
     thread::sleep(2 * SETTLE);
     assert!(history.iter().all(|path| path.exists()));
-    delete_records(&mut at_leader(&broker.cluster, &partition.topic, &[1]).1, end);
+    delete_records(&mut partition.reconnect(broker.target()), end);
     wait_until("they are deleted", || history.iter().all(|path| !path.exists()));
 }

@@ -72,7 +72,7 @@ fn a_copy_of_a_cluster_deletes_nothing_until_it_takes_over_and_then_its_original
     copy.restart(1);
     copy.kill(1);
     copy.restart(1);
-    delete_records(&mut at_leader(&copy, &partitions[0].topic, &[1]).1, 5);
+    delete_records(&mut partitions[0].reconnect(copy.target(1)), 5);
     assert_eq!(delete_topic(&mut copy.connect(1), &partitions[1].topic), ErrorCode::NONE);
     assert!(run_leat(&copy, &delete_point).failed(1).contains("a copy of its disks"));
     wait_until("health names it", || problem(&copy, 1, NOT_OWNED));
