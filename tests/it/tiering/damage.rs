@@ -8,12 +8,13 @@ use leat_protocol::ErrorCode;
 
 use super::fixture::{
     Bucket, EARLIEST_LOCAL, TieredBroker, alter, assert_values, at_leader, delete_records, files_below, files_with,
-    fill, has_first_segment, problem, run_leat, wait_until_only_remote, wait_until_uploaded,
+    fill, has_first_segment, problem, replicated_topic, run_leat, wait_until_only_remote, wait_until_uploaded,
 };
 use super::ownership::{TAKE_OVER, WRONG_STORE};
 use super::reads::first_chunk;
 use super::uploads::SETTLE;
 use crate::harness::{create_topic, wait_until};
+use crate::reassignments::reassign;
 
 const KEEP_LOCAL: &[(&str, &str)] = &[("local.retention.bytes", "-2")];
 const FAST_SCRUB: &str = "leat.remote.scrub.interval.ms=200";
@@ -116,7 +117,7 @@ fn a_follower_uploads_a_chunk_that_the_leader_no_longer_has() {
     let cluster = bucket.cluster(2, &[FAST_SCRUB, "default.replication.factor=2", "1:log.local.retention.bytes=1"]);
     let created = create_topic(&mut cluster.connect(1), "t", 1, &[("remote.storage.enable", "true")]);
     assert_eq!(created.error_code, ErrorCode::NONE);
-    assert_eq!(crate::reassignments::reassign(&mut cluster.connect(1), "t", 0, Some(vec![1, 2])), ErrorCode::NONE);
+    assert_eq!(reassign(&mut cluster.connect(1), "t", 0, Some(vec![1, 2])), ErrorCode::NONE);
     at_leader(&cluster, "t", &[1, 2]);
     run_leat(&cluster, "cluster elect-leaders t --execute").ok();
     let (_, mut partition) = at_leader(&cluster, "t", &[1]);
@@ -151,4 +152,21 @@ fn the_chunks_of_a_lost_log_stay_until_the_new_log_start_passes_them() {
     assert!(history.iter().all(|path| path.exists()));
     delete_records(&mut partition.reconnect(broker.target()), end);
     wait_until("they are deleted", || history.iter().all(|path| !path.exists()));
+}
+
+#[test]
+fn a_move_repairs_a_chunk_before_it_drops_the_last_copy() {
+    let bucket = Bucket::new();
+    let cluster = bucket.cluster(2, &["default.replication.factor=1", "min.insync.replicas=1"]);
+    let (old, mut partition) = replicated_topic(&cluster, "moved", &[]);
+    // Without its first entries, the log reaches the new replica as a snapshot.
+    fill(&mut partition, 1);
+    wait_until_only_remote(&mut partition, 0);
+    assert_eq!(alter(&mut partition, KEEP_LOCAL).0, ErrorCode::NONE);
+    let end = fill(&mut partition, 20);
+    wait_until_uploaded(&mut partition, end);
+    flip_bit(&files_with(&bucket.prefix(&mut partition), "chunk").pop().expect("a chunk"));
+    let target = vec![i32::try_from(3 - old).expect("a node id")];
+    assert_eq!(reassign(&mut partition.connection, &partition.topic, 0, Some(target)), ErrorCode::NONE);
+    assert_values(&mut at_leader(&cluster, &partition.topic, &[3 - old]).1, 0..end);
 }

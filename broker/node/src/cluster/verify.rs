@@ -26,8 +26,12 @@ pub fn retained_verifier(server: &Arc<Server>) -> RetainedVerifier {
 /// The check passes while all live replicas are intact, and are a majority of the retained ones.
 async fn verify_retained(server: Arc<Server>, check: Weak<RemovalCheck>) {
     let Some((group, retained)) = check.upgrade().map(|check| (check.group, check.retained.clone())) else { return };
+    // A new replica has not copied the uploaded segments, so the chunks replace those that are dropped.
+    let tiered = server.partition_of(group).filter(|it| server.store().is_some() && !it.remote().is_empty());
+    let chunk_check = tiered.map(|partition| partition.request_chunk_check());
     let is_dropped = |verdicts: &[(Replica, Verdict)]| {
         let has_passed = verdicts.len() * 2 > retained.len() && verdicts.iter().all(|(_, it)| *it == Verdict::Intact);
+        let has_passed = has_passed && chunk_check.as_ref().is_none_or(|check| check.get().is_some());
         check.upgrade().inspect(|check| check.has_passed.store(has_passed, Ordering::Release)).is_none()
     };
     server.poll_verdicts(group, &retained, is_dropped).await;

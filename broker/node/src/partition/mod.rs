@@ -123,6 +123,7 @@ pub struct Partition {
     upload_progress: ArcSwapOption<UploadProgress>,
     /// Held from the check that the topic is tiered until its uploaded segments are deleted.
     pub local_trim_lock: tokio::sync::Mutex<()>,
+    chunk_check: uploads::ChunkCheck,
     waiters: Waiters,
 }
 
@@ -174,6 +175,7 @@ impl Partition {
             traffic: Traffic::default(),
             upload_progress: ArcSwapOption::empty(),
             local_trim_lock: tokio::sync::Mutex::default(),
+            chunk_check: uploads::ChunkCheck::default(),
             waiters: Waiters::default(),
         }
     }

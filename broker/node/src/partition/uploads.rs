@@ -1,6 +1,8 @@
 //! The state of a partition's uploads to the object store, as published by its leader.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
+
+use parking_lot::Mutex;
 
 use super::Partition;
 
@@ -17,7 +19,22 @@ pub struct UploadProgress {
     pub failures: u32,
 }
 
+pub(super) type ChunkCheck = Mutex<Weak<OnceLock<()>>>;
+
 impl Partition {
+    /// Asks the tiering thread to verify the chunks whose records are also on this disk. The result is
+    /// set once it has; dropping it cancels the request.
+    pub(crate) fn request_chunk_check(&self) -> Arc<OnceLock<()>> {
+        let check = Arc::default();
+        *self.chunk_check.lock() = Arc::downgrade(&check);
+        check
+    }
+
+    /// The request to verify the local chunks, if one is open.
+    pub fn pending_chunk_check(&self) -> Option<Arc<OnceLock<()>>> {
+        self.chunk_check.lock().upgrade().filter(|check| check.get().is_none())
+    }
+
     /// `None` unless the partition is tiered and this node leads it.
     pub fn upload_progress(&self) -> Option<Arc<UploadProgress>> {
         self.upload_progress.load_full()

@@ -3,7 +3,7 @@
 
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use leat_node::clock::now_ms;
 use leat_node::partition::Partition;
@@ -68,8 +68,14 @@ pub(crate) async fn run(service: &Service, partition: &Arc<Partition>) {
     let (mut timer, mut checked_ms) = (CheckTimer::default(), now_ms().unsigned_abs());
     while !partition.is_removed() {
         tokio::time::sleep(service.poll_interval()).await;
-        if !timer.is_due(service, 0) {
+        let request = partition.pending_chunk_check();
+        if !timer.is_due(service, request.is_some().into()) {
             continue;
+        }
+        if let Some(request) = request
+            && let Err(error) = check_for_move(service, partition, &request).await
+        {
+            tracing::warn!(partition = %partition.dir_name(), %error, "a move waits for the verification of chunks");
         }
         let period_ms = checked_ms..now_ms().unsigned_abs();
         checked_ms = period_ms.end;
@@ -84,11 +90,25 @@ pub(crate) async fn run(service: &Service, partition: &Arc<Partition>) {
     }
 }
 
+/// Completes a request once the store has every record that is both uploaded and on this disk.
+async fn check_for_move(service: &Service, partition: &Arc<Partition>, request: &Arc<OnceLock<()>>) -> Result<()> {
+    let (Some(reader), remote) = (partition.reader(), partition.remote()) else { return Ok(()) };
+    for chunk in remote.chunks().iter().filter(|chunk| chunk.end_offset > reader.local_start_offset()) {
+        service.check_store().await?;
+        let is_cancelled = Arc::strong_count(request) == 1;
+        if is_cancelled || !service.verify_or_repair(partition, *chunk).await? {
+            return Ok(());
+        }
+    }
+    request.get_or_init(|| ());
+    Ok(())
+}
+
 async fn check_suspects(service: &Service, partition: &Arc<Partition>) -> Result<()> {
     service.suspects.retain(partition.group, |chunk| is_listed(partition, chunk));
     let mut failures = 0;
     for (chunk, was_damaged) in service.suspects.round(partition.group) {
-        if failures == FAILURES_PER_ROUND_MAX || partition.is_removed() {
+        if failures == FAILURES_PER_ROUND_MAX || partition.is_removed() || partition.pending_chunk_check().is_some() {
             break;
         }
         wait_for(&service.scrub_throttle, || service.server.config().leat_remote_scrub_bytes_per_second).await;
