@@ -51,6 +51,7 @@ cases! {
     Admin::plan_change => plan_change,
     Admin::execute_change => execute_change,
     Admin::start_backup => start_backup,
+    Admin::start_partial_backup => start_partial_backup,
     Admin::start_backup_verification => start_backup_verification,
     Admin::backup_job => backup_job,
     Admin::list_backups => list_backups,
@@ -58,6 +59,7 @@ cases! {
     Admin::delete_backup => delete_backup,
     Admin::restore_topic => restore_topic,
     Admin::poll_restore => poll_restore,
+    Admin::poll_partial_restore => poll_partial_restore,
     Admin::list_transactions => list_transactions,
     Admin::describe_transactions => describe_transactions,
     Admin::abort_transaction => abort_transaction,
@@ -267,6 +269,13 @@ async fn poll_restore(bootstrap: String) {
     assert!(matches!(error, Error::Unsupported(_)) || error.to_string().contains("was deleted"), "{error}");
 }
 
+async fn poll_partial_restore(bootstrap: String) {
+    let topic_id = leat_client::Uuid::max().to_string();
+    let restore = leat_client::cluster_api::TopicRestore { topic_id, ..Default::default() };
+    let error = check_query(&bootstrap, async |admin| admin.poll_partial_restore(&restore).await).await.unwrap_err();
+    assert!(matches!(error, Error::Unsupported(_)) || error.to_string().contains("was deleted"), "{error}");
+}
+
 async fn check_restart(bootstrap: String) {
     let broker = admin(&bootstrap).await.describe_cluster().await.unwrap().brokers[0].id;
     let check = if_supported(check_query(&bootstrap, async |admin| admin.check_restart(broker).await).await);
@@ -282,6 +291,10 @@ fn assert_no_store<T: std::fmt::Debug>(result: Result<T, leat_client::Error>) {
 
 async fn start_backup(bootstrap: String) {
     assert_no_store(check_query(&bootstrap, async |admin| admin.start_backup(false).await).await);
+}
+
+async fn start_partial_backup(bootstrap: String) {
+    assert_no_store(check_query(&bootstrap, async |admin| admin.start_partial_backup(false).await).await);
 }
 
 async fn start_backup_verification(bootstrap: String) {
