@@ -227,7 +227,7 @@ impl Peers {
             self.addresses.lock().mark_unreachable(node, &address);
             return Err(io::Error::new(
                 io::ErrorKind::PermissionDenied,
-                format!("node {} is at its peer address", connection.node_id),
+                format!("found another node at this node's address: node {}", connection.node_id),
             ));
         }
         Ok(connection)
