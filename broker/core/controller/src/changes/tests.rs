@@ -5,7 +5,7 @@ use leat_metadata::record::{
     BrokerConfigChanged, BrokerMode, BrokerRegistered, BrokerUnregistered, ConfigEntry, FeatureSet, MetadataReplica,
     Placement, TopicCreated,
 };
-use leat_metadata::{Batch, Image, Kind, LEAT_FEATURE_NAME};
+use leat_metadata::{Batch, Image, Kind, LEAT_FEATURE_NAME, SUPPORTED_LEVELS};
 use leat_protocol::Uuid;
 
 use super::selection::all_partitions;
@@ -338,7 +338,7 @@ fn an_upgraded_cluster_moves_without_pins_and_balances_only_when_told() {
     let upgrade = Change::RaiseFeatureLevel { level: None };
     cluster.register(2, 3);
     cluster.assert_rejected(&upgrade, "Broker 2 supports feature levels 1 to 3");
-    cluster.register(2, 4);
+    (1..=3).for_each(|node| cluster.register(node, SUPPORTED_LEVELS.max_level));
     assert_warns(&cluster.execute(&upgrade), &["cannot be undone"]);
 
     cluster.assert_no_effect(&balance(false));
