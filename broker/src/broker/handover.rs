@@ -27,8 +27,8 @@ pub(super) fn run(server: &Server, progress: &AtomicU64) {
 /// up only once none has for a while, and returns how many remain.
 fn hand_over(server: &Server, progress: &AtomicU64) -> usize {
     let config = server.config();
-    // Raft abandons a transfer after one election timeout, so this allows a second attempt.
-    let timeout = Duration::from_millis(config.leat_stop_timeout_ms.min(2 * config.leat_election_timeout_ms));
+    // Raft abandons a transfer after one election timeout, so this allows further attempts.
+    let timeout = Duration::from_millis(config.leat_stop_timeout_ms.min(3 * config.leat_election_timeout_ms));
     let mut pending = server.partitions.all();
     pending.push(server.metadata.clone());
     pending.retain(|partition| partition.is_replicated() && partition.is_local_leader());

@@ -30,7 +30,7 @@ fn a_shutdown_hands_over_every_leadership_and_the_restart_rejoins_every_partitio
         return;
     }
     // Broker 3 leads more partitions than a shard transfers at a time.
-    let topics: Vec<_> = (0..leat_tests::tier::pick(2, 66)).map(|number| format!("many-{number}")).collect();
+    let topics: Vec<_> = (0..leat_tests::tier::pick(1, 66)).map(|number| format!("many-{number}")).collect();
     // Behind proxies, the others do not notice the exit, so only a handover moves leadership.
     let mut cluster = Cluster::builder(3).proxies().timeouts(10_000, 60_000).set(&["leat.shards=1"]).start();
     let mut connection = cluster.connect(1);

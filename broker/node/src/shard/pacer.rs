@@ -10,7 +10,9 @@ use leat_disk::Slot;
 use super::Shard;
 use super::driver::ReplicaDriver;
 
-/// The most groups of a shard that one task keeps awake.
+/// The groups of a shard that one task keeps awake. Each that finishes quickly raises the limit by
+/// one, and each slow one lowers it, so that a slow machine also finishes within the timeouts.
+const RUNNING_MIN: usize = 32;
 const RUNNING_MAX: usize = 256;
 
 /// What is done to each group.
@@ -30,7 +32,9 @@ pub(super) struct Pacer([Window; 3]);
 #[derive(Default)]
 struct Window {
     waiting: Vec<Slot>,
+    /// With the times at which they started.
     running: Vec<(Slot, Instant)>,
+    limit: usize,
 }
 
 impl Pacer {
@@ -53,12 +57,22 @@ impl Shard {
         for (task, election_timeouts) in [(Task::Shed, 1), (Task::Balance, 1), (Task::Wake, 10)] {
             let mut window = std::mem::take(&mut self.pacer.0[task as usize]);
             let is_unsettled = |slot| self.slots.get(&slot).is_some_and(ReplicaDriver::is_unsettled);
-            window.running.retain(|&(slot, deadline)| now < deadline && is_unsettled(slot));
-            while window.running.len() < RUNNING_MAX
+            window.running.retain(|&(slot, started_at)| {
+                let elapsed = now.duration_since(started_at);
+                let is_running = elapsed < election_timeout * election_timeouts && is_unsettled(slot);
+                if !is_running {
+                    let is_quick = elapsed < election_timeout / 2;
+                    window.limit = if is_quick { window.limit + 1 } else { window.limit.saturating_sub(1) };
+                }
+                is_running
+            });
+            window.limit =
+                if window.waiting.is_empty() { RUNNING_MIN } else { window.limit.clamp(RUNNING_MIN, RUNNING_MAX) };
+            while window.running.len() < window.limit
                 && let Some(slot) = window.waiting.pop()
             {
                 if self.start_task(task, slot) {
-                    window.running.push((slot, now + election_timeout * election_timeouts));
+                    window.running.push((slot, now));
                     self.mark_dirty(slot);
                 }
             }
