@@ -23,6 +23,7 @@ use crate::harness::{CommandOutput, Process, free_port};
 const OK: i32 = 0;
 const FAILED: i32 = 1;
 const USAGE: i32 = 2;
+const NOT_FOUND: i32 = 4;
 
 /// Every command with `--property`, in a runnable order: its name, arguments, clients and exit
 /// code. The client is not authenticated, so the broker rejects token requests and is exposed.
@@ -44,6 +45,9 @@ const COMMANDS: &[(&str, &str, &[Client], i32)] = &[
     ("group reset", "g --to earliest --execute", &[Consumer, Admin], OK),
     ("group delete", "g", &[Admin], OK),
     ("records delete", "t --before 1", &[Consumer, Admin], OK),
+    ("transaction list", "", &[Admin], OK),
+    ("transaction describe", "absent", &[Admin], NOT_FOUND),
+    ("transaction abort", "absent", &[Admin], NOT_FOUND),
     ("config broker", "0", &[Admin], OK),
     ("cluster health", "", &[Admin], OK),
     ("cluster describe", "", &[Admin], OK),
@@ -56,6 +60,7 @@ const COMMANDS: &[(&str, &str, &[Client], i32)] = &[
     ("cluster replication-factor", "t 1", &[Admin], OK),
     ("cluster elect-leaders", "", &[Admin], OK),
     ("cluster take-over-store", "", &[Admin], OK),
+    ("cluster voters", "--auto", &[Admin], OK),
     ("cluster upgrade", "", &[Admin], OK),
     ("cluster maintenance start", "0 --force", &[Admin], OK),
     ("cluster maintenance end", "0", &[Admin], OK),
