@@ -87,9 +87,13 @@ fn the_producer_of_a_forgotten_transaction_cannot_commit_but_can_start_again() {
     roll_back(&mut cluster, STATE_TOPIC);
 
     (partition, producer.connection) = (partition.reconnect(cluster.target(1)), cluster.connect(1));
-    assert_eq!(producer.end_txn(true), ErrorCode::INVALID_PRODUCER_ID_MAPPING);
+    assert_eq!(producer.end_txn(true), ErrorCode::PRODUCER_FENCED);
     assert_eq!(producer.add_partition(&partition.topic), ErrorCode::INVALID_PRODUCER_ID_MAPPING);
+    let retired = producer.producer_id_and_epoch;
     assert_eq!(producer.init(), ErrorCode::NONE);
+    let granted = std::mem::replace(&mut producer.producer_id_and_epoch, retired);
+    assert_eq!(producer.init(), ErrorCode::NONE, "a retry after a lost response");
+    assert_eq!(producer.producer_id_and_epoch, granted);
     producer.send(&mut partition, &["second"]);
     cluster.kill(1);
     cluster.restart(1);

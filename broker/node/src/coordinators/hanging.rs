@@ -159,7 +159,7 @@ async fn abort(
     result.map_err(|error| error.code)?;
     coordinators.server.metrics.hanging_transactions_aborted.inc();
     let partition = partition.dir_name();
-    tracing::warn!(%partition, producer_id, epoch, first_offset, "aborted a transaction that no coordinator knows");
+    tracing::warn!(%partition, producer_id, epoch, first_offset, "aborted a transaction that no coordinator knows; it may have committed in other partitions");
     Ok(())
 }
 

@@ -72,8 +72,7 @@ fn grant_epoch(entry: &Entry, expected: Option<Producer>, new_producer_id: i64) 
     let Transaction { producer_id, producer_epoch, previous_producer_id, .. } = entry.transaction;
     let current = Producer { id: producer_id, epoch: producer_epoch };
     if entry.is_rolled_back {
-        // The owner can be ahead of the log, or one epoch behind it after an abort.
-        let is_owner = |it: Producer| it.id == producer_id && it.epoch >= producer_epoch.saturating_sub(1);
+        let is_owner = |it: Producer| it.id == producer_id && !entry.has_fenced(it);
         let grant = EpochGrant::New(Producer { id: new_producer_id, epoch: 0 });
         return expected.is_none_or(is_owner).then_some(grant).ok_or(ErrorCode::PRODUCER_FENCED);
     }
@@ -81,7 +80,7 @@ fn grant_epoch(entry: &Entry, expected: Option<Producer>, new_producer_id: i64) 
         let is_retry_of_epoch_bump = (expected.id == producer_id && expected.epoch == entry.last_epoch)
             || entry.transaction.is_bumped_from(expected);
         let is_retry_of_id_rotation = expected.id == previous_producer_id
-            && Transaction::is_epoch_exhausted(expected.epoch)
+            && (Transaction::is_epoch_exhausted(expected.epoch) || expected.epoch == entry.last_epoch)
             && producer_epoch == 0;
         if !is_retry_of_epoch_bump && !is_retry_of_id_rotation {
             return Err(ErrorCode::PRODUCER_FENCED);

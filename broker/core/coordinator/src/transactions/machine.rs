@@ -133,9 +133,18 @@ impl Entry {
         self.is_write_pending || self.transaction.state.pending_outcome().is_some()
     }
 
+    /// Whether a successor has taken over from this producer. The owner can be ahead of a log that
+    /// was rolled back, or have missed the last epoch bump.
+    pub(super) fn has_fenced(&self, producer: Producer) -> bool {
+        producer.id == self.transaction.producer_id
+            && producer.epoch < self.transaction.producer_epoch
+            && producer.epoch != self.last_epoch
+            && !self.transaction.is_bumped_from(producer)
+    }
+
     pub(super) fn validate_producer(&self, producer: Producer) -> Result<(), ErrorCode> {
         match &self.transaction {
-            _ if self.is_rolled_back => Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING),
+            _ if self.is_rolled_back && !self.has_fenced(producer) => Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING),
             current if current.producer_id != producer.id => Err(ErrorCode::INVALID_PRODUCER_ID_MAPPING),
             current if current.producer_epoch != producer.epoch => Err(ErrorCode::PRODUCER_FENCED),
             _ => Ok(()),
@@ -270,6 +279,11 @@ impl Transactions {
         let Some(entry) = self.entries.get(id) else { return };
         let state = entry.transaction.state;
         let result = match entry.validate_producer(producer) {
+            // This may be a retry of the commit that succeeded. After an abortable error, the
+            // application would write its records again.
+            Err(_) if entry.is_rolled_back && committed && state == State::completed(true) => {
+                ErrorCode::PRODUCER_FENCED
+            }
             Err(code) => code,
             Ok(()) if state == State::Ongoing => {
                 let state = State::prepared(committed);
