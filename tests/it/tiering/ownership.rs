@@ -75,6 +75,7 @@ fn a_copy_of_a_cluster_deletes_nothing_until_it_takes_over_and_then_its_original
     delete_records(&mut partitions[0].reconnect(copy.target(1)), 5);
     assert_eq!(delete_topic(&mut copy.connect(1), &partitions[1].topic), ErrorCode::NONE);
     assert!(run_leat(&copy, &delete_point).failed(1).contains("a copy of its disks"));
+    assert!(run_leat(&copy, "backup").failed(1).contains("leat cluster take-over-store"));
     wait_until("health names it", || problem(&copy, 1, NOT_OWNED));
     wait_until("sweeps are refused", || copy.log(1).matches("could not delete unreferenced").count() >= 4);
     assert!(before.iter().flatten().all(|path| path.exists()) && !original.has_problem(NOT_OWNED));

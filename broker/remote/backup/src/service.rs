@@ -12,7 +12,7 @@ use leat_metadata::ApiError;
 use leat_node::clock::now_ms;
 use leat_node::peers::PeerRequest;
 use leat_node::server::Server;
-use leat_object_store::Store;
+use leat_object_store::{ClaimError, Error as StoreError, Store};
 use leat_protocol::ErrorCode;
 use leat_storage::GroupId;
 use prost::Message as _;
@@ -206,10 +206,13 @@ impl Service {
     async fn coordinate(&self, job: &Job, term: u64, options: Options) -> Result<Manifest> {
         let newest = crate::list(&job.store, &self.server.cluster_id).await?.pop();
         let claim = leat_tiering::claim(&self.server).await;
-        match options.is_scheduled {
-            // The scheduled points of a copy would make those of its original expire.
-            true => job.store.check_ownership(&claim).await?,
-            false => job.store.check_identity(&claim).await?,
+        // A point of a copy would become the latest of its original, and could make others expire.
+        match job.store.check_ownership(&claim).await {
+            Err(StoreError::Claim(error @ (ClaimError::Copy | ClaimError::OtherOwner))) => {
+                let remedy = "if no other cluster with this id uses the store, run `leat cluster take-over-store`";
+                return Err(Error::Failed(format!("{error}; {remedy}")));
+            }
+            checked => checked?,
         }
         // Ids must ascend even if this broker's clock is behind the previous leader's.
         let previous_ms = newest.map_or(0, |id| id.started_ms).max(self.last_started_ms.get());

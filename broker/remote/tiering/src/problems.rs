@@ -38,7 +38,7 @@ fn unconfirmed_claim(node: i32, error: ClaimError) -> Problem {
             ProblemKind::ObjectStoreNotOwned,
             format!("Broker {node} deletes nothing in the object store"),
             "The cluster continues from a copy of its disks, and its original may still need the objects. Expired \
-             objects stay, and scheduled backups are suspended.",
+             objects stay, and no backup is taken.",
             "If the original is gone for good, take over the store.",
         ),
     };
