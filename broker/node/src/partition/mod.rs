@@ -333,7 +333,7 @@ impl Partition {
     }
 
     /// Whether a reassignment is in progress.
-    pub(crate) fn is_reassigning(&self) -> bool {
+    pub fn is_reassigning(&self) -> bool {
         self.reassigning.load(Ordering::Acquire)
     }
 

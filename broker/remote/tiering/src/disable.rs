@@ -7,6 +7,8 @@ use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::partition::Partition;
 use leat_node::peers::PeerRequest;
 use leat_node::server::Server;
+use leat_node::verification::Verdict;
+use leat_replica::wire::VerifyReplica;
 use leat_storage::{Chunk, RemoteChange};
 
 use crate::error::{Error, Result};
@@ -20,7 +22,7 @@ pub(crate) fn is_requested(partition: &Partition) -> bool {
 
 /// The change that empties a list that ends with `last`. Needs every replica.
 pub(crate) async fn plan(server: &Server, partition: &Arc<Partition>, last: &Chunk) -> Result<RemoteChange> {
-    let (placement, mut log_start) = (partition.placement(), final_local_start(server, partition).await?);
+    let (placement, mut log_start) = (partition.placement(), final_local_start(server, partition, last).await?);
     if log_start < last.end_offset {
         if server.image().level() < INTEGRITY_LEVEL {
             return Err(Error::DisablingWaits(format!("feature level {INTEGRITY_LEVEL}; run `leat cluster upgrade`")));
@@ -46,13 +48,35 @@ pub(crate) async fn plan(server: &Server, partition: &Arc<Partition>, last: &Chu
     Ok(if log_start < last.end_offset { RemoteChange::Disabled { log_start } } else { RemoteChange::Cleared })
 }
 
-/// The first offset on this replica's disk, once local retention can no longer advance it.
-pub(crate) async fn final_local_start(server: &Server, partition: &Partition) -> Result<i64> {
+/// The first offset on this replica's disk, once local retention can no longer advance it, and the
+/// segments that replace the chunks up to `last` are verified.
+pub(crate) async fn final_local_start(server: &Server, partition: &Partition, last: &Chunk) -> Result<i64> {
     let _guard = partition.local_trim_lock.lock().await;
     // A replica that awaits repair may have lost segments, or be replaced by a shorter snapshot.
     let is_final = is_requested(partition) && !partition.is_recovering();
     match partition.reader().filter(|reader| is_final && !reader.is_corrupt()) {
-        Some(reader) => Ok(reader.local_start_offset()),
+        Some(reader) => {
+            let start = reader.local_start_offset();
+            if start < last.end_offset {
+                require_intact(server, partition, last.nonce)?;
+            }
+            Ok(start)
+        }
         None => Err(Error::DisablingWaits(format!("the replica on broker {} to catch up", server.node_id))),
     }
+}
+
+/// Starts or polls the verification of this replica.
+fn require_intact(server: &Server, partition: &Partition, nonce: u64) -> Result<()> {
+    // A replica has one verification at a time, so this one and a move's would restart each other.
+    if partition.is_reassigning() {
+        return Err(Error::DisablingWaits("the reassignment to complete or be cancelled".to_owned()));
+    }
+    let request = VerifyReplica { group: partition.group.into(), replica_id: partition.replica_id, nonce };
+    let awaited = match server.verify_local_replica(request) {
+        Verdict::Intact => return Ok(()),
+        Verdict::Pending => "verification",
+        Verdict::Damaged => "repair",
+    };
+    Err(Error::DisablingWaits(format!("the {awaited} of the replica on broker {}", server.node_id)))
 }

@@ -29,7 +29,8 @@ impl Service {
                 let (topic, index, end) = (&partition.topic, partition.index(), chunk.end_offset);
                 tracing::error!(
                     partition = %partition.dir_name(), object = name, offsets = ?(chunk.base_offset..end),
-                    "a chunk is missing or damaged, and no replica could upload it again; put the object back, or give \
+                    "a chunk is missing or damaged, and no replica could upload it again; put the object back, or, if \
+                     this persists and consumers cannot read these offsets, give \
                      up its records and all earlier ones: `leat records delete {topic} --partition {index} --before {end}`"
                 );
             }
@@ -40,7 +41,20 @@ impl Service {
         Ok(is_intact)
     }
 
+    /// An object that is unreadable twice, in a store that otherwise responds, counts as damaged.
     async fn is_intact(&self, name: &str, chunk: &Chunk) -> Result<bool> {
+        for _ in 0..2 {
+            let error = match self.read_and_verify(name, chunk).await {
+                Ok(is_intact) => return Ok(is_intact),
+                Err(error) => error,
+            };
+            self.check_store().await?;
+            tracing::warn!(object = name, %error, "a chunk is unreadable");
+        }
+        Ok(false)
+    }
+
+    async fn read_and_verify(&self, name: &str, chunk: &Chunk) -> Result<bool> {
         // Checked first, so that a foreign object cannot size the download.
         if self.store.size(name).await? != Some(chunk.len.into()) {
             return Ok(false);

@@ -56,7 +56,9 @@ impl<'a> Uploader<'a> {
                 let failures = self.progress.failures.saturating_add(1);
                 self.service.server.metrics.remote_uploads_failed.inc();
                 if failures.is_power_of_two() {
-                    tracing::warn!(partition = %partition.dir_name(), %error, failures, "could not upload a chunk; retrying");
+                    let action =
+                        if disable::is_requested(partition) { "disable tiering yet" } else { "upload a chunk" };
+                    tracing::warn!(partition = %partition.dir_name(), %error, failures, "could not {action}; retrying");
                 }
                 (self.progress.failures, self.progress.error) = (failures, Some(error.to_string()));
                 Some(Duration::from_millis(policy::backoff_ms(failures, rand::random())))
