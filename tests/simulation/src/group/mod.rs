@@ -139,14 +139,14 @@ fn the_same_seed_gives_the_same_trace() {
 fn injected_bugs_are_found() {
     let bug = |injected, voters, real_files| Options { bug: Some(injected), voters, real_files, ..Options::default() };
     let found: Vec<_> = [
-        (33, bug(InjectedBug::SyncAckedButSkipped, 3, false)),
+        (93, bug(InjectedBug::SyncAckedButSkipped, 3, false)),
         (0, bug(InjectedBug::SyncAckedButSkipped, 1, false)),
         (27, bug(InjectedBug::HardStateNotStored, 3, false)),
         (0, bug(InjectedBug::TruncationSkipped, 3, false)),
         (0, bug(InjectedBug::DuplicateAppended, 1, false)),
         (2, bug(InjectedBug::NoSyncOnOpen, 1, true)),
-        (388, Options { spare_nodes: 2, steps: 12_000, ..bug(InjectedBug::ReplicaIdReused, 3, false) }),
-        (14, Options { relaxed_durability: true, ..bug(InjectedBug::WriteAckedButLost, 3, false) }),
+        (376, Options { spare_nodes: 2, steps: 12_000, ..bug(InjectedBug::ReplicaIdReused, 3, false) }),
+        (17, Options { relaxed_durability: true, ..bug(InjectedBug::WriteAckedButLost, 3, false) }),
     ]
     .map(|(known_failing_seed, options)| {
         (
