@@ -211,12 +211,12 @@ fn injected_recovery_bugs_are_found() {
     let operator_options = Options { with_operator: true, steps: 6000, ..Options::default() };
     let options_preferring = |action| Options { preferred_action: Some(action), ..operator_options };
     let bugs = [
-        (40, InjectedBug::WipeTrusted, options_preferring(Action::Wipe)),
-        (21, InjectedBug::DeletedLogTrusted, operator_options),
-        (33, InjectedBug::RestoreTrusted, options_preferring(Action::Restore)),
-        (3, InjectedBug::BootstrappedAgain, operator_options),
-        (16, InjectedBug::CloneAdmitted, options_preferring(Action::Clone)),
-        (4, InjectedBug::UnsafeReconfiguration, Options { loses_nodes: true, steps: 12_000, ..operator_options }),
+        (15, InjectedBug::WipeTrusted, options_preferring(Action::Wipe)),
+        (4, InjectedBug::DeletedLogTrusted, operator_options),
+        (3, InjectedBug::RestoreTrusted, options_preferring(Action::Restore)),
+        (5, InjectedBug::BootstrappedAgain, operator_options),
+        (41, InjectedBug::CloneAdmitted, options_preferring(Action::Clone)),
+        (25, InjectedBug::UnsafeReconfiguration, Options { loses_nodes: true, steps: 12_000, ..operator_options }),
         (0, InjectedBug::LagIgnored, operator_options),
         (0, InjectedBug::ForcedWithoutFence, operator_options),
     ];
@@ -341,7 +341,7 @@ fn a_late_snapshot_transfer_is_found() {
     let options = Options { fault_rate: 150, batches_per_producer: 45, ..Options::default() };
     let with_bug = Options { bug: Some(InjectedBug::SnapshotSentLate), ..options };
     let (seed, _) =
-        find_failing_seed(2, 0..300, |seed| run(seed, with_bug).map(drop)).expect("a seed that stalls a group");
+        find_failing_seed(6, 0..300, |seed| run(seed, with_bug).map(drop)).expect("a seed that stalls a group");
     eprintln!("found by seed {seed}");
     assert_eq!(run(seed, options).err(), None);
 }
