@@ -43,6 +43,7 @@ impl HttpConnection {
         let mut body = String::new();
         match head.lines().find_map(|line| line.strip_prefix("content-length: ")) {
             Some(length) => body = self.receive_text(length.parse().expect("a length")),
+            None if head.starts_with("http/1.1 204") => {}
             None => loop {
                 let length = usize::from_str_radix(self.receive_line().trim(), 16).expect("a chunk");
                 body += &self.receive_text(length + 2)[..length];

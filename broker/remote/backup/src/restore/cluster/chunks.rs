@@ -62,8 +62,7 @@ pub(super) async fn restore(
         advance(if copies { original.len.into() } else { 0 });
         Ok(chunk)
     };
-    let chunks =
-        stream::iter(snapshot.checkpoint.remote.chunks()).map(|chunk| restore_one(chunk)).buffered(CONCURRENT_COPIES);
+    let chunks = stream::iter(snapshot.checkpoint.remote.chunks()).map(restore_one).buffered(CONCURRENT_COPIES);
     let mut list = RemoteLog::default();
     match chunks.try_collect::<Vec<Chunk>>().await?.into_iter().all(|chunk| list.add(chunk, chunk.base_offset)) {
         true => Ok(list),
