@@ -203,35 +203,49 @@ fn operator_actions_lose_no_acknowledged_record() {
     assert!(!expects_coverage() || has_commands && has_controller, "{total:?}");
 }
 
-/// Each failing seed must pass without its bug, which shows that the operator's actions alone do
-/// not cause the violation.
+fn operator_options(preferred_action: Option<Action>) -> Options {
+    Options { with_operator: true, steps: 6000, preferred_action, ..Options::default() }
+}
+
+/// The failing seed must pass without the bug, which shows that the operator's actions alone do not
+/// cause the violation.
+fn assert_recovery_bug_is_found(known_failing_seed: u64, bug: InjectedBug, options: Options) {
+    let seeds = 0..env_number("LEAT_SIM_SEEDS").unwrap_or(300);
+    let found =
+        find_failing_seed(known_failing_seed, seeds, |seed| run(seed, Options { bug: Some(bug), ..options }).map(drop));
+    let (seed, violation) = found.unwrap_or_else(|| panic!("not found: {bug:?}"));
+    eprintln!("{bug:?}: seed {seed}: {}", violation.lines().next().unwrap_or_default());
+    assert_eq!(run(seed, options).err(), None, "{bug:?}");
+}
+
 #[test]
 #[cfg_attr(not(debug_assertions), ignore = "needs the injected bugs of a debug build")]
 fn injected_recovery_bugs_are_found() {
-    let operator_options = Options { with_operator: true, steps: 6000, ..Options::default() };
-    let options_preferring = |action| Options { preferred_action: Some(action), ..operator_options };
-    let bugs = [
-        (15, InjectedBug::WipeTrusted, options_preferring(Action::Wipe)),
-        (4, InjectedBug::DeletedLogTrusted, operator_options),
-        (3, InjectedBug::RestoreTrusted, options_preferring(Action::Restore)),
-        (5, InjectedBug::BootstrappedAgain, operator_options),
-        (41, InjectedBug::CloneAdmitted, options_preferring(Action::Clone)),
-        (25, InjectedBug::UnsafeReconfiguration, Options { loses_nodes: true, steps: 12_000, ..operator_options }),
-        (0, InjectedBug::LagIgnored, operator_options),
-        (0, InjectedBug::ForcedWithoutFence, operator_options),
-    ];
-    let seeds = env_number("LEAT_SIM_SEEDS").unwrap_or(300);
-    let is_missed = |&(known_failing_seed, bug, options): &(u64, InjectedBug, Options)| {
-        let found = find_failing_seed(known_failing_seed, 0..seeds, |seed| {
-            run(seed, Options { bug: Some(bug), ..options }).map(drop)
-        });
-        let Some((seed, violation)) = found else { return true };
-        eprintln!("{bug:?}: seed {seed}: {}", violation.lines().next().unwrap_or_default());
-        assert_eq!(run(seed, options).err(), None, "{bug:?}");
-        false
-    };
-    let missed: Vec<_> = bugs.into_iter().filter(is_missed).map(|(_, bug, _)| bug).collect();
-    assert!(missed.is_empty(), "not found: {missed:?}");
+    assert_recovery_bug_is_found(15, InjectedBug::WipeTrusted, operator_options(Some(Action::Wipe)));
+    assert_recovery_bug_is_found(4, InjectedBug::DeletedLogTrusted, operator_options(None));
+    assert_recovery_bug_is_found(3, InjectedBug::RestoreTrusted, operator_options(Some(Action::Restore)));
+    assert_recovery_bug_is_found(5, InjectedBug::BootstrappedAgain, operator_options(None));
+    assert_recovery_bug_is_found(0, InjectedBug::LagIgnored, operator_options(None));
+}
+
+// The next three bugs show as stalls, which take long to establish, so each has its own test.
+#[test]
+#[cfg_attr(not(debug_assertions), ignore = "needs the injected bugs of a debug build")]
+fn an_admitted_clone_is_found() {
+    assert_recovery_bug_is_found(41, InjectedBug::CloneAdmitted, operator_options(Some(Action::Clone)));
+}
+
+#[test]
+#[cfg_attr(not(debug_assertions), ignore = "needs the injected bugs of a debug build")]
+fn an_unsafe_reconfiguration_is_found() {
+    let options = Options { loses_nodes: true, steps: 12_000, ..operator_options(None) };
+    assert_recovery_bug_is_found(25, InjectedBug::UnsafeReconfiguration, options);
+}
+
+#[test]
+#[cfg_attr(not(debug_assertions), ignore = "needs the injected bugs of a debug build")]
+fn a_forced_recovery_without_a_fence_is_found() {
+    assert_recovery_bug_is_found(1, InjectedBug::ForcedWithoutFence, operator_options(None));
 }
 
 /// After unreadable files and failed syncs, logs are repaired from the other nodes.
@@ -275,42 +289,42 @@ fn the_same_seed_gives_the_same_trace() {
 #[cfg_attr(not(debug_assertions), ignore = "needs the injected bugs of a debug build")]
 fn injected_bugs_are_found() {
     let bugs = [
-        (2, InjectedBug::SyncAckedButSkipped),
-        (8, InjectedBug::HardStateNotStored),
-        (3, InjectedBug::VoteLossUnnoticed),
+        (83, InjectedBug::SyncAckedButSkipped),
+        (16, InjectedBug::HardStateNotStored),
+        (2, InjectedBug::VoteLossUnnoticed),
         (2, InjectedBug::SyncFailureIgnored),
         (7, InjectedBug::FullDiskWriteAcked),
-        (0, InjectedBug::TruncationSkipped),
+        (3, InjectedBug::TruncationSkipped),
         (0, InjectedBug::DuplicateAppended),
-        (3, InjectedBug::ReplicaIdReused),
-        (1, InjectedBug::OffsetsAssignedAfterStepDown),
-        (2, InjectedBug::ProduceAckedEarly),
-        (0, InjectedBug::OldValueRetained),
-        (1, InjectedBug::TailCompacted),
-        (1, InjectedBug::TailInSnapshot),
+        (35, InjectedBug::ReplicaIdReused),
+        (2, InjectedBug::OffsetsAssignedAfterStepDown),
+        (3, InjectedBug::ProduceAckedEarly),
+        (2, InjectedBug::OldValueRetained),
+        (2, InjectedBug::TailCompacted),
+        (0, InjectedBug::TailInSnapshot),
         (1, InjectedBug::TrimTooFar),
-        (12, InjectedBug::CoordinatorRespondsEarly),
-        (7, InjectedBug::StaleCoordinatorState),
+        (27, InjectedBug::CoordinatorRespondsEarly),
+        (31, InjectedBug::StaleCoordinatorState),
         (0, InjectedBug::PartitionNotRevoked),
-        (16, InjectedBug::ShareAckedEarly),
-        (10, InjectedBug::ShareStateDropped),
-        (68, InjectedBug::DeadLetterNotAwaited),
+        (2, InjectedBug::ShareAckedEarly),
+        (26, InjectedBug::ShareStateDropped),
+        (137, InjectedBug::DeadLetterNotAwaited),
         (1, InjectedBug::TaskNotRevoked),
         (0, InjectedBug::MetadataSkipped),
-        (5, InjectedBug::ReadsMixedUp),
-        (9, InjectedBug::UnreadableLogTreatedAsEmpty),
-        (48, InjectedBug::DeadLeaderUnnoticed),
+        (2, InjectedBug::ReadsMixedUp),
+        (11, InjectedBug::UnreadableLogTreatedAsEmpty),
+        (52, InjectedBug::DeadLeaderUnnoticed),
     ];
-    let real_files = [(14, InjectedBug::SyncFailureIgnored)];
+    let real_files = [(16, InjectedBug::SyncFailureIgnored)];
     let with_pipeline = [
-        InjectedBug::EmissionSequenceLost,
-        InjectedBug::TickSkipped,
-        InjectedBug::NondeterministicEmissionOrder,
-        InjectedBug::StateSnapshotEarly,
+        (0, InjectedBug::EmissionSequenceLost),
+        (3, InjectedBug::TickSkipped),
+        (0, InjectedBug::NondeterministicEmissionOrder),
+        (3, InjectedBug::StateSnapshotEarly),
     ];
     let bugs = bugs.map(|(known_failing_seed, bug)| (known_failing_seed, bug, false, false)).into_iter();
     let bugs = bugs.chain(real_files.map(|(known_failing_seed, bug)| (known_failing_seed, bug, true, false)));
-    let bugs = bugs.chain(with_pipeline.map(|bug| (0, bug, false, true)));
+    let bugs = bugs.chain(with_pipeline.map(|(known_failing_seed, bug)| (known_failing_seed, bug, false, true)));
     let found = bugs.map(|(known_failing_seed, bug, real_files, with_pipeline)| {
         let clients = match bug {
             InjectedBug::ShareAckedEarly | InjectedBug::ShareStateDropped | InjectedBug::DeadLetterNotAwaited => {
