@@ -188,6 +188,7 @@ impl Server {
             | PeerRequest::Punctuate(_)
             | PeerRequest::Records(_)
             | PeerRequest::Stages(_)
+            | PeerRequest::Query(_)
             | PeerRequest::RestorePartition(_)
             | PeerRequest::RestorePartitionPartially(_)
             | PeerRequest::RepairChunk(_)

@@ -12,7 +12,7 @@ pub struct Call {
     pub id: u64,
     #[prost(
         oneof = "PeerRequest",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 23, 60, 61, 62, 63, 64, 65, 68, 80"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 23, 60, 61, 62, 63, 64, 65, 68, 80, 90"
     )]
     pub request: Option<PeerRequest>,
 }
@@ -116,6 +116,10 @@ pub enum PeerRequest {
     /// As `RestorePartition`, but leaves out what is lost. Sent from feature level 5.
     #[prost(message, tag = "68")]
     RestorePartitionPartially(Group),
+    /// Reads a partition for a SQL query, or lists or ends the receiver's queries; from feature
+    /// level 5. The SQL runtime defines the encoding.
+    #[prost(bytes = "bytes", tag = "90")]
+    Query(Bytes),
 }
 
 /// A share group's state of a partition.
