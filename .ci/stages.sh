@@ -82,10 +82,9 @@ stage_browser() { debug_tool console shell topics; }
 
 stage_long_tests() { LEAT_TEST_FULL=1 cargo_test --tests -- --include-ignored "${NOT_THIS_RELEASE[@]}"; }
 
-# The excluded test compares the scalar path with the vector path.
 stage_scalar_json() {
-  LEAT_TEST_FULL=1 SCALAR_JSON=1 cargo_test --lib --test it -- format:: stage:: cases:: pipeline_output_matches \
-    pipelines::exactly_once pipelines::leaders --skip fast_paths_match_the_general_path
+  LEAT_TEST_FULL=1 SCALAR_JSON=1 cargo_test --lib --test it -- cases:: pipeline_output_matches \
+    pipelines::exactly_once pipelines::leaders
 }
 
 stage_python_rig() { debug_tool cluster-check; }

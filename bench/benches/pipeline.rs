@@ -5,8 +5,9 @@
 use std::sync::Arc;
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
+use leat_linear::{MergeStage, SourceStage};
 use leat_pipeline::plan::Plan;
-use leat_pipeline::stage::{Emission, MergeStage, SourceStage};
+use leat_pipeline::stage::Emission;
 use leat_planner::compile::{self, Action, Catalog, Session};
 use leat_planner::sql;
 use leat_protocol::Bytes;
@@ -71,8 +72,7 @@ fn source(plan: &Arc<Plan>, log: &[Bytes]) -> Vec<Emission> {
     let mut out = Vec::new();
     for batch in log {
         let all = records::records(batch, 1 << 30).expect("a batch");
-        let mut each = all.refs();
-        while let Some(record) = stage.sum_batch(&mut each) {
+        for record in all.refs() {
             stage.record(&record.expect("a record"), &mut out).expect("no limit is exceeded");
         }
     }

@@ -275,6 +275,7 @@ impl Harness {
             lineage: Vec::new(),
             flush_rows: self.flush_rows,
             scalar_json: crate::scalar_json(),
+            linear: &leat_linear::Engine,
             backend: self.backend(),
             schemas: self.schemas(),
         };

@@ -94,8 +94,7 @@ impl Harness {
 
     fn table_rows(&mut self, pull: &Pull) -> Result<Vec<Vec<Value>>, String> {
         self.request_topic(&pull.table.topic)?;
-        let decoder = Decoder::new(&pull.source(), &self.schemas()).map_err(|error| error.to_string())?;
-        let mut decoder = decoder.with_scalar_json(crate::scalar_json());
+        let mut decoder = Decoder::new(&pull.source(), &self.schemas()).map_err(|error| error.to_string())?;
         decoder.set_visible_schemas(self.current_schemas(i64::MAX));
         let mut newest = BTreeMap::new();
         for record in self.records(&pull.table.topic) {

@@ -14,8 +14,8 @@ mod short;
 mod varint;
 
 pub(crate) use self::short::{SHORT_BYTES_MAX, load_first, put_first, put_small, sort_prefix};
-pub(crate) use self::varint::{copy_tagged_uint, put_tagged_uint, put_uint};
-use crate::format::ScalarRef;
+pub use self::varint::put_uint;
+pub(crate) use self::varint::{copy_tagged_uint, put_tagged_uint};
 use crate::time::MIN_TIMESTAMP;
 use leat_values::decimal::Decimal;
 use leat_values::value::Value;
@@ -46,19 +46,19 @@ pub struct CorruptState(pub &'static str);
 
 /// Writes a zigzag varint.
 #[inline]
-pub(crate) fn put_int(out: &mut Vec<u8>, value: i64) {
+pub fn put_int(out: &mut Vec<u8>, value: i64) {
     put_uint(out, zigzag(value));
 }
 
 /// Like [`put_value`], for an integer.
 #[inline(always)]
-pub(crate) fn put_tagged_int(out: &mut Vec<u8>, value: i64) {
+pub fn put_tagged_int(out: &mut Vec<u8>, value: i64) {
     put_tagged_uint(out, tag::INT, zigzag(value));
 }
 
 /// Writes what precedes the content of a string or of bytes.
 #[inline(always)]
-pub(crate) fn put_tagged_len(out: &mut Vec<u8>, tag: u8, len: usize) {
+pub fn put_tagged_len(out: &mut Vec<u8>, tag: u8, len: usize) {
     match u8::try_from(len) {
         Ok(len @ ..0x80) => out.extend_from_slice(&[tag, len]),
         _ => put_tagged_uint(out, tag, len as u64),
@@ -72,31 +72,31 @@ fn zigzag(value: i64) -> u64 {
 
 /// Writes the time from which a partial or a row version is effective. It is usually
 /// [`MIN_TIMESTAMP`] (always), which takes one byte.
-pub(crate) fn put_effective_from(out: &mut Vec<u8>, effective_from: i64) {
+pub fn put_effective_from(out: &mut Vec<u8>, effective_from: i64) {
     put_uint(out, effective_from.wrapping_sub(MIN_TIMESTAMP).cast_unsigned());
 }
 
 /// Writes the number of items that follow.
 #[inline]
-pub(crate) fn put_len(out: &mut Vec<u8>, len: usize) {
+pub fn put_len(out: &mut Vec<u8>, len: usize) {
     put_uint(out, len as u64);
 }
 
 /// Writes length-prefixed bytes.
 #[inline]
-pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_len(out, bytes.len());
     out.extend_from_slice(bytes);
 }
 
 /// Writes the bits of a double.
 #[inline]
-pub(crate) fn put_double(out: &mut Vec<u8>, double: f64) {
+pub fn put_double(out: &mut Vec<u8>, double: f64) {
     out.extend_from_slice(&double.to_bits().to_le_bytes());
 }
 
 /// Writes a value with its kind tag.
-pub(crate) fn put_value(out: &mut Vec<u8>, value: &Value) {
+pub fn put_value(out: &mut Vec<u8>, value: &Value) {
     match value {
         Value::Null => out.push(0),
         Value::Bool(bool) => out.push(1 + u8::from(*bool)),
@@ -139,20 +139,9 @@ pub(crate) fn put_value(out: &mut Vec<u8>, value: &Value) {
     }
 }
 
-/// Like [`put_value`], for a borrowed scalar.
-#[inline]
-pub(crate) fn put_scalar(out: &mut Vec<u8>, value: ScalarRef<'_>) {
-    if let ScalarRef::String(text) = value {
-        out.push(5);
-        put_bytes(out, text);
-    } else {
-        put_value(out, &value.to_value());
-    }
-}
-
 /// Puts the items from `start` on into the order of their spans. An empty span becomes null.
 #[inline]
-pub(crate) fn arrange(out: &mut Vec<u8>, mut start: usize, mut spans: &[Range<usize>]) {
+pub fn arrange(out: &mut Vec<u8>, mut start: usize, mut spans: &[Range<usize>]) {
     while let [span, rest @ ..] = spans
         && span.start == start
         && span.end > start
@@ -176,7 +165,7 @@ fn rearrange(out: &mut Vec<u8>, start: usize, spans: &[Range<usize>]) {
 }
 
 /// Writes the count of the items from `start` on, for which one byte precedes them.
-pub(crate) fn set_count(out: &mut Vec<u8>, start: usize, count: usize) {
+pub fn set_count(out: &mut Vec<u8>, start: usize, count: usize) {
     if let Ok(count @ ..0x80) = u8::try_from(count) {
         out[start - 1] = count;
         return;
@@ -190,95 +179,95 @@ pub(crate) fn set_count(out: &mut Vec<u8>, start: usize, count: usize) {
 
 /// A cursor over the unread bytes.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Reader<'a>(&'a [u8]);
+pub struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    pub(crate) fn new(bytes: &'a [u8]) -> Reader<'a> {
+    pub fn new(bytes: &'a [u8]) -> Reader<'a> {
         Reader(bytes)
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// The number of unread bytes.
-    pub(crate) fn remaining(&self) -> usize {
+    pub fn remaining(&self) -> usize {
         self.0.len()
     }
 
     /// The bytes that `later`, a copy of this reader, has consumed since it was copied.
-    pub(crate) fn slice_until(&self, later: &Reader<'_>) -> &'a [u8] {
+    pub fn slice_until(&self, later: &Reader<'_>) -> &'a [u8] {
         &self.0[..self.0.len().saturating_sub(later.0.len())]
     }
 
     /// Fails if there are trailing bytes.
-    pub(crate) fn expect_end(&self) -> Result<(), CorruptState> {
+    pub fn expect_end(&self) -> Result<(), CorruptState> {
         if self.is_empty() { Ok(()) } else { Err(CorruptState("trailing bytes")) }
     }
 
     #[inline(always)]
-    pub(crate) fn byte(&mut self) -> Result<u8, CorruptState> {
+    pub fn byte(&mut self) -> Result<u8, CorruptState> {
         let (&byte, rest) = self.0.split_first().ok_or(CorruptState("unexpected end of data"))?;
         self.0 = rest;
         Ok(byte)
     }
 
     #[inline(always)]
-    pub(crate) fn take(&mut self, len: usize) -> Result<&'a [u8], CorruptState> {
+    pub fn take(&mut self, len: usize) -> Result<&'a [u8], CorruptState> {
         let (bytes, rest) = self.0.split_at_checked(len).ok_or(CorruptState("unexpected end of data"))?;
         self.0 = rest;
         Ok(bytes)
     }
 
     #[inline(always)]
-    pub(crate) fn uint(&mut self) -> Result<u64, CorruptState> {
+    pub fn uint(&mut self) -> Result<u64, CorruptState> {
         let value;
         (value, self.0) = varint::read(self.0)?;
         Ok(value)
     }
 
     #[inline(always)]
-    pub(crate) fn int(&mut self) -> Result<i64, CorruptState> {
+    pub fn int(&mut self) -> Result<i64, CorruptState> {
         let raw = self.uint()?;
         Ok((raw >> 1).cast_signed() ^ -((raw & 1).cast_signed()))
     }
 
     /// Skips a `uint` or an `int`.
     #[inline]
-    pub(crate) fn skip_number(&mut self) -> Result<(), CorruptState> {
+    pub fn skip_number(&mut self) -> Result<(), CorruptState> {
         self.0 = varint::skip(self.0).ok_or(CorruptState("unexpected end of data"))?;
         Ok(())
     }
 
-    pub(crate) fn effective_from(&mut self) -> Result<i64, CorruptState> {
+    pub fn effective_from(&mut self) -> Result<i64, CorruptState> {
         Ok(self.uint()?.cast_signed().wrapping_add(MIN_TIMESTAMP))
     }
 
     /// Reads a count of items that take at least one byte each. Fails if fewer bytes remain, so the
     /// count is safe to allocate for.
     #[inline(always)]
-    pub(crate) fn len(&mut self) -> Result<usize, CorruptState> {
+    pub fn len(&mut self) -> Result<usize, CorruptState> {
         let len = usize::try_from(self.uint()?).map_err(|_| CorruptState("a length is too large"))?;
         if len > self.0.len() { Err(CorruptState("a length exceeds the remaining bytes")) } else { Ok(len) }
     }
 
     #[inline(always)]
-    pub(crate) fn bytes(&mut self) -> Result<&'a [u8], CorruptState> {
+    pub fn bytes(&mut self) -> Result<&'a [u8], CorruptState> {
         let len = self.len()?;
         self.take(len)
     }
 
-    pub(crate) fn string(&mut self) -> Result<&'a str, CorruptState> {
+    pub fn string(&mut self) -> Result<&'a str, CorruptState> {
         std::str::from_utf8(self.bytes()?).map_err(|_| CorruptState("a string is not valid UTF-8"))
     }
 
     #[inline(always)]
-    pub(crate) fn double(&mut self) -> Result<f64, CorruptState> {
+    pub fn double(&mut self) -> Result<f64, CorruptState> {
         let bits = self.take(8)?.try_into().map_err(|_| CorruptState("unexpected end of data"))?;
         Ok(f64::from_bits(u64::from_le_bytes(bits)))
     }
 
-    pub(crate) fn decimal(&mut self) -> Result<Decimal, CorruptState> {
+    pub fn decimal(&mut self) -> Result<Decimal, CorruptState> {
         let scale = self.byte()?;
         let mut raw = 0_u128;
         for shift in (0..128).step_by(7) {
@@ -294,7 +283,7 @@ impl<'a> Reader<'a> {
 
     /// Advances past a value, and returns its encoding.
     #[inline(always)]
-    pub(crate) fn skip_value(&mut self) -> Result<&'a [u8], CorruptState> {
+    pub fn skip_value(&mut self) -> Result<&'a [u8], CorruptState> {
         let start = *self;
         match *self.0 {
             // The commonest values need no call.
@@ -331,7 +320,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    pub(crate) fn value(&mut self) -> Result<Value, CorruptState> {
+    pub fn value(&mut self) -> Result<Value, CorruptState> {
         self.value_at_depth(0)
     }
 

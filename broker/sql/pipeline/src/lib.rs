@@ -13,16 +13,16 @@
 
 #![forbid(unsafe_code)]
 
-mod aggregate;
-mod codec;
+pub mod aggregate;
+pub mod codec;
 mod error;
 pub mod format;
 pub mod graph;
 pub mod operator;
-mod partition;
+pub mod partition;
 pub mod plan;
 pub mod stage;
 pub mod time;
-mod window;
+pub mod window;
 
 pub use error::{EntryError, PlanError, RestoreError};

@@ -17,17 +17,17 @@ pub const MIN_TIMESTAMP: i64 = i64::MIN;
 
 /// How a source's watermark advances. Taken from the plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct WatermarkPolicy {
-    pub(crate) out_of_orderness_ms: i64,
-    pub(crate) idle_timeout_ms: Option<i64>,
-    pub(crate) max_future_ms: Option<i64>,
+pub struct WatermarkPolicy {
+    pub out_of_orderness_ms: i64,
+    pub idle_timeout_ms: Option<i64>,
+    pub max_future_ms: Option<i64>,
     /// The upstream pipeline that writes the source reports the watermark. Rows do not advance it,
     /// and ticks do so only after `idle_timeout_ms` without data.
-    pub(crate) upstream_watermark: bool,
+    pub upstream_watermark: bool,
     /// Enables two rules: an idle timeout leaves empty windows open, and it is extended by the
     /// delay of the rows that followed the previous idle period. False in semantics version 1, the
     /// SQL behaviour of Leat's first release.
-    pub(crate) idle_keeps_empty_windows: bool,
+    pub idle_keeps_empty_windows: bool,
 }
 
 /// The most recent period without data that exceeded the idle timeout.
@@ -43,7 +43,7 @@ struct IdlePeriod {
 
 /// Computes the watermark of one partition from its rows and ticks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct WatermarkGenerator {
+pub struct WatermarkGenerator {
     /// The largest event time, or [`MIN_TIMESTAMP`].
     max_event_time: i64,
     /// Time without data, in milliseconds: the sum of the ticks since the last row.
@@ -55,7 +55,7 @@ pub(crate) struct WatermarkGenerator {
 }
 
 impl WatermarkGenerator {
-    pub(crate) fn new(wall_ms: i64) -> WatermarkGenerator {
+    pub fn new(wall_ms: i64) -> WatermarkGenerator {
         WatermarkGenerator {
             max_event_time: MIN_TIMESTAMP,
             idle_ms: 0,
@@ -65,33 +65,33 @@ impl WatermarkGenerator {
         }
     }
 
-    pub(crate) fn watermark(&self) -> i64 {
+    pub fn watermark(&self) -> i64 {
         self.watermark
     }
 
     /// The largest event time, or [`MIN_TIMESTAMP`].
-    pub(crate) fn max_event_time(&self) -> i64 {
+    pub fn max_event_time(&self) -> i64 {
         self.max_event_time
     }
 
     /// The time without data, according to the ticks.
-    pub(crate) fn idle_ms(&self) -> i64 {
+    pub fn idle_ms(&self) -> i64 {
         self.idle_ms
     }
 
-    pub(crate) fn wall_ms(&self) -> i64 {
+    pub fn wall_ms(&self) -> i64 {
         self.wall_ms
     }
 
     /// Whether an event time is more than `max_future_ms` ahead of the wall clock, so that its row
     /// is rejected.
-    pub(crate) fn is_too_far_ahead(&self, time: i64, policy: &WatermarkPolicy) -> bool {
+    pub fn is_too_far_ahead(&self, time: i64, policy: &WatermarkPolicy) -> bool {
         policy.max_future_ms.is_some_and(|max_future_ms| time > self.wall_ms.saturating_add(max_future_ms))
     }
 
     /// Applies the event time of a row.
     #[inline]
-    pub(crate) fn observe(&mut self, time: i64, policy: &WatermarkPolicy) {
+    pub fn observe(&mut self, time: i64, policy: &WatermarkPolicy) {
         if policy.idle_keeps_empty_windows {
             if policy.idle_timeout_ms.is_some_and(|timeout_ms| self.idle_ms > timeout_ms) {
                 let projected_end = self.max_event_time.saturating_add(self.idle_ms);
@@ -112,7 +112,7 @@ impl WatermarkGenerator {
 
     /// Applies a tick. `wall_ms` is the clock of the leader that committed it, which may have been
     /// set back. `closing_watermark` is the watermark that closes all non-empty windows.
-    pub(crate) fn tick(&mut self, elapsed_ms: i64, wall_ms: i64, closing_watermark: i64, policy: &WatermarkPolicy) {
+    pub fn tick(&mut self, elapsed_ms: i64, wall_ms: i64, closing_watermark: i64, policy: &WatermarkPolicy) {
         self.wall_ms = self.wall_ms.max(wall_ms);
         self.idle_ms = self.idle_ms.saturating_add(elapsed_ms.max(0));
         if let Some(timeout_ms) = policy.idle_timeout_ms
@@ -132,13 +132,13 @@ impl WatermarkGenerator {
     }
 
     /// Moves the watermark forward, never back.
-    pub(crate) fn advance(&mut self, watermark: i64) {
+    pub fn advance(&mut self, watermark: i64) {
         self.watermark = self.watermark.max(watermark);
     }
 
     /// How much longer the partition must go without data for ticks to advance the watermark to
     /// `time`; `None` if they never will.
-    pub(crate) fn idle_time_until(&self, time: i64, policy: &WatermarkPolicy) -> Option<i64> {
+    pub fn idle_time_until(&self, time: i64, policy: &WatermarkPolicy) -> Option<i64> {
         let timeout_ms = policy
             .idle_timeout_ms
             .filter(|_| self.max_event_time != MIN_TIMESTAMP)?
@@ -153,7 +153,7 @@ impl WatermarkGenerator {
         )
     }
 
-    pub(crate) fn encode(&self, policy: &WatermarkPolicy, out: &mut Vec<u8>) {
+    pub fn encode(&self, policy: &WatermarkPolicy, out: &mut Vec<u8>) {
         [self.max_event_time, self.idle_ms, self.watermark, self.wall_ms].iter().for_each(|&value| put_int(out, value));
         if policy.idle_keeps_empty_windows {
             let IdlePeriod { length_ms, projected_end, delay_ms } = self.last_idle_period;
@@ -161,10 +161,7 @@ impl WatermarkGenerator {
         }
     }
 
-    pub(crate) fn decode(
-        policy: &WatermarkPolicy,
-        reader: &mut Reader<'_>,
-    ) -> Result<WatermarkGenerator, CorruptState> {
+    pub fn decode(policy: &WatermarkPolicy, reader: &mut Reader<'_>) -> Result<WatermarkGenerator, CorruptState> {
         let mut clock = WatermarkGenerator::new(0);
         for value in [&mut clock.max_event_time, &mut clock.idle_ms, &mut clock.watermark, &mut clock.wall_ms] {
             *value = reader.int()?;

@@ -256,6 +256,7 @@ impl Tasks {
             lineage: entry.statement.lineage.clone(),
             flush_rows: entry.statement.flush_rows.max(1),
             scalar_json: crate::scalar_json(),
+            linear: &leat_linear::Engine,
             backend: self.pipelines.backend.clone(),
             schemas,
         }))

@@ -32,8 +32,7 @@ pub(super) async fn run(pipelines: &Pipelines, pull: &Pull, out: &EventSender) -
     }
     read_your_writes::wait_for_offsets(pipelines, pull).await?;
     let image = pipelines.server.image();
-    let mut decoder =
-        Decoder::new(&pull.source(), &pipelines.schemas)?.with_scalar_json(leat_sql_runtime::scalar_json());
+    let mut decoder = Decoder::new(&pull.source(), &pipelines.schemas)?;
     decoder.set_visible_schemas(VisibleSchemas { sequence_max: pipelines.schemas.sequence(), end_offset: 0 });
     let records = newest_records(pipelines, pull, require(&image, &pull.table.topic)?, &mut decoder).await?;
     let columns = pull.columns.iter().map(|field| (field.name.clone(), field.data_type.to_string())).collect();

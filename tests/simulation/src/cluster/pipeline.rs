@@ -161,6 +161,7 @@ impl SimPipeline {
             lineage: Vec::new(),
             flush_rows: 7,
             scalar_json: std::env::var_os("SCALAR_JSON").is_some(),
+            linear: &leat_linear::Engine,
             schemas: leat_pipeline::format::schema::Schemas::default(),
             backend: Backend::in_memory(64 << 10),
         };

@@ -117,6 +117,7 @@ fn pipeline(graph: Graph, partitions: i32) -> Pipeline {
         lineage: Vec::new(),
         flush_rows: 10_000,
         scalar_json: std::env::var_os("SCALAR_JSON").is_some(),
+        linear: &leat_linear::Engine,
         backend: Backend::in_memory(Backend::DEFAULT_MEMORY_BYTES),
         schemas: Schemas::default(),
     }

@@ -7,7 +7,7 @@ use leat_values::value::{Type, Value};
 /// The count and exact sum of decimals. The unscaled values are summed in two halves, because the
 /// sum of 2^64 numbers of 38 digits does not fit in one `i128`.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct DecimalSum {
+pub struct DecimalSum {
     pub(crate) count: i64,
     high: i128,
     low: i128,

@@ -21,7 +21,7 @@ const RANK_BITS: u32 = 64 - REGISTER_INDEX_BITS;
 
 /// A sketch of distinct values.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct HyperLogLog(Box<[u8]>);
+pub struct HyperLogLog(Box<[u8]>);
 
 impl Default for HyperLogLog {
     fn default() -> HyperLogLog {

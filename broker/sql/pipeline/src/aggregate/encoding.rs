@@ -12,7 +12,7 @@ use crate::codec::{CorruptState, Reader, put_int, put_len, put_uint, put_value};
 use crate::plan::AggregateCall;
 
 impl Accumulator {
-    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+    pub fn encode(&self, out: &mut Vec<u8>) {
         match self {
             Accumulator::Count(count) => put_int(out, *count),
             Accumulator::IntegerSum { count, sum } => {
@@ -60,7 +60,7 @@ impl Accumulator {
     }
 
     /// Skips an encoded accumulator of `call`. `self` only determines its kind.
-    pub(crate) fn skip(&self, call: &AggregateCall, reader: &mut Reader<'_>) -> Result<(), CorruptState> {
+    pub fn skip(&self, call: &AggregateCall, reader: &mut Reader<'_>) -> Result<(), CorruptState> {
         match self {
             Accumulator::Count(_) => reader.skip_number(),
             Accumulator::IntegerSum { .. } => {
@@ -75,7 +75,7 @@ impl Accumulator {
         }
     }
 
-    pub(crate) fn decode(call: &AggregateCall, reader: &mut Reader<'_>) -> Result<Accumulator, CorruptState> {
+    pub fn decode(call: &AggregateCall, reader: &mut Reader<'_>) -> Result<Accumulator, CorruptState> {
         Ok(match Accumulator::new(call) {
             Accumulator::Count(_) => Accumulator::Count(reader.int()?),
             Accumulator::IntegerSum { .. } => {
@@ -121,13 +121,13 @@ impl Accumulator {
 }
 
 impl RowPosition {
-    pub(crate) fn encode(self, out: &mut Vec<u8>) {
+    pub fn encode(self, out: &mut Vec<u8>) {
         put_int(out, i64::from(self.partition));
         put_int(out, self.offset);
         put_uint(out, u64::from(self.element));
     }
 
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<RowPosition, CorruptState> {
+    pub fn decode(reader: &mut Reader<'_>) -> Result<RowPosition, CorruptState> {
         Ok(RowPosition {
             partition: i32::try_from(reader.int()?).map_err(|_| CorruptState("invalid partition index"))?,
             offset: reader.int()?,

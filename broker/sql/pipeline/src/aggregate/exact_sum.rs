@@ -8,7 +8,7 @@ use crate::codec::{CorruptState, Reader, put_double, put_len};
 
 /// An exact sum.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct ExactSum {
+pub struct ExactSum {
     parts: Parts,
     /// The sum of non-finite values, and of sums that overflowed.
     non_finite: f64,
@@ -55,7 +55,7 @@ fn two_sum(a: f64, b: f64) -> (f64, f64) {
 
 impl ExactSum {
     #[inline(always)]
-    pub(crate) fn add(&mut self, value: f64) {
+    pub fn add(&mut self, value: f64) {
         if let Parts::Two(parts) = &mut self.parts {
             let (sum, error) = two_sum(parts[1], value);
             let (low_sum, low_error) = two_sum(parts[0], error);

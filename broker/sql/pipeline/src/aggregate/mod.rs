@@ -25,24 +25,23 @@ use self::decimal::DecimalSum;
 use self::distinct::HyperLogLog;
 use self::exact_sum::ExactSum;
 use self::quantile::DdSketch;
-pub(crate) use self::rows::ArrivalOrder;
+pub use self::rows::ArrivalOrder;
 use self::rows::{FirstDistinct, OrderedRows, RowRetention};
 use self::variance::{Correlation, Moments};
-use crate::format::ScalarRef;
 use crate::plan::{AggregateCall, Function};
 use leat_values::value::{Type, Value};
 
 /// Maximum number of values that `COUNT(DISTINCT x)`, or an aggregate over a table, retains per
 /// group and slice.
-pub(crate) const DISTINCT_MAX: usize = 1_000_000;
+pub const DISTINCT_MAX: usize = 1_000_000;
 
 /// A row's position. Follows log order within a partition, and a fixed order across partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct RowPosition {
-    pub(crate) partition: i32,
-    pub(crate) offset: i64,
+pub struct RowPosition {
+    pub partition: i32,
+    pub offset: i64,
     /// Index among the rows that `EXPLODE` or `UNNEST` produced from one record.
-    pub(crate) element: u32,
+    pub element: u32,
 }
 
 /// An aggregate exceeded its capacity. The pipeline must stop rather than emit a wrong result.
@@ -55,7 +54,7 @@ pub struct AggregateOverflow;
 
 /// The state of one aggregate for one group.
 #[derive(Debug, Clone)]
-pub(crate) enum Accumulator {
+pub enum Accumulator {
     Count(i64),
     /// The count and sum of integers. The sum is exact: only 2^64 rows could overflow it.
     IntegerSum {
@@ -87,7 +86,7 @@ pub(crate) enum Accumulator {
 
 impl Accumulator {
     /// The accumulator of an empty group.
-    pub(crate) fn new(call: &AggregateCall) -> Accumulator {
+    pub fn new(call: &AggregateCall) -> Accumulator {
         let element_type = match &call.argument_type {
             Type::Array(element) => element,
             element => element,
@@ -134,7 +133,7 @@ impl Accumulator {
 
     /// Whether the call's accumulator holds only a few numbers or a single value, however many rows
     /// are added.
-    pub(crate) fn is_small(call: &AggregateCall) -> bool {
+    pub fn is_small(call: &AggregateCall) -> bool {
         use Accumulator::{Correlation, Count, Decimals, DoubleSum, FirstOrLast, IntegerSum, MinOrMax, Moments, Rows};
         match Accumulator::new(call) {
             Count(_)
@@ -155,44 +154,14 @@ impl Accumulator {
 
     /// Whether adding rows leaves the accumulator's memory usage unchanged, except for sums of
     /// doubles of very different magnitudes.
-    pub(crate) fn is_fixed_size(call: &AggregateCall) -> bool {
+    pub fn is_fixed_size(call: &AggregateCall) -> bool {
         use Accumulator::{Count, Decimals, DoubleSum, IntegerSum};
         matches!(Accumulator::new(call), Count(_) | IntegerSum { .. } | DoubleSum { .. } | Decimals(_))
     }
 
-    /// Whether the aggregate only counts rows or sums a number.
-    pub(crate) fn is_sum(call: &AggregateCall) -> bool {
-        use Accumulator::{Count, DoubleSum, IntegerSum};
-        let is_number = matches!(call.argument_type, Type::Integer | Type::BigInt | Type::Double);
-        match Accumulator::new(call) {
-            Count(_) => !matches!(call.argument_type, Type::Struct(_)),
-            IntegerSum { .. } | DoubleSum { .. } => is_number,
-            _ => false,
-        }
-    }
-
-    /// Adds a value to a [sum](Accumulator::is_sum); `None` for `COUNT(*)`.
-    #[inline]
-    pub(crate) fn add_to_sum(&mut self, value: Option<ScalarRef<'_>>) {
-        match (self, value) {
-            (_, Some(ScalarRef::Null)) => {}
-            (Accumulator::Count(count), _) => *count += 1,
-            (Accumulator::IntegerSum { count, sum }, Some(ScalarRef::Int(int))) => {
-                *count += 1;
-                *sum += i128::from(int);
-            }
-            (Accumulator::DoubleSum { count, sum }, Some(ScalarRef::Double(double))) => {
-                *count += 1;
-                sum.add(double);
-            }
-            // A numeric column has no other values.
-            _ => {}
-        }
-    }
-
     /// Adds a row's value; `None` for `COUNT(*)`.
     #[inline]
-    pub(crate) fn add(
+    pub fn add(
         &mut self,
         call: &AggregateCall,
         value: Option<&Value>,
@@ -255,7 +224,7 @@ impl Accumulator {
     }
 
     /// Retracts a row that was added to this or another partial of the group.
-    pub(crate) fn retract(&mut self, call: &AggregateCall, value: Option<&Value>, arrival: ArrivalOrder) {
+    pub fn retract(&mut self, call: &AggregateCall, value: Option<&Value>, arrival: ArrivalOrder) {
         let Some(value) = value_to_aggregate(call, value) else { return };
         match self {
             Accumulator::Count(count) => *count -= 1,
@@ -290,7 +259,7 @@ impl Accumulator {
     }
 
     /// Whether all added rows were retracted, so that the accumulator equals a new one.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         match self {
             Accumulator::Count(count)
             | Accumulator::IntegerSum { count, .. }
@@ -305,7 +274,7 @@ impl Accumulator {
     }
 
     /// Merges the accumulator of another partial of the group.
-    pub(crate) fn merge(&mut self, call: &AggregateCall, other: &Accumulator) -> Result<(), AggregateOverflow> {
+    pub fn merge(&mut self, call: &AggregateCall, other: &Accumulator) -> Result<(), AggregateOverflow> {
         match (&mut *self, other) {
             (Accumulator::Count(this), Accumulator::Count(other)) => *this += other,
             (Accumulator::IntegerSum { count, sum }, Accumulator::IntegerSum { count: other_count, sum: other }) => {
@@ -409,7 +378,7 @@ impl Accumulator {
     }
 
     /// Estimated heap memory, in bytes.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         match self {
             Accumulator::DoubleSum { sum, .. } => sum.bytes(),
             Accumulator::Decimals(_) => 48,

@@ -18,7 +18,7 @@ const ZERO_THRESHOLD: f64 = 1e-300;
 /// A sketch of numbers. All doubles fit into about 140,000 buckets, 116 for each order of
 /// magnitude.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct DdSketch {
+pub struct DdSketch {
     /// Counts by sign and magnitude (the logarithm to base `GAMMA`, rounded up). Buckets of
     /// negative values sort before that of zero.
     buckets: BTreeMap<(i8, i32), u64>,

@@ -8,7 +8,7 @@ use leat_values::value::{Type, Value};
 
 impl Accumulator {
     /// The result for the rows so far.
-    pub(crate) fn result(&self, call: &AggregateCall) -> Value {
+    pub fn result(&self, call: &AggregateCall) -> Value {
         match self {
             Accumulator::Count(count) => Value::Int(*count),
             Accumulator::IntegerSum { count: 0, .. } | Accumulator::DoubleSum { count: 0, .. } => {

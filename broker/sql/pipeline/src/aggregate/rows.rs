@@ -12,19 +12,19 @@ use leat_values::value::Value;
 /// follows the event time that each partition had reached, so a backdated row does not count as
 /// old.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ArrivalOrder {
+pub struct ArrivalOrder {
     /// The largest event time of the partition's rows up to this one.
-    pub(crate) max_event_time: i64,
-    pub(crate) position: RowPosition,
+    pub max_event_time: i64,
+    pub position: RowPosition,
 }
 
 impl ArrivalOrder {
-    pub(crate) fn encode(self, out: &mut Vec<u8>) {
+    pub fn encode(self, out: &mut Vec<u8>) {
         put_int(out, self.max_event_time);
         self.position.encode(out);
     }
 
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<ArrivalOrder, CorruptState> {
+    pub fn decode(reader: &mut Reader<'_>) -> Result<ArrivalOrder, CorruptState> {
         Ok(ArrivalOrder { max_event_time: reader.int()?, position: RowPosition::decode(reader)? })
     }
 }
@@ -43,7 +43,7 @@ pub(super) enum RowRetention {
 /// Rows with one value each, in the order of their `RowRetention`. An entry without a value
 /// retracts a row that was added to another accumulator; the two cancel out when merged.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct OrderedRows(VecDeque<(ArrivalOrder, Option<Value>)>);
+pub struct OrderedRows(VecDeque<(ArrivalOrder, Option<Value>)>);
 
 impl OrderedRows {
     pub(super) fn add(&mut self, retention: RowRetention, arrival: ArrivalOrder, value: Option<Value>) {
@@ -136,7 +136,7 @@ impl RowRetention {
 
 /// Distinct values, ordered by first arrival.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct FirstDistinct {
+pub struct FirstDistinct {
     values: BTreeMap<Value, ArrivalOrder>,
     /// The latest arrival among `values`.
     latest_arrival: Option<ArrivalOrder>,

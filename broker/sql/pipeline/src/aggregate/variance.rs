@@ -7,7 +7,7 @@ use leat_values::value::Value;
 
 /// The count, sum and sum of squares of one column.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Moments {
+pub struct Moments {
     pub(super) count: i64,
     sum: ExactSum,
     sum_of_squares: ExactSum,
@@ -68,7 +68,7 @@ impl Moments {
 
 /// Power sums of two columns.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Correlation {
+pub struct Correlation {
     pub(super) count: i64,
     /// The sums of x, y, x², y² and xy.
     sums: [ExactSum; 5],

@@ -8,7 +8,7 @@ const CONTINUATION_BITS: u64 = 0x8080_8080_8080_8080;
 
 /// Writes an unsigned varint.
 #[inline(always)]
-pub(crate) fn put_uint(out: &mut Vec<u8>, value: u64) {
+pub fn put_uint(out: &mut Vec<u8>, value: u64) {
     if value < 0x80 { out.push(value as u8) } else { put_long(out, value) }
 }
 

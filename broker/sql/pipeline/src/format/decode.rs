@@ -6,9 +6,7 @@ use super::error::FormatError;
 use super::json::Projection;
 use super::scalar::ReadOptions;
 use super::schema::{PayloadReader, Schemas, VisibleSchemas, schema_header};
-use super::{
-    DecodeError, FAST_COLUMNS_MAX, Layout, PendingRow, ScalarRef, delimited, fast_json, json, kafka, windowed_key,
-};
+use super::{DecodeError, delimited, json, kafka, windowed_key};
 use crate::PlanError;
 use crate::codec::Reader;
 use crate::plan::{ColumnOrigin, Encoding, Format, KeyWindow, PayloadSchema, SchemaFormat, Source, TimestampFormat};
@@ -137,7 +135,7 @@ impl Decoder {
     /// Whether the record names a schema that is not visible, and may yet become so. It must then
     /// not be decoded before [`Decoder::set_visible_schemas`].
     #[inline(always)]
-    pub(crate) fn awaits_schemas(&self, record: &RecordRef<'_>) -> bool {
+    pub fn awaits_schemas(&self, record: &RecordRef<'_>) -> bool {
         (self.value.payload.is_some() || self.key.payload.is_some()) && self.awaits_payload_schemas(record)
     }
 
@@ -162,127 +160,6 @@ impl Decoder {
     /// The readers of an Avro or Protobuf key and value.
     pub(crate) fn payload_readers(&mut self) -> [Option<&mut PayloadReader>; 2] {
         [self.key.payload.as_deref_mut(), self.value.payload.as_deref_mut()]
-    }
-
-    /// Whether values are Avro or Protobuf.
-    pub(crate) fn is_binary(&self) -> bool {
-        self.value.payload.is_some()
-    }
-
-    /// With `true`, reads all JSON with the general reader instead of the SIMD readers ("scalar"
-    /// means without SIMD here). The rows are the same; the option exists so that tests can cover
-    /// both paths.
-    #[must_use]
-    pub fn with_scalar_json(mut self, scalar_json: bool) -> Decoder {
-        (self.key.fields.scalar_json, self.value.fields.scalar_json) = (scalar_json, scalar_json);
-        self
-    }
-
-    /// Whether [`Decoder::decode_fast`] can read most records: every column comes from a JSON
-    /// object, a scalar in Avro or Protobuf, a primitive key or the record's timestamp.
-    pub(crate) fn has_fast_path(&self) -> bool {
-        let has_scalars = |part: &KeyOrValueDecoder| {
-            let is_borrowed = |it: &Type| {
-                !matches!(it, Type::Decimal(..) | Type::Bytes | Type::Array(_) | Type::Map(..) | Type::Struct(_))
-            };
-            part.payload.is_some() && part.fields.iter().all(|field| is_borrowed(&field.data_type))
-        };
-        let is_key_supported = self.key.fields.is_empty()
-            || self.key.format == Format::Kafka
-            || (self.is_binary() && has_scalars(&self.key));
-        let is_row_time = |(_, origin, _): &(usize, ColumnOrigin, Type)| *origin == ColumnOrigin::RowTime;
-        let is_json = self.value.format == Format::Json
-            || (self.value.is_framed_json() && self.options.timestamps == TimestampFormat::Number);
-        !self.value.fields.scalar_json
-            && is_key_supported
-            && self.window.is_none()
-            && ((is_json && !self.value.is_unwrapped) || has_scalars(&self.value))
-            && self.column_count <= FAST_COLUMNS_MAX
-            && self.metadata_columns.iter().all(is_row_time)
-    }
-
-    /// Fast path: decodes a record without allocating. Returns `None` if the record is invalid, or
-    /// needs the general reader, e.g. for a nested column or a string with escapes;
-    /// [`Decoder::decode`] distinguishes the two.
-    #[inline(always)]
-    pub(crate) fn decode_fast<'a>(
-        &'a mut self,
-        record: &RecordRef<'a>,
-        layout: &mut Layout,
-        row: &mut [ScalarRef<'a>; FAST_COLUMNS_MAX],
-    ) -> Option<()> {
-        if self.is_binary() {
-            return self.decode_binary(record, row);
-        }
-        self.decode_key_and_timestamp(record, row)?;
-        let (value, from_value) = self.json_value(record)?;
-        fast_json::read_borrowed(value, from_value, &self.value.fields, self.options, layout, row)
-    }
-
-    /// [`Decoder::decode_fast`] for Avro and Protobuf.
-    #[inline(always)]
-    pub(crate) fn decode_binary<'a>(
-        &'a mut self,
-        record: &RecordRef<'a>,
-        row: &mut [ScalarRef<'a>; FAST_COLUMNS_MAX],
-    ) -> Option<()> {
-        let FieldBuffer { bytes, spans } = &mut self.buffer;
-        bytes.clear();
-        spans.fill(0..0);
-        self.value.payload.as_mut()?.read(schema_header(record, VALUE_HEADER), record.value?, bytes, spans).ok()?;
-        if let (Some(reader), Some(key)) = (&mut self.key.payload, record.key) {
-            reader.read(schema_header(record, KEY_HEADER), key, bytes, spans).ok()?;
-        }
-        for (column, span) in row.iter_mut().zip(&self.buffer.spans) {
-            *column = ScalarRef::from_field(self.buffer.bytes.get(span.clone())?)?;
-        }
-        self.decode_key_and_timestamp(record, row)
-    }
-
-    /// The JSON of a record's value, and the bytes from its start to the end of the batch.
-    #[inline(always)]
-    fn json_value<'a>(&self, record: &RecordRef<'a>) -> Option<(&'a [u8], &'a [u8])> {
-        let value = record.value?;
-        if matches!(self.value.format, Format::Json) {
-            return Some((value, record.from_value));
-        }
-        let json = Frame::parse(schema_header(record, VALUE_HEADER), value).ok()?.payload();
-        Some((json, record.from_value.get(value.len() - json.len()..)?))
-    }
-
-    /// Initializes `row` for [`Decoder::decode_batch`]: stores the record's offset, timestamp and
-    /// unparsed value, and decodes its key and timestamp columns. Returns `None` if the record
-    /// needs [`Decoder::decode`].
-    #[inline(always)]
-    pub(crate) fn prepare<'a>(&self, record: &RecordRef<'a>, row: &mut PendingRow<'a>) -> Option<()> {
-        (row.offset, row.timestamp) = (record.offset, record.timestamp);
-        let (value, from_value) = self.json_value(record)?;
-        row.start(value, from_value)?;
-        self.decode_key_and_timestamp(record, &mut row.columns)
-    }
-
-    /// Like [`Decoder::decode_fast`], for many records at once. Returns the number of leading
-    /// records decoded, which is zero only if the first one needs [`Decoder::decode`].
-    pub(crate) fn decode_batch(&self, rows: &mut [PendingRow<'_>], layout: &mut Layout) -> usize {
-        fast_json::read_batch(rows, &self.value.fields, self.options, layout)
-    }
-
-    /// Reads the timestamp columns, and a key in the KAFKA format.
-    #[inline(always)]
-    fn decode_key_and_timestamp<'a>(
-        &self,
-        record: &RecordRef<'a>,
-        row: &mut [ScalarRef<'a>; FAST_COLUMNS_MAX],
-    ) -> Option<()> {
-        for field in self.key.fields.iter() {
-            if let (Some(key), None) = (record.key, &self.key.payload) {
-                *row.get_mut(field.row_index)? = kafka::read_scalar_ref(key, &field.data_type)?;
-            }
-        }
-        for (row_index, ..) in &self.metadata_columns {
-            *row.get_mut(*row_index)? = ScalarRef::Int(record.timestamp);
-        }
-        Some(())
     }
 
     /// Whether any column comes from a header, or a header can name a schema.

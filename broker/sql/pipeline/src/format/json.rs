@@ -1,7 +1,6 @@
 //! Reads JSON to columns in one pass, and skips unused fields.
 
 use super::error::FormatError;
-use super::fast_json;
 use super::scalar::{self, ReadOptions};
 use leat_values::decimal::Decimal;
 use leat_values::expr::CastRules;
@@ -18,8 +17,6 @@ use std::fmt;
 pub(super) struct Projection {
     fields: Vec<ProjectedField>,
     ignore_case: bool,
-    /// Use only the general reader, not the SIMD readers.
-    pub(super) scalar_json: bool,
 }
 
 /// A field to read.
@@ -35,7 +32,7 @@ pub(super) struct ProjectedField {
 
 impl Projection {
     pub(super) fn new(ignore_case: bool) -> Projection {
-        Projection { fields: Vec::new(), ignore_case, scalar_json: false }
+        Projection { fields: Vec::new(), ignore_case }
     }
 
     pub(super) fn add(&mut self, name: &str, data_type: &Type, row_index: usize, index: usize) {
@@ -46,29 +43,8 @@ impl Projection {
         self.fields.iter()
     }
 
-    #[inline]
-    pub(super) fn get(&self, index: usize) -> Option<&ProjectedField> {
-        self.fields.get(index)
-    }
-
     pub(super) fn is_empty(&self) -> bool {
         self.fields.is_empty()
-    }
-
-    /// The index of the field with exactly this name. Fails if the general reader has to decide:
-    /// there is no exact match, and the name is not ASCII or matches a field case-insensitively.
-    #[inline]
-    pub(super) fn find_exact(&self, name: &[u8]) -> Result<Option<usize>, ()> {
-        // Most names differ in length or in their first letter.
-        let is_exact_match = |field: &ProjectedField| {
-            let field = field.name.as_bytes();
-            field.len() == name.len() && field.first() == name.first() && field == name
-        };
-        let matches_ignoring_case = |field: &ProjectedField| field.name.as_bytes().eq_ignore_ascii_case(name);
-        match self.fields.iter().position(is_exact_match) {
-            None if !name.is_ascii() || (self.ignore_case && self.fields.iter().any(matches_ignoring_case)) => Err(()),
-            index => Ok(index),
-        }
     }
 
     /// The index of the field with this name, and whether the name matches exactly rather than
@@ -91,19 +67,6 @@ fn find<'a>(names: impl Iterator<Item = &'a str> + Clone, name: &str, ignore_cas
 
 /// Reads an object's fields into the row.
 pub(super) fn read(
-    bytes: &[u8],
-    fields: &Projection,
-    options: ReadOptions,
-    row: &mut [Value],
-) -> Result<(), FormatError> {
-    if !fields.scalar_json && fast_json::read(bytes, fields, options, row).is_some() {
-        return Ok(());
-    }
-    read_general(bytes, fields, options, row)
-}
-
-/// Like [`read`], for objects of any shape.
-pub(super) fn read_general(
     bytes: &[u8],
     fields: &Projection,
     options: ReadOptions,

@@ -2,7 +2,6 @@
 
 use super::error::FormatError;
 use super::json::Projection;
-use super::scalar_ref::{FromField, ScalarRef};
 use leat_values::decimal::Decimal;
 use leat_values::value::{Type, Value};
 
@@ -18,17 +17,6 @@ pub(super) fn read(bytes: &[u8], fields: &Projection, row: &mut [Value]) -> Resu
             .map_err(|reason| FormatError::InField { name: field.name.clone(), why: Box::new(reason) })?;
     }
     Ok(())
-}
-
-/// Reads one value without copying a string; `None` if it is invalid or `ScalarRef` cannot
-/// represent it.
-#[inline]
-pub(super) fn read_scalar_ref<'a>(bytes: &'a [u8], data_type: &Type) -> Option<ScalarRef<'a>> {
-    if matches!(data_type, Type::String) {
-        ScalarRef::text(bytes, bytes.is_ascii())
-    } else {
-        ScalarRef::value(read_primitive(bytes, data_type).ok()?)
-    }
 }
 
 /// Reads one value; `None` if it is invalid.

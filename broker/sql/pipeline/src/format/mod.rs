@@ -7,15 +7,12 @@ mod delimited;
 mod display;
 mod encode;
 mod error;
-mod fast_json;
 pub mod infer;
 pub(crate) mod iso8601;
 mod json;
 mod kafka;
-mod layout;
 mod push_result;
 mod scalar;
-mod scalar_ref;
 pub mod schema;
 pub(crate) mod simd;
 mod windowed_key;
@@ -25,11 +22,8 @@ pub use display::to_json;
 pub use encode::{encode, encode_unwrapped};
 pub(crate) use json::read_value as read_json_value;
 pub(crate) use kafka::{try_read as read_primitive, write as write_primitive};
-pub(crate) use layout::Layout;
 pub use push_result::{object_to_push_json, to_push_json};
 pub(crate) use scalar::ReadOptions;
-pub(crate) use scalar_ref::{FAST_COLUMNS_MAX, PendingRow, ScalarRef};
-pub(crate) use simd::load_short;
 pub use windowed_key::append_window;
 
 use leat_values::expr::EvalError;
@@ -56,13 +50,6 @@ impl From<EvalError> for DecodeError {
     fn from(EvalError(reason): EvalError) -> Self {
         DecodeError(reason)
     }
-}
-
-/// Whether unit tests use only the general JSON reader, without SIMD. CI runs them both with and
-/// without SIMD.
-#[cfg(test)]
-pub(crate) fn tests_use_scalar_json() -> bool {
-    std::env::var_os("SCALAR_JSON").is_some()
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ const POWERS_OF_TEN: [(i64, f64); 16] = {
 
 /// Loads the first 16 bytes of `text`, padded with zeros.
 #[inline(always)]
-pub(super) fn load16(text: &[u8]) -> u8x16 {
+fn load16(text: &[u8]) -> u8x16 {
     match text.first_chunk() {
         Some(lanes) => u8x16::from(*lanes),
         None => u8x16::from(load_short(text).to_le_bytes()),
@@ -34,7 +34,7 @@ pub(super) fn load16(text: &[u8]) -> u8x16 {
 /// Loads fewer than 16 bytes as a little-endian integer.
 // Not inlined, so that the common 16-byte load stays in its register.
 #[inline(never)]
-pub(crate) fn load_short(text: &[u8]) -> u128 {
+fn load_short(text: &[u8]) -> u128 {
     load_first(text)
 }
 

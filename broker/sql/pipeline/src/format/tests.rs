@@ -46,19 +46,9 @@ fn decode(source: &Source, key: &[u8], value: &[u8]) -> Result<Vec<Value>, Strin
     let headers = [("h", Some(&b"one"[..])), ("h", Some(b"two"))];
     let input =
         RecordInput { key: Some(key), value: Some(value), headers: &headers, timestamp: 7, partition: 3, offset: 11 };
-    let decoder = Decoder::new(source, &schema::Schemas::default()).map_err(|error| error.to_string())?;
-    decoder
-        .with_scalar_json(super::tests_use_scalar_json())
-        .decode(&input, &mut row)
-        .map_err(|error| error.to_string())?;
+    let mut decoder = Decoder::new(source, &schema::Schemas::default()).map_err(|error| error.to_string())?;
+    decoder.decode(&input, &mut row).map_err(|error| error.to_string())?;
     Ok(row)
-}
-
-#[test]
-fn the_scalar_option_disables_the_simd_readers() {
-    let source = source(Format::Json, TimestampFormat::Number, &[("n", Type::BigInt, ColumnOrigin::Value(0))]);
-    assert!(Decoder::new(&source, &schema::Schemas::default()).unwrap().has_fast_path());
-    assert!(!Decoder::new(&source, &schema::Schemas::default()).unwrap().with_scalar_json(true).has_fast_path());
 }
 
 #[test]

@@ -16,7 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::plan::JOINED_SUFFIX;
-use crate::stage::{Barrier, Emission, MergeStage, StageError};
+use crate::stage::{Barrier, Emission, LinearMerge, StageError};
 
 use super::snapshot::channels_with_deferred;
 use super::state;
@@ -28,7 +28,7 @@ use super::{Operator, OperatorError, Stage, StageState};
 #[derive(Debug)]
 pub(super) struct AlignedCopy {
     savepoint: u64,
-    stage: Box<MergeStage>,
+    stage: Box<dyn LinearMerge>,
     /// Producer ids of the inputs whose barriers have arrived.
     aligned_inputs: BTreeSet<i64>,
     /// The copy's results, which the downstream pipeline's savepoint does not include; `None` if

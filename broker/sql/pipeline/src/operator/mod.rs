@@ -37,7 +37,7 @@ pub use leat_state::Backend;
 use leat_state::Store;
 
 use crate::graph::GraphStage;
-use crate::stage::{Barrier, Emission, MergeStage, SourceStage, StageError, Target};
+use crate::stage::{Barrier, Emission, LinearMerge, LinearSource, StageError, Target};
 
 use self::barrier_alignment::AlignedCopy;
 pub use self::entry::{
@@ -62,8 +62,8 @@ const ENTRY_REPLAY_COST_BYTES: u64 = 256;
 /// The stage that an operator runs, with its state. The table side of a join is a `Source` too.
 #[derive(Debug)]
 pub enum StageState {
-    Source(Box<SourceStage>),
-    Merge(Box<MergeStage>),
+    Source(Box<dyn LinearSource>),
+    Merge(Box<dyn LinearMerge>),
     Graph(Box<GraphStage>),
 }
 
@@ -313,26 +313,12 @@ impl Operator {
     ) -> Result<NextAction, OperatorError> {
         let mut action = NextAction::Continue;
         let decoded = records::records(batch, BATCH_BYTES_MAX)?;
-        let (header, mut iter) = (decoded.header(), decoded.refs());
-        let producer_id = header.producer_id;
-        let mut has_skipped_all = header.base_offset >= first_offset;
-        loop {
-            let record = match &mut self.stage {
-                StageState::Source(stage) if has_skipped_all => {
-                    let previous_next_offset = stage.next_offset();
-                    let next_record = stage.sum_batch(&mut iter);
-                    if stage.next_offset() != previous_next_offset {
-                        (self.next_offset, self.has_rows_since_tick) = (stage.next_offset(), true);
-                    }
-                    next_record
-                }
-                _ => iter.next(),
-            };
-            let Some(record) = record.transpose()? else { break };
+        let producer_id = decoded.header().producer_id;
+        for record in decoded.refs() {
+            let record = record?;
             if record.offset < first_offset {
                 continue;
             }
-            has_skipped_all = true;
             if matches!(&self.stage, StageState::Source(stage) if stage.awaits_schemas(&record)) {
                 (self.paused_batch, self.awaiting_offset) = (Some(batch.clone()), Some(record.offset));
                 self.next_offset = record.offset;

@@ -9,8 +9,8 @@ use leat_state::{Backend, Store};
 use crate::format::schema::Schemas;
 use crate::graph::plan::{Graph, Layout, NodeId, StageKind};
 use crate::graph::{GraphStage, StageConfig};
-use crate::plan::{PhysicalPlan, Plan, Source};
-use crate::stage::{MergeStage, SourceStage, Target};
+use crate::plan::{PhysicalPlan, Source};
+use crate::stage::{LinearEngine, Target};
 
 use super::StageState;
 use super::entry::{Advance, Stage};
@@ -58,9 +58,10 @@ pub struct Pipeline {
     pub lineage: Vec<u64>,
     /// The number of rows after which a source stage flushes its changes.
     pub flush_rows: u64,
-    /// Disables the SIMD JSON readers; see
-    /// [`Decoder::with_scalar_json`](crate::format::Decoder::with_scalar_json).
+    /// See [`StageConfig::scalar_json`].
     pub scalar_json: bool,
+    /// Runs linear plans.
+    pub linear: &'static dyn LinearEngine,
     /// Holds the state of a graph.
     pub backend: Arc<Backend>,
     pub schemas: Schemas,
@@ -172,37 +173,10 @@ impl Role {
         store: Option<Store>,
     ) -> Result<Option<StageState>, PlanError> {
         let stage = self.pipeline.plan_of(generation)?.map(|plan| match plan {
-            PhysicalPlan::Linear(plan) => self.new_linear_stage(plan, wall_ms),
+            PhysicalPlan::Linear(plan) => self.pipeline.linear.new_stage(self, plan, wall_ms),
             PhysicalPlan::Graph(graph) => self.new_graph_stage(graph, wall_ms, store),
         });
         stage.transpose()
-    }
-
-    fn new_linear_stage(&self, plan: Arc<Plan>, wall_ms: i64) -> Result<StageState, PlanError> {
-        let (pipeline, partition) = (&self.pipeline, self.partition);
-        Ok(match self.stage {
-            Stage::Source => {
-                let stage = SourceStage::with_schemas(
-                    plan,
-                    partition,
-                    pipeline.output_partitions,
-                    wall_ms,
-                    pipeline.flush_rows,
-                    &pipeline.schemas,
-                )?;
-                StageState::Source(Box::new(stage.with_scalar_json(pipeline.scalar_json)))
-            }
-            Stage::Merge => {
-                let stage = MergeStage::with_schemas(plan, partition, pipeline.source_partitions, &pipeline.schemas)?;
-                StageState::Merge(Box::new(stage.with_output_partitions(pipeline.output_partitions)))
-            }
-            Stage::Table => {
-                let (table_partitions, output_partitions) = (pipeline.table_partitions, pipeline.output_partitions);
-                let stage = SourceStage::for_table(plan, partition, table_partitions, output_partitions, wall_ms)?;
-                StageState::Source(Box::new(stage.with_scalar_json(pipeline.scalar_json)))
-            }
-            Stage::Scan(_) => return Err(PlanError::Invalid("only a graph has further scans")),
-        })
     }
 
     fn new_graph_stage(&self, graph: Arc<Graph>, wall_ms: i64, store: Option<Store>) -> Result<StageState, PlanError> {

@@ -304,7 +304,7 @@ impl Body {
     }
 
     /// The aggregate function calls, if the plan groups rows.
-    pub(crate) fn calls(&self) -> &[AggregateCall] {
+    pub fn calls(&self) -> &[AggregateCall] {
         if let Body::Aggregate(aggregate) = self { &aggregate.calls } else { &[] }
     }
 

@@ -25,12 +25,12 @@ pub struct SourceCounts {
 }
 
 impl SourceCounts {
-    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+    pub fn encode(&self, out: &mut Vec<u8>) {
         let SourceCounts { rows, applied, late, filtered, rejected, assigned, window_late, failed: _ } = *self;
         [rows, applied, late, filtered, rejected, assigned, window_late].iter().for_each(|&count| put_uint(out, count));
     }
 
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<SourceCounts, CorruptState> {
+    pub fn decode(reader: &mut Reader<'_>) -> Result<SourceCounts, CorruptState> {
         Ok(SourceCounts {
             rows: reader.uint()?,
             applied: reader.uint()?,
@@ -63,12 +63,12 @@ pub struct MergeCounts {
 }
 
 impl MergeCounts {
-    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+    pub fn encode(&self, out: &mut Vec<u8>) {
         let MergeCounts { rows, aggregated, closed, filtered } = *self;
         [rows, aggregated, closed, filtered].iter().for_each(|&count| put_uint(out, count));
     }
 
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<MergeCounts, CorruptState> {
+    pub fn decode(reader: &mut Reader<'_>) -> Result<MergeCounts, CorruptState> {
         Ok(MergeCounts {
             rows: reader.uint()?,
             aggregated: reader.uint()?,

@@ -8,7 +8,7 @@ use leat_values::value::{Type, Value};
 
 /// Writes the key or the value of a pipeline's results.
 #[derive(Debug)]
-pub(crate) struct Encoder {
+pub struct Encoder {
     pub(crate) format: Format,
     /// The single field is written without an enclosing object.
     pub(crate) is_unwrapped: bool,
@@ -26,10 +26,10 @@ pub(crate) struct Encoder {
 
 /// Why the schema of the output cannot hold a result, which goes to the rejected-records topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct UnwritableResult(pub(crate) String);
+pub struct UnwritableResult(pub String);
 
 impl Encoder {
-    pub(crate) fn for_key(output: &Output, fields: &[Field], schemas: &Schemas) -> Result<Encoder, PlanError> {
+    pub fn for_key(output: &Output, fields: &[Field], schemas: &Schemas) -> Result<Encoder, PlanError> {
         let format = output.key_format;
         let omits_null = match format {
             Format::Json | Format::Schema(_) => output.unwrapped.key,
@@ -45,7 +45,7 @@ impl Encoder {
         Encoder { format, ..encoder }.with_writer(&output.schemas.key, schemas)
     }
 
-    pub(crate) fn for_value(output: &Output, fields: &[Field], schemas: &Schemas) -> Result<Encoder, PlanError> {
+    pub fn for_value(output: &Output, fields: &[Field], schemas: &Schemas) -> Result<Encoder, PlanError> {
         let format = output.value_format;
         let omits_null = output.unwrapped.value || (format == Format::Kafka && output.key_source != KeySource::Legacy);
         Encoder::new(output, format, fields, output.unwrapped.value, omits_null)
@@ -77,21 +77,25 @@ impl Encoder {
     }
 
     #[cold]
-    pub(crate) fn unwritable(&self, error: &InvalidPayload) -> UnwritableResult {
+    pub fn unwritable(&self, error: &InvalidPayload) -> UnwritableResult {
         UnwritableResult(format!("the schema of the output cannot hold the result's {}: {error}", self.part))
     }
 
-    pub(crate) fn field_count(&self) -> usize {
+    pub fn has_schema(&self) -> bool {
+        self.writer.is_some()
+    }
+
+    pub fn field_count(&self) -> usize {
         self.fields.len()
     }
 
-    pub(crate) fn encode(&mut self, values: &[Value]) -> Result<Option<Vec<u8>>, UnwritableResult> {
+    pub fn encode(&mut self, values: &[Value]) -> Result<Option<Vec<u8>>, UnwritableResult> {
         let mut out = Vec::with_capacity(64);
         Ok(self.encode_into(values, &mut out)?.then_some(out))
     }
 
     /// Appends to `out`. Returns false if the key or value is null.
-    pub(crate) fn encode_into(&mut self, values: &[Value], out: &mut Vec<u8>) -> Result<bool, UnwritableResult> {
+    pub fn encode_into(&mut self, values: &[Value], out: &mut Vec<u8>) -> Result<bool, UnwritableResult> {
         let Some(window) = self.window else { return self.encode_fields(values, out) };
         let (values, bounds) = values.split_at(self.fields.len().min(values.len()));
         let has_key = self.encode_fields(values, out)?;

@@ -1,54 +1,18 @@
-//! The stages of a pipeline: state machines that take a partition's entries in order and return
-//! records to write.
-//!
-//! ```text
-//!   source topic, partition p  --> [Source]  -- partials, progress --> internal topic, partition q --> [Merge] --> output, q
-//!                                      \-- late, rejected --> side outputs
-//! ```
-//! A partial is a pre-aggregated result for one group; a progress record carries a watermark. Every
-//! source partition reports its watermark to every merge partition, and the lowest one closes
-//! windows. So lateness is decided once, in the source stage, and a merge stage never treats a row
-//! as late.
+//! What all stages share. A stage is a state machine that takes a partition's entries in order, and
+//! returns records to write.
 
-mod accumulators;
+mod barrier;
 mod counts;
-pub(crate) mod encoder;
-mod group_map;
-mod keyed;
-mod merge;
-mod merged_sessions;
-mod open_sessions;
-mod panes;
-mod partial;
-mod sessions;
-pub(crate) mod side_output;
-mod source;
-mod spill;
-
-#[cfg(test)]
-mod bounds_tests;
-#[cfg(test)]
-mod join_tests;
-#[cfg(test)]
-mod over_tests;
-#[cfg(test)]
-mod retraction_tests;
-#[cfg(test)]
-mod spill_tests;
-#[cfg(test)]
-mod tests;
-#[cfg(test)]
-mod time_tests;
+pub mod encoder;
+mod linear;
+pub mod side_output;
 
 use leat_protocol::Str;
-use leat_protocol::records::Header;
+use leat_protocol::records::{Header, RecordRef};
 
+pub use self::barrier::Barrier;
 pub use self::counts::{MergeCounts, SourceCounts};
-pub use self::merge::MergeStage;
-pub use self::partial::Barrier;
-pub use self::source::SourceStage;
-pub(crate) use self::source::{is_final, utf8_headers};
-pub use self::spill::SpillStore;
+pub use self::linear::{LinearEngine, LinearMerge, LinearSource, LinearStage, SpillStore};
 
 /// The name of the record header that marks a window's final result.
 pub const FINAL_HEADER: &str = "leat.final";
@@ -113,6 +77,18 @@ pub enum TickDemand {
     Flush,
 }
 
-pub(crate) fn header(name: &'static str, value: impl ToString) -> Header {
+/// A header whose value is a string.
+pub fn header(name: &'static str, value: impl ToString) -> Header {
     Header { key: Str::from_static(name), value: Some(value.to_string().into()) }
+}
+
+/// Whether a record is the final result of its window and key, and not a tombstone.
+pub fn is_final(record: &RecordRef<'_>) -> bool {
+    let mut headers = record.headers;
+    record.value.is_some() && headers.any(|header| header.key == FINAL_HEADER.as_bytes())
+}
+
+/// The headers whose names are valid UTF-8.
+pub fn utf8_headers<'a>(record: &RecordRef<'a>) -> Vec<crate::format::Header<'a>> {
+    record.headers.filter_map(|header| Some((std::str::from_utf8(header.key).ok()?, header.value))).collect()
 }

@@ -7,23 +7,17 @@ use super::{Emission, Target, header};
 use crate::window::Span;
 
 /// Builds the side output for a record that did not yield a valid row.
-pub(crate) fn rejected(record: &RecordRef<'_>, partition: i32, reason: &str) -> Emission {
+pub fn rejected(record: &RecordRef<'_>, partition: i32, reason: &str) -> Emission {
     side_output(Target::Rejected, record, partition, vec![header("leat.reason", reason)])
 }
 
 /// Builds the side output for a record whose row was late for some of its windows.
-pub(crate) fn late(
-    record: &RecordRef<'_>,
-    partition: i32,
-    time: i64,
-    watermark: i64,
-    late_windows: &[Span],
-) -> Emission {
+pub fn late(record: &RecordRef<'_>, partition: i32, time: i64, watermark: i64, late_windows: &[Span]) -> Emission {
     side_output(Target::Late, record, partition, late_headers(time, watermark, late_windows))
 }
 
 /// The headers that say why a row is late.
-pub(crate) fn late_headers(time: i64, watermark: i64, late_windows: &[Span]) -> Vec<Header> {
+pub fn late_headers(time: i64, watermark: i64, late_windows: &[Span]) -> Vec<Header> {
     let windows: Vec<String> = late_windows.iter().map(|span| format!("{}-{}", span.start, span.end)).collect();
     vec![
         header("leat.windows", windows.join(",")),

@@ -14,7 +14,7 @@ const HOUR_MS: i64 = 3_600_000;
 
 /// Computes tumbling windows of `count` calendar units in a time zone.
 #[derive(Debug, Clone)]
-pub(crate) struct Calendar {
+pub struct Calendar {
     unit: CivilUnit,
     count: i64,
     zone: TimeZone,

@@ -11,24 +11,24 @@
 mod calendar;
 mod range;
 
-pub(crate) use self::calendar::Calendar;
+pub use self::calendar::Calendar;
 pub(crate) use self::range::WindowRange;
 use crate::PlanError;
 use crate::plan::{Aggregate, Window};
 
 /// A half-open time interval in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) struct Span {
-    pub(crate) start: i64,
-    pub(crate) end: i64,
+pub struct Span {
+    pub start: i64,
+    pub end: i64,
 }
 
 /// All time, for plans without windows.
-pub(crate) const GLOBAL_WINDOW: Span = Span { start: i64::MIN, end: i64::MAX };
+pub const GLOBAL_WINDOW: Span = Span { start: i64::MIN, end: i64::MAX };
 
 /// How windows are divided into slices.
 #[derive(Debug, Clone)]
-pub(crate) enum Slicer {
+pub enum Slicer {
     Global,
     /// `min_start` is 0 for Kafka Streams' windows, and otherwise `i64::MIN`: a slice in or after
     /// 1970 belongs to no window that starts before it.
@@ -48,12 +48,12 @@ pub(crate) enum Slicer {
 
 impl Slicer {
     /// The slicer for an aggregation's windows; `None` for session windows.
-    pub(crate) fn new(aggregate: &Aggregate) -> Result<Option<Slicer>, PlanError> {
+    pub fn new(aggregate: &Aggregate) -> Result<Option<Slicer>, PlanError> {
         Slicer::for_window(&aggregate.window, aggregate.kafka_streams_windows)
     }
 
     /// The slicer for a window; `None` for session windows.
-    pub(crate) fn for_window(window: &Window, kafka_streams_windows: bool) -> Result<Option<Slicer>, PlanError> {
+    pub fn for_window(window: &Window, kafka_streams_windows: bool) -> Result<Option<Slicer>, PlanError> {
         let min_start = if kafka_streams_windows { 0 } else { i64::MIN };
         Ok(Some(match *window {
             Window::None => Slicer::Global,
@@ -69,7 +69,7 @@ impl Slicer {
     }
 
     /// Whether a slice may be part of several windows.
-    pub(crate) fn overlaps(&self) -> bool {
+    pub fn overlaps(&self) -> bool {
         match self {
             Slicer::Global | Slicer::Civil(_) => false,
             Slicer::Hopping { size, advance, .. } => size > advance,
@@ -79,7 +79,7 @@ impl Slicer {
 
     /// The slice that a time belongs to. If windows leave gaps, the slice may be part of no window.
     #[inline]
-    pub(crate) fn slice(&self, time: i64) -> Span {
+    pub fn slice(&self, time: i64) -> Span {
         match self {
             Slicer::Global => GLOBAL_WINDOW,
             Slicer::Hopping { size, advance, offset, .. } => {
@@ -104,7 +104,7 @@ impl Slicer {
     }
 
     /// The windows that contain a slice, ordered by their ends.
-    pub(crate) fn windows(&self, slice: Span) -> impl Iterator<Item = Span> + use<> {
+    pub fn windows(&self, slice: Span) -> impl Iterator<Item = Span> + use<> {
         let mut windows = Vec::new();
         match self {
             Slicer::Global | Slicer::Civil(_) => windows.push(slice),
@@ -133,7 +133,7 @@ impl Slicer {
     }
 
     /// The earliest window end after `time`.
-    pub(crate) fn window_end_after(&self, time: i64) -> i64 {
+    pub fn window_end_after(&self, time: i64) -> i64 {
         match self {
             Slicer::Global => i64::MAX,
             Slicer::Hopping { advance, .. } => self.window_end_at_or_before(time).saturating_add(*advance),
@@ -144,7 +144,7 @@ impl Slicer {
 
     /// The latest window end at or before `time`. Two watermarks with the same result close the
     /// same windows.
-    pub(crate) fn window_end_at_or_before(&self, time: i64) -> i64 {
+    pub fn window_end_at_or_before(&self, time: i64) -> i64 {
         match self {
             Slicer::Global => i64::MIN,
             Slicer::Hopping { size, advance, offset, .. } => floor(time, *advance, offset.saturating_add(*size)),
@@ -156,7 +156,7 @@ impl Slicer {
 
 /// The largest `offset + n * step` that is not after `time`.
 #[inline]
-pub(crate) fn floor(time: i64, step: i64, offset: i64) -> i64 {
+pub fn floor(time: i64, step: i64, offset: i64) -> i64 {
     time.saturating_sub(time.wrapping_sub(offset).rem_euclid(step))
 }
 

@@ -1,5 +1,4 @@
 //! Tests of operators that start from SQL. They live here because `leat-pipeline` cannot depend on
 //! the planner.
 
-mod fast_path;
 mod standby;

@@ -43,6 +43,7 @@ fn role() -> Role {
         lineage: Vec::new(),
         flush_rows: 1,
         scalar_json: false,
+        linear: &leat_linear::Engine,
         schemas: leat_pipeline::format::schema::Schemas::default(),
         backend: Backend::in_memory(1 << 20),
     };

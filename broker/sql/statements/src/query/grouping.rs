@@ -4,8 +4,9 @@
 use leat_pipeline::operator::BATCH_BYTES_MAX;
 use std::sync::Arc;
 
+use leat_linear::{MergeStage, SourceStage};
 use leat_pipeline::plan::Plan;
-use leat_pipeline::stage::{Emission, MergeStage, SourceStage, TickDemand};
+use leat_pipeline::stage::{Emission, TickDemand};
 use leat_protocol::records::{self, Builder, Compression};
 
 use leat_node::clock::now_ms;
@@ -19,8 +20,7 @@ pub(super) struct JoinAggregation {
 
 impl JoinAggregation {
     pub(super) fn new(plan: Arc<Plan>, flush_rows: u64) -> Result<JoinAggregation, Failure> {
-        let source = SourceStage::new(plan.clone(), 0, 1, now_ms(), flush_rows)?
-            .with_scalar_json(leat_sql_runtime::scalar_json());
+        let source = SourceStage::new(plan.clone(), 0, 1, now_ms(), flush_rows)?;
         Ok(JoinAggregation { source, merge: MergeStage::new(plan, 0, 1)? })
     }
 

@@ -4,16 +4,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use leat_linear::{MergeStage, SourceStage};
 use leat_metadata::ErrorKind;
 use leat_node::clock::now_ms;
 use leat_pipeline::graph::ScanInput;
 use leat_pipeline::graph::plan::ScanRange;
 use leat_pipeline::operator::BATCH_BYTES_MAX;
 use leat_pipeline::plan::Plan;
-use leat_pipeline::stage::{Emission, MergeStage, SourceStage, Target, TickDemand};
+use leat_pipeline::stage::{Emission, Target, TickDemand};
 use leat_protocol::records;
+use leat_sql_runtime::Pipelines;
 use leat_sql_runtime::budget::{self, Budget};
-use leat_sql_runtime::{Pipelines, scalar_json};
 
 use super::driver::{Driver, Stages};
 use super::grouping::JoinAggregation;
@@ -62,7 +63,7 @@ pub(super) async fn open(
                     SourceStage::with_schemas(plan.clone(), partition, 1, now_ms(), flush_rows, &pipelines.schemas)?
                 }
             };
-            stages.push(stage.with_scalar_json(scalar_json()));
+            stages.push(stage);
         }
         source_partitions = if is_table { source_partitions } else { count };
         inputs.extend(partitions);

@@ -65,12 +65,12 @@ pub struct VisibleSchemas {
 }
 
 impl VisibleSchemas {
-    pub(crate) fn encode(self, out: &mut Vec<u8>) {
+    pub fn encode(self, out: &mut Vec<u8>) {
         put_uint(out, self.sequence_max);
         put_int(out, self.end_offset);
     }
 
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<VisibleSchemas, CorruptState> {
+    pub fn decode(reader: &mut Reader<'_>) -> Result<VisibleSchemas, CorruptState> {
         Ok(VisibleSchemas { sequence_max: reader.uint()?, end_offset: reader.int()? })
     }
 }

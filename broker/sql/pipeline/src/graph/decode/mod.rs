@@ -45,7 +45,7 @@ impl RowDecoder {
         scalar_json: bool,
     ) -> Result<RowDecoder, PlanError> {
         let (envelope, records) = source.schemas.envelope.map(|it| EnvelopeReader::new(source, it)).unzip();
-        let general = Decoder::new(records.as_ref().unwrap_or(source), schemas)?.with_scalar_json(scalar_json);
+        let general = Decoder::new(records.as_ref().unwrap_or(source), schemas)?;
         let direct = DirectDecoder::new(source).filter(|_| !scalar_json && envelope.is_none());
         Ok(RowDecoder { direct, general, envelope, tombstones: source.tombstones, partition, values: Vec::new() })
     }

@@ -52,7 +52,7 @@ pub struct StageConfig {
     pub flush_rows: u64,
     /// The wall clock when the pipeline started.
     pub wall_ms: i64,
-    /// See [`Decoder::with_scalar_json`](crate::format::Decoder::with_scalar_json).
+    /// Reads all JSON with the general reader, without SIMD, so that tests can cover it.
     pub scalar_json: bool,
     pub schemas: Schemas,
 }
