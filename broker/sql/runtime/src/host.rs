@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{self, LocalSet};
 
+use super::account::MemoryPool;
 use super::inputs;
 use super::registry::PipelineRegistry;
 use super::retention_holds::RetentionHolds;
@@ -38,6 +39,8 @@ pub struct Pipelines {
     pub tables: Arc<KeyIndexCache>,
     /// Holds the state of all graphs on this node: of pipelines and of queries.
     pub backend: Arc<Backend>,
+    /// The memory of all pipelines and queries, and their accounts.
+    pub memory: Arc<MemoryPool>,
     /// The registered schemas that this node has.
     pub schemas: Schemas,
     /// Limits how many scripts run at the same time.
@@ -61,10 +64,14 @@ impl Pipelines {
     pub fn new(server: Arc<Server>) -> Arc<Pipelines> {
         server.add_hold(Arc::new(RetentionHolds::default()));
         let files = RunDirectory::new(server.directory.clone());
+        let config = server.config();
+        let (memory_bytes, state_bytes) = (config.leat_memory_bytes, config.leat_pipeline_memory_bytes);
+        let backend = Backend::new(Box::new(files), state_bytes);
         Arc::new(Pipelines {
             catalog: Mutex::default(),
             schemas: super::registry::schemas_of(&server),
-            backend: Backend::new(Box::new(files), server.config().leat_pipeline_memory_bytes),
+            memory: MemoryPool::new(memory_bytes, backend.clone(), state_bytes),
+            backend,
             server,
             status_board: Arc::default(),
             tables: Arc::default(),
@@ -166,7 +173,7 @@ impl Tasks {
     /// Gives graphs the memory that linear stages do not use, but at least half of the limit.
     fn rebalance_memory(&self) {
         let limit = self.server.config().leat_pipeline_memory_bytes;
-        self.pipelines.backend.set_memory_bytes(limit - self.usage.linear_memory.bytes().min(limit / 2));
+        self.pipelines.memory.set_state_bytes(limit - self.usage.linear_memory.bytes().min(limit / 2));
     }
 
     fn reconcile(&mut self, image: &Image, catalog: &Catalog) {

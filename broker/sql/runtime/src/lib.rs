@@ -14,6 +14,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod account;
 pub mod budget;
 pub mod delivery;
 mod error;

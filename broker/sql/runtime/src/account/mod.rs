@@ -1,0 +1,104 @@
+//! What each pipeline and query uses on this broker, and the memory that they share.
+//!
+//! ```text
+//!   MemoryPool ── Account (one per statement) ── Reservation (one per buffer or stage)
+//! ```
+//!
+//! A lack of memory delays or cancels a statement. It never changes what a pipeline emits.
+
+mod pool;
+mod process;
+mod reservation;
+#[cfg(test)]
+mod tests;
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+pub use self::pool::MemoryPool;
+pub use self::reservation::Reservation;
+
+/// Why a statement must stop.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Cancellation(pub String);
+
+/// The resources of one query, or of all tasks and standbys of one pipeline, on this broker.
+#[derive(Debug)]
+pub struct Account {
+    pool: Arc<MemoryPool>,
+    /// The pipeline's number; `None` for a query.
+    pipeline: Option<u64>,
+    cpu_nanos: AtomicU64,
+    reserved_bytes: AtomicU64,
+    state_memory_bytes: AtomicU64,
+    disk_bytes: AtomicU64,
+    cancellation: OnceLock<Cancellation>,
+    cancelled: Notify,
+}
+
+impl Account {
+    fn new(pool: Arc<MemoryPool>, pipeline: Option<u64>) -> Account {
+        Account {
+            pool,
+            pipeline,
+            cpu_nanos: AtomicU64::new(0),
+            reserved_bytes: AtomicU64::new(0),
+            state_memory_bytes: AtomicU64::new(0),
+            disk_bytes: AtomicU64::new(0),
+            cancellation: OnceLock::new(),
+            cancelled: Notify::new(),
+        }
+    }
+
+    /// The pipeline's number; `None` for a query.
+    pub fn pipeline(&self) -> Option<u64> {
+        self.pipeline
+    }
+
+    /// Charges a slice of work. Since work allocates, this also checks the process's memory.
+    pub fn add_cpu_time(&self, time: Duration) {
+        self.cpu_nanos.fetch_add(u64::try_from(time.as_nanos()).unwrap_or(0), Relaxed);
+        self.pool.check_process();
+    }
+
+    pub fn cpu_time(&self) -> Duration {
+        Duration::from_nanos(self.cpu_nanos.load(Relaxed))
+    }
+
+    /// The buffers, and the state that is in memory.
+    pub fn memory_bytes(&self) -> u64 {
+        self.reserved_bytes.load(Relaxed) + self.state_memory_bytes.load(Relaxed)
+    }
+
+    /// The state that is spilled to files.
+    pub fn disk_bytes(&self) -> u64 {
+        self.disk_bytes.load(Relaxed)
+    }
+
+    /// Makes the statement stop before its next slice. The first reason stays.
+    pub fn cancel(&self, reason: impl Into<String>) {
+        self.cancellation.get_or_init(|| Cancellation(reason.into()));
+        self.cancelled.notify_waiters();
+    }
+
+    /// Fails once the account is cancelled.
+    pub fn check(&self) -> Result<(), Cancellation> {
+        self.cancellation.get().cloned().map_or(Ok(()), Err)
+    }
+
+    /// Completes once the account is cancelled.
+    pub async fn cancelled(&self) -> Cancellation {
+        loop {
+            let notified = self.cancelled.notified();
+            if let Err(cancellation) = self.check() {
+                return cancellation;
+            }
+            notified.await;
+        }
+    }
+}

@@ -1,0 +1,207 @@
+//! The memory of all statements on this broker.
+//!
+//! Work that does not fit waits in order of arrival. Waiting alone could deadlock, because those
+//! who wait hold memory too. So one request at a time may exceed the limit, and state spills to make
+//! up for it. If the process still nears its limit, the largest accounts are cancelled.
+
+use std::cmp::Reverse;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use leat_state::Backend;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::Account;
+use super::process::{self, Monitor, Pressure};
+
+/// Budgets shrink no further than for this much memory.
+const MEMORY_BYTES_MIN: u64 = 128 << 20;
+
+/// How long the work that exceeds the limit keeps the next from doing so. It may be waiting for a
+/// client or a partition.
+const OVERDRAFT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Cancelling a smaller account would not help the process.
+const VICTIM_BYTES_MIN: u64 = 1 << 20;
+
+/// The permission to exceed the limit, identified by when it expires.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Overdraft(Instant);
+
+/// The budget for buffers and state, and the accounts that share it.
+#[derive(Debug)]
+pub struct MemoryPool {
+    /// The limit of the whole process.
+    memory_bytes: u64,
+    backend: Arc<Backend>,
+    /// The backend's budget while buffers are within theirs.
+    state_bytes: AtomicU64,
+    reserved_bytes: AtomicU64,
+    accounts: Mutex<Vec<Weak<Account>>>,
+    /// Held by the first request that waits. The lock is fair.
+    queue: tokio::sync::Mutex<()>,
+    released: Notify,
+    overdraft: Mutex<Option<Overdraft>>,
+    monitor: Mutex<Monitor>,
+    is_under_pressure: AtomicBool,
+}
+
+impl MemoryPool {
+    /// `memory_bytes` is `leat.memory.bytes`; 0 stands for the machine's memory.
+    pub(crate) fn new(memory_bytes: u64, backend: Arc<Backend>, state_bytes: u64) -> Arc<MemoryPool> {
+        let memory_bytes = if memory_bytes == 0 { process::machine_bytes() } else { memory_bytes };
+        Arc::new(MemoryPool {
+            memory_bytes,
+            backend,
+            state_bytes: AtomicU64::new(state_bytes),
+            reserved_bytes: AtomicU64::new(0),
+            accounts: Mutex::default(),
+            queue: tokio::sync::Mutex::default(),
+            released: Notify::new(),
+            overdraft: Mutex::default(),
+            monitor: Mutex::new(Monitor::new(memory_bytes)),
+            is_under_pressure: AtomicBool::new(false),
+        })
+    }
+
+    /// A new account for a query.
+    pub fn query(self: &Arc<Self>) -> Arc<Account> {
+        self.open(None)
+    }
+
+    /// The account that a pipeline's tasks share. A cancelled one is replaced.
+    pub fn pipeline(self: &Arc<Self>, number: u64) -> Arc<Account> {
+        self.find_pipeline(number).filter(|account| account.check().is_ok()).unwrap_or_else(|| self.open(Some(number)))
+    }
+
+    /// The latest account of a pipeline, if it has tasks on this broker.
+    pub fn find_pipeline(&self, number: u64) -> Option<Arc<Account>> {
+        self.accounts.lock().iter().rev().filter_map(Weak::upgrade).find(|account| account.pipeline == Some(number))
+    }
+
+    fn open(self: &Arc<Self>, pipeline: Option<u64>) -> Arc<Account> {
+        let account = Arc::new(Account::new(self.clone(), pipeline));
+        let mut accounts = self.accounts.lock();
+        accounts.retain(|account| account.strong_count() > 0);
+        accounts.push(Arc::downgrade(&account));
+        account
+    }
+
+    /// The limit of all reservations. With state, SQL gets a quarter of a small broker's memory.
+    pub fn limit_bytes(&self) -> u64 {
+        self.memory_bytes.max(MEMORY_BYTES_MIN) / 8
+    }
+
+    /// The sum of all reservations.
+    pub fn reserved_bytes(&self) -> u64 {
+        self.reserved_bytes.load(Relaxed)
+    }
+
+    /// The most that one unit of work may reserve.
+    pub fn request_bytes_max(&self) -> u64 {
+        2 * self.limit_bytes()
+    }
+
+    pub(super) fn free_bytes(&self) -> u64 {
+        if self.is_under_pressure.load(Relaxed) { 0 } else { self.limit_bytes().saturating_sub(self.reserved_bytes()) }
+    }
+
+    /// What each account gets even from a full pool.
+    pub(super) fn guaranteed_bytes(&self) -> u64 {
+        self.limit_bytes() / 4 / self.accounts.lock().len().max(1) as u64
+    }
+
+    pub(super) fn admits_at_once(&self, bytes: u64) -> bool {
+        bytes <= self.free_bytes() && self.queue.try_lock().is_ok()
+    }
+
+    /// Calls `grant` once it is the turn of a request, and before that of the next.
+    pub(super) async fn admit<T>(&self, bytes: u64, grant: impl FnOnce(Option<Overdraft>) -> T) -> T {
+        let _first = self.queue.lock().await;
+        loop {
+            self.check_process();
+            if bytes <= self.free_bytes() {
+                return grant(None);
+            }
+            // A large overdraft lasts longer, so that their sum grows at a bounded rate.
+            match self.start_overdraft(OVERDRAFT_TIMEOUT * (1 + (bytes * 16 / self.limit_bytes()) as u32)) {
+                Ok(overdraft) => return grant(Some(overdraft)),
+                Err(expiry) => _ = tokio::time::timeout_at(expiry.into(), self.released.notified()).await,
+            }
+        }
+    }
+
+    /// Fails with the time at which the current overdraft expires.
+    fn start_overdraft(&self, timeout: Duration) -> Result<Overdraft, Instant> {
+        let (mut current, now) = (self.overdraft.lock(), Instant::now());
+        match *current {
+            Some(Overdraft(expiry)) if expiry > now => Err(expiry),
+            _ => Ok(*current.insert(Overdraft(now + timeout))),
+        }
+    }
+
+    pub(super) fn end_overdraft(&self, overdraft: Overdraft) {
+        self.overdraft.lock().take_if(|current| *current == overdraft);
+        self.released.notify_one();
+    }
+
+    pub(super) fn resize(&self, previous_bytes: u64, bytes: u64) {
+        self.reserved_bytes.fetch_add(bytes.wrapping_sub(previous_bytes), Relaxed);
+        if bytes < previous_bytes {
+            self.released.notify_one();
+        }
+    }
+
+    /// Sets the memory for the state of graphs.
+    pub(crate) fn set_state_bytes(&self, bytes: u64) {
+        self.state_bytes.store(bytes, Relaxed);
+        self.resize_backend();
+        self.check_process();
+    }
+
+    /// State gives up what buffers take beyond their limit, but keeps a quarter of its memory.
+    fn resize_backend(&self) {
+        let bytes = self.state_bytes.load(Relaxed).min(self.memory_bytes / 2);
+        let excess_bytes = match self.is_under_pressure.load(Relaxed) {
+            true => bytes,
+            false => self.reserved_bytes().saturating_sub(self.limit_bytes()),
+        };
+        self.backend.set_memory_bytes(bytes.saturating_sub(excess_bytes).max(bytes / 4));
+    }
+
+    /// Measures the process, if that is due. This covers whatever reservations underestimate.
+    pub(super) fn check_process(&self) {
+        if let Some(mut monitor) = self.monitor.try_lock()
+            && let Some(pressure) = monitor.poll()
+        {
+            self.relieve(pressure);
+        }
+    }
+
+    pub(super) fn relieve(&self, pressure: Pressure) {
+        self.is_under_pressure.store(pressure != Pressure::Low, Relaxed);
+        self.resize_backend();
+        let Pressure::Critical { used_bytes } = pressure else { return };
+        let mut accounts: Vec<_> =
+            self.accounts.lock().iter().filter_map(Weak::upgrade).map(|it| (it.memory_bytes(), it)).collect();
+        // The memory of cancelled accounts counts first, since it is about to be freed.
+        accounts.sort_by_cached_key(|(bytes, account)| (account.check().is_ok(), Reverse(*bytes)));
+        let mut freed_bytes = 0;
+        for (bytes, account) in accounts.into_iter().filter(|(bytes, _)| *bytes >= VICTIM_BYTES_MIN) {
+            account.cancel(format!(
+                "the broker was running out of memory ({} of {} MiB), and this statement used the most ({} MiB): \
+                 raise leat.memory.bytes, or run fewer or smaller statements",
+                used_bytes >> 20,
+                self.memory_bytes >> 20,
+                bytes >> 20
+            ));
+            freed_bytes += bytes;
+            if freed_bytes >= self.memory_bytes / 16 {
+                break;
+            }
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Takes memory from the pool, and returns it on drop.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::pool::Overdraft;
+use super::{Account, Cancellation};
+
+/// A part of an account's memory.
+#[derive(Debug)]
+#[must_use]
+pub struct Reservation {
+    account: Arc<Account>,
+    bytes: u64,
+    state_memory_bytes: u64,
+    disk_bytes: u64,
+    overdraft: Option<Overdraft>,
+}
+
+impl Account {
+    /// An empty reservation, for memory that is measured after it was allocated.
+    pub fn reservation(self: &Arc<Self>) -> Reservation {
+        Reservation { account: self.clone(), bytes: 0, state_memory_bytes: 0, disk_bytes: 0, overdraft: None }
+    }
+
+    fn charge(self: &Arc<Self>, bytes: u64) -> Reservation {
+        let mut reservation = self.reservation();
+        reservation.set(bytes);
+        reservation
+    }
+
+    /// Reserves memory if that needs no wait. An account that uses little never waits for others.
+    pub fn try_reserve(self: &Arc<Self>, bytes: u64) -> Option<Reservation> {
+        let is_guaranteed = bytes == 0 || self.reserved_bytes.load(Relaxed) + bytes <= self.pool.guaranteed_bytes();
+        (is_guaranteed || self.pool.admits_at_once(bytes)).then(|| self.charge(bytes))
+    }
+
+    /// Waits for the memory of a unit of work. The caller may hold other reservations: the wait
+    /// always ends. A request that can never fit cancels the account.
+    pub async fn reserve(self: &Arc<Self>, bytes: u64) -> Result<Reservation, Cancellation> {
+        if bytes > self.pool.request_bytes_max() {
+            self.cancel(format!(
+                "it needs {bytes} bytes of memory at once, and this broker allows {}: raise leat.memory.bytes",
+                self.pool.request_bytes_max()
+            ));
+        }
+        self.check()?;
+        if let Some(reservation) = self.try_reserve(bytes) {
+            return Ok(reservation);
+        }
+        let grant = |overdraft| {
+            let mut reservation = self.charge(bytes);
+            reservation.overdraft = overdraft;
+            reservation
+        };
+        tokio::select! {
+            reservation = self.pool.admit(bytes, grant) => Ok(reservation),
+            cancellation = self.cancelled() => Err(cancellation),
+        }
+    }
+
+    /// Reserves at most a quarter of the free memory, for a buffer that works at any size.
+    pub fn reserve_up_to(self: &Arc<Self>, bytes: u64) -> Reservation {
+        self.charge(bytes.min(self.pool.free_bytes() / 4))
+    }
+}
+
+impl Reservation {
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Records the size of buffers that exist. Beyond the pool's limit, new work waits.
+    pub fn set(&mut self, bytes: u64) {
+        let previous = self.bytes;
+        replace(&self.account.reserved_bytes, &mut self.bytes, bytes);
+        self.account.pool.resize(previous, bytes);
+    }
+
+    /// Records the size of state, which spills instead of making work wait.
+    pub fn set_state(&mut self, memory_bytes: u64, disk_bytes: u64) {
+        replace(&self.account.state_memory_bytes, &mut self.state_memory_bytes, memory_bytes);
+        replace(&self.account.disk_bytes, &mut self.disk_bytes, disk_bytes);
+    }
+}
+
+impl Drop for Reservation {
+    fn drop(&mut self) {
+        self.set(0);
+        self.set_state(0, 0);
+        if let Some(overdraft) = self.overdraft.take() {
+            self.account.pool.end_overdraft(overdraft);
+        }
+    }
+}
+
+/// Changes one part of a total. A negative difference wraps around.
+fn replace(total: &AtomicU64, part: &mut u64, bytes: u64) {
+    total.fetch_add(bytes.wrapping_sub(std::mem::replace(part, bytes)), Relaxed);
+}

@@ -1,0 +1,57 @@
+//! The pool's guarantees: isolation of small accounts, no deadlock, and the choice of victims.
+
+use std::pin::pin;
+
+use futures_util::FutureExt;
+use leat_state::Backend;
+
+use super::process::{Monitor, Pressure};
+use super::*;
+
+const GIB: u64 = 1 << 30;
+
+/// A pool with a limit of 8 GiB, far above what the test process uses.
+fn pool() -> Arc<MemoryPool> {
+    MemoryPool::new(64 * GIB, Backend::in_memory(GIB), GIB)
+}
+
+#[tokio::test]
+async fn a_full_pool_runs_large_work_one_at_a_time_and_small_work_at_once() {
+    let pool = pool();
+    let (large, small) = (pool.pipeline(1), pool.query());
+    let resident = large.reserve(8 * GIB).await.unwrap();
+    let first = large.reserve(8 * GIB).await.unwrap();
+    let mut second = pin!(large.reserve(GIB));
+    assert!(second.as_mut().now_or_never().is_none());
+    assert!(small.try_reserve(1 << 20).is_some());
+    drop(first);
+    drop((second.now_or_never().unwrap().unwrap(), resident));
+    assert_eq!((pool.reserved_bytes(), large.memory_bytes()), (0, 0));
+}
+
+#[tokio::test]
+async fn waiting_for_ones_own_memory_ends() {
+    let account = pool().query();
+    let _held = (account.reserve(8 * GIB).await.unwrap(), account.reserve(1).await.unwrap());
+    assert!(account.reserve(1).await.is_ok());
+    assert!(account.reserve(17 * GIB).await.unwrap_err().0.contains("leat.memory.bytes"));
+}
+
+#[tokio::test]
+async fn critical_pressure_cancels_only_the_largest_account() {
+    let pool = pool();
+    let (small, large) = (pool.pipeline(1), pool.pipeline(2));
+    let _held = (small.reserve(GIB).await.unwrap(), large.reserve(5 * GIB).await.unwrap());
+    (0..2).for_each(|_| pool.relieve(Pressure::Critical { used_bytes: 60 * GIB }));
+    assert!(large.cancelled().await.0.contains("5120 MiB"));
+    assert!(small.check().is_ok() && Arc::ptr_eq(&small, &pool.pipeline(1)));
+    assert!(pool.pipeline(2).check().is_ok(), "a resumed pipeline gets a new account");
+}
+
+#[test]
+fn memory_that_the_allocator_keeps_cancels_nothing_more() {
+    let mut monitor = Monitor::new(1_000);
+    let critical =
+        [500, 810, 810, 815, 830, 700, 800].map(|it| matches!(monitor.observe(it), Pressure::Critical { .. }));
+    assert_eq!(critical, [false, true, false, false, true, false, true]);
+}
