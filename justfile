@@ -160,6 +160,11 @@ graphs *ARGS:
 graphs-faults *ARGS: _release
     {{ tools }} graphs --brokers 3 --faults 5 --small-state "$@"
 
+# Ordinary and careless SQL on five brokers of 256 MiB, with faults; `just isolation --runs 200` runs longer
+[group('compatibility')]
+isolation *ARGS: _release
+    {{ tools }} isolation "$@"
+
 # Compare windows with Flink SQL and Kafka Streams; `just sql-peers --seeds 10` runs longer
 [group('compatibility')]
 sql-peers *ARGS: _release

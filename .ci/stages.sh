@@ -6,13 +6,14 @@ source .ci/tools.sh
 
 # NAME:MINUTES, in order. The time limits allow for a build from cold on two cores.
 # shellcheck disable=SC2034 # read by .ci/run
-DEFAULT_STAGES=(format:2 scripts:5 dependencies:5 clippy:20 build:40 tests:45 ignored-tests:30 clients:20 browser:20)
+DEFAULT_STAGES=(format:2 scripts:5 dependencies:5 clippy:20 build:40 tests:45 ignored-tests:30 clients:20 isolation:20 browser:20)
 # shellcheck disable=SC2034
 FULL_STAGES=(
   long-tests:150 scalar-json:40 python-rig:30 graphs:30 tests-on-kafka:50 rustdoc:30 client-features:20 codecs:20 external-crate:20
   semver:60 release:60 release-tests:90
   all-clients:70 segments:30 registry-clients:50 killed-brokers:50 differential:60 python-page:50
-  openapi:50 console:60 deployment:50 sql-duckdb:50 queries-duckdb:50 graphs-faults:50 sql-peers:50 upgrade:90 package:90
+  openapi:50 console:60 deployment:50 sql-duckdb:50 queries-duckdb:50 graphs-faults:50 long-isolation:90 sql-peers:50
+  upgrade:90 package:90
 )
 
 debug=$CARGO_TARGET_DIR/debug
@@ -75,6 +76,8 @@ stage_tests() { cargo_test; }
 stage_ignored_tests() { cargo_test --tests -- --ignored "${NOT_THIS_RELEASE[@]}"; }
 
 stage_clients() { debug_tool compat java confluent-kafka; }
+
+stage_isolation() { debug_tool isolation --runs 2 --events 4 --rows 100; }
 
 stage_browser() { debug_tool console shell topics; }
 
@@ -178,6 +181,8 @@ stage_sql_duckdb() { release_tool batch --cases 600; }
 stage_queries_duckdb() { release_tool queries; }
 
 stage_graphs_faults() { release_tool graphs --brokers 3 --faults 5 --small-state --cases 40; }
+
+stage_long_isolation() { release_tool isolation --runs 20 --rows 1000; }
 
 stage_sql_peers() { release_tool engines --seeds 2; }
 

@@ -19,6 +19,7 @@ SUBCOMMANDS = {
     "differential": ("differential", "compare groups and transactions with Apache Kafka's"),
     "batch": ("batch.launcher", "compare SQL results with DuckDB's"),
     "graphs": ("graphs.launcher", "compare the results of random query graphs with DuckDB's"),
+    "isolation": ("isolation.launcher", "run ordinary and careless SQL on five small brokers, with faults"),
     "queries": ("queries.launcher", "compare batch queries over loaded files with DuckDB's"),
     "engines": ("engines.runner", "compare SQL results with those of Flink SQL and Kafka Streams"),
     "expressions": ("engines.expressions", "evaluate the SQL expression cases with Flink SQL"),
