@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leat_metadata::Image;
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 /// Further requests are dropped, and their clients retry.
 const QUEUED_REQUESTS_MAX: usize = 256;
@@ -29,12 +29,20 @@ pub struct ViewRequests {
     receiver: Mutex<Option<mpsc::Receiver<ViewRequest>>>,
     /// Held while this broker creates the pipeline of a view.
     pub creation_lock: tokio::sync::Mutex<()>,
+    /// The views whose topics lack results of the records from before their pipelines started,
+    /// including those that have no topic yet.
+    pub incomplete: watch::Sender<BTreeSet<String>>,
 }
 
 impl Default for ViewRequests {
     fn default() -> ViewRequests {
         let (sender, receiver) = mpsc::channel(QUEUED_REQUESTS_MAX);
-        ViewRequests { sender, receiver: Mutex::new(Some(receiver)), creation_lock: tokio::sync::Mutex::default() }
+        ViewRequests {
+            sender,
+            receiver: Mutex::new(Some(receiver)),
+            creation_lock: tokio::sync::Mutex::default(),
+            incomplete: watch::Sender::default(),
+        }
     }
 }
 
@@ -51,6 +59,14 @@ impl ViewRequests {
         if self.sender.try_send(ViewRequest { views, done }).is_ok() {
             let _ = tokio::time::timeout(REQUEST_TIMEOUT, served).await;
         }
+    }
+
+    /// Waits until none of `topics` is the incomplete topic of a view, or for `timeout`.
+    pub async fn wait_until_complete(&self, image: &Image, topics: &[&str], timeout: Duration) {
+        let is_complete = |incomplete: &BTreeSet<String>| {
+            topics.iter().all(|name| !incomplete.contains(*name) || image.topic(name).is_none())
+        };
+        let _ = tokio::time::timeout(timeout, self.incomplete.subscribe().wait_for(is_complete)).await;
     }
 
     /// The receiving end, for its only reader.

@@ -5,6 +5,7 @@
 //! Leat creates the topic first, so the first response already describes it.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use leat_admin::Admin;
 use leat_metadata::topics::name;
@@ -16,26 +17,38 @@ use leat_protocol::messages::metadata::{
 };
 
 use super::context::Context;
+use leat_node::partition::NO_LEADER;
 use leat_node::view::{CLUSTER_OPERATIONS, ClusterView, TOPIC_OPERATIONS};
 
 /// First version whose clients understand LISTENER_NOT_FOUND.
 const LISTENER_ERROR_VERSION: i16 = 6;
 
+/// How long a request waits for the first results of a view. It is below kcat's timeout of 5 s.
+const VIEW_TIMEOUT: Duration = Duration::from_secs(3);
+
 pub(crate) async fn handle(context: &Context, request: MetadataRequest, version: i16) -> MetadataResponse {
     // A view gets its topic even if the request allows no topic creation.
     let by_name = request.topics.iter().flatten().filter(|topic| topic.topic_id.is_nil());
-    context
-        .server
-        .view_requests
-        .request(&context.server.image(), by_name.filter_map(|topic| topic.name.as_deref()))
-        .await;
+    let (views, names) = (&context.server.view_requests, Vec::from_iter(by_name.filter_map(|it| it.name.as_deref())));
+    views.request(&context.server.image(), names.iter().copied()).await;
+    views.wait_until_complete(&context.server.image(), &names, VIEW_TIMEOUT).await;
     let missing = missing(&context.server.image(), &request);
     if !missing.is_empty() {
         let caller = context.caller().clone();
         Admin::new(&context.server).auto_create_topics(&caller, &missing).await;
     }
     let names = request.topics.iter().flatten().filter_map(|topic| topic.name.as_ref());
-    context.viewer().view_with_leaders(names, |view| respond(view, version, &request)).await
+    let mut response = context.viewer().view_with_leaders(names, |view| respond(view, version, &request)).await;
+    hide_leaders(&mut response, &views.incomplete.borrow());
+    response
+}
+
+/// Makes clients wait for these topics. A consumer that stops at the end would miss rows of a view.
+fn hide_leaders(response: &mut MetadataResponse, topics: &BTreeSet<String>) {
+    let hidden = response.topics.iter_mut().filter(|it| it.name.as_deref().is_some_and(|name| topics.contains(name)));
+    for partition in hidden.flat_map(|topic| &mut topic.partitions) {
+        (partition.error_code, partition.leader_id) = (ErrorCode::LEADER_NOT_AVAILABLE, NO_LEADER);
+    }
 }
 
 /// The unknown topics that the request allows to be created.
