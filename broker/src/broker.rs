@@ -512,10 +512,15 @@ impl Broker {
         let listeners = self.advertised.iter().filter_map(|advertised| advertised.endpoint.clone()).collect();
         let rack = config.broker_rack.clone();
         let image = self.server.image();
+        let mut tags = config.with_dynamic([], []).leat_broker_tags;
+        if (1..leat_metadata::INTEGRITY_LEVEL).contains(&image.level()) && !std::mem::take(&mut tags).is_empty() {
+            tracing::warn!("leat.broker.tags needs feature level 5: restart this broker after `leat cluster upgrade`");
+        }
         let record = BrokerRegistered {
             node_id: self.server.node_id,
             listeners,
             rack,
+            tags,
             peer: peer_address.unwrap_or_default(),
             directory_id: self.server.directory_id.as_bytes().to_vec(),
             min_supported_level: SUPPORTED_LEVELS.min_level,

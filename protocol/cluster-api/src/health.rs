@@ -75,6 +75,7 @@ pub enum ProblemKind {
     RestoringHistory,
     UnlistedChunks,
     DamagedRestorePoints,
+    PausedPipelines,
     #[default]
     /// A value of a later release.
     #[serde(other)]

@@ -35,6 +35,9 @@ pub const ACCEPTABLE_RISKS: &[&str] = &[
     "unknown_transaction_outcomes",
 ];
 
+/// The tag of the brokers that hold the state of pipelines.
+pub const SQL_TAG: &str = "sql";
+
 /// The replica selector that directs consumers to a replica in their rack.
 pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
@@ -615,6 +618,21 @@ broker_keys! {
         "How long a partition that is not in the metadata stays quarantined before it is deleted; -1 retains \
          it forever. Only time during which the broker runs with intact metadata counts.",
         "A week to notice that something is missing. `leat strays` lists, restores and removes such partitions.";
+    leat_broker_tags: Vec<String> = "leat.broker.tags", Kind::Choices(&[SQL_TAG]), None, Some(""), Dynamic,
+        "With `sql`, this broker is one of those that hold the [state of pipelines](pipelines.md#restrict-sql).",
+        "Without tagged brokers, all brokers hold state.";
+    leat_sql_enable: bool = "leat.sql.enable", Kind::Bool, None, Some("true"), Dynamic,
+        "Whether this broker runs pipelines and queries. If not, it accepts only the statements that show, pause \
+         and drop what exists.",
+        "SQL costs nothing until it is used.";
+    leat_sql_users: String = "leat.sql.users", Kind::Text, None, Some(""), Dynamic,
+        "The users who may run SQL, in addition to `super.users`: `User:NAME`, separated by `;`. They still need \
+         permissions on the topics.",
+        "Empty: every user.";
+    leat_pipeline_feedback_ratio: u64 = "leat.pipeline.feedback.ratio", long(1), None, Some("100"), Dynamic,
+        "How many records the pipelines of a [cycle of topics](pipelines.md#cycles) may feed back for each record \
+         that enters it. Beyond that, they are paused.",
+        "Retries and most iterations end after far fewer rounds.";
     leat_sql_default_rules: Option<u32> = "leat.sql.default.rules", Kind::Int(1, 3), None, None, Start,
         "The [rules version](sql/rules.md) of new statements in sessions without `SET 'rules'`: 2 runs scripts as \
          release 0.2.0 did. Use the same value on all brokers.",

@@ -224,7 +224,7 @@ impl Image {
         self.track_tiering(id, &configs);
         self.partition_count += partitions.len() as u64;
         self.topic_names.insert(id, name.clone());
-        self.topics.insert(name.clone(), Arc::new(Topic { name, id, partitions, configs }));
+        self.topics.insert(name.clone(), Arc::new(Topic { name, id, partitions, configs, role: record.role() }));
         Ok(Outcome::Done)
     }
 
@@ -366,8 +366,15 @@ impl Image {
         self.add_metadata_replica(Replica { id: self.next_metadata_replica_id, node_id: record.node_id });
         self.next_metadata_replica_id += 1;
         let BrokerJoined { node_id, directory_id, peer, .. } = record.clone();
-        let broker =
-            Broker { node_id, listeners: Vec::new(), rack: None, peer, directory_id, levels: Levels::default() };
+        let broker = Broker {
+            node_id,
+            listeners: Vec::new(),
+            rack: None,
+            peer,
+            directory_id,
+            levels: Levels::default(),
+            tags: Vec::new(),
+        };
         self.brokers.insert(node_id, Arc::new(broker));
         Ok(Outcome::Done)
     }
@@ -487,9 +494,14 @@ impl Image {
     }
 
     fn pause_pipeline(&mut self, record: &PipelinePaused) -> Result<Outcome, RecordError> {
-        let existing = self.statements.get(&record.name);
+        let existing = self.statements.get(&record.name).filter(|it| record.number == 0 || it.number == record.number);
         let existing = existing.ok_or_else(|| RecordError::UnknownStatement(record.name.clone()))?;
-        let statement = Statement { paused: record.paused, ..Statement::clone(existing) };
+        let statement = Statement {
+            paused: record.paused,
+            pause_reason: record.reason.clone(),
+            restarts: existing.restarts + u64::from(record.restarts),
+            ..Statement::clone(existing)
+        };
         self.statements.insert(record.name.clone(), Arc::new(statement));
         Ok(Outcome::Done)
     }

@@ -35,6 +35,8 @@ pub struct Broker {
     pub directory_id: Vec<u8>,
     /// The feature levels that it supports, as it reported at its last start.
     pub levels: Levels,
+    /// The `leat.broker.tags` that it was started with.
+    pub tags: Vec<String>,
 }
 
 impl Broker {

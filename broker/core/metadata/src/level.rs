@@ -160,6 +160,9 @@ impl Image {
             if self.level() == 0 && record.level >= CLUSTER_OPERATIONS_LEVEL {
                 self.balances_by_default = true;
             }
+            if self.level() < INTEGRITY_LEVEL && record.level >= INTEGRITY_LEVEL {
+                self.infer_topic_roles();
+            }
         }
         if record.level == 0 {
             self.features.remove(&record.name);

@@ -6,6 +6,7 @@
 //! record      the log's records (prost), in batches of one Raft entry each
 //! image       the state, in persistent maps: a change costs O(log n), a published image is immutable
 //! topic       one topic in the image
+//! roles       the topics that belong to SQL, and the brokers that hold its state
 //! tiered      the topics that may have chunks in the object store
 //! partition   the replicas of a partition
 //! placer      chooses the brokers of replicas
@@ -48,6 +49,7 @@ pub mod quota;
 pub mod record;
 mod recovery;
 mod restore;
+mod roles;
 mod savepoint;
 pub mod schemas;
 mod security;

@@ -10,11 +10,12 @@
 //!    it leads;
 //! 4. it has less load in the whole cluster, by the same measures.
 //!
-//! A broker that is being decommissioned is never chosen.
+//! A broker that is being decommissioned is never chosen. For the state of pipelines, the tag `sql`
+//! comes before all of these.
 
 use super::image::Image;
 use super::partition::{Partition, Replica};
-use super::record::BrokerMode;
+use super::record::{BrokerMode, TopicRole};
 
 /// The brokers of an image, and the load of each.
 #[derive(Debug)]
@@ -23,6 +24,7 @@ pub struct Placer<'a> {
     brokers: Vec<Broker<'a>>,
     topic_load: Load,
     cluster_load: Load,
+    role: TopicRole,
 }
 
 #[derive(Debug)]
@@ -31,6 +33,7 @@ struct Broker<'a> {
     rack: Option<&'a str>,
     is_alive: bool,
     is_decommissioning: bool,
+    has_sql_tag: bool,
 }
 
 /// The load that some partitions put on brokers.
@@ -78,6 +81,7 @@ impl<'a> Placer<'a> {
         let broker = |broker: &'a super::Broker| Broker {
             node_id: broker.node_id,
             rack: broker.rack.as_deref(),
+            has_sql_tag: image.has_sql_tag(broker.node_id),
             is_alive: is_alive(broker.node_id) && image.broker_mode(broker.node_id) == BrokerMode::Active,
             is_decommissioning: image.broker_mode(broker.node_id) == BrokerMode::Decommissioning,
         };
@@ -86,7 +90,7 @@ impl<'a> Placer<'a> {
         for partition in image.topics().flat_map(|topic_load| &topic_load.partitions) {
             cluster_load.add_load(broker_indexes(&brokers, partition), 1);
         }
-        Placer { brokers, topic_load, cluster_load }
+        Placer { brokers, topic_load, cluster_load, role: TopicRole::User }
     }
 
     /// Number of brokers that can get replicas, whether they are up or not.
@@ -105,6 +109,15 @@ impl<'a> Placer<'a> {
         partitions.iter().for_each(|partition| self.topic_load.add_load(broker_indexes(&self.brokers, partition), 1));
     }
 
+    /// Sets the role of the topics that later calls place.
+    pub fn set_role(&mut self, role: TopicRole) {
+        self.role = role;
+    }
+
+    fn lacks_tag(&self, broker: usize) -> bool {
+        self.role == TopicRole::State && !self.brokers[broker].has_sql_tag
+    }
+
     /// Chooses the brokers of a new partition, its leader first: as many as requested, or all if
     /// there are fewer.
     pub fn place(&mut self, replication_factor: usize) -> Vec<i32> {
@@ -117,7 +130,8 @@ impl<'a> Placer<'a> {
         // Balance the first followers, so that a failed leader's partitions are spread over all
         // other brokers.
         let failover_rank = |&at: &usize| {
-            (!self.brokers[chosen[at]].is_alive, self.cluster_load.follower_counts[chosen[0]][chosen[at]].1)
+            let successions = self.cluster_load.follower_counts[chosen[0]][chosen[at]].1;
+            (self.lacks_tag(chosen[at]), !self.brokers[chosen[at]].is_alive, successions)
         };
         if let Some(successor) = (1..chosen.len()).min_by_key(failover_rank) {
             chosen[1..=successor].rotate_right(1);
@@ -175,7 +189,8 @@ impl<'a> Placer<'a> {
         let weight = |&at: &usize| {
             let Broker { rack, is_alive, .. } = self.brokers[at];
             let replicas_in_rack = existing.iter().filter(|&&other| self.brokers[other].rack == rack).count();
-            (replicas_in_rack, !is_alive, self.topic_load.weight(at, leader), self.cluster_load.weight(at, leader))
+            let load = (self.topic_load.weight(at, leader), self.cluster_load.weight(at, leader));
+            (self.lacks_tag(at), replicas_in_rack, !is_alive, load)
         };
         let is_candidate = |broker: &Broker<'_>| !broker.is_decommissioning && is_eligible(broker);
         let candidates =
@@ -221,7 +236,13 @@ mod tests {
         let placed: Vec<Vec<i32>> = (0..partitions).map(|_| placer.place(replicas)).collect();
         let id = Uuid::from_u128(image.topic_count() as u128 + 1);
         let partitions = placed.iter().map(|nodes| Placement::new(nodes.clone())).collect();
-        let record = TopicCreated { name: id.to_string(), id: id.as_bytes().to_vec(), partitions, configs: Vec::new() };
+        let record = TopicCreated {
+            name: id.to_string(),
+            id: id.as_bytes().to_vec(),
+            partitions,
+            configs: Vec::new(),
+            ..Default::default()
+        };
         image.apply(&Kind::TopicCreated(record).into()).unwrap();
         placed
     }

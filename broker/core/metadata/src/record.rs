@@ -36,7 +36,7 @@ pub use self::statement::{PipelinePaused, PipelineTopics, StatementDropped, Stat
 pub use self::store::{ChunksScrubbed, HistoryRestored, StoreClaimed};
 pub use self::topic::{
     PartitionReassigned, PartitionRecovered, PartitionsAdded, PartitionsPinned, Placement, ReassignmentCompleted,
-    TopicConfigChanged, TopicCreated, TopicDeleted, TopicPurged,
+    TopicConfigChanged, TopicCreated, TopicDeleted, TopicPurged, TopicRole,
 };
 pub use self::user::{CredentialRemoved, CredentialSet, TokenRemoved, TokenSet};
 

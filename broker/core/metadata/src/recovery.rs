@@ -71,7 +71,8 @@ mod tests {
             image.apply(&Kind::BrokerRegistered(BrokerRegistered { node_id, ..Default::default() }).into()).unwrap();
         }
         let partitions = vec![Placement::new(vec![1, 2, 3])];
-        let created = TopicCreated { name: "t".into(), id: topic_id(), partitions, configs: Vec::new() };
+        let created =
+            TopicCreated { name: "t".into(), id: topic_id(), partitions, configs: Vec::new(), ..Default::default() };
         image.apply(&Kind::TopicCreated(created).into()).unwrap();
         image
     }

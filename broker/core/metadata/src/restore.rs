@@ -44,7 +44,15 @@ impl Image {
             let (listeners, directory_id, levels) =
                 (Vec::from_iter(placeholder.clone()), Vec::new(), Levels::default());
             let rack = racks.get(node_id).map(|rack| rack.as_str().into());
-            let broker = Broker { node_id: *node_id, listeners, rack, peer: peer.clone(), directory_id, levels };
+            let broker = Broker {
+                node_id: *node_id,
+                listeners,
+                rack,
+                peer: peer.clone(),
+                directory_id,
+                levels,
+                tags: Vec::new(),
+            };
             (*node_id, Arc::new(broker))
         };
         // Any field that is not listed describes the old brokers or their store, and starts empty.

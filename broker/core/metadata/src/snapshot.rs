@@ -15,7 +15,7 @@ use super::partition::{Partition, Reassignment, Recovery, Replica};
 use super::record::{
     AclRule, BackupDamage, BrokerModeChanged, BrokerRegistered, ConfigEntry, CredentialSet, FeatureSet,
     GroupConfigChanged, ProposalId, QuotaChanged, RestoreSource, SavepointRestored, SavepointSaved, StatementStored,
-    StoreClaimed, TokenSet,
+    StoreClaimed, TokenSet, TopicRole,
 };
 use super::savepoint::{Savepoint, SavepointPart};
 use super::schemas::{Schemas, SchemasBody};
@@ -165,6 +165,10 @@ struct StatementBody {
     paused: bool,
     #[prost(message, repeated, tag = "4")]
     previous_generations: Vec<TextBody>,
+    #[prost(string, optional, tag = "10")]
+    pause_reason: Option<String>,
+    #[prost(uint64, tag = "11")]
+    restarts: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -187,6 +191,8 @@ struct TopicBody {
     partitions: Vec<PartitionBody>,
     #[prost(message, repeated, tag = "4")]
     configs: Vec<ConfigEntry>,
+    #[prost(enumeration = "TopicRole", tag = "5")]
+    role: i32,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -415,12 +421,14 @@ fn topic_body(topic: &Topic) -> TopicBody {
         id: topic.id.as_bytes().to_vec(),
         partitions: topic.partitions.iter().map(partition_body).collect(),
         configs: entries(&topic.configs),
+        role: topic.role as i32,
     }
 }
 
 fn topic_from_body(body: TopicBody) -> Result<Topic, Error> {
     let id = Uuid::from_slice(&body.id)
         .map_err(|_| Error::Malformed(format!("the id of topic {} is not 16 bytes", body.name)))?;
+    let role = body.role();
     let partitions = body.partitions.into_iter().map(|partition| {
         if partition.nodes.len() != partition.replica_ids.len() {
             return Err(Error::Malformed(format!("topic {} has nodes without replica ids", body.name)));
@@ -428,7 +436,7 @@ fn topic_from_body(body: TopicBody) -> Result<Topic, Error> {
         Ok(partition_from_body(partition))
     });
     let partitions = partitions.collect::<Result<_, _>>()?;
-    Ok(Topic { name: Str::from(body.name), id, partitions, configs: overrides(body.configs) })
+    Ok(Topic { name: Str::from(body.name), id, partitions, configs: overrides(body.configs), role })
 }
 
 fn partition_body(partition: &Partition) -> PartitionBody {
@@ -497,6 +505,8 @@ fn statement_body(statement: &Statement) -> StatementBody {
         stored,
         number: statement.number,
         paused: statement.paused,
+        pause_reason: statement.pause_reason.clone(),
+        restarts: statement.restarts,
         previous_generations: previous_generations.collect(),
     }
 }
@@ -506,6 +516,8 @@ fn statement_from_body(body: &StatementBody) -> Result<Statement, Error> {
     let statement = statement.ok_or_else(|| Error::Malformed("a statement's topics".to_owned()))?;
     Ok(Statement {
         paused: body.paused,
+        pause_reason: body.pause_reason.clone(),
+        restarts: body.restarts,
         previous_generations: body.previous_generations.iter().map(text).collect(),
         ..statement
     })
@@ -559,18 +571,35 @@ fn savepoint_from_body(body: &SavepointBody) -> Result<Savepoint, Error> {
 
 impl From<BrokerRegistered> for Broker {
     fn from(record: BrokerRegistered) -> Broker {
-        let BrokerRegistered { node_id, listeners, rack, peer, directory_id, min_supported_level, max_supported_level } =
-            record;
+        let BrokerRegistered {
+            node_id,
+            listeners,
+            rack,
+            tags,
+            peer,
+            directory_id,
+            min_supported_level,
+            max_supported_level,
+        } = record;
         let levels = Levels { min_level: min_supported_level, max_level: max_supported_level };
-        Broker { node_id, listeners, rack, peer, directory_id, levels }
+        Broker { node_id, listeners, rack, tags, peer, directory_id, levels }
     }
 }
 
 impl From<Broker> for BrokerRegistered {
     fn from(broker: Broker) -> BrokerRegistered {
-        let Broker { node_id, listeners, rack, peer, directory_id, levels } = broker;
+        let Broker { node_id, listeners, rack, tags, peer, directory_id, levels } = broker;
         let Levels { min_level: min_supported_level, max_level: max_supported_level } = levels;
-        BrokerRegistered { node_id, listeners, rack, peer, directory_id, min_supported_level, max_supported_level }
+        BrokerRegistered {
+            node_id,
+            listeners,
+            rack,
+            tags,
+            peer,
+            directory_id,
+            min_supported_level,
+            max_supported_level,
+        }
     }
 }
 

@@ -25,6 +25,10 @@ pub struct Statement {
     pub number: u64,
     /// Whether it is a paused pipeline.
     pub paused: bool,
+    /// Why a broker has paused it; `None` if a user has.
+    pub pause_reason: Option<String>,
+    /// How often `RESUME` has restarted its tasks.
+    pub restarts: u64,
     /// The pipeline's topics; `None` if the statement is not a pipeline.
     pub topics: Option<PipelineTopicIds>,
     /// The earlier definitions of a pipeline that was replaced in place, oldest first. Each
@@ -112,6 +116,8 @@ impl Statement {
             created_ms: record.created_ms,
             number,
             paused: false,
+            pause_reason: None,
+            restarts: 0,
             topics,
             previous_generations: Vec::new(),
             savepoint: record.savepoint,
@@ -144,6 +150,8 @@ impl Statement {
         let next = Statement::from_record(record, self.number)?;
         Some(Statement {
             paused: self.paused,
+            pause_reason: self.pause_reason.clone(),
+            restarts: self.restarts,
             topics: self.topics.clone(),
             previous_generations,
             savepoint: self.savepoint,

@@ -91,6 +91,7 @@ mod tests {
             id: id.as_bytes().to_vec(),
             partitions,
             configs: Vec::new(),
+            ..Default::default()
         }));
         let initial_voters = (1..=3).map(|id| MetadataReplica { node_id: id, replica_id: id as u64 }).collect();
         let surviving_replicas =

@@ -19,6 +19,7 @@ fn created(name: &str, topic: u8, partitions: usize) -> Record {
         id: id(topic),
         partitions: vec![Placement::new(vec![0]); partitions],
         configs: vec![ConfigEntry::set("retention.ms", "5")],
+        ..Default::default()
     })
     .into()
 }
@@ -165,7 +166,7 @@ fn ten_thousand_topics_are_created_one_published_image_each_without_deep_copies(
     for n in 0..10_000u32 {
         let id = Uuid::from_u128(u128::from(n) + 1).as_bytes().to_vec();
         let partitions = vec![Placement::new(vec![0])];
-        let record = TopicCreated { name: format!("t{n}"), id, partitions, configs: vec![] };
+        let record = TopicCreated { name: format!("t{n}"), id, partitions, configs: vec![], ..Default::default() };
         image.apply(&Kind::TopicCreated(record).into()).expect("created");
         published.push(image.clone());
     }

@@ -191,6 +191,7 @@ mod tests {
                 id: topic_id.clone(),
                 partitions,
                 configs: enable("true"),
+                ..Default::default()
             }),
             Kind::TopicConfigChanged(TopicConfigChanged { topic_id: topic_id.clone(), changes: enable("false") }),
         ] {

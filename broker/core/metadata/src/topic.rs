@@ -6,6 +6,7 @@ use leat_config::Overrides;
 use leat_protocol::{Str, Uuid};
 
 use super::partition::Partition;
+use super::record::TopicRole;
 
 /// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +19,8 @@ pub struct Topic {
     pub partitions: Vec<Partition>,
     /// Its overrides of the broker's configuration.
     pub configs: Overrides,
+    /// What it was created for.
+    pub role: TopicRole,
 }
 
 impl Topic {

@@ -165,6 +165,7 @@ fn plan(
         let placer = placer.get_or_insert_with(|| Placer::new(image, is_alive));
         if current_topic.replace(topic.id) != Some(topic.id) {
             placer.start_topic(&topic.partitions);
+            placer.set_role(topic.role);
         }
         let target = Some(Placement::new(placer.replace(partition, is_lost)));
         let topic_id = topic.id.as_bytes().to_vec();
@@ -188,7 +189,7 @@ mod tests {
         }
         let partitions = partitions.iter().map(|nodes| Placement::new(nodes.to_vec())).collect();
         let id = Uuid::from_u128(1).as_bytes().to_vec();
-        let record = TopicCreated { name: "t".into(), id, partitions, configs: Vec::new() };
+        let record = TopicCreated { name: "t".into(), id, partitions, configs: Vec::new(), ..Default::default() };
         image.apply(&Kind::TopicCreated(record).into()).unwrap();
         image
     }

@@ -43,7 +43,13 @@ mod tests {
         let replicas = |index| (0..nodes.min(3)).map(|next| replica((index + next) % nodes)).collect();
         let partitions = (0..partitions).map(|index| Partition { replicas: replicas(index), ..Partition::default() });
         let id = Uuid::from_u128(7);
-        Topic { name: "t".into(), id, partitions: partitions.collect(), configs: Overrides::new() }
+        Topic {
+            name: "t".into(),
+            id,
+            partitions: partitions.collect(),
+            configs: Overrides::new(),
+            role: Default::default(),
+        }
     }
 
     /// How many of these partitions each shard has.

@@ -92,7 +92,9 @@ impl Server {
         let mut nodes: Vec<i32> = placement.replicas.iter().map(|replica| replica.node_id).collect();
         if best.is_none() && !nodes.iter().any(|node| alive.contains_key(node)) {
             let is_up = |node: i32| alive.contains_key(&node);
-            nodes = Placer::new(&image, is_up).replace(placement, |node| !is_up(node));
+            let mut placer = Placer::new(&image, is_up);
+            placer.set_role(image.topic_by_id(group.topic_id).map(|topic| topic.role).unwrap_or_default());
+            nodes = placer.replace(placement, |node| !is_up(node));
         }
         let first_alive = nodes.iter().copied().find(|node| alive.contains_key(node));
         let node_id = best.map(|(replica, _)| replica.node_id).or(first_alive).unwrap_or(self.node_id);

@@ -46,5 +46,7 @@ pub fn create(
         placement::check_capacity(image, 0, partitions.len(), config.leat_max_partitions)?;
         Ok(partitions)
     };
-    Some(assign().map(|partitions| record(name, new_id(), TopicPlan { partitions, configs: configs.collect() })))
+    Some(assign().map(|partitions| {
+        record(name, new_id(), TopicPlan { partitions, configs: configs.collect(), role: Default::default() })
+    }))
 }

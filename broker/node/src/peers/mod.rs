@@ -62,8 +62,8 @@ pub use self::server::{PeerCallbacks, start};
 pub use self::snapshot_transfer::{SnapshotError, SnapshotFetch, SnapshotSource, fetch_snapshot};
 pub use self::watermarks::{SourceProgress, SourceWatermarks, StagePartition};
 pub use self::wire::{
-    ChunkRequest, CommitIndex, DescribeQuorum, Emit, EndTransaction, InitialVoter, Join, PeerRequest, Punctuation,
-    RecordsRequest, ReportedNode, ReportedStage, ShareState, Stages, StagesRequest, VerifyTransaction,
+    ChunkRequest, CommitIndex, DescribeQuorum, Emit, EndTransaction, InitialVoter, Join, PeerRequest, PipelineUsage,
+    Punctuation, RecordsRequest, ReportedNode, ReportedStage, ShareState, Stages, StagesRequest, VerifyTransaction,
 };
 
 use self::handshake::PeerConnection;

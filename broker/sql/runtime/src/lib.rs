@@ -21,6 +21,7 @@ mod error;
 mod host;
 pub mod log;
 mod output_channel;
+mod pause;
 mod records;
 mod registry;
 pub mod reports;
@@ -43,6 +44,7 @@ pub use leat_sql_catalog::{Catalog, CatalogEntry, ORPHANED_SETTING, TYPE_PREFIX,
 pub use self::delivery::{handle_punctuation, punctuate};
 pub use self::error::Error;
 pub use self::host::{Pipelines, start};
+pub use self::pause::{pause, pause_record};
 pub use self::records::{handle_request as handle_records_request, read as records_from, sample as sample_from};
 pub use self::registry::latest_schema_sequence;
 pub use self::reports::{

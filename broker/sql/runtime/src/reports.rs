@@ -89,7 +89,7 @@ async fn request_from(server: &Server, node: i32, pipeline: Option<u64>) -> Resu
 /// Handles a report request from another node.
 pub fn handle_request(pipelines: &Pipelines, request: StagesRequest) -> PeerResponse {
     let stages = all_local(pipelines, request.pipeline).iter().map(to_wire).collect();
-    PeerResponse { index: 0, body: Stages { stages }.encode_to_vec().into() }
+    PeerResponse { index: 0, body: Stages { stages, usage: Vec::new() }.encode_to_vec().into() }
 }
 
 fn to_wire(report: &StageReport) -> ReportedStage {
@@ -121,6 +121,7 @@ fn to_wire(report: &StageReport) -> ReportedStage {
         // Below feature level 4 no stage has nodes or an output watermark, and nothing new is sent.
         delivered_watermark: (!status.node_counts.is_empty() || status.output_watermark.is_some())
             .then_some(status.delivered_watermark),
+        ..ReportedStage::default()
     }
 }
 

@@ -29,7 +29,11 @@ pub(super) async fn set_paused(
     for entry in entries {
         let name = &entry.statement.name;
         if entry.statement.topics.is_some() {
-            commit(server, Record::from(Kind::PipelinePaused(PipelinePaused { name: name.clone(), paused }))).await?;
+            commit(
+                server,
+                Record::from(Kind::PipelinePaused(PipelinePaused { name: name.clone(), paused, ..Default::default() })),
+            )
+            .await?;
         }
         out.send(Event::Done(format!("Pipeline {name} {}.", if paused { "is paused" } else { "is resumed" }))).await?;
     }

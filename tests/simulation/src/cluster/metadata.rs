@@ -311,7 +311,13 @@ impl World {
         let replication_factor = if has_two_replicas { 2 } else { REPLICATION_FACTOR };
         let partitions =
             (0..partition_count).map(|_| Placement::new(self.pick_nodes(Vec::new(), replication_factor))).collect();
-        let topic = TopicCreated { name: name.into(), id: id.as_bytes().to_vec(), partitions, configs: Vec::new() };
+        let topic = TopicCreated {
+            name: name.into(),
+            id: id.as_bytes().to_vec(),
+            partitions,
+            configs: Vec::new(),
+            ..Default::default()
+        };
         self.propose_change(Kind::TopicCreated(topic))
     }
 

@@ -118,5 +118,11 @@ fn recreate_topic_record(server: &Server, image: &Image, id: Uuid, topic: &str, 
     };
     let placement = Placement::new(vec![server.node_id]);
     let partitions = vec![placement; partitions_min.max(usize::try_from(partition_count).unwrap_or(1))];
-    Kind::TopicCreated(TopicCreated { name: topic.to_owned(), id: id.as_bytes().to_vec(), partitions, configs })
+    Kind::TopicCreated(TopicCreated {
+        name: topic.to_owned(),
+        id: id.as_bytes().to_vec(),
+        partitions,
+        configs,
+        ..Default::default()
+    })
 }

@@ -234,7 +234,18 @@ fn invalid_config(reason: impl ToString) -> Error {
 fn required_level(name: &str) -> u32 {
     if ["consumer.", "sasl.kerberos.", "sasl.login."].iter().any(|prefix| name.starts_with(prefix)) {
         CONSUMER_AND_LOGIN_KEYS_LEVEL
-    } else if ["leat.fence.", "leat.health.", "leat.scrub."].iter().any(|prefix| name.starts_with(prefix)) {
+    } else if [
+        "leat.fence.",
+        "leat.health.",
+        "leat.scrub.",
+        "leat.sql.enable",
+        "leat.sql.users",
+        "leat.broker.tags",
+        "leat.pipeline.feedback.",
+    ]
+    .iter()
+    .any(|prefix| name.starts_with(prefix))
+    {
         leat_metadata::INTEGRITY_LEVEL
     } else if name.starts_with("leat.balancer.") {
         leat_metadata::CLUSTER_OPERATIONS_LEVEL

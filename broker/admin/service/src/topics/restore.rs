@@ -58,6 +58,7 @@ impl<'a> Admin<'a> {
             replication_factor,
             assignments: Vec::new(),
             configs: configs.iter().map(|(key, value)| (key.as_str(), Some(value.as_str()))).collect(),
+            ..Default::default()
         };
         let (config, writable_brokers, id) = (self.server.config(), self.server.peers.writable(), Uuid::new_v4());
         let committing = self.commit_one(changes, |image| {
@@ -69,6 +70,7 @@ impl<'a> Admin<'a> {
                 id: id.as_bytes().to_vec(),
                 partitions: planned.partitions,
                 configs: planned.configs.iter().map(|(key, value)| ConfigEntry::set(key, value)).collect(),
+                ..Default::default()
             };
             Ok(((), vec![Kind::TopicRestoreStarted(Box::new(TopicRestoreStarted { created, source })).into()]))
         });

@@ -74,7 +74,13 @@ impl Fixture {
             self.observed.partitions.insert((id, index), observation);
         }
         let partitions = partitions.iter().map(|nodes| Placement::new(nodes.to_vec())).collect();
-        let topic = TopicCreated { name: name.into(), id: id.as_bytes().to_vec(), partitions, configs: Vec::new() };
+        let topic = TopicCreated {
+            name: name.into(),
+            id: id.as_bytes().to_vec(),
+            partitions,
+            configs: Vec::new(),
+            ..Default::default()
+        };
         self.apply(Kind::TopicCreated(topic));
         self
     }

@@ -24,8 +24,8 @@ const PLAN_AGE_MAX_MS: u64 = 600_000;
 const IDLE_RETRY_INTERVALS: u64 = 10;
 
 /// The inputs of a plan, other than brokers and sizes, whose change calls for a new one: the
-/// numbers of partitions and of pinned ones, and the two thresholds.
-type PlanInputs = (u64, u64, u32, u32);
+/// numbers of partitions and of pinned ones, the two thresholds, and the tagged brokers.
+type PlanInputs = (u64, u64, u32, u32, Vec<i32>);
 
 #[derive(Debug, Default)]
 pub(super) struct Balancer {
@@ -235,7 +235,8 @@ fn emptied_brokers(image: &Image) -> Vec<i32> {
 
 fn inputs(cluster: Cluster<'_>, moves: &Moves) -> PlanInputs {
     let Cluster { image, settings, .. } = cluster;
-    (image.partition_count(), moves.pinned_count(image), settings.tolerance_percent, settings.disk_high_percent)
+    let tagged = image.brokers().map(|broker| broker.node_id).filter(|node| image.has_sql_tag(*node)).collect();
+    (image.partition_count(), moves.pinned_count(image), settings.tolerance_percent, settings.disk_high_percent, tagged)
 }
 
 fn moves_to_lost_brokers<'a>(

@@ -48,7 +48,13 @@ impl Fixture {
         fixture.apply(Kind::FeatureSet(FeatureSet { name: LEAT_FEATURE_NAME.into(), level: 4 }));
         let partitions = replicas.iter().cycle().take(partition_count).map(|it| Placement::new(it.to_vec())).collect();
         let id = TOPIC.as_bytes().to_vec();
-        fixture.apply(Kind::TopicCreated(TopicCreated { name: "t".into(), id, partitions, configs: Vec::new() }));
+        fixture.apply(Kind::TopicCreated(TopicCreated {
+            name: "t".into(),
+            id,
+            partitions,
+            configs: Vec::new(),
+            ..Default::default()
+        }));
         fixture
     }
 

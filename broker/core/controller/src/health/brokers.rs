@@ -45,6 +45,7 @@ pub(super) fn problems(evidence: Evidence<'_>) -> Vec<Problem> {
         problems.extend(found.map(|problem| Problem { broker: Some(node), ..problem }));
     }
     problems.extend(stopped_pipelines(evidence));
+    problems.extend(paused_pipelines(cluster.image));
     problems.extend(upgrade(cluster.image));
     problems
 }
@@ -205,11 +206,19 @@ fn stopped_pipelines(evidence: Evidence<'_>) -> Option<Problem> {
     let stopped: BTreeSet<_> =
         evidence.conditions.values().flat_map(|condition| &condition.stopped_pipelines).collect();
     let summary = format!("{} stopped", subject(stopped.len(), "pipeline"));
-    let detail = "A stage has stopped with an error, so its pipeline writes no further results.";
-    let remedy = "`SHOW PIPELINES` shows which ones have stopped.";
+    let detail = "A pipeline writes no further results: it has failed, is stalled, or was paused by a broker.";
+    let remedy = "`SHOW PIPELINES` shows which ones, and why.";
     let command = Some("leat sql -e \"SHOW PIPELINES\"".to_owned());
     (!stopped.is_empty())
         .then(|| Problem { command, ..problem(ProblemKind::StoppedPipelines, summary, detail, remedy) })
+}
+
+fn paused_pipelines(image: &Image) -> Option<Problem> {
+    let count = image.statements().filter(|it| it.paused && it.pause_reason.is_none()).count();
+    let summary = format!("{} paused", subject(count, "pipeline"));
+    let detail = "A paused pipeline writes no results, and its sources retain the records that it has not read.";
+    let found = problem(ProblemKind::PausedPipelines, summary, detail, "Resume or drop it.");
+    (count > 0).then(|| Problem { command: Some("leat sql -e \"SHOW PIPELINES\"".to_owned()), ..found })
 }
 
 fn upgrade(image: &Image) -> Option<Problem> {

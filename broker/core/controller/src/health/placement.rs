@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use leat_cluster_api::{Problem, ProblemKind, Severity};
-use leat_metadata::record::{BrokerMode, BrokerModeChanged};
+use leat_metadata::record::{BrokerMode, BrokerModeChanged, TopicRole};
 use leat_metadata::{Image, Partition};
 
 use super::Evidence;
@@ -46,7 +46,10 @@ fn rack_violations(evidence: Evidence<'_>) -> Option<Problem> {
     let rack_count = Some(racks(cluster.image).len()).filter(|count| *count > 1)?;
     let (mut affected, mut pinned, mut used) =
         (AffectedPartitions::default(), AffectedPartitions::default(), Vec::new());
+    let is_tagged = |nodes: &&Vec<i32>| nodes.iter().any(|node| cluster.image.has_sql_tag(*node));
+    let tagged_racks = racks(cluster.image).values().filter(is_tagged).count();
     for topic in cluster.image.topics() {
+        let rack_count = if topic.role == TopicRole::State && tagged_racks > 0 { tagged_racks } else { rack_count };
         for partition in &topic.partitions {
             used.clear();
             used.extend(

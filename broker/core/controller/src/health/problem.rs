@@ -42,9 +42,10 @@ pub(super) fn problem(
         | ProblemKind::FailedReplicas
         | ProblemKind::DiskFull
         | ProblemKind::FailingDownloads => Severity::Critical,
-        ProblemKind::BrokerInMaintenance | ProblemKind::Imbalance | ProblemKind::UpgradeNotFinalized => {
-            Severity::Notice
-        }
+        ProblemKind::BrokerInMaintenance
+        | ProblemKind::Imbalance
+        | ProblemKind::PausedPipelines
+        | ProblemKind::UpgradeNotFinalized => Severity::Notice,
         _ => Severity::Warning,
     };
     Problem {

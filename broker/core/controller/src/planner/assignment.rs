@@ -162,7 +162,9 @@ impl<'a> Assignment<'a> {
             });
             let mut crowding = vec![0; layout.rack_count];
             replicas.iter().for_each(|&broker| crowding[layout.brokers[broker].rack] += 1);
-            let class = |broker: usize| (self.availability[broker], crowding[layout.brokers[broker].rack]);
+            let class = |broker: usize| {
+                (layout.lacks_tag(index, broker), self.availability[broker], crowding[layout.brokers[broker].rack])
+            };
             let best = candidates.iter().map(|&broker| class(broker)).min();
             let candidates = candidates.into_iter().filter(|&broker| Some(class(broker)) == best);
             let Some(target) = candidates.min_by_key(|&broker| preference(layout, &self.shares, index, broker, 1))
@@ -185,7 +187,8 @@ impl<'a> Assignment<'a> {
         let rank = |broker: usize| {
             let state = &self.layout.brokers[broker];
             let of_topic = self.layout.topics[partition.topic].leaders.get(broker);
-            (!state.is_target(), partition.lagging.contains(&broker), of_topic, state.leaders)
+            let lacks_tag = self.layout.lacks_tag(index, broker);
+            (!state.is_target(), lacks_tag, partition.lagging.contains(&broker), of_topic, state.leaders)
         };
         if let Some(position) = (0..replicas.len()).min_by_key(|&position| rank(replicas[position])) {
             replicas[..=position].rotate_right(1);
@@ -205,7 +208,7 @@ impl<'a> Assignment<'a> {
             let remains = self.availability[broker] != Availability::Excluded;
             let crowding = std::cmp::Reverse(layout.count_in_rack(replicas, layout.brokers[broker].rack));
             let load = preference(layout, &self.shares, index, broker, -1);
-            (is_leader, is_alive, is_in_sync, remains, crowding, position == 0, load)
+            (is_leader, is_alive, is_in_sync, remains, !layout.lacks_tag(index, broker), crowding, position == 0, load)
         };
         (0..replicas.len()).min_by_key(|&position| rank(position)).unwrap_or(0)
     }

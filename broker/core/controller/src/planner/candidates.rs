@@ -54,7 +54,7 @@ impl Search<'_> {
             surplus += i32::from(brokers[broker].rack == source_rack) - i32::from(brokers[broker].rack == target_rack);
         }
         let is_movable = if self.is_relieving { partition.can_relieve } else { partition.is_movable };
-        is_movable && (source_rack == target_rack || surplus > 0)
+        is_movable && (source_rack == target_rack || surplus > 0) && !self.layout.loses_tag(index, source, target)
     }
 
     /// Of the first candidates, the one whose move is best for the spread of its topic.

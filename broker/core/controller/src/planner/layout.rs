@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use leat_metadata::Replica;
-use leat_metadata::record::BrokerMode;
+use leat_metadata::record::{BrokerMode, TopicRole};
 
 use super::Move;
 use super::volume::Volume;
@@ -22,6 +22,7 @@ pub(super) struct Broker {
     /// It is up, has reported, is active, and is not about to be unregistered.
     pub is_balanced: bool,
     pub is_writable: bool,
+    pub has_sql_tag: bool,
     pub volume: Option<Volume>,
     /// The sum of its partitions' loads.
     pub load: f64,
@@ -56,6 +57,8 @@ pub(super) struct Partition {
     /// It may leave a full disk, even if another of its brokers is down or in maintenance.
     pub can_relieve: bool,
     pub is_moving: bool,
+    /// It holds the state of a pipeline, and some brokers are tagged for that.
+    pub needs_tag: bool,
 }
 
 #[derive(Debug, Default)]
@@ -116,6 +119,7 @@ impl Layout {
                 rack: *racks.entry(broker.rack.as_deref()).or_insert(next_rack),
                 is_balanced: report.is_some() && cluster.image.broker_mode(broker.node_id) == BrokerMode::Active,
                 is_writable: observed.is_some_and(|it| it.is_writable),
+                has_sql_tag: cluster.image.has_sql_tag(broker.node_id),
                 volume: report.and_then(|it| Volume::new(it.disk?, cluster.settings.disk_high_percent)),
                 ..Broker::default()
             });
@@ -125,6 +129,7 @@ impl Layout {
 
     fn read_partitions(&mut self, cluster: Cluster<'_>) {
         let mut indexes: BTreeMap<i32, usize> = self.brokers.iter().map(|it| it.node_id).zip(0..).collect();
+        let has_tags = self.brokers.iter().any(|broker| broker.has_sql_tag);
         for topic in cluster.image.topics() {
             for (partition, index) in topic.partitions.iter().zip(0..) {
                 let observed = cluster.observed.partitions.get(&(topic.id, index));
@@ -170,6 +175,7 @@ impl Layout {
                     is_movable: is_unrestricted && are_brokers_balanced,
                     can_relieve: is_unrestricted && !partition.replicas.iter().any(is_leaving),
                     is_moving: partition.reassignment.is_some(),
+                    needs_tag: has_tags && topic.role == TopicRole::State,
                 });
             }
             let counts = if topic.partitions.len() > 1 { vec![0; self.brokers.len()] } else { Vec::new() };
@@ -246,6 +252,16 @@ impl Layout {
     pub(super) fn relocate(&mut self, index: usize, source: usize, target: usize) {
         let replicas = self.partitions[index].replicas.iter().map(|&it| if it == source { target } else { it });
         self.assign(index, replicas.collect());
+    }
+
+    /// Whether a partition belongs on tagged brokers, and this one is not.
+    pub(super) fn lacks_tag(&self, index: usize, broker: usize) -> bool {
+        self.partitions[index].needs_tag && !self.brokers[broker].has_sql_tag
+    }
+
+    /// Whether a move would take a replica or a leadership away from the tagged brokers.
+    pub(super) fn loses_tag(&self, index: usize, source: usize, target: usize) -> bool {
+        self.lacks_tag(index, target) && !self.lacks_tag(index, source)
     }
 
     /// How many of these brokers are in a rack.

@@ -38,6 +38,7 @@ fn reorder(layout: &mut Layout, shares: &Shares, bands: &[[Band; 2]], index: usi
         let broker = &layout.brokers[candidate];
         if change < best_change
             && broker.is_target()
+            && !layout.loses_tag(index, partition.replicas[0], candidate)
             && !partition.lagging.contains(&candidate)
             && (!is_direct || f64::from(broker.leaders) < shares.leaders)
         {

@@ -7,6 +7,7 @@
 //! volume      how full a disk is, and what it can take
 //! shares      each broker's even share, as far as racks allow
 //! potential   the measure of imbalance that every move lowers
+//! tags        moves the state of pipelines to tagged brokers
 //! replicas    the search for moves of replicas
 //! candidates  the replicas that can move between two brokers
 //! leaders     the search for better preferred leaders
@@ -21,6 +22,7 @@ mod leaders;
 mod potential;
 mod replicas;
 mod shares;
+mod tags;
 #[cfg(test)]
 mod tests;
 mod tolerance;
@@ -98,6 +100,7 @@ fn balanceable(cluster: Cluster<'_>) -> (Layout, Shares) {
 
 fn improve(layout: &mut Layout, shares: &Shares, extra_margin: f64) {
     for _ in 0..ATTEMPTS_MAX {
+        tags::improve(layout, shares);
         replicas::improve(layout, shares, extra_margin);
         leaders::improve(layout, shares);
         if potential::retain_improvements(layout, shares) {

@@ -4,6 +4,7 @@
 
 use super::layout::Layout;
 use super::shares::Shares;
+use super::tags::tag_term;
 
 /// The band of bytes, as a fraction of the tolerance.
 pub(super) const BYTE_BAND: f64 = 0.2;
@@ -85,6 +86,7 @@ fn byte_term(shares: &Shares, broker: usize, load: f64) -> f64 {
 /// A change of the potential, most important term first.
 #[derive(Debug, Default, PartialEq, PartialOrd)]
 struct Change {
+    tags: i64,
     racks: i64,
     bytes_on_high_disks: i128,
     bytes: f64,
@@ -96,7 +98,11 @@ struct Change {
 fn change(layout: &Layout, shares: &Shares, index: usize, to: &[usize]) -> Change {
     let partition = &layout.partitions[index];
     let from = &partition.replicas;
-    let mut sum = Change { racks: rack_term(layout, to) as i64 - rack_term(layout, from) as i64, ..Change::default() };
+    let mut sum = Change {
+        tags: tag_term(layout, index, to) as i64 - tag_term(layout, index, from) as i64,
+        racks: rack_term(layout, to) as i64 - rack_term(layout, from) as i64,
+        ..Change::default()
+    };
     let removed = from.iter().filter(|broker| !to.contains(broker)).map(|&broker| (broker, -1));
     let added = to.iter().filter(|broker| !from.contains(broker)).map(|&broker| (broker, 1));
     for (broker, sign) in removed.chain(added) {

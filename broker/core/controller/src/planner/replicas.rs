@@ -82,7 +82,7 @@ impl Search<'_> {
         let source =
             partition.replicas.iter().copied().filter(|&it| crowding(it) == most).min_by_key(|&it| rank(it))?;
         let target = targets
-            .filter(|target| !partition.replicas.contains(target))
+            .filter(|target| !partition.replicas.contains(target) && !layout.loses_tag(index, source, *target))
             .filter(|&target| partition.bytes as f64 <= layout.space(source, target, URGENT_HEADROOM))
             .min_by_key(|&target| (crowding(target), preference(layout, self.shares, index, target, 1)))?;
         Some((source, target))

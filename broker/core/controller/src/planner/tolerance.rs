@@ -4,6 +4,7 @@
 use super::layout::Layout;
 use super::potential::{EPSILON, rack_term};
 use super::shares::Shares;
+use super::tags::tag_term;
 
 /// A move justifies a pass only if it is possible with this fraction of the tolerance to spare.
 /// Otherwise noise would admit moves that the last pass narrowly rejected.
@@ -12,6 +13,8 @@ pub(super) const START_MARGIN: f64 = 0.15;
 /// Something that has an even share. The last field is a broker, and the one before it a topic.
 #[derive(Clone, Copy, Debug)]
 enum Measure {
+    /// Over all partitions, the replicas on brokers that lack their tag.
+    Tags,
     /// Over all partitions, the replicas that share a rack.
     Racks,
     Disk(usize),
@@ -37,6 +40,7 @@ pub(super) fn violations(layout: &Layout, shares: &Shares) -> Vec<Violation> {
             violations.push(Violation { measure, deviation });
         }
     };
+    check(Measure::Tags);
     check(Measure::Racks);
     for &broker in &shares.members {
         [Measure::Disk, Measure::Bytes, Measure::Replicas, Measure::Leaders].iter().for_each(|it| check(it(broker)));
@@ -67,6 +71,11 @@ impl Measure {
             ((count - share).abs(), (shares.tolerance * share).max(least))
         };
         match self {
+            Measure::Tags => {
+                let terms =
+                    layout.partitions.iter().enumerate().map(|(index, it)| tag_term(layout, index, &it.replicas));
+                (terms.sum::<usize>() as f64, 0.0)
+            }
             Measure::Racks => {
                 (layout.partitions.iter().map(|it| rack_term(layout, &it.replicas)).sum::<usize>() as f64, 0.0)
             }

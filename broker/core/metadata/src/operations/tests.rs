@@ -29,7 +29,8 @@ fn cluster(level: u32) -> Image {
     }
     set_level(&mut image, level);
     let partitions = vec![Placement::new(vec![1]), Placement::manual(&image, vec![1])];
-    let topic = TopicCreated { name: "t".into(), id: topic_id(), partitions, configs: Vec::new() };
+    let topic =
+        TopicCreated { name: "t".into(), id: topic_id(), partitions, configs: Vec::new(), ..Default::default() };
     image.apply(&Kind::TopicCreated(topic).into()).unwrap();
     image
 }

@@ -50,6 +50,9 @@ pub struct BrokerRegistered {
     /// The highest feature level that it supports.
     #[prost(uint32, tag = "7")]
     pub max_supported_level: u32,
+    /// The `leat.broker.tags` that it was started with. From feature level 5.
+    #[prost(string, repeated, tag = "8")]
+    pub tags: Vec<String>,
 }
 
 /// A new broker joins the cluster and gets a metadata replica.

@@ -105,4 +105,13 @@ pub struct PipelinePaused {
     /// True to pause, false to resume.
     #[prost(bool, tag = "2")]
     pub paused: bool,
+    /// Why a broker pauses it; `None` if a user does. From feature level 5, like the next fields.
+    #[prost(string, optional, tag = "3")]
+    pub reason: Option<String>,
+    /// If not 0, its number, so that a later pipeline with the same name is not affected.
+    #[prost(uint64, tag = "4")]
+    pub number: u64,
+    /// Whether its tasks restart even if it was not paused.
+    #[prost(bool, tag = "5")]
+    pub restarts: bool,
 }

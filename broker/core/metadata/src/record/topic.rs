@@ -20,6 +20,21 @@ pub struct TopicCreated {
     /// Its configuration overrides.
     #[prost(message, repeated, tag = "4")]
     pub configs: Vec<ConfigEntry>,
+    /// Who owns it. From feature level 5.
+    #[prost(enumeration = "TopicRole", tag = "5")]
+    pub role: i32,
+}
+
+/// What a topic was created for. It outlives the statement that created the topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum TopicRole {
+    /// It belongs to its users.
+    User = 0,
+    /// The late or rejected rows of pipelines.
+    SideOutput = 1,
+    /// The state of a pipeline or a savepoint.
+    State = 2,
 }
 
 /// The brokers that hold a partition, the preferred leader first.

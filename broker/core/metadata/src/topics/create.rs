@@ -7,7 +7,7 @@ use leat_protocol::{ErrorCode, Uuid};
 
 use super::placement::{self, assign_new_topic};
 use super::{CREATED_PARTITIONS_MAX, name};
-use crate::record::{ConfigEntry, Kind, Placement, TopicCreated};
+use crate::record::{ConfigEntry, Kind, Placement, TopicCreated, TopicRole};
 use crate::{ApiError, Image, LEAT_FEATURE_NAME, Placer, SCHEMA_REGISTRY_LEVEL};
 
 /// A topic that does not exist yet.
@@ -22,6 +22,7 @@ pub struct NewTopic<'a> {
     /// `partitions` and `replication_factor` must be -1.
     pub assignments: Vec<(i32, &'a [i32])>,
     pub configs: Vec<(&'a str, Option<&'a str>)>,
+    pub role: TopicRole,
 }
 
 /// The placement and configuration of a validated new topic.
@@ -29,6 +30,7 @@ pub struct NewTopic<'a> {
 pub struct TopicPlan {
     pub partitions: Vec<Placement>,
     pub configs: Overrides,
+    pub role: TopicRole,
 }
 
 /// Plans the topics of one request. Each placement takes the earlier ones into account.
@@ -77,6 +79,8 @@ impl<'a> TopicPlanner<'a> {
         let configs = new_topic.overrides()?;
         self.image.check_topic_configs(&configs, self.config)?;
         self.image.check_tiering(new_topic.name, &Overrides::new(), &configs, self.config)?;
+        let role = if self.image.level() >= crate::INTEGRITY_LEVEL { new_topic.role } else { TopicRole::User };
+        self.placer.set_role(role);
         let partitions = if new_topic.assignments.is_empty() {
             assign_new_topic(&mut self.placer, self.config, new_topic.partitions, new_topic.replication_factor)?
         } else {
@@ -89,7 +93,7 @@ impl<'a> TopicPlanner<'a> {
             self.config.leat_max_partitions,
         )?;
         self.planned_partitions += partitions.len() as u64;
-        Ok(TopicPlan { partitions, configs })
+        Ok(TopicPlan { partitions, configs, role })
     }
 }
 
@@ -190,5 +194,6 @@ pub fn record(name: &str, id: Uuid, plan: TopicPlan) -> Kind {
         id: id.as_bytes().to_vec(),
         partitions: plan.partitions,
         configs: plan.configs.iter().map(|(key, value)| ConfigEntry::set(key, value)).collect(),
+        role: plan.role as i32,
     })
 }

@@ -202,6 +202,25 @@ pub struct StagesRequest {
 pub struct Stages {
     #[prost(message, repeated, tag = "1")]
     pub stages: Vec<ReportedStage>,
+    /// From feature level 5.
+    #[prost(message, repeated, tag = "2")]
+    pub usage: Vec<PipelineUsage>,
+}
+
+/// The resources that a pipeline uses, including its standbys.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct PipelineUsage {
+    #[prost(uint64, tag = "1")]
+    pub pipeline: u64,
+    #[prost(uint64, tag = "2")]
+    pub cpu_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub memory_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub disk_bytes: u64,
+    /// The bytes of its sources that are retained only for it.
+    #[prost(uint64, tag = "5")]
+    pub held_bytes: u64,
 }
 
 /// One stage of a pipeline, for one partition.
@@ -247,6 +266,12 @@ pub struct ReportedStage {
     /// The generation (plan version) that the stage runs.
     #[prost(uint32, optional, tag = "17")]
     pub generation: Option<u32>,
+    /// Why the stage makes no progress. From feature level 5, like the field after it.
+    #[prost(string, optional, tag = "30")]
+    pub stall_reason: Option<String>,
+    /// The records that the stage has read, by the pipeline that wrote them; 0 for all others.
+    #[prost(btree_map = "uint64, uint64", tag = "31")]
+    pub records_by_writer: std::collections::BTreeMap<u64, u64>,
 }
 
 /// The counters of one node of a graph, in the order in which the graph defines them.

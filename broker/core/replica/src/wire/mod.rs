@@ -18,8 +18,8 @@ use prost::Message;
 
 pub use self::call::{
     Call, ChunkRequest, CommitIndex, CompareEntries, CopyFrames, DescribeQuorum, Emit, EndTransaction, Join,
-    PeerRequest, Punctuation, RecordsRequest, Reply, ReportedNode, ReportedStage, ShareState, Stages, StagesRequest,
-    VerifyReplica, VerifyTransaction,
+    PeerRequest, PipelineUsage, Punctuation, RecordsRequest, Reply, ReportedNode, ReportedStage, ShareState, Stages,
+    StagesRequest, VerifyReplica, VerifyTransaction,
 };
 
 /// The first frame, sent by the connecting side. Every release can decode the three handshake

@@ -63,6 +63,7 @@ pub(super) async fn create(
             replication_factor: new.replication_factor.unwrap_or(-1),
             assignments: Vec::new(),
             configs: new.configs.iter().map(|(key, value)| (key.as_str(), Some(value.as_str()))).collect(),
+            ..Default::default()
         }];
         let options = MutationOptions { validate_only: new.validate_only, permissive_quota: false };
         let results = call.admin_service().create_topics(call.caller(), &topics, options).await.results;

@@ -95,6 +95,7 @@ async fn create_internal_topics(
         replication_factor: if topic.replication_factor == 0 { -1 } else { topic.replication_factor },
         configs: topic.topic_configs.iter().map(|config| (&*config.key, Some(&*config.value))).collect(),
         assignments: Vec::new(),
+        ..Default::default()
     });
     let (topics, caller) = (Vec::from_iter(topics), context.caller().clone().with_client_id(Some(client_id)));
     let created = Admin::new(&context.server).create_topics(&caller, &topics, MutationOptions::default()).await;

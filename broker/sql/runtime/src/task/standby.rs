@@ -290,7 +290,7 @@ impl Task {
     async fn handle_divergence(&self, entry_index: u64) -> StandbyState {
         let (name, partition) = (self.role.pipeline.name.clone(), self.partition.dir_name());
         tracing::error!(pipeline = name, %partition, entry_index, "pausing a pipeline: two replicas have different states after this entry");
-        let paused = Kind::PipelinePaused(PipelinePaused { name, paused: true });
+        let paused = Kind::PipelinePaused(PipelinePaused { name, paused: true, ..Default::default() });
         while let Err(ApiError { message: reason, .. }) =
             self.server.commit_records(vec![Record::from(paused.clone())]).await
         {

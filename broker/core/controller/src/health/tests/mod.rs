@@ -94,7 +94,13 @@ impl Fixture {
     fn create(&mut self, name: &str, nodes: &[i32]) {
         let id = Uuid::from_u128(self.image.topic_count() as u128 + 1).as_bytes().to_vec();
         let partitions = vec![Placement::new(nodes.to_vec())];
-        self.apply(Kind::TopicCreated(TopicCreated { name: name.to_owned(), id, partitions, configs: Vec::new() }));
+        self.apply(Kind::TopicCreated(TopicCreated {
+            name: name.to_owned(),
+            id,
+            partitions,
+            configs: Vec::new(),
+            ..Default::default()
+        }));
         *self.partition(name) = led(nodes);
     }
 

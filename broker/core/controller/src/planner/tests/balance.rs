@@ -151,3 +151,21 @@ fn a_recovering_partition_stays_and_a_lagging_replica_does_not_lead() {
     }
     assert_eq!(fixture.plan_on(&image, continue_balancing), []);
 }
+
+#[test]
+fn the_state_of_pipelines_moves_to_tagged_brokers_and_stays_there() {
+    for (racks, tagged) in [(0, 1), (0, 2), (0, 4), (3, 2), (3, 3), (2, 4)] {
+        let mut fixture = even(6, racks, 24, 3);
+        fixture.add_topic(12, 3, || GIB);
+        (fixture.tagged_nodes, fixture.state_topics) = ((0..tagged).collect(), vec![1]);
+        fixture.run_pass(&mut Random(7), false);
+        for log in &fixture.topics[1] {
+            let on_tagged = log.nodes.iter().filter(|node| **node < tagged).count();
+            assert!(
+                log.nodes[0] < tagged && on_tagged == tagged.min(3) as usize,
+                "{racks} racks, {tagged} tagged: {log:?}"
+            );
+        }
+        assert_eq!(fixture.plan(balance), []);
+    }
+}

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use leat_cluster_api::Disk;
 use leat_metadata::record::{
     BrokerMode, BrokerModeChanged, BrokerRegistered, PartitionReassigned, PartitionsPinned, Placement, TopicCreated,
+    TopicRole,
 };
 use leat_metadata::{Image, Kind};
 
@@ -66,6 +67,9 @@ pub(super) struct Fixture {
     /// Reported sizes are off by up to this fraction.
     pub noise: f64,
     pub noise_seed: u64,
+    /// The brokers with the tag `sql`, and the topics with the state of pipelines.
+    pub tagged_nodes: Vec<i32>,
+    pub state_topics: Vec<usize>,
 }
 
 fn topic_id(topic: usize) -> Vec<u8> {
@@ -116,12 +120,20 @@ impl Fixture {
         let mut apply = |kind: Kind| _ = image.apply(&kind.into()).expect("a valid record");
         for (node, node_id) in self.nodes.iter().zip(0..) {
             let rack = node.rack.map(|rack| format!("rack-{rack}"));
-            apply(Kind::BrokerRegistered(BrokerRegistered { node_id, rack, ..Default::default() }));
+            let tags = Vec::from_iter(self.tagged_nodes.contains(&node_id).then(|| "sql".to_owned()));
+            apply(Kind::BrokerRegistered(BrokerRegistered { node_id, rack, tags, ..Default::default() }));
         }
         for (topic, logs) in self.topics.iter().enumerate() {
             let placement = |log: &Log| Placement::new(log.moving_from.as_ref().unwrap_or(&log.nodes).clone());
             let (name, partitions) = (format!("topic-{topic}"), logs.iter().map(placement).collect());
-            apply(Kind::TopicCreated(TopicCreated { name, id: topic_id(topic), partitions, configs: Vec::new() }));
+            let role = if self.state_topics.contains(&topic) { TopicRole::State } else { TopicRole::User };
+            apply(Kind::TopicCreated(TopicCreated {
+                name,
+                id: topic_id(topic),
+                partitions,
+                configs: Vec::new(),
+                role: role as i32,
+            }));
             for (log, partition) in logs.iter().zip(0..) {
                 if log.moving_from.is_some() {
                     let target = Some(Placement { nodes: log.nodes.clone(), pins: log.is_pinned });

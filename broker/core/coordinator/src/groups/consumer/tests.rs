@@ -63,7 +63,10 @@ fn cluster(topics: &[usize]) -> Image {
     for (index, partitions) in topics.iter().enumerate() {
         let id = topic(index).as_bytes().to_vec();
         let (name, partitions) = (name(index).to_string(), placements(*partitions));
-        apply(&mut image, Kind::TopicCreated(TopicCreated { name, id, partitions, configs: Vec::new() }));
+        apply(
+            &mut image,
+            Kind::TopicCreated(TopicCreated { name, id, partitions, configs: Vec::new(), ..Default::default() }),
+        );
     }
     image
 }
@@ -510,7 +513,13 @@ fn regex_matches_topics_created_later() {
     assert_eq!(assigned_count, Some(2));
     assert_eq!(world.assignment(regex_heartbeat(&image, epoch, None, &visibility)), (epoch, None));
     let id = topic(1).as_bytes().to_vec();
-    let created = TopicCreated { name: "topic-1".to_owned(), id, partitions: placements(3), configs: Vec::new() };
+    let created = TopicCreated {
+        name: "topic-1".to_owned(),
+        id,
+        partitions: placements(3),
+        configs: Vec::new(),
+        ..Default::default()
+    };
     apply(&mut image, Kind::TopicCreated(created));
     assert_eq!(world.assignment(regex_heartbeat(&image, epoch, None, &visibility)), (epoch + 1, Some(5)));
 }

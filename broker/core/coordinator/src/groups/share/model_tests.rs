@@ -110,7 +110,13 @@ impl World {
     fn new() -> World {
         let mut image = Image::default();
         let partitions = vec![Placement::new(vec![0]); PARTITIONS];
-        let created = TopicCreated { name: "t".to_owned(), id: TOPIC.as_bytes().to_vec(), partitions, configs: vec![] };
+        let created = TopicCreated {
+            name: "t".to_owned(),
+            id: TOPIC.as_bytes().to_vec(),
+            partitions,
+            configs: vec![],
+            ..Default::default()
+        };
         image.apply(&Record::from(Kind::TopicCreated(created))).unwrap();
         let mut world = World {
             groups: groups(),

@@ -30,7 +30,13 @@ impl Harness {
     fn new(partitions: usize) -> Harness {
         let mut image = Image::default();
         let partitions = vec![Placement::new(vec![0]); partitions];
-        let created = TopicCreated { name: "t".to_owned(), id: TOPIC.as_bytes().to_vec(), partitions, configs: vec![] };
+        let created = TopicCreated {
+            name: "t".to_owned(),
+            id: TOPIC.as_bytes().to_vec(),
+            partitions,
+            configs: vec![],
+            ..Default::default()
+        };
         image.apply(&Record::from(Kind::TopicCreated(created))).unwrap();
         let now = Now { monotonic_ms: 0, wall_ms: 0 };
         let mut groups = groups();

@@ -46,7 +46,7 @@ fn word_count() -> StreamsTopology {
 fn create(image: &mut Image, name: &str, partitions: usize) {
     let id = Uuid::from_u128(image.topic_count() as u128 + 1).as_bytes().to_vec();
     let partitions = vec![Placement::new(vec![0]); partitions];
-    let created = TopicCreated { name: name.to_owned(), id, partitions, configs: Vec::new() };
+    let created = TopicCreated { name: name.to_owned(), id, partitions, configs: Vec::new(), ..Default::default() };
     image.apply(&Record::from(Kind::TopicCreated(created))).unwrap();
 }
 

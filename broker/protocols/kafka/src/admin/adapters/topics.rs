@@ -39,6 +39,7 @@ fn new_topic(topic: &CreatableTopic) -> NewTopic<'_> {
             .map(|assignment| (assignment.partition_index, &*assignment.broker_ids))
             .collect(),
         configs: topic.configs.iter().map(|entry| (&*entry.name, entry.value.as_deref())).collect(),
+        ..Default::default()
     }
 }
 
