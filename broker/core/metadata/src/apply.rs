@@ -228,7 +228,7 @@ impl Image {
         Ok(Outcome::Done)
     }
 
-    fn add_partitions(&mut self, record: &PartitionsAdded) -> Result<Outcome, RecordError> {
+    pub(super) fn add_partitions(&mut self, record: &PartitionsAdded) -> Result<Outcome, RecordError> {
         let mut topic = self.clone_topic_by_id(&record.topic_id)?;
         let current = topic.partition_count();
         if current != record.first_partition {
@@ -460,13 +460,17 @@ impl Image {
         }
         let invalid = RecordError::Invalid("a topic id is not 16 bytes");
         let statement = match self.statements.get(&record.name).filter(|_| record.keeps_state) {
+            // No log needs the earlier generations of a definition without a pipeline.
+            Some(existing) if existing.topics.is_none() && self.level() >= INTEGRITY_LEVEL => {
+                Statement { previous_generations: Vec::new(), ..existing.next_generation(record).ok_or(invalid)? }
+            }
             Some(existing) if existing.previous_generations.len() >= GENERATIONS_MAX => {
                 return Err(RecordError::Invalid("it was replaced too often: drop it, or replace it with START FROM"));
             }
             Some(existing) => existing.next_generation(record).ok_or(invalid)?,
             None => {
                 let number = if record.view == 0 { self.next_statement_number } else { record.view };
-                let statement = Statement::from_record(record, number).ok_or(invalid)?;
+                let mut statement = Statement::from_record(record, number).ok_or(invalid)?;
                 // A concurrent statement may have deleted a topic that this one has just created.
                 let is_deleted = |id: &Uuid| self.topic_by_id(*id).is_none();
                 if self.level() >= PIPELINE_TOPICS_LEVEL
@@ -476,7 +480,8 @@ impl Image {
                     return Err(RecordError::UnknownTopic(deleted));
                 }
                 if statement.savepoint != 0 {
-                    self.add_pending_restores(statement.savepoint, statement.number)?;
+                    self.hand_over(record, &mut statement)?;
+                    self.add_pending_restores(&statement)?;
                 }
                 self.next_statement_number += 1;
                 statement

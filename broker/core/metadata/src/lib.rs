@@ -15,6 +15,7 @@
 //! precondition  rejects an automatic change that was planned before an operator's
 //! statement   a stream, a table or a pipeline
 //! savepoint   a named snapshot of a pipeline's state
+//! migration   a pipeline's replacement at a savepoint
 //! schemas     the schema registry: schemas, subjects and versions
 //! acl         ACLs and their evaluation
 //! quota       client quotas
@@ -40,6 +41,7 @@ mod duplicate;
 mod error;
 mod image;
 mod level;
+mod migration;
 mod operations;
 mod partition;
 mod placer;
@@ -76,6 +78,7 @@ pub use level::{
     SUPPORTED_LEVELS, TIERED_STORAGE_LEVEL, TOPIC_RESTORE_LEVEL,
 };
 pub use level::{LevelError, Levels};
+pub use migration::OUTPUT_RESTORE;
 pub use operations::BrokerModes;
 pub use partition::{Partition, Reassignment, Recovery, Replica};
 pub use placer::Placer;
@@ -83,7 +86,7 @@ pub use producer_ids::ProducerIds;
 pub use record::{Batch, Kind, Record};
 pub use savepoint::{Savepoint, SavepointPart, StagePartition};
 pub use snapshot::Error;
-pub use statement::{PLAN_BYTES_MAX, PipelineTopicIds, Statement, StatementText, VIEW_SETTING};
+pub use statement::{GENERATIONS_MAX, PLAN_BYTES_MAX, PipelineTopicIds, Statement, StatementText, VIEW_SETTING};
 pub use topic::Topic;
 pub use topic::{AUDIT_TOPIC, is_internal};
 pub use users::SCRAM_USERS_LEVEL;

@@ -8,8 +8,15 @@ use leat_protocol::Uuid;
 
 use super::apply::{Outcome, RecordError, topic_id};
 use super::image::Image;
+use super::level::INTEGRITY_LEVEL;
 use super::record::{SavepointDropped, SavepointRestored, SavepointSaved, SavepointStarted};
 use super::statement::Statement;
+
+/// The numbers of the stages that read the internal topic, a linear join's table, and a graph's second
+/// source.
+pub(super) const MERGE_STAGE: u32 = 1;
+const TABLE_STAGE: u32 = 2;
+const SECOND_SCAN_STAGE: u32 = 3;
 
 /// A savepoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +39,8 @@ pub struct Savepoint {
     /// Stages that have yet to restore from it, each with its pipeline's number. Until they have,
     /// it cannot be dropped.
     pub pending_restores: OrdSet<(u64, StagePartition)>,
+    /// The broker that migrates the pipeline. If there is one, the pipeline stops at the savepoint.
+    pub coordinator: Option<i32>,
 }
 
 /// A stage's number, as log entries identify it, and a partition of its input.
@@ -74,6 +83,9 @@ impl Image {
             };
         }
         let pipeline = self.statements.get(&record.pipeline).filter(|statement| statement.topics.is_some());
+        if pipeline.is_some_and(|pipeline| self.stop_savepoint(pipeline.number).is_some()) {
+            return Err(RecordError::Invalid("the pipeline is being migrated: try again afterwards"));
+        }
         let savepoint = Savepoint {
             name: record.name.clone(),
             number: self.next_statement_number,
@@ -83,6 +95,7 @@ impl Image {
             part_count: record.part_count,
             parts: OrdMap::new(),
             pending_restores: OrdSet::new(),
+            coordinator: record.coordinator,
         };
         self.next_statement_number += 1;
         self.savepoints.insert(record.name.clone(), Arc::new(savepoint));
@@ -90,7 +103,7 @@ impl Image {
     }
 
     /// Updates a savepoint. Returns false if none has this number.
-    fn change_savepoint(&mut self, number: u64, change: impl FnOnce(&mut Savepoint)) -> bool {
+    pub(super) fn change_savepoint(&mut self, number: u64, change: impl FnOnce(&mut Savepoint)) -> bool {
         let Some(existing) = self.savepoint_by_number(number) else { return false };
         let mut savepoint = Savepoint::clone(existing);
         change(&mut savepoint);
@@ -108,10 +121,20 @@ impl Image {
         if self.change_savepoint(savepoint, add) { Ok(Outcome::Done) } else { Err(not_found()) }
     }
 
-    /// Records that a pipeline is about to restore from a savepoint.
-    pub(super) fn add_pending_restores(&mut self, savepoint: u64, pipeline: u64) -> Result<(), RecordError> {
+    /// Records that a pipeline is about to restore from its savepoint.
+    pub(super) fn add_pending_restores(&mut self, pipeline: &Statement) -> Result<(), RecordError> {
+        let savepoint = pipeline.savepoint;
+        let saved = self.savepoint_by_number(savepoint).into_iter().flat_map(|it| it.parts.keys().copied());
+        let mut tasks: Vec<StagePartition> = saved.collect();
+        let partials = pipeline.topics.as_ref().and_then(|topics| self.topic_by_id(topics.partials?));
+        // A graph can restore the state of other stages than its own.
+        if let Some(partials) = partials.filter(|_| self.level() >= INTEGRITY_LEVEL && !pipeline.plan.is_empty()) {
+            tasks.retain(|(stage, _)| *stage != MERGE_STAGE);
+            tasks.iter_mut().filter(|task| task.0 == TABLE_STAGE).for_each(|task| task.0 = SECOND_SCAN_STAGE);
+            tasks.extend((0..partials.partition_count()).map(|partition| (MERGE_STAGE, partition)));
+        }
         let add = |existing: &mut Savepoint| {
-            existing.pending_restores.extend(existing.parts.keys().map(|stage| (pipeline, *stage)))
+            existing.pending_restores.extend(tasks.into_iter().map(|task| (pipeline.number, task)))
         };
         let not_found = || RecordError::UnknownStatement(format!("savepoint {savepoint}"));
         if self.change_savepoint(savepoint, add) { Ok(()) } else { Err(not_found()) }

@@ -153,6 +153,8 @@ struct SavepointBody {
     parts: Vec<SavepointSaved>,
     #[prost(message, repeated, tag = "8")]
     pending_restores: Vec<SavepointRestored>,
+    #[prost(int32, optional, tag = "9")]
+    coordinator: Option<i32>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -165,6 +167,9 @@ struct StatementBody {
     paused: bool,
     #[prost(message, repeated, tag = "4")]
     previous_generations: Vec<TextBody>,
+    /// Absent if it equals the number.
+    #[prost(uint64, optional, tag = "20")]
+    compile_order: Option<u64>,
     #[prost(string, optional, tag = "10")]
     pause_reason: Option<String>,
     #[prost(uint64, tag = "11")]
@@ -504,6 +509,7 @@ fn statement_body(statement: &Statement) -> StatementBody {
     StatementBody {
         stored,
         number: statement.number,
+        compile_order: Some(statement.compile_order).filter(|order| *order != statement.number),
         paused: statement.paused,
         pause_reason: statement.pause_reason.clone(),
         restarts: statement.restarts,
@@ -516,6 +522,7 @@ fn statement_from_body(body: &StatementBody) -> Result<Statement, Error> {
     let statement = statement.ok_or_else(|| Error::Malformed("a statement's topics".to_owned()))?;
     Ok(Statement {
         paused: body.paused,
+        compile_order: body.compile_order.unwrap_or(body.number),
         pause_reason: body.pause_reason.clone(),
         restarts: body.restarts,
         previous_generations: body.previous_generations.iter().map(text).collect(),
@@ -542,6 +549,7 @@ fn savepoint_body(savepoint: &Savepoint) -> SavepointBody {
         pipeline: Some(statement_body(&savepoint.pipeline)),
         state_topic: savepoint.state_topic.as_bytes().to_vec(),
         part_count: savepoint.part_count,
+        coordinator: savepoint.coordinator,
         parts: savepoint.parts.iter().map(saved).collect(),
         pending_restores: savepoint.pending_restores.iter().map(pending_restores).collect(),
     }
@@ -560,6 +568,7 @@ fn savepoint_from_body(body: &SavepointBody) -> Result<Savepoint, Error> {
         pipeline: Arc::new(statement_from_body(body.pipeline.as_ref().ok_or_else(malformed)?)?),
         state_topic: Uuid::from_slice(&body.state_topic).map_err(|_| malformed())?,
         part_count: body.part_count,
+        coordinator: body.coordinator,
         parts: body.parts.iter().map(part).collect(),
         pending_restores: body
             .pending_restores

@@ -20,9 +20,11 @@ pub struct Statement {
     pub plan: Bytes,
     /// The creation time by the proposer's clock, in milliseconds since the Unix epoch.
     pub created_ms: i64,
-    /// Its id, which is never reused and also identifies a pipeline. Statements are compiled in
-    /// this order.
+    /// Its id, which is never reused and also identifies a pipeline.
     pub number: u64,
+    /// Statements are compiled in this order. It is the number, or that of the pipeline which this
+    /// one has succeeded in a migration.
+    pub compile_order: u64,
     /// Whether it is a paused pipeline.
     pub paused: bool,
     /// Why a broker has paused it; `None` if a user has.
@@ -63,7 +65,7 @@ pub const VIEW_SETTING: &str = "inlined.view";
 
 /// How often a pipeline can be replaced in place. Every earlier definition (generation) is
 /// retained, since replaying a log may still need it.
-pub(super) const GENERATIONS_MAX: usize = 32;
+pub const GENERATIONS_MAX: usize = 32;
 
 /// The topics of a pipeline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -115,6 +117,7 @@ impl Statement {
             plan: Bytes::copy_from_slice(&record.plan),
             created_ms: record.created_ms,
             number,
+            compile_order: number,
             paused: false,
             pause_reason: None,
             restarts: 0,
@@ -152,6 +155,7 @@ impl Statement {
             paused: self.paused,
             pause_reason: self.pause_reason.clone(),
             restarts: self.restarts,
+            compile_order: self.compile_order,
             topics: self.topics.clone(),
             previous_generations,
             savepoint: self.savepoint,
@@ -171,6 +175,7 @@ impl Statement {
             pipeline: self.topics.clone().map(PipelineTopics::from),
             plan: self.plan.clone(),
             view: 0,
+            added_partitions: None,
             replaces: false,
             keeps_state: false,
             savepoint: self.savepoint,

@@ -231,7 +231,15 @@ fn stored(statement: StatementStored) -> Record {
 
 fn started(name: &str, pipeline: &str, part_count: u32) -> Record {
     let (name, pipeline) = (name.to_owned(), pipeline.to_owned());
-    Kind::SavepointStarted(SavepointStarted { name, pipeline, created_ms: 1, state_topic: id(3), part_count }).into()
+    Kind::SavepointStarted(SavepointStarted {
+        name,
+        pipeline,
+        created_ms: 1,
+        state_topic: id(3),
+        part_count,
+        coordinator: None,
+    })
+    .into()
 }
 
 fn saved(savepoint: u64, stage: u32, partition: i32) -> Record {

@@ -155,6 +155,7 @@ async fn prepare(
         created_ms: now_ms(),
         state_topic: state_topic.as_bytes().to_vec(),
         part_count: to_u32(inputs.len()) + merge_partitions.unsigned_abs(),
+        coordinator: None,
     };
     Ok((Record::from(Kind::SavepointStarted(started)), inputs))
 }

@@ -72,6 +72,17 @@ impl Admin<'_> {
         );
         MutationResults { results: names.into_iter().zip(results).collect(), throttle_time }
     }
+
+    /// Places the partitions that raise the count of a pipeline's output to `count`. The caller has
+    /// authorized that, and commits the record together with the pipeline's replacement.
+    pub fn plan_output_partitions(self, topic: &Topic, count: i32) -> Result<PartitionsAdded> {
+        let (image, writable_brokers) = (self.server.image(), self.server.peers.writable());
+        let mut placer = Placer::new(&image, |node| writable_brokers.contains_key(&node));
+        let request = NewPartitions { topic: &topic.name, count, assignments: None };
+        let partitions = assign_new_partitions(&image, &mut placer, &self.server.config(), topic, &request, 0)?;
+        let (topic_id, first_partition) = (topic.id.as_bytes().to_vec(), topic.partition_count());
+        Ok(PartitionsAdded { topic_id, first_partition, partitions })
+    }
 }
 
 /// The distinct topics of a request: their names, and for each its authorization or error.

@@ -20,6 +20,9 @@ pub struct SavepointStarted {
     /// Number of parts to be saved: one for each stage and partition of its input.
     #[prost(uint32, tag = "5")]
     pub part_count: u32,
+    /// The broker that migrates the pipeline, which stops at the savepoint. From feature level 5.
+    #[prost(int32, optional, tag = "6")]
+    pub coordinator: Option<i32>,
 }
 
 /// One stage has saved its part of a savepoint.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 
-use super::ConfigEntry;
+use super::{ConfigEntry, PartitionsAdded};
 
 /// A statement that defines a stream, a table or a pipeline. It is compiled from its text wherever
 /// it is needed, except for an operator graph, which is stored.
@@ -57,6 +57,9 @@ pub struct StatementStored {
     /// it is still compiled before its readers. From feature level 4.
     #[prost(uint64, tag = "14")]
     pub view: u64,
+    /// The partitions that the output of a migrated pipeline gains. From feature level 5.
+    #[prost(message, optional, tag = "20")]
+    pub added_partitions: Option<PartitionsAdded>,
 }
 
 /// The topics of a pipeline, by their ids: 16 bytes each.

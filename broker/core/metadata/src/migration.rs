@@ -1,0 +1,53 @@
+//! The migration of a pipeline: it stops at a savepoint, and a successor takes its name and output.
+//!
+//! One record replaces the pipeline and adds the output's partitions. Until then, dropping the
+//! savepoint lets the pipeline continue. So the two never both write, whichever broker fails.
+
+use std::sync::Arc;
+
+use super::apply::RecordError;
+use super::image::Image;
+use super::record::StatementStored;
+use super::savepoint::{MERGE_STAGE, Savepoint, StagePartition};
+use super::statement::Statement;
+
+/// While this is among a successor's pending restores, the rows of its output have not moved to the
+/// partitions of their keys, and none of its stages starts.
+pub const OUTPUT_RESTORE: StagePartition = (u32::MAX, 0);
+
+impl Image {
+    /// The savepoint at which a pipeline stops, because it is being migrated.
+    pub fn stop_savepoint(&self, pipeline: u64) -> Option<&Arc<Savepoint>> {
+        self.savepoints().find(|savepoint| savepoint.coordinator.is_some() && savepoint.pipeline.number == pipeline)
+    }
+
+    /// Lets a new statement take the place of the pipeline that has stopped at its savepoint, if any.
+    pub(super) fn hand_over(&mut self, record: &StatementStored, successor: &mut Statement) -> Result<(), RecordError> {
+        let Some(savepoint) = self.savepoint_by_number(record.savepoint).filter(|it| it.coordinator.is_some()) else {
+            return Ok(());
+        };
+        let version = |statement: &Statement| (statement.number, statement.previous_generations.len());
+        let stopped = self.statements.get(&record.name).filter(|it| version(it) == version(&savepoint.pipeline));
+        let stopped = stopped.ok_or(RecordError::Invalid("the pipeline was dropped or replaced meanwhile"))?;
+        if stopped.paused {
+            return Err(RecordError::Invalid("the pipeline was paused meanwhile: RESUME it, and try again"));
+        }
+        // A new partition got no barrier, so its stage has not stopped.
+        let sources = stopped.topics.iter().flat_map(|topics| topics.inputs()).filter_map(|id| self.topic_by_id(id));
+        let saved_sources = savepoint.parts.keys().filter(|(stage, _)| *stage != MERGE_STAGE).count();
+        if !savepoint.is_complete() || sources.map(|topic| topic.partitions.len()).sum::<usize>() != saved_sources {
+            return Err(RecordError::Invalid("the partitions of a source have changed meanwhile: try again"));
+        }
+        successor.compile_order = stopped.compile_order;
+        let Some(added) = &record.added_partitions else { return Ok(()) };
+        let output = |statement: &Statement| statement.topics.as_ref().map(|topics| topics.output);
+        if self.statements().any(|other| other.number != stopped.number && output(other) == output(stopped)) {
+            return Err(RecordError::Invalid("another pipeline writes to the output"));
+        }
+        self.add_partitions(added)?;
+        self.change_savepoint(record.savepoint, |savepoint| {
+            savepoint.pending_restores.insert((successor.number, OUTPUT_RESTORE));
+        });
+        Ok(())
+    }
+}
