@@ -12,6 +12,7 @@ pub mod audit;
 pub mod clock;
 pub mod cluster;
 pub mod coordinators;
+pub mod disk_headroom;
 pub mod error;
 pub mod fence;
 pub mod gateway;

@@ -92,6 +92,10 @@ pub fn start(
             if let Some(certificate) = server.peers.local.encryption.certificate() {
                 certificate.refresh("leat.peer.listen");
             }
+            if server.peers.is_clustered() {
+                let reporter = Arc::downgrade(&server);
+                server.pool.spawn(move || reporter.upgrade().iter().for_each(|it| it.report_disk_headroom()));
+            }
             if server.env.is_reserve_released() {
                 server.peers.set_disk_stalled(server.node_id);
                 let env = server.env.clone();

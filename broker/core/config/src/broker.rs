@@ -606,7 +606,7 @@ broker_keys! {
         "The kinds of warnings that health checks list as notices, so that the cluster counts as healthy. Critical problems cannot be accepted.",
         "Only an operator can decide that a risk is acceptable.";
     leat_disk_low_percent: u32 = "leat.disk.low.percent", Kind::Int(0, 100), None, Some("10"), Start,
-        "Health checks warn of a broker whose volume has less than this share free, and less than 20 GiB; 0 is never.",
+        "Health checks warn of a broker whose volume has less than this share free, and less than 20 GiB; 0 is never. Pipelines stop writing to it below this share and 2 GiB.",
         "On a large volume, 20 GiB leave time to act.";
     leat_scrub_bytes_per_second: u64 = "leat.scrub.bytes.per.second", long(0), Bytes, Some("8388608"), Dynamic,
         "The maximum rate at which the scrubber reads this broker's logs to find damage; 0 turns it off. Unless it is off, followers also read what their leaders' scrubbers compare. Replicas are always verified before a move drops others.",

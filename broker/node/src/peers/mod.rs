@@ -106,6 +106,8 @@ pub struct Peers {
     alive_changed: Notify,
     /// When each node last reported that its disk is not accepting writes.
     disk_stalls: Mutex<BTreeMap<i32, Instant>>,
+    /// The disk space that SQL may use on each node, according to its last report.
+    disk_headrooms: Mutex<BTreeMap<i32, Option<u64>>>,
     /// The Raft groups with corrupt logs on each node, according to its last report.
     corrupt_logs: Mutex<BTreeMap<i32, HashSet<GroupId>>>,
     /// The brokers that are not active, according to the metadata.
@@ -172,6 +174,7 @@ impl Peers {
             alive,
             alive_changed: Notify::new(),
             disk_stalls: Mutex::default(),
+            disk_headrooms: Mutex::default(),
             corrupt_logs: Mutex::default(),
             broker_modes: ArcSwap::default(),
             stopping_nodes: Mutex::default(),
@@ -281,6 +284,15 @@ impl Peers {
         self.disk_stalls.lock().insert(node, Instant::now());
     }
 
+    /// The disk space that SQL may use on a node; `None` if it is down or does not report that.
+    pub fn disk_headroom(&self, node: i32) -> Option<u64> {
+        self.disk_headrooms.lock().get(&node).copied().flatten().filter(|_| self.alive().contains_key(&node))
+    }
+
+    pub(crate) fn set_disk_headroom(&self, node: i32, bytes: Option<u64>) {
+        self.disk_headrooms.lock().insert(node, bytes);
+    }
+
     /// Whether a node is eligible to lead a group: its disk accepts writes and its log of the group
     /// is intact.
     pub(crate) fn can_lead(&self, node: i32, group: GroupId) -> bool {
@@ -387,6 +399,7 @@ impl Peers {
             wall_clock_ms: clock::local_ms(),
             incarnation,
             is_stopping: self.is_stopping(self.local.node_id),
+            disk_headroom_bytes: self.disk_headroom(self.local.node_id),
         }
     }
 
@@ -400,6 +413,7 @@ impl Peers {
         if let Some(stored_incarnation) = ping.incarnation {
             self.local.incarnation_tracker.observe(node, stored_incarnation);
         }
+        self.set_disk_headroom(node, ping.disk_headroom_bytes);
         if ping.is_disk_stalled {
             self.set_disk_stalled(node);
         }

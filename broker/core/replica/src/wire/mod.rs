@@ -367,6 +367,9 @@ pub struct Ping {
     /// The sender is shutting down, so leadership should not return to it.
     #[prost(bool, tag = "5")]
     pub is_stopping: bool,
+    /// The space on the sender's disk that SQL may still use. From feature level 5.
+    #[prost(uint64, optional, tag = "6")]
+    pub disk_headroom_bytes: Option<u64>,
 }
 
 /// A message of a partition's Raft group.

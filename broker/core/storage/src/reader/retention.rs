@@ -33,7 +33,7 @@ impl LogReader {
 
     /// Like [`LogReader::retention_start`], for a log with output records of a SQL pipeline below
     /// offset `results_end`. Their timestamps are event times, so a segment that may contain some
-    /// counts as no older than the last write to its file.
+    /// counts as no older than the last write to its file, and a future timestamp does not retain it.
     pub fn retention_start_with_results(
         &self,
         now_ms: i64,
@@ -169,7 +169,8 @@ impl Limits {
                 let mut timestamp = part.timestamp(start < self.results_end)?;
                 // Old timestamps in the active segment would cause a tiny upload at every check, and
                 // future ones would keep a segment on the disk.
-                if self.is_local && (n + 1 == parts.len() || timestamp > self.now_ms) {
+                let is_future = timestamp > self.now_ms && (self.is_local || start < self.results_end);
+                if is_future || (self.is_local && n + 1 == parts.len()) {
                     timestamp = part.written_ms()?;
                 }
                 let age = self.now_ms.saturating_sub(timestamp);
