@@ -4,10 +4,12 @@
 //!   value     what a column holds, and its type
 //!   decimal   exact numbers
 //!   expr      typed expressions: casts, functions, lambdas
+//!   guard     interrupts work on a value that is too large
 //! ```
 
 #![forbid(unsafe_code)]
 
 pub mod decimal;
 pub mod expr;
+pub mod guard;
 pub mod value;

@@ -94,6 +94,18 @@ impl Value {
         Value::String(text.into())
     }
 
+    /// Its memory, with that of its elements.
+    pub fn memory_bytes(&self) -> usize {
+        let heap_bytes = match self {
+            Value::String(text) => text.len(),
+            Value::Bytes(bytes) => bytes.len(),
+            Value::Array(values) | Value::Struct(values) => values.iter().map(Value::memory_bytes).sum(),
+            Value::Map(entries) => entries.iter().map(|(key, value)| key.len() + value.memory_bytes()).sum(),
+            _ => 0,
+        };
+        size_of::<Value>() + heap_bytes
+    }
+
     /// Whether it is null.
     #[inline]
     pub fn is_null(&self) -> bool {

@@ -10,12 +10,16 @@ use leat_state::{Group, Store};
 use leat_values::value::Type;
 
 use super::NodeCounts;
+use super::plan::Limits;
 use super::row::{Batch, Meta};
 use super::side_outputs::SideOutputs;
 use crate::codec::Reader;
 use crate::format::schema::Schemas;
 use crate::stage::{Emission, StageError};
 use crate::time::MIN_TIMESTAMP;
+
+/// A buffer that has held more is freed after its flush, since the stage may then be idle for long.
+pub(crate) const IDLE_BUFFER_BYTES_MAX: usize = 32 << 10;
 
 /// The result of a call to an operator.
 pub(crate) type StepResult = Result<Step, StageError>;
@@ -147,6 +151,7 @@ pub(crate) struct Setup {
     pub(crate) partition: i32,
     pub(crate) output_partitions: i32,
     pub(crate) schemas: Schemas,
+    pub(crate) limits: Limits,
 }
 
 impl Setup {

@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 
+use leat_values::guard;
 use leat_values::value::Value;
 
 use crate::aggregate::{ArrivalOrder, RowPosition};
@@ -306,7 +307,16 @@ impl Batch {
             return Err(CorruptState("a row has the wrong number of fields"));
         }
         self.metas.push(meta);
+        self.check_size();
         Ok(())
+    }
+
+    /// Reports a batch that is far more than full, which only large rows cause.
+    #[inline(always)]
+    pub(crate) fn check_size(&self) {
+        if self.data.len() > 8 * BATCH_BYTES_MAX {
+            guard::check_row(self.data.len());
+        }
     }
 
     /// Removes the fields of the row that is being built.

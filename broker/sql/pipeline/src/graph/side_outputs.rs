@@ -1,6 +1,8 @@
 //! The rows that operators drop as late or reject. The stage writes them to the side topics: as
 //! their original records in a source stage, and as JSON after an exchange.
 
+use leat_values::guard::SizeCounter;
+
 use super::row::{Meta, Row};
 use crate::window::Span;
 
@@ -33,11 +35,19 @@ pub(crate) struct SideOutputs {
     pub(crate) rows: Vec<SideRow>,
     /// The records in whose rows an expression failed and became null.
     pub(crate) failed_records: Vec<u16>,
+    size: SizeCounter,
 }
 
 impl SideOutputs {
     /// Reports an input row, unless it retracts one that was reported when it was added.
     pub(crate) fn push(&mut self, port: usize, row: Row<'_>, meta: &Meta, cause: Cause) {
+        if self.rows.is_empty() {
+            self.size = SizeCounter::default();
+        }
+        if let Cause::Late { windows, .. } = &cause {
+            // Each also takes about twice its size in a header.
+            self.size.add(3 * size_of_val(windows.as_slice()));
+        }
         if meta.weight > 0 {
             self.rows.push(SideRow { port, row: row.bytes().to_vec(), meta: *meta, cause });
         }

@@ -43,6 +43,7 @@ impl Driver {
             partition: 0,
             output_partitions: 4,
             schemas: crate::format::schema::Schemas::default(),
+            limits: super::plan::Limits::default(),
         };
         Driver {
             operator: operators::build(&kind, &setup).unwrap(),

@@ -1,7 +1,7 @@
 //! What a stage reads from a partition's log: the entries, and its starting point.
 
 use bytes::Bytes;
-use leat_protocol::records::{BatchError, BatchHeader, Builder, Compression, Record, entry, records};
+use leat_protocol::records::{BatchError, BatchHeader, Builder, Compression, Record, RecordIter, entry, records};
 
 use super::entry::{Control, PipelineStart, SnapshotPart, Stage};
 use crate::EntryError;
@@ -30,6 +30,19 @@ pub struct RecoveryPoint {
     /// The log index of the last part of the latest complete snapshot, and that part. The other
     /// parts precede it in order, with nothing of an earlier attempt between them.
     pub snapshot: Option<(u64, SnapshotPart)>,
+}
+
+/// The records of a batch. Its size is unknown until it is decompressed, so an unusually large one
+/// is decompressed with a growing limit, each reported to the guard.
+pub fn read_records(batch: &Bytes) -> Result<RecordIter, BatchError> {
+    let mut bytes_max = 8 << 20;
+    loop {
+        match records(batch, bytes_max) {
+            Err(BatchError::TooLarge { .. }) if bytes_max < BATCH_BYTES_MAX => bytes_max *= 2,
+            result => return result,
+        }
+        leat_values::guard::check_value(bytes_max);
+    }
 }
 
 /// Parses the bytes of a log entry.

@@ -32,7 +32,6 @@ mod watermarks;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use leat_protocol::records;
 pub use leat_state::Backend;
 use leat_state::Store;
 
@@ -45,8 +44,9 @@ pub use self::entry::{
     Switch, Tick,
 };
 pub use self::error::OperatorError;
-pub use self::log::{BATCH_BYTES_MAX, Entry, RecoveryPoint, min_retained_offset, padding_batch, parse};
+pub use self::log::{BATCH_BYTES_MAX, Entry, RecoveryPoint, min_retained_offset, padding_batch, parse, read_records};
 use self::outbox as sequences;
+pub(crate) use self::outbox::batch_bytes;
 pub use self::outbox::{DeliveryOutcome, Outbox, distance as sequence_distance, emission_bytes, sequence_after};
 pub use self::role::{OperatorId, Pipeline, Role, inputs};
 pub use self::standby::{Standby, StandbyExit};
@@ -312,7 +312,7 @@ impl Operator {
         out: &mut Vec<Emission>,
     ) -> Result<NextAction, OperatorError> {
         let mut action = NextAction::Continue;
-        let decoded = records::records(batch, BATCH_BYTES_MAX)?;
+        let decoded = read_records(batch)?;
         let producer_id = decoded.header().producer_id;
         for record in decoded.refs() {
             let record = record?;

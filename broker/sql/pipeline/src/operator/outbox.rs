@@ -15,6 +15,9 @@ use crate::stage::{Barrier, Emission};
 /// Maximum size of a batch, unless a single record is larger.
 const BATCH_TARGET_BYTES: usize = 512 << 10;
 
+/// The capacity that an empty queue keeps. A broker can have thousands.
+const IDLE_RECORDS_MAX: usize = 32;
+
 /// Sequence numbers wrap to 0 after this one, like producer sequences.
 const SEQUENCE_MAX: u32 = i32::MAX as u32;
 
@@ -40,6 +43,7 @@ pub struct Outbox {
     acked_end_sequence: u32,
     records: VecDeque<Emission>,
     bytes: usize,
+    batch_bytes_max: usize,
     /// The count and size of the records that `lend` handed to another thread, which precede
     /// `records`. Their size is included in `bytes`.
     lent: (usize, usize),
@@ -53,8 +57,14 @@ impl Outbox {
             acked_end_sequence: next_sequence,
             records: VecDeque::new(),
             bytes: 0,
+            batch_bytes_max: BATCH_TARGET_BYTES,
             lent: (0, 0),
         }
+    }
+
+    /// Keeps batches of several records within the topic's `max.message.bytes`.
+    pub fn limit_batches(&mut self, bytes_max: usize) {
+        self.batch_bytes_max = bytes_max.min(BATCH_TARGET_BYTES);
     }
 
     /// Adds a record, unless the partition has it already.
@@ -107,9 +117,10 @@ impl Outbox {
 
     /// The next batch to send; `None` if nothing is pending.
     pub fn batch(&self, producer_id: i64) -> Result<Option<(BytesMut, BatchHeader)>, BatchError> {
-        let mut builder = Builder::with_capacity(Compression::None, None, self.bytes.min(BATCH_TARGET_BYTES));
+        let bytes_max = self.batch_bytes_max;
+        let mut builder = Builder::with_capacity(Compression::None, None, self.bytes.min(bytes_max));
         for emission in &self.records {
-            if !builder.is_empty() && builder.estimated_size() + emission_bytes(emission) > BATCH_TARGET_BYTES {
+            if !builder.is_empty() && builder.estimated_size() + emission_bytes(emission) > bytes_max {
                 break;
             }
             builder.push(emission.timestamp, emission.key.as_deref(), emission.value.as_deref(), &emission.headers);
@@ -141,6 +152,9 @@ impl Outbox {
         self.acked_end_sequence = sequence_after(self.first_sequence, delivered_count);
         let bytes: usize = self.records.drain(..acked_count).map(|emission| emission_bytes(&emission)).sum();
         self.bytes -= bytes;
+        if self.records.is_empty() {
+            self.records.shrink_to(IDLE_RECORDS_MAX);
+        }
         self.first_sequence = sequence_after(self.first_sequence, acked_count);
         acked_count > 0
     }
@@ -164,7 +178,15 @@ pub(super) fn sequence_before(sequence: u32) -> u32 {
 
 #[inline]
 pub fn emission_bytes(emission: &Emission) -> usize {
-    emission.key.as_ref().map_or(0, Vec::len) + emission.value.as_ref().map_or(0, Vec::len) + 64
+    let headers = emission.headers.iter().map(|it| it.key.len() + it.value.as_ref().map_or(0, |it| it.len()) + 8);
+    let header_bytes: usize = headers.sum();
+    emission.key.as_ref().map_or(0, Vec::len) + emission.value.as_ref().map_or(0, Vec::len) + header_bytes + 64
+}
+
+/// At least the size of a batch with only this record. Which results are rejected depends on it, so
+/// it cannot change for a running pipeline.
+pub(crate) fn batch_bytes(emission: &Emission) -> usize {
+    emission_bytes(emission) + 16
 }
 
 #[cfg(test)]

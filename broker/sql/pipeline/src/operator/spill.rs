@@ -14,6 +14,12 @@ impl Operator {
         }
     }
 
+    /// For a graph, its memory that cannot be spilled, and that of its store.
+    pub fn buffer_and_store_bytes(&self) -> Option<(u64, u64)> {
+        let StageState::Graph(stage) = &self.stage else { return None };
+        Some((stage.buffer_bytes(), stage.store().memory_bytes()))
+    }
+
     /// Bytes of the state that are on disk.
     pub fn spilled_bytes(&self) -> u64 {
         match &self.stage {

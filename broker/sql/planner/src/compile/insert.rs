@@ -52,7 +52,7 @@ pub(super) fn values(
         );
     }
     let column_indexes = resolve_columns(columns, definition)?;
-    let mut records = Vec::new();
+    let (mut records, mut size) = (Vec::new(), leat_values::guard::SizeCounter::default());
     for row in rows {
         if row.len() != column_indexes.len() {
             let at = row.first().map_or(target.at, location_of);
@@ -63,6 +63,7 @@ pub(super) fn values(
         for (expr, column) in row.iter().zip(&column_indexes) {
             let data_type = column.map_or(&Type::BigInt, |at| &definition.columns[at].data_type);
             let value = eval_constant(expr, data_type, rules)?;
+            size.add(value.memory_bytes());
             match column {
                 Some(at) => values[*at] = value,
                 None => timestamp = value.as_int(),

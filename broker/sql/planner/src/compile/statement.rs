@@ -23,7 +23,7 @@ use sqlparser::tokenizer::Location;
 /// # Errors
 /// Returns an error with its position in the script if the statement is invalid.
 pub fn compile(statement: &Statement, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
-    locate_error(statement, action(&statement.kind, catalog, session))
+    run_compiler(statement, || action(&statement.kind, catalog, session))
 }
 
 /// Like [`compile`], for a client whose queries end with the existing records, so that they can be
@@ -34,13 +34,19 @@ pub fn compile(statement: &Statement, catalog: &Catalog, session: &Session) -> R
 pub fn compile_until_end(statement: &Statement, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
     match &statement.kind {
         StatementKind::Select(query) if !query.order_by.is_empty() => {
-            locate_error(statement, select(query, catalog, session, true))
+            run_compiler(statement, || select(query, catalog, session, true))
         }
         _ => compile(statement, catalog, session),
     }
 }
 
-fn locate_error(statement: &Statement, compiled: Result<Compiled, Error>) -> Result<Compiled, Error> {
+/// The memory of a constant, and of all rows of a `VALUES`. It is the same on all brokers.
+const CONSTANT_BYTES_MAX: usize = 32 << 20;
+
+/// Limits the constants that `compile` evaluates, and gives its error a position.
+fn run_compiler(statement: &Statement, compile: impl FnOnce() -> Result<Compiled, Error>) -> Result<Compiled, Error> {
+    let compiled = leat_values::guard::run_with_limit(CONSTANT_BYTES_MAX, compile)
+        .unwrap_or_else(|reason| Err(Error::at(statement.at, format!("the statement is too large: {reason}"))));
     compiled.map_err(|error| {
         let error = if error.line == 0 {
             Error { line: statement.at.line, column: statement.at.column, ..error }

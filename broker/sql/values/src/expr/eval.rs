@@ -2,6 +2,7 @@
 
 use super::operations::{self, arithmetic, compare as sql_compare, element, entry, negate};
 use super::{Comparison, EvalError, Expr, SuppressedFailures};
+use crate::guard;
 use crate::value::Value;
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -111,7 +112,7 @@ impl Expr {
 }
 
 fn eval_all(list: &[Expr], row: &[Value], failures: &SuppressedFailures) -> Result<Box<[Value]>, EvalError> {
-    list.iter().map(|operand| Ok(operand.eval_with(row, failures)?.into_owned())).collect()
+    guard::collect(list.iter().map(|operand| operand.eval_with(row, failures).map(Cow::into_owned)))
 }
 
 /// Builds a map from alternating keys and values. A null key becomes the string `null`, as in

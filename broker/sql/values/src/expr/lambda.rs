@@ -1,6 +1,7 @@
 //! Higher-order functions: `TRANSFORM(numbers, x => x + 1)`.
 
 use super::{EvalError, Expr, SuppressedFailures};
+use crate::guard;
 use crate::value::Value;
 use std::collections::BTreeMap;
 
@@ -56,6 +57,7 @@ impl Lambda {
         // Evaluates a lambda body with these parameters.
         let value = |operand: &Expr, parameters: Vec<Value>| -> Result<Value, EvalError> {
             let lambda_row: Vec<Value> = parameters.into_iter().chain(captures.iter().cloned()).collect();
+            guard::check_value(lambda_row.iter().map(Value::memory_bytes).sum());
             Ok(operand.eval_with(&lambda_row, failures)?.into_owned())
         };
         if let LambdaOp::Reduce(state, next_state) = &self.op {
@@ -71,16 +73,18 @@ impl Lambda {
             return Ok(state);
         }
         Ok(match (operand.as_ref(), &self.op) {
-            (Value::Array(elements), LambdaOp::Transform(body)) => Value::Array(
-                elements.iter().map(|element| value(body, vec![element.clone()])).collect::<Result<_, _>>()?,
-            ),
+            (Value::Array(elements), LambdaOp::Transform(body)) => {
+                Value::Array(guard::collect(elements.iter().map(|element| value(body, vec![element.clone()])))?)
+            }
             (Value::Map(_), LambdaOp::TransformMap(key, body)) => {
-                let mut entries = BTreeMap::new();
+                let (mut entries, mut size) = (BTreeMap::new(), guard::SizeCounter::default());
                 for entry in parameter_lists(&operand) {
                     let key = value(key, entry.clone())?;
                     let key: Box<str> =
                         key.as_str().ok_or_else(|| EvalError::new("TRANSFORM returned a null key"))?.into();
-                    if entries.insert(key.clone(), value(body, entry)?).is_some() {
+                    let new_value = value(body, entry)?;
+                    size.add(key.len() + new_value.memory_bytes());
+                    if entries.insert(key.clone(), new_value).is_some() {
                         return Err(EvalError::new(format!("TRANSFORM returned the key '{key}' twice")));
                     }
                 }
@@ -110,11 +114,11 @@ impl Lambda {
 }
 
 /// The lambda parameters for each item: an array's element, or a map entry's key and value.
-fn parameter_lists(collection: &Value) -> Vec<Vec<Value>> {
+fn parameter_lists(collection: &Value) -> Box<dyn Iterator<Item = Vec<Value>> + '_> {
     match collection {
-        Value::Array(elements) => elements.iter().map(|element| vec![element.clone()]).collect(),
-        Value::Map(entries) => entries.iter().map(|(key, value)| vec![Value::string(key), value.clone()]).collect(),
-        _ => Vec::new(),
+        Value::Array(elements) => Box::new(elements.iter().map(|element| vec![element.clone()])),
+        Value::Map(entries) => Box::new(entries.iter().map(|(key, value)| vec![Value::string(key), value.clone()])),
+        _ => Box::new(std::iter::empty()),
     }
 }
 

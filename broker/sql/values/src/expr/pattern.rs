@@ -1,6 +1,7 @@
 //! Regular expressions and `LIKE` patterns, which are compiled once.
 
 use super::EvalError;
+use crate::guard;
 use crate::value::Value;
 use regex::{Captures, Regex};
 use std::cell::RefCell;
@@ -115,10 +116,33 @@ impl Pattern {
             let Some(whole_match) = groups.get(0) else { continue };
             out.push_str(&text[last_match_end..whole_match.start()]);
             self.expand(replacement, &groups, &mut out)?;
+            guard::check_value(out.len());
             last_match_end = whole_match.end();
         }
         out.push_str(&text[last_match_end..]);
         Ok(out)
+    }
+
+    /// Replaces all matches with a string that refers to no groups.
+    pub(super) fn replace_literally(&self, text: &str, replacement: &str) -> String {
+        let mut out = String::with_capacity(text.len());
+        for (index, part) in self.0.split(text).enumerate() {
+            out.extend([if index == 0 { "" } else { replacement }, part]);
+            guard::check_value(out.len());
+        }
+        out
+    }
+
+    /// Replaces all matches with the syntax of the `regex` crate, as semantics version 1 does.
+    pub(super) fn replace_v1(&self, text: &str, replacement: &str) -> String {
+        let mut size = guard::SizeCounter::default();
+        let expand = |groups: &Captures<'_>| {
+            let mut out = String::new();
+            groups.expand(replacement, &mut out);
+            size.add(out.len());
+            out
+        };
+        self.0.replace_all(text, expand).into_owned()
     }
 
     fn expand(&self, replacement: &str, groups: &Captures<'_>, out: &mut String) -> Result<(), EvalError> {
@@ -150,6 +174,7 @@ impl Pattern {
                 groups.get(group).map_or("", |group| group.as_str())
             };
             out.push_str(group);
+            guard::check_value(out.len());
         }
         out.push_str(rest);
         Ok(())

@@ -8,6 +8,7 @@ use std::cmp::Ordering;
 use leat_values::expr::{
     CastRules, Comparison, EvalError, Expr, NumericType, Operator, Pattern, SuppressedFailures, operations,
 };
+use leat_values::guard;
 use leat_values::value::{Type, Value};
 
 use super::call::{Call, TimeCall};
@@ -266,7 +267,7 @@ impl Node {
             }
             Node::List(construct, items) => {
                 let values = items.iter().map(|item| item.value(scope).map(Cow::into_owned));
-                values.collect::<Result<_, _>>().map(|values| Operand::Computed(construct(values)))
+                guard::collect(values).map(|values| Operand::Computed(construct(values)))
             }
             Node::OrNull(operand) => operand.eval_operation(scope).or_else(|_| {
                 scope.failures.record();
@@ -294,10 +295,14 @@ impl Node {
     }
 }
 
+/// Each partition keeps its own constants, so a larger one is computed for each row.
+const CONSTANT_BYTES_MAX: usize = 256 << 10;
+
 /// The value of a constant expression. One that fails, even into null, has to do so for each row.
 fn fold(expr: &Expr) -> Option<Value> {
     let failures = SuppressedFailures::default();
-    let value = expr.is_constant().then(|| expr.eval_with(&[], &failures))?.ok()?;
+    let evaluate = || guard::run_with_limit(CONSTANT_BYTES_MAX, || expr.eval_with(&[], &failures));
+    let value = expr.is_constant().then(evaluate)?.ok()?.ok()?;
     (!failures.take()).then(|| value.into_owned())
 }
 

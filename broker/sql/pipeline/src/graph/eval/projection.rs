@@ -77,6 +77,7 @@ impl Projection {
                 }
                 Step::Computed(node) => out.push_with(|data| node.write(scope, data))?,
             }
+            out.check_size();
         }
         Ok(true)
     }

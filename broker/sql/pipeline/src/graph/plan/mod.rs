@@ -7,6 +7,7 @@
 mod aggregate;
 mod join;
 mod layout;
+mod limits;
 mod node;
 mod range;
 mod rank;
@@ -16,6 +17,7 @@ mod time;
 pub use self::aggregate::{Aggregate, AggregateWindow, Over, Phase};
 pub use self::join::{Expiry, Interval, Join, JoinKind, JoinMode, Lookup, Temporal, Wait};
 pub use self::layout::Layout;
+pub use self::limits::Limits;
 pub use self::node::{Calc, Distribution, LateFilter, Node, NodeKind, Normalize, Scan, Unnest, WindowAssignment};
 pub use self::range::ScanRange;
 pub use self::rank::{Rank, RankFunction, RankMode, SortKey, Ties};
@@ -48,6 +50,8 @@ pub struct Graph {
     /// The graph is that of a batch query: its scans have no watermark until they end.
     #[serde(skip)]
     pub is_batch: bool,
+    #[serde(default, skip_serializing_if = "Limits::is_default")]
+    pub limits: Limits,
 }
 
 /// What a stage reads, and so on how many partitions it runs.

@@ -92,6 +92,7 @@ impl Dataflow {
                         partition: config.partition,
                         output_partitions: config.output_partitions,
                         schemas: config.schemas.clone(),
+                        limits: graph.limits,
                     };
                     let vertex = Vertex::new(config, id, Some(operators::build(kind, &setup)?), node.inputs.len());
                     connect(&mut vertices, vertex, &node.inputs)?;
@@ -191,6 +192,12 @@ impl Dataflow {
 
     pub(super) fn memory_bytes(&self) -> usize {
         self.vertices.iter().filter_map(|vertex| vertex.operator.as_ref()).map(|operator| operator.memory_bytes()).sum()
+    }
+
+    /// The size of the rows that wait for an operator.
+    pub(super) fn queued_bytes(&self) -> usize {
+        let events = self.vertices.iter().flat_map(|vertex| &vertex.events);
+        events.map(|event| if let Event::Rows(_, rows) = event { rows.memory_bytes() } else { 0 }).sum()
     }
 
     /// Saves the vertices. `Calc` nodes come last, because a later generation may have others.

@@ -15,7 +15,6 @@ mod scan;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use leat_protocol::records;
 use leat_state::{Export, Store};
 use leat_values::value::{Type, Value};
 
@@ -27,7 +26,7 @@ use super::plan::{Graph, NodeId, StageId, StageKind};
 use super::side_outputs::{Cause, SideOutputs, SideRow};
 use crate::codec::{CorruptState, Reader};
 use crate::format::schema::{Schemas, VisibleSchemas};
-use crate::operator::{BATCH_BYTES_MAX, emission_bytes};
+use crate::operator::{batch_bytes, emission_bytes, read_records};
 use crate::plan::{Format, TimestampFormat};
 use crate::stage::{Emission, StageError, Target, TickDemand, header};
 use crate::time::MIN_TIMESTAMP;
@@ -36,6 +35,9 @@ use crate::{PlanError, format};
 /// [`GraphStage::run`] pauses after this many bytes of emissions, or this many calls to operators.
 const RUN_BYTES_MAX: usize = 1 << 20;
 const RUN_CALLS_MAX: usize = 64;
+
+/// How much of a row that exceeds `max.message.bytes` goes to a side topic.
+const TRUNCATED_ROW_BYTES: usize = 512;
 
 /// Which part of a graph a stage runs, and where.
 #[derive(Debug, Clone)]
@@ -88,6 +90,8 @@ pub struct GraphStage {
     /// Where barriers go.
     routes: Vec<Route>,
     is_idle: bool,
+    /// What decompression has added to the current entry.
+    decompressed_bytes: usize,
 }
 
 impl GraphStage {
@@ -107,14 +111,15 @@ impl GraphStage {
             side: SideOutputs::default(),
             routes,
             is_idle: true,
+            decompressed_bytes: 0,
         })
     }
 
     /// Queues the records of a batch from `first_offset` on. Like the other `push` functions, it
     /// requires an idle stage.
     pub fn push_batch(&mut self, batch: &Bytes, first_offset: i64) -> Result<(), StageError> {
-        let records =
-            records::records(batch, BATCH_BYTES_MAX).map_err(|_| CorruptState("a record batch is invalid"))?;
+        let records = read_records(batch).map_err(|_| CorruptState("a record batch is invalid"))?;
+        self.decompressed_bytes = records.body().len().saturating_sub(batch.len());
         match self.start_entry() {
             Input::Scan(scan) => scan.push_entry(records, first_offset),
             // An exchange stage starts and resumes only between entries.
@@ -193,7 +198,7 @@ impl GraphStage {
                         return Ok(RunOutcome::Savepoint(savepoint));
                     }
                     Fed::Nothing => {
-                        self.is_idle = true;
+                        (self.is_idle, self.decompressed_bytes) = (true, 0);
                         return Ok(RunOutcome::Idle);
                     }
                 }
@@ -286,6 +291,11 @@ impl GraphStage {
         self.store.memory_bytes() + self.dataflow.memory_bytes() as u64
     }
 
+    /// The memory that cannot be spilled: that of the operators and of the current entry.
+    pub fn buffer_bytes(&self) -> u64 {
+        (self.dataflow.memory_bytes() + self.dataflow.queued_bytes() + self.decompressed_bytes) as u64
+    }
+
     pub fn store(&self) -> &Store {
         &self.store
     }
@@ -349,5 +359,13 @@ fn side_emission(graph: &Graph, node: NodeId, side_row: SideRow) -> Result<Emiss
             (Target::Late, crate::stage::side_output::late_headers(time, watermark, &windows))
         }
     };
-    Ok(Emission { target, timestamp: side_row.meta.time.max(0), key: None, value: Some(value), headers })
+    let mut emission =
+        Emission { target, timestamp: side_row.meta.time.max(0), key: None, value: Some(value), headers };
+    if graph.limits.record_bytes.is_some_and(|bytes_max| batch_bytes(&emission) > bytes_max)
+        && let Some(value) = emission.value.as_mut().filter(|value| value.len() > TRUNCATED_ROW_BYTES)
+    {
+        emission.headers.push(header("leat.truncated", value.len()));
+        *value = value[..TRUNCATED_ROW_BYTES].to_vec();
+    }
+    Ok(emission)
 }

@@ -6,6 +6,7 @@ use super::{
     str_arg, string_result,
 };
 use crate::expr::EvalError;
+use crate::guard;
 use crate::value::Value;
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -238,6 +239,7 @@ fn cube(values: Arguments<'_, '_>) -> EvalResult {
             elements.len()
         )));
     }
+    guard::check_value(values[0].memory_bytes() << non_null(values).count());
     let mut rows: Vec<Vec<Value>> = vec![Vec::new()];
     for element in elements {
         let with_appended = |row: &Vec<Value>, value: &Value| row.iter().chain([value]).cloned().collect();
@@ -322,7 +324,7 @@ fn join(values: Arguments<'_, '_>) -> EvalResult {
     }
     let separator = if values.len() > 1 { str_arg(values, 1) } else { "," };
     let parts: Vec<&str> = array_arg(values, 0).iter().map(|value| value.as_str().unwrap_or("null")).collect();
-    string_result(Some(parts.join(separator)))
+    string_result(Some(super::join_strings(&parts, separator)))
 }
 
 /// Flink's `ARRAY_JOIN`: nulls are skipped, or replaced by the third argument.
@@ -330,7 +332,7 @@ fn flink_join(values: Arguments<'_, '_>) -> EvalResult {
     let null_replacement = values.get(2).and_then(|value| value.as_str());
     let parts: Vec<&str> =
         array_arg(values, 0).iter().filter_map(|value| value.as_str().or(null_replacement)).collect();
-    string_result(Some(parts.join(str_arg(values, 1))))
+    string_result(Some(super::join_strings(&parts, str_arg(values, 1))))
 }
 
 /// The elements of all non-null arrays; null if all arrays are null.
@@ -403,5 +405,6 @@ fn series(values: Arguments<'_, '_>) -> EvalResult {
     if steps >= RESULT_LENGTH_MAX as i64 {
         return Err(invalid("has more than 1048576 numbers"));
     }
+    guard::check_value(steps as usize * size_of::<Value>());
     Ok(Value::Array((0..=steps).map(|at| Value::Int(from + at * step)).collect()))
 }

@@ -31,6 +31,7 @@ pub use signature::{Parameter, Returns};
 pub use temporal::is_field as is_time_field;
 
 use super::{EvalError, Expr, JsonPath, Pattern, TimeFormat};
+use crate::guard;
 use crate::value::{Type, Value};
 use std::borrow::Cow;
 
@@ -208,6 +209,15 @@ impl Function {
     /// # Errors
     /// Fails if the function has no result for these arguments.
     pub fn value(&self, context: Option<&CallContext>, values: Arguments<'_, '_>) -> EvalResult {
+        if self.variadic {
+            // Such as `CONCAT`, whose result is as large as all its arguments.
+            guard::check_value(values.iter().map(|value| value.memory_bytes()).sum());
+        }
+        self.call(context, values).inspect(|result| guard::check_value(result.memory_bytes()))
+    }
+
+    #[inline]
+    fn call(&self, context: Option<&CallContext>, values: Arguments<'_, '_>) -> EvalResult {
         let optional_str = |at: usize| values.get(at).and_then(|value| value.as_str());
         match (self.eval, context) {
             (Eval::Plain(eval), Some(CallContext::Finite)) => match eval(values)? {
@@ -351,4 +361,10 @@ fn count_result(count: usize) -> EvalResult {
 /// Converts an optional string to a value; `None` becomes null.
 fn string_result(text: Option<impl Into<Box<str>>>) -> EvalResult {
     Ok(text.map_or(Value::Null, |text| Value::String(text.into())))
+}
+
+/// Joins strings. The separator can make the result far larger than the arguments.
+fn join_strings(parts: &[impl std::borrow::Borrow<str>], separator: &str) -> String {
+    guard::check_value(parts.len().saturating_mul(separator.len()));
+    parts.join(separator)
 }

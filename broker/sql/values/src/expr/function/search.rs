@@ -160,9 +160,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
             &[Text, Text, Text],
             Returns::Text,
             // Flink treats the replacement as a literal.
-            Eval::Regex(1, |pattern, v| {
-                string_result(Some(pattern.regex().replace_all(str_arg(v, 0), regex::NoExpand(str_arg(v, 2)))))
-            }),
+            Eval::Regex(1, |pattern, v| string_result(Some(pattern.replace_literally(str_arg(v, 0), str_arg(v, 2))))),
             ("REGEXP_REPLACE('a1b22', '[0-9]+', '#')", "a#b#"),
         )
     },

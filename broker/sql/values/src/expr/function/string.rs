@@ -223,7 +223,7 @@ fn concat_ws(values: Arguments<'_, '_>) -> EvalResult {
 }
 
 fn join_non_null<'a>(values: impl Iterator<Item = &'a Value>, separator: &str) -> String {
-    values.filter_map(Value::as_str).collect::<Vec<_>>().join(separator)
+    super::join_strings(&values.filter_map(Value::as_str).collect::<Vec<_>>(), separator)
 }
 
 fn pad(values: Arguments<'_, '_>, pad_left: bool) -> EvalResult {

@@ -38,7 +38,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
         &["REGEXP_REPLACE"],
         &[Text, Text, Text],
         Returns::Text,
-        Eval::Regex(1, |pattern, v| string_result(Some(pattern.regex().replace_all(str_arg(v, 0), str_arg(v, 2))))),
+        Eval::Regex(1, |pattern, v| string_result(Some(pattern.replace_v1(str_arg(v, 0), str_arg(v, 2))))),
     ),
     v1_function(
         &["REGEXP_SPLIT_TO_ARRAY"],
@@ -134,7 +134,7 @@ fn join(values: Arguments<'_, '_>) -> EvalResult {
         other => format_value(other, &Type::BigInt),
     };
     let parts: Vec<String> = array_arg(values, 0).iter().filter(|value| !value.is_null()).map(to_string).collect();
-    string_result(Some(parts.join(str_arg(values, 1))))
+    string_result(Some(super::join_strings(&parts, str_arg(values, 1))))
 }
 
 fn difference(values: Arguments<'_, '_>) -> EvalResult {

@@ -2,6 +2,7 @@
 //! caller stores, and the entries of the group's sets.
 
 use leat_state::{Entries, Store};
+use leat_values::guard;
 
 use super::calls::{Calls, Place, SetKind};
 use super::value_set::{PAGE_ENTRIES, Scratch, ValueSet};
@@ -101,6 +102,7 @@ impl Aggregator {
 
     pub(crate) fn encode(&self, aggregates: &Aggregates, out: &mut Vec<u8>) {
         aggregates.accumulators.iter().for_each(|accumulator| accumulator.encode(out));
+        guard::check_row(out.len());
         if !self.calls.sets.is_empty() {
             put_uint(out, aggregates.id);
         }
@@ -111,6 +113,7 @@ impl Aggregator {
     }
 
     pub(crate) fn decode(&self, aggregates: &mut Aggregates, reader: &mut Reader<'_>) -> Result<(), CorruptState> {
+        guard::check_value(reader.remaining());
         self.clear(aggregates);
         for call in self.calls.inline() {
             aggregates.accumulators.push(Accumulator::decode(call, reader)?);
@@ -288,6 +291,7 @@ impl Aggregator {
                 }
             };
             put_value(out, &result);
+            guard::check_row(out.len());
         }
         Ok(())
     }

@@ -16,18 +16,17 @@ use super::header::Header;
 use super::value_set::put_list_prefix;
 use crate::aggregate::{Accumulator, ArrivalOrder};
 use crate::codec::{CorruptState, Reader, put_bytes, put_int, put_len, tag};
+use crate::graph::operator::IDLE_BUFFER_BYTES_MAX;
+use crate::graph::plan::Limits;
 use crate::graph::row::{Batch, Meta, Row};
 use crate::stage::StageError;
 use crate::window::{Span, WindowRange};
 
-/// The buffer is full at this size, or once a group, which becomes a single record, has this size.
-/// Emissions depend on these values and the estimates below, so they cannot change for a running
-/// pipeline.
-const BUFFER_BYTES_MAX: usize = 4 << 20;
+/// The buffer is also full once a group, which becomes a single record, has this size. Emissions
+/// depend on it and on the estimates below, so they cannot change for a running pipeline.
 const GROUP_BYTES_MAX: usize = 256 << 10;
 
-/// The same limits in a batch query, which reads one partition at a time and writes no records.
-const BATCH_BUFFER_BYTES_MAX: usize = 96 << 20;
+/// The same limit in a batch query, which writes no records.
 const BATCH_GROUP_BYTES_MAX: usize = 16 << 20;
 
 /// Estimated memory, besides keys and values.
@@ -98,6 +97,8 @@ pub(super) struct Buffer {
     /// The slot of the latest row, which the next rows probably have too.
     latest_slot: Slot,
     bytes: usize,
+    /// The most that the vectors have held since they were allocated.
+    peak_bytes: usize,
     bytes_max: usize,
     group_bytes_max: usize,
     is_full: bool,
@@ -105,7 +106,7 @@ pub(super) struct Buffer {
 }
 
 impl Buffer {
-    pub(super) fn new(calls: Calls, is_batch: bool) -> Buffer {
+    pub(super) fn new(calls: Calls, is_batch: bool, limits: Limits) -> Buffer {
         let grows = calls.inline().map(|call| !Accumulator::is_small(call)).collect();
         Buffer {
             calls,
@@ -120,7 +121,12 @@ impl Buffer {
             value_index: Index::default(),
             latest_slot: (0, 0),
             bytes: 0,
-            bytes_max: if is_batch { BATCH_BUFFER_BYTES_MAX } else { BUFFER_BYTES_MAX },
+            peak_bytes: 0,
+            bytes_max: limits.buffer_bytes.unwrap_or(if is_batch {
+                Limits::BATCH_BUFFER_BYTES
+            } else {
+                Limits::BUFFER_BYTES
+            }),
             group_bytes_max: if is_batch { BATCH_GROUP_BYTES_MAX } else { GROUP_BYTES_MAX },
             is_full: false,
             scratch: Vec::new(),
@@ -148,11 +154,16 @@ impl Buffer {
         self.keys.clear();
         self.group_index.clear();
         self.value_index.clear();
+        self.peak_bytes = self.peak_bytes.max(self.bytes);
         (self.bytes, self.is_full) = (0, false);
     }
 
-    /// Frees the memory of an empty buffer.
+    /// Frees the memory of an empty buffer, unless it is little.
     pub(super) fn release(&mut self) {
+        if !self.groups.is_empty() || self.peak_bytes <= IDLE_BUFFER_BYTES_MAX {
+            return;
+        }
+        self.peak_bytes = 0;
         (self.groups, self.details, self.accumulators, self.values, self.next_values) = Default::default();
         (self.keys, self.scratch, self.group_index, self.value_index) = Default::default();
     }
@@ -350,7 +361,7 @@ impl Buffer {
             let (arrival, bytes) = (ArrivalOrder::decode(reader)?, reader.uint()?);
             let mut partial = Reader::new(reader.bytes()?);
             let group = self.push_group(key, slice, Header::decode(&mut partial)?, time, arrival);
-            self.grow(group, bytes.min(BUFFER_BYTES_MAX as u64) as usize);
+            self.grow(group, bytes.min(Limits::BUFFER_BYTES as u64) as usize);
             for call in self.calls.inline() {
                 self.accumulators.push(Accumulator::decode(call, &mut partial)?);
             }

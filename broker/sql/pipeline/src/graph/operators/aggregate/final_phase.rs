@@ -12,7 +12,7 @@ use crate::PlanError;
 use crate::codec::{CorruptState, Reader, put_int};
 use crate::graph::NodeCounts;
 use crate::graph::operator::{Context, Flush, Operator, Progress, Setup, Step, StepResult};
-use crate::graph::plan::Aggregate;
+use crate::graph::plan::{Aggregate, Limits};
 use crate::graph::row::Batch;
 use crate::stage::StageError;
 use crate::window::GLOBAL_WINDOW;
@@ -23,6 +23,7 @@ const WORK_MAX: usize = 4096;
 #[derive(Debug)]
 pub(super) struct FinalPhase {
     pending: Pending,
+    limits: Limits,
     groups: Groups,
     due: Deadline,
     /// Where to continue after yielding.
@@ -35,6 +36,7 @@ impl FinalPhase {
         let groups = Groups::new(plan, setup)?;
         Ok(FinalPhase {
             pending: Pending::default(),
+            limits: setup.limits,
             groups,
             due: Deadline::default(),
             next_row: 0,
@@ -108,7 +110,7 @@ impl Operator for FinalPhase {
             self.next_row += 1;
             let header = self.pending.push(row, meta)?;
             self.route(header, cx.counts)?;
-            self.is_applying = self.pending.is_full();
+            self.is_applying = self.pending.is_full(&self.limits);
         }
     }
 
@@ -117,7 +119,7 @@ impl Operator for FinalPhase {
     }
 
     fn on_flush(&mut self, _flush: Flush, cx: &mut Context<'_>) -> StepResult {
-        self.run(None, cx)
+        self.run(None, cx).inspect(|_| self.pending.release())
     }
 
     /// A window stays open while the watermark is less than the grace period past its end, and its

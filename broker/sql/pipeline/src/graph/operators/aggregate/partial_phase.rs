@@ -12,7 +12,7 @@ use super::windowing::{Shape, Windowing};
 use crate::PlanError;
 use crate::codec::{Reader, put_int};
 use crate::graph::operator::{Context, Flush, Operator, Step, StepResult};
-use crate::graph::plan::Aggregate;
+use crate::graph::plan::{Aggregate, Limits};
 use crate::graph::row::{Batch, Meta, Row};
 use crate::graph::side_outputs::Cause;
 use crate::stage::StageError;
@@ -25,6 +25,7 @@ pub(super) struct PartialPhase {
     windowing: Windowing,
     arguments: Arguments,
     buffer: Buffer,
+    late_windows_max: u64,
     /// No row is late, and the buffer is emitted only when it is full or the input ends.
     is_batch: bool,
     /// No buffered row affects a window that ends before this time.
@@ -39,13 +40,14 @@ pub(super) struct PartialPhase {
 }
 
 impl PartialPhase {
-    pub(super) fn new(plan: &Aggregate) -> Result<PartialPhase, PlanError> {
+    pub(super) fn new(plan: &Aggregate, limits: Limits) -> Result<PartialPhase, PlanError> {
         Ok(PartialPhase {
             keys: plan.keys.clone(),
             time: plan.window.as_ref().map_or(0, |window| window.time),
             windowing: Windowing::new(plan.window.as_ref())?,
             arguments: Arguments::new(&plan.calls),
-            buffer: Buffer::new(Calls::new(&plan.calls)?, plan.is_batch),
+            buffer: Buffer::new(Calls::new(&plan.calls)?, plan.is_batch, limits),
+            late_windows_max: limits.late_windows.unwrap_or(u64::MAX),
             is_batch: plan.is_batch,
             first_end: i64::MAX,
             sessions: OpenSessions::default(),
@@ -69,7 +71,7 @@ impl PartialPhase {
     fn assign_windows(&mut self, row: Row<'_>, meta: &Meta, cx: &mut Context<'_>) -> Option<(i64, WindowRange)> {
         let (rows, watermark) = (meta.weight.max(0).unsigned_abs(), cx.watermark_at(meta));
         let closed_until = self.windowing.closed_until(watermark);
-        let (time, slice, open, missed) = match &self.windowing.shape {
+        let (time, slice, open, missed_count, missed) = match &self.windowing.shape {
             Shape::None => return None,
             Shape::Slices(slicer) => {
                 let time = event_time(row, self.time, meta, cx)?;
@@ -80,7 +82,8 @@ impl PartialPhase {
                 let (slice, all) = self.slice;
                 let closed = slicer.count_ended(all, closed_until);
                 let open = WindowRange { first: slicer.nth_window(all.first, closed), count: all.count - closed };
-                (time, slice.start, open, (0..closed).map(|index| slicer.nth_window(all.first, index)).collect())
+                let listed = closed.saturating_sub(self.late_windows_max)..closed;
+                (time, slice.start, open, closed, listed.map(|index| slicer.nth_window(all.first, index)).collect())
             }
             &Shape::Sessions { gap_ms } => {
                 let time = event_time(row, self.time, meta, cx)?;
@@ -90,10 +93,10 @@ impl PartialPhase {
                 // The rows of an interval as long as the gap all belong to one session.
                 let slice = floor(time, gap_ms.max(1), 0);
                 let open = WindowRange { first, count: u64::from(is_open) };
-                (time, slice, open, if is_open { Vec::new() } else { vec![first] })
+                (time, slice, open, u64::from(!is_open), if is_open { Vec::new() } else { vec![first] })
             }
         };
-        let (missed_count, is_applied) = (missed.len() as u64, open.count > 0);
+        let is_applied = open.count > 0;
         cx.counts.assigned += rows * (open.count + missed_count);
         if missed_count > 0 {
             cx.counts.late[0] += if is_applied { 0 } else { rows };
@@ -159,14 +162,19 @@ impl Operator for PartialPhase {
     fn on_progress(&mut self, cx: &mut Context<'_>) -> StepResult {
         let is_needed = !self.windowing.has_windows() || cx.inputs[0].is_loaded || self.is_due(cx);
         let step = if is_needed { self.drain(cx.out)? } else { Step::Done };
-        if step == Step::Done && self.is_batch && self.buffer.len() == 0 {
+        if self.is_batch {
             self.buffer.release();
         }
         Ok(step)
     }
 
     fn on_flush(&mut self, flush: Flush, cx: &mut Context<'_>) -> StepResult {
-        if (flush == Flush::All && !self.is_batch) || self.is_due(cx) { self.drain(cx.out) } else { Ok(Step::Done) }
+        let is_complete = flush == Flush::All && !self.is_batch;
+        let step = if is_complete || self.is_due(cx) { self.drain(cx.out)? } else { Step::Done };
+        if is_complete {
+            self.buffer.release();
+        }
+        Ok(step)
     }
 
     fn save(&mut self, _state: &mut Store, out: &mut Vec<u8>) -> Result<(), StageError> {

@@ -8,6 +8,8 @@ use leat_state::PREFETCH_GROUPS;
 use super::header::Header;
 use crate::aggregate::ArrivalOrder;
 use crate::codec::{CorruptState, Reader, sort_prefix, tag};
+use crate::graph::operator::IDLE_BUFFER_BYTES_MAX;
+use crate::graph::plan::Limits;
 use crate::graph::row::{Meta, Row};
 use crate::window::Span;
 
@@ -64,8 +66,16 @@ impl Pending {
         self.data.len() + self.partials.len() * PARTIAL_BYTES + self.updates.len() * UPDATE_BYTES
     }
 
-    pub(super) fn is_full(&self) -> bool {
-        self.bytes() >= BYTES_MAX
+    pub(super) fn is_full(&self, limits: &Limits) -> bool {
+        self.bytes() >= limits.buffer_bytes.map_or(BYTES_MAX, |bytes| BYTES_MAX.min(2 * bytes))
+    }
+
+    /// Frees the memory once all partials are applied, unless it is little.
+    pub(super) fn release(&mut self) {
+        let bytes = self.data.capacity() + self.updates.capacity() * (PARTIAL_BYTES + UPDATE_BYTES);
+        if self.partials.is_empty() && bytes > IDLE_BUFFER_BYTES_MAX {
+            *self = Pending::default();
+        }
     }
 
     /// Adds a row of the partial phase, so far without a target.

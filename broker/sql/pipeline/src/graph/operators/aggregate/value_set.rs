@@ -14,6 +14,7 @@
 use std::collections::BTreeMap;
 
 use leat_state::{Entries, Group, Store};
+use leat_values::guard;
 use leat_values::value::Value;
 
 use super::calls::SetKind;
@@ -173,6 +174,7 @@ impl ValueSet<'_> {
                 self.visit(limit.min(entry_count), |key, rows, _| {
                     let value = Reader::new(key.get(PREFIX_BYTES..).ok_or(TRUNCATED)?).value()?;
                     let rows = usize::try_from(rows).unwrap_or(0).min(limit - values.len());
+                    guard::check_value(rows.saturating_mul(key.len()));
                     values.extend(std::iter::repeat_n(value, rows));
                     Ok(())
                 })?;
@@ -212,7 +214,7 @@ impl ValueSet<'_> {
     ) -> Result<(), StageError> {
         let Scratch { key: from, page, .. } = self.scratch;
         from.clone_from(self.floor);
-        let mut visited = 0;
+        let (mut visited, mut size) = (0, guard::SizeCounter::default());
         while visited < count {
             self.state.scan(self.entries, from, (count - visited).min(PAGE_ENTRIES), page)?;
             let (Some((first, _)), Some((last, _))) = (page.get(0), page.last()) else {
@@ -225,6 +227,7 @@ impl ValueSet<'_> {
             from.push(0);
             visited += page.len();
             for (key, stored) in page.iter() {
+                size.add(key.len() + stored.len());
                 let mut stored = Reader::new(stored);
                 visit(key, stored.int()?, stored)?;
             }

@@ -7,6 +7,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashTable;
 
 use crate::codec::CorruptState;
+use crate::graph::operator::IDLE_BUFFER_BYTES_MAX;
 use crate::graph::row::{Batch, Meta, Row};
 
 /// The buffer is full at this size, to which each change adds its row and a fixed overhead.
@@ -120,6 +121,9 @@ impl ChangeBuffer {
     }
 
     pub(super) fn clear(&mut self) {
+        if self.bytes > IDLE_BUFFER_BYTES_MAX {
+            (self.rows, self.links, self.last_changes) = (Batch::new(self.rows.arity()), Vec::new(), HashTable::new());
+        }
         self.rows.reset(self.rows.arity());
         self.links.clear();
         self.last_changes.clear();

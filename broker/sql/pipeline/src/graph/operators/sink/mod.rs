@@ -18,6 +18,7 @@ use crate::graph::operator::{Context, Flush, Operator, Setup, Step, StepResult};
 use crate::graph::plan::{Sink, SinkKey};
 use crate::graph::row::{Batch, Meta, Row};
 use crate::graph::side_outputs::Cause;
+use crate::operator::batch_bytes;
 use crate::stage::encoder::UnwritableResult;
 use crate::stage::{Emission, FINAL_HEADER, StageError, Target, header};
 use crate::{PlanError, partition};
@@ -50,6 +51,7 @@ struct RecordBuilder {
     partitions: i32,
     /// Where records without a key go.
     own_partition: i32,
+    bytes_max: usize,
 }
 
 #[derive(Debug)]
@@ -95,6 +97,7 @@ pub(super) fn build(sink: &Sink, setup: &Setup) -> Built {
         timestamp: sink.timestamp,
         is_timestamp_in_key: sink.timestamp.is_some_and(|column| key_columns.contains(&column)),
         partitions: setup.output_partitions,
+        bytes_max: setup.limits.record_bytes.unwrap_or(usize::MAX),
         own_partition: setup.partition % setup.output_partitions.max(1),
     };
     let deletions = Deletions::new(setup.table(0), input.len(), key_columns.clone());
@@ -222,6 +225,14 @@ impl RecordBuilder {
         }
         if self.is_final.is_some_and(|column| row.is_true(column)) {
             record.headers.push(header(FINAL_HEADER, 1));
+        }
+        if batch_bytes(&record) > self.bytes_max {
+            return Err(EncodeError::Unwritable(UnwritableResult(format!(
+                "the result takes {} bytes, and the output had max.message.bytes={} when the pipeline was created: \
+                 raise that, and replace the pipeline",
+                batch_bytes(&record),
+                self.bytes_max
+            ))));
         }
         Ok(record)
     }

@@ -383,6 +383,7 @@ fn read_struct(
 
 #[inline]
 fn check_size(bytes: usize) -> Result<(), InvalidPayload> {
+    leat_values::guard::check_row(bytes);
     if bytes > COLLECTION_BYTES_MAX {
         return Err(InvalidPayload::new(format!("it takes more than {COLLECTION_BYTES_MAX} bytes after decoding")));
     }

@@ -263,6 +263,7 @@ impl Shape {
 }
 
 fn check_collection_len(len: usize) -> Result<(), InvalidPayload> {
+    leat_values::guard::check_row(len);
     if len > COLLECTION_BYTES_MAX {
         return Err(InvalidPayload::new(format!("with defaults, it has more than {COLLECTION_BYTES_MAX} bytes")));
     }
