@@ -11,11 +11,15 @@ use leat_storage::{Checkpoint, Env, LogReader};
 use tokio::sync::{oneshot, watch};
 
 use leat_node::clock::now_ms;
+use leat_node::holds::Removal;
 use leat_node::partition::{Partition, State};
 use leat_node::server::Server;
 
 /// How often retention runs while the disk is full.
 const DISK_FULL_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long one round waits for the pipelines of all partitions to release expired records.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Retention size for metadata entries that a saved image already covers.
 const METADATA_RETENTION_BYTES: u64 = 64 << 20;
@@ -37,25 +41,46 @@ pub async fn run(server: Arc<Server>, mut stop: watch::Receiver<bool>) {
         if !server.peers.is_clock_verified() {
             continue;
         }
+        let mut held = Vec::new();
         for partition in server.partitions.all() {
-            check(&server, &partition).await;
+            if check(&server, &partition, checked_at).await {
+                held.push(partition);
+            }
+        }
+        // Their pipelines are now saving snapshots concurrently.
+        let deadline = Instant::now() + RELEASE_TIMEOUT.min(interval);
+        for partition in held {
+            check(&server, &partition, deadline).await;
         }
         trim_metadata(&server).await;
     }
 }
 
-async fn check(server: &Arc<Server>, partition: &Arc<Partition>) {
+/// Deletes the expired records of a partition. Returns whether some are still held at `deadline`.
+async fn check(server: &Arc<Server>, partition: &Arc<Partition>, deadline: Instant) -> bool {
+    let Some(expired_end) = expired_end_offset(server, partition).await else { return false };
+    let held_offset = server.release_records(partition, expired_end, Removal::Retention, deadline).await;
+    let offset = expired_end.min(held_offset.unwrap_or(0));
+    if offset > partition.log_start() {
+        tracing::info!(partition = %partition.dir_name(), offset, "retention is advancing the log start offset");
+        server.shard(partition).trim(partition, offset).await;
+    }
+    offset < expired_end
+}
+
+/// The offset after the expired records, if this broker leads the partition and it has any.
+async fn expired_end_offset(server: &Arc<Server>, partition: &Arc<Partition>) -> Option<i64> {
     let config = partition.config();
     if !config.cleanup_policy.delete || (config.retention_ms.is_none() && config.retention_bytes.is_none()) {
-        return;
+        return None;
     }
     // A partition that was never written to has no directory and nothing to delete.
     if partition.state() == State::Closed && server.directory.join(partition.dir_name()).exists() {
         server.shard(partition).open(partition).await;
     }
-    let Some(reader) = partition.reader().filter(|_| partition.is_ready_leader()) else { return };
+    let reader = partition.reader().filter(|_| partition.is_ready_leader())?;
     let high_watermark = partition.high_watermark();
-    let Some(pipeline_results_end) = server.shard(partition).pipeline_results_end(partition).await else { return };
+    let pipeline_results_end = server.shard(partition).pipeline_results_end(partition).await?;
     let (reply, new_start) = oneshot::channel();
     let checked_partition = partition.clone();
     server.pool.spawn(move || {
@@ -68,21 +93,10 @@ async fn check(server: &Arc<Server>, partition: &Arc<Partition>) {
         // The broker may have stopped.
         let _ = reply.send(start);
     });
-    let Ok(new_start) = new_start.await else { return };
-    match new_start {
-        Ok(Some(offset)) => {
-            // Retain records that a pipeline still needs. A later check deletes them.
-            let offset = offset.min(server.first_held_offset(partition).await.unwrap_or(0));
-            if offset > partition.log_start() {
-                tracing::info!(partition = %partition.dir_name(), offset, "retention is advancing the log start offset");
-                server.shard(partition).trim(partition, offset).await;
-            }
-        }
-        Ok(None) => {}
-        Err(error) => {
-            tracing::warn!(partition = %partition.dir_name(), %error, "could not check the retention of a log")
-        }
-    }
+    new_start.await.ok()?.unwrap_or_else(|error| {
+        tracing::warn!(partition = %partition.dir_name(), %error, "could not check the retention of a log");
+        None
+    })
 }
 
 /// Logs a warning if a record with a future timestamp keeps a log beyond `retention.ms`.

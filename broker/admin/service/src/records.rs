@@ -1,9 +1,12 @@
 //! Deletes records by advancing the log start offset of partitions that this broker leads.
 
+use std::time::{Duration, Instant};
+
 use futures_util::future::join_all;
 use leat_authorizer::operation::Delete;
 use leat_authorizer::{Authorized, Caller, TopicName};
 use leat_metadata::is_internal;
+use leat_node::holds::Removal;
 use leat_protocol::ErrorCode;
 use leat_replica::ProposalOutcome;
 use serde_json::json;
@@ -14,6 +17,9 @@ use crate::{Admin, Result};
 
 /// The offset that stands for the high watermark.
 pub const HIGH_WATERMARK: i64 = -1;
+
+/// How long a deletion waits for running pipelines to process and release the records.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The records to delete from one topic.
 #[derive(Debug, Clone)]
@@ -74,8 +80,10 @@ impl Admin<'_> {
         if offset <= partition.log_start() {
             return Ok(partition.log_start());
         }
+        let released =
+            server.release_records(&partition, offset, Removal::DeleteRecords, Instant::now() + RELEASE_TIMEOUT);
         // A SQL pipeline still needs these records, as its input or its state.
-        if offset > server.first_held_offset(&partition).await.ok_or(ErrorCode::KAFKA_STORAGE_ERROR)? {
+        if offset > released.await.ok_or(ErrorCode::KAFKA_STORAGE_ERROR)? {
             return Err(ErrorCode::POLICY_VIOLATION.into());
         }
         match server.shard(&partition).trim(&partition, offset).await {

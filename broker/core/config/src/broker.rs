@@ -645,6 +645,11 @@ broker_keys! {
         "The minimum share of one CPU for all pipelines that are far behind their sources, in total, while \
          other threads keep every CPU busy. Otherwise these pipelines use idle CPU time.",
         "A backfill does not slow down producers if CPUs are idle, and still finishes if none is.";
+    leat_pipeline_held_bytes_max: i64 = "leat.pipeline.held.bytes.max", long(-1), Bytes, Some("-1"), Dynamic,
+        "The most that a paused or stopped pipeline, or a savepoint, may [hold back](pipelines.md#retention-of-sources) \
+         from retention or compaction in one partition; -1 is no limit. Beyond it, the records are removed, \
+         and the pipeline or savepoint can never continue.",
+        "Only an operator can decide that disk space matters more than a pipeline's state.";
     leat_pipeline_standby: bool = "leat.pipeline.standby", Kind::Bool, None, Some("true"), Dynamic,
         "Whether followers also maintain the state of the pipelines that read their partition, so that a new \
          leader continues immediately. Each follower then needs as much CPU time and memory as the leader. \

@@ -501,8 +501,12 @@ impl Image {
     fn pause_pipeline(&mut self, record: &PipelinePaused) -> Result<Outcome, RecordError> {
         let existing = self.statements.get(&record.name).filter(|it| record.number == 0 || it.number == record.number);
         let existing = existing.ok_or_else(|| RecordError::UnknownStatement(record.name.clone()))?;
+        if existing.is_hold_revoked {
+            return Ok(Outcome::Done);
+        }
         let statement = Statement {
             paused: record.paused,
+            is_hold_revoked: record.revokes_hold,
             pause_reason: record.reason.clone(),
             restarts: existing.restarts + u64::from(record.restarts),
             ..Statement::clone(existing)

@@ -174,6 +174,8 @@ struct StatementBody {
     pause_reason: Option<String>,
     #[prost(uint64, tag = "11")]
     restarts: u64,
+    #[prost(bool, tag = "12")]
+    is_hold_revoked: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -513,6 +515,7 @@ fn statement_body(statement: &Statement) -> StatementBody {
         paused: statement.paused,
         pause_reason: statement.pause_reason.clone(),
         restarts: statement.restarts,
+        is_hold_revoked: statement.is_hold_revoked,
         previous_generations: previous_generations.collect(),
     }
 }
@@ -525,6 +528,7 @@ fn statement_from_body(body: &StatementBody) -> Result<Statement, Error> {
         compile_order: body.compile_order.unwrap_or(body.number),
         pause_reason: body.pause_reason.clone(),
         restarts: body.restarts,
+        is_hold_revoked: body.is_hold_revoked,
         previous_generations: body.previous_generations.iter().map(text).collect(),
         ..statement
     })

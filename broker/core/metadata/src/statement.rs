@@ -29,6 +29,8 @@ pub struct Statement {
     pub paused: bool,
     /// Why a broker has paused it; `None` if a user has.
     pub pause_reason: Option<String>,
+    /// Whether the sources no longer retain what the pipeline needs. It then stays paused.
+    pub is_hold_revoked: bool,
     /// How often `RESUME` has restarted its tasks.
     pub restarts: u64,
     /// The pipeline's topics; `None` if the statement is not a pipeline.
@@ -120,6 +122,7 @@ impl Statement {
             compile_order: number,
             paused: false,
             pause_reason: None,
+            is_hold_revoked: false,
             restarts: 0,
             topics,
             previous_generations: Vec::new(),
@@ -154,6 +157,7 @@ impl Statement {
         Some(Statement {
             paused: self.paused,
             pause_reason: self.pause_reason.clone(),
+            is_hold_revoked: self.is_hold_revoked,
             restarts: self.restarts,
             compile_order: self.compile_order,
             topics: self.topics.clone(),

@@ -189,6 +189,11 @@ impl MetadataMachine {
                     self.reconcile_topic(&topic);
                 }
             }
+            (Kind::StatementStored(record), _) => {
+                let topics = self.image.statement(&record.name).and_then(|statement| statement.topics.as_ref());
+                let inputs = topics.into_iter().flat_map(|topics| topics.inputs());
+                inputs.filter_map(|id| self.server.partitions.topic(id)).for_each(|local| require_ticks(&local));
+            }
             (Kind::HistoryRestored(_), Some(topic)) => self.update_restoring(topic.id),
             (Kind::TopicDeleted(_), Some(topic)) => self.remove_topic(topic),
             (Kind::TopicConfigChanged(_), Some(topic)) => {
@@ -270,6 +275,10 @@ impl MetadataMachine {
         removed_replicas.iter().for_each(|(partition, removal_state)| self.remove_replica(partition, *removal_state));
         local_partitions.iter().flatten().for_each(|partition| self.set_restoring(partition));
         let partitions: partition::LocalPartitions = local_partitions.into();
+        let pipelines = self.image.statements().chain(self.image.savepoints().map(|savepoint| &savepoint.pipeline));
+        if pipelines.filter_map(|it| it.topics.as_ref()).any(|topics| topics.inputs().any(|id| id == topic.id)) {
+            require_ticks(&partitions);
+        }
         server.partitions.insert(topic.id, partitions.clone());
         if server.is_caught_up() {
             start_topic(server, &self.observer, topic.id, &partitions);
@@ -383,6 +392,13 @@ impl StateMachine for MetadataMachine {
 
     fn save(&self) -> Bytes {
         Bytes::from(self.image.to_snapshot())
+    }
+}
+
+/// Covers the batches that a pipeline's source gets before the pipeline sets its own interval.
+fn require_ticks(partitions: &partition::LocalPartitions) {
+    for replica in partitions.iter().flatten().filter(|replica| replica.tick_interval_ms().is_none()) {
+        replica.set_tick_interval_ms(Some(partition::DEFAULT_TICK_INTERVAL_MS));
     }
 }
 

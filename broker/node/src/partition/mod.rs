@@ -53,6 +53,9 @@ pub enum State {
 /// Maximum number of tracked replicas that are not in the placement.
 const UNKNOWN_REPLICAS_MAX: usize = 16;
 
+/// The tick interval of a partition whose pipelines are not compiled, as just after a start.
+pub const DEFAULT_TICK_INTERVAL_MS: u64 = 1_000;
+
 /// The node id that means no leader, as in Kafka.
 pub const NO_LEADER: i32 = -1;
 
@@ -111,6 +114,8 @@ pub struct Partition {
     recovering: AtomicBool,
     rolled_back: AtomicBool,
     restoring: AtomicBool,
+    /// See [`Partition::set_tick_interval_ms`]; 0 for none.
+    tick_interval_ms: AtomicU64,
     reader: ArcSwapOption<LogReader>,
     /// Whether records may have been missing from the log when it was opened.
     was_truncated: AtomicBool,
@@ -174,6 +179,7 @@ impl Partition {
             recovering: AtomicBool::new(false),
             rolled_back: AtomicBool::new(false),
             restoring: AtomicBool::new(false),
+            tick_interval_ms: AtomicU64::new(0),
             reader: ArcSwapOption::empty(),
             was_truncated: AtomicBool::new(false),
             start_missing: AtomicBool::new(false),
@@ -207,6 +213,16 @@ impl Partition {
 
     pub(crate) fn set_restoring(&self, is_restoring: bool) {
         self.restoring.store(is_restoring, Ordering::Release);
+    }
+
+    /// Makes the leader append a tick before a batch, unless it did within this time. Pipelines
+    /// compare event times with the wall clock in that tick.
+    pub fn set_tick_interval_ms(&self, interval_ms: Option<u64>) {
+        self.tick_interval_ms.store(interval_ms.unwrap_or(0), Ordering::Release);
+    }
+
+    pub(crate) fn tick_interval_ms(&self) -> Option<u64> {
+        Some(self.tick_interval_ms.load(Ordering::Acquire)).filter(|ms| *ms > 0)
     }
 
     pub fn config(&self) -> Arc<TopicConfig> {

@@ -7,6 +7,7 @@ mod recovery;
 mod remote;
 mod removal;
 mod snapshot_fetch;
+mod ticks;
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -105,6 +106,8 @@ pub(super) struct OpenReplica {
     /// The applied index at which `inventory_segment` was last checked.
     inventory_checked_index: u64,
     is_inventory_update_queued: bool,
+    /// The term and the wall clock of the last tick that this replica has put before a batch.
+    last_tick: Option<(u64, i64)>,
 }
 
 impl ReplicaDriver {
@@ -173,6 +176,7 @@ impl ReplicaDriver {
             inventory_segment: None,
             inventory_checked_index: 0,
             is_inventory_update_queued: false,
+            last_tick: None,
             recovery_guard: None,
             replica,
             last_report: None,

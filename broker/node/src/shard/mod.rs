@@ -366,6 +366,7 @@ impl Shard {
                 ));
             }
             ReplicaCommand::Propose { batch, header, first_sequence_max, marker_check, acks, ticket } => {
+                driver.tick_if_due();
                 driver.step(Event::Propose { batch, header, first_sequence_max, marker_check, acks, token: ticket });
             }
             ReplicaCommand::Control { kind, payload, ticket } => {

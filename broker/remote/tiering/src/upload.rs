@@ -166,8 +166,11 @@ impl<'a> Uploader<'a> {
             }
             built => built?,
         };
-        if chunk.has_pipeline_frames && service.server.image().level() >= INTEGRITY_LEVEL {
-            chunk.newest_pipeline = newest_pipeline(&bytes);
+        if service.server.image().level() >= INTEGRITY_LEVEL
+            && let Some((newest, pipeline_bytes)) = pipeline_frames(&bytes)
+        {
+            (chunk.newest_pipeline, chunk.pipeline_bytes) =
+                (chunk.has_pipeline_frames.then_some(newest), pipeline_bytes);
         }
         service.throttle.borrow_mut().record(chunk.len.into());
         let name = layout::chunk(&service.server.store_prefix(), partition.group, &chunk);
@@ -204,13 +207,17 @@ impl<'a> Uploader<'a> {
     }
 }
 
-/// The highest number of a pipeline that has its start or a snapshot in a chunk's object, or 0.
-fn newest_pipeline(object: &Bytes) -> Option<u64> {
-    records::split(object).try_fold(0, |newest: u64, frame| {
-        Some(match operator::parse(frame.ok()?.1).ok()? {
-            Entry::Control(Control::Start(start)) => newest.max(start.pipeline),
-            Entry::Control(Control::Snapshot(part)) => newest.max(part.pipeline),
-            _ => newest,
+/// The highest number of a pipeline that has its start or a snapshot in a chunk's object, or 0, and
+/// the size of all control frames of pipelines.
+fn pipeline_frames(object: &Bytes) -> Option<(u64, u32)> {
+    records::split(object).try_fold((0_u64, 0_u32), |(newest, bytes), frame| {
+        let frame = frame.ok()?.1;
+        let with_frame = bytes.checked_add(u32::try_from(frame.len()).ok()?)?;
+        Some(match operator::parse(frame).ok()? {
+            Entry::Control(Control::Start(start)) => (newest.max(start.pipeline), with_frame),
+            Entry::Control(Control::Snapshot(part)) => (newest.max(part.pipeline), with_frame),
+            Entry::Control(_) => (newest, with_frame),
+            _ => (newest, bytes),
         })
     })
 }

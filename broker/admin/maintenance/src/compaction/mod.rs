@@ -18,6 +18,7 @@ use uuid::Uuid;
 use leat_disk::background::{self, IdlePool};
 use leat_disk::throttle::Throttle;
 use leat_node::clock::now_ms;
+use leat_node::holds::Removal;
 use leat_node::partition::{LogId, Partition, State};
 use leat_node::server::Server;
 use leat_node::shard::log_config;
@@ -35,6 +36,9 @@ const STEP_BYTES: u64 = 64 << 10;
 /// Bytes that the background thread reads and writes per job, in steps. Large enough to amortize
 /// the handoff.
 const IDLE_POOL_JOB_BYTES: u64 = 2 << 20;
+
+/// How long one search for the dirtiest partition waits for pipelines to release closed segments.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Starts the thread, which exits when `stop` is set.
 pub fn start(server: Arc<Server>, stop: watch::Receiver<bool>) -> std::io::Result<JoinHandle<()>> {
@@ -97,6 +101,7 @@ impl Cleaner {
     /// The partition with the highest dirty ratio among those that are due.
     async fn dirtiest(&mut self, config: &Config) -> Option<Arc<Partition>> {
         let mut dirtiest: Option<(f64, Arc<Partition>)> = None;
+        let deadline = Instant::now() + RELEASE_TIMEOUT;
         for partition in self.server.partitions.all() {
             let topic_config = partition.config();
             if !topic_config.cleanup_policy.compact
@@ -109,7 +114,10 @@ impl Cleaner {
                 self.server.shard(&partition).open(&partition).await;
             }
             let Some(reader) = partition.reader().filter(|_| partition.state() == State::Open) else { continue };
-            let limit = Limit { applied: u64::MAX, last_stable_offset: self.cleanable_end_offset(&partition).await };
+            let stable_offset = partition.last_stable_offset();
+            let closed_end = reader.active_base_offset().unwrap_or(0).min(stable_offset);
+            let held_offset = self.server.release_records(&partition, closed_end, Removal::Compaction, deadline).await;
+            let limit = Limit { applied: u64::MAX, last_stable_offset: stable_offset.min(held_offset.unwrap_or(0)) };
             let settings = settings(&topic_config, config);
             match reader.dirty_stats(&settings, limit, now_ms()) {
                 Ok(stats) if !stats.is_due(&settings) => {}

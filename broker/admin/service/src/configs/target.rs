@@ -242,6 +242,7 @@ fn required_level(name: &str) -> u32 {
         "leat.sql.users",
         "leat.broker.tags",
         "leat.pipeline.feedback.",
+        "leat.pipeline.held.",
     ]
     .iter()
     .any(|prefix| name.starts_with(prefix))

@@ -117,4 +117,7 @@ pub struct PipelinePaused {
     /// Whether its tasks restart even if it was not paused.
     #[prost(bool, tag = "5")]
     pub restarts: bool,
+    /// Whether the pipeline loses its retention hold, and so can never resume. From feature level 5.
+    #[prost(bool, tag = "6")]
+    pub revokes_hold: bool,
 }

@@ -46,16 +46,14 @@ impl LogReader {
             let first_dirty = first_dirty_offset(view, self.log_start_offset());
             let segments = self.cleanable_segments(view, first_dirty, config, limit, now_ms)?;
             let (mut clean_bytes, mut bytes) = (0, 0);
-            // If `overdue_before` is not positive, no record can be overdue, and no segment is
-            // opened to check.
+            // If `overdue_before` is not positive, no record can be overdue.
             let overdue_before = now_ms.saturating_sub_unsigned(config.max_lag_ms);
             let mut overdue = false;
             for source in &segments {
-                let len = source.segment.log_len()?;
                 if source.end_offset <= first_dirty {
-                    clean_bytes += len;
+                    clean_bytes += source.segment.log_len()?;
                 } else {
-                    bytes += len;
+                    bytes += source.segment.records_len()?;
                     overdue |= overdue_before > 0
                         && first_timestamp(&source.segment)?.is_some_and(|first| first < overdue_before);
                 }
@@ -113,7 +111,7 @@ pub(super) fn first_dirty_offset(view: &View, log_start: i64) -> i64 {
 /// timestamps.
 fn largest_timestamp(segment: &Arc<Segment>) -> Result<i64> {
     match segment.max_timestamp()? {
-        ..0 => segment.modified_ms(),
+        ..0 => segment.records_written_ms(),
         timestamp => Ok(timestamp),
     }
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use leat_protocol::records::BatchHeader;
+use leat_protocol::records::entry::{self, EntryKind};
 
 use super::{ActiveSegment, Log, LogConfig, tier};
 use crate::checkpoint::EpochEntry;
@@ -24,6 +25,10 @@ use crate::segment::{Segment, SegmentFiles};
 
 /// Positions are 31 bits wide: in the `.entries` file, the top bit marks a control frame.
 const SEGMENT_LEN_MAX: u64 = i32::MAX as u64;
+
+/// The kind and payload of the control frame that starts a new segment on every replica. The entries
+/// from there on outlive all earlier records.
+pub const ROLL_FRAME: (EntryKind, &[u8]) = (EntryKind::Pipeline, &[0; 9]);
 
 /// The end of the log, before or after a run of frames.
 #[derive(Debug, Clone, Copy)]
@@ -343,12 +348,17 @@ fn should_roll(config: &LogConfig, active: &ActiveSegment, header: &BatchHeader,
     if !indexer_state.has_records {
         return false;
     }
-    if header.is_entry() && tier::completes_upload(frame, header.base_offset) {
+    let len = u64::from(indexer_state.position) + header.size() as u64;
+    if len > SEGMENT_LEN_MAX {
         return true;
     }
-    let len = u64::from(indexer_state.position) + header.size() as u64;
-    if len > u64::from(config.segment_bytes).min(SEGMENT_LEN_MAX) || active.indexer.is_full(config.segment_index_bytes)
-    {
+    if header.is_entry() {
+        return tier::completes_upload(frame, header.base_offset)
+            || entry::parse(frame).is_ok_and(|entry| entry == Some(ROLL_FRAME));
+    }
+    // Retention and compaction work on whole segments, so control frames must not move their bounds.
+    let records_len = len - u64::from(indexer_state.control_bytes);
+    if records_len > u64::from(config.segment_bytes) || active.indexer.is_full(config.segment_index_bytes) {
         return true;
     }
     if header.last_offset() - active.segment.base_offset > i64::from(i32::MAX) {
@@ -371,6 +381,8 @@ fn write(
 ) -> Result<()> {
     let listed = frames.iter().enumerate().map(|(n, frame)| (index::entry_at(&indexer.entries, n), frame.len() as u32));
     let control_frames = listed.filter(|((_, is_control), _)| *is_control).map(|((at, _), len)| at..at + len);
+    let has_records = indexer.state.position - indexer.state.control_bytes > before.position - before.control_bytes;
+    segment.before_write(&*files.log, has_records);
     segment.verified.forget_if_modified(before.position, || Some(files.log.stat().ok()?.modified_ms));
     segment.verified.set_control_frames(before.position, control_frames);
     let written = segment.verified.write(|| match frames {

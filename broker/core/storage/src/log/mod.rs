@@ -50,6 +50,7 @@ use crate::segment::Segment;
 use crate::segment::indexer::Indexer;
 use preallocation::Preallocation;
 
+pub use append::ROLL_FRAME;
 pub use config::LogConfig;
 pub use epoch::SoleReplica;
 pub use open::{OpenHint, ReplicaHint};

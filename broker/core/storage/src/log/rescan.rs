@@ -196,6 +196,7 @@ impl Rescan<'_> {
         }
         let indexer_state = IndexerState {
             position: restart_point.position,
+            control_bytes: index::control_bytes(&indexes.entries[..entry_number * ENTRY_LEN], restart_point.position),
             entries: entry_number as u32,
             index: index_entry_count as u32,
             timeindex: time_entry_count as u32,

@@ -364,6 +364,36 @@ fn retention_deletes_whole_segments_by_time_and_size() {
 }
 
 #[test]
+fn control_frames_change_neither_segments_nor_retention() {
+    let (temp, env) = temp();
+    let starts = [0, 3].map(|frames| {
+        let directory = temp.path().join(format!("t{frames}-0"));
+        let mut log = create(&env, &directory);
+        for n in 0..100 {
+            log.append(&[sized_batch(n, 1, n * 1000, 200)], NOW).unwrap();
+            log.append(&vec![entry::frame(EntryKind::Base, n + 1, 1, &[0; 500]); frames], NOW).unwrap();
+            if n == 70 {
+                drop(log);
+                log = open(&env, &directory, same_boot()).unwrap().0;
+            }
+        }
+        let start = |kib: u64| log.reader().retention_start(0, None, Some(kib << 10), 100).unwrap();
+        (0..40).map(start).collect::<Vec<_>>()
+    });
+    assert_eq!(starts[0], starts[1]);
+}
+
+#[test]
+fn the_entries_after_a_roll_frame_outlive_all_records() {
+    let (temp, env) = temp();
+    let mut log = create(&env, &temp.path().join("t-0"));
+    let roll = entry::frame(ROLL_FRAME.0, 1, 1, ROLL_FRAME.1);
+    log.append(&[sized_batch(0, 1, 0, 200), control(1, 1), roll, control(1, 1)], NOW).unwrap();
+    log.trim_to(1).unwrap();
+    assert_eq!((log.reader().first_index(), log.reader().segment_count()), (3, 1));
+}
+
+#[test]
 fn missing_or_wrong_indexes_are_rebuilt() {
     let (temp, env) = temp();
     let directory = temp.path().join("t-0");

@@ -1,14 +1,15 @@
 //! Time- and size-based retention: computes the new log start offset. The log start advances only
 //! when a Raft entry from the leader says so.
 
+use std::ops::Range;
 use std::sync::Arc;
 
-use super::LogReader;
 use super::backlog::position_of_entry;
+use super::{LogReader, OpenSegment};
 use crate::error::Result;
 use crate::log::View;
 use crate::remote::Chunk;
-use crate::segment::Segment;
+use crate::segment::{Segment, index};
 
 impl LogReader {
     /// Bytes of all `.log` files.
@@ -16,11 +17,23 @@ impl LogReader {
         self.with_view(total_log_bytes)
     }
 
+    /// Bytes of the segments and chunks that end after the first of these offsets, and not after the
+    /// last: what deleting the records frees.
+    pub fn size_bytes_of(&self, offsets: Range<i64>) -> Result<u64> {
+        self.with_view(|view| {
+            let parts = self.parts(view)?.into_iter();
+            Ok(parts
+                .filter(|it| offsets.start < it.end_offset && it.end_offset <= offsets.end)
+                .map(|it| it.bytes)
+                .sum())
+        })
+    }
+
     /// The log start offset required by `retention.ms` and `retention.bytes` at `now_ms`: a segment
     /// boundary at or below `until`, or `None` if it is unchanged. Follows Kafka's rules: a segment
     /// is as old as its latest record, or as its file if the records have no timestamps. The size
-    /// limit deletes a segment only if at least `retention_bytes` remain. In a tiered log, chunks
-    /// take the place of the segments that they cover.
+    /// limit deletes a segment only if at least `retention_bytes` of records remain. In a tiered log,
+    /// chunks take the place of the segments that they cover.
     pub fn retention_start(
         &self,
         now_ms: i64,
@@ -80,12 +93,22 @@ impl LogReader {
         })
     }
 
-    fn retention_start_in(&self, view: &View, limits: Limits) -> Result<Option<i64>> {
-        // Only listed chunks count, and of the segments only the part that no chunk has.
+    /// The listed chunks, and of the segments only the part that no chunk has.
+    fn parts<'a>(&self, view: &'a View) -> Result<Vec<Part<'a>>> {
         let chunks = view.remote.chunks();
         let first_local = chunks.last().map_or(Ok((0, 0)), |last| position_of_entry(view, last.next_index))?;
         let mut parts: Vec<Part<'_>> = chunks.iter().map(Part::of_chunk).collect();
         parts.extend(segment_parts(view, first_local, self.end_offset())?);
+        Ok(parts)
+    }
+
+    fn retention_start_in(&self, view: &View, limits: Limits) -> Result<Option<i64>> {
+        let mut parts = self.parts(view)?;
+        if limits.retention_bytes.is_some_and(|limit| parts.iter().map(|part| part.bytes).sum::<u64>() > limit) {
+            for part in &mut parts {
+                part.bytes = part.record_bytes()?;
+            }
+        }
         let log_start = self.log_start_offset();
         let (_, new_log_start) = limits.expired_prefix(&parts, log_start)?;
         Ok((new_log_start > log_start).then_some(new_log_start))
@@ -96,6 +119,8 @@ impl LogReader {
 struct Part<'a> {
     end_offset: i64,
     bytes: u64,
+    /// The bytes at the start of a segment that are in a chunk, and not in `bytes`.
+    skipped_bytes: u64,
     source: PartSource<'a>,
 }
 
@@ -106,13 +131,33 @@ enum PartSource<'a> {
 
 impl Part<'_> {
     fn of_chunk(chunk: &Chunk) -> Part<'_> {
-        Part { end_offset: chunk.end_offset, bytes: chunk.len.into(), source: PartSource::Chunk(chunk) }
+        Part {
+            end_offset: chunk.end_offset,
+            bytes: chunk.len.into(),
+            skipped_bytes: 0,
+            source: PartSource::Chunk(chunk),
+        }
+    }
+
+    /// Its size without control frames. May open the segment.
+    fn record_bytes(&self) -> Result<u64> {
+        let control_bytes = match self.source {
+            PartSource::Chunk(chunk) => chunk.pipeline_bytes,
+            PartSource::Segment(segment) if self.skipped_bytes == 0 => return segment.records_len(),
+            PartSource::Segment(segment) => {
+                let opened = OpenSegment::new(segment)?;
+                let entries = segment.entries(&opened.files, &opened.extent)?;
+                let first = index::first_entry_at_or_after(&entries, self.skipped_bytes as u32);
+                index::control_bytes(&entries[first * index::ENTRY_LEN..], opened.extent.log_len)
+            }
+        };
+        Ok(self.bytes.saturating_sub(control_bytes.into()))
     }
 
     fn written_ms(&self) -> Result<i64> {
         match self.source {
             PartSource::Chunk(chunk) => Ok(chunk.written_ms),
-            PartSource::Segment(segment) => segment.modified_ms(),
+            PartSource::Segment(segment) => segment.records_written_ms(),
         }
     }
 
@@ -137,8 +182,9 @@ fn segment_parts(view: &View, (first, skipped_bytes): (usize, u64), end: i64) ->
     segments
         .map(|(n, segment)| {
             let end_offset = view.segments.get(n + 1).map_or(end, |next| next.base_offset);
-            let bytes = segment.log_len()?.saturating_sub(if n == first { skipped_bytes } else { 0 });
-            Ok(Part { end_offset, bytes, source: PartSource::Segment(segment) })
+            let skipped_bytes = if n == first { skipped_bytes } else { 0 };
+            let bytes = segment.log_len()?.saturating_sub(skipped_bytes);
+            Ok(Part { end_offset, bytes, skipped_bytes, source: PartSource::Segment(segment) })
         })
         .collect()
 }

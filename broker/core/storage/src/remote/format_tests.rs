@@ -49,8 +49,8 @@ fn chunk_golden_bytes() {
     assert_eq!(RemoteChange::decode(&change).unwrap(), RemoteChange::ChunkAdded(chunk));
 
     change.pop();
-    change.extend([2, 0, 0, 0, 0, 0, 0, 0, 9]);
-    let added = RemoteChange::ChunkAdded(Chunk { newest_pipeline: Some(9), ..chunk });
+    change.extend([6, 0, 0, 0, 0, 0, 0, 0, 9, 0, 0, 0, 70]);
+    let added = RemoteChange::ChunkAdded(Chunk { newest_pipeline: Some(9), pipeline_bytes: 70, ..chunk });
     for (change, bytes) in [(added, change), (RemoteChange::Disabled { log_start: 7 }, vec![3, 0, 0, 0, 0, 0, 0, 0, 7])]
     {
         assert_eq!(change.encode(), bytes);

@@ -16,6 +16,9 @@ const DISABLED: u8 = 3;
 /// In place of the flag `has_pipeline_frames`: it is set, and `newest_pipeline` follows.
 const HAS_NEWEST_PIPELINE: u8 = 2;
 
+/// A bit of the same byte: `pipeline_bytes` follows.
+const HAS_PIPELINE_BYTES: u8 = 4;
+
 /// An immutable object with consecutive Raft entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Chunk {
@@ -42,6 +45,9 @@ pub struct Chunk {
     /// If it has: no pipeline with a higher number has its start or a snapshot in it. Unknown below
     /// feature level 5.
     pub newest_pipeline: Option<u64>,
+    /// The size of the control frames of pipelines, which `retention.bytes` does not count. 0 below
+    /// feature level 5.
+    pub pipeline_bytes: u32,
 }
 
 impl Chunk {
@@ -73,8 +79,12 @@ impl Chunk {
         for field in [self.len, self.footer_len, self.footer_crc] {
             out.extend_from_slice(&field.to_be_bytes());
         }
-        out.push(if self.newest_pipeline.is_some() { HAS_NEWEST_PIPELINE } else { self.has_pipeline_frames.into() });
+        let flag = if self.newest_pipeline.is_some() { HAS_NEWEST_PIPELINE } else { self.has_pipeline_frames.into() };
+        out.push(if self.pipeline_bytes > 0 { flag | HAS_PIPELINE_BYTES } else { flag });
         out.extend(self.newest_pipeline.into_iter().flat_map(u64::to_be_bytes));
+        if self.pipeline_bytes > 0 {
+            out.extend_from_slice(&self.pipeline_bytes.to_be_bytes());
+        }
     }
 
     fn decode(fields: &mut FieldReader<'_>) -> Result<Chunk> {
@@ -92,9 +102,11 @@ impl Chunk {
             footer_crc: fields.u32()?,
             ..Chunk::default()
         };
-        let flag = fields.u8()?;
+        let flags = fields.u8()?;
+        let flag = flags & !HAS_PIPELINE_BYTES;
         let newest_pipeline = (flag == HAS_NEWEST_PIPELINE).then(|| fields.u64()).transpose()?;
-        Ok(Chunk { has_pipeline_frames: flag != 0, newest_pipeline, ..chunk })
+        let pipeline_bytes = if flags & HAS_PIPELINE_BYTES == 0 { 0 } else { fields.u32()? };
+        Ok(Chunk { has_pipeline_frames: flag != 0, newest_pipeline, pipeline_bytes, ..chunk })
     }
 }
 

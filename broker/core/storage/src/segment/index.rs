@@ -53,6 +53,17 @@ pub(crate) fn entry_at(entries: &[u8], n: usize) -> (u32, bool) {
     (entry & !CONTROL_FRAME_BIT, entry & CONTROL_FRAME_BIT != 0)
 }
 
+/// The size of the control frames in a run of `.entries` whose last frame ends at position `end`.
+pub(crate) fn control_bytes(entries: &[u8], mut end: u32) -> u32 {
+    let mut bytes = 0;
+    for (position, is_control) in (0..entries.len() / ENTRY_LEN).rev().map(|n| entry_at(entries, n)) {
+        let len = end.saturating_sub(position);
+        bytes += if is_control { len } else { 0 };
+        end -= len;
+    }
+    bytes
+}
+
 /// Binary search: the first `n` in `0..len` for which `is_before` is false, or `len`.
 pub(crate) fn partition_point(len: usize, mut is_before: impl FnMut(usize) -> bool) -> usize {
     let (mut low, mut high) = (0, len);

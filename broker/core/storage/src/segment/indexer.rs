@@ -11,6 +11,8 @@ use super::index::{self, OFFSET_INDEX_ENTRY_LEN, OffsetPosition, TIME_INDEX_ENTR
 pub(crate) struct IndexerState {
     /// Position in the `.log` file at which the next frame goes.
     pub(crate) position: u32,
+    /// The size of the control frames before `position`.
+    pub(crate) control_bytes: u32,
     /// Number of entries in `.entries`; `index` and `timeindex` count those in `.index` and
     /// `.timeindex`.
     pub(crate) entries: u32,
@@ -31,6 +33,7 @@ impl IndexerState {
     pub(crate) fn empty(header_len: u32, base_offset: i64) -> Self {
         Self {
             position: header_len,
+            control_bytes: 0,
             entries: 0,
             index: 0,
             timeindex: 0,
@@ -69,7 +72,9 @@ impl Indexer {
         let state = &mut self.state;
         index::put_entry(&mut self.entries, state.position, is_control);
         state.entries += 1;
-        if !is_control {
+        if is_control {
+            state.control_bytes += size;
+        } else {
             let last_offset = header.last_offset();
             // A batch that compaction has emptied has no record with its timestamp.
             if header.max_timestamp > state.max_timestamp && header.records_count != 0 {

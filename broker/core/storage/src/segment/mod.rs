@@ -68,6 +68,10 @@ pub(crate) struct Segment {
     time_index_count: AtomicU32,
     offset_index_count: AtomicU32,
     max_timestamp: AtomicI64,
+    control_bytes: AtomicU32,
+    /// If this process has appended control frames after the last batch: the file's modification
+    /// time before them. Otherwise `i64::MAX`.
+    records_written_ms: AtomicI64,
     files: ArcSwapOption<SegmentFiles>,
     open_lock: Mutex<NameOwner>,
     recently_used: AtomicBool,
@@ -151,6 +155,8 @@ impl Segment {
             time_index_count: AtomicU32::new(0),
             offset_index_count: AtomicU32::new(0),
             max_timestamp: AtomicI64::new(-1),
+            control_bytes: AtomicU32::new(0),
+            records_written_ms: AtomicI64::new(i64::MAX),
             files: ArcSwapOption::empty(),
             open_lock: Mutex::new(NameOwner::This),
             recently_used: AtomicBool::new(false),
@@ -271,6 +277,7 @@ impl Segment {
     /// grow.
     pub(crate) fn publish(&self, indexer_state: &IndexerState, end_offset: i64) {
         self.max_timestamp.store(indexer_state.max_timestamp, Ordering::Release);
+        self.control_bytes.store(indexer_state.control_bytes, Ordering::Release);
         self.entry_count.store(indexer_state.entries, Ordering::Release);
         let relative_end_offset = (end_offset - self.base_offset) as u64 & 0xFFFF_FFFF;
         self.extent.store(u64::from(indexer_state.position) << 32 | relative_end_offset, Ordering::Release);
@@ -301,6 +308,36 @@ impl Segment {
         }
         let path = self.path(FileKind::Log);
         Ok(self.env.fs.stat(&path).map_err(|e| Error::io("stat", &path, e))?.len)
+    }
+
+    /// Length of the log without its control frames, which readers such as pipelines cause. Opens a
+    /// sealed segment that was never opened.
+    pub(crate) fn records_len(self: &Arc<Self>) -> Result<u64> {
+        // A corrupt segment counts whole, so that it still expires.
+        if !self.is_loaded.load(Ordering::Acquire)
+            && let Err(error) = self.open()
+            && !error.is_damage()
+        {
+            return Err(error);
+        }
+        Ok(self.log_len()?.saturating_sub(self.control_bytes.load(Ordering::Acquire).into()))
+    }
+
+    /// When the last batch was written, at the latest, in ms since the Unix epoch.
+    pub(crate) fn records_written_ms(&self) -> Result<i64> {
+        Ok(self.modified_ms()?.min(self.records_written_ms.load(Ordering::Acquire)))
+    }
+
+    /// Call this before frames are written to `log`, so that control frames do not reset the age of
+    /// the records.
+    pub(crate) fn before_write(&self, log: &dyn File, has_records: bool) {
+        if has_records {
+            self.records_written_ms.store(i64::MAX, Ordering::Release);
+        } else if self.records_written_ms.load(Ordering::Acquire) == i64::MAX
+            && let Ok(stat) = log.stat()
+        {
+            self.records_written_ms.store(stat.modified_ms, Ordering::Release);
+        }
     }
 
     /// Modification time of the `.log` file, in ms since the Unix epoch.
@@ -539,6 +576,7 @@ impl Segment {
         let offset = self.base_offset + last_time.map_or(0, |time| i64::from(time.offset));
         *self.unchecked_times.lock() = Some(TimeIndexEnd { timestamp: max_timestamp, offset, log_len });
         self.max_timestamp.store(max_timestamp, Ordering::Release);
+        self.control_bytes.store(index::control_bytes(&entries, log_len), Ordering::Release);
         self.extent.store(u64::from(log_len) << 32 | relative_end_offset, Ordering::Release);
         Ok(())
     }
