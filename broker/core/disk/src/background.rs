@@ -48,6 +48,8 @@ thread_local! {
 /// slowly if the CPUs are busy, and the process holds its ports until all have exited.
 const THREAD_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
+const STACK_BYTES: usize = 2 << 20;
+
 /// A job, and the minimum share of a CPU that it should get.
 type Job = (Box<dyn FnOnce() + Send>, f64);
 
@@ -60,6 +62,7 @@ type Job = (Box<dyn FnOnce() + Send>, f64);
 pub struct IdlePool {
     name: String,
     threads_max: usize,
+    stack_bytes: usize,
     io_proxy: io_proxy::IoProxy,
     shared: Arc<Shared>,
 }
@@ -99,7 +102,24 @@ impl IdlePool {
     /// proxy thread at the caller's priority modifies files for them.
     pub fn start(name: &str, threads_max: usize) -> io::Result<Self> {
         let io_proxy = io_proxy::IoProxy::start(&format!("{name}-io"))?;
-        Ok(Self { name: name.to_owned(), threads_max, io_proxy, shared: Arc::default() })
+        Ok(Self { name: name.to_owned(), threads_max, stack_bytes: STACK_BYTES, io_proxy, shared: Arc::default() })
+    }
+
+    /// Sets the size of the threads' stacks.
+    pub fn with_stack_bytes(mut self, stack_bytes: usize) -> Self {
+        self.stack_bytes = stack_bytes;
+        self
+    }
+
+    /// Queues work for a background thread, even if the pool [is starved](Self::is_starved).
+    pub fn spawn(&self, cpu_share: f64, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+        self.send((Box::new(work), cpu_share))
+    }
+
+    /// Records that background work has run on another thread.
+    pub fn reduce_deficit(&self, cpu_share: f64, run_time: Duration) {
+        let mut deficit = self.shared.deficit.lock();
+        *deficit = CpuTimes { run_time, wait_time: Duration::ZERO }.deficit_after(*deficit, cpu_share);
     }
 
     fn send(&self, job: Job) -> io::Result<()> {
@@ -110,7 +130,7 @@ impl IdlePool {
             return Ok(());
         }
         let (io_proxy, shared) = (self.io_proxy.clone(), self.shared.clone());
-        let thread = thread::Builder::new().name(self.name.clone()).spawn(move || {
+        let thread = thread::Builder::new().name(self.name.clone()).stack_size(self.stack_bytes).spawn(move || {
             io_proxy.attach_to_current_thread();
             shared.run();
         });
@@ -134,15 +154,12 @@ impl IdlePool {
         if self.is_starved() {
             let started = Instant::now();
             let result = work();
-            let cpu_times = CpuTimes { run_time: started.elapsed(), wait_time: Duration::ZERO };
-            let mut deficit = self.shared.deficit.lock();
-            *deficit = cpu_times.deficit_after(*deficit, cpu_share);
+            self.reduce_deficit(cpu_share, started.elapsed());
             return Ok(result);
         }
         let (done, result) = oneshot::channel();
         // The caller may be gone.
-        let job = Box::new(move || drop(done.send(work())));
-        self.send((job, cpu_share))?;
+        self.spawn(cpu_share, move || drop(done.send(work())))?;
         result.await.map_err(|_| io::Error::other("a background job panicked"))
     }
 }

@@ -28,8 +28,9 @@ impl Kind {
     pub(crate) const INCARNATIONS: Self = Self(*b"INCA");
     pub(crate) const RESTORING: Self = Self(*b"RSTR");
     pub(crate) const SCRUB: Self = Self(*b"SCRB");
+    pub(crate) const QUARANTINE: Self = Self(*b"QRNT");
 
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
         Self::META,
         Self::CLUSTER,
         Self::BOOT,
@@ -42,6 +43,7 @@ impl Kind {
         Self::INCARNATIONS,
         Self::RESTORING,
         Self::SCRUB,
+        Self::QUARANTINE,
     ];
 }
 

@@ -25,6 +25,7 @@
 //! | [`log_tail`] | reads the tail of a log that no process has open |
 //! | `ownership` | decides which files in a data directory are Leat's; the only code that removes, renames or replaces them |
 //! | [`restore_target`] | a data directory that a restore fills |
+//! | [`quarantine`] | records the pipelines that crash the broker |
 //! | [`strays`] | quarantined partition directories |
 //!
 //! This crate never modifies a record, copies a record to serve a fetch, retries a failed sync, or
@@ -48,6 +49,7 @@ pub mod inventory;
 pub mod log;
 pub mod log_tail;
 mod ownership;
+pub mod quarantine;
 pub mod reader;
 pub mod remote;
 pub mod repair;

@@ -27,6 +27,8 @@ pub struct SourceProgress {
     /// All of the stage's results with earlier times are acknowledged. Results are a function of
     /// the log, so this stays true however old the report is, and whoever leads the partition.
     pub output_watermark: Option<i64>,
+    /// The leader has applied the entries before this index; from feature level 5.
+    pub next_index: Option<u64>,
 }
 
 /// A stage's number in log entries, and a partition index.
@@ -60,6 +62,11 @@ impl SourceWatermarks {
         current.map(|((_, stage), (progress, _))| (*stage, *progress)).collect()
     }
 
+    /// The index before which a leader on another node has applied the entries of a stage.
+    pub fn remote_next_index(&self, pipeline: u64, stage: StagePartition) -> Option<u64> {
+        self.remote.lock().get(&(pipeline, stage))?.0.next_index
+    }
+
     /// The progress of a pipeline's partitions on all nodes. After a change of leader, a partition
     /// can occur twice.
     pub fn progress(&self, pipeline: u64) -> Vec<(StagePartition, SourceProgress)> {
@@ -80,6 +87,7 @@ impl SourceWatermarks {
                 idle_ms: u64::try_from(progress.last_record_at.elapsed().as_millis()).unwrap_or(u64::MAX),
                 is_behind: progress.is_behind,
                 output_watermark: progress.output_watermark,
+ next_index: progress.next_index,
             };
         (!local.is_empty()).then(|| WireWatermarks { watermarks: local.iter().map(progress).collect() })
     }
@@ -88,11 +96,11 @@ impl SourceWatermarks {
         let now = Instant::now();
         let mut remote = self.remote.lock();
         remote.retain(|_, (_, at)| now.saturating_duration_since(*at) < REPORT_TTL);
-        for &Watermark { pipeline, stage, partition, watermark, idle_ms, is_behind, output_watermark } in
+        for &Watermark { pipeline, stage, partition, watermark, idle_ms, is_behind, output_watermark, next_index } in
             &received.watermarks
         {
             let last_record_at = now.checked_sub(Duration::from_millis(idle_ms)).unwrap_or(now);
-            let progress = SourceProgress { watermark, last_record_at, is_behind, output_watermark };
+            let progress = SourceProgress { watermark, last_record_at, is_behind, output_watermark, next_index };
             remote.insert((pipeline, (stage, partition)), (progress, now));
         }
     }
@@ -111,6 +119,7 @@ mod tests {
             last_record_at: Instant::now(),
             is_behind: watermark == 7,
             output_watermark: Some(watermark - 1),
+ next_index: None,
         };
         sender.report(1, (3, 0), Some(progress(7)));
         sender.report(2, (0, 0), Some(progress(8)));

@@ -21,7 +21,7 @@ pub(crate) const STRAY_SUFFIX: &str = ".stray";
 const LOCK_FILE: &str = "lock";
 /// Exists while `leat restore` fills the directory.
 pub(crate) const RESTORING_FILE: &str = "restoring";
-const METADATA_FILE_NAMES: [&str; 12] = [
+const METADATA_FILE_NAMES: [&str; 13] = [
     LOCK_FILE,
     "meta",
     "cluster",
@@ -33,6 +33,7 @@ const METADATA_FILE_NAMES: [&str; 12] = [
     "inventory",
     "incarnations",
     "scrub",
+    "quarantine",
     RESTORING_FILE,
 ];
 

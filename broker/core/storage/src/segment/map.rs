@@ -1,4 +1,4 @@
-//! Read-only mappings of index files. Only this module and `fault` contain `unsafe` code.
+//! Read-only mappings of index files.
 //!
 //! Never maps a `.log`, never writes through a mapping, never reads past a length that its caller
 //! knows to be written.
