@@ -87,7 +87,7 @@ impl SourceWatermarks {
                 idle_ms: u64::try_from(progress.last_record_at.elapsed().as_millis()).unwrap_or(u64::MAX),
                 is_behind: progress.is_behind,
                 output_watermark: progress.output_watermark,
- next_index: progress.next_index,
+                next_index: progress.next_index,
             };
         (!local.is_empty()).then(|| WireWatermarks { watermarks: local.iter().map(progress).collect() })
     }
@@ -119,7 +119,7 @@ mod tests {
             last_record_at: Instant::now(),
             is_behind: watermark == 7,
             output_watermark: Some(watermark - 1),
- next_index: None,
+            next_index: None,
         };
         sender.report(1, (3, 0), Some(progress(7)));
         sender.report(2, (0, 0), Some(progress(8)));

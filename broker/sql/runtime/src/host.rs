@@ -1,4 +1,5 @@
-//! The pipeline thread: starts and stops tasks to match the metadata.
+//! The pipeline thread: starts and stops tasks to match the metadata, and does their I/O. Their
+//! operators run on the scheduler.
 
 use std::cell::Cell;
 use std::collections::HashMap;
@@ -20,15 +21,16 @@ use tokio::task::{self, LocalSet};
 
 use super::account::MemoryPool;
 use super::inputs;
+use super::quarantine::Quarantine;
 use super::registry::PipelineRegistry;
 use super::retention_holds::RetentionHolds;
 use super::run_files::RunDirectory;
+use super::scheduler::{Scheduler, Worker};
 use super::status::StatusBoard;
 use super::tables::KeyIndexCache;
 use super::task::Task;
 use super::usage::Usage;
 use super::watermark_routes::WatermarkRoutes;
-use leat_disk::background::IdlePool;
 use leat_node::server::Server;
 
 /// This node's pipeline state that is shared with other threads.
@@ -41,6 +43,8 @@ pub struct Pipelines {
     pub backend: Arc<Backend>,
     /// The memory of all pipelines and queries, and their accounts.
     pub memory: Arc<MemoryPool>,
+    /// Runs the operators of pipelines and queries.
+    pub scheduler: Arc<Scheduler>,
     /// The registered schemas that this node has.
     pub schemas: Schemas,
     /// Limits how many scripts run at the same time.
@@ -52,10 +56,6 @@ pub struct Pipelines {
 /// The maximum number of concurrent scripts. The remaining HTTP connections are reserved for
 /// metrics and health checks.
 const CONCURRENT_SCRIPTS_MAX: usize = 32;
-
-/// The maximum number of threads that process backlogs. More would not help, because a single
-/// thread sends the results of all tasks.
-const BACKLOG_THREADS_MAX: usize = 4;
 
 /// How often the memory limit is divided between linear stages and graphs.
 const REBALANCE_INTERVAL: Duration = Duration::from_secs(1);
@@ -69,6 +69,7 @@ impl Pipelines {
         let backend = Backend::new(Box::new(files), state_bytes);
         Arc::new(Pipelines {
             catalog: Mutex::default(),
+            scheduler: Scheduler::new(std::thread::available_parallelism().map_or(1, usize::from)),
             schemas: super::registry::schemas_of(&server),
             memory: MemoryPool::new(memory_bytes, backend.clone(), state_bytes),
             backend,
@@ -94,30 +95,31 @@ impl Pipelines {
 
 /// Starts the pipeline thread, which exits when `stop` becomes true.
 pub fn start(pipelines: &Arc<Pipelines>, mut stop: watch::Receiver<bool>) -> std::io::Result<JoinHandle<()>> {
-    let threads = std::thread::available_parallelism().map_or(1, usize::from).min(BACKLOG_THREADS_MAX);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().max_blocking_threads(threads).build()?;
-    let (pipelines, idle_pool) = (pipelines.clone(), IdlePool::start("leat-backlog", threads)?);
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    leat_storage::quarantine::abort::install_handler()?;
+    let (pipelines, scheduler_threads) = (pipelines.clone(), pipelines.scheduler.start()?);
     std::thread::Builder::new().name("leat-pipelines".into()).stack_size(crate::PLANNER_STACK_BYTES).spawn(move || {
         LocalSet::new().block_on(&runtime, async move {
             let (running, last_entry_times) = (HashMap::new(), HashMap::new());
             let server = pipelines.server.clone();
+            let quarantine = Rc::new(Quarantine::load(pipelines.clone()));
             let tasks = Tasks {
                 pipelines: pipelines.clone(),
                 server,
                 status_board: pipelines.status_board.clone(),
                 running,
                 last_entry_times,
-                idle_pool: Rc::new(idle_pool),
+                quarantine: quarantine.clone(),
                 usage: Rc::default(),
                 routes: watch::Sender::default(),
             };
             tokio::select! {
                 () = tasks.run() => {}
+                _ = quarantine.run() => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }
         });
-        // Do not wait for state that is still being loaded.
-        runtime.shutdown_background();
+        drop(scheduler_threads);
     })
 }
 
@@ -130,7 +132,7 @@ struct Tasks {
     /// When each partition's last entry was written; shared by all tasks that commit ticks to the
     /// partition.
     last_entry_times: HashMap<GroupId, Rc<Cell<Instant>>>,
-    idle_pool: Rc<IdlePool>,
+    quarantine: Rc<Quarantine>,
     usage: Rc<Usage>,
     routes: watch::Sender<WatermarkRoutes>,
 }
@@ -149,7 +151,7 @@ struct RunningTask {
 impl Tasks {
     /// Starts and stops tasks on every metadata change.
     async fn run(mut self) {
-        let mut metadata_changes = self.server.applied();
+        let (mut metadata_changes, mut quarantine_changes) = (self.server.applied(), self.quarantine.changes());
         loop {
             // In this order, a change that the image lacks is never marked as seen.
             metadata_changes.mark_unchanged();
@@ -162,8 +164,10 @@ impl Tasks {
             }
             loop {
                 self.rebalance_memory();
+                self.pipelines.scheduler.set_cpu_share(self.server.config().leat_pipeline_cpu_share);
                 tokio::select! {
                     changed = metadata_changes.changed() => if changed.is_ok() { break } else { return },
+                    _ = quarantine_changes.changed() => break,
                     () = tokio::time::sleep(REBALANCE_INTERVAL), if !self.running.is_empty() => {}
                 }
             }
@@ -185,6 +189,7 @@ impl Tasks {
             // is granted.
             let denial =
                 missing_permission(&config, image, &entry.statement).map(|missing| Arc::from(missing.to_string()));
+            let denial = denial.or_else(|| self.quarantine.reason(entry.statement.number));
             let registry = PipelineRegistry::new(&self.server, entry.statement.number);
             let schemas = Schemas::new(registry.clone());
             let Some(pipeline) = self.pipeline_of(image, entry, schemas, denial.is_some()) else { continue };
@@ -204,11 +209,17 @@ impl Tasks {
         self.running.retain(|id, running| {
             let is_unchanged = desired.get(id).is_some_and(|(partition, pipeline, denial, _)| {
                 let is_same = (pipeline.paused, pipeline.generation()) == (running.paused, running.generation);
-                is_same && partition.replica_id == running.replica_id && *denial == running.denial
+                is_same
+                    && !running.task.is_finished()
+                    && partition.replica_id == running.replica_id
+                    && *denial == running.denial
             });
             if !is_unchanged {
                 running.task.abort();
-                board.remove(*id);
+                // A paused pipeline keeps its last status, since it loads no state.
+                if !desired.get(id).is_some_and(|(_, pipeline, ..)| pipeline.paused) {
+                    board.remove(*id);
+                }
             }
             is_unchanged
         });
@@ -224,7 +235,11 @@ impl Tasks {
                 status_board: self.status_board.clone(),
                 role: Role { pipeline, stage: id.stage, partition: id.partition },
                 last_entry_at: last_entry_at.clone(),
-                idle_pool: self.idle_pool.clone(),
+                worker: Worker {
+                    scheduler: self.pipelines.scheduler.clone(),
+                    account: self.pipelines.memory.pipeline(id.pipeline),
+                },
+                quarantine: self.quarantine.clone(),
                 usage: self.usage.clone(),
                 routes: self.routes.subscribe(),
                 partition,

@@ -7,13 +7,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leat_disk::background::IdlePool;
 use leat_pipeline::operator::{DeliveryOutcome, Outbox, sequence_after, sequence_distance};
 use leat_pipeline::stage::{Emission, Target};
 use leat_storage::GroupId;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
+use crate::scheduler::{Priority, Worker};
 use leat_node::append::deliver;
 use leat_node::peers;
 use leat_node::server::Server;
@@ -94,8 +94,7 @@ impl OutputChannel {
     /// panicked.
     async fn work<R: Send + 'static>(
         &self,
-        server: &Server,
-        idle_pool: &IdlePool,
+        worker: &Worker,
         work: impl FnOnce(&mut Outbox) -> R + Send + 'static,
     ) -> io::Result<R> {
         if !self.0.is_background.get() || self.is_empty() {
@@ -103,7 +102,7 @@ impl OutputChannel {
         }
         let mut lent = self.0.outbox.borrow_mut().lend();
         let work = move || (work(&mut lent), lent);
-        let (result, lent) = idle_pool.run(server.config().leat_pipeline_cpu_share, work).await?;
+        let (result, lent) = worker.run(Priority::Background, work).await?;
         self.0.outbox.borrow_mut().reclaim(lent);
         Ok(result)
     }
@@ -168,24 +167,22 @@ impl OutputChannel {
     pub(super) async fn run(
         self,
         server: Arc<Server>,
-        idle_pool: Rc<IdlePool>,
+        worker: Worker,
         group: GroupId,
         producer_id: i64,
         losses: watch::Sender<Option<LostResults>>,
     ) {
-        match self.send(&server, &idle_pool, group, producer_id).await {
+        match self.send(&server, &worker, group, producer_id).await {
             Ok(None) => {}
             Ok(loss) => _ = losses.send_replace(loss),
-            Err(error) => {
-                tracing::error!(?group, %error, "could not build a batch of emissions; the pipeline is stalled")
-            }
+            Err(error) => worker.account.cancel(format!("a batch of its results cannot be built: {error}")),
         }
     }
 
     async fn send(
         &self,
         server: &Arc<Server>,
-        idle_pool: &IdlePool,
+        worker: &Worker,
         group: GroupId,
         producer_id: i64,
     ) -> io::Result<Option<LostResults>> {
@@ -194,7 +191,7 @@ impl OutputChannel {
             if !self.is_empty() {
                 self.linger().await;
             }
-            let next = self.work(server, idle_pool, move |outbox| outbox.batch(producer_id)).await?;
+            let next = self.work(worker, move |outbox| outbox.batch(producer_id)).await?;
             let Some((batch, header)) = next.map_err(io::Error::other)? else {
                 self.0.pushed.notified().await;
                 continue;
@@ -207,8 +204,8 @@ impl OutputChannel {
             };
             tracing::trace!(?group, producer_id, base_sequence, record_count, ?outcome, "emissions");
             let work = move |outbox: &mut Outbox| (outbox.on_delivery(record_count, &outcome), outcome);
-            let (is_acked, outcome) = self.work(server, idle_pool, work).await?;
-            self.0.acked.notify_one();
+            let (is_acked, outcome) = self.work(worker, work).await?;
+            self.0.acked.notify_waiters();
             if is_acked {
                 (backoff, was_acked) = (BACKOFF_MIN, true);
                 continue;

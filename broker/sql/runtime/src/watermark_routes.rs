@@ -125,8 +125,13 @@ mod tests {
     fn a_writer_has_the_lowest_watermark_of_its_tasks_once_all_have_reported() {
         let writer = Writer { pipeline: 1, stage: Stage::Merge, partitions: 2..4 };
         let report = |stage: u32, partition: i32, output_watermark| {
-            let progress =
-                SourceProgress { watermark: 99, last_record_at: Instant::now(), is_behind: false, output_watermark };
+            let progress = SourceProgress {
+                watermark: 99,
+                last_record_at: Instant::now(),
+                is_behind: false,
+                output_watermark,
+                next_index: None,
+            };
             ((stage, partition), progress)
         };
         let mut reports = vec![report(1, 2, Some(30)), report(0, 3, Some(1)), report(1, 0, None)];

@@ -24,20 +24,22 @@ mod chunk;
 mod content;
 mod encoding;
 mod entries;
+mod export;
 mod files;
 mod gaps;
+mod import;
 mod key;
 mod run;
-mod snapshot;
 mod store;
 #[cfg(test)]
 mod tests;
 
 pub use backend::Backend;
 pub use entries::Entries;
+pub use export::Export;
 pub use files::{RunFile, RunFiles};
+pub use import::Import;
 pub use key::{Group, GroupId};
-pub use snapshot::{Export, Import};
 pub use store::{PREFETCH_GROUPS, Store};
 
 /// Why the state cannot be read or written. The store is unusable afterwards.

@@ -1,6 +1,6 @@
 //! A store: its content behind a lock, so that other stores can make it give up memory.
 //!
-//! The lock is contended only during such a flush. Sizes are read without it.
+//! The lock is contended only during such a flush, or an export. Sizes are read without it.
 
 use std::fmt::{self, Debug};
 use std::io;
@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use crate::backend::{BufferOwner, FLUSH_BYTES_MIN, Reservation};
 use crate::content::Content;
+use crate::export::Exports;
 use crate::key::HashedGroup;
 use crate::{Backend, Entries, Error, Group, GroupId};
 
@@ -28,6 +29,7 @@ const PREFETCH_BUFFER_BYTES_MIN: u64 = if cfg!(test) { 0 } else { 128 << 10 };
 /// The state of one stage on one partition.
 pub struct Store {
     shared: Arc<Shared>,
+    pub(crate) exports: Exports,
 }
 
 struct Shared {
@@ -114,7 +116,17 @@ impl Store {
             last_used: AtomicU64::new(backend.flushed_bytes()),
         });
         backend.register(Arc::<Shared>::downgrade(&shared));
-        Store { shared }
+        Store { shared, exports: Exports::default() }
+    }
+
+    /// Another handle to the same content, which must not write.
+    pub(crate) fn reader(&self) -> Store {
+        Store { shared: self.shared.clone(), exports: Exports::default() }
+    }
+
+    /// An empty store within the same budget.
+    pub(crate) fn sibling(&self) -> Store {
+        Store::new(self.shared.backend.clone())
     }
 
     /// Runs an operation, and then enforces the budget. Any error makes the store unusable.
@@ -176,6 +188,7 @@ impl Store {
 
     /// Fails if the group's key, the key and the value exceed 1 GiB together.
     pub fn put(&mut self, group: Group<'_>, key: &[u8], value: &[u8]) -> Result<(), Error> {
+        self.exports.before_write(group, key)?;
         self.with_content(|content| {
             let bytes = group.key.len() + key.len() + value.len();
             if bytes > ENTRY_BYTES_MAX {
@@ -187,6 +200,7 @@ impl Store {
     }
 
     pub fn delete(&mut self, group: Group<'_>, key: &[u8]) -> Result<(), Error> {
+        self.exports.before_write(group, key)?;
         self.with_content(|content| content.delete(HashedGroup::new(group), key))
     }
 

@@ -250,6 +250,9 @@ pub struct Watermark {
     /// All of the stage's results with earlier times are acknowledged. From feature level 4.
     #[prost(sint64, optional, tag = "7")]
     pub output_watermark: Option<i64>,
+    /// The leader has applied the entries before this index. From feature level 5.
+    #[prost(uint64, optional, tag = "8")]
+    pub next_index: Option<u64>,
 }
 
 /// Identifies a partition's Raft group: the two halves of its topic id, and its index.

@@ -104,6 +104,9 @@ pub(crate) trait Operator: Debug + Send {
         Ok(())
     }
 
+    /// Asks the operator to yield more often. Its batches of output must stay the same.
+    fn use_short_runs(&mut self) {}
+
     /// The approximate memory of buffers and caches. Takes constant time.
     fn memory_bytes(&self) -> usize {
         0

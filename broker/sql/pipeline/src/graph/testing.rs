@@ -103,7 +103,7 @@ impl Driver {
         let (mut saved, mut chunks, mut chunk) = (Vec::new(), Vec::new(), Vec::new());
         self.operator.save(&mut self.state, &mut saved).unwrap();
         let mut export = self.state.export(None).unwrap();
-        while self.state.export_chunk(&mut export, &mut chunk).unwrap() {
+        while export.next_chunk(&mut chunk).unwrap() {
             chunks.push(chunk.clone());
         }
         (saved, chunks)

@@ -15,6 +15,13 @@ impl Operator {
         self.paused_end_offset.is_some() || self.paused_batch.is_some()
     }
 
+    /// Makes a graph pause as often as it can. Its emissions stay the same.
+    pub fn use_short_runs(&mut self) {
+        if let StageState::Graph(stage) = &mut self.stage {
+            stage.use_short_runs();
+        }
+    }
+
     /// Continues with the entry that is partly applied, until the next pause.
     pub fn resume(&mut self, out: &mut Vec<Emission>) -> Result<NextAction, OperatorError> {
         let (StageState::Graph(stage), Some(end_offset)) = (&mut self.stage, self.paused_end_offset) else {

@@ -30,6 +30,8 @@ mod ticks;
 mod watermarks;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
 pub use leat_state::Backend;
@@ -49,6 +51,7 @@ use self::outbox as sequences;
 pub(crate) use self::outbox::batch_bytes;
 pub use self::outbox::{DeliveryOutcome, Outbox, distance as sequence_distance, emission_bytes, sequence_after};
 pub use self::role::{OperatorId, Pipeline, Role, inputs};
+pub use self::snapshot::SnapshotWriter;
 pub use self::standby::{Standby, StandbyExit};
 pub use self::state::OutputChannel;
 pub use self::state_parts::{StatePart, StatePosition, StateReader, StateWriter};
@@ -99,9 +102,9 @@ pub struct Operator {
     flushed_offset: i64,
     /// The cost of a replay since the last snapshot: the size of the batches plus
     /// `ENTRY_REPLAY_COST_BYTES` per entry. It is compared with the next field, the size of that
-    /// snapshot.
+    /// snapshot, which grows while its parts are written.
     replay_cost_bytes: u64,
-    last_snapshot_bytes: u64,
+    last_snapshot_bytes: Arc<AtomicU64>,
     /// Whether rows have arrived since the last tick.
     has_rows_since_tick: bool,
     /// How far a row may be ahead of the committed wall clock, if the stage checks that.
@@ -161,7 +164,7 @@ impl Operator {
             awaiting_offset: None,
             flushed_offset: i64::MIN,
             replay_cost_bytes: 0,
-            last_snapshot_bytes: 0,
+            last_snapshot_bytes: Arc::default(),
             has_rows_since_tick: false,
         }))
     }
@@ -230,6 +233,12 @@ impl Operator {
             Entry::Skipped(next_offset) => {
                 self.next_offset = *next_offset;
                 NextAction::Continue
+            }
+            // If snapshots counted as replay, those of a partition's readers would trigger each other.
+            Entry::Control(Control::Snapshot(_)) => {
+                self.next_index += 1;
+                self.flushed_offset = self.flushed_offset();
+                return Ok(NextAction::Continue);
             }
             Entry::Control(Control::Switch(switch)) => self.apply_switch(*switch),
             Entry::Control(control) if is_graph => {

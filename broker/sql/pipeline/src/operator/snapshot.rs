@@ -1,6 +1,9 @@
 //! State snapshots: saving an operator's state to the log, and restoring it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use crate::stage::{Emission, Target};
 
@@ -8,7 +11,7 @@ use super::entry::{Control, SnapshotPart};
 use super::outbox;
 use super::state::{self, OutputChannel};
 use super::state_parts::{StatePosition, StateReader, StateWriter};
-use super::{Operator, OperatorError, RestoredOperator, Role, StageState};
+use super::{Operator, OperatorError, OperatorId, RestoredOperator, Role, StageState};
 use crate::RestoreError;
 
 /// While a merge stage waits for savepoint barriers, the snapshot interval is multiplied by this
@@ -30,21 +33,65 @@ pub(super) fn channels_with_deferred(
     channels.into_values().collect()
 }
 
+/// Produces the parts of a snapshot, on any thread, while its operator continues.
+#[derive(Debug)]
+pub struct SnapshotWriter {
+    id: OperatorId,
+    position: StatePosition,
+    state: StateWriter,
+    /// The operator's `last_snapshot_bytes`.
+    known_bytes: Arc<AtomicU64>,
+}
+
+impl SnapshotWriter {
+    /// The next part to commit. Do not call this after the last one.
+    pub fn next_part(&mut self) -> Result<SnapshotPart, OperatorError> {
+        let part = self.state.next_part()?;
+        self.known_bytes.store(self.state.known_bytes(), Relaxed);
+        Ok(SnapshotPart {
+            pipeline: self.id.pipeline,
+            stage: self.id.stage,
+            last_index: self.position.last_index,
+            next_offset: self.position.next_offset,
+            part_index: part.index,
+            part_count: part.count,
+            state: part.bytes,
+        })
+    }
+}
+
 impl Operator {
     /// Whether a restart would replay so many bytes that a snapshot is due. This depends only on
     /// the log, so all replicas agree after the same entry. A large state is saved only after the
     /// log has grown by the state's size, so snapshots take no more space than the log itself.
+    ///
+    /// While a snapshot is being written, its size is not final, so true means only that the caller
+    /// must write more of it before the next entry.
     pub fn is_snapshot_due(&self, interval_bytes: u64) -> bool {
         // Postpone snapshots between the barriers of a savepoint, so that a restart sees all of
         // them.
         let factor = if self.aligned_copy.is_some() { ALIGNMENT_INTERVAL_FACTOR } else { 1 };
-        !self.is_paused() && self.replay_cost_bytes >= factor * interval_bytes.max(self.last_snapshot_bytes)
+        !self.is_paused()
+            && self.replay_cost_bytes >= factor * interval_bytes.max(self.last_snapshot_bytes.load(Relaxed))
     }
 
-    /// Starts a snapshot of the state after the last entry. Call this only once the targets have
+    /// Starts a snapshot of the state after the last entry. Commit it only once the targets have
     /// acknowledged all earlier emissions, because they cannot be resent after the snapshot. The
     /// snapshot includes the deferred emissions; this leader or the next one sends them after it.
-    pub fn start_snapshot(&mut self, deferred: &[Emission]) -> Result<StateWriter, OperatorError> {
+    pub fn start_snapshot(&mut self, deferred: &[Emission]) -> Result<SnapshotWriter, OperatorError> {
+        let state = self.save_state(deferred)?;
+        (self.replay_cost_bytes, self.restart_offset) = (0, self.next_offset);
+        self.last_snapshot_bytes = Arc::new(AtomicU64::new(state.known_bytes()));
+        let position = StatePosition { last_index: self.next_index - 1, next_offset: self.next_offset };
+        Ok(SnapshotWriter { id: self.role.id(), position, state, known_bytes: self.last_snapshot_bytes.clone() })
+    }
+
+    /// Makes a snapshot due after the current entry.
+    pub(super) fn request_snapshot(&mut self) {
+        self.replay_cost_bytes = u64::MAX / 2;
+    }
+
+    fn save_state(&mut self, deferred: &[Emission]) -> Result<StateWriter, OperatorError> {
         assert!(!self.is_paused(), "an entry is partly applied");
         let channels = channels_with_deferred(self.channels(), deferred.to_vec());
         let mut state = state::encode(self.generation, self.last_savepoint, &channels)?;
@@ -58,29 +105,11 @@ impl Operator {
         Ok(StateWriter::whole(state))
     }
 
-    /// The next part to commit. The snapshot is due until its last part is returned.
-    pub fn next_snapshot_part(&mut self, writer: &mut StateWriter) -> Result<SnapshotPart, OperatorError> {
-        let part = writer.next_part(self)?;
-        if part.is_last() {
-            (self.replay_cost_bytes, self.last_snapshot_bytes) = (0, writer.written_bytes());
-            self.restart_offset = self.next_offset;
-        }
-        Ok(SnapshotPart {
-            pipeline: self.role.pipeline.number,
-            stage: self.role.stage,
-            last_index: self.next_index - 1,
-            next_offset: self.next_offset,
-            part_index: part.index,
-            part_count: part.count,
-            state: part.bytes,
-        })
-    }
-
     /// All parts of a snapshot at once. For small states only.
     pub fn snapshot(&mut self, deferred: &[Emission]) -> Result<Vec<Control>, OperatorError> {
         let (mut writer, mut parts) = (self.start_snapshot(deferred)?, Vec::new());
         loop {
-            let part = self.next_snapshot_part(&mut writer)?;
+            let part = writer.next_part()?;
             let is_last = part.is_last();
             parts.push(Control::Snapshot(part));
             if is_last {
@@ -148,7 +177,7 @@ impl Operator {
             (StageState::Graph(stage), true) => stage.restore(&state)?,
             _ => return Err(RestoreError::UnknownFormat),
         }
-        (operator.last_snapshot_bytes, operator.last_savepoint) = (state_bytes, header.last_savepoint);
+        (operator.last_snapshot_bytes, operator.last_savepoint) = (Arc::new(state_bytes.into()), header.last_savepoint);
         Ok(operator.has_schemas(operator.visible_schemas()).then_some((operator, header.channels)))
     }
 }

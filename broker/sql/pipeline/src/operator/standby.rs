@@ -19,7 +19,7 @@ use super::log::Entry;
 use super::log::min_retained_offset;
 use super::outbox;
 use super::state;
-use super::{NextAction, Operator, OperatorError, RestoredOperator, StageState, StateWriter};
+use super::{NextAction, Operator, OperatorError, RestoredOperator, SnapshotWriter, StageState};
 
 /// Maximum bytes of buffered emissions.
 const BUFFER_BYTES_MAX: usize = 16 << 20;
@@ -45,7 +45,7 @@ pub struct Standby {
     checksums: Vec<u32>,
     /// Whether a snapshot must be computed before the next entry, and its writer once that has begun.
     is_snapshot_due: bool,
-    writer: Option<StateWriter>,
+    writer: Option<SnapshotWriter>,
 }
 
 /// Why a standby stops.
@@ -197,7 +197,7 @@ impl Standby {
                 self.operator.start_snapshot(&[])?
             }
         };
-        let part = self.operator.next_snapshot_part(&mut writer)?;
+        let part = writer.next_part()?;
         self.is_snapshot_due = !part.is_last();
         self.writer = self.is_snapshot_due.then_some(writer);
         self.checksums.push(checksum(&Control::Snapshot(part)));
@@ -249,11 +249,14 @@ impl Standby {
     /// snapshot, except that an entry may be partly applied, or a snapshot due. `None` if emissions that may need sending were dropped, or if the next entry may
     /// be gone: the log can be deleted up to the latest snapshot, and a standby can lag behind
     /// that.
-    pub fn promote(self, log_start_offset: i64) -> Option<RestoredOperator> {
+    pub fn promote(mut self, log_start_offset: i64) -> Option<RestoredOperator> {
         if self.last_evicted_index > self.last_acked_index
             || min_retained_offset(self.operator.next_offset()) < log_start_offset
         {
             return None;
+        }
+        if self.writer.is_some() {
+            self.operator.request_snapshot();
         }
         let mut channels = self.operator.channels();
         for emission in self.buffered.into_iter().flat_map(|(_, out)| out) {

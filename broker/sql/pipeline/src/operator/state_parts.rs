@@ -12,8 +12,8 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use leat_state::{Backend, Export, Import, Store};
 
+use super::OperatorError;
 use super::state::GRAPH_VERSION;
-use super::{Operator, OperatorError, StageState};
 use crate::RestoreError;
 use crate::stage::StageError;
 
@@ -44,8 +44,7 @@ impl StatePart {
     }
 }
 
-/// Produces the parts of a state. The operator must apply nothing until the last part is written,
-/// or the writer is dropped.
+/// Produces the parts of a state as it was when the writer was created. The operator may continue.
 #[derive(Debug)]
 pub struct StateWriter {
     buffer: BytesMut,
@@ -75,19 +74,19 @@ impl StateWriter {
         Ok(StateWriter { buffer, export: Some(export), count: 0, next_index: 0, written_bytes: 0 })
     }
 
-    /// The size of the parts so far.
-    pub(super) fn written_bytes(&self) -> u64 {
-        self.written_bytes
+    /// A lower bound of the state's size. It is exact after the last part.
+    pub(super) fn known_bytes(&self) -> u64 {
+        self.written_bytes + self.buffer.len() as u64
     }
 
-    /// The next part of the state of `operator`. Do not call this after the last part.
-    pub fn next_part(&mut self, operator: &mut Operator) -> Result<StatePart, OperatorError> {
+    /// The next part. Do not call this after the last part.
+    pub fn next_part(&mut self) -> Result<StatePart, OperatorError> {
         let mut chunk = Vec::new();
         // Reading beyond the part reveals whether it is the last one.
         while self.buffer.len() <= PART_BYTES
-            && let (Some(export), StageState::Graph(stage)) = (&mut self.export, &mut operator.stage)
+            && let Some(export) = &mut self.export
         {
-            if stage.store_mut().export_chunk(export, &mut chunk).map_err(StageError::from)? {
+            if export.next_chunk(&mut chunk).map_err(StageError::from)? {
                 put_frame(&mut self.buffer, &chunk)?;
             } else {
                 self.export = None;

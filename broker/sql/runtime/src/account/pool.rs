@@ -100,6 +100,11 @@ impl MemoryPool {
         self.reserved_bytes.load(Relaxed)
     }
 
+    /// The process's memory that is neither reserved nor the state of a graph.
+    pub(crate) fn unaccounted_bytes(&self) -> u64 {
+        process::anonymous_bytes().unwrap_or(0).saturating_sub(self.reserved_bytes() + self.backend.memory_bytes())
+    }
+
     /// The most that one unit of work may reserve.
     pub fn request_bytes_max(&self) -> u64 {
         2 * self.limit_bytes()
@@ -173,7 +178,7 @@ impl MemoryPool {
     }
 
     /// Measures the process, if that is due. This covers whatever reservations underestimate.
-    pub(super) fn check_process(&self) {
+    pub(crate) fn check_process(&self) {
         if let Some(mut monitor) = self.monitor.try_lock()
             && let Some(pressure) = monitor.poll()
         {

@@ -61,7 +61,7 @@ impl Monitor {
 }
 
 /// The second and third fields of `statm` are the resident pages, and those of them that files back.
-fn anonymous_bytes() -> Option<u64> {
+pub(super) fn anonymous_bytes() -> Option<u64> {
     let statm = fs::read_to_string("/proc/self/statm").ok()?;
     let mut pages = statm.split(' ').skip(1).map_while(|field| field.parse::<u64>().ok());
     Some(pages.next()?.saturating_sub(pages.next()?) * rustix::param::page_size() as u64)

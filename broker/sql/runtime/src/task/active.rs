@@ -46,6 +46,7 @@ impl ActiveTask<'_> {
             if self.has_lost_leadership(leader_epoch) {
                 return Err(TaskExit::LeadershipLost);
             }
+            self.exports.check()?;
             self.follow_writers().await?;
             self.abort_stale_alignment().await?;
             if self.pass_rollback(leader_epoch).await? {
@@ -82,7 +83,12 @@ impl ActiveTask<'_> {
             None => log::read_for_stage(&log, operator.next_index()),
         };
         let pace = self.work_pace();
-        let entries = match self.task.work(&mut self.operator, pace, read).await? {
+        // The end of the log is in the page cache, so reading it is cheaper than a switch of threads.
+        let entries = match pace {
+            Pace::CaughtUp => read(&mut self.operator),
+            _ => self.task.work(&mut self.operator, pace, read).await?,
+        };
+        let entries = match entries {
             Err(error) if error.is_remote() => Err(error),
             entries => Ok(entries.map_err(TaskExit::stopped)?),
         };
@@ -137,9 +143,7 @@ impl ActiveTask<'_> {
                 }
             }
             self.save_snapshot_if_due().await?;
-            if !self.maintain().await? {
-                tokio::task::yield_now().await;
-            }
+            self.maintain().await?;
             self.apply_backpressure().await;
             self.confirm_delivery();
             if self.reported_at.elapsed() > REPORT_INTERVAL {
@@ -176,7 +180,7 @@ impl ActiveTask<'_> {
         channel.set_background(is_background);
         let sender = channel.clone().run(
             self.task.server.clone(),
-            self.task.idle_pool.clone(),
+            self.task.worker.clone(),
             group,
             role.producer_id(),
             self.losses.clone(),
@@ -228,7 +232,14 @@ impl ActiveTask<'_> {
             stop_reason: self.stall_reason.clone().or_else(|| self.store_wait.failure.clone()),
         };
         let StageStatus { watermark, is_behind, output_watermark, last_data_at: last_record_at, .. } = status;
-        self.publish_progress(Some(SourceProgress { watermark, last_record_at, is_behind, output_watermark }));
+        let next_index = self.task.confirms_entries().then(|| self.operator.next_index());
+        self.publish_progress(Some(SourceProgress {
+            watermark,
+            last_record_at,
+            is_behind,
+            output_watermark,
+            next_index,
+        }));
         self.task.status_board.set(self.task.id(), status);
     }
 
@@ -236,20 +247,20 @@ impl ActiveTask<'_> {
     fn publish_progress(&self, progress: Option<SourceProgress>) {
         let (task, pipeline) = (self.task, &self.task.role.pipeline);
         // Below feature level 4, a node takes every report for that of a source stage.
-        if task.role.stage == Stage::Source || task.is_graph() || pipeline.forwards_to_all_partitions() {
+        if task.role.stage == Stage::Source
+            || task.is_graph()
+            || pipeline.forwards_to_all_partitions()
+            || task.confirms_entries()
+        {
             task.server.peers.source_watermarks.report(pipeline.number, task.stage_partition(), progress);
         }
-    }
-
-    pub(super) fn shut_down(&mut self) {
-        self.publish_progress(None);
-        self.channels.values().for_each(OutputChannel::close);
-        self.senders.drain(..).for_each(|sender| sender.abort());
     }
 }
 
 impl Drop for ActiveTask<'_> {
     fn drop(&mut self) {
-        self.shut_down();
+        self.publish_progress(None);
+        self.channels.values().for_each(OutputChannel::close);
+        self.senders.drain(..).for_each(|sender| sender.abort());
     }
 }

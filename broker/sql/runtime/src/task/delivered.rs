@@ -98,6 +98,7 @@ impl ActiveTask<'_> {
             && self.task.server.peers.is_clustered()
         {
             self.deliveries.confirmed_bytes = emitted_bytes;
+            self.exports.confirmed_index.set(last_index);
             // If the entry is lost, the standbys wait for the next one.
             drop(self.task.propose(&Control::Delivered(Delivered { pipeline: self.task.id().pipeline, last_index })));
         }

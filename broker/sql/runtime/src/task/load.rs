@@ -12,6 +12,7 @@ use leat_pipeline::time::MIN_TIMESTAMP;
 use super::delivered::Deliveries;
 use super::memory::StateAccount;
 use super::remote::StoreWait;
+use super::snapshots::Exports;
 use super::{ActiveTask, Pace, Task, TaskExit};
 use crate::log::{self, SnapshotParts};
 use crate::spill::SpillFile;
@@ -19,7 +20,7 @@ use leat_disk::background::Lendable;
 use leat_node::clock::now_ms;
 
 /// How many parts of a snapshot are loaded in one unit of work.
-const PARTS_PER_STEP: usize = 8;
+const PARTS_PER_STEP: usize = 2;
 
 impl Task {
     /// Starts with the standby's state if there is one, otherwise with the state in the log.
@@ -56,8 +57,7 @@ impl Task {
         Ok(active)
     }
 
-    /// Restores the state from the log; `None` if the stage has not started yet. Runs on another
-    /// thread, because a large state takes a while to load.
+    /// Restores the state from the log; `None` if the stage has not started yet.
     pub(super) async fn restore(&self, pace: Pace) -> Result<Option<RestoredOperator>, TaskExit> {
         let (partition, id) = (self.partition.clone(), self.id());
         let recovery_point =
@@ -127,6 +127,7 @@ impl Task {
     }
 
     pub(super) fn with_spill_store(&self, mut restored: RestoredOperator) -> RestoredOperator {
+        restored.0.use_short_runs();
         restored.0.set_spill_store(Box::new(SpillFile::new(self.server.directory.clone())));
         restored
     }
@@ -140,7 +141,7 @@ impl Task {
     }
 
     /// Commits the position at which the pipeline starts in this partition.
-    async fn commit_start(&self) -> Result<(), TaskExit> {
+    pub(super) async fn commit_start(&self) -> Result<(), TaskExit> {
         let start = match self.role.pipeline.source(self.role.stage) {
             Some(source) if self.role.stage != Stage::Table => &source.start,
             // A table is read from its beginning.
@@ -175,6 +176,7 @@ impl Task {
             others_idle_at: None,
             unflushed_since: None,
             deliveries: Deliveries::default(),
+            exports: Exports::default(),
             queued: self.usage.queued.share(),
             writers_watermark: MIN_TIMESTAMP,
             writers_checked_at: None,

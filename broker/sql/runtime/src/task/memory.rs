@@ -88,9 +88,8 @@ impl ActiveTask<'_> {
         if !self.operator.needs_maintenance() {
             return Ok(false);
         }
-        let pace = self.state_pace();
+        let pace = self.work_pace();
         self.task.work(&mut self.operator, pace, Operator::maintain).await.flatten()?;
-        tokio::task::yield_now().await;
         Ok(true)
     }
 

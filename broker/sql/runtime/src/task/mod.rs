@@ -5,10 +5,12 @@
 mod active;
 mod compacted;
 mod delivered;
+mod faults;
 mod forward;
 mod idle;
 mod load;
 mod memory;
+mod paused;
 mod remote;
 mod rollback;
 mod savepoint;
@@ -19,13 +21,16 @@ mod stall;
 mod standby;
 mod ticks;
 
-use leat_pipeline::operator::{Control, Operator, OperatorError, OperatorId, Role};
+use leat_pipeline::operator::{Control, Operator, OperatorError, OperatorId, RestoredOperator, Role};
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::panic::AssertUnwindSafe;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use leat_pipeline::RestoreError;
 use leat_pipeline::stage::Target;
 use leat_replica::ProposalOutcome;
@@ -36,12 +41,15 @@ use self::delivered::Deliveries;
 use self::memory::StateAccount;
 use self::remote::{STORE_BACKOFF, StoreWait};
 use self::savepoint::Alignment;
+use self::snapshots::Exports;
 use super::output_channel::{LostResults, OutputChannel};
+use super::quarantine::Quarantine;
 use super::registry::PipelineRegistry;
+use super::scheduler::{Interrupted, Worker};
 use super::status::StatusBoard;
 use super::usage::{Share, Usage};
 use super::watermark_routes::WatermarkRoutes;
-use leat_disk::background::{IdlePool, Lendable};
+use leat_disk::background::Lendable;
 use leat_node::partition::{Partition, State};
 use leat_node::server::Server;
 
@@ -53,6 +61,7 @@ const REBUILD_BACKOFF_RESET: Duration = Duration::from_secs(600);
 
 /// The task that drives an operator. There is one on each node that has a replica of the operator's
 /// partition.
+#[derive(Clone)]
 pub(super) struct Task {
     pub(super) server: Arc<Server>,
     pub(super) status_board: Arc<StatusBoard>,
@@ -62,12 +71,13 @@ pub(super) struct Task {
     /// When the partition's last entry was written or seen. Shared by all tasks that commit ticks
     /// to the partition.
     pub(super) last_entry_at: Rc<Cell<Instant>>,
-    /// The background threads for all tasks that are far behind.
-    pub(super) idle_pool: Rc<IdlePool>,
+    /// Runs the operator on the pipeline's account.
+    pub(super) worker: Worker,
+    pub(super) quarantine: Rc<Quarantine>,
     /// What all tasks of this node use together.
     pub(super) usage: Rc<Usage>,
     pub(super) routes: watch::Receiver<WatermarkRoutes>,
-    /// The permission that the pipeline's owner lacks, if the pipeline is paused for that reason.
+    /// Why this node treats the pipeline as paused: a missing permission, or its quarantine.
     pub(super) denial: Option<Arc<str>>,
 }
 
@@ -87,6 +97,7 @@ struct ActiveTask<'a> {
     /// When the oldest change that the operator has not yet emitted arrived.
     unflushed_since: Option<Instant>,
     deliveries: Deliveries,
+    exports: Exports,
     /// The emissions in `channels`.
     queued: Share,
     /// The last watermark that was sent to each pipeline that reads the results.
@@ -106,7 +117,7 @@ struct ActiveTask<'a> {
     reported_at: Instant,
 }
 
-/// How far a task is behind its log. This determines which thread does its work.
+/// How far a task is behind its log. This determines the priority of its work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Pace {
     /// One read returns all pending entries.
@@ -186,31 +197,33 @@ impl Task {
         self.role.pipeline.plan.graph().is_some()
     }
 
-    /// Runs until it is dropped.
+    /// Runs until it is dropped, or the pipeline's account is cancelled.
     pub(super) async fn run(self) {
+        let run = async {
+            if let Err(payload) = AssertUnwindSafe(self.follow_and_lead()).catch_unwind().await {
+                self.report_stop(Interrupted::from_panic(payload).to_string());
+            }
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            biased;
+            cancellation = self.worker.account.cancelled() => self.quarantine.add(self.id().pipeline, cancellation.0),
+            () = run => {}
+        }
+    }
+
+    async fn follow_and_lead(&self) {
+        if !self.partition.is_ready_leader() {
+            self.status_board.remove(self.id());
+        }
         let (mut rebuild_backoff, mut failed_at) = (REBUILD_BACKOFF_MIN, Instant::now());
         loop {
             let standby = self.wait_for_leadership().await;
             if self.partition.state() == State::Deleted {
                 return self.status_board.remove(self.id());
             }
-            let (leader_epoch, was_standby) = (self.partition.leader_epoch(), standby.is_some());
-            let exit = match self.load(standby, leader_epoch).await {
-                Ok(mut active) if self.role.pipeline.paused => {
-                    active.report_status();
-                    if let Some(reason) = &self.denial {
-                        tracing::warn!(pipeline = self.role.pipeline.name, %reason, "a pipeline has stopped");
-                        self.status_board.stop(self.id(), reason.to_string());
-                    }
-                    return std::future::pending().await;
-                }
-                Ok(mut active) => {
-                    let exit = active.run_while_targets_agree(leader_epoch, was_standby).await;
-                    active.shut_down();
-                    exit
-                }
-                Err(exit) => exit,
-            };
+            let leader_epoch = self.partition.leader_epoch();
+            let Err(exit) = self.lead(standby, leader_epoch).await;
             let (pipeline, partition) = (&self.role.pipeline.name, self.partition.dir_name());
             match exit {
                 TaskExit::GenerationSwitched | TaskExit::Replay => {}
@@ -245,6 +258,15 @@ impl Task {
                 }
             }
         }
+    }
+
+    async fn lead(&self, standby: Option<RestoredOperator>, leader_epoch: i32) -> Result<Infallible, TaskExit> {
+        if self.role.pipeline.paused {
+            return self.lead_paused(leader_epoch).await;
+        }
+        let was_standby = standby.is_some();
+        let mut active = self.load(standby, leader_epoch).await?;
+        Err(active.run_while_targets_agree(leader_epoch, was_standby).await)
     }
 
     fn report_stop(&self, reason: String) {

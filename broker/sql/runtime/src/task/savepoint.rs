@@ -54,8 +54,7 @@ impl ActiveTask<'_> {
         self.operator.aligning_savepoint().map(|_| ALIGNMENT_CHECK_INTERVAL)
     }
 
-    /// Saves this stage's part of a savepoint. If that fails, the savepoint is not completed, but
-    /// the pipeline continues.
+    /// Starts to save this stage's part of a savepoint, while the stage continues.
     pub(super) async fn save_savepoint_part(
         &mut self,
         savepoint_number: u64,
@@ -81,13 +80,27 @@ impl ActiveTask<'_> {
         // The next stages need the barriers while this one saves its state.
         self.channels.values().for_each(|channel| channel.set_linger(false));
         let (pace, start) =
-            (self.state_pace(), move |operator: &mut Operator| operator.start_savepoint(savepoint_number));
+            (self.work_pace(), move |operator: &mut Operator| operator.start_savepoint(savepoint_number));
         let started = task.work(&mut self.operator, pace, start).await.flatten()?;
-        let Some((StatePosition { last_index, next_offset }, writer)) = started else { return Ok(()) };
+        let Some((position, writer)) = started else { return Ok(()) };
+        let (task, savepoint) = (task.clone(), savepoint.clone());
+        self.exports.push(async move { task.export_savepoint_part(&savepoint, position, writer).await });
+        Ok(())
+    }
+}
+
+impl Task {
+    /// If the part cannot be written, the savepoint is not completed, but the pipeline continues.
+    async fn export_savepoint_part(
+        &self,
+        savepoint: &Savepoint,
+        StatePosition { last_index, next_offset }: StatePosition,
+        writer: StateWriter,
+    ) -> Result<(), TaskExit> {
         let attempt = Uuid::new_v4().as_u64_pair().0;
         let saved = match self.write_state(savepoint, attempt, writer).await? {
             Ok(()) => {
-                let (stage, partition) = stage_key;
+                let (stage, partition) = self.stage_partition();
                 let saved = SavepointSaved {
                     savepoint: savepoint.number,
                     stage,
@@ -96,14 +109,14 @@ impl ActiveTask<'_> {
                     next_offset,
                     attempt,
                 };
-                let committed = server.commit_records(vec![Record::from(Kind::SavepointSaved(saved))]).await;
+                let committed = self.server.commit_records(vec![Record::from(Kind::SavepointSaved(saved))]).await;
                 committed.map(drop).map_err(crate::Error::Api)
             }
             Err(reason) => Err(reason),
         };
         if let Err(reason) = saved {
             tracing::warn!(
-                savepoint = %savepoint.name, partition = %task.partition.dir_name(), %reason,
+                savepoint = %savepoint.name, partition = %self.partition.dir_name(), %reason,
                 "could not save a part of a savepoint"
             );
         }
@@ -112,25 +125,22 @@ impl ActiveTask<'_> {
 
     /// Writes the state to the savepoint's topic. The inner error concerns only the savepoint.
     async fn write_state(
-        &mut self,
+        &self,
         savepoint: &Savepoint,
         attempt: u64,
         mut writer: StateWriter,
     ) -> Result<Result<(), crate::Error>, TaskExit> {
-        let (task, pace) = (self.task, self.part_pace());
         loop {
-            let work = move |operator: &mut Operator| writer.next_part(operator).map(|part| (part, writer));
+            let work = move || writer.next_part().map(|part| (part, writer));
             let part;
-            (part, writer) = task.work(&mut self.operator, pace, work).await.flatten()?;
-            let written = savepoints::write(&task.server, savepoint, task.stage_partition(), attempt, &part).await;
+            (part, writer) = self.run_at_pace(Pace::CaughtUp, work).await.map_err(TaskExit::stopped)??;
+            let written = savepoints::write(&self.server, savepoint, self.stage_partition(), attempt, &part).await;
             if written.is_err() || part.is_last() {
                 return Ok(written);
             }
         }
     }
-}
 
-impl Task {
     /// The savepoint whose barrier has arrived. A pipeline that groups the results of a join
     /// receives the barrier of the join's savepoint.
     fn savepoint_of<'a>(&self, image: &'a Image, number: u64) -> Option<&'a Arc<Savepoint>> {

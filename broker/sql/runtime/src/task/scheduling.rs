@@ -1,56 +1,82 @@
-//! Task scheduling: how long a task runs before it yields to the others on its thread, and which
-//! thread does its work.
+//! Divides a task's work into slices for the scheduler, and chooses their priority.
 
-use leat_pipeline::operator::{Entry, NextAction, Operator, OperatorError, Stage};
 use std::io;
-use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::vec::IntoIter;
 
-use leat_pipeline::stage::{Emission, Target};
-use tokio::task::spawn_blocking;
-
-use super::{ActiveTask, Pace, Task, TaskExit};
-use crate::log;
-use leat_disk::background::{self, Lendable};
+use leat_disk::Pool;
+use leat_disk::background::Lendable;
+use leat_node::partition::Partition;
 use leat_node::peers::{SourceProgress, StagePartition};
+use leat_pipeline::operator::{Entry, NextAction, Operator, OperatorError, Pipeline, Stage, emission_bytes};
+use leat_pipeline::stage::{Emission, Target};
 
-/// How long a task applies entries before it yields.
-const TIME_SLICE: Duration = Duration::from_millis(2);
+use super::{ActiveTask, Pace, Task, TaskExit, faults};
+use crate::log;
+use crate::scheduler::{Priority, Slice};
 
-/// How much of a backlog a background thread reads and applies before it returns to the task. A
-/// thread switch costs as much as hundreds of rows.
-const BACKLOG_BYTES_MAX: usize = 4 << 20;
-const BACKLOG_EMISSIONS_MAX: usize = 1024;
+/// A step ends within an entry after this many bytes of emissions, or this time.
+const STEP_OUTPUT_BYTES_MAX: usize = 1 << 20;
+const STEP_DURATION_MAX: Duration = Duration::from_secs(1);
 
 /// How long a stage stays on idle CPU time after it has caught up: the last results of a backfill
 /// come all at once, and there may be many.
 const BACKGROUND_COOLDOWN: Duration = Duration::from_secs(1);
 
-/// Any write to a store can flush its memory, so a larger one never works on the thread that all
-/// tasks share.
-const INLINE_STATE_BYTES_MAX: u64 = 4 << 20;
+/// The work between two of a leader's checks: one slice, and more if that ends within an entry.
+struct Step {
+    pipeline: Arc<Pipeline>,
+    entries: IntoIter<Entry>,
+    /// Where to read more entries, for a task that is far behind.
+    backlog: Option<(Arc<Partition>, Pool)>,
+    snapshot_interval_bytes: u64,
+    input_bytes: usize,
+    out: Vec<Emission>,
+    output_bytes: usize,
+}
 
-/// Applies entries until `apply` breaks or the time slice is used up. Returns the total bytes of
-/// their record batches, and the value that `apply` broke with, if any.
-pub(super) fn run_time_slice<B>(
-    entries: &mut IntoIter<Entry>,
-    mut apply: impl FnMut(&Entry) -> ControlFlow<B>,
-) -> (usize, Option<B>) {
-    let (started, mut bytes) = (Instant::now(), 0);
-    for entry in entries.by_ref() {
-        if let Entry::Batch(batch) = &entry {
-            bytes += batch.len();
+impl Step {
+    /// Runs one slice. `None` if the step needs another.
+    fn run_slice(&mut self, operator: &mut Operator) -> Option<Result<NextAction, OperatorError>> {
+        let (slice, is_finishing) = (Slice::start(), operator.is_paused());
+        loop {
+            let first_new = self.out.len();
+            let action = if operator.is_paused() {
+                operator.resume(&mut self.out)
+            } else if let Some(entry) = self.next_entry(operator.next_index()) {
+                operator.apply(&entry, &mut self.out)
+            } else {
+                return Some(Ok(NextAction::Continue));
+            };
+            self.output_bytes += self.out[first_new..].iter().map(emission_bytes).sum::<usize>();
+            let is_over = slice.is_over();
+            if action != Ok(NextAction::Continue)
+                || self.output_bytes >= STEP_OUTPUT_BYTES_MAX
+                || operator.awaiting_offset().is_some()
+                || operator.is_snapshot_due(self.snapshot_interval_bytes)
+                || (!operator.is_paused() && (is_finishing || is_over))
+            {
+                return Some(action);
+            }
+            if is_over {
+                return None;
+            }
         }
-        if let ControlFlow::Break(reason) = apply(&entry) {
-            return (bytes, Some(reason));
-        }
-        if started.elapsed() > TIME_SLICE {
-            break;
-        }
-        background::maybe_yield();
     }
-    (bytes, None)
+
+    fn next_entry(&mut self, index: u64) -> Option<Entry> {
+        if let Some((partition, pool)) = self.backlog.as_ref().filter(|_| self.entries.len() == 0) {
+            // An error is reported by the task's next read.
+            self.entries = log::read_chunk(partition, index, pool).unwrap_or_default().into_iter();
+        }
+        let entry = self.entries.next()?;
+        if let Entry::Batch(batch) = &entry {
+            self.input_bytes += batch.len();
+        }
+        faults::inject(&self.pipeline, &entry);
+        Some(entry)
+    }
 }
 
 impl Task {
@@ -64,38 +90,24 @@ impl Task {
         self.status_board.is_behind(number) || peers.source_watermarks.remote_progress(number).iter().any(is_lagging)
     }
 
-    /// `pace`, unless that would run an operator with a large store inline.
-    pub(super) fn pace_for(&self, operator: &Operator, pace: Pace) -> Pace {
-        let is_large = || operator.memory_bytes() + operator.spilled_bytes() > INLINE_STATE_BYTES_MAX;
-        if pace == Pace::CaughtUp && operator.is_exchange() && is_large() { Pace::Recovering } else { pace }
-    }
-
-    /// Runs work for the task: inline if the task is caught up, on a blocking thread while it
-    /// recovers, and on a background thread if it is far behind.
+    /// Runs one slice of work on `state`. After an error, the state is gone.
     pub(super) async fn work<T: Send + 'static, R: Send + 'static>(
         &self,
         state: &mut Lendable<T>,
         pace: Pace,
         work: impl FnOnce(&mut T) -> R + Send + 'static,
     ) -> Result<R, OperatorError> {
-        if pace == Pace::CaughtUp {
-            return Ok(work(state));
-        }
         let result = state.lend(async |mut lent| self.run_at_pace(pace, move || (work(&mut lent), lent)).await).await;
         result.map_err(|error| OperatorError::Fatal(error.to_string()))
     }
 
-    /// Runs work on the thread that suits `pace`. An error means that the work panicked.
+    /// Runs one slice at the priority that suits `pace`. It fails if it panics or is cancelled.
     pub(super) async fn run_at_pace<R: Send + 'static>(
         &self,
         pace: Pace,
         work: impl FnOnce() -> R + Send + 'static,
     ) -> io::Result<R> {
-        match pace {
-            Pace::CaughtUp => Ok(work()),
-            Pace::Recovering => Ok(spawn_blocking(work).await?),
-            Pace::Behind => self.idle_pool.run(self.server.config().leat_pipeline_cpu_share, work).await,
-        }
+        self.worker.run(if pace == Pace::Behind { Priority::Background } else { Priority::Normal }, work).await
     }
 }
 
@@ -116,17 +128,12 @@ impl ActiveTask<'_> {
         if was_behind && self.pace == Pace::CaughtUp { Pace::Behind } else { self.pace }
     }
 
-    /// The pace for work that changes or saves the state.
-    pub(super) fn state_pace(&self) -> Pace {
-        self.task.pace_for(&self.operator, self.work_pace())
-    }
-
-    /// Applies entries until one pauses, or an action is required. Returns that action and the
+    /// Applies entries for one step, or until an action is required. Returns that action and the
     /// remaining entries. With `read_ahead`, it may also read and apply the entries that follow
     /// them in the log.
     pub(super) async fn apply(
         &mut self,
-        mut entries: IntoIter<Entry>,
+        entries: IntoIter<Entry>,
         read_ahead: bool,
     ) -> Result<(NextAction, IntoIter<Entry>), TaskExit> {
         let snapshot_interval_bytes = self.task.server.config().leat_pipeline_base_bytes;
@@ -134,48 +141,24 @@ impl ActiveTask<'_> {
             self.operator.set_acked_end_sequence(results_channel.acked_sequence());
         }
         let backlog = read_ahead.then(|| (self.task.partition.clone(), self.task.server.pool.clone()));
-        let work = move |operator: &mut Operator| {
-            let (mut out, mut bytes) = (Vec::<Emission>::new(), 0);
-            if operator.is_paused() {
-                return ((0, Some(operator.resume(&mut out))), out, entries);
-            }
-            loop {
-                let (applied_bytes, next_action) =
-                    run_time_slice(&mut entries, |entry| match operator.apply(entry, &mut out) {
-                        Ok(NextAction::Continue)
-                            if !operator.is_paused() && !operator.is_snapshot_due(snapshot_interval_bytes) =>
-                        {
-                            ControlFlow::Continue(())
-                        }
-                        next_action => ControlFlow::Break(next_action),
-                    });
-                bytes += applied_bytes;
-                let can_continue = next_action.is_none()
-                    && entries.len() == 0
-                    && applied_bytes > 0
-                    && background::is_background_thread();
-                match &backlog {
-                    Some((log, pool))
-                        if can_continue && bytes < BACKLOG_BYTES_MAX && out.len() < BACKLOG_EMISSIONS_MAX =>
-                    {
-                        // An error is reported by the task's next read.
-                        entries = log::read_chunk(log, operator.next_index(), pool).unwrap_or_default().into_iter();
-                    }
-                    _ => return ((bytes, next_action), out, entries),
-                }
-            }
-        };
+        let (pipeline, out) = (self.task.role.pipeline.clone(), Vec::new());
+        let mut step =
+            Step { pipeline, entries, backlog, snapshot_interval_bytes, input_bytes: 0, out, output_bytes: 0 };
         let can_linger = self.can_linger();
         if can_linger {
             self.last_behind_at = Some(Instant::now());
         }
-        let pace = self.state_pace();
+        let pace = self.work_pace();
         for channel in self.channels.values() {
             channel.set_linger(can_linger);
             channel.set_background(pace == Pace::Behind);
         }
-        let result = self.task.work(&mut self.operator, pace, work).await;
-        let ((bytes, next_action), out, entries) = result?;
+        let (started_at, mut next_action) = (Instant::now(), None);
+        while next_action.is_none() && started_at.elapsed() < STEP_DURATION_MAX {
+            let work = move |operator: &mut Operator| (step.run_slice(operator), step);
+            (next_action, step) = self.task.work(&mut self.operator, pace, work).await?;
+        }
+        let Step { input_bytes: bytes, out, entries, .. } = step;
         if bytes > 0 {
             self.account.budget.record_applied(bytes);
             self.last_data_at = Instant::now();

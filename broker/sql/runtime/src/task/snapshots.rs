@@ -1,14 +1,22 @@
-//! State snapshots: the operator's state, committed to the same log from which it is derived.
+//! State snapshots: the operator's state, committed to the same log from which it is derived. The
+//! stage continues while they are written.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
+use std::rc::Rc;
+use std::time::Duration;
 
 use bytes::BytesMut;
 use leat_node::append::deliver;
 use leat_node::clock::now_ms;
 use leat_node::peers::AppendOutcome;
-use leat_pipeline::operator::{Control, Operator, Stage, StateWriter, min_retained_offset, padding_batch};
+use leat_pipeline::operator::{
+    Control, Delivered, Operator, SnapshotWriter, Stage, StatePosition, min_retained_offset, padding_batch,
+};
 use leat_pipeline::stage::Emission;
 use leat_protocol::records::BatchHeader;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use super::{ActiveTask, Pace, Task, TaskExit};
 
@@ -18,47 +26,112 @@ const PARTS_IN_FLIGHT_MAX: usize = 8;
 /// A padding record follows each run of this many parts, so that the segment can end there.
 const PARTS_PER_PADDING: u32 = 64;
 
+/// Standbys apply an entry only after their leader has reported it, and need it until then.
+const TRIM_DELAY: Duration = Duration::from_secs(3);
+
+/// The snapshots and savepoints that a leader is writing. Dropping this abandons them.
+#[derive(Default)]
+pub(super) struct Exports {
+    /// The latest export, which owns the earlier ones.
+    latest: JoinSet<Result<(), TaskExit>>,
+    /// Changes with each part of the latest snapshot, and is closed at its end.
+    progress: Option<watch::Receiver<()>>,
+    /// The last entry whose delivery was confirmed to the standbys.
+    pub(super) confirmed_index: Rc<Cell<u64>>,
+}
+
+impl Exports {
+    /// Runs an export after the earlier ones. If a snapshot overtook a savepoint, no replay would
+    /// return to the savepoint's barrier.
+    pub(super) fn push(&mut self, export: impl Future<Output = Result<(), TaskExit>> + 'static) {
+        let mut earlier = std::mem::take(&mut self.latest);
+        self.latest.spawn_local(async move {
+            join(&mut earlier).await?;
+            export.await
+        });
+    }
+
+    /// Fails if an export has failed.
+    pub(super) fn check(&mut self) -> Result<(), TaskExit> {
+        self.latest.try_join_next().unwrap_or(Ok(Ok(()))).map_err(TaskExit::stopped)?
+    }
+}
+
+async fn join(export: &mut JoinSet<Result<(), TaskExit>>) -> Result<(), TaskExit> {
+    export.join_next().await.unwrap_or(Ok(Ok(()))).map_err(TaskExit::stopped)?
+}
+
 impl ActiveTask<'_> {
+    /// Starts a snapshot if one is due. A stage that applies its log faster than the last snapshot
+    /// is written waits here for the next part, which bounds the replay after a crash.
     pub(super) async fn save_snapshot_if_due(&mut self) -> Result<(), TaskExit> {
-        if self.operator.is_snapshot_due(self.task.server.config().leat_pipeline_base_bytes) {
-            self.save_snapshot(Vec::new()).await?;
+        while self.operator.is_snapshot_due(self.task.server.config().leat_pipeline_base_bytes) {
+            let Some(progress) = &mut self.exports.progress else {
+                self.start_snapshot(Vec::new()).await?;
+                break;
+            };
+            self.channels.values().for_each(|channel| channel.set_linger(false));
+            if progress.changed().await.is_err() {
+                self.exports.progress = None;
+            }
         }
-        Ok(())
+        self.exports.check()
     }
 
-    /// Writes the state to the log, once all earlier emissions are acknowledged. The `deferred`
-    /// emissions are sent afterwards, by this leader or another.
+    /// Writes the state to the log, and waits until it is committed. The `deferred` emissions are
+    /// sent afterwards, by this leader or another.
     pub(super) async fn save_snapshot(&mut self, deferred: Vec<Emission>) -> Result<(), TaskExit> {
-        for channel in self.channels.values() {
-            channel.wait_until_drained(0).await;
-        }
-        let work = move |operator: &mut Operator| operator.start_snapshot(&deferred).map(|writer| (writer, deferred));
-        let pace = self.state_pace();
-        let (writer, deferred) = self.task.work(&mut self.operator, pace, work).await.flatten()?;
-        self.commit_parts(writer).await?;
-        self.pace = self.pace.after_snapshot();
+        self.channels.values().for_each(|channel| channel.set_linger(false));
+        join(&mut self.exports.latest).await?;
+        let deferred = self.start_snapshot(deferred).await?;
+        join(&mut self.exports.latest).await?;
         self.send(deferred);
-        let task = self.task;
-        if task.role.stage == Stage::Merge {
-            // The snapshot covers the earlier records of the internal topic, so they can be
-            // deleted.
-            let first_retained_offset = min_retained_offset(self.operator.next_offset());
-            task.server.shard(&task.partition).trim(&task.partition, first_retained_offset).await;
-        }
         Ok(())
     }
 
-    /// The pace for producing the parts of a state. Those of a linear stage are already in memory.
-    pub(super) fn part_pace(&self) -> Pace {
-        if self.task.is_graph() { self.state_pace() } else { Pace::CaughtUp }
+    /// Freezes the state, to be written once all earlier emissions are acknowledged. Returns `deferred`.
+    pub(super) async fn start_snapshot(&mut self, deferred: Vec<Emission>) -> Result<Vec<Emission>, TaskExit> {
+        let work = move |operator: &mut Operator| operator.start_snapshot(&deferred).map(|writer| (writer, deferred));
+        let pace = self.work_pace();
+        let (writer, deferred) = self.task.work(&mut self.operator, pace, work).await.flatten()?;
+        self.pace = self.pace.after_snapshot();
+        let ends: Vec<_> = self.channels.values().map(|channel| (channel.clone(), channel.end_sequence())).collect();
+        let (task, confirmed_index) = (self.task.clone(), self.exports.confirmed_index.clone());
+        let (leader_epoch, progress) = (task.partition.leader_epoch(), watch::Sender::new(()));
+        self.exports.progress = Some(progress.subscribe());
+        self.exports.push(async move {
+            for (channel, sequence) in ends {
+                channel.wait_until_acked(sequence).await;
+            }
+            let position = task.commit_parts(writer, leader_epoch, &progress).await?;
+            // A standby that looks ahead finds only the newest confirmation, and a part counts as one.
+            if confirmed_index.get() > position.last_index {
+                let delivered = Delivered { pipeline: task.id().pipeline, last_index: confirmed_index.get() };
+                drop(task.propose(&Control::Delivered(delivered)));
+            }
+            if task.role.stage == Stage::Merge {
+                task.trim_later(min_retained_offset(position.next_offset));
+            }
+            Ok(())
+        });
+        Ok(deferred)
     }
+}
 
-    async fn commit_parts(&mut self, mut writer: StateWriter) -> Result<(), TaskExit> {
-        let (pace, mut in_flight) = (self.part_pace(), VecDeque::with_capacity(PARTS_IN_FLIGHT_MAX));
+impl Task {
+    async fn commit_parts(
+        &self,
+        mut writer: SnapshotWriter,
+        leader_epoch: i32,
+        progress: &watch::Sender<()>,
+    ) -> Result<StatePosition, TaskExit> {
+        let mut in_flight = VecDeque::with_capacity(PARTS_IN_FLIGHT_MAX);
         loop {
-            let work = move |operator: &mut Operator| operator.next_snapshot_part(&mut writer).map(|it| (it, writer));
+            // Never at idle priority, since the stage's writes wait while a part is read.
+            let work = move || writer.next_part().map(|part| (part, writer));
             let part;
-            (part, writer) = self.task.work(&mut self.operator, pace, work).await.flatten()?;
+            (part, writer) = self.run_at_pace(Pace::CaughtUp, work).await.map_err(TaskExit::stopped)??;
+            progress.send_replace(());
             // The last part confirms that all the others are committed, so it is proposed only
             // after they are.
             let in_flight_max = if part.is_last() { 0 } else { PARTS_IN_FLIGHT_MAX - 1 };
@@ -67,18 +140,24 @@ impl ActiveTask<'_> {
             {
                 Task::wait_for_commit(proposal).await?;
             }
+            if self.has_lost_leadership(leader_epoch) {
+                return Err(TaskExit::LeadershipLost);
+            }
             if part.is_last() {
-                return self.task.commit(&Control::Snapshot(part)).await;
+                let position = part.position();
+                return self.commit(&Control::Snapshot(part)).await.map(|()| position);
             }
-            if (part.part_index + 1).is_multiple_of(PARTS_PER_PADDING) && self.operator.is_exchange() {
-                self.task.commit_padding().await?;
+            // Only the parts of a graph lack a count.
+            if (part.part_index + 1).is_multiple_of(PARTS_PER_PADDING)
+                && part.stage == Stage::Merge
+                && part.part_count == 0
+            {
+                self.commit_padding().await?;
             }
-            in_flight.push_back(self.task.propose(&Control::Snapshot(part)));
+            in_flight.push_back(self.propose(&Control::Snapshot(part)));
         }
     }
-}
 
-impl Task {
     async fn commit_padding(&self) -> Result<(), TaskExit> {
         let batch = padding_batch(now_ms()).map_err(TaskExit::stopped)?;
         let header = BatchHeader::parse(&batch).map_err(TaskExit::stopped)?;
@@ -86,5 +165,19 @@ impl Task {
             AppendOutcome::Committed | AppendOutcome::ExpectsSequence(_) => Ok(()),
             AppendOutcome::Failed(_) => Err(TaskExit::LeadershipLost),
         }
+    }
+
+    /// Deletes the records of the internal topic that a committed snapshot covers.
+    fn trim_later(&self, first_retained_offset: i64) {
+        let (server, partition) = (self.server.clone(), self.partition.clone());
+        let leader_epoch = partition.leader_epoch();
+        tokio::task::spawn_local(async move {
+            if server.peers.is_clustered() {
+                tokio::time::sleep(TRIM_DELAY).await;
+            }
+            if partition.leader_epoch() == leader_epoch {
+                server.shard(&partition).trim(&partition, first_retained_offset).await;
+            }
+        });
     }
 }

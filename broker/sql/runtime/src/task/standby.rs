@@ -1,28 +1,29 @@
 //! Standby tasks: while another node leads, this node applies the same log, so that it can take
 //! over immediately.
 
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::vec::IntoIter;
 
-use leat_metadata::record::PipelinePaused;
-use leat_metadata::{ApiError, Kind, Record};
-use leat_pipeline::operator::{Entry, Operator, RestoredOperator, Stage, Standby, StandbyExit};
+use leat_pipeline::operator::{Entry, Operator, Pipeline, RestoredOperator, Stage, Standby, StandbyExit};
 use tokio::sync::Notify;
 
+use super::faults;
 use super::memory::StateAccount;
 use super::remote::StoreWait;
-use super::scheduling::run_time_slice;
 use super::{Pace, Task, TaskExit};
 use crate::budget::StateLimit;
 use crate::log;
+use crate::scheduler::Slice;
 use crate::usage::Share;
 use leat_disk::background::Lendable;
 use leat_node::partition::{NO_LEADER, State};
 
 /// How often to poll for changes that send no notification.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The leader confirms many entries at once. They count as a backlog if they take longer than this.
+const BACKLOG_DELAY: Duration = Duration::from_secs(1);
 
 /// How long after a disk error or a rollback a standby starts again.
 const RESTART_BACKOFF: Duration = Duration::from_secs(30);
@@ -114,7 +115,7 @@ impl Task {
                 match self.start_standby().await {
                     Ok(Some(running)) => running,
                     Err(TaskExit::SpillUnreadable(reason)) => {
-                        return self.on_standby_exit(StandbyExit::SpillUnreadable(reason)).await;
+                        return self.on_standby_exit(StandbyExit::SpillUnreadable(reason));
                     }
                     Ok(None) | Err(_) => return StandbyState::retry_after(POLL_INTERVAL),
                 }
@@ -134,7 +135,7 @@ impl Task {
     /// the state after the standby has stopped.
     async fn catch_up(&self, running: &mut RunningStandby, leader: i32) -> Result<(), StandbyState> {
         let (mut entries, mut is_behind) = (IntoIter::default(), false);
-        let mut store_wait = StoreWait::default();
+        let (mut store_wait, started_at) = (StoreWait::default(), Instant::now());
         while self.partition.leader().0 == leader {
             if !self.can_follow(&running.standby) {
                 return Err(StandbyState::retry_after(RESTART_BACKOFF));
@@ -149,11 +150,15 @@ impl Task {
             }
             let can_apply = self.has_buffer_space(running);
             let standby = &mut running.standby;
-            if can_apply && entries.len() == 0 && !standby.is_paused() {
-                let applied_index = self.partition.applied();
+            let pending =
+                usize::try_from(self.confirmed_end_index().saturating_sub(standby.next_index())).unwrap_or(usize::MAX);
+            if can_apply && pending > 0 && entries.len() == 0 && !standby.is_paused() {
                 // The standby's next entry may have been deleted from the start of the log.
                 entries = match log::read_for_stage(&self.partition, standby.next_index()) {
-                    Ok(entries) => entries.into_iter(),
+                    Ok(mut entries) => {
+                        entries.truncate(pending);
+                        entries.into_iter()
+                    }
                     Err(error) if error.is_remote() => {
                         store_wait.wait(&self.partition, error).await;
                         continue;
@@ -161,20 +166,21 @@ impl Task {
                     Err(_) => return Err(StandbyState::retry_after(POLL_INTERVAL)),
                 };
                 store_wait.finish();
-                is_behind = standby.next_index() + entries.len() as u64 <= applied_index;
+                is_behind = entries.len() < pending;
             }
             let can_apply = can_apply && (entries.len() > 0 || standby.is_paused());
             let needs_maintenance = standby.idle_operator().is_some_and(|operator| operator.needs_maintenance());
             if !can_apply && !needs_maintenance {
                 break;
             }
-            let pace =
-                if is_behind || needs_maintenance || standby.is_paused() { Pace::Behind } else { Pace::CaughtUp };
-            let pace = self.pace_for(standby.operator(), pace);
+            let has_backlog = is_behind && started_at.elapsed() > BACKLOG_DELAY;
+            let pace = if has_backlog || !can_apply { Pace::Behind } else { Pace::CaughtUp };
+            let pipeline = self.role.pipeline.clone();
             let snapshot_interval_bytes = self.server.config().leat_pipeline_base_bytes;
             let work = move |standby: &mut Standby| {
                 standby.idle_operator().filter(|_| needs_maintenance).map_or(Ok(()), Operator::maintain)?;
-                let bytes = if can_apply { apply_slice(standby, &mut entries, snapshot_interval_bytes)? } else { 0 };
+                let bytes =
+                    if can_apply { apply_slice(&pipeline, standby, &mut entries, snapshot_interval_bytes)? } else { 0 };
                 if !is_behind {
                     standby.finish_replay()?;
                 }
@@ -183,12 +189,25 @@ impl Task {
             let bytes;
             (bytes, entries) = match self.work(standby, pace, work).await.map_err(StandbyExit::from).flatten() {
                 Ok(applied) => applied,
-                Err(exit) => return Err(self.on_standby_exit(exit).await),
+                Err(exit) => return Err(self.on_standby_exit(exit)),
             };
             running.account.budget.record_applied(bytes);
-            tokio::task::yield_now().await;
         }
         Ok(())
+    }
+
+    /// Whether leaders report the entries that they have applied.
+    pub(super) fn confirms_entries(&self) -> bool {
+        self.server.image().level() >= leat_metadata::INTEGRITY_LEVEL
+    }
+
+    /// A standby applies only the entries before this index, which its leader has survived.
+    fn confirmed_end_index(&self) -> u64 {
+        let (end_index, reports) = (self.partition.applied() + 1, &self.server.peers.source_watermarks);
+        if !self.confirms_entries() {
+            return end_index;
+        }
+        reports.remote_next_index(self.id().pipeline, self.stage_partition()).unwrap_or(0).min(end_index)
     }
 
     /// Only a leader passes a rollback of the log. A standby starts again from the snapshot after it.
@@ -248,7 +267,7 @@ impl Task {
         Err(StandbyState::OverLimit(limit))
     }
 
-    async fn on_standby_exit(&self, exit: StandbyExit) -> StandbyState {
+    fn on_standby_exit(&self, exit: StandbyExit) -> StandbyState {
         let (pipeline, partition) = (&self.role.pipeline.name, self.partition.dir_name());
         match exit {
             StandbyExit::GenerationSwitched => StandbyState::retry_after(POLL_INTERVAL),
@@ -261,7 +280,7 @@ impl Task {
                 StandbyState::Disabled
             }
             StandbyExit::Diverged(_) if self.registry.check().is_err() => StandbyState::Disabled,
-            StandbyExit::Diverged(entry) => self.handle_divergence(entry).await,
+            StandbyExit::Diverged(entry) => self.handle_divergence(entry),
         }
     }
 
@@ -286,34 +305,40 @@ impl Task {
     }
 
     /// Handles two replicas having different states after the same log. Neither is known to be
-    /// right, so this pauses the pipeline and halts this task.
-    async fn handle_divergence(&self, entry_index: u64) -> StandbyState {
+    /// right, so this pauses the pipeline.
+    fn handle_divergence(&self, entry_index: u64) -> StandbyState {
         let (name, partition) = (self.role.pipeline.name.clone(), self.partition.dir_name());
         tracing::error!(pipeline = name, %partition, entry_index, "pausing a pipeline: two replicas have different states after this entry");
-        let paused = Kind::PipelinePaused(PipelinePaused { name, paused: true, ..Default::default() });
-        while let Err(ApiError { message: reason, .. }) =
-            self.server.commit_records(vec![Record::from(paused.clone())]).await
-        {
-            tracing::warn!(%partition, %reason, "could not pause the pipeline; trying again");
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        std::future::pending().await
+        let reason =
+            format!("two replicas of {partition} have different states: RESUME restarts all from the latest snapshot");
+        self.quarantine.add(self.id().pipeline, reason);
+        StandbyState::Disabled
     }
 }
 
-/// Continues a paused standby, or applies entries for one time slice. Returns the size of their
-/// record batches.
+/// Applies entries for one slice, or to the end of the one that is partly applied. Returns the size
+/// of their record batches.
 fn apply_slice(
+    pipeline: &Pipeline,
     standby: &mut Standby,
     entries: &mut IntoIter<Entry>,
     snapshot_interval_bytes: u64,
 ) -> Result<usize, StandbyExit> {
-    if standby.is_paused() {
-        return standby.resume(snapshot_interval_bytes).map(|()| 0);
+    let (slice, is_finishing, mut bytes) = (Slice::start(), standby.is_paused(), 0);
+    loop {
+        if standby.is_paused() {
+            standby.resume(snapshot_interval_bytes)?;
+        } else if !is_finishing && let Some(entry) = entries.next() {
+            if let Entry::Batch(batch) = &entry {
+                bytes += batch.len();
+            }
+            faults::inject(pipeline, &entry);
+            standby.apply(&entry, snapshot_interval_bytes)?;
+        } else {
+            return Ok(bytes);
+        }
+        if standby.is_buffer_full() || standby.operator().awaiting_offset().is_some() || slice.is_over() {
+            return Ok(bytes);
+        }
     }
-    let (bytes, result) = run_time_slice(entries, |entry| match standby.apply(entry, snapshot_interval_bytes) {
-        Ok(()) if !standby.is_paused() && !standby.is_buffer_full() => ControlFlow::Continue(()),
-        result => ControlFlow::Break(result),
-    });
-    result.unwrap_or(Ok(())).map(|()| bytes)
 }

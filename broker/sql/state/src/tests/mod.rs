@@ -122,7 +122,7 @@ fn maintain(store: &mut Store) {
 
 fn export(store: &mut Store, skipped: Option<u32>) -> Result<Vec<Vec<u8>>, Error> {
     let (mut export, mut chunk, mut chunks) = (store.export(skipped)?, Vec::new(), Vec::new());
-    while store.export_chunk(&mut export, &mut chunk)? {
+    while export.next_chunk(&mut chunk)? {
         chunks.push(chunk.clone());
         store.maintain()?;
     }

@@ -66,6 +66,38 @@ fn chunks_do_not_depend_on_what_is_in_files() {
 }
 
 #[test]
+fn overlapping_exports_do_not_see_later_writes() {
+    let change = |store: &mut Store, round: u64| {
+        for n in 0..600 {
+            let random = crate::key::mix(round << 32 | n);
+            let (group_key, key) = ([(random % 50) as u8], [((random >> 8) % 40) as u8]);
+            let group = Group { table: 1, key: &group_key };
+            match (random >> 16) % 5 {
+                0 => store.delete(group, &key).unwrap(),
+                1 => store.put(group, &key, &[]).unwrap(),
+                _ => store.put(group, &key, &[round as u8; 1500]).unwrap(),
+            }
+        }
+    };
+    for budget in [128 << 10, 1 << 30] {
+        let mut store = Store::new(Backend::in_memory(budget));
+        (0..6).for_each(|round| change(&mut store, round));
+        let (mut views, mut chunk) = (Vec::new(), Vec::new());
+        for round in 6..14 {
+            if round < 8 {
+                let expected = export(&mut store, None).unwrap();
+                assert!((3..6).contains(&expected.len()));
+                views.push((store.export(None).unwrap(), expected.into_iter()));
+            }
+            change(&mut store, round);
+            for (view, expected) in &mut views {
+                assert!(view.next_chunk(&mut chunk).unwrap().then(|| chunk.clone()) == expected.next());
+            }
+        }
+    }
+}
+
+#[test]
 fn a_damaged_or_repeated_chunk_is_an_error() {
     let (backend, chunk) = (Backend::in_memory(TINY_BUDGET), sample());
     assert!(import(&backend, &[chunk.clone(), chunk.clone()]).is_err());

@@ -8,12 +8,19 @@ use crate::graph::plan::Calc;
 use crate::graph::row::Batch;
 use crate::graph::side_outputs::Cause;
 
+/// Expressions can be arbitrarily slow, so a short run evaluates no more rows than this.
+const SHORT_RUN_ROWS: usize = 64;
+
 #[derive(Debug)]
 struct CalcOperator {
     projection: Projection,
     failures: SuppressedFailures,
     /// The next input row. A projection can make rows much larger, so it yields too.
     next_row: usize,
+    call_rows_max: usize,
+    arity: usize,
+    /// The output of a call that reached `call_rows_max`. The next call continues this batch.
+    unfinished: Option<Batch>,
 }
 
 pub(super) fn build(calc: &Calc) -> Box<dyn Operator> {
@@ -21,13 +28,28 @@ pub(super) fn build(calc: &Calc) -> Box<dyn Operator> {
         projection: Projection::new(&calc.filters, &calc.projection),
         failures: SuppressedFailures::default(),
         next_row: 0,
+        call_rows_max: usize::MAX,
+        arity: calc.projection.len(),
+        unfinished: None,
     })
 }
 
 impl Operator for CalcOperator {
+    fn use_short_runs(&mut self) {
+        self.call_rows_max = SHORT_RUN_ROWS;
+    }
+
     fn on_rows(&mut self, port: usize, rows: &Batch, cx: &mut Context<'_>) -> StepResult {
+        if let Some(unfinished) = self.unfinished.take() {
+            *cx.out = unfinished;
+        }
+        let end_row = self.next_row.saturating_add(self.call_rows_max);
         while let Some((row, meta)) = rows.get(self.next_row) {
             if cx.out.is_full() {
+                return Ok(Step::Yield);
+            }
+            if self.next_row == end_row {
+                self.unfinished = Some(std::mem::replace(cx.out, Batch::new(self.arity)));
                 return Ok(Step::Yield);
             }
             self.next_row += 1;

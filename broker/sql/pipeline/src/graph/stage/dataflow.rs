@@ -103,6 +103,10 @@ impl Dataflow {
         Ok(Dataflow { vertices, flush: None })
     }
 
+    pub(super) fn use_short_runs(&mut self) {
+        self.vertices.iter_mut().filter_map(|vertex| vertex.operator.as_mut()).for_each(|it| it.use_short_runs());
+    }
+
     /// An empty batch for the output of a vertex.
     pub(super) fn batch_for(&self, vertex: usize) -> Batch {
         batch_pool::take(self.vertices[vertex].arity)

@@ -90,6 +90,7 @@ pub struct GraphStage {
     /// Where barriers go.
     routes: Vec<Route>,
     is_idle: bool,
+    has_short_runs: bool,
     /// What decompression has added to the current entry.
     decompressed_bytes: usize,
 }
@@ -111,6 +112,7 @@ impl GraphStage {
             side: SideOutputs::default(),
             routes,
             is_idle: true,
+            has_short_runs: false,
             decompressed_bytes: 0,
         })
     }
@@ -177,6 +179,12 @@ impl GraphStage {
         }
     }
 
+    /// Makes [`GraphStage::run`] pause as often as it can, for a caller that watches the time.
+    pub fn use_short_runs(&mut self) {
+        self.has_short_runs = true;
+        self.dataflow.use_short_runs();
+    }
+
     /// Works on the queued entry, until it is applied or for a bounded amount of work and output.
     pub fn run(&mut self, out: &mut Vec<Emission>) -> Result<RunOutcome, StageError> {
         let (mut bytes, mut calls) = (0, 0);
@@ -202,6 +210,9 @@ impl GraphStage {
                         return Ok(RunOutcome::Idle);
                     }
                 }
+            }
+            if self.has_short_runs {
+                break;
             }
             bytes += out[first_new..].iter().map(emission_bytes).sum::<usize>();
         }
@@ -300,7 +311,7 @@ impl GraphStage {
         &self.store
     }
 
-    /// For [`Store::maintain`] and [`Store::export_chunk`].
+    /// For [`Store::maintain`].
     pub fn store_mut(&mut self) -> &mut Store {
         &mut self.store
     }

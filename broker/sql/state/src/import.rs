@@ -1,63 +1,16 @@
-//! Streams the content of a store out, and into a new one. Neither holds more than a chunk.
+//! Streams an export into a new store. It never holds more than a chunk.
 
 use std::fmt::{self, Debug};
 use std::mem;
 use std::sync::Arc;
 
-use crate::chunk::{ChunkReader, ChunkWriter};
-use crate::content::{Content, Stop};
+use crate::chunk::ChunkReader;
+use crate::content::Content;
 use crate::encoding::compare;
 use crate::key::HashedGroup;
 use crate::run::RunWriter;
 use crate::store::ENTRY_BYTES_MAX;
 use crate::{Backend, Error, Store};
-
-/// The position of an export. It is a key, so it holds no memory and survives flushes and merges.
-#[derive(Debug)]
-pub struct Export {
-    skipped: Option<u32>,
-    /// The full key to continue at, until the export has ended.
-    position: Option<Vec<u8>>,
-}
-
-fn full_key(group: HashedGroup<'_>, key: &[u8]) -> Vec<u8> {
-    let mut full_key = Vec::new();
-    group.write_full_key(key, &mut full_key);
-    full_key
-}
-
-impl Store {
-    /// Starts to export the content, without the table `skipped`. No other table may be changed
-    /// until the export has ended or was dropped.
-    pub fn export(&mut self, skipped: Option<u32>) -> Result<Export, Error> {
-        self.with_content(|_| Ok(Export { skipped, position: Some(full_key(HashedGroup::start_of(0), &[])) }))
-    }
-
-    /// Replaces `chunk` with the next 512 KiB or so of an export; a larger entry makes a larger
-    /// chunk. Returns false, with an empty chunk, at the end.
-    pub fn export_chunk(&mut self, export: &mut Export, chunk: &mut Vec<u8>) -> Result<bool, Error> {
-        let mut writer = ChunkWriter::new(chunk);
-        self.with_content(|content| {
-            let Some(position) = export.position.take() else { return Ok(()) };
-            content.visit_all(&position, |group, key, value| {
-                if Some(group.table()) == export.skipped {
-                    let next_table = group.table().checked_add(1).ok_or(Stop::Done)?;
-                    return Err(Stop::SkipTo(full_key(HashedGroup::start_of(next_table), &[])));
-                }
-                if writer.is_full() {
-                    export.position = Some(full_key(group, key));
-                    return Err(Stop::Done);
-                }
-                if let Some(value) = value {
-                    writer.add(group, key, value);
-                }
-                Ok(())
-            })
-        })?;
-        writer.finish();
-        Ok(!chunk.is_empty())
-    }
-}
 
 /// Builds a store from the chunks of an export, in order. Entries go to the write buffer until the
 /// budget forces it out, and from then on directly to the same run.
