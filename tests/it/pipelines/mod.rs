@@ -11,6 +11,8 @@ pub(crate) mod exactly_once;
 mod examples;
 mod graphs;
 mod inference;
+#[cfg(debug_assertions)]
+mod isolation;
 mod joins;
 pub(crate) mod killable;
 mod large_state;

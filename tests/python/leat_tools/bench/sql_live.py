@@ -29,6 +29,13 @@ CLOSED_LATER = CLOSING.format(", replicas=3")[:-1] + " START FROM LATEST;"
 HELD = f"CREATE TABLE held WITH (partitions=1, replicas=3) AS {SUMS.format('live', '100 DAYS', '1 SECOND')};"
 BESIDE = "CREATE TABLE sums WITH (partitions=4) AS " + SUMS.format("{}", "1 MINUTE", "1 SECOND")
 SLICE_S = 2
+# Statements that need hours for a few rows: one only computes, and one writes all the time.
+SERIES = " ".join(f"CROSS JOIN UNNEST(GENERATE_SERIES(1, 1000 + LEN(userid))) AS t{name} ({name})" for name in "abcd")
+WORST = {
+    "an endless filter": f"CREATE TABLE worst AS SELECT userid, COUNT(*) AS n FROM events {SERIES} WHERE a + b + c + d = 0 GROUP BY userid;",
+    "86,400 windows per row": "CREATE TABLE worst AS SELECT userid, COUNT(*) AS n FROM events "
+                              "WINDOW HOPPING (SIZE 1 DAY, ADVANCE BY 1 SECOND) GROUP BY userid;",
+}
 
 
 def tool(name, *words):
@@ -88,6 +95,29 @@ def beside(args, directory):
                 sql(BESIDE.format("events") + ";")
 
             pairs(args, f"a backfill of {args.rows:,} rows {where}", broker, begin, lambda: drop("sums"))
+
+
+def worst(args, directory):
+    """Compares produce p99 beside the heaviest statements with that beside one busy process."""
+    with running_leat(directory) as (broker, server):
+        unpin(server)
+        topic(broker, "beside", 1)
+        fill(broker, "events", 10_000, 1000)
+        sql(STREAM.format("events"))
+        for what, statement in WORST.items():
+            found = []
+            for _ in range(args.pairs):
+                with subprocess.Popen([sys.executable, "-c", "while True: pass"]) as busy:
+                    try:
+                        unpin(busy)
+                        baseline = slice_of(broker)[1]
+                    finally:
+                        busy.kill()
+                sql(statement)
+                found.append((slice_of(broker)[1], baseline))
+                drop("worst")
+            p99, baseline = map(statistics.median, zip(*found))
+            print(f"produce p99 beside {what}: {p99:.0f} us, beside a busy process {baseline:.0f} us, ratio {p99 / baseline:.2f}", flush=True)
 
 
 def warm_page_cache(log: Path) -> None:
@@ -208,7 +238,7 @@ def survive(args, directory, standby):
         cluster.close()
 
 
-MEASUREMENTS = {"closing": closing, "beside": beside, "following": following, "state": state, "failover": failover}
+MEASUREMENTS = {"closing": closing, "beside": beside, "worst": worst, "following": following, "state": state, "failover": failover}
 
 
 def main():

@@ -1,5 +1,6 @@
 //! Runs all stages of a graph in a fixed order. From the first snapshot on, each has a replica that
-//! was restored from its latest snapshot, and that must emit and save the same bytes.
+//! was restored from its latest snapshot, and that must emit and save the same bytes. It runs in
+//! short slices, and writes each snapshot only when the next is due.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,8 +9,8 @@ use leat_metadata::PipelineTopicIds;
 use leat_pipeline::format::schema::Schemas;
 use leat_pipeline::graph::plan::Graph;
 use leat_pipeline::operator::{
-    Advance, Backend, Control, Entry, Operator, Pipeline, PipelineStart, Role, Stage, StatePart, StatePosition,
-    StateReader, Tick, inputs,
+    Advance, Backend, Control, Entry, Operator, Pipeline, PipelineStart, Role, SnapshotWriter, Stage, StatePart,
+    StatePosition, StateReader, Tick, inputs,
 };
 use leat_pipeline::stage::{Emission, Target};
 use leat_protocol::Uuid;
@@ -33,6 +34,8 @@ struct Task {
     role: Role,
     operator: Operator,
     replica: Option<Operator>,
+    /// A snapshot that the replica has started, and the parts that it must have.
+    frozen: Option<(SnapshotWriter, Vec<Control>)>,
 }
 
 #[derive(Default)]
@@ -130,7 +133,7 @@ impl Run {
             for partition in 0..pipeline.partition_count(stage) {
                 let role = Role { pipeline: pipeline.clone(), stage, partition };
                 let operator = Operator::new(role.clone(), 0, START_MS, 1, 0).expect("a plan").expect("a generation");
-                tasks.insert((stage, partition), Task { role, operator, replica: None });
+                tasks.insert((stage, partition), Task { role, operator, replica: None, frozen: None });
             }
         }
         Run { tasks, ..Run::default() }
@@ -195,12 +198,16 @@ impl Task {
     }
 
     fn snapshot(&mut self, hash: &mut Hash) {
+        if let Some((mut writer, parts)) = self.frozen.take() {
+            let is_frozen = parts.into_iter().all(|part| writer.next_part().map(Control::Snapshot) == Ok(part));
+            assert!(is_frozen, "a snapshot of {:?} has later changes", self.role.id());
+        }
         let save = |operator: &mut Operator| operator.snapshot(&[]).expect("a snapshot");
         let parts = save(&mut self.operator);
         let is_repeated = self.replica.as_mut().is_none_or(|replica| save(replica) == parts);
         assert!(is_repeated, "{:?} saves another state after a restore", self.role.id());
         let mut state = StateReader::new(self.role.pipeline.backend.clone());
-        for part in parts {
+        for part in parts.clone() {
             let Control::Snapshot(part) = part else { panic!("{part:?} is no part of a snapshot") };
             hash.bytes(Some(&part.state));
             state
@@ -210,6 +217,8 @@ impl Task {
         let position =
             StatePosition { last_index: self.operator.next_index() - 1, next_offset: self.operator.next_offset() };
         let restored = Operator::from_snapshot(self.role.clone(), position, state).expect("a state");
-        self.replica = Some(restored.expect("a generation").0);
+        let replica = self.replica.insert(restored.expect("a generation").0);
+        replica.use_short_runs();
+        self.frozen = Some((replica.start_snapshot(&[]).expect("a snapshot"), parts));
     }
 }

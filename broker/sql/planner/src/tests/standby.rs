@@ -113,6 +113,22 @@ fn standby_behind_the_log_start_is_not_promoted() {
 }
 
 #[test]
+fn the_snapshots_of_a_partitions_readers_do_not_trigger_each_other() {
+    let mut readers: Vec<Operator> = (0..16).map(|_| operator()).collect();
+    let mut log: std::collections::VecDeque<Entry> = (0..92).map(|offset| entry(offset, b"x")).collect();
+    while let Some(entry) = log.pop_front() {
+        for reader in &mut readers {
+            reader.apply_to_end(&entry, &mut Vec::new()).unwrap();
+            if reader.is_snapshot_due(4096) {
+                assert!(matches!(entry, Entry::Batch(_)));
+                log.extend(reader.snapshot(&[]).unwrap().into_iter().map(Entry::Control));
+            }
+        }
+    }
+    assert_eq!(readers[0].next_index(), 1 + 92 + 16 * 7);
+}
+
+#[test]
 fn standby_detects_a_diverging_snapshot() {
     let (same, other) = ([entry(0, b"x")], [entry(0, b"x"), entry(1, b"y")]);
     let compare = |snapshot: &Entry| {
