@@ -16,6 +16,7 @@
 
 mod accumulators;
 mod engine;
+mod entry_limit;
 mod keyed;
 mod merge;
 mod merged_sessions;

@@ -65,7 +65,7 @@ pub(super) async fn prepare_topic(server: &Arc<Server>, new: &CreateAs) -> Resul
     let Some(topic) = image.topic(&output.topic).filter(|_| is_new_table) else { return Ok(None) };
     // Every pipeline leaves a topic for its rejected records. The rows of a topic that only clients
     // have written, or that another pipeline still writes, are not ours to delete.
-    let deletes = (new.plan.graph().is_some() || output.placement != Placement::Legacy)
+    let deletes = (new.plan.graph().is_some_and(|graph| !graph.is_lowered) || output.placement != Placement::Legacy)
         && topic.partitions.len() > 1
         && image.topic(&format!("{}-rejected", output.topic)).is_some()
         && image.pipeline_writing_to(topic.id).is_none();

@@ -1,10 +1,14 @@
 //! The settings that a statement is compiled with, and that are stored with it.
 
 use leat_config::Overrides;
-use leat_metadata::{ErrorKind, LEAT_FEATURE_NAME, SQL_SEMANTICS_V2_LEVEL, SQL_SEMANTICS_V3_LEVEL, VIEW_SETTING};
+use leat_metadata::{
+    ErrorKind, INTEGRITY_LEVEL, LEAT_FEATURE_NAME, SQL_SEMANTICS_V2_LEVEL, SQL_SEMANTICS_V3_LEVEL, VIEW_SETTING,
+};
 use leat_node::server::Server;
 use leat_pipeline::plan::StartPosition;
-use leat_planner::compile::{self, Compiled, LATEST_RULES_VERSION, MATERIALIZED_SETTING, RULES_SETTING, Session};
+use leat_planner::compile::{
+    self, Compiled, ENGINE_SETTING, GRAPH_ENGINE, LATEST_RULES_VERSION, MATERIALIZED_SETTING, RULES_SETTING, Session,
+};
 use leat_planner::sql::{Statement, StatementKind};
 use leat_sql_catalog::{GRAPH_RULES_VERSION, rules_version};
 use leat_sql_runtime::{Catalog, ORPHANED_SETTING, TYPE_PREFIX};
@@ -115,7 +119,7 @@ pub(super) fn effective_settings(
     let mut settings: Overrides = session.clone();
     // Only the broker marks statements.
     let is_marker = |name: &str| {
-        [MATERIALIZED_SETTING, ORPHANED_SETTING, VIEW_SETTING, INFERRED_SETTING].contains(&name)
+        [MATERIALIZED_SETTING, ORPHANED_SETTING, VIEW_SETTING, INFERRED_SETTING, ENGINE_SETTING].contains(&name)
             || compile::SCHEMA_ID_SETTINGS.contains(&name)
     };
     settings.retain(|name, _| !is_variable(name) && !is_marker(name));
@@ -131,28 +135,50 @@ pub(super) fn effective_settings(
             settings.insert(RULES_SETTING.to_owned(), rules.to_string());
         }
     }
+    if has_graph_engine(server, catalog, &statement.without_explain().kind) {
+        settings.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned());
+    }
     settings
 }
 
-/// The rules version of the state that a statement continues with: that of the replaced statement,
-/// or of a savepoint.
+/// A query stores nothing, so it needs no feature level. A pipeline is planned like the state that
+/// it continues with.
+fn has_graph_engine(server: &Server, catalog: &Catalog, kind: &StatementKind) -> bool {
+    match kind {
+        StatementKind::Select(_) | StatementKind::AssertRow(_) => true,
+        StatementKind::CreateAs(_) | StatementKind::InsertSelect { .. } => {
+            match predecessor(server, catalog, kind).filter(|old| old.topics.is_some()) {
+                Some(old) => old.settings.contains_key(ENGINE_SETTING),
+                None => server.image().level() >= INTEGRITY_LEVEL,
+            }
+        }
+        _ => false,
+    }
+}
+
+/// The rules version of the state that a statement continues with.
 pub(super) fn inherited_rules(server: &Server, catalog: &Catalog, kind: &StatementKind) -> Option<u32> {
+    predecessor(server, catalog, kind).map(|old| rules_version(&old.settings))
+}
+
+/// The statement that a new one continues: the one that it replaces, or that of its savepoint.
+fn predecessor(server: &Server, catalog: &Catalog, kind: &StatementKind) -> Option<leat_metadata::Statement> {
     let (name, start) = match kind {
         StatementKind::CreateAs(create) => (create.or_replace.then_some(&create.name), create.query.start.as_ref()),
         StatementKind::InsertSelect { query, .. } => (None, query.start.as_ref()),
         StatementKind::Define(define) => (define.or_replace.then_some(&define.name), None),
-        StatementKind::Explain(statement) => return inherited_rules(server, catalog, &statement.kind),
+        StatementKind::Explain(statement) => return predecessor(server, catalog, &statement.kind),
         _ => return None,
     };
     match start {
         Some(StartPosition::Savepoint(name)) => {
-            server.image().savepoint(name).map(|savepoint| rules_version(&savepoint.pipeline.settings))
+            server.image().savepoint(name).map(|savepoint| leat_metadata::Statement::clone(&savepoint.pipeline))
         }
         Some(_) => None,
         None => {
             let mut entry = catalog.visible().filter(|entry| !catalog.definitions.is_orphaned(&entry.statement.name));
             let entry = entry.find(|entry| name.is_some_and(|name| name.matches(&entry.statement.name)))?;
-            Some(rules_version(&entry.statement.settings))
+            Some(leat_metadata::Statement::clone(&entry.statement))
         }
     }
 }

@@ -27,7 +27,7 @@ pub(super) fn join_and_count() -> Graph {
     let mut graph = Graph::default();
     let scans = ["rows", "other-rows"].map(|topic| {
         let source = Source { name: topic.to_owned(), topic: topic.to_owned(), ..source.clone() };
-        let scan = Scan { source, rejects_future: false };
+        let scan = Scan { source, rejects_future: false, watermark_filter: None };
         graph.push(Node::new(NodeKind::Scan(Box::new(scan)), Vec::new(), columns.clone()))
     });
     let join = Join {

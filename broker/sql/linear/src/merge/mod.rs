@@ -2,6 +2,7 @@
 //! send for a group, and emits results.
 
 mod bootstrap_buffer;
+mod changed_groups;
 mod group;
 mod groups;
 mod history;
@@ -18,12 +19,14 @@ mod waiting_rows;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use self::changed_groups::ChangedGroups;
 use self::groups::MergeState;
 use self::join::JoinState;
 use self::over::OverState;
 use self::retention::RetainedKeys;
 use self::slices::SlicedWindows;
 use crate::accumulators::Accumulators;
+use crate::entry_limit::{EntryLimit, WINDOW_BYTES};
 use crate::merged_sessions::MergedSessions;
 use crate::panes::Key;
 use crate::partial::{Partial, Progress};
@@ -53,8 +56,8 @@ pub struct MergeStage {
     counts: MergeCounts,
     /// The results that the schema of the output cannot hold.
     rejected: u64,
-    /// Groups that changed since their results were last emitted. May contain duplicates.
-    changed_groups: Vec<(Span, Key)>,
+    /// Groups that changed since their results were last emitted.
+    changed_groups: ChangedGroups,
     /// Emitted results that may have to be retracted, because of `HAVING` or because sessions
     /// merge.
     retractable_results: BTreeSet<(Span, Key)>,
@@ -63,6 +66,7 @@ pub struct MergeStage {
     /// Results at a lower index among the emissions are emitted as empty placeholders, because the
     /// output topic already has them.
     omit_payloads_before: usize,
+    limit: EntryLimit,
     key_encoder: Encoder,
     value_encoder: Encoder,
 }
@@ -107,10 +111,11 @@ impl MergeStage {
             state,
             counts: MergeCounts::default(),
             rejected: 0,
-            changed_groups: Vec::new(),
+            changed_groups: ChangedGroups::default(),
             retractable_results: BTreeSet::new(),
             retained_keys: has_retention.then(RetainedKeys::new),
             omit_payloads_before: 0,
+            limit: EntryLimit::new(&plan, usize::MAX),
             key_encoder: Encoder::for_key(&plan.output, key, schemas)?,
             value_encoder: Encoder::for_value(&plan.output, value, schemas)?,
             plan,
@@ -121,6 +126,13 @@ impl MergeStage {
     #[must_use]
     pub fn with_output_partitions(mut self, count: i32) -> MergeStage {
         self.keyed_partition_count = (self.plan.output.placement == Placement::RecordKey && count > 1).then_some(count);
+        self
+    }
+
+    /// Limits the memory for the emissions and windows of one log entry.
+    #[must_use]
+    pub fn with_entry_bytes_max(mut self, bytes_max: usize) -> MergeStage {
+        self.limit = EntryLimit::new(&self.plan, bytes_max);
         self
     }
 
@@ -200,6 +212,7 @@ impl MergeStage {
         value: Option<&[u8]>,
         out: &mut Vec<Emission>,
     ) -> Result<(), StageError> {
+        self.limit.check(out, 0)?;
         let plan = self.plan.clone();
         let aggregate = match &plan.body {
             Body::Project { .. } => return Ok(()),
@@ -218,7 +231,7 @@ impl MergeStage {
             }
             Partial::Progress(progress) => self.on_progress(aggregate, progress, out)?,
             Partial::Slice { slice, first_window_end, accumulators } => {
-                self.on_slice(aggregate, key.unwrap_or_default(), slice, first_window_end, accumulators)?;
+                self.on_slice(aggregate, key.unwrap_or_default(), slice, first_window_end, accumulators, out)?;
                 if aggregate.emit == Emit::OnTime {
                     self.emit_changed(aggregate, out)?;
                 }
@@ -253,6 +266,7 @@ impl MergeStage {
         slice: Span,
         first_window_end: i64,
         accumulators: Accumulators,
+        out: &[Emission],
     ) -> Result<(), StageError> {
         let (grace_ms, watermark) = (aggregate.grace_ms, self.watermark);
         let MergeState::Slices(slices) = &mut self.state else {
@@ -261,6 +275,8 @@ impl MergeStage {
         let rows = accumulators.row_count;
         self.counts.rows += rows;
         slices.add(aggregate, watermark, key, slice, first_window_end, accumulators)?;
+        let window_bytes = slices.open_windows.len() * WINDOW_BYTES;
+        self.limit.check(out, window_bytes)?;
         for window in slices.slicer.windows(slice) {
             if window.end < first_window_end || window.end.saturating_add(grace_ms) <= watermark {
                 continue;
@@ -273,6 +289,7 @@ impl MergeStage {
             };
             if should_emit {
                 self.changed_groups.push((window, key.into()));
+                self.limit.check(out, window_bytes + self.changed_groups.bytes())?;
             }
         }
         Ok(())
@@ -372,6 +389,7 @@ impl MergeStage {
                     let window = Span { start, end };
                     let keys = slices.keys(aggregate, window)?;
                     self.changed_groups.extend(keys.into_iter().map(|key| (window, key)));
+                    self.limit.check(out, self.changed_groups.bytes())?;
                 }
             }
             MergeState::Sessions(sessions) => self.changed_groups.extend(sessions.fire_ended(watermark)?),

@@ -18,11 +18,7 @@ impl MergeStage {
         // in an aggregation over a table, where an empty group has to be removed.
         let always_emits =
             aggregate.having.is_none() && !aggregate.is_over_table && matches!(self.state, MergeState::Slices(_));
-        let mut changed = std::mem::take(&mut self.changed_groups);
-        // Partials arrive in key order, so the list is usually almost sorted.
-        changed.sort();
-        changed.dedup();
-        for (window, key) in changed {
+        for (window, key) in self.changed_groups.take() {
             if always_emits && out.len() < self.omit_payloads_before {
                 out.push(self.placeholder());
                 continue;
@@ -47,6 +43,7 @@ impl MergeStage {
         is_final: bool,
         out: &mut Vec<Emission>,
     ) -> Result<(), StageError> {
+        self.limit.check(out, 0)?;
         if is_final {
             self.counts.closed += accumulators.row_count;
         }

@@ -20,6 +20,7 @@ use self::retraction::RetractingGroups;
 use leat_protocol::records::RecordRef;
 
 use crate::accumulators::{Argument, InputRow};
+use crate::entry_limit::EntryLimit;
 use crate::panes::{UnsentSlices, WindowAssignment};
 use crate::sessions::Sessions;
 use crate::{Emission, SpillStore, StageError, is_final, side_output, utf8_headers};
@@ -64,6 +65,7 @@ pub struct SourceStage {
     /// fires windows. Valid only while the first element equals `reported_watermark`.
     cached_next_trigger: (i64, i64),
     scratch: Scratch,
+    limit: EntryLimit,
 }
 
 /// Buffers that are reused for each row.
@@ -176,6 +178,7 @@ impl SourceStage {
             next_offset: 0,
             cached_next_trigger: (MIN_TIMESTAMP, MIN_TIMESTAMP),
             scratch: Scratch::default(),
+            limit: EntryLimit::new(&plan, usize::MAX),
             failures: SuppressedFailures::default(),
             partitioner,
             plan,
@@ -183,6 +186,13 @@ impl SourceStage {
             target_partition_count,
             flush_threshold_rows: u64::MAX,
         }
+    }
+
+    /// Limits the memory for the emissions and windows of one log entry.
+    #[must_use]
+    pub fn with_entry_bytes_max(mut self, bytes_max: usize) -> SourceStage {
+        self.limit = EntryLimit::new(&self.plan, bytes_max);
+        self
     }
 
     /// The outcomes of the rows so far.
@@ -367,6 +377,7 @@ impl SourceStage {
         row: &[Value],
         out: &mut Vec<Emission>,
     ) -> Result<(), StageError> {
+        self.limit.check(out, 0)?;
         self.counts.rows += 1;
         let plan = self.plan.clone();
         let time = match self.event_time(&plan, record, row) {

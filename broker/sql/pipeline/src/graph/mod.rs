@@ -16,6 +16,7 @@ mod eval;
 mod local;
 mod operator;
 mod operators;
+mod partitioner;
 pub mod plan;
 mod row;
 #[cfg(test)]

@@ -93,6 +93,12 @@ pub(crate) trait Operator: Debug + Send {
         Progress::min_of(inputs)
     }
 
+    /// After a call that yields in a source stage: a watermark that must follow its output at once,
+    /// ahead of the scan's next flush.
+    fn early_watermark(&self) -> Option<i64> {
+        None
+    }
+
     /// Called after a flush, before a snapshot. Writes cached changes to the store, and any other
     /// state to `out`. Replicas must write the same, whenever they were last restored.
     fn save(&mut self, _state: &mut Store, _out: &mut Vec<u8>) -> Result<(), StageError> {
@@ -150,6 +156,11 @@ pub(crate) struct Setup {
     pub(crate) inputs: Vec<Vec<(String, Type)>>,
     /// For each input, whether it can have retractions.
     pub(crate) is_changing: Vec<bool>,
+    /// If the first input has upserts: the columns that are true for a deletion.
+    pub(crate) deletion_columns: Vec<usize>,
+    /// The fields of [`Graph`](super::plan::Graph) with these names.
+    pub(crate) is_lowered: bool,
+    pub(crate) reconciles_tables: bool,
     /// The index of the stage's partition, and the number of partitions of the output topic.
     pub(crate) partition: i32,
     pub(crate) output_partitions: i32,

@@ -512,7 +512,7 @@ pub struct Output {
     pub time: Option<Expr>,
     /// How timestamps are represented in JSON and DELIMITED.
     pub timestamps: TimestampFormat,
-    /// Which partition a [`Plan`] writes a group's results to. A graph does not use it.
+    /// Which partition a [`Plan`] writes a group's results to. Of graphs, only lowered ones use it.
     pub placement: Placement,
 }
 

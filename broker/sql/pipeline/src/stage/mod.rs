@@ -51,6 +51,12 @@ pub enum StageError {
     /// A group exceeded the capacity of an aggregate.
     #[error(transparent)]
     Overflow(#[from] crate::aggregate::AggregateOverflow),
+    /// A linear stage would exceed this limit.
+    #[error(
+        "the linear engine needs more than {0} bytes of memory for the results of one batch: move the pipeline to the \
+         operator graph with UPGRADE, run the statement anew under rules version 3, or raise leat.memory.bytes"
+    )]
+    EntryTooLarge(usize),
     /// The input is not what the previous stage wrote.
     #[error(transparent)]
     Corrupt(#[from] crate::codec::CorruptState),

@@ -11,6 +11,7 @@ mod catalog;
 mod coerce;
 mod column_namer;
 mod compatible;
+mod engine;
 mod fields;
 mod grouped;
 mod insert;
@@ -53,8 +54,8 @@ pub use schemas::{
     Candidate, ColumnInference, RegisteredSchema, SCHEMA_ID_SETTINGS, SchemaNeed, Subjects, format_name, schema_needs,
 };
 pub use session::{
-    AllowedValues, DialectRules, LATEST_RULES_VERSION, MATERIALIZED_SETTING, QUERY_SETTINGS, RULES_SETTING, SETTINGS,
-    Session,
+    AllowedValues, DialectRules, ENGINE_SETTING, GRAPH_ENGINE, LATEST_RULES_VERSION, MATERIALIZED_SETTING,
+    QUERY_SETTINGS, RULES_SETTING, SETTINGS, Session,
 };
 pub use statement::{compile, compile_until_end};
 pub use view::View;

@@ -27,6 +27,14 @@ pub const RULES_SETTING: &str = "rules";
 /// does not accept it.
 pub const MATERIALIZED_SETTING: &str = "materialized";
 
+/// The setting that the broker stores with a pipeline from feature level 5, as [`GRAPH_ENGINE`], and
+/// gives to every query. Without it, a statement gets the plan of earlier releases. `SET` does not
+/// accept it.
+pub const ENGINE_SETTING: &str = "engine";
+
+/// The only value of [`ENGINE_SETTING`].
+pub const GRAPH_ENGINE: &str = "graph";
+
 /// The settings that affect only queries. They are not stored with other statements.
 pub const QUERY_SETTINGS: [&str; 3] = [PROGRESS_SETTING, RETRACTIONS_SETTING, RUNTIME_MODE_SETTING];
 
@@ -167,14 +175,19 @@ impl Session {
     /// Restores the settings that were stored with a statement; unknown ones are ignored.
     pub fn from_settings(settings: impl IntoIterator<Item = (String, String)>) -> Session {
         let is_known = |name: &str| {
-            name == MATERIALIZED_SETTING || super::SCHEMA_ID_SETTINGS.contains(&name) || allowed_values(name).is_some()
+            [MATERIALIZED_SETTING, ENGINE_SETTING].contains(&name)
+                || super::SCHEMA_ID_SETTINGS.contains(&name)
+                || allowed_values(name).is_some()
         };
         Session { settings: settings.into_iter().filter(|(name, _)| is_known(name)).collect(), now_ms: None }
     }
 
     /// A session with default settings and the latest semantics version.
     pub fn latest() -> Session {
-        Session::from_settings([(RULES_SETTING.to_owned(), LATEST_RULES_VERSION.to_string())])
+        Session::from_settings([
+            (RULES_SETTING.to_owned(), LATEST_RULES_VERSION.to_string()),
+            (ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned()),
+        ])
     }
 
     /// Allows `NOW()`. Only for a query that ends, since the value is a constant.
@@ -200,6 +213,11 @@ impl Session {
     /// Whether queries are planned as graphs: from semantics version 3.
     pub(super) fn has_graphs(&self) -> bool {
         self.rules(Dialect::Flink).version >= 3
+    }
+
+    /// See [`ENGINE_SETTING`].
+    pub(super) fn has_graph_engine(&self) -> bool {
+        self.get(ENGINE_SETTING) == Some(GRAPH_ENGINE)
     }
 
     /// Whether every `SELECT` without `EMIT` is a batch query, also in the Flink dialect.

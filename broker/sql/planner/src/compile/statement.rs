@@ -58,6 +58,14 @@ fn run_compiler(statement: &Statement, compile: impl FnOnce() -> Result<Compiled
 }
 
 fn action(kind: &StatementKind, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
+    let mut compiled = compile_kind(kind, catalog, session)?;
+    if session.has_graph_engine() {
+        super::engine::prefer_graph(&mut compiled.action, &mut compiled.notices);
+    }
+    Ok(compiled)
+}
+
+fn compile_kind(kind: &StatementKind, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
     schemas::check_rules(kind, catalog, session)?;
     let mut notices = Vec::new();
     let action = match kind {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use leat_pipeline::graph::plan::{Aggregate, Graph, JoinMode, Node, NodeKind, Phase, Sink, SinkKey};
-use leat_pipeline::plan::{Column, ColumnOrigin, Source};
+use leat_pipeline::plan::{Column, ColumnOrigin, Placement, Source};
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 
@@ -31,6 +31,9 @@ pub fn check_compatible(old: &Graph, new: &Graph) -> Result<(), Error> {
             facts.push(("the format of the key", format!("{:?}", sink.output.key_encoding())));
         }
     }
+    for (facts, graph) in [(&mut before, old), (&mut after, new)] {
+        facts.push(("the partitioning of the groups", format!("{:?}", placement(graph))));
+    }
     // The general shape comes last, so that a more specific difference is reported.
     let shape = |graph: &Graph| {
         let nodes = graph.nodes.iter().enumerate().filter(|(_, node)| !matches!(node.kind, NodeKind::Calc(_)));
@@ -41,9 +44,16 @@ pub fn check_compatible(old: &Graph, new: &Graph) -> Result<(), Error> {
     };
     match before.iter().zip(&after).find(|(before, after)| before != after) {
         Some((before, after)) if before.0 == after.0 => Err(Error(format!("{} would change", before.0))),
-        None if before.len() == after.len() && shape(old) == shape(new) => Ok(()),
+        None if before.len() == after.len() && shape(old) == shape(new) && old.is_lowered == new.is_lowered => Ok(()),
         _ => Err(Error("the kind of query would change".to_owned())),
     }
+}
+
+/// What decides the partition that has a group's state, if not the hash of its internal key.
+fn placement(graph: &Graph) -> Option<String> {
+    let output = &graph.sink()?.output;
+    let encoding = (output.key_encoding(), output.key_source, output.timestamps);
+    (output.placement == Placement::GroupKey).then(|| format!("{encoding:?}"))
 }
 
 fn skip_calcs(graph: &Graph, mut id: usize) -> usize {
@@ -159,6 +169,7 @@ impl Lineages {
             ("the event time", format!("{time:?}")),
             ("the watermark delay", source.out_of_orderness_ms.to_string()),
             ("the use of only the source's final results", source.final_results_only.to_string()),
+            ("the version of the rules", source.idle_keeps_empty_windows.to_string()),
         ]);
         lineages
     }

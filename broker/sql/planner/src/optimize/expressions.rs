@@ -100,7 +100,7 @@ pub(super) fn map_references(kind: &mut NodeKind, map: &dyn Fn(usize, usize) -> 
         NodeKind::Unnest(unnest) => unnest.arrays.iter_mut().for_each(left),
         NodeKind::Window(window) => left(&mut window.time),
         NodeKind::LateFilter(filter) => left(&mut filter.time),
-        NodeKind::Normalize(normalize) => normalize.key.iter_mut().chain([&mut normalize.deleted]).for_each(left),
+        NodeKind::Normalize(it) => it.key.iter_mut().chain([&mut it.deleted]).chain(&mut it.timestamp).for_each(left),
         NodeKind::Materialize { key } => key.iter_mut().for_each(left),
         NodeKind::Sort(order) => order.iter_mut().map(|key| &mut key.column).for_each(left),
         NodeKind::Aggregate(aggregate) => {

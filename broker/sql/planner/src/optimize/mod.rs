@@ -16,6 +16,7 @@ mod fields;
 mod filters;
 mod fuse;
 mod keys;
+mod lower;
 mod order;
 mod prune;
 mod share;
@@ -29,6 +30,8 @@ use leat_pipeline::graph::plan::{Graph, NODES_MAX, NodeKind};
 pub use self::compatible::check_compatible;
 pub use self::explain::{explain, operator_name};
 pub use self::keys::unique_keys;
+pub use self::lower::lower;
+pub(crate) use self::lower::lower_query;
 pub use self::stored::{decode, encode};
 
 /// Why a graph cannot be planned, stored or continued.

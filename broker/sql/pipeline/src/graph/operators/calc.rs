@@ -2,10 +2,11 @@
 
 use leat_values::expr::{EvalError, SuppressedFailures};
 
+use crate::codec::{CorruptState, tag};
 use crate::graph::eval::Projection;
-use crate::graph::operator::{Context, Operator, Step, StepResult};
+use crate::graph::operator::{Context, Operator, Setup, Step, StepResult};
 use crate::graph::plan::Calc;
-use crate::graph::row::Batch;
+use crate::graph::row::{Batch, Meta, Row};
 use crate::graph::side_outputs::Cause;
 
 /// Expressions can be arbitrarily slow, so a short run evaluates no more rows than this.
@@ -15,6 +16,8 @@ const SHORT_RUN_ROWS: usize = 64;
 struct CalcOperator {
     projection: Projection,
     failures: SuppressedFailures,
+    /// If a rejected upsert deletes its key: the input columns that mark a deletion.
+    deletion_columns: Vec<usize>,
     /// The next input row. A projection can make rows much larger, so it yields too.
     next_row: usize,
     call_rows_max: usize,
@@ -23,15 +26,35 @@ struct CalcOperator {
     unfinished: Option<Batch>,
 }
 
-pub(super) fn build(calc: &Calc) -> Box<dyn Operator> {
+pub(super) fn build(calc: &Calc, setup: &Setup) -> Box<dyn Operator> {
     Box::new(CalcOperator {
         projection: Projection::new(&calc.filters, &calc.projection),
         failures: SuppressedFailures::default(),
+        deletion_columns: if setup.reconciles_tables { setup.deletion_columns.clone() } else { Vec::new() },
         next_row: 0,
         call_rows_max: usize::MAX,
         arity: calc.projection.len(),
         unfinished: None,
     })
+}
+
+impl CalcOperator {
+    /// Passes a rejected upsert on as a deletion, so that the previous row of its key does not stay.
+    #[cold]
+    fn emit_deletion(&mut self, row: Row<'_>, meta: &Meta, out: &mut Batch) -> Result<(), CorruptState> {
+        if self.deletion_columns.is_empty() {
+            return Ok(());
+        }
+        let mut deletion = Batch::new(row.arity());
+        for column in 0..row.arity() {
+            deletion.push_field(if self.deletion_columns.contains(&column) { &[tag::TRUE] } else { row.field(column) });
+        }
+        match self.projection.apply(deletion.pending(), &self.failures, out) {
+            Ok(true) => out.finish_row(*meta)?,
+            Ok(false) | Err(_) => out.discard_row(),
+        }
+        Ok(())
+    }
 }
 
 impl Operator for CalcOperator {
@@ -61,6 +84,7 @@ impl Operator for CalcOperator {
                     cx.out.discard_row();
                     cx.counts.rejected += added;
                     cx.side.push(port, row, meta, Cause::Rejected(reason));
+                    self.emit_deletion(row, meta, cx.out)?;
                 }
             }
             if self.failures.take() {

@@ -34,7 +34,7 @@ pub(crate) type Built = Result<Box<dyn Operator>, PlanError>;
 pub(crate) fn build(kind: &NodeKind, setup: &Setup) -> Built {
     match kind {
         NodeKind::Scan(_) | NodeKind::Exchange(_) => Err(PlanError::Invalid("a scan or exchange is inside a stage")),
-        NodeKind::Calc(calc) => Ok(calc::build(calc)),
+        NodeKind::Calc(calc) => Ok(calc::build(calc, setup)),
         NodeKind::Unnest(unnest) => Ok(unnest::build(unnest)),
         NodeKind::Window(assignment) => window::build(assignment),
         NodeKind::Union => Ok(Box::new(union::Union)),

@@ -19,7 +19,7 @@ struct NormalizeOperator {
 }
 
 pub(super) fn build(plan: &Normalize, setup: &Setup) -> Built {
-    let (plan, table, order) = (plan.clone(), setup.table(0), UpsertOrder::new(setup.table(1)));
+    let (plan, table, order) = (plan.clone(), setup.table(0), UpsertOrder::new(setup, 1));
     let rows = RowLoop::default().prefetching(&plan.key, &[table]);
     Ok(Box::new(NormalizeOperator { plan, table, rows, key: Vec::new(), value: Vec::new(), order }))
 }
@@ -33,20 +33,26 @@ impl Operator for NormalizeOperator {
             let has_previous = cx.state.get(group, &[], &mut self.value)?;
             let mut previous = Reader::new(&self.value);
             let current = has_previous.then(|| Version::decode(&mut previous)).transpose()?;
-            let (version, is_added) = (Version::of(&meta), !row.is_true(self.plan.deleted));
-            if !cx.inputs[0].is_loaded && !self.order.is_latest(cx.state, &self.key, current, (version, !is_added))? {
+            let time = self.plan.timestamp.and_then(|column| row.int(column)).unwrap_or(meta.time);
+            let (version, is_added) = (Version::of(&Meta { time, ..meta }), !row.is_true(self.plan.deleted));
+            if self.order.applies(cx.inputs[0])
+                && !self.order.is_latest(cx.state, &self.key, current, (version, !is_added))?
+            {
                 cx.counts.freed[0] += meta.weight.unsigned_abs();
                 return Ok(Step::Done);
             }
-            if has_previous {
+            let keeps_upserts = self.plan.keeps_upserts;
+            if has_previous && !keeps_upserts {
                 cx.out.push_encoded(previous.take(previous.remaining())?)?;
                 cx.out.finish_row(Meta { weight: -1, ..meta })?;
             }
-            if is_added {
+            if is_added || keeps_upserts {
                 cx.out.push_row(row, Meta { weight: 1, ..meta })?;
+            }
+            if is_added {
                 self.value.clear();
                 version.encode(&mut self.value);
-                self.value.extend_from_slice(row.bytes());
+                self.value.extend_from_slice(if keeps_upserts { &[] } else { row.bytes() });
                 cx.state.put(group, &[], &self.value)?;
             } else if has_previous {
                 cx.state.delete(group, &[])?;
@@ -75,7 +81,7 @@ mod tests {
     fn an_upsert_retracts_the_previous_row_of_its_key() {
         for_seeds(32, |random| {
             let mut run = Replicas::new(
-                NodeKind::Normalize(Normalize { key: vec![0], deleted: 2, counts_copies: false }),
+                NodeKind::Normalize(Normalize { key: vec![0], deleted: 2, ..Normalize::default() }),
                 &[(3, false)],
                 3,
             );
@@ -98,7 +104,7 @@ mod tests {
     /// The rows that are left after upserts of one key, each as partition, time and value.
     fn last_rows(upserts: &[(i32, i64, Option<i64>)], is_loaded: bool) -> Vec<Value> {
         let types = [Type::BigInt, Type::BigInt, Type::Boolean];
-        let kind = NodeKind::Normalize(Normalize { key: vec![0], deleted: 2, counts_copies: false });
+        let kind = NodeKind::Normalize(Normalize { key: vec![0], deleted: 2, ..Normalize::default() });
         let (mut driver, mut rows) = (Driver::new(kind, &[(&types, false)], &types), Vec::new());
         driver.progress(0, Progress { is_loaded, ..Progress::START });
         for &(partition, time, value) in upserts {

@@ -13,6 +13,7 @@ mod range;
 mod rank;
 mod sink;
 mod time;
+mod upserts;
 
 pub use self::aggregate::{Aggregate, AggregateWindow, Over, Phase};
 pub use self::join::{Expiry, Interval, Join, JoinKind, JoinMode, Lookup, Temporal, Wait};
@@ -50,6 +51,14 @@ pub struct Graph {
     /// The graph is that of a batch query: its scans have no watermark until they end.
     #[serde(skip)]
     pub is_batch: bool,
+    /// The graph stands for a linear plan, and writes its records: it follows [`Output::placement`],
+    /// fires and closes windows between the same rows, and writes every update and every side row.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_lowered: bool,
+    /// A table's rows are those of a pull query: of a key's upserts in different partitions the later
+    /// one wins at any time, and an upsert that is rejected deletes its key.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reconciles_tables: bool,
     #[serde(default, skip_serializing_if = "Limits::is_default")]
     pub limits: Limits,
 }
@@ -135,12 +144,13 @@ impl Graph {
         for node in &self.nodes {
             let any_input = node.inputs.iter().any(|&input| changing[input]);
             changing.push(match &node.kind {
-                NodeKind::Normalize(_) | NodeKind::Materialize { .. } => true,
+                NodeKind::Normalize(normalize) => !normalize.keeps_upserts,
+                NodeKind::Materialize { .. } => true,
                 NodeKind::Aggregate(aggregate) => match (&aggregate.phase, &aggregate.window) {
                     (Phase::Partial, _) => false,
                     _ if aggregate.is_batch => false,
                     (_, Some(window)) => window.emit != Emit::Final || window.retention_ms.is_some(),
-                    (_, None) => aggregate.has_changing_input || !aggregate.calls.is_empty(),
+                    (_, None) => aggregate.has_changing_input || !aggregate.calls.is_empty() || self.is_lowered,
                 },
                 NodeKind::Sort(_) => false,
                 NodeKind::Rank(rank) => rank.mode == RankMode::Changes,

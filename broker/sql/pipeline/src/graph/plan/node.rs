@@ -65,6 +65,9 @@ pub struct Scan {
     /// Whether a row beyond the source's `max_future_ms` is rejected. If not, it passes but does
     /// not advance the watermark. The optimizer sets this if an operator waits for event time.
     pub rejects_future: bool,
+    /// A row advances the watermark only if this condition over the source's columns is true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub watermark_filter: Option<Expr>,
 }
 
 /// Filters and projects. A row for which an expression fails is rejected; `Expr::OrNull` gives null
@@ -117,7 +120,7 @@ pub enum Distribution {
 /// Turns append-only upserts into changes: a row retracts the previous row of its key, and is added
 /// unless it is a deletion. Both have the time of the upsert. An upsert that changes nothing is
 /// still emitted.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Normalize {
     pub key: Vec<usize>,
     /// A BOOLEAN column that is true for a deletion.
@@ -126,4 +129,11 @@ pub struct Normalize {
     /// there is any.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub counts_copies: bool,
+    /// The output stays upserts, without those that another partition has superseded. No row is stored.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_upserts: bool,
+    /// The column of the record's timestamp, which orders the upserts of different partitions; `None`
+    /// uses the time of the upsert.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timestamp: Option<usize>,
 }

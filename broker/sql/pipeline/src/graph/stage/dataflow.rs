@@ -68,7 +68,7 @@ pub(super) struct Dataflow {
 impl Dataflow {
     pub(super) fn new(config: &StageConfig) -> Result<Dataflow, PlanError> {
         let (graph, mut vertices) = (&config.graph, Vec::<Vertex>::new());
-        let changing = graph.changing();
+        let (changing, deletion_columns) = (graph.changing(), graph.deletion_columns());
         for (id, node) in graph.nodes.iter().enumerate() {
             let is_local = node.stage == config.stage;
             match &node.kind {
@@ -78,7 +78,7 @@ impl Dataflow {
                 NodeKind::Exchange(distribution) => {
                     for (port, &input) in node.inputs.iter().enumerate() {
                         if graph.nodes[input].stage == config.stage {
-                            let sender = Box::new(Sender::new(config, id, port, distribution));
+                            let sender = Box::new(Sender::new(config, id, port, distribution)?);
                             let vertex = Vertex { sent_port: Some(port), ..Vertex::new(config, id, Some(sender), 1) };
                             connect(&mut vertices, vertex, &[input])?;
                         }
@@ -89,6 +89,9 @@ impl Dataflow {
                         slot: graph.slot(id),
                         inputs: node.inputs.iter().map(|&input| graph.nodes[input].columns.clone()).collect(),
                         is_changing: node.inputs.iter().map(|&input| changing[input]).collect(),
+                        deletion_columns: node.inputs.first().map_or_else(Vec::new, |&it| deletion_columns[it].clone()),
+                        is_lowered: graph.is_lowered,
+                        reconciles_tables: graph.reconciles_tables,
                         partition: config.partition,
                         output_partitions: config.output_partitions,
                         schemas: config.schemas.clone(),
@@ -185,7 +188,11 @@ impl Dataflow {
             None => Step::Done,
         };
         let finished = if step == Step::Done { events.pop_front() } else { None };
-        let progress = matches!(finished, Some(Event::Progress(..))).then(|| operator.output_progress(inputs));
+        let progress = match finished {
+            Some(Event::Progress(..)) => Some(operator.output_progress(inputs)),
+            Some(_) => None,
+            None => operator.early_watermark().map(|watermark| Progress { watermark, ..Progress::min_of(inputs) }),
+        };
         self.send_rows(index, out);
         if let Some(progress) = progress {
             self.send_progress(index, progress);

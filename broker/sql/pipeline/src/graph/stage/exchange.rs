@@ -7,11 +7,12 @@ use leat_state::Store;
 
 use super::StageConfig;
 use super::message::{self, Body, Channel};
+use crate::PlanError;
 use crate::codec::Reader;
 use crate::graph::operator::{Context, Flush, Operator, Progress, Step, StepResult};
+use crate::graph::partitioner::Partitioner;
 use crate::graph::plan::{Distribution, Layout, NodeId, StageKind};
 use crate::graph::row::Batch;
-use crate::partition;
 use crate::stage::{Emission, StageError, Target};
 use crate::time::MIN_TIMESTAMP;
 
@@ -75,6 +76,7 @@ struct Buffer {
 pub(super) struct Sender {
     route: Route,
     distribution: Distribution,
+    partitioner: Partitioner,
     /// What precedes the rows in a record.
     header: Vec<u8>,
     buffers: Vec<Buffer>,
@@ -86,9 +88,15 @@ pub(super) struct Sender {
 }
 
 impl Sender {
-    pub(super) fn new(config: &StageConfig, exchange: NodeId, port: usize, distribution: &Distribution) -> Sender {
+    pub(super) fn new(
+        config: &StageConfig,
+        exchange: NodeId,
+        port: usize,
+        distribution: &Distribution,
+    ) -> Result<Sender, PlanError> {
         let route = Route::new(config, exchange, port);
-        Sender {
+        Ok(Sender {
+            partitioner: Partitioner::new(&config.graph, &config.schemas)?,
             distribution: distribution.clone(),
             header: route.channel.encode(Body::Rows(&[])),
             buffers: vec![Buffer::default(); route.targets.len().max(1)],
@@ -97,7 +105,7 @@ impl Sender {
             sends_loaded: config.graph.needs_loaded(exchange),
             sent: Progress::START,
             route,
-        }
+        })
     }
 
     fn send(&mut self, index: usize, out: &mut Vec<Emission>) {
@@ -123,7 +131,7 @@ impl Operator for Sender {
         for (row, meta) in rows.iter() {
             let index = match &self.distribution {
                 Distribution::Hash(columns) if count > 1 => {
-                    partition::for_key(row.key_in(columns, &mut self.key), count as i32) as usize
+                    self.partitioner.partition(row.key_in(columns, &mut self.key), count as i32) as usize
                 }
                 _ => self.route.channel.partition % count,
             };

@@ -359,7 +359,10 @@ impl GraphStage {
 /// The side topic's record for a row that has no record of its own: the row as JSON.
 fn side_emission(graph: &Graph, node: NodeId, side_row: SideRow) -> Result<Emission, CorruptState> {
     let input = graph.nodes[node].inputs.get(side_row.port).ok_or(CorruptState("a row has no input"))?;
-    let columns: &[(String, Type)] = &graph.nodes[*input].columns;
+    let mut columns: &[(String, Type)] = &graph.nodes[*input].columns;
+    if let Some(sink) = graph.sink().filter(|_| graph.is_lowered && node + 1 == graph.nodes.len()) {
+        columns = columns.get(..sink.key.columns().len() + sink.value.len()).unwrap_or(columns);
+    }
     let (mut reader, mut value) = (Reader::new(&side_row.row), Vec::new());
     let values: Vec<Value> = columns.iter().map(|_| reader.value()).collect::<Result<_, _>>()?;
     let timestamps = graph.sink().map_or(TimestampFormat::Sql, |sink| sink.output.timestamps);

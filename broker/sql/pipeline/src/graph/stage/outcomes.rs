@@ -19,6 +19,8 @@ struct Flags {
 #[derive(Debug)]
 pub(super) struct Outcomes {
     partition: i32,
+    /// A record goes to a side topic once for each of its rows, instead of at most once.
+    reports_each_row: bool,
     /// The records, positioned at the first of them, and the first offset that counts.
     records: Option<(RecordIter, i64)>,
     flags: Vec<Flags>,
@@ -28,8 +30,15 @@ pub(super) struct Outcomes {
 }
 
 impl Outcomes {
-    pub(super) fn new(partition: i32) -> Outcomes {
-        Outcomes { partition, records: None, flags: Vec::new(), reports: Vec::new(), counts: SourceCounts::default() }
+    pub(super) fn new(partition: i32, reports_each_row: bool) -> Outcomes {
+        Outcomes {
+            partition,
+            reports_each_row,
+            records: None,
+            flags: Vec::new(),
+            reports: Vec::new(),
+            counts: SourceCounts::default(),
+        }
     }
 
     pub(super) fn start(&mut self, records: RecordIter, first_offset: i64) {
@@ -71,8 +80,7 @@ impl Outcomes {
         self.flags.get_mut(usize::from(record)).map(update);
     }
 
-    /// Counts the records, and writes each to a side topic at most once, however many of its rows
-    /// were reported.
+    /// Counts the records, and writes those that were reported to the side topics.
     pub(super) fn settle(&mut self, out: &mut Vec<Emission>) {
         let Some((records, first_offset)) = self.records.take() else { return };
         let counts = &mut self.counts;
@@ -90,7 +98,9 @@ impl Outcomes {
 
         self.reports.sort_by_key(|(record, cause)| (*record, matches!(cause, Cause::Late { .. })));
         self.reports.dedup_by(|later, (record, cause)| {
-            let is_same = later.0 == *record && std::mem::discriminant(&later.1) == std::mem::discriminant(cause);
+            let is_same = !self.reports_each_row
+                && later.0 == *record
+                && std::mem::discriminant(&later.1) == std::mem::discriminant(cause);
             if let (true, Cause::Late { windows, .. }, Cause::Late { windows: more, .. }) = (is_same, cause, &later.1) {
                 windows.extend(more);
             }

@@ -55,6 +55,7 @@ pub(super) struct ScanInput {
     partition: i32,
     decoder: RowDecoder,
     event_time: Option<Evaluator>,
+    watermark_filter: Option<Evaluator>,
     reads_tombstones: bool,
     policy: WatermarkPolicy,
     clock: WatermarkGenerator,
@@ -91,6 +92,7 @@ impl ScanInput {
             partition: config.partition,
             decoder: RowDecoder::new(source, &config.schemas, config.partition, config.scalar_json)?,
             event_time: source.event_time.as_ref().map(Evaluator::new),
+            watermark_filter: scan.watermark_filter.as_ref().map(Evaluator::new),
             // A change event says what it deletes; the tombstone after it only serves compaction.
             reads_tombstones: source.schemas.envelope.is_none()
                 && source.columns.iter().any(|column| column.origin == ColumnOrigin::IsTombstone),
@@ -99,7 +101,7 @@ impl ScanInput {
                 idle_timeout_ms: source.idle_timeout_ms,
                 max_future_ms: source.max_future_ms,
                 upstream_watermark: source.watermark_from_writer || graph.is_batch,
-                idle_keeps_empty_windows: true,
+                idle_keeps_empty_windows: source.idle_keeps_empty_windows || !graph.is_lowered,
             },
             clock: WatermarkGenerator::new(config.wall_ms),
             is_loaded: false,
@@ -110,7 +112,7 @@ impl ScanInput {
             savepoint: 0,
             work: Work::Idle,
             awaiting_offset: None,
-            outcomes: Outcomes::new(config.partition),
+            outcomes: Outcomes::new(config.partition, graph.is_lowered),
         })
     }
 
@@ -260,9 +262,7 @@ impl ScanInput {
             };
             match decoded {
                 Ok((time, change)) => {
-                    let position = RowPosition { partition: self.partition, offset: record.offset, element: 0 };
-                    let arrival = ArrivalOrder { max_event_time: self.clock.max_event_time().max(time), position };
-                    let meta = Meta { weight: 1, time, arrival, watermark, record: Some(index) };
+                    let meta = self.meta(&record, index, time, watermark);
                     match change {
                         None => batch.finish_row(meta)?,
                         Some(change) => push_change(&change, meta, &mut batch)?,
@@ -275,11 +275,32 @@ impl ScanInput {
                     let is_first_scan = self.graph.nodes[self.node].stage == 0;
                     let reason = if is_first_scan { reason } else { format!("{}: {reason}", self.scan.source.name) };
                     self.outcomes.report(index, Cause::Rejected(reason));
+                    if let Some(time) = self.decode_as_deletion(&record, &mut batch) {
+                        batch.finish_row(self.meta(&record, index, time, watermark))?;
+                    }
                 }
             }
         }
         dataflow.send_rows(VERTEX, batch);
         Ok(has_read)
+    }
+
+    #[inline]
+    fn meta(&self, record: &RecordRef<'_>, index: u16, time: i64, watermark: i64) -> Meta {
+        let position = RowPosition { partition: self.partition, offset: record.offset, element: 0 };
+        let arrival = ArrivalOrder { max_event_time: self.clock.max_event_time().max(time), position };
+        Meta { weight: 1, time, arrival, watermark, record: Some(index) }
+    }
+
+    /// A rejected record of a table still replaces the row of its key, as it does in compaction.
+    #[cold]
+    fn decode_as_deletion(&mut self, record: &RecordRef<'_>, batch: &mut Batch) -> Option<i64> {
+        self.scan.source.deletion_column().filter(|_| self.graph.reconciles_tables && self.reads_tombstones)?;
+        let timestamp = self.timestamp(record);
+        let decoded = self.decoder.decode(&RecordRef { value: None, ..*record }, timestamp, batch);
+        decoded.inspect_err(|_| batch.discard_row()).ok()?;
+        batch.push_int(timestamp);
+        Some(timestamp)
     }
 
     /// Whether a record is no row, and does not advance the watermark either.
@@ -302,7 +323,8 @@ impl ScanInput {
                 time.ok_or_else(|| DecodeError("the event time is null".to_owned()))?
             }
         };
-        self.observe(record, time)?;
+        let passes = |it: &Evaluator| it.is_true(batch.pending(), &SuppressedFailures::default()).unwrap_or(false);
+        self.observe(record, time, self.watermark_filter.as_ref().is_none_or(passes))?;
         batch.push_int(time);
         Ok(time)
     }
@@ -324,7 +346,7 @@ impl ScanInput {
                 None => return Ok((timestamp, change)),
             },
         };
-        self.observe(record, time)?;
+        self.observe(record, time, true)?;
         Ok((time, change))
     }
 
@@ -338,7 +360,7 @@ impl ScanInput {
 
     /// Checks the event time of a record, and advances the watermark.
     #[inline(always)]
-    fn observe(&mut self, record: &RecordRef<'_>, time: i64) -> Result<(), DecodeError> {
+    fn observe(&mut self, record: &RecordRef<'_>, time: i64, advances: bool) -> Result<(), DecodeError> {
         if self.scan.source.min_event_time_ms.is_some_and(|earliest| time < earliest) && record.value.is_some() {
             return Err(DecodeError(format!("the event time {time} is before 1970")));
         }
@@ -346,7 +368,7 @@ impl ScanInput {
             if self.scan.rejects_future {
                 return Err(DecodeError(format!("the event time {time} is too far ahead of {}", self.clock.wall_ms())));
             }
-        } else if record.value.is_some() || self.event_time.is_none() {
+        } else if advances && (record.value.is_some() || self.event_time.is_none()) {
             // A tombstone has no time column, and its timestamp may be far ahead of the event times.
             self.clock.observe(time, &self.policy);
         }

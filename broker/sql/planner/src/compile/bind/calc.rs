@@ -148,15 +148,29 @@ impl Binder<'_> {
 
     /// See [`Normalize::counts_copies`].
     pub(super) fn add_normalize(&mut self, relation: Relation, counts_copies: bool) -> Result<Relation, Error> {
-        let (Some(key), Some(deleted)) = (relation.upsert_key.clone(), relation.deleted) else { return Ok(relation) };
-        let columns = self.columns(relation.node).to_vec();
-        let node =
-            self.add(NodeKind::Normalize(Normalize { key, deleted, counts_copies }), vec![relation.node], columns)?;
+        let Some(node) = self.push_normalize(&relation, Normalize { counts_copies, ..Normalize::default() })? else {
+            return Ok(relation);
+        };
         // Without key columns, only the bytes of the record key identify a row.
         let source_key = relation.record.source_key.filter(|_| relation.record.key.is_empty());
         let mut changes = relation.subset(node, Time::default());
         changes.record.source_key = source_key;
         Ok(changes)
+    }
+
+    /// Drops the upserts of a table that a later one in another partition has superseded.
+    pub(super) fn reconcile(&mut self, relation: Relation) -> Result<Relation, Error> {
+        let node = self.push_normalize(&relation, Normalize { keeps_upserts: true, ..Normalize::default() })?;
+        Ok(Relation { node: node.unwrap_or(relation.node), ..relation })
+    }
+
+    /// Adds a node with these options, if the rows are upserts.
+    fn push_normalize(&mut self, relation: &Relation, options: Normalize) -> Result<Option<usize>, Error> {
+        let (Some(key), Some(deleted)) = (relation.upsert_key.clone(), relation.deleted) else { return Ok(None) };
+        let is_ordered = self.session.has_graph_engine() && !options.counts_copies;
+        let timestamp = self.scans[relation.scan].record_time().filter(|_| is_ordered);
+        let kind = NodeKind::Normalize(Normalize { key, deleted, timestamp, ..options });
+        self.add(kind, vec![relation.node], self.columns(relation.node).to_vec()).map(Some)
     }
 
     /// Like [`Binder::normalize`], but where changes are refused, a windowed table is read as the

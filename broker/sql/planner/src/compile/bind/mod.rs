@@ -213,12 +213,15 @@ impl<'a> Binder<'a> {
             }
         }
         let graph = crate::optimize::optimize(self.graph).map_err(|error| Error::at(STATEMENT, error.0))?;
-        Ok((Graph { is_batch: self.is_batch, ..graph }, self.notices))
+        Ok((
+            Graph { is_batch: self.is_batch, reconciles_tables: self.session.has_graph_engine(), ..graph },
+            self.notices,
+        ))
     }
 }
 
 /// Whether a query is a plain window: one aggregation by windows directly over a stream, or over
-/// the final results of a windowed table. It runs as a linear plan, which is faster than a graph.
+/// the final results of a windowed table. It is lowered from its linear plan, which keeps its records.
 pub(super) fn is_plain_window(query: &Query, catalog: &Catalog, session: &Session) -> bool {
     let Some(source) = check::flat_source(query, catalog) else { return false };
     let is_append_only = source.kind == SourceKind::Stream || source.has_final_results();

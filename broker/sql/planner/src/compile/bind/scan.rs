@@ -64,6 +64,11 @@ impl ScanSite {
         (self.source.event_time, self.source.min_event_time_ms) = (None, None);
     }
 
+    /// The column of the record's timestamp, unless that is the time of the rows.
+    pub(super) fn record_time(&self) -> Option<usize> {
+        self.source.event_time.as_ref().map(|_| self.definition.columns.len() + RECORD_TIME)
+    }
+
     /// Whether the definition has `WATERMARK FOR`, or inherits it.
     pub(super) fn declares_watermark(&self) -> bool {
         self.definition.dialect.follows_flink() && self.definition.time_column.is_some()
@@ -107,7 +112,7 @@ impl ScanSite {
         columns.extend([time_column.clone(), declared_column.unwrap_or(time_column.clone())]);
         let read = source.columns.iter().map(|column| (column.name.clone(), column.data_type.clone()));
         let scan_columns = read.chain([time_column]).collect();
-        let scan = NodeKind::Scan(Box::new(Scan { source, rejects_future: false }));
+        let scan = NodeKind::Scan(Box::new(Scan { source, rejects_future: false, watermark_filter: None }));
         let calc = NodeKind::Calc(Calc { filters: Vec::new(), projection });
         [Node::new(scan, Vec::new(), scan_columns), Node::new(calc, vec![self.node], columns)]
     }

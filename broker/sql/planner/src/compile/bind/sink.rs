@@ -92,10 +92,15 @@ impl Binder<'_> {
     pub(super) fn write(&mut self, selection: Selection, mut output: Output) -> Result<(), Error> {
         let time_field = selection.time_field();
         let Selection { mut relation, fields, .. } = selection;
-        let (mut key, value) = (fields.key, fields.value);
+        let (mut key, mut value) = (fields.key, fields.value);
         // A change event has the row that is deleted.
         if !keeps_upsert_key(&relation, &key) || output.schemas.envelope.is_some() {
             relation = self.normalize(relation)?;
+        } else if relation.upsert_key.is_some() && self.session.has_graph_engine() {
+            // Only before the exchange can a failing row be rejected with its record.
+            let columns = self.append(&mut relation, &value)?;
+            value.iter_mut().zip(columns).for_each(|(field, column)| field.expr = Expr::Column(column));
+            relation = self.reconcile(relation)?;
         }
         self.compute_tombstone_key(&mut relation, &mut key)?;
         let key_count = key.len();
@@ -200,7 +205,7 @@ impl Binder<'_> {
     }
 }
 
-/// Whether a table's upserts identify the same rows in the sink, so that they need no state.
+/// Whether a table's upserts identify the same rows in the sink, so that no row needs to be stored.
 fn keeps_upsert_key(relation: &Relation, key: &[Field]) -> bool {
     let Some(upsert_key) = &relation.upsert_key else { return true };
     let columns: Option<Vec<usize>> = match key {

@@ -5,7 +5,7 @@ use super::ignored::ignored_wrongly;
 use super::{compile_as_released, plan_view, query_of};
 use crate::compile::bind::expressions;
 use crate::compile::typer::location_of;
-use crate::compile::{Action, Catalog, Definition, MATERIALIZED_SETTING, Session, SourceKind, compile};
+use crate::compile::{Action, Catalog, Definition, ENGINE_SETTING, MATERIALIZED_SETTING, Session, SourceKind, compile};
 use crate::sql::walk::{find_all, function_name, item_expr, operands};
 use crate::sql::{ColumnOrigin, Query, Statement, StatementKind, parse_type_name};
 use leat_pipeline::graph::plan::{JoinMode, NodeKind, SinkField, SinkKey};
@@ -26,7 +26,9 @@ pub fn differences(
     session: &Session,
     partition_count: &dyn Fn(&str) -> Option<i32>,
 ) -> Vec<String> {
-    let released = || compile_as_released(statement, catalog, session);
+    let mut linear = session.clone();
+    linear.set(ENGINE_SETTING, None);
+    let released = || compile_as_released(statement, catalog, &linear);
     match (&statement.kind, action) {
         (StatementKind::Explain(statement), Action::Explain(compiled)) => {
             differences(statement, &compiled.action, catalog, session, partition_count)

@@ -14,6 +14,7 @@ use crate::graph::NodeCounts;
 use crate::graph::operator::{Context, Flush, Operator, Progress, Setup, Step, StepResult};
 use crate::graph::plan::{Aggregate, Limits};
 use crate::graph::row::Batch;
+use crate::plan::Emit;
 use crate::stage::StageError;
 use crate::window::GLOBAL_WINDOW;
 
@@ -26,6 +27,8 @@ pub(super) struct FinalPhase {
     limits: Limits,
     groups: Groups,
     due: Deadline,
+    /// Each late row of `EMIT ON TIME` gives a result of its own.
+    applies_each_partial: bool,
     /// Where to continue after yielding.
     next_row: usize,
     is_applying: bool,
@@ -35,6 +38,7 @@ impl FinalPhase {
     pub(super) fn new(plan: &Aggregate, setup: &Setup) -> Result<FinalPhase, PlanError> {
         let groups = Groups::new(plan, setup)?;
         Ok(FinalPhase {
+            applies_each_partial: setup.is_lowered && groups.windowing.emit == Emit::OnTime,
             pending: Pending::default(),
             limits: setup.limits,
             groups,
@@ -110,7 +114,7 @@ impl Operator for FinalPhase {
             self.next_row += 1;
             let header = self.pending.push(row, meta)?;
             self.route(header, cx.counts)?;
-            self.is_applying = self.pending.is_full(&self.limits);
+            self.is_applying = self.applies_each_partial || self.pending.is_full(&self.limits);
         }
     }
 

@@ -40,7 +40,7 @@ pub(super) fn build(plan: &Aggregate, setup: &Setup) -> Built {
     }
     match plan.phase {
         Phase::Complete => Err(PlanError::Invalid("an aggregation is not split into phases")),
-        Phase::Partial => Ok(Box::new(PartialPhase::new(plan, setup.limits)?)),
+        Phase::Partial => Ok(Box::new(PartialPhase::new(plan, setup)?)),
         Phase::Final => Ok(Box::new(FinalPhase::new(plan, setup)?)),
     }
 }

@@ -28,8 +28,9 @@ impl OpenSessions {
     }
 
     /// Adds the session that a row would form alone. Returns false if the row is late: neither that
-    /// session nor one that it touches ends after `closed_until`.
-    pub(super) fn add(&mut self, key: &[u8], mut session: Span, closed_until: i64) -> bool {
+    /// session nor one that it touches ends after `closed_until`. Closed sessions that end after
+    /// `pruned_until` are kept.
+    pub(super) fn add(&mut self, key: &[u8], mut session: Span, closed_until: i64, pruned_until: i64) -> bool {
         match self.keys.get_mut(key) {
             Some(sessions) => {
                 let first = sessions.partition_point(|other| other.end < session.start || other.end <= closed_until);
@@ -51,9 +52,15 @@ impl OpenSessions {
             }
         }
         if self.bytes >= (2 * self.bytes_after_pruning).clamp(PRUNE_BYTES_MIN, BYTES_MAX) {
-            self.prune(closed_until);
+            self.prune(pruned_until);
         }
         true
+    }
+
+    /// Whether a session of the key ends within these times.
+    pub(super) fn any_ends(&self, key: &[u8], from: i64, to: i64) -> bool {
+        let sessions = self.keys.get(key).map_or(&[][..], Vec::as_slice);
+        sessions.get(sessions.partition_point(|session| session.end < from)).is_some_and(|session| session.end <= to)
     }
 
     fn prune(&mut self, closed_until: i64) {

@@ -11,10 +11,11 @@ use super::open_sessions::OpenSessions;
 use super::windowing::{Shape, Windowing};
 use crate::PlanError;
 use crate::codec::{Reader, put_int};
-use crate::graph::operator::{Context, Flush, Operator, Step, StepResult};
-use crate::graph::plan::{Aggregate, Limits};
+use crate::graph::operator::{Context, Flush, Operator, Setup, Step, StepResult};
+use crate::graph::plan::Aggregate;
 use crate::graph::row::{Batch, Meta, Row};
 use crate::graph::side_outputs::Cause;
+use crate::plan::Emit;
 use crate::stage::StageError;
 use crate::window::{Span, WindowRange, floor};
 
@@ -28,6 +29,10 @@ pub(super) struct PartialPhase {
     late_windows_max: u64,
     /// No row is late, and the buffer is emitted only when it is full or the input ends.
     is_batch: bool,
+    /// Windows fire and close between the same rows, wherever the flushes are.
+    has_exact_triggers: bool,
+    /// The watermark that was sent ahead of the next row.
+    early_watermark: Option<i64>,
     /// No buffered row affects a window that ends before this time.
     first_end: i64,
     sessions: OpenSessions,
@@ -40,15 +45,17 @@ pub(super) struct PartialPhase {
 }
 
 impl PartialPhase {
-    pub(super) fn new(plan: &Aggregate, limits: Limits) -> Result<PartialPhase, PlanError> {
+    pub(super) fn new(plan: &Aggregate, setup: &Setup) -> Result<PartialPhase, PlanError> {
         Ok(PartialPhase {
             keys: plan.keys.clone(),
             time: plan.window.as_ref().map_or(0, |window| window.time),
             windowing: Windowing::new(plan.window.as_ref())?,
             arguments: Arguments::new(&plan.calls),
-            buffer: Buffer::new(Calls::new(&plan.calls)?, plan.is_batch, limits),
-            late_windows_max: limits.late_windows.unwrap_or(u64::MAX),
+            buffer: Buffer::new(Calls::new(&plan.calls)?, plan.is_batch, setup.limits),
+            late_windows_max: setup.limits.late_windows.unwrap_or(u64::MAX),
             is_batch: plan.is_batch,
+            has_exact_triggers: setup.is_lowered && plan.window.is_some(),
+            early_watermark: None,
             first_end: i64::MAX,
             sessions: OpenSessions::default(),
             slice: (Span { start: 0, end: 0 }, NO_WINDOWS),
@@ -88,8 +95,10 @@ impl PartialPhase {
             &Shape::Sessions { gap_ms } => {
                 let time = event_time(row, self.time, meta, cx)?;
                 let first = Span { start: time, end: time.saturating_add(gap_ms) };
-                let is_open =
-                    self.is_batch || self.sessions.add(row.key_in(&self.keys, &mut self.key), first, closed_until);
+                let pruned_until =
+                    if self.has_exact_triggers { self.windowing.closed_until(cx.watermark()) } else { closed_until };
+                let is_open = self.is_batch
+                    || self.sessions.add(row.key_in(&self.keys, &mut self.key), first, closed_until, pruned_until);
                 // The rows of an interval as long as the gap all belong to one session.
                 let slice = floor(time, gap_ms.max(1), 0);
                 let open = WindowRange { first, count: u64::from(is_open) };
@@ -111,6 +120,26 @@ impl PartialPhase {
             self.first_end = self.first_end.min(if is_session { time } else { open.first.end });
         }
         is_applied.then_some((slice, open))
+    }
+
+    /// Whether the final phase must act on a row's watermark before it gets the row: to emit a window
+    /// that the row updates, or to close a session that the row would extend.
+    fn follows_trigger(&mut self, row: Row<'_>, meta: &Meta, cx: &Context<'_>) -> bool {
+        let watermark = cx.watermark_at(meta);
+        let Some(time) = row.int(self.time).filter(|time| *time <= watermark) else { return false };
+        let (is_on_time, closed_until) = (self.windowing.emit == Emit::OnTime, self.windowing.closed_until(watermark));
+        match &self.windowing.shape {
+            Shape::Slices(slicer) if is_on_time => {
+                let windows = slicer.window_range(slicer.slice(time));
+                slicer.count_ended(windows, watermark) > slicer.count_ended(windows, closed_until)
+            }
+            Shape::Sessions { .. } => {
+                let from = time.max(self.windowing.closed_until(cx.watermark()).saturating_add(1));
+                (is_on_time && time < watermark)
+                    || self.sessions.any_ends(row.key_in(&self.keys, &mut self.key), from, closed_until)
+            }
+            Shape::None | Shape::Slices(_) => false,
+        }
     }
 
     /// Emits the whole buffer.
@@ -145,6 +174,10 @@ impl Operator for PartialPhase {
                 self.next_row = 0;
                 return Ok(Step::Done);
             };
+            if self.has_exact_triggers && self.early_watermark.take().is_none() && self.follows_trigger(row, meta, cx) {
+                self.early_watermark = (self.drain(cx.out)? == Step::Done).then(|| cx.watermark_at(meta));
+                return Ok(Step::Yield);
+            }
             if self.next_row.is_multiple_of(PREFETCH_ROWS) {
                 self.buffer.prefetch((rows, self.next_row), &self.keys, &self.arguments);
             }
@@ -175,6 +208,10 @@ impl Operator for PartialPhase {
             self.buffer.release();
         }
         Ok(step)
+    }
+
+    fn early_watermark(&self) -> Option<i64> {
+        self.early_watermark
     }
 
     fn save(&mut self, _state: &mut Store, out: &mut Vec<u8>) -> Result<(), StageError> {

@@ -8,7 +8,7 @@ use super::group::Group;
 use crate::aggregate::ArrivalOrder;
 use crate::codec::CorruptState;
 use crate::graph::eval::Evaluator;
-use crate::graph::operator::Context;
+use crate::graph::operator::{Context, Setup};
 use crate::graph::plan::Aggregate;
 use crate::graph::row::{Batch, Meta};
 use crate::stage::StageError;
@@ -56,11 +56,11 @@ pub(super) struct Results {
 }
 
 impl Results {
-    pub(super) fn new(plan: &Aggregate) -> Results {
+    pub(super) fn new(plan: &Aggregate, setup: &Setup) -> Results {
         Results {
             having: plan.having.as_ref().map(Evaluator::new),
             failures: SuppressedFailures::default(),
-            is_distinct: plan.calls.is_empty(),
+            is_distinct: plan.calls.is_empty() && !setup.is_lowered,
             new_results: Vec::new(),
             row: Batch::new(0),
         }

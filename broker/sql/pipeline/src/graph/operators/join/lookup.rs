@@ -52,7 +52,7 @@ pub(super) fn build(plan: &Join, lookup: Lookup, setup: &Setup) -> Box<dyn Opera
             plan: lookup,
             sides,
             unmatched: Unmatched::new(plan, lookup.wait),
-            order: UpsertOrder::new(setup.table(5)),
+            order: UpsertOrder::new(setup, 5),
         },
     })
 }
@@ -169,7 +169,7 @@ impl Joiner {
             return Ok(false);
         }
         let stored = table.find(cx.state, &key.bytes, row.bytes())?;
-        if let Some(deleted) = self.plan.deleted.filter(|_| !cx.inputs[1].is_loaded) {
+        if let Some(deleted) = self.plan.deleted.filter(|_| self.order.applies(cx.inputs[1])) {
             let (current, new) = (stored.map(|header| Version::of(&header.meta)), Version::of(meta));
             if !self.order.is_latest(cx.state, &key.bytes, current, (new, row.is_true(deleted)))? {
                 cx.counts.freed[1] += meta.weight.unsigned_abs();

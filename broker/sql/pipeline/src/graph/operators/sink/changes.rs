@@ -19,6 +19,8 @@ const CHANGE_OVERHEAD_BYTES: usize = 128;
 pub(super) struct ChangeBuffer {
     key: Vec<usize>,
     is_final: Option<usize>,
+    /// Every added row is an outcome, not only the last one of its key.
+    keeps_updates: bool,
     /// Every change, in order, and the link of each.
     rows: Batch,
     links: Vec<Link>,
@@ -49,9 +51,18 @@ pub(super) struct Outcome<'a> {
 }
 
 impl ChangeBuffer {
-    pub(super) fn new(arity: usize, key: Vec<usize>, is_final: Option<usize>) -> ChangeBuffer {
+    pub(super) fn new(arity: usize, key: Vec<usize>, is_final: Option<usize>, keeps_updates: bool) -> ChangeBuffer {
         let (rows, hasher) = (Batch::new(arity), RandomState::default());
-        ChangeBuffer { key, is_final, rows, links: Vec::new(), last_changes: HashTable::new(), hasher, bytes: 0 }
+        ChangeBuffer {
+            key,
+            is_final,
+            keeps_updates,
+            rows,
+            links: Vec::new(),
+            last_changes: HashTable::new(),
+            hasher,
+            bytes: 0,
+        }
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -64,7 +75,7 @@ impl ChangeBuffer {
 
     pub(super) fn push(&mut self, row: Row<'_>, meta: &Meta) -> Result<(), CorruptState> {
         // Readers of final results must see each one, even if it is deleted at once.
-        let previous = self.replace_last_change(row).filter(|&index| !self.is_final_result(index));
+        let previous = self.replace_last_change(row).filter(|&index| !self.is_kept(index));
         if let Some(index) = previous {
             self.links[index].is_last = false;
         }
@@ -91,9 +102,9 @@ impl ChangeBuffer {
         }
     }
 
-    fn is_final_result(&self, index: usize) -> bool {
-        let change = self.is_final.zip(self.rows.get(index));
-        change.is_some_and(|(column, (row, meta))| meta.weight > 0 && row.is_true(column))
+    fn is_kept(&self, index: usize) -> bool {
+        let added = self.rows.get(index).filter(|(_, meta)| meta.weight > 0);
+        added.is_some_and(|(row, _)| self.keeps_updates || self.is_final.is_some_and(|column| row.is_true(column)))
     }
 
     /// Cancels copies of a row among the changes of its key. Any others were added before the last

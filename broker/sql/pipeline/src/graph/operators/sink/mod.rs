@@ -19,6 +19,7 @@ use crate::graph::plan::{Sink, SinkKey};
 use crate::graph::row::{Batch, Meta, Row};
 use crate::graph::side_outputs::Cause;
 use crate::operator::batch_bytes;
+use crate::plan::Placement;
 use crate::stage::encoder::UnwritableResult;
 use crate::stage::{Emission, FINAL_HEADER, StageError, Target, header};
 use crate::{PlanError, partition};
@@ -51,6 +52,10 @@ struct RecordBuilder {
     partitions: i32,
     /// Where records without a key go.
     own_partition: i32,
+    /// Records with a key go there too, because the exchange has placed their groups.
+    is_placed: bool,
+    /// The output is a table, in which a row that cannot be written deletes the previous one.
+    deletes_unwritable: bool,
     bytes_max: usize,
 }
 
@@ -99,9 +104,11 @@ pub(super) fn build(sink: &Sink, setup: &Setup) -> Built {
         partitions: setup.output_partitions,
         bytes_max: setup.limits.record_bytes.unwrap_or(usize::MAX),
         own_partition: setup.partition % setup.output_partitions.max(1),
+        is_placed: setup.is_lowered && sink.output.placement != Placement::RecordKey,
+        deletes_unwritable: setup.reconciles_tables && (is_changing || !setup.deletion_columns.is_empty()),
     };
     let deletions = Deletions::new(setup.table(0), input.len(), key_columns.clone());
-    let changes = is_changing.then(|| ChangeBuffer::new(input.len(), key_columns, sink.is_final));
+    let changes = is_changing.then(|| ChangeBuffer::new(input.len(), key_columns, sink.is_final, setup.is_lowered));
     Ok(Box::new(SinkOperator { records, changes, deletions, next_row: 0, emitted_copies: 0 }))
 }
 
@@ -124,7 +131,7 @@ impl Operator for SinkOperator {
                     if emitted_bytes >= CALL_BYTES_MAX {
                         return Ok(Step::Yield);
                     }
-                    emit(self.records.upsert(row, meta), row, meta, cx)?;
+                    self.records.emit_upsert(row, meta, cx)?;
                     emitted_bytes += size_of::<Emission>() + row.bytes().len();
                     self.emitted_copies += 1;
                 }
@@ -160,11 +167,10 @@ impl SinkOperator {
             }
             self.deletions.cancel(cx.state, outcome.row)?;
             let meta = Meta::new(if outcome.is_deleted { -1 } else { 1 }, outcome.time);
-            let record = match outcome.is_deleted {
-                true => self.records.retraction(outcome.row, outcome.time),
-                false => self.records.upsert(outcome.row, &meta),
-            };
-            emit(record, outcome.row, &meta, cx)?;
+            match outcome.is_deleted {
+                true => emit(self.records.retraction(outcome.row, outcome.time), outcome.row, &meta, cx)?,
+                false => self.records.emit_upsert(outcome.row, &meta, cx)?,
+            }
         }
         changes.clear();
         Ok(())
@@ -206,6 +212,16 @@ impl RecordBuilder {
     fn rejects(&self, row: Row<'_>, meta: &Meta) -> bool {
         let needs_timestamp = self.timestamp.is_some() && meta.record.is_some() && meta.weight > 0;
         needs_timestamp && !self.is_deleted(row) && self.own_timestamp(row).is_none()
+    }
+
+    #[inline]
+    fn emit_upsert(&mut self, row: Row<'_>, meta: &Meta, cx: &mut Context<'_>) -> Result<(), CorruptState> {
+        let record = self.upsert(row, meta);
+        if record.is_err() && self.deletes_unwritable {
+            // A key that cannot be written has no previous row.
+            cx.emissions.extend(self.retraction(row, meta.time).ok());
+        }
+        emit(record, row, meta, cx)
     }
 
     /// The record of an added row, or of any change in an envelope.
@@ -253,8 +269,10 @@ impl RecordBuilder {
                 (encoder.encode(row)?, Some(without_window.encode(row)?.unwrap_or_default()))
             }
         };
-        let partition =
-            without_window.or(key).map_or(self.own_partition, |key| partition::for_key(key, self.partitions));
+        let partition = without_window
+            .or(key)
+            .filter(|_| !self.is_placed)
+            .map_or(self.own_partition, |key| partition::for_key(key, self.partitions));
         let (target, key) = (Target::Output(partition), key.map(<[u8]>::to_vec));
         Ok(Emission { target, timestamp: time.max(0), key, value: None, headers: Vec::new() })
     }

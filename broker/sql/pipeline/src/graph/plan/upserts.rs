@@ -1,0 +1,48 @@
+//! Follows the upserts of a table through a graph.
+
+use leat_values::expr::Expr;
+use leat_values::value::Value;
+
+use super::{Graph, NodeKind};
+use crate::plan::{ColumnOrigin, Source, TombstonePolicy};
+
+impl Source {
+    /// If the source is read as upserts by key: the column that is true for a deletion.
+    pub(crate) fn deletion_column(&self) -> Option<usize> {
+        let has_key =
+            self.tombstones == TombstonePolicy::Delete && self.schemas.envelope.is_none_or(|it| it.has_primary_key);
+        self.columns.iter().position(|column| has_key && column.origin == ColumnOrigin::IsTombstone)
+    }
+}
+
+impl Graph {
+    /// For each node whose rows are upserts, the columns that are true for a deletion. No expression
+    /// over a deletion fails.
+    pub(crate) fn deletion_columns(&self) -> Vec<Vec<usize>> {
+        let mut all: Vec<Vec<usize>> = Vec::with_capacity(self.nodes.len());
+        for node in &self.nodes {
+            let input = if let [input] = node.inputs[..] { all[input].clone() } else { Vec::new() };
+            all.push(match &node.kind {
+                NodeKind::Scan(scan) => Vec::from_iter(scan.source.deletion_column()),
+                NodeKind::Calc(calc) => {
+                    (0..calc.projection.len()).filter(|&at| is_deletion(&calc.projection[at], &input)).collect()
+                }
+                NodeKind::Exchange(_) => input,
+                NodeKind::Normalize(normalize) if normalize.keeps_upserts => input,
+                _ => Vec::new(),
+            });
+        }
+        all
+    }
+}
+
+/// A `WHERE` over upserts adds further branches to a deletion column.
+fn is_deletion(expr: &Expr, columns: &[usize]) -> bool {
+    match expr {
+        Expr::Column(column) => columns.contains(column),
+        Expr::Case(branches, _) => {
+            matches!(branches.first(), Some((first, Expr::Literal(Value::Bool(true)))) if is_deletion(first, columns))
+        }
+        _ => false,
+    }
+}

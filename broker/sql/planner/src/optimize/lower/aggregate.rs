@@ -1,0 +1,120 @@
+//! Lowers the aggregation of a stream. Its keys and calls keep their order, and each group its
+//! partition of the internal topic.
+
+use leat_pipeline::graph::plan::{Aggregate, AggregateWindow, Distribution, Graph, NodeKind, Phase, StageKind};
+use leat_pipeline::plan::{self, AggregateCall, Field, Plan, Window};
+use leat_values::expr::Expr;
+use leat_values::value::Type;
+
+use super::{Chain, TRUE, append, field, sink};
+use crate::optimize::expressions::{can_fail, columns_of, conjunction};
+
+pub(super) fn pipeline(plan: &Plan, aggregate: &plan::Aggregate) -> Graph {
+    let (mut sink, mut fields) = sink(plan);
+    if aggregate.window != Window::None {
+        let is_final = Expr::Column(aggregate.keys.len() + 2 + aggregate.calls.len());
+        sink.is_final = Some(append(&mut fields, field("is_final", Type::Boolean, is_final)));
+    }
+    Graph { reconciles_tables: true, ..results(plan, aggregate, fields).write(sink) }
+}
+
+/// Aggregates the rows, and computes these fields of each group row.
+pub(super) fn results(plan: &Plan, aggregate: &plan::Aggregate, fields: Vec<Field>) -> Chain {
+    let mut chain = Chain::scan(plan, Vec::new(), watermark_filter(plan, aggregate));
+    let partial = select_input(&mut chain, plan, aggregate);
+    let mut columns = chain.columns()[..aggregate.keys.len()].to_vec();
+    let exchanged: Vec<_> = columns.iter().cloned().chain([("partial".to_owned(), Type::Bytes)]).collect();
+    chain.push(NodeKind::Aggregate(Box::new(partial.clone())), exchanged.clone());
+    chain.graph.stages.push(StageKind::Keyed);
+    chain.push(NodeKind::Exchange(Distribution::Hash(partial.keys.clone())), exchanged);
+
+    columns.extend(["window_start", "window_end"].map(|name| (name.to_owned(), Type::BigInt)));
+    let calls = aggregate.calls.iter().enumerate();
+    columns.extend(calls.map(|(index, call)| (format!("aggregate_{index}"), call.result_type.clone())));
+    columns.push(("is_final".to_owned(), Type::Boolean));
+    chain.push(NodeKind::Aggregate(Box::new(Aggregate { phase: Phase::Final, ..partial })), columns);
+
+    // A group has no record that could be rejected.
+    let or_null = |it: Field| if can_fail(&it.expr) { Field { expr: Expr::OrNull(it.expr.into()), ..it } } else { it };
+    chain.calc(Vec::new(), fields.into_iter().map(or_null).collect());
+    chain
+}
+
+/// Filters the rows, and keeps their keys, the columns that the calls read, and their time. Returns
+/// the partial phase that reads these.
+fn select_input(chain: &mut Chain, plan: &Plan, aggregate: &plan::Aggregate) -> Aggregate {
+    let mut filters = Vec::from_iter(plan.filter.clone());
+    if plan.source.drops_null_keys {
+        // A failing argument rejects even a row that belongs to no group.
+        filters.extend(aggregate.calls.iter().filter_map(evaluate_call));
+        filters.extend(aggregate.keys.iter().map(|key| is_not_null(&key.expr)));
+    }
+    let mut fields: Vec<Field> = aggregate.keys.iter().map(|key| chain.field(key)).collect();
+    let mut calls = aggregate.calls.clone();
+    for expr in calls.iter_mut().flat_map(|call| call.argument.iter_mut().chain(&mut call.filter)) {
+        *expr = chain.expr(expr);
+        for column in columns_of(expr) {
+            if fields.iter().all(|field| field.expr != Expr::Column(column)) {
+                fields.push(chain.column(column));
+            }
+        }
+        expr.map_columns(&|column| fields.iter().take_while(|field| field.expr != Expr::Column(column)).count());
+    }
+    let window = (aggregate.window != Window::None).then(|| AggregateWindow {
+        window: aggregate.window.clone(),
+        time: append(&mut fields, chain.column(chain.time)),
+        grace_ms: aggregate.grace_ms,
+        is_grace_explicit: aggregate.is_grace_explicit,
+        emit: aggregate.emit,
+        retention_ms: aggregate.retention_ms,
+        kafka_streams_windows: aggregate.kafka_streams_windows,
+    });
+    let filters = filters.iter().map(|filter| chain.expr(filter)).collect();
+    chain.calc(filters, fields);
+    Aggregate {
+        keys: (0..aggregate.keys.len()).collect(),
+        calls,
+        window,
+        having: aggregate.having.clone(),
+        has_changing_input: false,
+        keeps_empty_groups: false,
+        emits_empty_result: false,
+        is_batch: false,
+        phase: Phase::Partial,
+    }
+}
+
+/// Neither a row that an expression rejects nor a record without elements advances the watermark.
+fn watermark_filter(plan: &Plan, aggregate: &plan::Aggregate) -> Option<Expr> {
+    let has_elements = |array: &Expr| {
+        let is_not_empty = Expr::Distinct(array.clone().into(), Expr::Array(Vec::new()).into());
+        Expr::And(is_not_null(array).into(), is_not_empty.into())
+    };
+    plan.explode.iter().map(has_elements).reduce(|a, b| Expr::Or(a.into(), b.into())).or_else(|| {
+        let keys = aggregate.keys.iter().filter_map(|key| evaluate(&key.expr));
+        let all = keys.chain(aggregate.calls.iter().filter_map(evaluate_call)).collect();
+        evaluate_if(plan.filter.as_ref(), conjunction(all))
+    })
+}
+
+fn is_not_null(expr: &Expr) -> Expr {
+    Expr::Not(Expr::IsNull(expr.clone().into()).into())
+}
+
+/// A condition that is true unless it fails as `expr` does; `None` if that cannot fail.
+fn evaluate(expr: &Expr) -> Option<Expr> {
+    can_fail(expr).then(|| Expr::Case(vec![(Expr::IsNull(expr.clone().into()), TRUE)], TRUE.into()))
+}
+
+/// Like [`evaluate`], for a filter, and a condition on the rows that pass it.
+fn evaluate_if(filter: Option<&Expr>, then: Option<Expr>) -> Option<Expr> {
+    match (filter, then) {
+        (Some(filter), Some(then)) => Some(Expr::Case(vec![(filter.clone(), then)], TRUE.into())),
+        (Some(filter), None) => evaluate(filter),
+        (None, then) => then,
+    }
+}
+
+fn evaluate_call(call: &AggregateCall) -> Option<Expr> {
+    evaluate_if(call.filter.as_ref(), call.argument.as_ref().and_then(evaluate))
+}

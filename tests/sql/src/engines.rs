@@ -1,0 +1,229 @@
+//! A statement that earlier releases ran on the linear engine writes the same records as a graph.
+
+use std::collections::BTreeMap;
+
+use leat_protocol::records::Header;
+use leat_tests::tier;
+use serde_json::json;
+
+use crate::schedule::Schedule;
+use crate::{Harness, Record};
+
+const NOW_MS: i64 = 1_000_000;
+
+const SOURCES: &str = "
+    CREATE STREAM s (id STRING KEY, k STRING, n INT, x STRING, a ARRAY<INT>, t BIGINT)
+        WITH (kafka_topic='in', value_format='JSON', timestamp='t');
+    CREATE TABLE u (id STRING PRIMARY KEY, k STRING, n INT) WITH (kafka_topic='in', value_format='JSON');
+    CREATE TABLE f (k STRING, n INT, x STRING, a ARRAY<INT>, t BIGINT, ts AS TO_TIMESTAMP_LTZ(t, 3),
+        WATERMARK FOR ts AS ts - INTERVAL '1' SECOND) WITH ('connector'='kafka', 'topic'='in', 'format'='json');
+    CREATE TABLE target (k STRING, c BIGINT)
+        WITH ('connector'='kafka', 'topic'='o', 'format'='json', 'key.format'='json', 'key.fields'='k');";
+
+fn pick<T: Copy>(random: &mut Schedule, choices: &[T]) -> T {
+    choices[random.below(choices.len())]
+}
+
+/// A query, and the start of a statement that writes its results to topic `o`.
+fn statement(random: &mut Schedule, rules: u32) -> (&'static str, String) {
+    let filter = pick(random, &["", "", "WHERE n > 2", "WHERE CAST(x AS INT) > 0"]);
+    let having = pick(random, &["", "", "HAVING SUM(n) % 3 <> 0"]);
+    let calls =
+        pick(random, &["COUNT(*) AS c", "SUM(CAST(x AS INT)) AS c", "COUNT(DISTINCT n) AS c", "12 / MIN(n) AS c"]);
+    match random.below(if rules == 3 { 4 } else { 7 }) {
+        0..=2 => {
+            let window = pick(
+                random,
+                &["TUMBLING (SIZE 4 SECONDS", "HOPPING (SIZE 5 SECONDS, ADVANCE BY 2 SECONDS", "SESSION (2 SECONDS"],
+            );
+            let grace = pick(
+                random,
+                &[
+                    "",
+                    ", GRACE PERIOD 0 SECONDS",
+                    ", GRACE PERIOD 2 SECONDS",
+                    ", RETENTION 9 SECONDS, GRACE PERIOD 1 SECOND",
+                ],
+            );
+            let more = pick(random, &["", ", WINDOWEND AS e", ", LATEST_BY_OFFSET(x) AS l, COLLECT_LIST(n) AS m"]);
+            let (key, emit) = (pick(random, &["k", "id, k", "n % 3"]), pick(random, &["CHANGES", "FINAL", "ON TIME"]));
+            let creates = [
+                "CREATE TABLE o AS",
+                "CREATE TABLE o WITH (key_format='DELIMITED') AS",
+                "CREATE TABLE o WITH (format='AVRO') AS",
+            ];
+            let clauses = format!("WINDOW {window}{grace}) {filter} GROUP BY {key} {having} EMIT {emit}");
+            (pick(random, &creates[..rules as usize]), format!("SELECT {key}, {calls}{more} FROM s {clauses}"))
+        }
+        3 => {
+            let (function, step) = pick(
+                random,
+                &[
+                    ("TUMBLE", ""),
+                    ("HOP", "INTERVAL '2' SECOND,"),
+                    ("CUMULATE", "INTERVAL '1' SECOND,"),
+                    ("SESSION", ""),
+                ],
+            );
+            let from = format!("TABLE({function}(TABLE f, DESCRIPTOR(ts), {step} INTERVAL '4' SECOND))");
+            let (create, select, key) = pick(
+                random,
+                &[
+                    ("CREATE TABLE o AS", "window_time", ""),
+                    ("CREATE TABLE o AS", "k", "k,"),
+                    ("INSERT INTO target", "k", "k,"),
+                ],
+            );
+            (
+                create,
+                format!(
+                    "SELECT {select}, {calls} FROM {from} {filter} GROUP BY {key} window_start, window_end {having}"
+                ),
+            )
+        }
+        4 => ("CREATE TABLE o AS", format!("SELECT k, {calls} FROM s {filter} GROUP BY k {having} EMIT CHANGES")),
+        5 => {
+            let columns = pick(random, &["*", "id, k, t, 12 / n AS q", "k, t, EXPLODE(a) AS e"]);
+            let create = pick(random, &["CREATE STREAM o AS", "CREATE STREAM o WITH (timestamp='t') AS"]);
+            (create, format!("SELECT {columns} FROM s {filter} {} EMIT CHANGES", pick(random, &["", "PARTITION BY k"])))
+        }
+        _ => {
+            let queries = [
+                "SELECT id, 12 / n AS q FROM u WHERE n < 6 EMIT CHANGES",
+                "SELECT k, 12 / e AS q FROM f CROSS JOIN UNNEST(a) AS elements (e)",
+                "SELECT k FROM s GROUP BY k EMIT CHANGES",
+            ];
+            ("CREATE TABLE o AS", pick(random, &queries).to_owned())
+        }
+    }
+}
+
+/// Rows out of order, with nulls, tombstones, invalid records and times in the far future.
+fn input(random: &mut Schedule, partitions: usize) -> Vec<Record> {
+    let record = |index: i64| {
+        let timestamp = 6_000 + index * 500 - pick(random, &[0, 0, 0, 250, 1_000, 2_500, 6_000]);
+        let row = json!({
+            "k": pick(random, &[Some("a"), Some("b"), Some("c"), Some("d"), None]),
+            "n": random.below(8),
+            "x": pick(random, &["1", "2", "3", "0", "none"]),
+            "a": Vec::from_iter(0..random.below(4)),
+            "t": if random.one_in(30) { NOW_MS * NOW_MS } else { timestamp },
+        });
+        let value = if random.one_in(30) { "{".to_owned() } else { row.to_string() };
+        Record {
+            partition: Some(random.below(partitions) as i32),
+            timestamp,
+            key: pick(random, &[Some("p"), Some("q"), Some("r"), None]).map(Vec::from),
+            value: (!random.one_in(15)).then(|| value.into_bytes()),
+            headers: vec![Header { key: "index".into(), value: Some(index.to_string().into()) }],
+        }
+    };
+    (0..60).map(record).collect()
+}
+
+/// The records of each partition and key, in their order.
+fn by_key(records: &[Record]) -> BTreeMap<String, Vec<String>> {
+    let text = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or("null".to_owned(), |it| it.escape_ascii().to_string());
+    let mut keys: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for Record { partition, timestamp, key, value, headers } in records {
+        let record = format!("{} @{timestamp} {headers:?}", text(value));
+        keys.entry(format!("{partition:?} {}", text(key))).or_default().push(record);
+    }
+    keys
+}
+
+fn compare_engines(seed: u64) -> Result<(), String> {
+    let random = &mut Schedule(seed);
+    let rules = pick(random, &[1, 2, 3, 3]);
+    let (create, query) = statement(random, rules);
+    let context = format!("seed {seed}, rules {rules}: {create} {query}");
+    // In both engines, changes depend on the flushes, and sessions and early results on how partitions interleave.
+    let is_seeded = !query.contains("EMIT CHANGES") && random.one_in(2);
+    let partitions = if query.contains("SESSION") || query.contains("ON TIME") { 1 } else { 1 + random.below(3) };
+    let records = input(random, partitions);
+    let run = |mut harness: Harness| {
+        harness.ensure_topic("in", partitions as i32);
+        harness.ensure_topic("o", 3);
+        harness.run(&format!("SET 'rules'='{rules}'; {SOURCES} {create} {query};"))?;
+        for chunk in records.chunks(if is_seeded { 30 } else { 1 }) {
+            harness.produce_all("in", chunk.to_vec())?;
+        }
+        harness.advance("in", i64::MAX);
+        harness.settle().map(|()| harness)
+    };
+    let mut graph = Harness::new(NOW_MS);
+    if is_seeded {
+        graph.flush_rows = 1_000;
+        graph = graph.with_seed(seed);
+    }
+    let [linear, graph] = [Harness::new(NOW_MS).with_released_plans(), graph]
+        .map(|harness| run(harness).map_err(|error: String| format!("{context}: {error}")));
+    let (linear, graph) = (linear?, graph?);
+    assert!(linear.running[0].pipeline.plan.linear().is_some(), "{context}");
+    assert!(graph.running[0].pipeline.plan.graph().is_some(), "{context}");
+    assert!(linear.definitions().eq(graph.definitions()), "{context}");
+    for topic in ["o", "o-late", "o-rejected"] {
+        let (old, new) = (by_key(linear.records(topic)), by_key(graph.records(topic)));
+        if let Some(key) = old.keys().chain(new.keys()).find(|key| old.get(*key) != new.get(*key)) {
+            return Err(format!("{context}\n{topic} {key}\nlinear {:?}\ngraph  {:?}", old.get(key), new.get(key)));
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn a_lowered_graph_writes_the_records_of_its_linear_plan() {
+    let failures: Vec<String> = (0..tier::pick(150, 3_000)).filter_map(|seed| compare_engines(seed).err()).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+}
+
+/// A reader that derives its watermark from the records would otherwise drop some as late.
+#[test]
+fn each_output_partition_has_its_final_results_in_the_order_of_time() {
+    for seed in 0..8 {
+        let mut harness = Harness::new(NOW_MS).with_seed(seed);
+        harness.ensure_topic("in", 2);
+        harness.ensure_topic("o", 3);
+        let window = "SELECT n, COUNT(*) AS c FROM s WINDOW TUMBLING (SIZE 2 SECONDS) GROUP BY n EMIT FINAL";
+        harness.run(&format!("{SOURCES} CREATE TABLE o AS {window};")).unwrap();
+        harness.produce_all("in", input(&mut Schedule(seed), 2)).unwrap();
+        assert!(harness.records("o").len() > 10);
+        for partition in 0..3 {
+            let records = harness.records("o").iter().filter(|record| record.partition == Some(partition));
+            assert!(records.map(|record| record.timestamp).is_sorted(), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn a_linear_stage_stops_before_one_entry_exhausts_the_memory() {
+    let row = json!({"k": "k".repeat(10_000), "t": 100_000_000, "a": vec![0; 10_000]}).to_string();
+    let hop = |step, emit| {
+        format!(
+            "TABLE o AS SELECT k, COUNT(*) FROM s WINDOW HOPPING (SIZE 1 HOUR, ADVANCE BY {step}) GROUP BY k EMIT {emit}"
+        )
+    };
+    for statement in [
+        hop("1 SECOND", "CHANGES"),
+        hop("1 SECOND", "ON TIME"),
+        hop("1 SECOND", "FINAL"),
+        hop("1 MILLISECOND", "FINAL"),
+        "STREAM o AS SELECT k, EXPLODE(a) FROM s".to_owned(),
+    ] {
+        let mut harness = Harness::new(100_000_000).with_released_plans();
+        harness.run(&format!("SET 'rules'='2'; {SOURCES} CREATE {statement};")).unwrap();
+        let result = harness.produce("in", Record { value: Some(row.clone().into()), ..Record::default() });
+        harness.advance("in", i64::MAX);
+        let error = result.and_then(|()| harness.settle()).expect_err(&statement);
+        assert!(error.contains("UPGRADE"), "{statement}: {error}");
+    }
+}
+
+#[test]
+fn a_new_pipeline_on_the_linear_engine_has_a_notice() {
+    let mut harness = Harness::new(0);
+    harness
+        .run(&format!("SET 'rules'='2'; {SOURCES} CREATE TABLE o AS SELECT k, COUNT(*) FROM u GROUP BY k;"))
+        .unwrap();
+    assert!(harness.notices.iter().any(|notice| notice.contains("linear engine")), "{:?}", harness.notices);
+}
