@@ -22,6 +22,7 @@ mod pull;
 mod queries;
 mod remote_and_compacted;
 mod replace;
+mod resources;
 mod restored;
 mod results;
 mod retention;

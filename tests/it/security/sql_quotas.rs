@@ -137,3 +137,19 @@ async fn not_even_an_administrator_changes_an_internal_topic() {
     }
     admin.execute("DROP STREAM o").await.expect("the topic stays");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn results_count_against_the_owners_producer_byte_rate() {
+    if skip_unless_leat("results_count_against_the_owners_producer_byte_rate") {
+        return;
+    }
+    let fixture = start_with_quota("producer_byte_rate", 100.0).await;
+    fixture.sql(login("ann")).execute("CREATE STREAM copy AS SELECT * FROM s").await.expect("a pipeline");
+    let mut admin = fixture.sql(login("admin"));
+    admin.execute(&insert(100_000)).await.expect("a record");
+    admin.execute("PRINT copy FROM BEGINNING LIMIT 1").await.expect("the first result");
+    admin.execute(&insert(10)).await.expect("a record");
+    assert_throttled(admin.execute("PRINT copy FROM BEGINNING LIMIT 2")).await;
+    fixture.set_quota(QuotaEntity::user("ann"), "producer_byte_rate", 1e9).await;
+    admin.execute("PRINT copy FROM BEGINNING LIMIT 2").await.expect("both results");
+}

@@ -2,6 +2,13 @@
 //! because measuring visits every group.
 
 use leat_node::server::Server;
+use leat_protocol::Uuid;
+
+/// The `max.message.bytes` of a topic.
+pub fn max_message_bytes(server: &Server, topic: Uuid) -> usize {
+    let configured = server.image().topic_by_id(topic).and_then(|it| it.configs.get("max.message.bytes")?.parse().ok());
+    configured.unwrap_or_else(|| server.config().topic_defaults().max_message_bytes as usize)
+}
 
 /// What `leat.pipeline.state.bytes` limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -63,7 +63,7 @@ const REBALANCE_INTERVAL: Duration = Duration::from_secs(1);
 impl Pipelines {
     pub fn new(server: Arc<Server>) -> Arc<Pipelines> {
         server.add_hold(Arc::new(RetentionHolds::default()));
-        let files = RunDirectory::new(server.directory.clone());
+        let files = RunDirectory::new(server.clone());
         let config = server.config();
         let (memory_bytes, state_bytes) = (config.leat_memory_bytes, config.leat_pipeline_memory_bytes);
         let backend = Backend::new(Box::new(files), state_bytes);

@@ -17,6 +17,7 @@
 pub mod account;
 pub mod budget;
 pub mod delivery;
+mod disk_throttle;
 mod error;
 mod host;
 pub mod log;

@@ -13,7 +13,10 @@ use leat_storage::GroupId;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
+use crate::account::Reservation;
+use crate::budget::max_message_bytes;
 use crate::scheduler::{Priority, Worker};
+use crate::task::Task;
 use leat_node::append::deliver;
 use leat_node::peers;
 use leat_node::server::Server;
@@ -42,6 +45,7 @@ pub(crate) struct OutputChannel(Rc<Shared>);
 #[derive(Debug)]
 struct Shared {
     outbox: RefCell<Outbox>,
+    memory: RefCell<Reservation>,
     /// Nothing more will be pushed.
     closed: Cell<bool>,
     /// The stage is far behind and no reader is waiting for its emissions, so they may linger.
@@ -56,11 +60,12 @@ struct Shared {
 
 impl OutputChannel {
     /// Creates a channel whose next record has sequence number `next_sequence`.
-    pub(crate) fn new(next_sequence: u32) -> OutputChannel {
+    pub(crate) fn new(next_sequence: u32, memory: Reservation) -> OutputChannel {
         let outbox = RefCell::new(Outbox::new(next_sequence));
         let (closed, can_linger, is_background) = (Cell::new(false), Cell::new(false), Cell::new(false));
         OutputChannel(Rc::new(Shared {
             outbox,
+            memory: RefCell::new(memory),
             closed,
             can_linger,
             is_background,
@@ -73,6 +78,7 @@ impl OutputChannel {
         let mut outbox = self.0.outbox.borrow_mut();
         let was_empty = outbox.is_empty();
         emissions.for_each(|emission| outbox.push(emission));
+        self.0.memory.borrow_mut().set(outbox.bytes() as u64);
         if was_empty || !self.0.can_linger.get() || outbox.bytes() >= LINGER_BYTES_MAX {
             self.0.pushed.notify_one();
         }
@@ -166,30 +172,25 @@ impl OutputChannel {
     /// Sends until the channel is closed, or reports that the partition has lost results.
     pub(super) async fn run(
         self,
-        server: Arc<Server>,
-        worker: Worker,
+        task: Task,
         group: GroupId,
         producer_id: i64,
         losses: watch::Sender<Option<LostResults>>,
     ) {
-        match self.send(&server, &worker, group, producer_id).await {
+        match self.send(&task, group, producer_id).await {
             Ok(None) => {}
             Ok(loss) => _ = losses.send_replace(loss),
-            Err(error) => worker.account.cancel(format!("a batch of its results cannot be built: {error}")),
+            Err(error) => task.worker.account.cancel(format!("a batch of its results cannot be built: {error}")),
         }
     }
 
-    async fn send(
-        &self,
-        server: &Arc<Server>,
-        worker: &Worker,
-        group: GroupId,
-        producer_id: i64,
-    ) -> io::Result<Option<LostResults>> {
+    async fn send(&self, task: &Task, group: GroupId, producer_id: i64) -> io::Result<Option<LostResults>> {
+        let (server, worker) = (&task.server, &task.worker);
         let (mut backoff, mut was_acked) = (BACKOFF_MIN, false);
         while !self.0.closed.get() {
             if !self.is_empty() {
                 self.linger().await;
+                self.0.outbox.borrow_mut().limit_batches(max_message_bytes(server, group.topic_id));
             }
             let next = self.work(worker, move |outbox| outbox.batch(producer_id)).await?;
             let Some((batch, header)) = next.map_err(io::Error::other)? else {
@@ -197,6 +198,8 @@ impl OutputChannel {
                 continue;
             };
             let (base_sequence, record_count) = (header.base_sequence, header.records_count);
+            let bytes = batch.len();
+            task.wait_for_disk(group, bytes).await;
             let outcome = match deliver(server, group, batch, header).await {
                 peers::AppendOutcome::Committed => DeliveryOutcome::Committed,
                 peers::AppendOutcome::ExpectsSequence(next) => DeliveryOutcome::ExpectedSequence(next),
@@ -205,7 +208,11 @@ impl OutputChannel {
             tracing::trace!(?group, producer_id, base_sequence, record_count, ?outcome, "emissions");
             let work = move |outbox: &mut Outbox| (outbox.on_delivery(record_count, &outcome), outcome);
             let (is_acked, outcome) = self.work(worker, work).await?;
+            self.0.memory.borrow_mut().set(self.bytes() as u64);
             self.0.acked.notify_waiters();
+            if outcome == DeliveryOutcome::Committed {
+                task.charge_quota(bytes).await;
+            }
             if is_acked {
                 (backoff, was_acked) = (BACKOFF_MIN, true);
                 continue;

@@ -1,7 +1,7 @@
 //! The progress of every stage on this node, for reports.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use leat_pipeline::graph::NodeCounts;
 use leat_pipeline::graph::plan::NodeId;
@@ -48,6 +48,8 @@ pub(crate) struct StatusBoard {
     statuses: Mutex<BTreeMap<OperatorId, StageStatus>>,
     /// The state of standby stages, whose partitions are led by other nodes.
     standby_bytes: Mutex<BTreeMap<OperatorId, u64>>,
+    /// Why the writes of a stage wait, and until when that report is valid.
+    blocked: Mutex<BTreeMap<OperatorId, (String, Instant)>>,
 }
 
 impl Default for StageStatus {
@@ -82,7 +84,14 @@ impl StatusBoard {
         self.statuses.lock().entry(id).or_default().stop_reason = Some(reason);
     }
 
+    /// Shows a stage as stopped for a while, whatever it reports itself. Returns whether that is new.
+    pub(crate) fn block(&self, id: OperatorId, reason: String, duration: Duration) -> bool {
+        let now = Instant::now();
+        self.blocked.lock().insert(id, (reason, now + duration)).is_none_or(|(_, until)| until < now)
+    }
+
     pub(crate) fn remove(&self, id: OperatorId) {
+        self.blocked.lock().remove(&id);
         self.statuses.lock().remove(&id);
         self.standby_bytes.lock().remove(&id);
     }
@@ -103,7 +112,13 @@ impl StatusBoard {
     /// The stages of a pipeline that are on this node.
     pub(crate) fn stages_of(&self, pipeline: u64) -> Vec<(OperatorId, StageStatus)> {
         let statuses = self.statuses.lock();
-        stages_of(&statuses, pipeline).map(|(id, status)| (*id, status.clone())).collect()
+        let mut stages: Vec<_> = stages_of(&statuses, pipeline).map(|(id, status)| (*id, status.clone())).collect();
+        for (id, status) in &mut stages {
+            if let Some((reason, _)) = self.blocked.lock().get(id).filter(|(_, until)| *until > Instant::now()) {
+                status.stop_reason.get_or_insert_with(|| reason.clone());
+            }
+        }
+        stages
     }
 
     /// Whether an input of a pipeline is far behind the end of its log.

@@ -4,6 +4,8 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
+use crate::disk_throttle::DiskThrottle;
+
 /// The totals of this node's tasks.
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
@@ -15,6 +17,7 @@ pub(crate) struct Usage {
     /// Emissions that leaders have queued, and that standbys have buffered.
     pub(crate) queued: Rc<Meter>,
     pub(crate) standby_buffers: Rc<Meter>,
+    pub(crate) disk: DiskThrottle,
 }
 
 /// The sum of some shares.

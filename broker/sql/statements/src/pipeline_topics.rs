@@ -127,7 +127,14 @@ impl TopicCreator<'_> {
         let mut further_sources = others.collect::<Result<Vec<Uuid>, Failure>>()?;
         let table = if plan.graph().is_some() { None } else { further_sources.pop() };
         let retention_ms = options.retention_ms.map(|ms| ms.to_string());
-        let retention: Vec<_> = retention_ms.iter().map(|ms| ("retention.ms", ms.as_str())).collect();
+        let mut inherited: Vec<_> = retention_ms.iter().map(|ms| ("retention.ms", ms.as_str())).collect();
+        // Whatever a source accepts must fit into the topics that it is copied to.
+        let sources = plan.sources().filter_map(|source| image.topic(&source.topic));
+        let record_bytes =
+            sources.map(|topic| leat_sql_runtime::budget::max_message_bytes(self.server, topic.id)).max();
+        let default_bytes = self.server.config().topic_defaults().max_message_bytes as usize;
+        let record_bytes = record_bytes.filter(|bytes| *bytes > default_bytes).map(|bytes| bytes.to_string());
+        inherited.extend(record_bytes.iter().map(|bytes| ("max.message.bytes", bytes.as_str())));
         let source_replicas = source.partition(0).map_or(1, |partition| partition.replicas.len());
         let replicas = options.replicas.unwrap_or_else(|| i16::try_from(source_replicas).unwrap_or(1));
         let partitions = output.partitions.unwrap_or(source.partition_count());
@@ -138,7 +145,7 @@ impl TopicCreator<'_> {
             self.create(new_topic(&output.topic, partitions, replicas, configs)).await?
         } else {
             let cleanup = [("cleanup.policy", if output.is_table { "compact" } else { "delete" })];
-            let configs = [&cleanup[..], &retention].concat();
+            let configs = [&cleanup[..], &inherited].concat();
             self.get_or_create(new_topic(&output.topic, partitions, replicas, &configs)).await?
         };
         // An existing output topic keeps its number of partitions.
@@ -153,7 +160,7 @@ impl TopicCreator<'_> {
         }
         for (id, name) in [(&mut topics.late, names.late.as_ref()), (&mut topics.rejected, Some(&names.rejected))] {
             if let Some(name) = name {
-                *id = Some(self.get_or_create(new_topic(name, source.partition_count(), replicas, &retention)).await?);
+                *id = Some(self.get_or_create(new_topic(name, source.partition_count(), replicas, &inherited)).await?);
             }
         }
         Ok(topics)

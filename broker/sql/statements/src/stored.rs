@@ -7,8 +7,10 @@ use leat_metadata::record::{ConfigEntry, StatementStored};
 use leat_metadata::{ApiError, ErrorKind, Kind, PLAN_BYTES_MAX, Record, RecordError, Savepoint, Statement, acl};
 use leat_node::clock::now_ms;
 use leat_node::server::Server;
+use leat_pipeline::graph::plan::Limits;
 use leat_pipeline::plan::PhysicalPlan;
 use leat_planner::optimize;
+use leat_sql_runtime::budget::max_message_bytes;
 
 use super::Failure;
 
@@ -78,9 +80,26 @@ impl<'a> StoredStatement<'a> {
 }
 
 /// Commits statements together.
-pub(super) async fn store(server: &Server, records: Vec<StatementStored>) -> Result<(), Failure> {
+pub(super) async fn store(server: &Server, mut records: Vec<StatementStored>) -> Result<(), Failure> {
+    for record in &mut records {
+        set_limits(server, record).map_err(|error| Failure::new(ErrorKind::Invalid, error.to_string()))?;
+    }
     let records = records.into_iter().map(|record| Record::from(Kind::StatementStored(Box::new(record))));
     commit_all(server, records.collect()).await
+}
+
+/// Gives a new graph, or its next generation, the limits of this broker and of its output topic.
+fn set_limits(server: &Server, record: &mut StatementStored) -> Result<(), optimize::Error> {
+    let image = server.image();
+    if record.plan.is_empty() || image.level() < leat_metadata::INTEGRITY_LEVEL {
+        return Ok(());
+    }
+    let mut graph = optimize::decode(&record.plan)?;
+    let output = graph.sink().and_then(|sink| image.topic(&sink.output.topic));
+    let buffer_bytes = server.config().memory_budget(Limits::BUFFER_BYTES as u64) as usize;
+    graph.limits = Limits::new(buffer_bytes, output.map(|topic| max_message_bytes(server, topic.id)));
+    record.plan = optimize::encode(&graph)?.into();
+    Ok(())
 }
 
 /// Commits one metadata record.

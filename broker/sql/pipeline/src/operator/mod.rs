@@ -54,7 +54,7 @@ pub use self::role::{OperatorId, Pipeline, Role, inputs};
 pub use self::snapshot::SnapshotWriter;
 pub use self::standby::{Standby, StandbyExit};
 pub use self::state::OutputChannel;
-pub use self::state_parts::{StatePart, StatePosition, StateReader, StateWriter};
+pub use self::state_parts::{PART_BYTES, StatePart, StatePosition, StateReader, StateWriter};
 pub use self::ticks::LeaderClocks;
 use crate::PlanError;
 

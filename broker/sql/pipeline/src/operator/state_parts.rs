@@ -18,7 +18,7 @@ use crate::RestoreError;
 use crate::stage::StageError;
 
 /// Maximum bytes of state per part.
-const PART_BYTES: usize = 512 << 10;
+pub const PART_BYTES: usize = 512 << 10;
 
 /// The position in the log at which a state was saved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

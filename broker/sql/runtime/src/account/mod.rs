@@ -17,10 +17,14 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use leat_values::guard::{self, Interruption};
 use tokio::sync::Notify;
 
 pub use self::pool::MemoryPool;
 pub use self::reservation::Reservation;
+
+/// Each time that a value grows by this much, the process is measured before it continues.
+const LARGE_VALUE_BYTES: u64 = 4 << 20;
 
 /// Why a statement must stop.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -58,6 +62,32 @@ impl Account {
     /// The pipeline's number; `None` for a query.
     pub fn pipeline(&self) -> Option<u64> {
         self.pipeline
+    }
+
+    pub fn pool(&self) -> &MemoryPool {
+        &self.pool
+    }
+
+    /// Runs a slice of work, and interrupts it within a row if the account is cancelled or a value
+    /// does not fit into memory.
+    pub(crate) fn run_guarded<R>(self: &Arc<Self>, work: impl FnOnce() -> R) -> Result<R, Cancellation> {
+        let (account, mut largest) = (self.clone(), self.reservation());
+        let check = move |bytes: usize| {
+            let (bytes, pool) = (bytes as u64, &account.pool);
+            let has_grown = bytes >= largest.bytes() + LARGE_VALUE_BYTES;
+            if bytes > pool.limit_bytes() || (has_grown && !pool.can_allocate(2 * bytes)) {
+                account.cancel(format!(
+                    "one of its values, groups or batches needs {} MiB of memory, more than this broker has for it: \
+                     raise leat.memory.bytes, or build smaller lists and strings",
+                    bytes.div_ceil(1 << 20)
+                ));
+            } else if has_grown {
+                largest.set(bytes);
+            }
+            pool.check_process();
+            account.check().map_err(|Cancellation(reason)| Interruption(reason))
+        };
+        guard::run(check, work).map_err(|Interruption(reason)| Cancellation(reason))
     }
 
     /// Charges a slice of work. Since work allocates, this also checks the process's memory.

@@ -110,6 +110,11 @@ impl MemoryPool {
         2 * self.limit_bytes()
     }
 
+    /// Whether the process is near its limit.
+    pub(crate) fn is_under_pressure(&self) -> bool {
+        self.is_under_pressure.load(Relaxed)
+    }
+
     pub(super) fn free_bytes(&self) -> u64 {
         if self.is_under_pressure.load(Relaxed) { 0 } else { self.limit_bytes().saturating_sub(self.reserved_bytes()) }
     }
@@ -117,6 +122,11 @@ impl MemoryPool {
     /// What each account gets even from a full pool.
     pub(super) fn guaranteed_bytes(&self) -> u64 {
         self.limit_bytes() / 4 / self.accounts.lock().len().max(1) as u64
+    }
+
+    /// Whether the process can allocate this much more and stay safely within its limit.
+    pub(super) fn can_allocate(&self, bytes: u64) -> bool {
+        process::anonymous_bytes().unwrap_or(0).saturating_add(bytes) <= self.memory_bytes / 10 * 9
     }
 
     pub(super) fn admits_at_once(&self, bytes: u64) -> bool {

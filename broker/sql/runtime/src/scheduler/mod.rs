@@ -94,9 +94,11 @@ impl Scheduler {
         work: impl FnOnce() -> R + Send + 'static,
     ) -> oneshot::Receiver<Result<R, Interrupted>> {
         let (reply, result) = oneshot::channel();
+        let guarded = account.clone();
+        let work = move || guarded.run_guarded(work).map_err(|Cancellation(reason)| Interrupted::Cancelled(reason));
         let slice = move |account: &Account| match account.check() {
             Ok(()) if reply.is_closed() => {}
-            Ok(()) => drop(reply.send(catch_unwind(AssertUnwindSafe(work)).map_err(Interrupted::from_panic))),
+            Ok(()) => drop(reply.send(catch_unwind(AssertUnwindSafe(work)).map_err(Interrupted::from_panic).flatten())),
             Err(Cancellation(reason)) => drop(reply.send(Err(Interrupted::Cancelled(reason)))),
         };
         self.submit(account.clone(), priority, Box::new(slice));

@@ -55,7 +55,7 @@ impl ActiveTask<'_> {
             let entries = self.read().await?;
             if entries.as_ref().is_some_and(|entries| entries.len() == 0) {
                 self.channels.values().for_each(|channel| channel.set_linger(false));
-                self.spill();
+                self.spill().await?;
                 self.report_status();
                 self.confirm_delivery();
                 if self.check_stall() || !self.maintain().await? {
@@ -69,12 +69,12 @@ impl ActiveTask<'_> {
             if self.operator.ms_until_wall_clock_tick(&self.clocks()).is_some_and(|ms| ms <= 0) {
                 self.tick().await?;
             }
-            self.spill();
+            self.spill().await?;
         }
     }
 
     /// Reads the next entries, and sets the pace by how many more there are. `None` after a wait
-    /// for the object store.
+    /// for the object store or for memory.
     async fn read(&mut self) -> Result<Option<IntoIter<Entry>>, TaskExit> {
         let (log, applied_index) = (self.task.partition.clone(), self.task.partition.applied());
         let pool = (self.pace == Pace::Behind).then(|| self.task.server.pool.clone());
@@ -97,6 +97,11 @@ impl ActiveTask<'_> {
             self.pace.after_read(self.operator.next_index() + entries.len() as u64 <= applied_index)
         });
         let previous_pace = std::mem::replace(&mut self.pace, pace);
+        // Nothing may wait with entries that are not admitted.
+        let entries = match entries {
+            Ok(entries) => Ok(self.account.reads.admit(self.task, entries).await?),
+            Err(error) => Err(error),
+        };
         if pace != previous_pace {
             self.task.work(&mut self.operator, previous_pace, Operator::finish_replay).await.flatten()?;
             self.report_status();
@@ -106,7 +111,7 @@ impl ActiveTask<'_> {
                 if self.store_wait.finish() {
                     self.report_status();
                 }
-                Ok(Some(entries.into_iter()))
+                Ok(entries.map(Vec::into_iter))
             }
             Err(error) => {
                 self.wait_for_store(error).await;
@@ -176,15 +181,9 @@ impl ActiveTask<'_> {
     pub(super) fn open_channel(&mut self, target: Target, next_sequence: u32) {
         let (role, is_background) = (&self.task.role, self.work_pace() == Pace::Behind);
         let Some(group) = role.destination(target).map(GroupId::from) else { return };
-        let channel = OutputChannel::new(next_sequence);
+        let channel = OutputChannel::new(next_sequence, self.task.worker.account.reservation());
         channel.set_background(is_background);
-        let sender = channel.clone().run(
-            self.task.server.clone(),
-            self.task.worker.clone(),
-            group,
-            role.producer_id(),
-            self.losses.clone(),
-        );
+        let sender = channel.clone().run(self.task.clone(), group, role.producer_id(), self.losses.clone());
         self.senders.push(tokio::task::spawn_local(sender));
         self.channels.insert(target, channel);
     }

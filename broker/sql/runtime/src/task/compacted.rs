@@ -9,8 +9,8 @@ use super::ticks::IDLE_CHECK_INTERVAL;
 use super::{ActiveTask, Pace, TaskExit};
 use crate::log;
 
-/// The maximum bytes of emissions deferred until the next snapshot.
-const DEFERRED_BYTES_MAX: usize = 4 << 20;
+/// The maximum bytes of emissions deferred until the next snapshot, with ample memory.
+const DEFERRED_BYTES_MAX: u64 = 4 << 20;
 
 impl ActiveTask<'_> {
     /// Applies the records before the next entry, reading them by offset. Each replica compacts
@@ -26,6 +26,7 @@ impl ActiveTask<'_> {
         self.provide_compacted_schemas(end_offset, leader_epoch).await?;
         let mut missed_watermark = self.find_missed_watermark().await?;
         let (mut deferred, mut deferred_bytes) = (Vec::new(), 0);
+        let bytes_max = self.task.server.config().memory_budget(DEFERRED_BYTES_MAX);
         while self.operator.next_offset() < end_offset || missed_watermark.is_some() {
             if self.has_lost_leadership(leader_epoch) {
                 return Err(TaskExit::LeadershipLost);
@@ -35,8 +36,12 @@ impl ActiveTask<'_> {
                 tokio::time::sleep(IDLE_CHECK_INTERVAL).await;
                 continue;
             }
+            let _memory = self.task.reserve(DEFERRED_BYTES_MAX).await?;
             let (reader, offset) = (reader.clone(), self.operator.next_offset());
-            let read = self.task.read_log(Pace::CaughtUp, move || log::batches(&reader, offset, end_offset)).await?;
+            let read = self
+                .task
+                .read_log(Pace::CaughtUp, move || log::batches_up_to(&reader, offset, end_offset, bytes_max as u32 / 4))
+                .await?;
             let (mut batches, next_offset) = read.unwrap_or_else(|| (Vec::new(), end_offset));
             // A batch that cannot be parsed is kept, so that applying it reports the error.
             batches.retain(|batch| {
@@ -57,7 +62,7 @@ impl ActiveTask<'_> {
             self.deliveries.has_deferred = true;
             deferred_bytes += out.iter().map(leat_pipeline::operator::emission_bytes).sum::<usize>();
             deferred.extend(out);
-            if next_offset >= end_offset || deferred_bytes >= DEFERRED_BYTES_MAX {
+            if next_offset >= end_offset || deferred_bytes as u64 >= bytes_max {
                 self.save_snapshot(std::mem::take(&mut deferred)).await?;
                 (deferred_bytes, self.deliveries.has_deferred) = (0, false);
             }

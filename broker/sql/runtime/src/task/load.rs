@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use leat_pipeline::operator::{Control, Operator, PipelineStart, RestoredOperator, SnapshotPart, Stage, StateReader};
+use leat_pipeline::operator::{
+    Control, Operator, PART_BYTES, PipelineStart, RestoredOperator, SnapshotPart, Stage, StateReader,
+};
 use leat_pipeline::plan::StartPosition;
 use leat_pipeline::time::MIN_TIMESTAMP;
 
@@ -84,10 +86,12 @@ impl Task {
     ) -> Result<RestoredOperator, TaskExit> {
         let open = || self.partition.reader().ok_or(TaskExit::LeadershipLost);
         let (reader, position) = (open()?, last_part.position());
+        let step_bytes = last_part.state.len() + PARTS_PER_STEP.min(last_part.part_index as usize) * PART_BYTES;
         let find = move || SnapshotParts::find(&reader, index, last_part.clone());
         let locations = Arc::new(self.read_log(self.load_pace(pace), find).await?);
         let (mut state, mut skipped) = (StateReader::new(self.role.pipeline.backend.clone()), 0);
         while !state.is_complete() {
+            let _memory = self.reserve(step_bytes as u64).await?;
             let (reader, locations) = (open()?, locations.clone());
             let read = move || locations.read(&reader, skipped, PARTS_PER_STEP);
             let parts = self.read_log(self.load_pace(pace), read).await?;

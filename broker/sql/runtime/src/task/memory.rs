@@ -6,7 +6,9 @@ use std::time::{Duration, Instant};
 
 use leat_pipeline::operator::Operator;
 
+use super::admission::ReadAdmission;
 use super::{ActiveTask, Task, TaskExit};
+use crate::account::Reservation;
 use crate::budget::Budget;
 use crate::usage::{Meter, Share};
 
@@ -24,6 +26,8 @@ const IDLE_MEMORY_BYTES_MAX: u64 = 1 << 20;
 #[derive(Debug)]
 pub(super) struct StateAccount {
     pub(super) budget: Budget,
+    pub(super) reads: ReadAdmission,
+    memory: Reservation,
     state: Share,
     /// `None` for a graph.
     linear_memory: Option<Share>,
@@ -35,6 +39,8 @@ impl StateAccount {
     pub(super) fn new(task: &Task, meter: &Rc<Meter>, operator: &Operator) -> StateAccount {
         let mut account = StateAccount {
             budget: Budget::default(),
+            reads: ReadAdmission::default(),
+            memory: task.worker.account.reservation(),
             state: meter.share(),
             linear_memory: (!task.is_graph()).then(|| task.usage.linear_memory.share()),
             spilled_at: Instant::now(),
@@ -54,17 +60,30 @@ impl StateAccount {
         let memory_bytes = operator.memory_bytes();
         self.budget.set_measured(memory_bytes + operator.spilled_bytes());
         self.state.set(self.budget.measured_bytes());
-        self.linear_memory.iter_mut().for_each(|share| share.set(memory_bytes));
+        if let Some(share) = &mut self.linear_memory {
+            share.set(memory_bytes);
+            self.memory.set_state(memory_bytes, operator.spilled_bytes());
+        }
+        self.charge_graph(operator, 0);
     }
 
-    /// Spills the state of a linear stage if necessary, once enough was applied since the last check.
-    pub(super) fn spill(&mut self, task: &Task, operator: &mut Operator) {
-        let Some(share) = &self.linear_memory else { return };
+    /// Charges a graph's stage, and emissions that are in no channel yet, to the pipeline's account.
+    pub(super) fn charge_graph(&mut self, operator: &Operator, emission_bytes: usize) {
+        if let Some((buffer_bytes, store_bytes)) = operator.buffer_and_store_bytes() {
+            self.memory.set(buffer_bytes + emission_bytes as u64);
+            self.memory.set_state(store_bytes, operator.spilled_bytes());
+        }
+    }
+
+    /// The size that a linear stage should spill its state down to, once enough was applied since
+    /// the last check.
+    pub(super) fn spill_target(&mut self, task: &Task, operator: &Operator) -> Option<usize> {
+        let share = self.linear_memory.as_ref()?;
         let (meter, limit) = (&task.usage.linear_memory, task.server.config().leat_pipeline_memory_bytes);
         let limit = limit - task.role.pipeline.backend.memory_bytes().min(limit / 2);
         let is_overdue = meter.bytes() > limit && self.spilled_at.elapsed() > SPILL_INTERVAL;
         if !self.budget.is_spill_check_due(meter.divide(limit).max(limit / SPILL_CHECKS_MAX)) && !is_overdue {
-            return;
+            return None;
         }
         let stage_bytes = operator.memory_bytes();
         let total_bytes = (stage_bytes + share.others()).max(1);
@@ -72,15 +91,19 @@ impl StateAccount {
         // the others may have state that cannot be spilled.
         let proportional = u128::from(limit) * u128::from(stage_bytes) / u128::from(total_bytes);
         let stage_limit = proportional.max(meter.divide(limit).into()).min(stage_bytes.into());
-        operator.spill(usize::try_from(stage_limit).unwrap_or(usize::MAX));
         self.spilled_at = Instant::now();
-        self.measure(operator);
+        Some(usize::try_from(stage_limit).unwrap_or(usize::MAX))
     }
 }
 
 impl ActiveTask<'_> {
-    pub(super) fn spill(&mut self) {
-        self.account.spill(self.task, &mut self.operator);
+    pub(super) async fn spill(&mut self) -> Result<(), TaskExit> {
+        if let Some(bytes_max) = self.account.spill_target(self.task, &self.operator) {
+            let pace = self.work_pace();
+            self.task.work(&mut self.operator, pace, move |operator| operator.spill(bytes_max)).await?;
+            self.account.measure(&self.operator);
+        }
+        Ok(())
     }
 
     /// Does one step of a store's deferred work. Returns false if there is none.

@@ -3,6 +3,7 @@
 //! all the I/O and waiting.
 
 mod active;
+mod admission;
 mod compacted;
 mod delivered;
 mod faults;

@@ -157,7 +157,9 @@ impl ActiveTask<'_> {
         while next_action.is_none() && started_at.elapsed() < STEP_DURATION_MAX {
             let work = move |operator: &mut Operator| (step.run_slice(operator), step);
             (next_action, step) = self.task.work(&mut self.operator, pace, work).await?;
+            self.account.charge_graph(&self.operator, step.output_bytes);
         }
+        self.account.charge_graph(&self.operator, 0);
         let Step { input_bytes: bytes, out, entries, .. } = step;
         if bytes > 0 {
             self.account.budget.record_applied(bytes);

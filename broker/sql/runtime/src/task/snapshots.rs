@@ -11,7 +11,7 @@ use leat_node::append::deliver;
 use leat_node::clock::now_ms;
 use leat_node::peers::AppendOutcome;
 use leat_pipeline::operator::{
-    Control, Delivered, Operator, SnapshotWriter, Stage, StatePosition, min_retained_offset, padding_batch,
+    Control, Delivered, Operator, PART_BYTES, SnapshotWriter, Stage, StatePosition, min_retained_offset, padding_batch,
 };
 use leat_pipeline::stage::Emission;
 use leat_protocol::records::BatchHeader;
@@ -22,6 +22,7 @@ use super::{ActiveTask, Pace, Task, TaskExit};
 
 /// The maximum number of parts that are proposed but not yet committed.
 const PARTS_IN_FLIGHT_MAX: usize = 8;
+const IN_FLIGHT_BYTES: u64 = (PARTS_IN_FLIGHT_MAX * PART_BYTES) as u64;
 
 /// A padding record follows each run of this many parts, so that the segment can end there.
 const PARTS_PER_PADDING: u32 = 64;
@@ -91,6 +92,11 @@ impl ActiveTask<'_> {
 
     /// Freezes the state, to be written once all earlier emissions are acknowledged. Returns `deferred`.
     pub(super) async fn start_snapshot(&mut self, deferred: Vec<Emission>) -> Result<Vec<Emission>, TaskExit> {
+        // A graph streams its snapshot, so the stage need not wait for that memory.
+        let bytes = self.account.bytes().min(self.task.worker.account.pool().request_bytes_max());
+        let (built_bytes, streamed_bytes) =
+            if self.task.is_graph() { (0, bytes.min(IN_FLIGHT_BYTES)) } else { (bytes, 0) };
+        let memory = self.task.reserve(built_bytes).await?;
         let work = move |operator: &mut Operator| operator.start_snapshot(&deferred).map(|writer| (writer, deferred));
         let pace = self.work_pace();
         let (writer, deferred) = self.task.work(&mut self.operator, pace, work).await.flatten()?;
@@ -103,6 +109,7 @@ impl ActiveTask<'_> {
             for (channel, sequence) in ends {
                 channel.wait_until_acked(sequence).await;
             }
+            let _memory = (memory, task.reserve(streamed_bytes).await?);
             let position = task.commit_parts(writer, leader_epoch, &progress).await?;
             // A standby that looks ahead finds only the newest confirmation, and a part counts as one.
             if confirmed_index.get() > position.last_index {
@@ -132,6 +139,10 @@ impl Task {
             let part;
             (part, writer) = self.run_at_pace(Pace::CaughtUp, work).await.map_err(TaskExit::stopped)??;
             progress.send_replace(());
+            // A snapshot of one part may be what lets retention free space.
+            if !part.is_last() {
+                self.wait_for_disk(self.partition.group, part.state.len()).await;
+            }
             // The last part confirms that all the others are committed, so it is proposed only
             // after they are.
             let in_flight_max = if part.is_last() { 0 } else { PARTS_IN_FLIGHT_MAX - 1 };

@@ -1,5 +1,5 @@
-//! Stalls a stage whose state has no space to grow: beyond `leat.pipeline.state.bytes`, or on a full
-//! disk. Nothing is lost, and the stage resumes by itself.
+//! Stalls a stage whose state has no space to grow: beyond `leat.pipeline.state.bytes`, the disk or,
+//! if it is linear, the memory. Nothing is lost, and the stage resumes by itself.
 //!
 //! Above the broker's limit, only the stages that grow are stalled. The others may be the ones that
 //! free state, or that carry the watermark which does.
@@ -37,7 +37,9 @@ impl ActiveTask<'_> {
     pub(super) async fn wait_while_stalled(&mut self, leader_epoch: i32) -> Result<(), TaskExit> {
         while self.check_stall() {
             // Merging runs drops their overwritten entries, but needs space at first.
-            if self.task.server.env.is_reserve_released() || !self.maintain().await? {
+            if self.task.usage.disk.headroom(&self.task.server, self.task.server.node_id).is_err()
+                || !self.maintain().await?
+            {
                 tokio::time::sleep(STALL_POLL_INTERVAL).await;
             }
             if self.has_lost_leadership(leader_epoch) {
@@ -53,8 +55,15 @@ impl ActiveTask<'_> {
         if is_graph && !self.operator.is_exchange() {
             return None;
         }
-        if is_graph && server.env.is_reserve_released() {
-            return Some("the disk is full: it resumes when space is free".to_owned());
+        if let Err(low) = self.task.usage.disk.headroom(server, server.node_id) {
+            return Some(low.stall_reason());
+        }
+        let linear_bytes_max = self.task.worker.account.pool().request_bytes_max();
+        if !is_graph && let Some(bytes) = self.excess_in_pipeline(linear_bytes_max) {
+            return Some(format!(
+                "its state takes {bytes} bytes on this broker, and a linear pipeline can use a quarter of \
+                 leat.memory.bytes: raise that, and run UPGRADE, after which only the disk limits the state"
+            ));
         }
         let limit = StateLimit::of(server, is_graph)?;
         let bytes = match limit {

@@ -8,10 +8,12 @@ use std::vec::IntoIter;
 use leat_pipeline::operator::{Entry, Operator, Pipeline, RestoredOperator, Stage, Standby, StandbyExit};
 use tokio::sync::Notify;
 
+use super::admission::ReadAdmission;
 use super::faults;
 use super::memory::StateAccount;
 use super::remote::StoreWait;
 use super::{Pace, Task, TaskExit};
+use crate::account::Reservation;
 use crate::budget::StateLimit;
 use crate::log;
 use crate::scheduler::Slice;
@@ -35,11 +37,14 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
 /// The emissions that all standbys of this node buffer together.
 const NODE_BUFFER_BYTES_MAX: u64 = 128 << 20;
 
+/// A standby with no more memory than this continues on a broker that is short of memory.
+const SMALL_STANDBY_BYTES: u64 = 128 << 10;
+
 /// The state of this task's standby.
 enum StandbyState {
     /// There is no standby; one may be started from this instant on.
     NotBefore(Instant),
-    Running(RunningStandby),
+    Running(Box<RunningStandby>),
     /// There is no standby until this limit changes, or this node has been the leader.
     OverLimit(StateLimit),
     /// There is no standby until this node has been the leader.
@@ -57,6 +62,7 @@ struct RunningStandby {
     account: StateAccount,
     measured_at: Instant,
     buffered: Share,
+    buffer_memory: Reservation,
 }
 
 impl Task {
@@ -113,7 +119,7 @@ impl Task {
                 if earliest_start <= Instant::now() && ![NO_LEADER, self.server.node_id].contains(&leader) =>
             {
                 match self.start_standby().await {
-                    Ok(Some(running)) => running,
+                    Ok(Some(running)) => Box::new(running),
                     Err(TaskExit::SpillUnreadable(reason)) => {
                         return self.on_standby_exit(StandbyExit::SpillUnreadable(reason));
                     }
@@ -136,10 +142,12 @@ impl Task {
     async fn catch_up(&self, running: &mut RunningStandby, leader: i32) -> Result<(), StandbyState> {
         let (mut entries, mut is_behind) = (IntoIter::default(), false);
         let (mut store_wait, started_at) = (StoreWait::default(), Instant::now());
+        let mut reads = ReadAdmission::default();
         while self.partition.leader().0 == leader {
             if !self.can_follow(&running.standby) {
                 return Err(StandbyState::retry_after(RESTART_BACKOFF));
             }
+            self.limit_standby_memory(running).await?;
             self.limit_standby_state(running)?;
             if let Some(offset) = running.standby.operator().awaiting_offset() {
                 let decision = self.find_schema_decision(running.standby.next_index(), offset).await;
@@ -157,7 +165,10 @@ impl Task {
                 entries = match log::read_for_stage(&self.partition, standby.next_index()) {
                     Ok(mut entries) => {
                         entries.truncate(pending);
-                        entries.into_iter()
+                        match reads.admit(self, entries).await.map_err(|_| StandbyState::Disabled)? {
+                            Some(entries) => entries.into_iter(),
+                            None => continue,
+                        }
                     }
                     Err(error) if error.is_remote() => {
                         store_wait.wait(&self.partition, error).await;
@@ -228,15 +239,31 @@ impl Task {
             standby.confirm_delivery(index);
         }
         running.buffered.set(standby.buffered_bytes() as u64);
+        running.buffer_memory.set_state(standby.buffered_bytes() as u64, 0);
         !standby.is_buffer_full()
     }
 
-    /// Spills the standby's state, and stops the standby if the leaders need its share of the limit.
+    /// Spills the standby's state, and stops the standby before a statement has to be cancelled.
+    async fn limit_standby_memory(&self, running: &mut RunningStandby) -> Result<(), StandbyState> {
+        let RunningStandby { standby, account, .. } = running;
+        if self.worker.account.pool().is_under_pressure()
+            && standby.operator().memory_bytes() + standby.buffered_bytes() as u64 > SMALL_STANDBY_BYTES
+        {
+            let (pipeline, partition) = (&self.role.pipeline.name, self.partition.dir_name());
+            tracing::warn!(pipeline, %partition, "stopped a standby for now: the broker is near leat.memory.bytes");
+            return Err(StandbyState::retry_after(RESTART_BACKOFF));
+        }
+        if let Some(bytes_max) = standby.idle_operator().and_then(|operator| account.spill_target(self, operator)) {
+            let spill = move |standby: &mut Standby| standby.idle_operator().map(|operator| operator.spill(bytes_max));
+            self.work(standby, Pace::CaughtUp, spill).await.map_err(|error| self.on_standby_exit(error.into()))?;
+            account.measure(standby.operator());
+        }
+        Ok(())
+    }
+
+    /// Stops the standby if the leaders need its share of the limit.
     fn limit_standby_state(&self, running: &mut RunningStandby) -> Result<(), StandbyState> {
         let RunningStandby { standby, account, measured_at, .. } = running;
-        if let Some(operator) = standby.idle_operator() {
-            account.spill(self, operator);
-        }
         let limit = StateLimit::of(&self.server, self.is_graph());
         let total_bytes = |account: &StateAccount| match limit {
             Some(StateLimit::Broker(_)) => self.usage.leader_state.bytes() + self.usage.standby_state.bytes(),
@@ -286,6 +313,9 @@ impl Task {
 
     /// Starts a standby, if its initial state is available.
     async fn start_standby(&self) -> Result<Option<RunningStandby>, TaskExit> {
+        if self.worker.account.pool().is_under_pressure() {
+            return Ok(None);
+        }
         let role = &self.role;
         let state = match self.restore(Pace::Behind).await? {
             Some(state) => state,
@@ -301,6 +331,7 @@ impl Task {
             standby: Lendable::new(Standby::new(state)),
             measured_at: Instant::now(),
             buffered: self.usage.standby_buffers.share(),
+            buffer_memory: self.worker.account.reservation(),
         }))
     }
 

@@ -1,0 +1,190 @@
+//! Careless statements stay within the broker's memory and disk, and within their topic's limits.
+
+use leat_client::sql::Sql;
+use leat_client::{Admin, ConfigOperation, ConfigResource, NewTopic, Producer, ProducerRecord, ResourceKind};
+use leat_tests::tier::pick;
+use serde_json::json;
+
+use super::{Fixture, expect_rows, read, text};
+use crate::harness::{Cluster, skip_unless_leat, wait_until_async};
+
+const MEMORY_BYTES: u64 = 256 << 20;
+
+const STREAM: &str = "CREATE STREAM s (k INT, v STRING) WITH (kafka_topic='s', value_format='JSON', partitions=1);";
+
+/// A broker with [`MEMORY_BYTES`], and these keys in the stream `s`.
+async fn small_broker(keys: impl Iterator<Item = usize>) -> (Cluster, Sql) {
+    let cluster = Cluster::standalone().set(&[format!("leat.memory.bytes={MEMORY_BYTES}")]).start();
+    let mut sql = Sql::new(cluster.http_address(1));
+    sql.execute(&format!("{STREAM} {}", insert(keys))).await.expect("a stream");
+    (cluster, sql)
+}
+
+fn insert(keys: impl Iterator<Item = usize>) -> String {
+    format!("INSERT INTO s VALUES {};", keys.map(|k| format!("({k}, '{k:010}')")).collect::<Vec<_>>().join(","))
+}
+
+/// The peak includes the pages of the binary, which a container could reclaim.
+fn assert_within_memory(cluster: &Cluster) {
+    let bytes = cluster.peak_resident_bytes(1);
+    assert!(bytes < MEMORY_BYTES, "{} MiB", bytes >> 20);
+}
+
+async fn wait_for_reason(sql: &mut Sql, pipeline: &str, reason: &str) {
+    wait_until_async(&format!("{pipeline} reports {reason}"), async || {
+        let rows = Fixture::rows_of(sql, "SHOW PIPELINES;").await;
+        let row = format!("{:?}", rows.iter().find(|row| row[0] == pipeline));
+        if row.contains(reason) { Ok(()) } else { Err(row) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_huge_value_stops_its_statement_and_never_becomes_a_result() {
+    if skip_unless_leat("a_huge_value_stops_its_statement_and_never_becomes_a_result") {
+        return;
+    }
+    let (cluster, mut sql) = small_broker(1..2).await;
+    let megabyte = "REPEAT(v, 100000)";
+    let huge = format!("TRANSFORM(GENERATE_SERIES(1, 1000), x => {megabyte})");
+    let expressions = [
+        huge.clone(),
+        huge.replace("(v,", "('0123456789',"),
+        format!("ARRAY_JOIN(SPLIT(REPEAT('a,', 1000), ','), {megabyte})"),
+        format!("REGEXP_REPLACE(REPEAT(v, 100), '.', {megabyte})"),
+        Vec::from_iter((0..500).map(|column| format!("{megabyte} AS c{column}"))).join(","),
+    ];
+    for expression in expressions {
+        let result = sql.clone().until_end(true).execute(&format!("SELECT {expression} FROM s;")).await;
+        let error = result.expect_err("too large").to_string();
+        assert!(error.contains("memory"), "{expression:.100}: {error:.300}");
+    }
+    let constant = format!("SELECT {};", huge.replace("(v,", "('0123456789',"));
+    assert!(sql.execute(&constant).await.expect_err("too large").to_string().contains("memory"));
+    // ksqlDB's functions turn errors into null.
+    let create = format!("CREATE STREAM huge AS SELECT ARRAY_LENGTH({huge}) AS n FROM s;");
+    sql.execute(&format!("{create} CREATE STREAM small AS SELECT k FROM s;")).await.expect("pipelines");
+    wait_for_reason(&mut sql, "huge", "leat.memory.bytes").await;
+    expect_rows(&sql, "SELECT k FROM small;", json!([[1]])).await;
+    expect_rows(&sql, "SELECT n FROM huge;", json!([])).await;
+    assert_within_memory(&cluster);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_aggregations_spill_and_all_finish() {
+    if skip_unless_leat("concurrent_aggregations_spill_and_all_finish") {
+        return;
+    }
+    // Each has 30 MB of groups.
+    let (cluster, sql) = small_broker(0..1_000).await;
+    let query = "SELECT SUM(LEN(m)) FROM (SELECT k, MAX(REPEAT(v, 3000)) AS m FROM s GROUP BY k) AS g;";
+    let start = |_| {
+        let mut sql = sql.clone();
+        tokio::spawn(async move { Fixture::rows_of(&mut sql, query).await })
+    };
+    for query in Vec::from_iter((0..pick(10, 50)).map(start)) {
+        assert_eq!(query.await.expect("a result"), [[json!(30_000_000)]]);
+    }
+    assert_within_memory(&cluster);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_list_that_outgrows_the_memory_fails_its_query() {
+    if skip_unless_leat("a_list_that_outgrows_the_memory_fails_its_query") {
+        return;
+    }
+    let (cluster, mut sql) = small_broker(0..1_000).await;
+    let error = sql.execute("SELECT COLLECT_LIST(REPEAT(v, 50000)) FROM s;").await.expect_err("too large");
+    assert!(error.to_string().contains("leat.memory.bytes"), "{error}");
+    assert_within_memory(&cluster);
+}
+
+/// The disk that fills up is that of a broker which does not run the stage.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs permission to mount"]
+async fn pipelines_leave_the_last_disk_space_of_a_replica_to_producers() {
+    if skip_unless_leat("pipelines_leave_the_last_disk_space_of_a_replica_to_producers") {
+        return;
+    }
+    let settings = ["log.segment.bytes=1048576", "leat.disk.low.percent=25"];
+    let cluster = Cluster::builder(3).disks("128m").set(&settings).start();
+    let mut sql = Sql::new(cluster.http_address(1));
+    let create = "CREATE STREAM wide AS SELECT k, REPEAT(v, 10000) AS v FROM s;";
+    sql.execute(&format!("{STREAM} {create} {}", insert(0..1))).await.expect("a pipeline");
+    expect_rows(&sql, "SELECT k FROM wide;", json!([[0]])).await;
+    let follower = crate::cluster::leader(&cluster.bootstrap(), "s", 0, None).await % 3 + 1;
+    cluster.disk(follower).fill(31 << 20);
+    // The leader learns of the filler with a heartbeat.
+    let mut count = 1;
+    wait_until_async("the pipeline stalls", async || {
+        sql.execute("INSERT INTO s VALUES (0, '');").await.expect("a record");
+        count += 1;
+        let rows = Fixture::rows_of(&mut sql, "SHOW PIPELINES;").await;
+        format!("{rows:?}").contains(&format!("the disk is full on broker {follower}"))
+    })
+    .await;
+    sql.execute(&insert(0..400)).await.expect("records for 40 MB of results");
+    let producer = Producer::builder().bootstrap(cluster.bootstrap()).build().await.expect("a producer");
+    let delivery = producer.send(ProducerRecord::to("s").value(r#"{"k":0}"#)).await.expect("buffer space");
+    delivery.await.expect("producers can write");
+    wait_for_reason(&mut sql, "wide", "leat.disk.low.percent").await;
+    cluster.disk(follower).remove_filler();
+    let results = read(&cluster.bootstrap(), "wide", |records| records.len() > count + 400).await;
+    assert_eq!(results.len(), count + 401);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs permission to mount"]
+async fn spills_and_results_stop_before_the_disk_is_full() {
+    if skip_unless_leat("spills_and_results_stop_before_the_disk_is_full") {
+        return;
+    }
+    let settings = ["log.segment.bytes=1048576", "leat.pipeline.memory.bytes=262144", "leat.disk.low.percent=50"];
+    let cluster = Cluster::standalone().disks("32m").set(&settings).start();
+    let mut sql = Sql::new(cluster.http_address(1));
+    sql.execute(&format!("{STREAM} {}", insert(0..1_000))).await.expect("a stream");
+    let error = sql.execute("SELECT REPEAT(v, 10000) AS w FROM s ORDER BY w;").await.expect_err("no space");
+    assert!(error.to_string().contains("leat.disk.low.percent"), "{error}");
+    sql.execute("CREATE STREAM wide AS SELECT REPEAT(v, 10000) AS v FROM s;").await.expect("a pipeline");
+    wait_for_reason(&mut sql, "wide", "leat.disk.low.percent").await;
+    let producer = Producer::builder().bootstrap(cluster.bootstrap()).build().await.expect("a producer");
+    let delivery = producer.send(ProducerRecord::to("s").value("x".repeat(500_000))).await.expect("buffer space");
+    delivery.await.expect("producers can write");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_result_beyond_max_message_bytes_is_rejected() {
+    if skip_unless_leat("a_result_beyond_max_message_bytes_is_rejected") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let bootstrap = fixture.broker.bootstrap();
+    let admin = Admin::builder().bootstrap(&bootstrap).build().await.expect("an admin");
+    admin.create_topic(NewTopic::new("lists").config("max.message.bytes", "2000")).await.expect("a topic");
+    let create = "CREATE TABLE lists AS SELECT k, COLLECT_LIST(v) AS l FROM s GROUP BY k;";
+    fixture.execute(&format!("{STREAM} {} {create}", insert([1; 500].into_iter().chain([2])))).await;
+    let rejected = read(&bootstrap, "lists-rejected", |records| !records.is_empty()).await;
+    assert!(format!("{:?}", rejected[0].headers).contains("max.message.bytes=2000"), "{:?}", rejected[0]);
+    assert!(text(rejected[0].value.as_ref()).len() < 2_000);
+    expect_rows(&fixture.sql, "SELECT k FROM lists;", json!([[2]])).await;
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_result_dated_in_the_future_expires() {
+    if skip_unless_leat("a_result_dated_in_the_future_expires") {
+        return;
+    }
+    let mut fixture = Fixture::with(&[("log.retention.check.interval.ms", "100")]).await;
+    let script = "CREATE STREAM s (t BIGINT) WITH (kafka_topic='s', value_format='JSON', partitions=1, timestamp='t');
+                  CREATE STREAM copy AS SELECT * FROM s;";
+    fixture.execute(script).await;
+    fixture.send("s", 0, r#"{"t":4070908800000}"#).await;
+    expect_rows(&fixture.sql, "SELECT t FROM copy;", json!([[4_070_908_800_000_i64]])).await;
+    let admin = Admin::builder().bootstrap(fixture.broker.bootstrap()).build().await.expect("an admin");
+    let topic = ConfigResource { kind: ResourceKind::Topic, name: "copy".into() };
+    let retention = [("retention.ms".into(), ConfigOperation::Set("100".into()))];
+    admin.incremental_alter_configs(&topic, &retention, false).await.expect("a retention");
+    expect_rows(&fixture.sql, "SELECT t FROM copy;", json!([])).await;
+    fixture.stop();
+}
