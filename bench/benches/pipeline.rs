@@ -5,13 +5,15 @@
 use std::sync::Arc;
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use leat_linear::{MergeStage, SourceStage};
-use leat_pipeline::plan::Plan;
-use leat_pipeline::stage::Emission;
+use leat_pipeline::format::schema::Schemas;
+use leat_pipeline::graph::plan::Graph;
+use leat_pipeline::graph::{GraphStage, RunOutcome, StageConfig};
+use leat_pipeline::stage::{Emission, Target};
 use leat_planner::compile::{self, Action, Catalog, Session};
 use leat_planner::sql;
 use leat_protocol::Bytes;
-use leat_protocol::records::{self, Builder, Compression, set_base_offset};
+use leat_protocol::records::{Builder, Compression, set_base_offset};
+use leat_state::{Backend, Store};
 
 const ROWS: usize = 200_000;
 const ROWS_PER_BATCH: usize = 500;
@@ -52,43 +54,53 @@ fn log(keys: u64, per_second: usize) -> Vec<Bytes> {
     batches
 }
 
-fn plan(select: &str) -> Arc<Plan> {
+fn plan(select: &str) -> Arc<Graph> {
     let mut catalog = Catalog::new();
-    let session = Session::default();
+    let session = Session::latest();
     let text = format!("{CREATE_EVENTS_STREAM_SQL} CREATE TABLE results AS {select};");
     for statement in sql::parse(&text).expect("valid SQL") {
         match compile::compile(&statement, &catalog, &session).expect("the statement compiles").action {
             Action::Define { definition, .. } => catalog.put(definition),
-            Action::Create { plan, .. } => return plan.linear().expect("a linear plan").clone(),
+            Action::Create { plan, .. } => return plan.graph().expect("a graph").clone(),
             _ => {}
         }
     }
     panic!("no pipeline: {select}")
 }
 
-/// Runs the source stage over the whole log.
-fn source(plan: &Arc<Plan>, log: &[Bytes]) -> Vec<Emission> {
-    let mut stage = SourceStage::new(plan.clone(), 0, 1, i64::MAX / 2, 10_000).expect("a plan that was compiled");
+/// Runs a stage over a whole log, and ends its input.
+fn run(graph: &Arc<Graph>, stage: usize, log: &[Bytes]) -> Vec<Emission> {
+    let config = StageConfig {
+        graph: graph.clone(),
+        stage,
+        partition: 0,
+        source_partitions: 1,
+        output_partitions: 1,
+        flush_rows: 10_000,
+        wall_ms: i64::MAX / 2,
+        scalar_json: false,
+        schemas: Schemas::default(),
+    };
+    let mut stage = GraphStage::new(config, Store::new(Backend::in_memory(1 << 30))).expect("a plan that was compiled");
     let mut out = Vec::new();
-    for batch in log {
-        let all = records::records(batch, 1 << 30).expect("a batch");
-        for record in all.refs() {
-            stage.record(&record.expect("a record"), &mut out).expect("no limit is exceeded");
+    for batch in log.iter().map(Some).chain([None]) {
+        match batch {
+            Some(batch) => stage.push_batch(batch, 0).expect("a batch"),
+            None => stage.push_advance(i64::MAX),
         }
+        while stage.run(&mut out).expect("no limit is exceeded") != RunOutcome::Idle {}
     }
-    stage.tick(0, 0, &mut out).expect("no limit is exceeded");
-    stage.advance_watermark(i64::MAX, &mut out).expect("no limit is exceeded");
     out
 }
 
-fn merge(plan: &Arc<Plan>, partials: &[Emission]) -> usize {
-    let mut stage = MergeStage::new(plan.clone(), 0, 1).expect("a plan that was compiled");
-    let mut out = Vec::new();
-    for partial in partials {
-        stage.record(partial.key.as_deref(), partial.value.as_deref(), &mut out).expect("no limit is exceeded");
-    }
-    stage.end_of_entry(&mut out).expect("no limit is exceeded");
-    out.len()
+/// The log of the internal topic.
+fn exchanged(emissions: Vec<Emission>) -> Vec<Bytes> {
+    let batch = |emission: Emission| {
+        let mut builder = Builder::new(Compression::None, None);
+        builder.push(0, None, emission.value.as_deref(), &[]);
+        builder.finish().expect("a batch")
+    };
+    emissions.into_iter().filter(|emission| emission.target == Target::Merge(0)).map(batch).collect()
 }
 
 fn windows(criterion: &mut Criterion) {
@@ -107,9 +119,9 @@ fn windows(criterion: &mut Criterion) {
     ];
     for (name, keys, per_second, select) in &cases {
         let (plan, log) = (plan(select), log(*keys, *per_second));
-        group.bench_function(format!("source, {name}"), |bencher| bencher.iter(|| source(&plan, &log).len()));
-        let partials = source(&plan, &log);
-        group.bench_function(format!("merge, {name}"), |bencher| bencher.iter(|| merge(&plan, &partials)));
+        group.bench_function(format!("source, {name}"), |bencher| bencher.iter(|| run(&plan, 0, &log).len()));
+        let partials = exchanged(run(&plan, 0, &log));
+        group.bench_function(format!("merge, {name}"), |bencher| bencher.iter(|| run(&plan, 1, &partials).len()));
     }
     group.finish();
 }

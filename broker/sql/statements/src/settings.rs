@@ -141,6 +141,13 @@ pub(super) fn effective_settings(
     settings
 }
 
+/// Chooses the engine of a pipeline that starts without state.
+pub(super) fn mark_new_pipeline(server: &Server, settings: &mut Overrides) {
+    if server.image().level() >= INTEGRITY_LEVEL {
+        settings.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned());
+    }
+}
+
 /// A query stores nothing, so it needs no feature level. A pipeline is planned like the state that
 /// it continues with.
 fn has_graph_engine(server: &Server, catalog: &Catalog, kind: &StatementKind) -> bool {

@@ -145,6 +145,10 @@ pub(super) async fn replace_by_pipeline(pipelines: &Pipelines, view: &Statement)
 }
 
 async fn create_pipeline(server: &Arc<Server>, catalog: &Catalog, view: &Statement) -> Result<(), Failure> {
+    // The view may be older than the feature level, but its pipeline is new.
+    let mut view = view.clone();
+    crate::settings::mark_new_pipeline(server, &mut view.settings);
+    let view = &view;
     let mut action = catalog.view_pipeline(view)?;
     // A statement that was stored without an authorizer has no creator, and is unrestricted.
     let creator = view.creator.as_ref().map_or_else(Caller::internal, |it| Caller::new(&it.principal, it.host));
