@@ -8,6 +8,7 @@
 
 mod catalog;
 mod error;
+mod lineage;
 mod stages;
 mod statement;
 mod stored;
@@ -17,13 +18,14 @@ use std::fmt;
 
 use leat_config::Config;
 use leat_metadata::acl::Operation::{Describe, Read, Write};
-use leat_metadata::acl::{CLUSTER, Client, Operation, Resource};
+use leat_metadata::acl::{CLUSTER, Client, Operation, Permission, Resource};
 use leat_metadata::{Image, Statement};
 use leat_pipeline::plan::Source;
 use leat_planner::compile::{Action, Definition, JOINED_SUFFIX};
 
 pub use self::catalog::{Catalog, CatalogEntry, ORPHANED_SETTING};
 pub use self::error::CatalogError;
+pub use self::lineage::{Lineage, cycles};
 pub use self::stages::StageTasks;
 pub use self::statement::{Denial, authorize_change, authorize_statement, protect_internal_topics};
 pub use self::stored::{GRAPH_RULES_VERSION, TYPE_PREFIX, recompile, rules_version, types_of};
@@ -129,6 +131,21 @@ pub fn sources<'a>(sources: impl Iterator<Item = &'a Source>) -> impl Iterator<I
 pub fn view_topics(view: &Definition) -> Vec<&str> {
     let inputs = view.view.iter().flat_map(|view| view.inputs());
     inputs.filter(|input| input.view.is_none()).map(|input| input.topic.as_str()).collect()
+}
+
+/// Whether someone who may not read the sources of a view may read the topic with its name.
+pub fn is_view_exposed(auth: AuthContext<'_>, view: &Definition) -> bool {
+    let sources = view_topics(view);
+    let is_exposed_to = |client: Client<'_>| {
+        let can_read = |topic: &str| authorize(auth.config, auth.image.acls(), client, Read, Resource::Topic, topic);
+        can_read(&view.name) && !sources.iter().all(|source| can_read(source))
+    };
+    // The wildcard stands for the users whom no ACL names.
+    is_exposed_to(Client { principal: "User:*", ..auth.client })
+        || auth.image.acls().iter().filter(|acl| acl.permission == Permission::Allow).any(|acl| {
+            let host = acl.host.split('/').next().and_then(|host| host.parse().ok()).unwrap_or(auth.client.host);
+            is_exposed_to(Client { principal: &acl.principal, host })
+        })
 }
 
 /// The topics that a query reads.

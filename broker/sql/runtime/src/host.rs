@@ -91,6 +91,11 @@ impl Pipelines {
         *self.catalog.lock() = Some((image.clone(), catalog.clone()));
         catalog
     }
+
+    /// The catalog that was compiled last, for threads whose stack is too small to compile.
+    pub(crate) fn last_catalog(&self) -> Arc<Catalog> {
+        self.catalog.lock().as_ref().map(|(_, catalog)| catalog.clone()).unwrap_or_default()
+    }
 }
 
 /// Starts the pipeline thread, which exits when `stop` becomes true.
@@ -114,10 +119,11 @@ pub fn start(pipelines: &Arc<Pipelines>, mut stop: watch::Receiver<bool>) -> std
                 routes: watch::Sender::default(),
             };
             tokio::select! {
-                () = tasks.run() => {}
-                _ = quarantine.run() => {}
-                _ = stop.wait_for(|stop| *stop) => {}
-            }
+                            () = tasks.run() => {}
+            () = crate::supervisor::run(&pipelines) => {}
+                            _ = quarantine.run() => {}
+                            _ = stop.wait_for(|stop| *stop) => {}
+                        }
         });
         drop(scheduler_threads);
     })
@@ -145,6 +151,7 @@ struct RunningTask {
     replica_id: u64,
     paused: bool,
     generation: u32,
+    restarts: u64,
     denial: Option<Arc<str>>,
 }
 
@@ -184,12 +191,16 @@ impl Tasks {
         let mut desired = HashMap::new();
         let mut pipelines = Vec::new();
         let config = self.server.config();
+        let disabled: Option<Arc<str>> = (!config.leat_sql_enable)
+            .then(|| format!("SQL is off on broker {} (leat.sql.enable=false)", self.server.node_id).into());
+        let restarts_of = |id: OperatorId| catalog.by_number(id.pipeline).map_or(0, |entry| entry.statement.restarts);
         for entry in catalog.pipelines() {
             // A pipeline whose owner lacks a permission is treated as paused until the permission
             // is granted.
             let denial =
                 missing_permission(&config, image, &entry.statement).map(|missing| Arc::from(missing.to_string()));
             let denial = denial.or_else(|| self.quarantine.reason(entry.statement.number));
+            let denial = denial.or_else(|| disabled.clone());
             let registry = PipelineRegistry::new(&self.server, entry.statement.number);
             let schemas = Schemas::new(registry.clone());
             let Some(pipeline) = self.pipeline_of(image, entry, schemas, denial.is_some()) else { continue };
@@ -213,6 +224,7 @@ impl Tasks {
                     && !running.task.is_finished()
                     && partition.replica_id == running.replica_id
                     && *denial == running.denial
+                    && restarts_of(*id) == running.restarts
             });
             if !is_unchanged {
                 running.task.abort();
@@ -247,7 +259,8 @@ impl Tasks {
                 denial: denial.clone(),
             };
             let task = task::spawn_local(task.run());
-            self.running.insert(id, RunningTask { task, replica_id, paused, generation, denial });
+            self.running
+                .insert(id, RunningTask { task, restarts: restarts_of(id), replica_id, paused, generation, denial });
         }
     }
 

@@ -23,6 +23,7 @@ mod host;
 pub mod log;
 mod output_channel;
 mod pause;
+mod pipeline_state;
 mod quarantine;
 mod records;
 mod registry;
@@ -34,6 +35,7 @@ mod savepoints;
 pub mod scheduler;
 mod spill;
 mod status;
+mod supervisor;
 pub mod tables;
 mod task;
 mod usage;
@@ -48,11 +50,10 @@ pub use self::delivery::{handle_punctuation, punctuate};
 pub use self::error::Error;
 pub use self::host::{Pipelines, start};
 pub use self::pause::{pause, pause_record};
+pub use self::pipeline_state::{PipelineState, stopped_pipelines};
 pub use self::records::{handle_request as handle_records_request, read as records_from, sample as sample_from};
 pub use self::registry::latest_schema_sequence;
-pub use self::reports::{
-    StageReport, handle_request as handle_stages_request, local as local_stages, stopped_pipelines,
-};
+pub use self::reports::{Reports, StageReport, handle_request as handle_stages_request};
 pub use self::sample::PartitionSample;
 pub use self::status::StageStatus;
 

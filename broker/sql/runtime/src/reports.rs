@@ -1,8 +1,12 @@
 //! Collects the progress of pipeline stages across the cluster. Each stage runs on its partition's
 //! leader, so every node is queried.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
 use futures_util::future::join_all;
-use leat_metadata::Statement;
+use leat_metadata::{INTEGRITY_LEVEL, Statement};
 use leat_pipeline::graph::NodeCounts;
 use leat_pipeline::graph::plan::NodeId;
 use leat_pipeline::operator::{OperatorId, Stage};
@@ -11,85 +15,158 @@ use prost::Message as _;
 
 use super::{Pipelines, StageStatus, lag};
 use crate::Error;
-use leat_node::peers::{PeerRequest, PeerResponse, ReportedNode, ReportedStage, Stages, StagesRequest};
+use leat_node::peers::{PeerRequest, PeerResponse, PipelineUsage, ReportedNode, ReportedStage, Stages, StagesRequest};
 use leat_node::server::Server;
 
+/// How old cached reports may be, and how long their renewal may delay its caller.
+const CACHE_AGE_MAX: Duration = Duration::from_secs(1);
+const CACHE_RENEWAL_TIMEOUT: Duration = Duration::from_millis(200);
+
 /// A stage's status, and the number of input records that it has not applied.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct StageReport {
     pub id: OperatorId,
     pub status: StageStatus,
     pub lag: i64,
 }
 
-/// The reports of a pipeline's stages on this node.
-pub fn local(pipelines: &Pipelines, pipeline: &Statement) -> impl Iterator<Item = StageReport> {
-    pipelines.status_board.stages_of(pipeline.number).into_iter().map(|(id, status)| {
-        let lag = pipeline.topics.as_ref().map_or(0, |topics| lag(&pipelines.server, topics, id, &status));
-        StageReport { id, status, lag }
-    })
+/// What one node, or all of them, report about some pipelines.
+#[derive(Debug, Default)]
+pub struct Reports {
+    /// Sorted by id.
+    pub stages: Vec<StageReport>,
+    /// The live nodes that did not respond.
+    pub unresponsive: Vec<i32>,
+    pub(crate) stalls: BTreeMap<u64, String>,
+    /// One for each node, and each pipeline or savepoint.
+    usage: Vec<PipelineUsage>,
 }
 
-/// Returns a function that lists the numbers of the pipelines with a stage that has stopped on this
-/// node. It does not keep `pipelines` alive.
-pub fn stopped_pipelines(pipelines: &std::sync::Arc<Pipelines>) -> Box<dyn Fn() -> Vec<u64> + Send + Sync> {
-    let pipelines = std::sync::Arc::downgrade(pipelines);
-    Box::new(move || {
-        let Some(pipelines) = pipelines.upgrade() else { return Vec::new() };
-        let has_stopped = |number: &u64| {
-            pipelines.status_board.stages_of(*number).iter().any(|(_, status)| status.stop_reason.is_some())
-        };
-        pipelines.server.image().statements().map(|statement| statement.number).filter(has_stopped).collect()
-    })
-}
+impl Reports {
+    /// The reports of this node: of one pipeline, or of all if `pipeline` is `None`.
+    pub fn local(pipelines: &Pipelines, pipeline: Option<u64>) -> Reports {
+        let (image, board, mut reports) = (pipelines.server.image(), &pipelines.status_board, Reports::default());
+        for statement in image.statements().filter(|it| pipeline.is_none_or(|number| number == it.number)) {
+            let Some(topics) = &statement.topics else { continue };
+            for (id, status) in board.stages_of(statement.number) {
+                reports.stages.push(StageReport { id, lag: lag(&pipelines.server, topics, id, &status), status });
+            }
+            reports.stalls.extend(board.stalls.lock().get(&statement.number).map(|it| (statement.number, it.clone())));
+            reports.usage.push(local_usage(pipelines, statement));
+        }
+        for savepoint in image.savepoints().filter(|it| pipeline.is_none_or(|number| number == it.pipeline.number)) {
+            let held_bytes = pipelines.held_bytes(savepoint.number);
+            reports.usage.push(PipelineUsage { pipeline: savepoint.number, held_bytes, ..PipelineUsage::default() });
+        }
+        reports.stages.sort_by_key(|report| report.id);
+        reports
+    }
 
-/// The reports of the stages on this node: those of one pipeline, or of all pipelines if `pipeline`
-/// is `None`.
-fn all_local(pipelines: &Pipelines, pipeline: Option<u64>) -> Vec<StageReport> {
-    let image = pipelines.server.image();
-    let selected = image.statements().filter(|statement| pipeline.is_none_or(|number| number == statement.number));
-    selected.flat_map(|statement| local(pipelines, statement)).collect()
-}
-
-/// Collects the stage reports from all live nodes, for one pipeline or, if `pipeline` is `None`,
-/// for all. Returns them sorted by id, and the ids of the nodes that did not respond.
-pub async fn collect(pipelines: &Pipelines, pipeline: Option<u64>) -> (Vec<StageReport>, Vec<i32>) {
-    let server = &pipelines.server;
-    let alive = server.peers.alive();
-    let others = alive.keys().copied().filter(|&node| node != server.node_id);
-    let reported = join_all(others.map(async |node| (node, request_from(server, node, pipeline).await))).await;
-    let (mut stages, mut unresponsive) = (all_local(pipelines, pipeline), Vec::new());
-    for (node, reported) in reported {
-        match reported {
-            Ok(reported) => stages.extend(reported),
-            Err(reason) => {
-                tracing::info!(node, %reason, "a broker did not report its pipelines");
-                unresponsive.push(node);
+    /// Like [`Reports::local`], from all live nodes.
+    pub async fn collect(pipelines: &Pipelines, pipeline: Option<u64>) -> Reports {
+        let server = &pipelines.server;
+        let alive = server.peers.alive();
+        let others = alive.keys().copied().filter(|&node| node != server.node_id);
+        let reported = join_all(others.map(async |node| (node, request_from(server, node, pipeline).await))).await;
+        let mut all = Reports::local(pipelines, pipeline);
+        for (node, reported) in reported {
+            match reported {
+                Ok(reported) => {
+                    all.stages.extend(reported.stages);
+                    all.stalls.extend(reported.stalls);
+                    all.usage.extend(reported.usage);
+                }
+                Err(reason) => {
+                    tracing::info!(node, %reason, "a broker did not report its pipelines");
+                    all.unresponsive.push(node);
+                }
             }
         }
+        // If leadership has just moved, two nodes may report a stage. The one that is further ahead
+        // is the leader.
+        all.stages.sort_by_key(|report| (report.id, std::cmp::Reverse(report.status.next_offset)));
+        all.stages.dedup_by_key(|report| report.id);
+        all
     }
-    // If leadership has just moved, two nodes may report a stage. The one that is further ahead is
-    // the leader.
-    stages.sort_by_key(|report| (report.id, std::cmp::Reverse(report.status.next_offset)));
-    stages.dedup_by_key(|report| report.id);
-    (stages, unresponsive)
+
+    /// Recent reports of a pipeline, for callers that cannot afford a request to every node.
+    pub async fn cached(pipelines: &Pipelines, pipeline: u64) -> Arc<Reports> {
+        let cache = &pipelines.status_board.cached_reports;
+        let previous = {
+            let mut cache = cache.lock();
+            let previous = match cache.get(&pipeline) {
+                Some((at, reports)) if at.elapsed() < CACHE_AGE_MAX => return reports.clone(),
+                expired => expired.map(|(_, reports)| reports.clone()).unwrap_or_default(),
+            };
+            cache.retain(|_, (at, _)| at.elapsed() < 2 * CACHE_AGE_MAX);
+            // Concurrent callers use the previous reports meanwhile.
+            cache.insert(pipeline, (Instant::now(), previous.clone()));
+            previous
+        };
+        let renewed = tokio::time::timeout(CACHE_RENEWAL_TIMEOUT, Reports::collect(pipelines, Some(pipeline))).await;
+        let reports = renewed.map_or(previous, Arc::new);
+        cache.lock().insert(pipeline, (Instant::now(), reports.clone()));
+        reports
+    }
+
+    pub fn stages_of(&self, pipeline: u64) -> &[StageReport] {
+        let from_first = &self.stages[self.stages.partition_point(|report| report.id.pipeline < pipeline)..];
+        &from_first[..from_first.partition_point(|report| report.id.pipeline == pipeline)]
+    }
+
+    /// The sum over the nodes.
+    pub fn usage_of(&self, pipeline: u64) -> PipelineUsage {
+        let sum = |value: fn(&PipelineUsage) -> u64| {
+            self.usage.iter().filter(|usage| usage.pipeline == pipeline).map(value).fold(0, u64::saturating_add)
+        };
+        PipelineUsage {
+            pipeline,
+            cpu_ms: sum(|usage| usage.cpu_ms),
+            memory_bytes: sum(|usage| usage.memory_bytes),
+            disk_bytes: sum(|usage| usage.disk_bytes),
+            held_bytes: sum(|usage| usage.held_bytes),
+        }
+    }
 }
 
-async fn request_from(server: &Server, node: i32, pipeline: Option<u64>) -> Result<Vec<StageReport>, Error> {
+/// The stages and the unresponsive nodes of [`Reports::collect`].
+pub async fn collect(pipelines: &Pipelines, pipeline: Option<u64>) -> (Vec<StageReport>, Vec<i32>) {
+    let reports = Reports::collect(pipelines, pipeline).await;
+    (reports.stages, reports.unresponsive)
+}
+
+fn local_usage(pipelines: &Pipelines, statement: &Statement) -> PipelineUsage {
+    let (pipeline, account) = (statement.number, pipelines.memory.find_pipeline(statement.number));
+    let internal_topic = statement.topics.as_ref().and_then(|it| pipelines.server.partitions.topic(it.partials?));
+    let replicas = internal_topic.iter().flat_map(|topic| topic.iter().flatten());
+    let log_bytes: u64 = replicas.filter_map(|replica| replica.reader()?.size_bytes().ok()).sum();
+    PipelineUsage {
+        pipeline,
+        cpu_ms: account.as_ref().map_or(0, |it| u64::try_from(it.cpu_time().as_millis()).unwrap_or(u64::MAX)),
+        memory_bytes: account.as_ref().map_or(0, |it| it.memory_bytes()),
+        disk_bytes: log_bytes + account.as_ref().map_or(0, |it| it.disk_bytes()),
+        held_bytes: pipelines.held_bytes(pipeline),
+    }
+}
+
+async fn request_from(server: &Server, node: i32, pipeline: Option<u64>) -> Result<Reports, Error> {
     let response = server.peers.request(node, PeerRequest::Stages(StagesRequest { pipeline })).await;
-    let body = response?.body;
-    let reported = Stages::decode(body).map_err(Error::ReportEncoding)?;
-    reported
-        .stages
-        .iter()
-        .map(|stage| from_wire(stage).ok_or_else(|| Error::InvalidReport { stage: Box::new(stage.clone()) }))
-        .collect()
+    let Stages { stages, usage, stalls } = Stages::decode(response?.body).map_err(Error::ReportEncoding)?;
+    let decode =
+        |stage: ReportedStage| from_wire(&stage).ok_or_else(|| Error::InvalidReport { stage: Box::new(stage) });
+    let stages = stages.into_iter().map(decode).collect::<Result<_, _>>()?;
+    Ok(Reports { stages, usage, stalls, unresponsive: Vec::new() })
 }
 
 /// Handles a report request from another node.
 pub fn handle_request(pipelines: &Pipelines, request: StagesRequest) -> PeerResponse {
-    let stages = all_local(pipelines, request.pipeline).iter().map(to_wire).collect();
-    PeerResponse { index: 0, body: Stages { stages, usage: Vec::new() }.encode_to_vec().into() }
+    let Reports { stages, usage, stalls, .. } = Reports::local(pipelines, request.pipeline);
+    let mut response = Stages { stages: stages.iter().map(to_wire).collect(), usage, stalls };
+    if pipelines.server.image().level() < INTEGRITY_LEVEL {
+        response.stages.iter_mut().for_each(|stage| stage.records_by_writer.clear());
+        response = Stages { stages: response.stages, ..Stages::default() };
+    }
+    PeerResponse { index: 0, body: response.encode_to_vec().into() }
 }
 
 fn to_wire(report: &StageReport) -> ReportedStage {
@@ -121,7 +198,7 @@ fn to_wire(report: &StageReport) -> ReportedStage {
         // Below feature level 4 no stage has nodes or an output watermark, and nothing new is sent.
         delivered_watermark: (!status.node_counts.is_empty() || status.output_watermark.is_some())
             .then_some(status.delivered_watermark),
-        ..ReportedStage::default()
+        records_by_writer: status.records_by_writer.clone(),
     }
 }
 
@@ -157,6 +234,7 @@ fn from_wire(reported: &ReportedStage) -> Option<StageReport> {
         node_counts: reported.nodes.iter().map(node_from_wire).collect::<Option<_>>()?,
         output_watermark: reported.output_watermark,
         generation: reported.generation,
+        records_by_writer: reported.records_by_writer.clone(),
         delivered_watermark: reported.delivered_watermark.unwrap_or(reported.watermark),
         ..StageStatus::default()
     };

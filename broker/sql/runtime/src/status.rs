@@ -1,6 +1,7 @@
 //! The progress of every stage on this node, for reports.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use leat_pipeline::graph::NodeCounts;
@@ -9,6 +10,8 @@ use leat_pipeline::operator::{OperatorId, Stage};
 use leat_pipeline::stage::{MergeCounts, SourceCounts};
 use leat_pipeline::time::MIN_TIMESTAMP;
 use parking_lot::Mutex;
+
+use crate::reports::Reports;
 
 /// The progress of a stage.
 #[derive(Debug, Clone)]
@@ -40,6 +43,10 @@ pub struct StageStatus {
     pub generation: Option<u32>,
     /// Why the stage has stopped, if it has.
     pub stop_reason: Option<String>,
+    /// Whether some results are not acknowledged yet.
+    pub(crate) is_delivering: bool,
+    /// See [`InputCounts`](crate::supervisor::InputCounts).
+    pub(crate) records_by_writer: BTreeMap<u64, u64>,
 }
 
 /// The status of all stages.
@@ -48,6 +55,10 @@ pub(crate) struct StatusBoard {
     statuses: Mutex<BTreeMap<OperatorId, StageStatus>>,
     /// The state of standby stages, whose partitions are led by other nodes.
     standby_bytes: Mutex<BTreeMap<OperatorId, u64>>,
+    /// Why pipelines make no progress, as far as this node can see.
+    pub(crate) stalls: Mutex<BTreeMap<u64, String>>,
+    /// The cluster's reports of some pipelines, and when they were requested.
+    pub(crate) cached_reports: Mutex<BTreeMap<u64, (Instant, Arc<Reports>)>>,
     /// Why the writes of a stage wait, and until when that report is valid.
     blocked: Mutex<BTreeMap<OperatorId, (String, Instant)>>,
 }
@@ -70,6 +81,8 @@ impl Default for StageStatus {
             is_behind: false,
             generation: None,
             stop_reason: None,
+            is_delivering: false,
+            records_by_writer: BTreeMap::new(),
         }
     }
 }

@@ -8,6 +8,7 @@ use leat_authorizer::is_authorization_enabled;
 use leat_metadata::acl::{Caller, Operation};
 use leat_metadata::{ACLS_AND_QUOTAS_LEVEL, ErrorKind, Statement};
 use leat_planner::compile::Action;
+use leat_planner::sql::{self, Show, StatementKind};
 use leat_sql_catalog::{
     AuthContext, Denial, MissingPermission, audit_entry, authorize_change, authorize_statement, protect_internal_topics,
 };
@@ -23,7 +24,7 @@ pub(super) struct SqlAuthorizer<'a> {
 }
 
 impl SqlAuthorizer<'_> {
-    fn with_auth_context<R>(&self, check: impl FnOnce(AuthContext<'_>) -> R) -> R {
+    pub(super) fn with_auth_context<R>(&self, check: impl FnOnce(AuthContext<'_>) -> R) -> R {
         let (config, image) = (self.server.config(), self.server.image());
         check(AuthContext { config: &config, image: &image, client: self.session.caller().client() })
     }
@@ -78,6 +79,26 @@ impl SqlAuthorizer<'_> {
         self.with_auth_context(|auth| auth.is_admin() || authorize_change(auth, None, statement).is_ok())
     }
 
+    /// Applies `leat.sql.enable` and `leat.sql.users`, before anything is compiled or sampled.
+    pub(super) fn check_script(&self, statements: &[sql::Statement]) -> Result<(), Failure> {
+        statements.iter().try_for_each(|statement| match statement.kind {
+            // Tools run it before they delete a topic.
+            StatementKind::Show(Show::Pipelines) => Ok(()),
+            StatementKind::Set { .. }
+            | StatementKind::Unset(_)
+            | StatementKind::Show(_)
+            | StatementKind::ShowCreate { .. }
+            | StatementKind::Describe { .. }
+            | StatementKind::DescribeAll(_)
+            | StatementKind::Pause(_)
+            | StatementKind::Terminate(_)
+            | StatementKind::Drop { .. }
+            | StatementKind::DropType { .. }
+            | StatementKind::DropSavepoint { .. } => check_user(self.server, self.session.caller()),
+            _ => check_access(self.server, self.session.caller()),
+        })
+    }
+
     /// Authorizes a statement and records it in the audit log.
     pub(super) fn authorize(&self, catalog: &Catalog, action: &Action) -> Result<(), ScriptError> {
         if self.session.is_expired() {
@@ -104,13 +125,13 @@ impl SqlAuthorizer<'_> {
     ) -> Result<(), ScriptError> {
         tokio::select! {
             result = query => result,
-            denial = self.wait_for_revocation(topics) => Err(denial.into()),
+            denial = self.wait_for_revocation(topics) => Err(ScriptError::Failed(denial)),
             () = self.session.expired() => Err(session_expired()),
             () = out.closed() => Err(ScriptError::Disconnected),
         }
     }
 
-    async fn wait_for_revocation(&self, topics: &[String]) -> MissingPermission {
+    async fn wait_for_revocation(&self, topics: &[String]) -> Failure {
         let mut metadata_changes = self.server.applied();
         loop {
             let check_read_permission = |auth: AuthContext<'_>| match auth.is_admin() {
@@ -118,6 +139,9 @@ impl SqlAuthorizer<'_> {
                 false => topics.iter().try_for_each(|topic| auth.require(Operation::Read, topic)),
             };
             if let Err(denial) = self.with_auth_context(check_read_permission) {
+                return denial.into();
+            }
+            if let Err(denial) = check_access(self.server, self.session.caller()) {
                 return denial;
             }
             if metadata_changes.changed().await.is_err() {
@@ -125,6 +149,25 @@ impl SqlAuthorizer<'_> {
             }
         }
     }
+}
+
+/// Fails unless this broker runs SQL, and does so for this caller.
+fn check_access(server: &Server, caller: &leat_admin::Caller) -> Result<(), Failure> {
+    if !server.config().leat_sql_enable {
+        let message =
+            "SQL is off on this broker (leat.sql.enable=false): only SHOW, DESCRIBE, PAUSE, TERMINATE and DROP run";
+        return Err(Failure::new(ErrorKind::Denied, message));
+    }
+    check_user(server, caller)
+}
+
+fn check_user(server: &Server, caller: &leat_admin::Caller) -> Result<(), Failure> {
+    let (config, principal) = (server.config(), caller.client().principal);
+    let mut users = config.leat_sql_users.split(';').chain(config.super_users.split(';'));
+    if caller.is_internal() || config.leat_sql_users.trim().is_empty() || users.any(|user| user.trim() == principal) {
+        return Ok(());
+    }
+    Err(Failure::new(ErrorKind::Denied, format!("{principal} is not authorized to run SQL: add it to leat.sql.users")))
 }
 
 /// Authorizes a statement for a caller, and records it in the audit log.
@@ -137,6 +180,10 @@ pub(super) fn authorize_as(
     let (config, image, client) = (server.config(), server.image(), caller.client());
     if let Some((statement, names)) = audit_entry(action) {
         server.audit.statement(client, statement, &names);
+    }
+    // A Kafka client can start the pipeline of a view without any script.
+    if matches!(action, Action::Create { .. }) {
+        check_access(server, caller)?;
     }
     let auth = AuthContext { config: &config, image: &image, client };
     if !caller.is_internal() && !auth.is_admin() {

@@ -1,43 +1,108 @@
-//! `PAUSE`, `RESUME` and `ADVANCE`.
+//! `PAUSE`, `RESUME` and `ADVANCE`, and the checks of a pipeline's state.
 
 use std::time::Duration;
 
 use leat_metadata::record::PipelinePaused;
-use leat_metadata::{Kind, Record, Topic};
+use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Kind, Topic};
 use leat_node::server::Server;
 use leat_pipeline::operator::{Advance, Control};
 use leat_sql_catalog::view_topics;
-use leat_sql_runtime::{Catalog, Pipelines, punctuate};
+use leat_sql_runtime::{Catalog, CatalogEntry, PipelineState, Pipelines, Reports, punctuate};
 use leat_storage::GroupId;
 
 use super::stored::commit;
 use super::topics::require;
 use super::{Event, EventSender, Failure, ScriptError, read_your_writes};
 
-/// Pauses or resumes a pipeline, or all pipelines if `name` is `None`.
-pub(super) async fn set_paused(
+/// One pipeline, or all if `name` is `None`.
+fn selected<'a>(catalog: &'a Catalog, name: Option<&str>) -> Result<Vec<&'a CatalogEntry>, Failure> {
+    Ok(match name {
+        Some(name) => vec![catalog.pipeline_or_view(name)?],
+        None => catalog.pipelines().collect(),
+    })
+}
+
+pub(super) async fn pause(
     server: &Server,
     catalog: &Catalog,
     name: Option<&str>,
-    paused: bool,
     out: &EventSender,
 ) -> Result<(), ScriptError> {
-    let entries = match name {
-        Some(name) => vec![catalog.pipeline_or_view(name)?],
-        None => catalog.pipelines().collect(),
-    };
-    for entry in entries {
-        let name = &entry.statement.name;
-        if entry.statement.topics.is_some() {
-            commit(
-                server,
-                Record::from(Kind::PipelinePaused(PipelinePaused { name: name.clone(), paused, ..Default::default() })),
-            )
-            .await?;
-        }
-        out.send(Event::Done(format!("Pipeline {name} {}.", if paused { "is paused" } else { "is resumed" }))).await?;
+    for entry in selected(catalog, name)? {
+        // The reason for which a broker has paused it stays.
+        let reason = entry.statement.pause_reason.clone();
+        change(server, entry, PipelinePaused { paused: true, reason, ..PipelinePaused::default() }).await?;
+        out.send(Event::Done(format!("Pipeline {} is paused.", entry.statement.name))).await?;
     }
     Ok(())
+}
+
+/// Resumes paused pipelines, and restarts stopped ones.
+pub(super) async fn resume(
+    pipelines: &Pipelines,
+    catalog: &Catalog,
+    name: Option<&str>,
+    out: &EventSender,
+) -> Result<(), ScriptError> {
+    let (server, entries, is_named) = (&pipelines.server, selected(catalog, name)?, name.is_some());
+    let are_paused = entries.iter().all(|entry| entry.statement.paused);
+    let reports = if are_paused { Reports::default() } else { Reports::collect(pipelines, None).await };
+    for entry in entries {
+        match require_recoverable(server, entry) {
+            Ok(()) => {}
+            Err(failure) if is_named => return Err(failure.into()),
+            Err(failure) => {
+                out.send(Event::Notice(format!("Not resumed: {failure}."))).await?;
+                continue;
+            }
+        }
+        let (name, state) = (&entry.statement.name, PipelineState::of(server, entry, &reports));
+        let restarts = matches!(state, PipelineState::Stopped(_)) && server.image().level() >= INTEGRITY_LEVEL;
+        change(server, entry, PipelinePaused { restarts, ..PipelinePaused::default() }).await?;
+        let notice = match state {
+            PipelineState::Running | PipelineState::Paused(None) => None,
+            PipelineState::Stopped(_) if !restarts => Some(format!("is {state}. To restart it, PAUSE it first")),
+            PipelineState::Stalled(_) => Some(state.predicate()),
+            _ => Some(format!("was {state}. It stops again if the cause remains")),
+        };
+        out.send_notices(Vec::from_iter(notice.map(|notice| format!("Pipeline {name} {notice}.")))).await?;
+        out.send(Event::Done(format!("Pipeline {name} is resumed."))).await?;
+    }
+    Ok(())
+}
+
+async fn change(server: &Server, entry: &CatalogEntry, record: PipelinePaused) -> Result<(), Failure> {
+    if entry.statement.topics.is_none() {
+        return Ok(());
+    }
+    commit(server, Kind::PipelinePaused(PipelinePaused { name: entry.statement.name.clone(), ..record }).into()).await
+}
+
+/// Fails for a pipeline that cannot continue with its state.
+pub(super) fn require_recoverable(server: &Server, entry: &CatalogEntry) -> Result<(), Failure> {
+    PipelineState::unrecoverable(&server.image(), entry).map_or(Ok(()), |state| Err(state_failure(entry, &state)))
+}
+
+/// Fails for a pipeline that a statement would wait for in vain.
+pub(super) async fn require_progress(pipelines: &Pipelines, catalog: &Catalog, name: &str) -> Result<(), Failure> {
+    let entry = catalog.pipeline(name)?;
+    let state = PipelineState::collect(pipelines, entry).await;
+    state.reason().map_or(Ok(()), |_| Err(state_failure(entry, &state)))
+}
+
+fn state_failure(entry: &CatalogEntry, state: &PipelineState) -> Failure {
+    let kind = if matches!(state, PipelineState::Stalled(_)) { ErrorKind::Retriable } else { ErrorKind::Conflict };
+    Failure::new(kind, format!("pipeline {} {}", entry.statement.name, state.predicate()))
+}
+
+/// Sends a notice unless a pipeline runs.
+pub(super) async fn report_state(pipelines: &Pipelines, name: &str, out: &EventSender) -> Result<(), ScriptError> {
+    let catalog = pipelines.catalog(&pipelines.server.image());
+    let Ok(entry) = catalog.pipeline(name) else { return Ok(()) };
+    match PipelineState::collect(pipelines, entry).await {
+        PipelineState::Running => Ok(()),
+        state => out.send(Event::Notice(format!("Pipeline {name} {}.", state.predicate()))).await,
+    }
 }
 
 /// `ADVANCE`: commits the watermark `to_ms` to every partition of a stream's topic, for all

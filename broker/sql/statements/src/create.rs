@@ -15,7 +15,7 @@ use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 use super::define::kind_name;
 use super::pipeline_topics::{self, TopicOptions};
 use super::stored::StoredStatement;
-use super::{Event, EventSender, Failure, ScriptError, drop, placement, progress, replace, savepoint};
+use super::{Event, EventSender, Failure, ScriptError, control, drop, placement, progress, replace, savepoint};
 
 /// A compiled `CREATE ... AS SELECT`.
 pub(super) struct CreateAs {
@@ -113,6 +113,11 @@ impl NewPipeline {
         }
         progress::wait_for_start_positions(pipelines, name, out).await?;
         warn_if_shorter_retention(server, self.create_as.source_topic(), topic, out).await?;
+        out.send_notices(pipeline_topics::warnings(server, name)).await?;
+        if server.image().statement(name).is_some_and(|statement| statement.paused) {
+            control::report_state(pipelines, name, out).await?;
+            return out.send(Event::Done(format!("{kind} {name} is created. Its pipeline is paused."))).await;
+        }
         out.send(Event::Done(format!("{kind} {name} is created. Its pipeline runs and writes to topic {topic}."))).await
     }
 }
@@ -146,7 +151,9 @@ pub(super) async fn run(
     out: &EventSender,
 ) -> Result<(), ScriptError> {
     if let Some(old) = create_as.continued_pipeline(catalog) {
-        return replace::pipeline(pipelines, stored, catalog, old, &create_as, out).await;
+        control::require_recoverable(&pipelines.server, old)?;
+        replace::pipeline(pipelines, stored, catalog, old, &create_as, out).await?;
+        return control::report_state(pipelines, &old.statement.name, out).await;
     }
     NewPipeline::check(&pipelines.server, catalog, stored, create_as)
         .await?
@@ -174,6 +181,7 @@ pub(super) async fn insert(
     savepoint::wait_until_restored(server, &name).await;
     progress::wait_for_start_positions(pipelines, &name, out).await?;
     warn_if_shorter_retention(server, &source, &output, out).await?;
+    out.send_notices(pipeline_topics::warnings(server, &name)).await?;
     out.send(Event::Done(format!("Pipeline {name} is running and appends to {into}."))).await
 }
 

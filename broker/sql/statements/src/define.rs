@@ -57,6 +57,13 @@ pub(super) async fn create_view(
 ) -> Result<(), ScriptError> {
     let (server, name) = (&pipelines.server, &definition.name);
     store(server, vec![definition_record(pipelines, stored, name, replaces)?]).await?;
+    if authorizer.with_auth_context(|auth| leat_sql_catalog::is_view_exposed(auth, definition)) {
+        let notice = format!(
+            "Warning: users who may not read the sources of {name} may read topic {name}, which has the rows of the \
+             view. If they must not, choose another name, or add an ACL that denies it."
+        );
+        out.send(Event::Notice(notice)).await?;
+    }
     if server.image().topic(name).is_some() && authorizer.can_describe(name) {
         let notice = match views::materialize(pipelines, name).await {
             Ok(()) => format!("Topic {name} exists, so a pipeline writes the rows of the view to it."),

@@ -60,8 +60,9 @@ async fn remove(
     let mut unused: Vec<Uuid> = statement.topics.iter().filter_map(|topics| topics.partials).collect();
     let join_topics = join_statement.iter().filter_map(|join_statement| join_statement.topics.as_ref());
     unused.extend(join_topics.flat_map(|topics| [Some(topics.output), topics.partials]).flatten());
+    let mut notices = Vec::new();
     if delete_topic {
-        unused.extend(own_topics(server, catalog, dropped).await);
+        unused.extend(own_topics(server, catalog, dropped, &mut notices).await);
     }
     let image = server.image();
     let names: Vec<Str> = unused.iter().filter_map(|id| Some(image.topic_by_id(*id)?.name.clone())).collect();
@@ -71,7 +72,7 @@ async fn remove(
     if let Some(definition) = dropped.definition().filter(|_| delete_topic) {
         out.send_notices(schemas::delete_subjects(server, out.caller(), definition).await).await?;
     }
-    Ok(())
+    out.send_notices(notices).await
 }
 
 /// Checks that no view or pipeline reads what a statement defines. An `INSERT INTO` it does not
@@ -94,15 +95,22 @@ fn check_unread(pipelines: &Pipelines, statement: &Statement, stays_defined: boo
     Err(Failure::new(ErrorKind::Conflict, format!("{kind} {reader} reads {name}; drop it first")))
 }
 
-/// The topics that `DELETE TOPIC` deletes. The side outputs of a terminated pipeline are known only
-/// by their names, so those that hold other data are left alone.
-async fn own_topics(server: &Server, catalog: &Catalog, dropped: &CatalogEntry) -> Vec<Uuid> {
+/// The topics that `DELETE TOPIC` deletes: the statement's own, and the side outputs that SQL has
+/// created. Adds a notice for each of the others.
+async fn own_topics(
+    server: &Server,
+    catalog: &Catalog,
+    dropped: &CatalogEntry,
+    notices: &mut Vec<String>,
+) -> Vec<Uuid> {
     let (image, mut own) = (server.image(), Vec::new());
     for topic in topics_to_delete(&image, catalog, dropped).into_iter().filter_map(|id| image.topic_by_id(id)) {
-        let is_known = dropped.statement.topics.is_some()
+        let is_output = dropped.statement.topics.as_ref().is_some_and(|topics| topics.output == topic.id)
             || dropped.definition().is_some_and(|definition| definition.topic == *topic.name);
-        if is_known || !pipeline_topics::is_foreign(server, &image, topic).await {
+        if is_output || pipeline_topics::is_side_output(server, &image, topic).await {
             own.push(topic.id);
+        } else {
+            notices.push(format!("Topic {} is not deleted, because it does not belong to the pipeline.", topic.name));
         }
     }
     own

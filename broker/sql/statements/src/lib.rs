@@ -8,6 +8,7 @@ mod authorization;
 mod control;
 mod counts;
 mod create;
+mod cycles;
 mod define;
 mod drop;
 mod event_sender;
@@ -33,6 +34,7 @@ mod show;
 mod stored;
 mod topics;
 mod upgrade;
+mod upstream;
 mod values;
 mod views;
 
@@ -56,9 +58,9 @@ use self::authorization::SqlAuthorizer;
 use self::create::CreateAs;
 use self::event_sender::EventSender;
 pub use self::failure::Failure;
-use self::infer::RejectedRecords;
 use self::prepare::{PreparedStatement, prepare};
 use self::stored::StoredStatement;
+use self::upstream::Upstream;
 pub use self::views::start as start_views;
 use leat_metadata::{ErrorKind, VIEW_SETTING};
 use leat_sql_runtime::{Catalog, Pipelines};
@@ -204,6 +206,7 @@ async fn execute_statements(
     let text = sql::expand(&script.text, &settings)?;
     let parsed = sql::parse_with(&text, pipelines.catalog(&server.image()).definitions.types())
         .map_err(|error| infer::suggest_quotes(&authorizer, &text, error))?;
+    authorizer.check_script(&parsed)?;
     if script.read_only {
         read_only::check(&parsed)?;
     }
@@ -303,9 +306,9 @@ async fn execute_statements(
             flush_rows: server.config().leat_pipeline_flush_rows,
             owner: owner.as_ref(),
         };
-        let rejected_records = RejectedRecords::of(&catalog, &action);
-        execute(pipelines, &authorizer, &catalog, &stored, action, script.until_end, out).await?;
-        boxed(rejected_records.report(pipelines, out)).await?;
+        let upstream = Upstream::of(pipelines, &catalog, &action, script.until_end);
+        let execution = boxed(execute(pipelines, &authorizer, &catalog, &stored, action, script.until_end, out));
+        boxed(upstream.report_with(execution, out)).await?;
         out.send_notices(boxed(schemas::publish(server, out.caller(), &needs)).await).await?;
     }
     Ok(())
@@ -383,8 +386,8 @@ async fn execute(
         Action::DescribeFunction(name) => boxed(show::function(&name, out)).await,
         Action::Explain(compiled) => boxed(explain::statement(catalog, stored, *compiled, out)).await,
         Action::ExplainName(name) => boxed(explain::pipeline(catalog, &name, out)).await,
-        Action::Pause(name) => boxed(control::set_paused(server, catalog, name.as_deref(), true, out)).await,
-        Action::Resume(name) => boxed(control::set_paused(server, catalog, name.as_deref(), false, out)).await,
+        Action::Pause(name) => boxed(control::pause(server, catalog, name.as_deref(), out)).await,
+        Action::Resume(name) => boxed(control::resume(pipelines, catalog, name.as_deref(), out)).await,
         Action::Upgrade(name) => boxed(upgrade::run(pipelines, catalog, &name, out)).await,
         Action::Terminate(name) => boxed(drop::terminate(pipelines, catalog, name.as_deref(), out)).await,
         Action::Drop { name, is_missing: true, .. } => out.send(Event::Done(format!("{name} does not exist."))).await,
@@ -392,7 +395,10 @@ async fn execute(
         Action::Advance { stream, topic, to_ms } => {
             boxed(control::advance(pipelines, (&stream, &topic), to_ms, wait, out)).await
         }
-        Action::Savepoint { pipeline, name } => boxed(savepoint::take(server, catalog, &pipeline, &name, out)).await,
+        Action::Savepoint { pipeline, name } => {
+            boxed(control::require_progress(pipelines, catalog, &pipeline)).await?;
+            boxed(savepoint::take(server, catalog, &pipeline, &name, out)).await
+        }
         Action::DropSavepoint { name, if_exists } => boxed(savepoint::drop(server, &name, if_exists, out)).await,
     }
 }

@@ -2,9 +2,9 @@
 //! else's records, and leaves none behind if it cannot be created.
 
 use leat_admin::Caller;
-use leat_metadata::record::StatementStored;
+use leat_metadata::record::{StatementStored, TopicRole};
 use leat_metadata::topics::{CREATED_PARTITIONS_MAX, NewTopic};
-use leat_metadata::{ErrorKind, Image, PipelineTopicIds, Topic};
+use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Image, Kind, PipelineTopicIds, Record, Topic};
 use leat_node::server::Server;
 use leat_pipeline::plan::PhysicalPlan;
 use leat_planner::compile::JOINED_SUFFIX;
@@ -14,8 +14,8 @@ use leat_sql_catalog::topics::{AuxiliaryTopics, is_intermediate};
 use leat_sql_runtime::records_from;
 use leat_storage::GroupId;
 
-use super::topics::{self, RETAIN_FOREVER, new_topic, require};
-use super::{Failure, stored};
+use super::topics::{self, new_topic, require};
+use super::{Failure, cycles, stored};
 
 /// The options for the topics that a statement creates.
 #[derive(Debug, Clone, Copy)]
@@ -69,7 +69,7 @@ pub(super) async fn check(server: &Server, plan: &PhysicalPlan, side_output_pref
 
 /// Whether a topic with the name of a side output is known to be something else: a pipeline uses it
 /// otherwise, or a client wrote the first records of one of its partitions.
-pub(super) async fn is_foreign(server: &Server, image: &Image, topic: &Topic) -> bool {
+async fn is_foreign(server: &Server, image: &Image, topic: &Topic) -> bool {
     if let Some(topics) = image.pipeline_writing_to(topic.id).and_then(|pipeline| pipeline.topics.as_ref()) {
         return ![topics.late, topics.rejected].contains(&Some(topic.id));
     }
@@ -81,6 +81,40 @@ pub(super) async fn is_foreign(server: &Server, image: &Image, topic: &Topic) ->
         }
     }
     false
+}
+
+/// Whether a topic with the name of a side output belongs to SQL, which may then delete it.
+pub(super) async fn is_side_output(server: &Server, image: &Image, topic: &Topic) -> bool {
+    // The role of a topic from before feature level 5 is inferred, so the records count too.
+    !is_adopted(image, topic) && !is_foreign(server, image, topic).await
+}
+
+fn is_adopted(image: &Image, topic: &Topic) -> bool {
+    image.level() >= INTEGRITY_LEVEL && topic.role != TopicRole::SideOutput
+}
+
+/// The warnings about the topics of a stored pipeline.
+pub(super) fn warnings(server: &Server, name: &str) -> Vec<String> {
+    let (image, mut warnings) = (server.image(), Vec::from_iter(cycles::warning(server, name)));
+    let Some(topics) = image.statement(name).and_then(|it| it.topics.as_ref()) else { return warnings };
+    for (id, kind) in [(topics.late, "late"), (topics.rejected, "rejected")] {
+        if let Some(topic) = id.and_then(|id| image.topic_by_id(id)).filter(|topic| is_adopted(&image, topic)) {
+            warnings.push(format!(
+                "Topic {} existed before, and now also gets the {kind} rows of {name}. If an application uses it, \
+                 choose another name for the output.",
+                topic.name
+            ));
+        }
+    }
+    let tagged = image.brokers().filter(|broker| image.has_sql_tag(broker.node_id)).count();
+    let replicas = topics.partials.and_then(|id| image.topic_by_id(id)?.partition(0)).map_or(0, |it| it.replicas.len());
+    if (1..replicas).contains(&tagged) {
+        warnings.push(format!(
+            "Only {tagged} of the {replicas} replicas of the state of {name} are on brokers with the tag sql: tag more \
+             brokers, or set replicas={tagged}."
+        ));
+    }
+    warnings
 }
 
 /// Creates the missing topics of pipelines, and commits their records with them.
@@ -95,9 +129,12 @@ pub(super) async fn create_and_store(
         let mut records = Vec::new();
         for (record, plan) in pipelines {
             let topics = creator.create_all(plan, options).await?;
-            records.push(StatementStored { pipeline: Some(topics.into()), ..record });
+            let pause = cycles::initial_pause(&server.image(), &record.name, plan);
+            let record = StatementStored { pipeline: Some(topics.into()), ..record };
+            records.push(Record::from(Kind::StatementStored(Box::new(record))));
+            records.extend(pause);
         }
-        stored::store(server, records).await
+        stored::commit_all(server, records).await
     };
     let result = result.await;
     if result.is_err() {
@@ -155,12 +192,13 @@ impl TopicCreator<'_> {
         let mut topics =
             PipelineTopicIds { source: source.id, output: output_id, table, further_sources, ..Default::default() };
         if let Some(name) = &names.partials {
-            let request = new_topic(name, plan.internal_partitions(partitions), replicas, &RETAIN_FOREVER);
+            let request = topics::state_topic(name, plan.internal_partitions(partitions), replicas);
             topics.partials = Some(self.create(request).await?);
         }
         for (id, name) in [(&mut topics.late, names.late.as_ref()), (&mut topics.rejected, Some(&names.rejected))] {
             if let Some(name) = name {
-                *id = Some(self.get_or_create(new_topic(name, source.partition_count(), replicas, &inherited)).await?);
+                let request = new_topic(name, source.partition_count(), replicas, &inherited);
+                *id = Some(self.get_or_create(NewTopic { role: TopicRole::SideOutput, ..request }).await?);
             }
         }
         Ok(topics)

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use super::progress::end_offsets;
 use super::replace::check_state_compatible;
 use super::stored::{commit, commit_all};
-use super::topics::{self, RETAIN_FOREVER, new_topic};
+use super::topics;
 use super::{Event, EventSender, Failure, ScriptError};
 use leat_node::clock::now_ms;
 use leat_node::server::Server;
@@ -143,12 +143,9 @@ async fn prepare(
     let replication_factor = output.partition(0).map_or(1, |partition| partition.replicas.len());
     let state_topic = &format!("{}-savepoint-{}", output.name, name.trim_end_matches(JOINED_SUFFIX));
     let (partitions, replication_factor) = (merge_partitions.max(1), i16::try_from(replication_factor).unwrap_or(1));
-    let state_topic = topics::create_dedicated(
-        server,
-        caller,
-        &new_topic(state_topic, partitions, replication_factor, &RETAIN_FOREVER),
-    )
-    .await?;
+    let state_topic =
+        topics::create_dedicated(server, caller, &topics::state_topic(state_topic, partitions, replication_factor))
+            .await?;
     let started = SavepointStarted {
         name,
         pipeline: pipeline.clone(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use leat_config::Overrides;
-use leat_metadata::{ErrorKind, PipelineTopicIds, Statement};
+use leat_metadata::{ErrorKind, Statement};
 use leat_pipeline::graph::plan::{Graph, NodeKind};
 use leat_pipeline::operator::Stage;
 use leat_pipeline::plan::{Body, ColumnOrigin, Format, PhysicalPlan, Window};
@@ -15,10 +15,10 @@ use serde_json::{Value as Json, json};
 
 use super::authorization::SqlAuthorizer;
 use super::create::CreateAs;
-use super::{Event, EventSender, Failure, ScriptError, savepoint};
+use super::{Event, EventSender, Failure, ScriptError, control, savepoint};
 use leat_node::server::Server;
 use leat_sql_catalog::{CatalogError, rules_version};
-use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, StageReport, TYPE_PREFIX, reports};
+use leat_sql_runtime::{Catalog, CatalogEntry, PipelineState, Pipelines, Reports, StageReport, TYPE_PREFIX};
 
 pub(super) async fn list(
     pipelines: &Pipelines,
@@ -32,12 +32,27 @@ pub(super) async fn list(
     match target {
         Show::Streams | Show::Tables | Show::Views => send_definitions(pipelines, catalog, target, out).await,
         Show::Pipelines => {
-            let stages = collect_reports(pipelines, None, out).await?;
-            let rows: Vec<_> = catalog.pipelines().map(|entry| pipeline_row(server, entry, &stages)).collect();
-            out.send_table(&["pipeline", "state", "reads", "writes", "statement", "rules"], rows).await
+            let reports = collect_reports(pipelines, None, out).await?;
+            let rows: Vec<_> = catalog.pipelines().map(|entry| pipeline_row(server, entry, &reports)).collect();
+            out.send_table(
+                &[
+                    "pipeline",
+                    "state",
+                    "reads",
+                    "writes",
+                    "statement",
+                    "rules",
+                    "cpu ms",
+                    "memory bytes",
+                    "disk bytes",
+                    "held bytes",
+                ],
+                rows,
+            )
+            .await
         }
         Show::Savepoints => {
-            out.send_table(&savepoint::COLUMNS, savepoint::rows(&server.image(), |of| authorizer.can_alter(of))).await
+            send_savepoints(pipelines, savepoint::rows(&server.image(), |of| authorizer.can_alter(of)), out).await
         }
         Show::Topics => {
             let image = server.image();
@@ -75,6 +90,21 @@ pub(super) async fn list(
             out.send_table(&["function", "usage"], matching.chain(aggregates).chain(aliases)).await
         }
     }
+}
+
+/// Sends rows that start with the name of a savepoint, and adds what its sources retain for it.
+async fn send_savepoints(
+    pipelines: &Pipelines,
+    mut rows: Vec<Vec<Json>>,
+    out: &EventSender,
+) -> Result<(), ScriptError> {
+    let (reports, image) = (collect_reports(pipelines, None, out).await?, pipelines.server.image());
+    for row in &mut rows {
+        let parts = image.savepoints().filter(|it| row[0] == it.name.trim_end_matches(JOINED_SUFFIX));
+        let held_bytes: u64 = parts.map(|it| reports.usage_of(it.number).held_bytes).sum();
+        row.push(json!(held_bytes.to_string()));
+    }
+    out.send_table(&[&savepoint::COLUMNS[..], &["held bytes"]].concat(), rows).await
 }
 
 /// `DESCRIBE FUNCTION`.
@@ -222,12 +252,12 @@ async fn collect_reports(
     pipelines: &Pipelines,
     pipeline: Option<u64>,
     out: &EventSender,
-) -> Result<Vec<StageReport>, ScriptError> {
-    let (stages, unresponsive) = reports::collect(pipelines, pipeline).await;
-    for node in unresponsive {
+) -> Result<Reports, ScriptError> {
+    let reports = Reports::collect(pipelines, pipeline).await;
+    for node in &reports.unresponsive {
         out.send(Event::Notice(format!("broker {node} did not respond: its stages are not shown"))).await?;
     }
-    Ok(stages)
+    Ok(reports)
 }
 
 /// The report of one task, with the name of its stage and its index in that stage.
@@ -243,33 +273,27 @@ pub(super) async fn task_reports(
     entry: &CatalogEntry,
     out: &EventSender,
 ) -> Result<Vec<TaskReport>, ScriptError> {
+    if entry.statement.paused {
+        let notice = "A paused pipeline loads no state: after a restart or a leader change, its counts show as 0.";
+        out.send(Event::Notice(notice.to_owned())).await?;
+    }
     let stages = entry.stages(&pipelines.server.image());
     let name = |report: StageReport| {
         let (stage, partition) =
             stages.iter().find_map(|stage| Some((stage.name.clone(), stage.index_of(report.id)?)))?;
         Some(TaskReport { stage, partition, report })
     };
-    Ok(collect_reports(pipelines, Some(entry.statement.number), out).await?.into_iter().filter_map(name).collect())
+    Ok(collect_reports(pipelines, Some(entry.statement.number), out)
+        .await?
+        .stages
+        .into_iter()
+        .filter_map(name)
+        .collect())
 }
 
-fn pipeline_row(server: &Server, entry: &CatalogEntry, stages: &[StageReport]) -> Vec<Json> {
-    let pipeline_stages = stages.iter().filter(|report| report.id.pipeline == entry.statement.number);
-    let image = server.image();
-    let is_deleted = |topics: &PipelineTopicIds| topics.inputs().any(|topic| image.topic_by_id(topic).is_none());
-    let deleted_source = entry
-        .statement
-        .topics
-        .clone()
-        .filter(is_deleted)
-        .map(|_| "its source topic was deleted: drop the pipeline, and recreate it on the new topic".to_owned());
-    let stop_reason =
-        deleted_source.or_else(|| pipeline_stages.filter_map(|report| report.status.stop_reason.clone()).next());
-    let state = match (&entry.error, entry.statement.paused, stop_reason) {
-        (Some(error), _, _) => format!("cannot be compiled: {error}"),
-        (None, true, _) => "paused".to_owned(),
-        (None, false, Some(reason)) => format!("stopped: {reason}"),
-        (None, false, None) => "runs".to_owned(),
-    };
+fn pipeline_row(server: &Server, entry: &CatalogEntry, reports: &Reports) -> Vec<Json> {
+    let (image, usage) = (server.image(), reports.usage_of(entry.statement.number));
+    let state = PipelineState::of(server, entry, reports).to_string();
     let mut sources: Vec<&str> = Vec::new();
     for (source, stage) in entry.plan.iter().flat_map(PhysicalPlan::sources).zip(entry.stages(&image)) {
         if !stage.is_table() && !sources.contains(&source.topic.as_str()) {
@@ -279,7 +303,10 @@ fn pipeline_row(server: &Server, entry: &CatalogEntry, stages: &[StageReport]) -
     let (source, output) = (sources.join(", "), entry.plan.as_ref().map_or("", |plan| &plan.output().topic));
     let (name, text) = (&entry.statement.name, &entry.statement.text);
     let rules = rules_version(&entry.statement.settings).to_string();
-    vec![json!(name), json!(state), json!(source), json!(output), json!(text), json!(rules)]
+    let mut row = vec![json!(name), json!(state), json!(source), json!(output), json!(text), json!(rules)];
+    // Like the other columns, these are strings, which clients may rely on.
+    row.extend([usage.cpu_ms, usage.memory_bytes, usage.disk_bytes, usage.held_bytes].map(|it| json!(it.to_string())));
+    row
 }
 
 pub(super) async fn describe(
@@ -299,10 +326,11 @@ pub(super) async fn describe(
         Some(entry) if extended => {
             let rules = rules_version(&entry.statement.settings);
             out.send(Event::Notice(format!("{name} follows the rules of version {rules}."))).await?;
+            control::report_state(pipelines, name, out).await?;
             describe_stages(pipelines, entry, out).await?;
             let savepoints =
                 savepoint::rows(&pipelines.server.image(), |statement| statement.number == entry.statement.number);
-            if savepoints.is_empty() { Ok(()) } else { out.send_table(&savepoint::COLUMNS, savepoints).await }
+            if savepoints.is_empty() { Ok(()) } else { send_savepoints(pipelines, savepoints, out).await }
         }
         Some(_) => Ok(()),
         None if extended && catalog.visible().any(|it| it.statement.name == name && it.statement.is_virtual_view()) => {

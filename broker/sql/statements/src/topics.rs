@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use leat_admin::topics::NewTopic;
 use leat_admin::{Admin, Caller, Meter};
+use leat_metadata::record::TopicRole;
 use leat_metadata::{ErrorKind, Image, Topic};
 use leat_planner::compile::Action;
 
@@ -19,8 +20,11 @@ use super::Failure;
 /// How long to wait for the leaders of a new topic.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The settings of a topic that retains its records forever.
-pub(super) const RETAIN_FOREVER: [(&str, &str); 2] = [("retention.ms", "-1"), ("cleanup.policy", "delete")];
+/// Builds the request for a topic that holds state, which only its pipeline or savepoint trims.
+pub(super) fn state_topic(name: &str, partitions: i32, replication_factor: i16) -> NewTopic<'_> {
+    let configs = [("retention.ms", "-1"), ("cleanup.policy", "delete")];
+    NewTopic { role: TopicRole::State, ..new_topic(name, partitions, replication_factor, &configs) }
+}
 
 /// Builds the request for a topic with these settings.
 pub(super) fn new_topic<'a>(

@@ -12,7 +12,8 @@ const AUTO_VERTICAL_ROWS_MAX: usize = 10;
 const PIPELINES_COLUMNS: [&str; 5] = ["pipeline", "state", "reads", "writes", "statement"];
 
 /// The columns that `SHOW PIPELINES` omits to keep each pipeline on one line, in that order.
-const PIPELINES_OPTIONAL_COLUMNS: [&str; 3] = ["statement", "rules", "writes"];
+const PIPELINES_OPTIONAL_COLUMNS: [&str; 7] =
+    ["statement", "rules", "held bytes", "disk bytes", "memory bytes", "cpu ms", "writes"];
 
 #[derive(Debug)]
 pub(super) struct TableWriter {

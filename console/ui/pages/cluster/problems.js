@@ -32,7 +32,7 @@ function sinceLabel(since, now) {
 /** @type {(problem: Problem, now: number) => HTMLElement} */
 function problemAlert({ kind, severity, summary, detail, since, remedy, command, topics }, now) {
   const links = topics.flatMap((topic, index) => [index > 0 && ", ", topicLink(topic)]);
-  const pipelines = kind === "stopped_pipelines" && [" ", h("a", { href: "#/pipelines" }, "Go to pipelines")];
+  const pipelines = kind.endsWith("_pipelines") && [" ", h("a", { href: "#/pipelines" }, "Go to pipelines")];
   const element = alert(
     TONES[severity],
     h("div", { class: "row spread" }, h("strong", null, summary), sinceLabel(since, now)),

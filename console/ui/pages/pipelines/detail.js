@@ -71,13 +71,15 @@ function headerOf(pipeline, refresh) {
 }
 
 /** @param {Pipeline} pipeline */
-function noticesOf({ state, reason, is_partial, tasks, reported_tasks }) {
+function noticesOf({ state, reason, is_stalled, is_partial, tasks, reported_tasks }) {
   const paused = "The pipeline is paused and reports no progress. Its sources keep their records until it resumes.";
   const partial = `Only ${reported_tasks} of ${plural(tasks, "task")} are reported, so the totals are too low.`;
   const cause = state === "running" && " The others are starting, or their broker is down.";
+  const stopped = is_stalled ? "The pipeline is stalled: " : "The pipeline has stopped: ";
   return [
-    state === "stopped" && alert("danger", h("strong", null, "The pipeline has stopped: "), reason),
+    state === "stopped" && alert("danger", h("strong", null, stopped), reason),
     state === "invalid" && alert("danger", h("strong", null, "The statement cannot be compiled: "), reason),
+    state === "paused" && reason !== null && alert("danger", h("strong", null, "A broker paused it: "), reason),
     state === "paused" && alert("info", paused),
     is_partial && alert("warning", partial, cause),
   ];
@@ -114,7 +116,7 @@ function totalsOf(pipeline, rate) {
 }
 
 /** @param {Pipeline} pipeline */
-function statementCard({ sql, created_at, owner, rules_version }) {
+function statementCard({ sql, created_at, owner, rules_version, cpu_ms, memory_bytes, disk_bytes, held_bytes }) {
   return card(
     { title: "Statement" },
     codeView(`${sql};`, "sql"),
@@ -122,6 +124,10 @@ function statementCard({ sql, created_at, owner, rules_version }) {
       ["Created", formatTime(created_at)],
       owner !== null && ["Owner", owner],
       ["Rules version", rules_version],
+      ["CPU time", formatDuration(cpu_ms)],
+      ["Memory", formatBytes(memory_bytes)],
+      ["Disk", formatBytes(disk_bytes)],
+      ["Held in sources", formatBytes(held_bytes)],
     ]),
   );
 }

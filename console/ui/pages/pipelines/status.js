@@ -16,9 +16,10 @@ const STATES = {
 };
 
 /** @param {Summary} pipeline */
-export function stateBadges({ state, reason, is_partial, tasks, reported_tasks }) {
+export function stateBadges({ state, reason, is_stalled, is_partial, tasks, reported_tasks }) {
+  const [label, tone] = STATES[state];
   return [
-    badge(...STATES[state], reason ?? undefined),
+    badge(is_stalled ? "Stalled" : label, reason === null ? tone : "danger", reason ?? undefined),
     is_partial && badge("Partial data", "warning", `${reported_tasks} of ${tasks} tasks are reported`),
   ];
 }

@@ -7,6 +7,11 @@
  * @property {number} id
  * @property {"running" | "paused" | "stopped" | "invalid"} state
  * @property {string | null} reason
+ * @property {boolean} is_stalled
+ * @property {number} cpu_ms
+ * @property {number} memory_bytes
+ * @property {number} disk_bytes
+ * @property {number} held_bytes
  * @property {string[]} sources
  * @property {string | null} output
  * @property {Outcomes | null} outcomes

@@ -205,6 +205,9 @@ pub struct Stages {
     /// From feature level 5.
     #[prost(message, repeated, tag = "2")]
     pub usage: Vec<PipelineUsage>,
+    /// Why pipelines make no progress, by their numbers. From feature level 5.
+    #[prost(btree_map = "uint64, string", tag = "3")]
+    pub stalls: std::collections::BTreeMap<u64, String>,
 }
 
 /// The resources that a pipeline uses, including its standbys.
@@ -266,10 +269,8 @@ pub struct ReportedStage {
     /// The generation (plan version) that the stage runs.
     #[prost(uint32, optional, tag = "17")]
     pub generation: Option<u32>,
-    /// Why the stage makes no progress. From feature level 5, like the field after it.
-    #[prost(string, optional, tag = "30")]
-    pub stall_reason: Option<String>,
     /// The records that the stage has read, by the pipeline that wrote them; 0 for all others.
+    /// From feature level 5.
     #[prost(btree_map = "uint64, uint64", tag = "31")]
     pub records_by_writer: std::collections::BTreeMap<u64, u64>,
 }

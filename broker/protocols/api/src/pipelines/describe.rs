@@ -6,7 +6,7 @@ use leat_node::server::Server;
 use leat_pipeline::plan::PhysicalPlan;
 use leat_protocol::Uuid;
 use leat_sql_catalog::{authorize_change, rules_version};
-use leat_sql_runtime::reports;
+use leat_sql_runtime::Reports;
 use leat_storage::GroupId;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -111,15 +111,15 @@ pub(super) async fn get(call: Call, path: PipelinePath, (): ()) -> Result<Json<P
     let catalog = visible_catalog(&call);
     let entry = find(&catalog, &path.name)?;
     let (server, statement, timestamp) = (call.server(), &entry.statement, now_ms());
-    let (reports, _) = reports::collect(&call.services.pipelines, Some(statement.number)).await;
+    let reports = Reports::collect(&call.services.pipelines, Some(statement.number)).await;
     let image = server.image();
-    let (stages, activity) = (tasks::stages(entry, &image, &reports), Activity::of(server, statement.number));
+    let (stages, activity) = (tasks::stages(entry, &image, &reports.stages), Activity::of(server, statement.number));
     let (plan, generation) = (entry.plan.as_ref(), statement.previous_generations.len());
     let savepoints = image.savepoints().filter(|it| it.pipeline.number == statement.number).map(|it| {
         PipelineSavepoint { name: it.name.clone(), created_at: it.created_ms, is_complete: it.is_complete() }
     });
     Ok(Json(PipelineDescription {
-        summary: summarize(entry, &image, &stages),
+        summary: summarize(server, entry, &reports, &stages),
         sql: statement.text.clone(),
         rules_version: rules_version(&statement.settings),
         generation,

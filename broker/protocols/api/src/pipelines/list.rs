@@ -2,7 +2,7 @@
 
 use leat_node::clock::now_ms;
 use leat_sql_catalog::CatalogEntry;
-use leat_sql_runtime::reports;
+use leat_sql_runtime::Reports;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -54,9 +54,11 @@ pub(super) async fn list(call: Call, filter: PipelineFilter, (): ()) -> Result<J
     entries.sort_by_key(|entry| &entry.statement.name);
     let timestamp = now_ms();
     let reports =
-        if entries.is_empty() { Vec::new() } else { reports::collect(&call.services.pipelines, None).await.0 };
+        if entries.is_empty() { Reports::default() } else { Reports::collect(&call.services.pipelines, None).await };
     let image = call.server().image();
     let page = entries.iter().skip(offset as usize).take(limit);
-    let pipelines = page.map(|entry| summarize(entry, &image, &tasks::stages(entry, &image, &reports))).collect();
+    let pipelines = page
+        .map(|entry| summarize(call.server(), entry, &reports, &tasks::stages(entry, &image, &reports.stages)))
+        .collect();
     Ok(Json(PipelineList { pipelines, total: entries.len(), timestamp }))
 }

@@ -1,8 +1,8 @@
 //! A pipeline's state and totals, as the list and the description both show them.
 
-use leat_metadata::Image;
+use leat_node::server::Server;
 use leat_sql_catalog::CatalogEntry;
-use leat_sql_runtime::StageStatus;
+use leat_sql_runtime::{PipelineState as State, Reports, StageStatus};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -14,7 +14,7 @@ use super::tasks::StageProgress;
 enum PipelineState {
     Running,
     Paused,
-    /// At least one task has stopped.
+    /// At least one task has stopped, or is stalled.
     Stopped,
     /// This release cannot compile the statement.
     Invalid,
@@ -27,8 +27,18 @@ pub(super) struct PipelineSummary {
     /// Never reused: a pipeline that is recreated has a new id, and new counters.
     id: u64,
     state: PipelineState,
-    /// Why it is stopped or invalid.
+    /// Why it is stopped or invalid, or why a broker has paused it.
     reason: Option<String>,
+    /// It counts as stopped because it makes no progress, although no task has failed.
+    is_stalled: bool,
+    /// The CPU time since each broker started it. This and the next three are sums over all replicas.
+    cpu_ms: u64,
+    /// Its buffers, and the state that is in memory.
+    memory_bytes: u64,
+    /// Its spilled state, and its internal topic.
+    disk_bytes: u64,
+    /// What its sources retain for it.
+    held_bytes: u64,
     /// The topics that it reads.
     sources: Vec<String>,
     /// The topic that it writes; null if that was deleted.
@@ -80,13 +90,19 @@ impl RowOutcomes {
     }
 }
 
-pub(super) fn summarize(entry: &CatalogEntry, image: &Image, stages: &[StageProgress<'_>]) -> PipelineSummary {
-    let statement = &entry.statement;
-    let (state, reason) = match (&entry.error, statement.paused, stop_reason(entry, image, stages)) {
-        (Some(error), _, _) => (PipelineState::Invalid, Some(error.clone())),
-        (None, true, _) => (PipelineState::Paused, None),
-        (None, false, Some(reason)) => (PipelineState::Stopped, Some(reason)),
-        (None, false, None) => (PipelineState::Running, None),
+pub(super) fn summarize(
+    server: &Server,
+    entry: &CatalogEntry,
+    reports: &Reports,
+    stages: &[StageProgress<'_>],
+) -> PipelineSummary {
+    let (image, statement) = (server.image(), &entry.statement);
+    let (status, usage) = (State::of(server, entry, reports), reports.usage_of(statement.number));
+    let state = match status {
+        State::Running => PipelineState::Running,
+        State::Paused(_) => PipelineState::Paused,
+        State::Stalled(_) | State::Stopped(_) => PipelineState::Stopped,
+        State::Invalid(_) => PipelineState::Invalid,
     };
     let mut sources = Vec::new();
     for source in stages.iter().filter_map(|stage| stage.source) {
@@ -102,7 +118,12 @@ pub(super) fn summarize(entry: &CatalogEntry, image: &Image, stages: &[StageProg
         id: statement.number,
         is_partial: reported_tasks < tasks && matches!(state, PipelineState::Running | PipelineState::Stopped),
         state,
-        reason,
+        reason: status.reason().map(str::to_owned),
+        is_stalled: matches!(status, State::Stalled(_)),
+        cpu_ms: usage.cpu_ms,
+        memory_bytes: usage.memory_bytes,
+        disk_bytes: usage.disk_bytes,
+        held_bytes: usage.held_bytes,
         sources,
         output: output.map(|topic| topic.name.to_string()),
         outcomes: RowOutcomes::sum(stages.iter().filter(|it| it.is_source()).flat_map(StageProgress::statuses)),
@@ -113,12 +134,4 @@ pub(super) fn summarize(entry: &CatalogEntry, image: &Image, stages: &[StageProg
         tasks,
         reported_tasks,
     }
-}
-
-fn stop_reason(entry: &CatalogEntry, image: &Image, stages: &[StageProgress<'_>]) -> Option<String> {
-    let mut inputs = entry.statement.topics.iter().flat_map(|topics| topics.inputs());
-    if inputs.any(|topic| image.topic_by_id(topic).is_none()) {
-        return Some("its source topic was deleted: drop the pipeline, and recreate it on the new topic".to_owned());
-    }
-    stages.iter().flat_map(|stage| &stage.stop_reasons).find_map(|reason| reason.cloned())
 }

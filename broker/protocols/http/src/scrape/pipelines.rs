@@ -10,10 +10,14 @@ use leat_pipeline::operator::Stage;
 use leat_pipeline::time::MIN_TIMESTAMP;
 
 use super::metrics_writer::{MetricType, MetricsWriter};
-use leat_sql_runtime::{Pipelines, StageReport, local_stages};
+use leat_node::peers::PipelineUsage;
+use leat_sql_runtime::{Catalog, PipelineState, Pipelines, Reports, StageReport};
 
 /// The value of a gauge for a stage; `None` if there is none.
 type StageGaugeFn = fn(&RunningStage) -> Option<f64>;
+
+/// A metric's name, type and description, and its value for a pipeline.
+type UsageMetric = (&'static str, MetricType, &'static str, fn(PipelineUsage) -> f64);
 
 /// A pipeline stage that runs on this node, with its latest report.
 struct RunningStage {
@@ -34,7 +38,9 @@ impl Deref for RunningStage {
 }
 
 pub(super) fn write(pipelines: &Pipelines, writer: &mut MetricsWriter) {
-    let running = running_stages(pipelines);
+    let (catalog, reports) = (pipelines.catalog(&pipelines.server.image()), Reports::local(pipelines, None));
+    write_usage(&catalog, &reports, writer);
+    let running = running_stages(pipelines, &catalog, &reports);
     let sources = || running.iter().filter(|running| running.id.stage != Stage::Merge && !running.is_table);
     let outcomes = sources().flat_map(|running| {
         let counts = running.status.counts;
@@ -53,7 +59,7 @@ pub(super) fn write(pipelines: &Pipelines, writer: &mut MetricsWriter) {
     writer.family(("leat_pipeline_failed_rows_total", MetricType::Counter, help), ["pipeline", "partition"], failed);
     write_window_assignments(&running, writer);
     let labels = ["pipeline", "stage", "partition"];
-    let gauges: [(&str, &str, StageGaugeFn); 5] = [
+    let gauges: [(&str, &str, StageGaugeFn); 4] = [
         ("leat_pipeline_watermark_seconds", "A stage's watermark, in seconds since 1970.", |running| {
             let watermark = running.status.watermark;
             (watermark != MIN_TIMESTAMP).then_some(watermark as f64 / 1000.0)
@@ -67,9 +73,6 @@ pub(super) fn write(pipelines: &Pipelines, writer: &mut MetricsWriter) {
         ("leat_pipeline_spilled_bytes", "Bytes of a stage's state that are spilled to disk.", |running| {
             Some(running.status.spilled_bytes as f64)
         }),
-        ("leat_pipeline_stopped", "1 if a stage has stopped and does not resume by itself.", |running| {
-            Some(f64::from(u8::from(running.status.stop_reason.is_some())))
-        }),
     ];
     for (name, help, value) in gauges {
         let samples = running.iter().filter_map(|running| {
@@ -77,6 +80,33 @@ pub(super) fn write(pipelines: &Pipelines, writer: &mut MetricsWriter) {
             Some((values, value(running)?))
         });
         writer.family((name, MetricType::Gauge, help), labels, samples);
+    }
+    let of_stages = running.iter().map(|it| {
+        ([&it.pipeline.name as &dyn Display, &it.stage, &it.partition], u8::from(it.status.stop_reason.is_some()))
+    });
+    let of_pipelines = catalog.pipelines().filter(|entry| {
+        PipelineState::of(&pipelines.server, entry, &reports).reason().is_some()
+            && reports.stages_of(entry.statement.number).iter().all(|it| it.status.stop_reason.is_none())
+    });
+    let of_pipelines = of_pipelines.map(|entry| ([&entry.statement.name as &dyn Display, &"", &""], 1));
+    let help = "1 if a stage, or a pipeline as a whole, makes no progress although no user has paused it.";
+    writer.family(("leat_pipeline_stopped", MetricType::Gauge, help), labels, of_stages.chain(of_pipelines));
+}
+
+fn write_usage(catalog: &Catalog, reports: &Reports, writer: &mut MetricsWriter) {
+    use MetricType::{Counter, Gauge};
+    let metrics: [UsageMetric; 4] = [
+        ("leat_pipeline_cpu_seconds_total", Counter, "CPU time of a pipeline.", |it| it.cpu_ms as f64 / 1000.0),
+        ("leat_pipeline_memory_bytes", Gauge, "Memory of a pipeline's state and buffers.", |it| it.memory_bytes as f64),
+        ("leat_pipeline_disk_bytes", Gauge, "A pipeline's spilled state and internal topic.", |it| {
+            it.disk_bytes as f64
+        }),
+        ("leat_pipeline_held_bytes", Gauge, "Bytes that sources retain for a pipeline.", |it| it.held_bytes as f64),
+    ];
+    for (name, kind, help, value) in metrics {
+        let statements = catalog.pipelines().map(|entry| &entry.statement);
+        let samples = statements.map(|it| ([&it.name as &dyn Display], value(reports.usage_of(it.number))));
+        writer.family((name, kind, help), ["pipeline"], samples);
     }
 }
 
@@ -115,14 +145,14 @@ fn sum<'a>(outcomes: impl Iterator<Item = Outcome<'a>>) -> BTreeMap<(&'a str, i3
     sums
 }
 
-fn running_stages(pipelines: &Pipelines) -> Vec<RunningStage> {
+fn running_stages(pipelines: &Pipelines, catalog: &Catalog, reports: &Reports) -> Vec<RunningStage> {
     let (image, mut running) = (pipelines.server.image(), Vec::new());
-    for entry in pipelines.catalog(&image).pipelines() {
+    for entry in catalog.pipelines() {
         let stages = entry.stages(&image);
-        running.extend(local_stages(pipelines, &entry.statement).filter_map(|report| {
+        running.extend(reports.stages_of(entry.statement.number).iter().filter_map(|report| {
             let (stage, partition) = stages.iter().find_map(|stage| Some((stage, stage.index_of(report.id)?)))?;
             let (pipeline, is_table) = (entry.statement.clone(), stage.is_table());
-            Some(RunningStage { pipeline, stage: stage.name.clone(), partition, is_table, report })
+            Some(RunningStage { pipeline, stage: stage.name.clone(), partition, is_table, report: report.clone() })
         }));
     }
     running

@@ -150,6 +150,15 @@ impl Role {
         Some((topic_id, partition))
     }
 
+    /// The number of the pipeline that has a producer id; `None` for a client's.
+    pub fn pipeline_of_producer(producer_id: i64) -> Option<u64> {
+        match producer_id {
+            GRAPH_IDS.. => Some((producer_id - GRAPH_IDS).cast_unsigned() >> 27),
+            PIPELINE_IDS..GRAPH_IDS => Some((producer_id - PIPELINE_IDS).cast_unsigned() >> 22),
+            _ => None,
+        }
+    }
+
     /// The producer id, by which a partition detects duplicate records.
     pub fn producer_id(&self) -> i64 {
         let (number, partition) = (self.pipeline.number.cast_signed(), i64::from(self.partition));

@@ -108,6 +108,7 @@ impl ActiveTask<'_> {
         }
         match entries {
             Ok(entries) => {
+                self.input_counts.add(&entries);
                 if self.store_wait.finish() {
                     self.report_status();
                 }
@@ -228,6 +229,8 @@ impl ActiveTask<'_> {
             is_behind: self.pace == Pace::Behind,
             generation: (self.task.server.image().level() >= leat_metadata::SQL_SEMANTICS_V3_LEVEL)
                 .then(|| self.operator.generation()),
+            is_delivering: self.deliveries.is_pending(),
+            records_by_writer: self.input_counts.by_writer.clone(),
             stop_reason: self.stall_reason.clone().or_else(|| self.store_wait.failure.clone()),
         };
         let StageStatus { watermark, is_behind, output_watermark, last_data_at: last_record_at, .. } = status;

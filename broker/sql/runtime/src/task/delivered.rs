@@ -47,6 +47,12 @@ impl Default for Deliveries {
     }
 }
 
+impl Deliveries {
+    pub(super) fn is_pending(&self) -> bool {
+        self.pending.is_some()
+    }
+}
+
 impl ActiveTask<'_> {
     /// Advances the delivered mark. One delivery is tracked at a time: the next starts when the
     /// previous one completes.

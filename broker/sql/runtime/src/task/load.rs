@@ -18,6 +18,7 @@ use super::snapshots::Exports;
 use super::{ActiveTask, Pace, Task, TaskExit};
 use crate::log::{self, SnapshotParts};
 use crate::spill::SpillFile;
+use crate::supervisor::InputCounts;
 use leat_disk::background::Lendable;
 use leat_node::clock::now_ms;
 
@@ -191,6 +192,7 @@ impl Task {
             account,
             stall_reason: None,
             store_wait: StoreWait::default(),
+            input_counts: InputCounts::new(self.partition.high_watermark()),
             reported_at: Instant::now(),
         };
         for channel in channel {

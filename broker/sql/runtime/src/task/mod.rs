@@ -48,6 +48,7 @@ use super::quarantine::Quarantine;
 use super::registry::PipelineRegistry;
 use super::scheduler::{Interrupted, Worker};
 use super::status::StatusBoard;
+use super::supervisor::InputCounts;
 use super::usage::{Share, Usage};
 use super::watermark_routes::WatermarkRoutes;
 use leat_disk::background::Lendable;
@@ -115,6 +116,7 @@ struct ActiveTask<'a> {
     /// Why the stage applies no records for now.
     stall_reason: Option<String>,
     store_wait: StoreWait,
+    input_counts: InputCounts,
     reported_at: Instant,
 }
 

@@ -12,7 +12,6 @@ mod declaration;
 mod hidden_topics;
 mod names;
 mod registered;
-mod rejected_records;
 mod sample;
 mod undeclared;
 mod usage;
@@ -21,8 +20,7 @@ pub(super) use self::absent_columns::report as report_absent_columns;
 pub(super) use self::declaration::add_columns;
 pub(super) use self::hidden_topics::report as report_hidden_topics;
 pub(super) use self::names::suggest_quotes;
-pub(super) use self::rejected_records::RejectedRecords;
-pub(super) use self::undeclared::{INFERRED_SETTING, UndeclaredTopics};
+pub(super) use self::undeclared::{INFERRED_SETTING, UndeclaredTopics, widening_hint};
 
 use leat_config::Overrides;
 use leat_node::server::Server;

@@ -191,7 +191,7 @@ impl InferredStream {
 }
 
 /// Says how to change a type of a stored stream.
-pub(super) fn widening_hint(stream: &str) -> String {
+pub(crate) fn widening_hint(stream: &str) -> String {
     format!(
         "To widen a type, edit the statement that SHOW CREATE STREAM {} prints, drop the stream and its readers, and \
          create them again.",

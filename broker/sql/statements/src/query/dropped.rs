@@ -1,11 +1,17 @@
 //! Counts the rows that a query drops as late or rejected, and explains them to its client.
 
+use std::time::{Duration, Instant};
+
 use leat_pipeline::stage::Emission;
 
 use crate::rejections::Rejections;
+use crate::upstream::HISTORY_HINT;
 
 /// The units of a suggested grace period, largest first.
 const UNITS: [(&str, u64); 4] = [("DAY", 86_400_000), ("HOUR", 3_600_000), ("MINUTE", 60_000), ("SECOND", 1_000)];
+
+/// How often a continuous query reports its counts, if they have changed.
+const UPDATE_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct DroppedRows {
@@ -13,6 +19,9 @@ pub(super) struct DroppedRows {
     /// The furthest that the watermark was past the end of a window that a row missed.
     late_ms_max: i64,
     rejections: Rejections,
+    /// The late and rejected rows at the last update, and its time.
+    reported: (u64, u64),
+    reported_at: Option<Instant>,
     /// The source is in the Flink dialect, and its watermark allows this much disorder.
     watermark_delay_ms: Option<i64>,
 }
@@ -57,7 +66,24 @@ impl DroppedRows {
         if self.rejections.count() > 1 {
             return None;
         }
-        Some(format!("{} Further ones are not reported while the query runs.", self.rejections.notice()?))
+        self.rejections.notice()
+    }
+
+    /// The notices of a continuous query about the rows after the first of each kind.
+    pub(super) fn update(&mut self) -> Vec<String> {
+        let mut notices = Vec::new();
+        if self.reported_at.is_some_and(|at| at.elapsed() < UPDATE_INTERVAL) {
+            return notices;
+        }
+        let (late, rejected) = std::mem::replace(&mut self.reported, (self.late_count, self.rejections.count()));
+        if self.late_count > late.max(1) {
+            notices.push(format!("So far, {} rows were late. {} {HISTORY_HINT}", self.late_count, self.remedy("them")));
+        }
+        if self.rejections.count() > rejected.max(1) {
+            notices.extend(self.rejections.notice());
+        }
+        self.reported_at = (!notices.is_empty()).then(Instant::now);
+        notices
     }
 
     fn remedy(&self, rows: &str) -> String {

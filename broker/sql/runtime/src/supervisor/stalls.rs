@@ -1,0 +1,134 @@
+//! Detects pipelines that make no progress, whatever the cause: a task has something to wait for,
+//! and its position has not changed for some time. Causes are looked up only for the message.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::{Duration, Instant};
+
+use leat_metadata::{Image, PipelineTopicIds, Statement};
+use leat_node::server::Server;
+use leat_pipeline::operator::{OperatorId, inputs};
+use leat_storage::GroupId;
+
+use crate::{Pipelines, StageStatus};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Longer than an election, or a restart from a small snapshot.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The default `transaction.timeout.ms` of Kafka's producers.
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// What a task waits for, and its position. Any change is progress.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+enum Wait {
+    Leader,
+    Start,
+    Delivery {
+        offset: i64,
+        watermark: i64,
+    },
+    Transaction {
+        offset: i64,
+    },
+    /// `operator_rows` also changes within one large entry.
+    Input {
+        offset: i64,
+        operator_rows: u64,
+    },
+}
+
+/// Since when each wait has been observed.
+type Waits = HashMap<(OperatorId, Wait), Instant>;
+
+pub(super) async fn watch(pipelines: &Pipelines) {
+    let (mut waits, mut metadata_changes) = (Waits::new(), pipelines.server.applied());
+    loop {
+        metadata_changes.mark_unchanged();
+        let (image, previous) = (pipelines.server.image(), std::mem::take(&mut waits));
+        let running: Vec<_> = image.statements().filter(|it| it.topics.is_some() && !it.paused).collect();
+        let stalls: BTreeMap<u64, String> = running
+            .iter()
+            .filter_map(|it| Some((it.number, check(pipelines, &image, it, &previous, &mut waits)?)))
+            .collect();
+        *pipelines.status_board.stalls.lock() = stalls;
+        if !running.is_empty() {
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        } else if metadata_changes.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Adds the waits of a pipeline's tasks to `waits`. Returns why it is stalled, if it is.
+fn check(
+    pipelines: &Pipelines,
+    image: &Image,
+    statement: &Statement,
+    previous: &Waits,
+    waits: &mut Waits,
+) -> Option<String> {
+    let (server, topics, mut reason) = (&pipelines.server, statement.topics.as_ref()?, None);
+    let statuses = BTreeMap::from_iter(pipelines.status_board.stages_of(statement.number));
+    for (stage, topic_id) in inputs(topics) {
+        let topic = image.topic_by_id(topic_id)?;
+        for partition in 0..topic.partition_count() {
+            let id = OperatorId { pipeline: statement.number, stage, partition };
+            for wait in waits_of(server, GroupId { topic_id, partition }, statuses.get(&id)).into_iter().flatten() {
+                let since = previous.get(&(id, wait)).copied().unwrap_or_else(Instant::now);
+                waits.insert((id, wait), since);
+                let timeout =
+                    if matches!(wait, Wait::Transaction { .. }) { TRANSACTION_TIMEOUT } else { STALL_TIMEOUT };
+                if reason.is_none() && since.elapsed() >= timeout {
+                    let (cause, seconds) = (describe(server, image, topics, wait), since.elapsed().as_secs());
+                    reason = Some(format!("no progress in {}-{partition} for {seconds} s: {cause}", topic.name));
+                }
+            }
+        }
+    }
+    reason
+}
+
+/// Another node's task is for that node to watch, and a stopped one has its own reason.
+fn waits_of(server: &Server, group: GroupId, status: Option<&StageStatus>) -> [Option<Wait>; 2] {
+    match server.leader_of(group) {
+        None => return [Some(Wait::Leader), None],
+        Some(report) if report.leader != server.node_id => return [None, None],
+        Some(_) => {}
+    }
+    let Some((status, partition)) = status.zip(server.partition_of(group)) else { return [Some(Wait::Start), None] };
+    if status.stop_reason.is_some() {
+        return [None, None];
+    }
+    let offset = status.next_offset;
+    let input = if offset < partition.last_stable_offset() {
+        let rows = status.node_counts.iter().flat_map(|(_, counts)| [counts.added_out, counts.retracted_out]);
+        Some(Wait::Input { offset, operator_rows: rows.fold(0, u64::wrapping_add) })
+    } else {
+        (offset < partition.high_watermark()).then_some(Wait::Transaction { offset })
+    };
+    let delivery = Wait::Delivery { offset: status.delivered_offset, watermark: status.delivered_watermark };
+    [status.is_delivering.then_some(delivery), input]
+}
+
+fn describe(server: &Server, image: &Image, topics: &PipelineTopicIds, wait: Wait) -> String {
+    let node = server.node_id;
+    let offline_output = topics.outputs().filter_map(|id| image.topic_by_id(id)).find_map(|topic| {
+        let is_offline = |&partition: &i32| server.leader_of(GroupId { topic_id: topic.id, partition }).is_none();
+        Some(format!("{}-{}", topic.name, (0..topic.partition_count()).find(is_offline)?))
+    });
+    match (wait, offline_output) {
+        (Wait::Leader, _) => "the partition has no leader; see `leat cluster health`".to_owned(),
+        (Wait::Transaction { offset }, _) => format!("a transaction is open at offset {offset}; commit or abort it"),
+        (_, Some(output)) => format!("{output}, which it writes, has no leader; see `leat cluster health`"),
+        (Wait::Start, None) => format!("broker {node} is still loading its state, or cannot write to the partition"),
+        (Wait::Delivery { .. }, None) => {
+            "its results are not acknowledged; check `leat cluster health` and its owner's quota".to_owned()
+        }
+        (Wait::Input { offset, .. }, None) => {
+            format!(
+                "offset {offset} is not applied; check `leat cluster health`, and the load and log of broker {node}"
+            )
+        }
+    }
+}

@@ -1,0 +1,44 @@
+//! Warns about a new pipeline whose records come back to it. Feedback that converges is valid, so
+//! the runtime limits cycles instead of this module rejecting them.
+
+use leat_metadata::{INTEGRITY_LEVEL, Image, Record};
+use leat_node::server::Server;
+use leat_pipeline::graph::plan::NodeKind;
+use leat_pipeline::plan::PhysicalPlan;
+use leat_sql_catalog::cycles;
+use leat_sql_runtime::pause_record;
+use leat_values::expr::Expr;
+
+/// The warning for a stored pipeline that is part of a cycle.
+pub(super) fn warning(server: &Server, name: &str) -> Option<String> {
+    let image = server.image();
+    let number = image.statement(name)?.number;
+    let path = match cycles(&image).into_iter().find(|cycle| cycle.contains(&number))?.len() {
+        1 => "it reads its own output".to_owned(),
+        count => format!("{count} pipelines feed each other"),
+    };
+    let limit = if image.level() >= INTEGRITY_LEVEL {
+        let ratio = server.config().leat_pipeline_feedback_ratio;
+        format!("The cycle is paused if it feeds back more than {ratio} records for each one that enters it")
+    } else {
+        format!("Below feature level {INTEGRITY_LEVEL}, nothing stops records that circulate forever")
+    };
+    Some(format!("Warning: pipeline {name} closes a cycle of topics: {path}. {limit}."))
+}
+
+/// The record that makes a `CREATE ... AS` start paused, if it would only copy the rows of a topic
+/// back into it. That happens by accident, when its name is that of its source's topic.
+pub(super) fn initial_pause(image: &Image, name: &str, plan: &PhysicalPlan) -> Option<Record> {
+    let topic = &plan.output().topic;
+    let only_copies = plan.graph()?.nodes.iter().all(|node| match &node.kind {
+        NodeKind::Calc(calc) => calc.projection.iter().all(|expr| matches!(expr, Expr::Column(_))),
+        kind => matches!(kind, NodeKind::Scan(_) | NodeKind::Sink(_)),
+    });
+    (only_copies && plan.output().name == name && plan.source().topic == *topic).then(|| {
+        let reason = format!(
+            "it would copy the rows of topic {topic} back into it forever: drop it without DELETE TOPIC and choose \
+             another name or kafka_topic, or RESUME it"
+        );
+        pause_record(image, name, 0, &reason)
+    })
+}

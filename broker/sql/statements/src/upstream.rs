@@ -1,0 +1,160 @@
+//! Reports what is missing from the results that a query reads: the late and rejected rows of the
+//! pipelines upstream of its topics, and those pipelines that do not run.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use leat_metadata::Image;
+use leat_pipeline::graph::plan::NodeKind;
+use leat_pipeline::operator::Stage;
+use leat_planner::compile::Action;
+use leat_protocol::Uuid;
+use leat_sql_catalog::{Lineage, query_topics};
+use leat_sql_runtime::{Catalog, CatalogEntry, PipelineState, Pipelines, Reports, StageReport};
+
+use super::infer::{INFERRED_SETTING, widening_hint};
+use super::{Event, EventSender, ScriptError, query};
+
+/// How long a query waits for the reports of a pipeline.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// When a continuous query first reports, and how often after that.
+const FIRST_REPORT_DELAY: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(super) const HISTORY_HINT: &str =
+    "If the existing records are not sorted by time, declare the source with history='unordered'.";
+
+/// For a client that may read the results, but not see the pipeline.
+const HIDDEN_NOTICE: &str = "A pipeline upstream has late or rejected rows, or does not run: ask its owner.";
+
+pub(super) struct Upstream<'a> {
+    pipelines: &'a Pipelines,
+    /// The client's view of the catalog.
+    visible: &'a Catalog,
+    topics: Vec<Uuid>,
+    is_lookup: bool,
+    is_continuous: bool,
+    /// The notices of the last report, which are not repeated.
+    notices: Vec<String>,
+}
+
+impl<'a> Upstream<'a> {
+    pub(super) fn of(pipelines: &'a Pipelines, visible: &'a Catalog, action: &Action, until_end: bool) -> Self {
+        let image = pipelines.server.image();
+        let topics = query_topics(action).into_iter().filter_map(|name| Some(image.topic(name)?.id)).collect();
+        let is_lookup = matches!(action, Action::Pull(pull) if !pull.key.is_empty());
+        let is_continuous = match action {
+            Action::Push { .. } | Action::Query(_) => !query::is_bounded(action, until_end),
+            Action::Print(_) => !until_end,
+            _ => false,
+        };
+        Upstream { pipelines, visible, topics, is_lookup, is_continuous, notices: Vec::new() }
+    }
+
+    /// Runs the statement. Reports at its end and, if it is continuous, while it runs.
+    pub(super) async fn report_with(
+        mut self,
+        statement: impl Future<Output = Result<(), ScriptError>>,
+        out: &EventSender,
+    ) -> Result<(), ScriptError> {
+        if self.topics.is_empty() {
+            return statement.await;
+        }
+        let is_continuous = self.is_continuous;
+        tokio::select! {
+            result = statement => result?,
+            result = self.report_periodically(out), if is_continuous => result?,
+        }
+        self.report(out).await
+    }
+
+    async fn report_periodically(&mut self, out: &EventSender) -> Result<(), ScriptError> {
+        tokio::time::sleep(FIRST_REPORT_DELAY).await;
+        loop {
+            self.report(out).await?;
+            tokio::time::sleep(REPORT_INTERVAL).await;
+        }
+    }
+
+    async fn report(&mut self, out: &EventSender) -> Result<(), ScriptError> {
+        let image = self.pipelines.server.image();
+        let upstream = Lineage::of_results(&image).upstream(self.topics.iter().copied());
+        let catalog = self.pipelines.catalog(&image);
+        let entries = upstream.into_iter().filter_map(|number| catalog.by_number(number));
+        let mut notices = join_all(entries.map(|entry| self.notices_of(&image, entry))).await.concat();
+        notices.dedup();
+        for notice in notices.iter().filter(|notice| !self.notices.contains(notice)) {
+            out.send(Event::Notice(notice.clone())).await?;
+        }
+        self.notices = notices;
+        Ok(())
+    }
+
+    async fn notices_of(&self, image: &Image, entry: &CatalogEntry) -> Vec<String> {
+        let (name, number, mut notices) = (&entry.statement.name, entry.statement.number, Vec::new());
+        let Some(topics) = &entry.statement.topics else { return notices };
+        let reports = self.reports_of(number).await;
+        let state = PipelineState::of(&self.pipelines.server, entry, &reports);
+        if state != PipelineState::Running {
+            notices.push(format!("Results may be missing: pipeline {name} {}.", state.predicate()));
+        }
+        let see = |topic: Option<Uuid>| {
+            topic.and_then(|id| image.topic_by_id(id)).map_or_else(String::new, |it| format!(": see topic {}", it.name))
+        };
+        let stages = reports.stages_of(number);
+        let late: u64 = stages.iter().map(|report| late_rows(entry, report)).sum();
+        if late > 0 {
+            let rows = counted(late, "late row");
+            notices.push(format!("Pipeline {name} has dropped {rows}{}. {HISTORY_HINT}", see(topics.late)));
+        } else if stages.iter().any(|report| report.status.counts.window_late > 0) {
+            notices.push(format!(
+                "Pipeline {name} has rows that were late for some of their windows{}.",
+                see(topics.late)
+            ));
+        }
+        let rejected: u64 = stages.iter().map(rejected_rows).sum();
+        if rejected > 0 {
+            let (records, hint) = (counted(rejected, "record"), self.inference_hint(entry).unwrap_or_default());
+            notices.push(format!("Pipeline {name} has rejected {records}{}.{hint}", see(topics.rejected)));
+        }
+        if notices.is_empty() || self.visible.pipelines().any(|it| it.statement.number == number) {
+            return notices;
+        }
+        vec![HIDDEN_NOTICE.to_owned()]
+    }
+
+    async fn reports_of(&self, pipeline: u64) -> Arc<Reports> {
+        // A request to every broker would slow down a lookup by key severalfold.
+        if self.is_lookup && self.pipelines.server.peers.is_clustered() {
+            return Reports::cached(self.pipelines, pipeline).await;
+        }
+        let collected = tokio::time::timeout(REPORT_TIMEOUT, Reports::collect(self.pipelines, Some(pipeline))).await;
+        Arc::new(collected.unwrap_or_else(|_| Reports::local(self.pipelines, Some(pipeline))))
+    }
+
+    fn inference_hint(&self, entry: &CatalogEntry) -> Option<String> {
+        let is_inferred =
+            |name: &str| self.visible.find(name).is_ok_and(|it| it.statement.settings.contains_key(INFERRED_SETTING));
+        let stream = &entry.plan.as_ref()?.sources().find(|source| is_inferred(&source.name))?.name;
+        Some(format!(" The types of {stream} were inferred. {}", widening_hint(stream)))
+    }
+}
+
+/// A source stage counts the outcomes of its rows. In later stages only the operators do.
+fn late_rows(entry: &CatalogEntry, StageReport { id, status, .. }: &StageReport) -> u64 {
+    let Some(graph) = entry.plan.as_ref().and_then(|plan| plan.graph()).filter(|_| id.stage == Stage::Merge) else {
+        return status.counts.late;
+    };
+    let is_join = |node: usize| graph.nodes.get(node).is_some_and(|it| matches!(it.kind, NodeKind::Join(_)));
+    status.node_counts.iter().map(|(node, it)| it.late[0] + if is_join(*node) { it.late[1] } else { 0 }).sum()
+}
+
+fn rejected_rows(StageReport { status, .. }: &StageReport) -> u64 {
+    status.counts.rejected.max(status.node_counts.iter().map(|(_, counts)| counts.rejected).sum())
+}
+
+fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
