@@ -68,3 +68,25 @@ async fn a_rejected_pipeline_leaves_no_topics() {
     fixture.execute("INSERT INTO votes SELECT UCASE(who) AS who FROM votes WHERE who <> UCASE(who);").await;
     fixture.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_empty_topic_of_an_application_is_never_deleted_as_a_side_output() {
+    if skip_unless_leat("an_empty_topic_of_an_application_is_never_deleted_as_a_side_output") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let admin = Admin::builder().bootstrap(fixture.broker.bootstrap()).build().await.expect("an admin");
+    admin.create_topic(NewTopic::new("loans-rejected")).await.expect("a topic");
+    admin.close().await;
+    fixture.execute(VOTES).await;
+    fixture.send("votes", 0, "not a row").await;
+    for before in ["", "TERMINATE loans;"] {
+        let notices = fixture.execute("CREATE STREAM loans AS SELECT * FROM votes;").await.concat();
+        assert!(notices.contains("loans-rejected existed before"), "{notices}");
+        read(&fixture.broker.bootstrap(), "loans-rejected", |records| !records.is_empty()).await;
+        let notices = fixture.execute(&format!("{before} DROP STREAM loans DELETE TOPIC;")).await.concat();
+        assert!(notices.contains("loans-rejected is not deleted"), "{notices}");
+        assert_eq!(json!(fixture.rows("SHOW TOPICS;").await), json!([["loans-rejected", 1], ["votes", 1]]));
+    }
+    fixture.stop();
+}

@@ -356,3 +356,22 @@ async fn statements_read_and_register_schemas_as_their_author() {
     assert_eq!(registry.get("/subjects/shared/versions"), Ok(json!([1])));
     fixture.broker.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_view_whose_name_others_may_read_gets_a_warning() {
+    if skip_unless_leat("a_view_whose_name_others_may_read_gets_a_warning") {
+        return;
+    }
+    let fixture = Fixture::start().await;
+    let mut admin = fixture.sql("admin");
+    admin.execute(CLICKS).await.expect("a stream");
+    let mut warns = async |name: &str| {
+        let notices = admin.execute(&format!("CREATE VIEW {name} AS SELECT * FROM clicks")).await.expect("a view");
+        notices.concat().contains("may not read the sources")
+    };
+    fixture.allow(&[acl_for_ann(AclOperation::Read, "public_").prefixed()]).await;
+    assert!(warns("public_clicks").await);
+    assert!(!warns("private_clicks").await);
+    fixture.allow(&[acl_for_ann(AclOperation::Read, "clicks")]).await;
+    assert!(!warns("public_pages").await);
+}
