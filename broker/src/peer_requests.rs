@@ -15,7 +15,9 @@ use leat_sql_runtime::{self as pipelines, Pipelines};
 async fn handle(server: &Arc<Server>, coordinators: &Arc<Coordinators>, pipelines: &Arc<Pipelines>, call: PeerCall) {
     let result = match &call.request {
         PeerRequest::Emit(emit) => leat_node::append::handle_emit(server, emit).await.map(PeerResponse::from),
-        PeerRequest::Punctuate(request) => pipelines::handle_punctuation(server, request).await.map(PeerResponse::from),
+        PeerRequest::Punctuate(request) => {
+            pipelines::handle_punctuation(pipelines, request).await.map(PeerResponse::from)
+        }
         PeerRequest::EndTransaction(request) => coordinators::handle_end_transaction(coordinators, request).await,
         PeerRequest::VerifyTransaction(request) => match coordinators::handle_verification(coordinators, request).await
         {

@@ -78,6 +78,7 @@ impl Harness {
                         offset: 0,
                         wall_ms: self.wall_ms,
                         compacted: false,
+                        watermark: None,
                         scan: stage.scan_index(),
                     };
                     self.append_control(topic_id, partition, Control::Start(start));

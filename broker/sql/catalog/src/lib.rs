@@ -194,6 +194,7 @@ pub fn audit_entry(action: &Action) -> Option<(&'static str, Vec<&str>)> {
         Action::DropType { name, is_missing: false } => ("DROP TYPE", vec![name]),
         Action::Pause(name) => ("PAUSE", name_or_all(name)),
         Action::Resume(name) => ("RESUME", name_or_all(name)),
+        Action::AcceptLoss(name) => ("RESUME FORCE", vec![name]),
         Action::Upgrade(name) => ("UPGRADE", vec![name]),
         Action::Terminate(name) => ("TERMINATE", name_or_all(name)),
         Action::Drop { name, is_missing: false, delete_topic: false, .. } => ("DROP", vec![name]),

@@ -87,6 +87,7 @@ pub fn authorize_statement(auth: AuthContext<'_>, catalog: &Catalog, action: &Ac
         }
         Action::Pause(Some(name))
         | Action::Resume(Some(name))
+        | Action::AcceptLoss(name)
         | Action::Terminate(Some(name))
         | Action::Upgrade(name)
         | Action::Savepoint { pipeline: name, .. } => authorize_pipeline_change(name),

@@ -162,6 +162,14 @@ impl LinearMerge for MergeStage {
         MergeStage::record(self, key, value, out)
     }
 
+    fn sender_count(&self) -> usize {
+        MergeStage::sender_count(self)
+    }
+
+    fn add_senders(&mut self, count: usize) {
+        MergeStage::add_senders(self, count);
+    }
+
     fn end_of_entry(&mut self, out: &mut Vec<Emission>) -> Result<(), StageError> {
         MergeStage::end_of_entry(self, out)
     }

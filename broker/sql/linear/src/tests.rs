@@ -55,6 +55,8 @@ pub(super) fn plan_with(window: Window, grace_ms: i64, emit: Emit, change: impl 
             max_future_ms: None,
             upstream_watermark: false,
             watermark_from_writer: false,
+            writer: None,
+            unordered_history: false,
             key_window: None,
             idle_keeps_empty_windows: false,
             final_results_only: false,

@@ -49,6 +49,7 @@ pub struct Pipelines {
     pub schemas: Schemas,
     /// Limits how many scripts run at the same time.
     pub script_permits: Arc<Semaphore>,
+    holds: Arc<RetentionHolds>,
     /// The catalog that was compiled last, and the image that it came from.
     catalog: Mutex<Option<(Arc<Image>, Arc<Catalog>)>>,
 }
@@ -62,13 +63,15 @@ const REBALANCE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Pipelines {
     pub fn new(server: Arc<Server>) -> Arc<Pipelines> {
-        server.add_hold(Arc::new(RetentionHolds::default()));
+        let holds = Arc::new(RetentionHolds::default());
+        server.add_hold(holds.clone());
         let files = RunDirectory::new(server.clone());
         let config = server.config();
         let (memory_bytes, state_bytes) = (config.leat_memory_bytes, config.leat_pipeline_memory_bytes);
         let backend = Backend::new(Box::new(files), state_bytes);
         Arc::new(Pipelines {
             catalog: Mutex::default(),
+            holds,
             scheduler: Scheduler::new(std::thread::available_parallelism().map_or(1, usize::from)),
             schemas: super::registry::schemas_of(&server),
             memory: MemoryPool::new(memory_bytes, backend.clone(), state_bytes),
@@ -78,6 +81,12 @@ impl Pipelines {
             tables: Arc::default(),
             script_permits: Arc::new(Semaphore::new(CONCURRENT_SCRIPTS_MAX)),
         })
+    }
+
+    /// The bytes that the pipeline or savepoint with this number keeps retention and compaction from
+    /// freeing, in the partitions that this broker leads.
+    pub fn held_bytes(&self, number: u64) -> u64 {
+        self.holds.held_bytes(&self.server, number)
     }
 
     /// The compiled statements of an image. They are compiled again only after they have changed.
@@ -212,6 +221,7 @@ impl Tasks {
             }
             pipelines.push(pipeline);
         }
+        crate::tick_intervals::update(&self.server, image, &pipelines);
         let routes = WatermarkRoutes::new(&pipelines);
         if *self.routes.borrow() != routes {
             self.routes.send_replace(routes);

@@ -34,10 +34,12 @@ mod sample;
 mod savepoints;
 pub mod scheduler;
 mod spill;
+pub mod start_offsets;
 mod status;
 mod supervisor;
 pub mod tables;
 mod task;
+mod tick_intervals;
 mod usage;
 mod watermark_routes;
 

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use leat_disk::Pool;
 use leat_pipeline::format::schema::VisibleSchemas;
-use leat_pipeline::operator::{Control, Entry, Pipeline, RecoveryPoint, SnapshotPart, Stage, StatePart, parse};
+use leat_pipeline::operator::{
+    Control, Entry, Pipeline, RecoveryPoint, SnapshotPart, Stage, StatePart, StatePosition, parse,
+};
 use leat_pipeline::plan::StartPosition;
 use leat_protocol::records::BatchHeader;
 use leat_replica::is_rollback;
@@ -368,15 +370,25 @@ impl SnapshotParts {
     }
 }
 
-/// The first offset that a stage reads after a restart; `None` if it has not started. Scans back
-/// only to `last_scanned_index`; `cached_offset` is the result up to there.
-pub fn next_offset(
+/// Whether an entry from `first_index` on accepts the losses of a pipeline.
+pub(crate) fn is_loss_accepted(partition: &Partition, pipeline: u64, first_index: u64) -> Result<bool, Error> {
+    for control in control_entries(partition, first_index, partition.applied() + 1) {
+        if control?.1 == (Control::LossAccepted { pipeline }) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Where a stage resumes after a restart, with index 0 if it has no snapshot; `None` if it has not
+/// started. Scans back only to `last_scanned_index`; `cached` is the result up to there.
+pub fn restart_position(
     partition: &Partition,
     pipeline: u64,
     stage: Stage,
     last_scanned_index: u64,
-    cached_offset: Option<i64>,
-) -> Result<Option<i64>, Error> {
+    cached: Option<StatePosition>,
+) -> Result<Option<StatePosition>, Error> {
     let mut start_offset = None;
     let first_index = partition.remote().first_index_of_pipeline(pipeline).max(last_scanned_index + 1);
     for control in control_entries(partition, first_index, partition.applied() + 1) {
@@ -386,7 +398,7 @@ pub fn next_offset(
             (_, Control::Snapshot(snapshot))
                 if (snapshot.pipeline, snapshot.stage) == (pipeline, stage) && snapshot.is_last() =>
             {
-                return Ok(Some(snapshot.next_offset));
+                return Ok(Some(snapshot.position()));
             }
             (_, Control::Start(start)) if (start.pipeline, start.scan) == (pipeline, stage.scan_index()) => {
                 start_offset = Some(start.offset)
@@ -394,5 +406,5 @@ pub fn next_offset(
             _ => {}
         }
     }
-    Ok(cached_offset.or(start_offset))
+    Ok(cached.or(start_offset.map(|next_offset| StatePosition { last_index: 0, next_offset })))
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use leat_pipeline::graph::NodeCounts;
 use leat_pipeline::graph::plan::NodeId;
-use leat_pipeline::operator::{OperatorId, Stage};
+use leat_pipeline::operator::{OperatorId, Senders, Stage};
 use leat_pipeline::stage::{MergeCounts, SourceCounts};
 use leat_pipeline::time::MIN_TIMESTAMP;
 use parking_lot::Mutex;
@@ -39,6 +39,8 @@ pub struct StageStatus {
     pub spilled_bytes: u64,
     /// Whether the stage is far behind the end of its log.
     pub(crate) is_behind: bool,
+    /// Known only on the node that runs the stage.
+    pub(crate) senders: Vec<Senders>,
     /// The generation (plan version) that the stage runs; `None` below feature level 4.
     pub generation: Option<u32>,
     /// Why the stage has stopped, if it has.
@@ -79,6 +81,7 @@ impl Default for StageStatus {
             state_bytes: 0,
             spilled_bytes: 0,
             is_behind: false,
+            senders: Vec::new(),
             generation: None,
             stop_reason: None,
             is_delivering: false,

@@ -16,6 +16,8 @@ pub(crate) struct WatermarkRoutes {
     readers: HashMap<Uuid, Vec<u64>>,
     /// For each such pipeline and stage, the writers whose watermark it commits itself.
     writers: HashMap<(u64, Stage), Vec<Writer>>,
+    /// The pipelines that forward a watermark and are the only writers of their outputs.
+    sole_writers: HashMap<u64, Writer>,
     /// For each pipeline with several such partitions, the source stages whose watermark is needed.
     timed_stages: HashMap<u64, Vec<Stage>>,
 }
@@ -26,9 +28,23 @@ pub(crate) struct Writer {
     pub(crate) pipeline: u64,
     stage: Stage,
     partitions: Range<i32>,
+    /// The number of tasks of all its stages.
+    task_count: usize,
 }
 
 impl Writer {
+    fn new(pipeline: &Pipeline) -> Writer {
+        let (stage, partitions) = pipeline.sink_partitions();
+        let task_count = inputs(&pipeline.topics).map(|(stage, _)| (0..pipeline.partition_count(stage)).len()).sum();
+        Writer { pipeline: pipeline.number, stage, partitions, task_count }
+    }
+
+    /// Whether it may owe results: a task is far behind, or is paused, stopped or without a leader.
+    pub(crate) fn is_behind(&self, reports: &[(StagePartition, SourceProgress)]) -> bool {
+        let running: HashSet<StagePartition> = reports.iter().map(|(task, _)| *task).collect();
+        running.len() < self.task_count || reports.iter().any(|(_, progress)| progress.is_behind)
+    }
+
     /// The time before which all results are in the output; `None` until every task has reported.
     pub(crate) fn watermark(&self, reports: &[(StagePartition, SourceProgress)]) -> Option<i64> {
         let mut by_partition = BTreeMap::<i32, Option<i64>>::new();
@@ -45,7 +61,12 @@ impl Writer {
 impl WatermarkRoutes {
     pub(crate) fn new(pipelines: &[Arc<Pipeline>]) -> WatermarkRoutes {
         let (awaited_topics, mut routes) = (awaited_topics(pipelines), WatermarkRoutes::default());
+        let mut writer_counts = HashMap::<Uuid, usize>::new();
+        pipelines.iter().for_each(|pipeline| *writer_counts.entry(pipeline.topics.output).or_default() += 1);
         for pipeline in pipelines {
+            if writer_counts[&pipeline.topics.output] == 1 && pipeline.forwards_to_all_partitions() {
+                routes.sole_writers.insert(pipeline.number, Writer::new(pipeline));
+            }
             let timed: Vec<(Stage, Uuid)> = timed_inputs(pipeline, &awaited_topics).collect();
             for &(stage, topic) in timed.iter().filter(|(stage, _)| pipeline.inherits_watermark(*stage)) {
                 routes.readers.entry(topic).or_default().push(pipeline.number);
@@ -66,6 +87,11 @@ impl WatermarkRoutes {
     /// The pipelines whose lowest watermark a stage takes.
     pub(crate) fn writers(&self, pipeline: u64, stage: Stage) -> &[Writer] {
         self.writers.get(&(pipeline, stage)).map_or(&[], Vec::as_slice)
+    }
+
+    /// A pipeline as a writer, if its watermark holds for all results in its output.
+    pub(crate) fn sole_writer(&self, pipeline: u64) -> Option<&Writer> {
+        self.sole_writers.get(&pipeline)
     }
 
     /// The stages of a pipeline whose idle partitions follow each other.
@@ -108,11 +134,7 @@ fn writers_of(pipelines: &[Arc<Pipeline>], reader: &Pipeline, (stage, topic): (S
     if !source.watermark_from_writer && !writers.clone().all(|writer| writer.forwards_to_all_partitions()) {
         return Vec::new();
     }
-    let to_writer = |pipeline: &Arc<Pipeline>| {
-        let (stage, partitions) = pipeline.sink_partitions();
-        Writer { pipeline: pipeline.number, stage, partitions }
-    };
-    writers.filter(|writer| writer.forwards_to_all_partitions()).map(to_writer).collect()
+    writers.filter(|writer| writer.forwards_to_all_partitions()).map(|writer| Writer::new(writer)).collect()
 }
 
 #[cfg(test)]
@@ -123,7 +145,7 @@ mod tests {
 
     #[test]
     fn a_writer_has_the_lowest_watermark_of_its_tasks_once_all_have_reported() {
-        let writer = Writer { pipeline: 1, stage: Stage::Merge, partitions: 2..4 };
+        let writer = Writer { pipeline: 1, stage: Stage::Merge, partitions: 2..4, task_count: 4 };
         let report = |stage: u32, partition: i32, output_watermark| {
             let progress = SourceProgress {
                 watermark: 99,

@@ -197,7 +197,8 @@ async fn check(
     let start_savepoint = savepoint::resolve_start(server, catalog, plan)?;
     check_acyclic(catalog, stored, plan)?;
     pipeline_topics::check(server, plan, side_output_prefix).await?;
-    StoredStatement { start_savepoint, ..stored.clone() }.pipeline_record(name, plan)
+    let settings = &super::start::record(server, catalog, plan, stored.settings).await?;
+    StoredStatement { start_savepoint, settings, ..stored.clone() }.pipeline_record(name, plan)
 }
 
 /// Rejects a graph that reads its own output, unless rules version 2 accepts its statement, as it

@@ -3,6 +3,7 @@
 
 #![forbid(unsafe_code)]
 
+mod accept_loss;
 mod assert;
 mod authorization;
 mod control;
@@ -31,6 +32,7 @@ mod savepoint;
 mod schemas;
 mod settings;
 mod show;
+mod start;
 mod stored;
 mod topics;
 mod upgrade;
@@ -388,6 +390,7 @@ async fn execute(
         Action::ExplainName(name) => boxed(explain::pipeline(catalog, &name, out)).await,
         Action::Pause(name) => boxed(control::pause(server, catalog, name.as_deref(), out)).await,
         Action::Resume(name) => boxed(control::resume(pipelines, catalog, name.as_deref(), out)).await,
+        Action::AcceptLoss(name) => boxed(accept_loss::run(server, catalog, &name, out)).await,
         Action::Upgrade(name) => boxed(upgrade::run(pipelines, catalog, &name, out)).await,
         Action::Terminate(name) => boxed(drop::terminate(pipelines, catalog, name.as_deref(), out)).await,
         Action::Drop { name, is_missing: true, .. } => out.send(Event::Done(format!("{name} does not exist."))).await,

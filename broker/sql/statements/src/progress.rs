@@ -78,8 +78,8 @@ pub(super) async fn wait_until_switched(pipelines: &Pipelines, names: &[String])
 }
 
 /// Waits until a new pipeline and its upstream join have committed their start positions, if those
-/// are the latest offsets: each task finds the end of its partition when it starts, and skips what
-/// was written until then. Sends a notice on a timeout.
+/// are the latest offsets. Below feature level 5, each task finds the end of its partition when it
+/// starts, and skips what was written until then. Sends a notice on a timeout.
 pub(super) async fn wait_for_start_positions(
     pipelines: &Pipelines,
     name: &str,
@@ -89,6 +89,7 @@ pub(super) async fn wait_for_start_positions(
     let names: Vec<String> = (catalog.all_including_hidden())
         .filter(|entry| [name, &join_name].contains(&entry.statement.name.as_str()))
         .filter(|entry| entry.statement.topics.is_some() && entry.plan.as_ref().is_some_and(starts_at_latest))
+        .filter(|entry| !entry.statement.settings.contains_key(leat_sql_runtime::start_offsets::SETTING))
         .map(|entry| entry.statement.name.clone())
         .collect();
     if wait_until_switched(pipelines, &names).await {

@@ -39,6 +39,7 @@ fn only_reads(kind: &StatementKind) -> bool {
         | StatementKind::DropType { .. }
         | StatementKind::Pause(_)
         | StatementKind::Resume(_)
+        | StatementKind::AcceptLoss(_)
         | StatementKind::Upgrade(_)
         | StatementKind::Drop { .. }
         | StatementKind::DropSavepoint { .. }

@@ -85,7 +85,7 @@ pub(super) fn compile(
             _ => Err(error),
         }
     });
-    compiled.map_err(|error| {
+    let compiled = compiled.map_err(|error| {
         let (failure, rules) = (Failure::from(error), rules_version(settings));
         session.set(RULES_SETTING, Some(&GRAPH_RULES_VERSION.to_string()));
         if rules >= GRAPH_RULES_VERSION || compile(statement, &catalog.definitions, &session).is_err() {
@@ -103,7 +103,28 @@ pub(super) fn compile(
             Ok(()) => format!("The session has set version {rules}: UNSET '{RULES_SETTING}'"),
         };
         failure.with_hint(&format!("The statement needs rules version {GRAPH_RULES_VERSION}. {remedy}."))
-    })
+    })?;
+    check_history(server, statement, compiled)
+}
+
+/// Only graphs know the option `history`, and only from its feature level.
+fn check_history(server: &Server, statement: &Statement, mut compiled: Compiled) -> Result<Compiled, Failure> {
+    match (&statement.kind, &compiled.action) {
+        (StatementKind::Define(define), compile::Action::Define { definition, .. })
+            if definition.unordered_history || define.settings.iter().any(|option| option.name == "history") =>
+        {
+            require_feature_level(server, INTEGRITY_LEVEL, "The option history")?;
+        }
+        (_, compile::Action::Create { plan, .. } | compile::Action::Insert { plan, .. })
+            if plan.graph().is_none() && plan.sources().any(|source| source.unordered_history) =>
+        {
+            compiled
+                .notices
+                .push("The linear engine ignores history='unordered', so existing rows can be late.".to_owned());
+        }
+        _ => {}
+    }
+    Ok(compiled)
 }
 
 /// The effective settings of a statement: the session's settings, the types that its text mentions,

@@ -285,6 +285,7 @@ impl World {
                 offset: 0,
                 wall_ms,
                 compacted: false,
+                watermark: None,
                 scan: role.stage.scan_index(),
             };
             return self.propose_control(node_index, group, &Control::Start(start), Token::NoCaller);

@@ -55,7 +55,14 @@ pub(crate) fn run(graph: Graph, shape: Shape) -> String {
     for round in 0..ROUNDS {
         let wall_ms = START_MS + round * BATCH_MS;
         if round == START_ROUND {
-            let start = |scan| PipelineStart { pipeline: PIPELINE, offset: 0, wall_ms, compacted: false, scan };
+            let start = |scan| PipelineStart {
+                pipeline: PIPELINE,
+                offset: 0,
+                wall_ms,
+                compacted: false,
+                watermark: None,
+                scan,
+            };
             run.control(|stage| Control::Start(start(stage.scan_index())));
         }
         for (stage, _) in inputs(&pipeline.topics) {

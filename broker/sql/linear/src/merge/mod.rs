@@ -335,20 +335,21 @@ impl MergeStage {
         Ok(())
     }
 
+    pub(crate) fn sender_count(&self) -> usize {
+        self.source_progress.len()
+    }
+
+    /// Each new source partition starts at the current watermark, so it does not move it back.
+    pub(crate) fn add_senders(&mut self, count: usize) {
+        let (added, watermark) = (self.source_progress.len()..count, self.watermark);
+        self.source_progress.extend(added.map(|index| Progress { partition: index as i32, watermark, next_offset: 0 }));
+    }
+
     /// Updates the watermark of a source partition. Returns the minimum over all partitions if it
     /// has advanced.
     fn update_source_progress(&mut self, progress: Progress) -> Result<Option<i64>, CorruptState> {
         let index = usize::try_from(progress.partition).map_err(|_| CorruptState("invalid partition index"))?;
-        if index >= self.source_progress.len() {
-            // The source gained partitions. Each new one starts at the current watermark, so it
-            // does not move the watermark back.
-            let new_partitions = self.source_progress.len() as i32..=progress.partition;
-            self.source_progress.extend(new_partitions.map(|partition| Progress {
-                partition,
-                watermark: self.watermark,
-                next_offset: 0,
-            }));
-        }
+        self.add_senders(index + 1);
         let source = &mut self.source_progress[index];
         source.watermark = source.watermark.max(progress.watermark);
         source.next_offset = source.next_offset.max(progress.next_offset);

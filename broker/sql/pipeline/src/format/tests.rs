@@ -23,6 +23,8 @@ pub(crate) fn source(format: Format, timestamps: TimestampFormat, columns: &[(&s
         max_future_ms: None,
         upstream_watermark: false,
         watermark_from_writer: false,
+        writer: None,
+        unordered_history: false,
         key_window: None,
         idle_keeps_empty_windows: false,
         final_results_only: false,

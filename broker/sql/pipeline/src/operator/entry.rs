@@ -12,6 +12,10 @@
 //!                        | 6 end of a barrier alignment | savepoint u64
 //!                        | 7 emissions are delivered | entry u64
 //!                        | 8 visible schemas | sequence number u64 | end offset i64
+//!                        | 9 start on an added partition | the fields of 5 | watermark i64
+//!                        | 10 partitions of a source | scan u8 | count u32
+//!                        | 11 snapshot request
+//!                        | 12 losses are accepted
 //! snapshot  pipeline u64 | stage u8 | entry u64 | next offset i64 | part u32 | parts u32 | the next bytes of the state
 //! ```
 
@@ -62,6 +66,17 @@ pub struct PipelineStart {
     pub compacted: bool,
     /// See [`Stage::scan_index`]. Several scans of a graph can read one topic.
     pub scan: u8,
+    /// On a partition that was added later: the watermark that the next stages had reached.
+    pub watermark: Option<i64>,
+}
+
+/// From here on, a stage of the internal topic waits for the watermarks of this many partitions of
+/// a source.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SourcePartitions {
+    pub pipeline: u64,
+    pub scan: u8,
+    pub count: u32,
 }
 
 /// From the next entry on, a pipeline runs another generation (version) of its plan.
@@ -148,7 +163,19 @@ pub enum Control {
     Delivered(Delivered),
     Schemas(SchemaDecision),
     Snapshot(SnapshotPart),
+    SourcePartitions(SourcePartitions),
+    /// The pipeline's stages save a snapshot after this entry, so that earlier ones can be removed.
+    SnapshotRequest {
+        pipeline: u64,
+    },
+    /// A stage that has stopped before this entry because of a rollback continues.
+    LossAccepted {
+        pipeline: u64,
+    },
 }
+
+/// A producer id has 20 bits for the partition.
+const PARTITIONS_MAX: u32 = 1 << 20;
 
 const OP_START: u8 = 1;
 const OP_SWITCH: u8 = 2;
@@ -158,6 +185,10 @@ const OP_START_SCAN: u8 = 5;
 const OP_ALIGNMENT_ABORT: u8 = 6;
 const OP_DELIVERED: u8 = 7;
 const OP_SCHEMAS: u8 = 8;
+const OP_START_ADDED: u8 = 9;
+const OP_SOURCE_PARTITIONS: u8 = 10;
+const OP_SNAPSHOT_REQUEST: u8 = 11;
+const OP_LOSS_ACCEPTED: u8 = 12;
 
 impl Control {
     pub fn encode(&self) -> (EntryKind, Bytes) {
@@ -176,15 +207,17 @@ impl Control {
             Control::Start(start) => {
                 out.put_u64(start.pipeline);
                 out.put_u8(match (start.scan, start.compacted) {
+                    _ if start.watermark.is_some() => OP_START_ADDED,
                     (0, false) => OP_START,
                     (0, true) => OP_START_COMPACTED,
                     _ => OP_START_SCAN,
                 });
                 out.put_i64(start.offset);
                 out.put_i64(start.wall_ms);
-                if start.scan > 0 {
+                if start.scan > 0 || start.watermark.is_some() {
                     out.put_slice(&[start.scan, start.compacted.into()]);
                 }
+                start.watermark.into_iter().for_each(|watermark| out.put_i64(watermark));
                 EntryKind::Pipeline
             }
             Control::Switch(switch) => {
@@ -219,6 +252,22 @@ impl Control {
                 out.put_i64(visible.end_offset);
                 EntryKind::Pipeline
             }
+            Control::SourcePartitions(entry) => {
+                out.put_u64(entry.pipeline);
+                out.put_slice(&[OP_SOURCE_PARTITIONS, entry.scan]);
+                out.put_u32(entry.count);
+                EntryKind::Pipeline
+            }
+            Control::SnapshotRequest { pipeline } => {
+                out.put_u64(*pipeline);
+                out.put_u8(OP_SNAPSHOT_REQUEST);
+                EntryKind::Pipeline
+            }
+            Control::LossAccepted { pipeline } => {
+                out.put_u64(*pipeline);
+                out.put_u8(OP_LOSS_ACCEPTED);
+                EntryKind::Pipeline
+            }
             Control::Snapshot(snapshot) => {
                 out.put_u64(snapshot.pipeline);
                 out.put_u8(snapshot.stage.to_disk());
@@ -246,13 +295,14 @@ impl Control {
             EntryKind::Pipeline => {
                 let (pipeline, op) = (cursor.try_get_u64()?, cursor.try_get_u8()?);
                 match op {
-                    OP_START | OP_START_COMPACTED | OP_START_SCAN => {
+                    OP_START | OP_START_COMPACTED | OP_START_SCAN | OP_START_ADDED => {
                         let (offset, wall_ms) = (cursor.try_get_i64()?, cursor.try_get_i64()?);
                         let (scan, compacted) = match op {
-                            OP_START_SCAN => (cursor.try_get_u8()?, cursor.try_get_u8()? != 0),
+                            OP_START_SCAN | OP_START_ADDED => (cursor.try_get_u8()?, cursor.try_get_u8()? != 0),
                             _ => (0, op == OP_START_COMPACTED),
                         };
-                        Some(Control::Start(PipelineStart { pipeline, offset, wall_ms, compacted, scan }))
+                        let watermark = (op == OP_START_ADDED).then(|| cursor.try_get_i64()).transpose()?;
+                        Some(Control::Start(PipelineStart { pipeline, offset, wall_ms, compacted, scan, watermark }))
                     }
                     OP_BARRIER => {
                         let barrier = Barrier { savepoint: cursor.try_get_u64()?, inputs: cursor.try_get_u32()? };
@@ -267,6 +317,16 @@ impl Control {
                             VisibleSchemas { sequence_max: cursor.try_get_u64()?, end_offset: cursor.try_get_i64()? };
                         Some(Control::Schemas(SchemaDecision { pipeline, visible }))
                     }
+                    OP_SOURCE_PARTITIONS => {
+                        let (scan, count) = (cursor.try_get_u8()?, cursor.try_get_u32()?);
+                        (count <= PARTITIONS_MAX).then_some(Control::SourcePartitions(SourcePartitions {
+                            pipeline,
+                            scan,
+                            count,
+                        }))
+                    }
+                    OP_SNAPSHOT_REQUEST => Some(Control::SnapshotRequest { pipeline }),
+                    OP_LOSS_ACCEPTED => Some(Control::LossAccepted { pipeline }),
                     OP_SWITCH => Some(Control::Switch(Switch { pipeline, generation: cursor.try_get_u32()? })),
                     _ => None,
                 }
@@ -333,22 +393,31 @@ mod tests {
 
     #[test]
     fn golden_bytes_round_trip_and_truncated_ones_are_rejected() {
+        let start = PipelineStart { pipeline: 1, offset: 2, wall_ms: 3, compacted: false, scan: 0, watermark: None };
         let all = [
+            (
+                Control::Start(PipelineStart { watermark: Some(-1), ..start }),
+                [vec![0, 0, 0, 0, 0, 0, 0, 1, 9, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3, 0, 0], vec![255; 8]]
+                    .concat(),
+            ),
+            (
+                Control::SourcePartitions(SourcePartitions { pipeline: 1, scan: 2, count: 3 }),
+                vec![0, 0, 0, 0, 0, 0, 0, 1, 10, 2, 0, 0, 0, 3],
+            ),
+            (Control::SnapshotRequest { pipeline: 1 }, vec![0, 0, 0, 0, 0, 0, 0, 1, 11]),
+            (Control::LossAccepted { pipeline: 1 }, vec![0, 0, 0, 0, 0, 0, 0, 1, 12]),
             (Control::Tick(Tick { elapsed_ms: 1, wall_ms: 2 }), vec![0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2]),
             (
                 Control::Advance(Advance { pipeline: 3, watermark: -1 }),
                 [vec![0, 0, 0, 0, 0, 0, 0, 3], vec![255; 8]].concat(),
             ),
+            (Control::Start(start), vec![0, 0, 0, 0, 0, 0, 0, 1, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3]),
             (
-                Control::Start(PipelineStart { pipeline: 1, offset: 2, wall_ms: 3, compacted: false, scan: 0 }),
-                vec![0, 0, 0, 0, 0, 0, 0, 1, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3],
-            ),
-            (
-                Control::Start(PipelineStart { pipeline: 1, offset: 2, wall_ms: 3, compacted: true, scan: 0 }),
+                Control::Start(PipelineStart { compacted: true, ..start }),
                 vec![0, 0, 0, 0, 0, 0, 0, 1, 3, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3],
             ),
             (
-                Control::Start(PipelineStart { pipeline: 1, offset: 2, wall_ms: 3, compacted: true, scan: 4 }),
+                Control::Start(PipelineStart { compacted: true, scan: 4, ..start }),
                 vec![0, 0, 0, 0, 0, 0, 0, 1, 5, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3, 4, 1],
             ),
             (

@@ -21,6 +21,7 @@ mod outbox;
 mod progress;
 mod role;
 mod schemas;
+mod senders;
 mod snapshot;
 mod spill;
 mod standby;
@@ -42,8 +43,8 @@ use crate::stage::{Barrier, Emission, LinearMerge, LinearSource, StageError, Tar
 
 use self::barrier_alignment::AlignedCopy;
 pub use self::entry::{
-    Advance, AlignmentAbort, Control, Delivered, PipelineStart, SavepointBarrier, SchemaDecision, SnapshotPart, Stage,
-    Switch, Tick,
+    Advance, AlignmentAbort, Control, Delivered, PipelineStart, SavepointBarrier, SchemaDecision, SnapshotPart,
+    SourcePartitions, Stage, Switch, Tick,
 };
 pub use self::error::OperatorError;
 pub use self::log::{BATCH_BYTES_MAX, Entry, RecoveryPoint, min_retained_offset, padding_batch, parse, read_records};
@@ -51,6 +52,7 @@ use self::outbox as sequences;
 pub(crate) use self::outbox::batch_bytes;
 pub use self::outbox::{DeliveryOutcome, Outbox, distance as sequence_distance, emission_bytes, sequence_after};
 pub use self::role::{OperatorId, Pipeline, Role, inputs};
+pub use self::senders::Senders;
 pub use self::snapshot::SnapshotWriter;
 pub use self::standby::{Standby, StandbyExit};
 pub use self::state::OutputChannel;
@@ -206,6 +208,11 @@ impl Operator {
         self.acked_end_sequence = Some(end_sequence);
     }
 
+    /// Renumbers the emissions for a target after a rollback. A snapshot must precede the next one.
+    pub fn set_next_sequence(&mut self, target: Target, sequence: u32) {
+        self.next_sequences.insert(target, sequence);
+    }
+
     /// Applies the next entry, or its first part: see [`Operator::is_paused`].
     pub fn apply(&mut self, entry: &Entry, out: &mut Vec<Emission>) -> Result<NextAction, OperatorError> {
         assert!(!self.is_paused(), "the previous entry is partly applied");
@@ -241,6 +248,17 @@ impl Operator {
                 return Ok(NextAction::Continue);
             }
             Entry::Control(Control::Switch(switch)) => self.apply_switch(*switch),
+            Entry::Control(Control::SnapshotRequest { pipeline } | Control::LossAccepted { pipeline })
+                if *pipeline == self.role.pipeline.number =>
+            {
+                // After a snapshot, no replay finds the acceptance again.
+                self.request_snapshot();
+                NextAction::Continue
+            }
+            Entry::Control(Control::SourcePartitions(entry)) if entry.pipeline == self.role.pipeline.number => {
+                self.add_senders(*entry);
+                NextAction::Continue
+            }
             Entry::Control(control) if is_graph => {
                 self.push_control(control);
                 self.paused_end_offset = Some(self.next_offset);

@@ -51,8 +51,8 @@ pub struct Standby {
 /// Why a standby stops.
 #[derive(Debug, PartialEq, Eq)]
 pub enum StandbyExit {
-    /// The pipeline switched to its next generation, which starts with a snapshot that the leader
-    /// writes.
+    /// The pipeline switched to its next generation, or accepted a loss. It continues from a snapshot
+    /// that the leader writes.
     GenerationSwitched,
     /// An entry can't be applied, on this replica or any other.
     Failed(String),
@@ -152,6 +152,10 @@ impl Standby {
     pub fn apply(&mut self, entry: &Entry, snapshot_interval_bytes: u64) -> Result<(), StandbyExit> {
         match entry {
             Entry::Control(Control::Snapshot(snapshot)) => self.on_leader_snapshot(snapshot)?,
+            // The leader may renumber its emissions, so only its next snapshot is a safe start.
+            Entry::Control(Control::LossAccepted { pipeline }) if *pipeline == self.operator.role.pipeline.number => {
+                return Err(StandbyExit::GenerationSwitched);
+            }
             Entry::Control(Control::Delivered(delivered))
                 if delivered.pipeline == self.operator.role.pipeline.number && self.operator.is_exchange() =>
             {

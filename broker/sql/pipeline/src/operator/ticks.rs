@@ -3,7 +3,7 @@
 use crate::stage::TickDemand;
 
 use super::entry::Stage;
-use super::{Operator, Role, StageState};
+use super::{Operator, Pipeline, Role, StageState};
 
 /// The times, in milliseconds, from which a leader decides whether a tick is due.
 #[derive(Debug, Clone, Copy)]
@@ -17,14 +17,30 @@ pub struct LeaderClocks {
     pub committed_wall_ms: i64,
 }
 
+/// How old the wall clock in the log may be while rows arrive.
+fn wall_clock_interval_ms(max_future_ms: i64) -> i64 {
+    (max_future_ms / 4).clamp(100, 60_000)
+}
+
+impl Pipeline {
+    fn max_future_ms(&self, stage: Stage) -> Option<i64> {
+        let is_untimed_table = match self.scan(stage) {
+            Some((graph, scan)) => graph.feeds_table(scan) && !graph.needs_watermark(scan),
+            None => stage == Stage::Table,
+        };
+        self.source(stage).filter(|_| !is_untimed_table)?.max_future_ms
+    }
+
+    /// How recent a tick must be before each batch that a stage reads; `None` if it needs none.
+    pub fn tick_interval_ms(&self, stage: Stage) -> Option<u64> {
+        self.max_future_ms(stage).map(|ms| wall_clock_interval_ms(ms).unsigned_abs())
+    }
+}
+
 impl Role {
     /// How far a row may be ahead of the committed wall clock; `None` if the stage does not check.
     pub(super) fn max_future_ms(&self) -> Option<i64> {
-        let is_untimed_table = match self.pipeline.scan(self.stage) {
-            Some((graph, scan)) => graph.feeds_table(scan) && !graph.needs_watermark(scan),
-            None => self.stage == Stage::Table,
-        };
-        self.pipeline.source(self.stage).filter(|_| !is_untimed_table)?.max_future_ms
+        self.pipeline.max_future_ms(self.stage)
     }
 }
 
@@ -52,9 +68,8 @@ impl Operator {
         [stage_due_ms, self.ms_until_wall_clock_tick(clocks)].into_iter().flatten().min()
     }
 
-    /// Milliseconds until the wall clock must be committed. Rows too far ahead of the latest
-    /// committed clock are rejected, so that clock must stay recent, even for the first row after a
-    /// long idle period.
+    /// Milliseconds until a periodic tick is due. These measure a long idle period even after its
+    /// windows have closed, which the [delay of an upload](crate::time) is derived from.
     pub fn ms_until_wall_clock_tick(&self, clocks: &LeaderClocks) -> Option<i64> {
         let max_future_ms = self.max_future_ms?;
         let applied_wall_ms = match &self.stage {
@@ -62,11 +77,8 @@ impl Operator {
             StageState::Merge(_) => return None,
             StageState::Graph(stage) => stage.wall_ms(),
         };
-        let interval_ms = if self.has_rows_since_tick {
-            (max_future_ms / 4).clamp(100, 60_000)
-        } else {
-            (max_future_ms / 2).max(100)
-        };
+        let interval_ms =
+            if self.has_rows_since_tick { wall_clock_interval_ms(max_future_ms) } else { (max_future_ms / 2).max(100) };
         let lag_ms = clocks.wall_ms.saturating_sub(applied_wall_ms.max(clocks.committed_wall_ms));
         Some(interval_ms.saturating_sub(lag_ms))
     }

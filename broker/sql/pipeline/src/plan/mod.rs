@@ -103,6 +103,13 @@ pub struct Source {
     pub upstream_watermark: bool,
     /// Like `upstream_watermark`, for an ordinary topic that a pipeline of rules version 3 writes.
     pub watermark_from_writer: bool,
+    /// The number of that pipeline, if it was the only one when the reader was created. A graph also
+    /// takes the watermarks that it has recorded in the topic.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writer: Option<u64>,
+    /// A graph has no watermark until it has read the records that existed at its start.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unordered_history: bool,
     /// An idle timeout closes only non-empty windows, and is extended by the delay of the rows that
     /// followed the previous idle period (see [time](crate::time)).
     pub idle_keeps_empty_windows: bool,

@@ -62,6 +62,10 @@ pub trait LinearMerge: LinearStage {
     fn finish_replay(&mut self) -> Result<(), StageError>;
     /// Emissions below this index need no key and value, because the output has them.
     fn omit_payloads_before(&mut self, index: usize);
+    /// The number of source partitions whose watermarks it waits for.
+    fn sender_count(&self) -> usize;
+    /// Raises that number. New partitions hold the current watermark.
+    fn add_senders(&mut self, count: usize);
     fn counts(&self) -> MergeCounts;
     /// The number of results that the schema of the output cannot hold.
     fn rejected(&self) -> u64;

@@ -111,6 +111,8 @@ pub struct Definition {
     pub proctime_columns: Vec<usize>,
     /// A pipeline of rules version 3 writes the topic, and provides the watermark of its readers.
     pub watermark_from_writer: bool,
+    /// `history='unordered'`: no record that exists when a reader starts is late.
+    pub unordered_history: bool,
     /// The query of a view. Statements of rules version 3 inline it instead of reading the topic.
     pub view: Option<Arc<View>>,
 }
@@ -299,6 +301,7 @@ impl Catalog {
             append_time: false,
             proctime_columns: Vec::new(),
             watermark_from_writer: false,
+            unordered_history: false,
             view: None,
         };
         self.counts_tables.insert(definition.name.clone(), definition);

@@ -207,6 +207,8 @@ pub enum Action {
     Pause(Option<String>),
     /// Resume a paused pipeline (`None`: all of them).
     Resume(Option<String>),
+    /// Resumes a pipeline although a restore has lost some of its records or results.
+    AcceptLoss(String),
     /// Upgrade a pipeline to the latest semantics version.
     Upgrade(String),
     /// Terminate a pipeline (`None`: all of them) and retain its output.

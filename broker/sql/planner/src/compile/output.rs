@@ -138,6 +138,7 @@ pub(super) fn topic_definition(output: &Output, (key, value): (&[Field], &[Field
         append_time: false,
         proctime_columns: Vec::new(),
         watermark_from_writer: false,
+        unordered_history: false,
         view: None,
     }
 }

@@ -118,6 +118,8 @@ impl Pull {
             max_future_ms: None,
             upstream_watermark: false,
             watermark_from_writer: false,
+            writer: None,
+            unordered_history: false,
             idle_keeps_empty_windows: false,
             final_results_only: false,
             // A pipeline writes NaN and infinity as strings, which version 1 cannot read back.

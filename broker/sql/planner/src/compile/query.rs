@@ -392,6 +392,8 @@ pub(super) fn source_from(definition: &Definition, start: StartPosition, session
         max_future_ms: definition.max_future_ms,
         upstream_watermark: false,
         watermark_from_writer: definition.watermark_from_writer && session.has_graphs(),
+        writer: None,
+        unordered_history: definition.unordered_history,
         idle_keeps_empty_windows: false,
         final_results_only: false,
         casts: session.rules(definition.dialect).casts(),

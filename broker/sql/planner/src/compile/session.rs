@@ -152,12 +152,13 @@ const COLLECT_LIST_LIMIT_SETTING: &str = "ksql.functions.collect_list.limit";
 const COLLECT_SET_LIMIT_SETTING: &str = "ksql.functions.collect_set.limit";
 
 /// All settings and their allowed values.
-pub const SETTINGS: [(&str, AllowedValues); 16] = [
+pub const SETTINGS: [(&str, AllowedValues); 17] = [
     (RULES_SETTING, AllowedValues::Keywords(&["1", "2", "3"])),
     ("auto.offset.reset", AllowedValues::Keywords(&["earliest", "latest"])),
     ("identifier.case", AllowedValues::Keywords(&["as-written", "upper"])),
     ("idle", AllowedValues::Duration),
     ("future", AllowedValues::Duration),
+    ("history", AllowedValues::Keywords(&["ordered", "unordered"])),
     ("wait", AllowedValues::Duration),
     (RUNTIME_MODE_SETTING, AllowedValues::Keywords(&["streaming", "batch"])),
     (PROGRESS_SETTING, AllowedValues::Keywords(&["true", "false"])),

@@ -23,7 +23,7 @@ pub(super) const PROCTIME_IDLE_TIMEOUT_MS: i64 = 1_000;
 /// wall clock.
 const DEFAULT_MAX_FUTURE_MS: i64 = 3_600_000;
 
-pub(super) const KSQL_OPTIONS: [&str; 17] = [
+pub(super) const KSQL_OPTIONS: [&str; 18] = [
     "kafka_topic",
     "value_format",
     "key_format",
@@ -40,10 +40,11 @@ pub(super) const KSQL_OPTIONS: [&str; 17] = [
     "retention_ms",
     "idle",
     "future",
+    "history",
     "source_connector",
 ];
 
-pub(super) const FLINK_OPTIONS: [&str; 27] = [
+pub(super) const FLINK_OPTIONS: [&str; 28] = [
     "connector",
     "topic",
     "format",
@@ -60,6 +61,7 @@ pub(super) const FLINK_OPTIONS: [&str; 27] = [
     "csv.field-delimiter",
     "idle",
     "future",
+    "history",
     "partitions",
     "replicas",
     "retention_ms",
@@ -72,6 +74,16 @@ pub(super) const FLINK_OPTIONS: [&str; 27] = [
     "scan.topic-partition-discovery.interval",
     "sink.parallelism",
 ];
+
+/// Parses the option `history`.
+pub(super) fn is_unordered(setting: &Setting) -> Result<bool, Error> {
+    match setting.value.to_ascii_lowercase().as_str() {
+        "ordered" => Ok(false),
+        "unordered" => Ok(true),
+        _ => Err(Error::at(setting.value_location, format!("invalid value '{}'", setting.value))
+            .expected("ordered or unordered")),
+    }
+}
 
 /// The options of a `WITH (...)`.
 pub(super) struct Options<'a>(pub(super) &'a [Setting]);
@@ -424,6 +436,9 @@ fn base_definition(
         append_time,
         proctime_columns: (0..define.columns.len()).filter(|&index| is_proctime(&define.columns[index])).collect(),
         watermark_from_writer: false,
+        unordered_history: options
+            .find("history")
+            .map_or(Ok(session.get("history") == Some("unordered")), is_unordered)?,
         view: None,
     })
 }

@@ -125,6 +125,7 @@ fn compile_kind(kind: &StatementKind, catalog: &Catalog, session: &Session) -> R
         StatementKind::ExplainName(name) => Action::ExplainName(catalog_name(name, catalog)),
         StatementKind::Pause(name) => Action::Pause(name.as_ref().map(|name| catalog_name(name, catalog))),
         StatementKind::Resume(name) => Action::Resume(name.as_ref().map(|name| catalog_name(name, catalog))),
+        StatementKind::AcceptLoss(name) => Action::AcceptLoss(catalog_name(name, catalog)),
         StatementKind::Upgrade(name) => Action::Upgrade(catalog_name(name, catalog)),
         StatementKind::Terminate(name) => Action::Terminate(name.as_ref().map(|name| catalog_name(name, catalog))),
         StatementKind::Drop { kind, name, if_exists, delete_topic } => {

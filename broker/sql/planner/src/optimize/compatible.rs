@@ -167,6 +167,7 @@ impl Lineages {
         facts.extend([
             ("the source's topic", source.topic.clone()),
             ("the event time", format!("{time:?}")),
+            ("the option history", source.unordered_history.to_string()),
             ("the watermark delay", source.out_of_orderness_ms.to_string()),
             ("the use of only the source's final results", source.final_results_only.to_string()),
             ("the version of the rules", source.idle_keeps_empty_windows.to_string()),

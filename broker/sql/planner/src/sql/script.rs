@@ -216,7 +216,10 @@ fn parse_statement(cursor: &mut Cursor<'_>, script: &Arc<str>, lines: &LineIndex
         "PRINT" => show::print(cursor)?,
         "EXPLAIN" => explain(cursor, script, lines)?,
         "PAUSE" => StatementKind::Pause(pipeline_or_all(cursor)?),
-        "RESUME" => StatementKind::Resume(pipeline_or_all(cursor)?),
+        "RESUME" => match pipeline_or_all(cursor)? {
+            Some(name) if cursor.consume(&["FORCE"]) => StatementKind::AcceptLoss(name),
+            name => StatementKind::Resume(name),
+        },
         "UPGRADE" => StatementKind::Upgrade(pipeline(cursor)?),
         "DROP" if cursor.consume(&["SAVEPOINT"]) => {
             let if_exists = cursor.consume(&["IF", "EXISTS"]);

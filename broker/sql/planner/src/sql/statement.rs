@@ -143,6 +143,8 @@ pub enum StatementKind {
     Pause(Option<Identifier>),
     /// `RESUME name | ALL`.
     Resume(Option<Identifier>),
+    /// `RESUME name FORCE`.
+    AcceptLoss(Identifier),
     /// `UPGRADE name`.
     Upgrade(Identifier),
     /// `DROP STREAM | TABLE | PIPELINE [IF EXISTS] name [DELETE TOPIC]`.

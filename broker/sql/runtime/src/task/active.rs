@@ -48,11 +48,13 @@ impl ActiveTask<'_> {
             }
             self.exports.check()?;
             self.follow_writers().await?;
+            self.record_output_watermark();
             self.abort_stale_alignment().await?;
             if self.pass_rollback(leader_epoch).await? {
                 continue;
             }
             let entries = self.read().await?;
+            self.announce_added_partitions(leader_epoch).await?;
             if entries.as_ref().is_some_and(|entries| entries.len() == 0) {
                 self.channels.values().for_each(|channel| channel.set_linger(false));
                 self.spill().await?;
@@ -64,11 +66,6 @@ impl ActiveTask<'_> {
                 continue;
             }
             self.apply_all(entries.unwrap_or_default(), leader_epoch).await?;
-            // Needed even if the task is behind: records that arrive now must follow a tick (a
-            // control entry) with the current wall-clock time.
-            if self.operator.ms_until_wall_clock_tick(&self.clocks()).is_some_and(|ms| ms <= 0) {
-                self.tick().await?;
-            }
             self.spill().await?;
         }
     }
@@ -227,6 +224,7 @@ impl ActiveTask<'_> {
             state_bytes: self.account.bytes(),
             spilled_bytes: self.operator.spilled_bytes(),
             is_behind: self.pace == Pace::Behind,
+            senders: self.operator.senders(),
             generation: (self.task.server.image().level() >= leat_metadata::SQL_SEMANTICS_V3_LEVEL)
                 .then(|| self.operator.generation()),
             is_delivering: self.deliveries.is_pending(),

@@ -32,6 +32,8 @@ pub(super) struct Deliveries {
     /// The size of this task's emissions, and of those that it has confirmed to the standbys.
     pub(super) emitted_bytes: usize,
     confirmed_bytes: usize,
+    /// The last watermark that this task has recorded in the output, and `emitted_bytes` then.
+    pub(super) recorded: (i64, usize),
 }
 
 impl Default for Deliveries {
@@ -43,7 +45,14 @@ impl Default for Deliveries {
             last_index: 0,
             emitted_bytes: 0,
         };
-        Deliveries { delivered, pending: None, has_deferred: false, emitted_bytes: 0, confirmed_bytes: 0 }
+        Deliveries {
+            delivered,
+            pending: None,
+            has_deferred: false,
+            emitted_bytes: 0,
+            confirmed_bytes: 0,
+            recorded: (MIN_TIMESTAMP, 0),
+        }
     }
 }
 

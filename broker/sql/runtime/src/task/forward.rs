@@ -6,6 +6,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
 use leat_pipeline::operator::{Advance, Control};
 use leat_pipeline::stage::Target;
 use leat_storage::GroupId;
@@ -18,7 +19,36 @@ use crate::output_channel::OutputChannel;
 /// How soon to check again whether the results have been acknowledged.
 const ACK_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// A task records the watermark in the output after emitting this much for each output partition.
+const RECORDING_INTERVAL_BYTES: usize = 1 << 20;
+
 impl ActiveTask<'_> {
+    /// Commits the pipeline's own watermark to its output now and then. A reader that starts later, or
+    /// is paused now, can then close windows while it catches up.
+    pub(super) fn record_output_watermark(&mut self) {
+        let (server, pipeline) = (&self.task.server, &self.task.role.pipeline);
+        let (emitted_bytes, (recorded, recorded_at_bytes)) = (self.deliveries.emitted_bytes, self.deliveries.recorded);
+        let partitions = 0..pipeline.output_partitions;
+        if emitted_bytes - recorded_at_bytes < RECORDING_INTERVAL_BYTES * partitions.len()
+            || self.deliveries.delivered.output_watermark <= Some(recorded)
+        {
+            return;
+        }
+        let reports = server.peers.source_watermarks.progress(pipeline.number);
+        let watermark = self.task.routes.borrow().sole_writer(pipeline.number).and_then(|it| it.watermark(&reports));
+        let Some(watermark) = watermark.filter(|watermark| *watermark > recorded) else { return };
+        self.deliveries.recorded = (watermark, emitted_bytes);
+        let (server, topic_id) = (server.clone(), pipeline.topics.output);
+        let advance = Control::Advance(Advance { pipeline: pipeline.number, watermark });
+        tokio::task::spawn_local(async move {
+            // A partition that misses one gets the next.
+            join_all(
+                partitions.map(|partition| delivery::punctuate(&server, GroupId { topic_id, partition }, &advance)),
+            )
+            .await;
+        });
+    }
+
     /// Commits the watermark of the pipelines that write this partition. They report it only after
     /// the partition has acknowledged their earlier results, so the entry follows all of those.
     pub(super) async fn follow_writers(&mut self) -> Result<(), TaskExit> {
@@ -31,7 +61,7 @@ impl ActiveTask<'_> {
         for writer in task.routes.borrow().writers(pipeline, task.role.stage) {
             let reports = task.server.peers.source_watermarks.progress(writer.pipeline);
             watermarks.push(writer.watermark(&reports));
-            is_writer_behind |= reports.iter().any(|(_, progress)| progress.is_behind);
+            is_writer_behind |= writer.is_behind(&reports);
         }
         if is_writer_behind {
             // More rows are on their way, so this time does not count toward the idle timeout.

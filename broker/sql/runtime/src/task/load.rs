@@ -5,10 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use leat_pipeline::operator::{
-    Control, Operator, PART_BYTES, PipelineStart, RestoredOperator, SnapshotPart, Stage, StateReader,
-};
-use leat_pipeline::plan::StartPosition;
+use leat_pipeline::operator::{Operator, PART_BYTES, RestoredOperator, SnapshotPart, Stage, StateReader};
 use leat_pipeline::time::MIN_TIMESTAMP;
 
 use super::delivered::Deliveries;
@@ -20,7 +17,6 @@ use crate::log::{self, SnapshotParts};
 use crate::spill::SpillFile;
 use crate::supervisor::InputCounts;
 use leat_disk::background::Lendable;
-use leat_node::clock::now_ms;
 
 /// How many parts of a snapshot are loaded in one unit of work.
 const PARTS_PER_STEP: usize = 2;
@@ -42,13 +38,19 @@ impl Task {
         } else if let Some(active) = self.restore_savepoint().await? {
             active
         } else if self.role.stage != Stage::Merge {
-            self.commit_start().await?;
+            self.commit_start(leader_epoch).await?;
             // Everything that is already in the source is backlog. A small one is applied at normal
             // priority, so that a busy machine does not delay the first results.
             let pace = if log::fits_one_read(&self.partition) { Pace::CaughtUp } else { Pace::Behind };
             self.activate(self.restore(Pace::Recovering).await?.ok_or(TaskExit::LeadershipLost)?, pace)
         } else {
-            self.activate(self.initial_merge_state()?, Pace::Recovering)
+            let mut active = self.activate(self.initial_merge_state()?, Pace::Recovering);
+            // This state has the current number of source partitions, which a replay must not change.
+            if !self.is_graph() && self.server.image().level() >= leat_metadata::INTEGRITY_LEVEL {
+                active.save_snapshot(Vec::new()).await?;
+                active.pace = Pace::Recovering;
+            }
+            active
         };
         let (next_offset, log_start) = (active.operator.next_offset(), self.partition.log_start());
         if next_offset < log_start {
@@ -75,7 +77,8 @@ impl Task {
             true => index,
             false => self.read_log(self.load_pace(pace), move || log::entry_index_of(&reader, start.offset)).await?,
         };
-        self.initial_state(next_index, start.offset, start.wall_ms).map(Some)
+        let (operator, _) = self.initial_state(next_index, start.offset, start.wall_ms)?;
+        Ok(Some(operator.with_initial_watermark(start.watermark)?))
     }
 
     /// Restores the snapshot that ends with `last_part` at `index`, a few parts at a time.
@@ -145,28 +148,6 @@ impl Task {
         }
     }
 
-    /// Commits the position at which the pipeline starts in this partition.
-    pub(super) async fn commit_start(&self) -> Result<(), TaskExit> {
-        let start = match self.role.pipeline.source(self.role.stage) {
-            Some(source) if self.role.stage != Stage::Table => &source.start,
-            // A table is read from its beginning.
-            _ => &StartPosition::Earliest,
-        };
-        let (partition, start) = (self.partition.clone(), start.clone());
-        let offset = self.read_log(Pace::CaughtUp, move || log::start(&partition, &start)).await?;
-        let compacts = self.partition.config().cleanup_policy.compact;
-        // The topic may have been compacted earlier.
-        let compacted = compacts || self.partition.reader().is_some_and(|reader| reader.clean_end() > offset);
-        let pipeline_start = PipelineStart {
-            pipeline: self.role.pipeline.number,
-            offset,
-            wall_ms: now_ms(),
-            compacted,
-            scan: self.role.stage.scan_index(),
-        };
-        self.commit(&Control::Start(pipeline_start)).await
-    }
-
     pub(super) fn activate(&self, (operator, channel): RestoredOperator, pace: Pace) -> ActiveTask<'_> {
         let account = StateAccount::new(self, &self.usage.leader_state, &operator);
         let mut active = ActiveTask {
@@ -186,6 +167,7 @@ impl Task {
             writers_watermark: MIN_TIMESTAMP,
             writers_checked_at: None,
             alignment: None,
+            announced_partitions: self.implied_partitions(),
             forwarded_watermarks: BTreeMap::new(),
             committed_wall_ms: i64::MIN,
             admitted_bytes: account.bytes(),

@@ -20,6 +20,7 @@ mod schemas;
 mod snapshots;
 mod stall;
 mod standby;
+mod start;
 mod ticks;
 
 use leat_pipeline::operator::{Control, Operator, OperatorError, OperatorId, RestoredOperator, Role};
@@ -108,6 +109,8 @@ struct ActiveTask<'a> {
     writers_watermark: i64,
     writers_checked_at: Option<Instant>,
     alignment: Option<Alignment>,
+    /// The number of the source's partitions that the next stages know of.
+    announced_partitions: i32,
     /// The wall-clock time in the last tick that this leader committed.
     committed_wall_ms: i64,
     account: StateAccount,

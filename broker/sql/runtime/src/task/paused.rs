@@ -7,6 +7,7 @@ use leat_pipeline::operator::Stage;
 
 use super::{Pace, Task, TaskExit};
 use crate::log;
+use crate::start_offsets::PartitionOrigin;
 use crate::status::StageStatus;
 
 /// How often to check that this node is still the leader.
@@ -35,11 +36,15 @@ impl Task {
     /// The offset at which the stage will resume. If it has not started, this fixes its start.
     async fn restart_offset(&self, leader_epoch: i32) -> Result<i64, TaskExit> {
         let (partition, id) = (self.partition.clone(), self.id());
-        let find = move || log::next_offset(&partition, id.pipeline, id.stage, 0, None);
+        let find = move || {
+            log::restart_position(&partition, id.pipeline, id.stage, 0, None).map(|it| it.map(|it| it.next_offset))
+        };
         let mut offset = self.read_log(Pace::Recovering, find.clone()).await?;
-        if offset.is_none() && id.stage != Stage::Merge && self.role.pipeline.savepoint == 0 {
+        // An added partition starts only once the next stages run.
+        let is_added = PartitionOrigin::of(&self.server.image(), &self.role) == PartitionOrigin::Added;
+        if offset.is_none() && id.stage != Stage::Merge && !is_added {
             self.check_first_start(leader_epoch).await?;
-            self.commit_start().await?;
+            self.commit_start(leader_epoch).await?;
             offset = self.read_log(Pace::Recovering, find).await?;
         }
         Ok(offset.unwrap_or_else(|| self.partition.log_start()))

@@ -3,7 +3,8 @@
 
 use std::sync::Arc;
 
-use leat_metadata::{ErrorKind, SQL_SEMANTICS_V3_LEVEL};
+use leat_config::Overrides;
+use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, SQL_SEMANTICS_V3_LEVEL};
 use leat_pipeline::format::infer::ValueSchema;
 use leat_planner::compile::{Action, Definition, RULES_SETTING};
 use leat_planner::sql::{self, Identifier, Statement, StatementKind};
@@ -166,7 +167,7 @@ impl InferredStream {
         let (definition, name) = (self.definition.clone(), &self.definition.name);
         cx.authorizer.authorize(catalog, &Action::Define { definition, already_exists: false, replaces: false })?;
         let owner = cx.authorizer.owner();
-        let mut settings = cx.settings.clone();
+        let mut settings = stream_settings(cx);
         settings.insert(INFERRED_SETTING.to_owned(), "true".to_owned());
         let stored = StoredStatement {
             text: &self.text,
@@ -204,8 +205,18 @@ fn names_unknown_column(cx: Context<'_>, catalog: &Catalog, statement: &Statemen
     compiled.is_err_and(|failure| ["no column '", "no field '"].iter().any(|words| failure.message.contains(words)))
 }
 
+/// Nobody has declared how far the records of such a stream are out of order, and those of a loaded
+/// file can be in any.
+fn stream_settings(cx: Context<'_>) -> Overrides {
+    let mut settings = cx.settings.clone();
+    if cx.server().image().level() >= INTEGRITY_LEVEL {
+        settings.entry("history".to_owned()).or_insert_with(|| "unordered".to_owned());
+    }
+    settings
+}
+
 pub(super) fn compile(cx: Context<'_>, statement: &Statement) -> Result<Definition, Failure> {
-    match settings::compile(cx.server(), &Catalog::default(), statement, cx.settings, false)?.action {
+    match settings::compile(cx.server(), &Catalog::default(), statement, &stream_settings(cx), false)?.action {
         Action::Define { definition, .. } => Ok(definition),
         _ => Err(Failure::new(ErrorKind::Internal, "the inferred statement defines nothing")),
     }

@@ -149,6 +149,31 @@ impl GraphStage {
         }
     }
 
+    /// Queues the watermark at which an added partition starts: see [`GraphStage::senders`].
+    pub fn push_initial_watermark(&mut self, watermark: i64) {
+        if let Input::Scan(scan) = self.start_entry() {
+            scan.push_initial_watermark(watermark);
+        }
+    }
+
+    /// Makes an exchange stage wait for at least `count` partitions of a source stage, if it reads it.
+    pub fn add_senders(&mut self, scan: StageId, count: usize) {
+        if let Input::Exchange(receiver) = &mut self.input {
+            receiver.add_senders(scan, count);
+        }
+    }
+
+    /// If this stage reads a source stage: the number of partitions that it waits for, and the
+    /// watermark below which it could no longer take the rows of another one.
+    pub fn senders(&self, scan: StageId) -> Option<(usize, i64)> {
+        if let Input::Exchange(receiver) = &self.input { receiver.senders(scan, &self.dataflow) } else { None }
+    }
+
+    /// See [`Source::writer`](crate::plan::Source::writer).
+    pub fn writer(&self) -> Option<u64> {
+        if let Input::Scan(scan) = &self.input { scan.writer() } else { None }
+    }
+
     /// Queues the end of a query's input.
     pub(super) fn push_end(&mut self) {
         if let Input::Scan(scan) = self.start_entry() {
@@ -271,7 +296,7 @@ impl GraphStage {
     /// The partition's watermark, or the lowest one that an exchange stage has received and needs.
     pub fn watermark(&self) -> i64 {
         match &self.input {
-            Input::Scan(scan) => scan.clock().watermark(),
+            Input::Scan(scan) => scan.watermark(),
             Input::Exchange(receiver) => {
                 let exchanges = receiver.vertices().map(|vertex| &self.dataflow.vertices[vertex]);
                 let needed = exchanges.filter(|vertex| self.graph.needs_watermark(vertex.node));

@@ -11,7 +11,7 @@ use super::dataflow::Dataflow;
 use super::message::{self, Body, Channel};
 use crate::codec::{CorruptState, Reader, put_len, put_uint};
 use crate::graph::operator::{Flush, Progress, Table};
-use crate::graph::plan::NodeKind;
+use crate::graph::plan::{NodeKind, StageId};
 use crate::graph::row::Batch;
 use crate::stage::StageError;
 
@@ -26,6 +26,11 @@ struct SenderState {
     is_aligned: bool,
 }
 
+impl SenderState {
+    /// A partition that has sent nothing holds the watermark, but cannot move it back.
+    const NEW: SenderState = SenderState { progress: Progress::START, is_aligned: false };
+}
+
 /// An exchange of this stage.
 #[derive(Debug)]
 struct Inlet {
@@ -33,6 +38,8 @@ struct Inlet {
     vertex: usize,
     /// The senders of each input; none until one has reported how many there are.
     ports: Vec<Vec<SenderState>>,
+    /// The stage before each input.
+    stages: Vec<StageId>,
 }
 
 /// Where the stage is with a savepoint.
@@ -90,6 +97,7 @@ impl Receiver {
                 slot: config.graph.slot(vertex.node),
                 vertex: index,
                 ports: vec![Vec::new(); node.inputs.len()],
+                stages: node.inputs.iter().map(|&input| config.graph.nodes[input].stage).collect(),
             })
         });
         let (inlets, alignment) = (inlets.collect(), Alignment::None);
@@ -113,6 +121,24 @@ impl Receiver {
     /// The vertices of the exchanges.
     pub(super) fn vertices(&self) -> impl Iterator<Item = usize> {
         self.inlets.iter().map(|inlet| inlet.vertex)
+    }
+
+    /// Waits for the progress of at least `count` partitions of a stage.
+    pub(super) fn add_senders(&mut self, stage: StageId, count: usize) {
+        let ports = self.inlets.iter_mut().flat_map(|inlet| inlet.ports.iter_mut().zip(&inlet.stages));
+        for (senders, _) in ports.filter(|(_, sender)| **sender == stage) {
+            senders.resize(senders.len().max(count), SenderState::NEW);
+        }
+    }
+
+    /// How many partitions of a stage all of its exchanges wait for, and their highest watermark.
+    pub(super) fn senders(&self, stage: StageId, dataflow: &Dataflow) -> Option<(usize, i64)> {
+        let ports = self.inlets.iter().flat_map(|inlet| {
+            let watermark = dataflow.vertices[inlet.vertex].output.watermark;
+            let ports = inlet.ports.iter().zip(&inlet.stages).filter(move |(_, sender)| **sender == stage);
+            ports.map(move |(senders, _)| (senders.len(), watermark))
+        });
+        ports.reduce(|left, right| (left.0.min(right.0), left.1.max(right.1)))
     }
 
     /// Queues the next events. The dataflow has processed all earlier ones.
@@ -183,9 +209,7 @@ impl Receiver {
         let Inlet { vertex, ports, .. } = inlet.ok_or(CorruptState("a record is for another stage"))?;
         let senders = &mut ports[port];
         if let Body::Progress { senders: count, .. } | Body::Barrier { senders: count, .. } = body {
-            // A partition that was added to a source holds the watermark, but cannot move it back.
-            let new = SenderState { progress: Progress::START, is_aligned: false };
-            senders.resize(senders.len().max(count).max(partition + 1), new);
+            senders.resize(senders.len().max(count).max(partition + 1), SenderState::NEW);
         }
         let is_aligned = senders.get(partition).is_some_and(|sender| sender.is_aligned);
         if matches!(body, Body::Barrier { savepoint, .. } if savepoint > self.savepoint)

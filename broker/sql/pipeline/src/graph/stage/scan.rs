@@ -120,6 +120,16 @@ impl ScanInput {
         &self.clock
     }
 
+    /// The watermark that operators see. There is none while an unordered history is read.
+    #[inline]
+    pub(super) fn watermark(&self) -> i64 {
+        if self.scan.source.unordered_history && !self.is_loaded { MIN_TIMESTAMP } else { self.clock.watermark() }
+    }
+
+    pub(super) fn writer(&self) -> Option<u64> {
+        self.scan.source.writer
+    }
+
     pub(super) fn awaiting_offset(&self) -> Option<i64> {
         self.awaiting_offset
     }
@@ -149,12 +159,19 @@ impl ScanInput {
         self.work = Work::Flush;
     }
 
+    /// If the other partitions have a watermark, their history has passed and windows have closed.
+    pub(super) fn push_initial_watermark(&mut self, watermark: i64) {
+        self.is_loaded |= self.scan.source.unordered_history && watermark != MIN_TIMESTAMP;
+        self.push_advance(watermark);
+    }
+
     pub(super) fn push_start(&mut self) {
         (self.is_loaded, self.work) = (true, Work::Flush);
     }
 
     /// Ends the input of a query.
     pub(super) fn push_end(&mut self) {
+        self.is_loaded |= self.scan.source.unordered_history;
         self.clock.advance(i64::MAX);
         self.work = Work::Flush;
     }
@@ -217,7 +234,7 @@ impl ScanInput {
 
     fn flush(&mut self, dataflow: &mut Dataflow) {
         self.unflushed_rows = 0;
-        let watermark = self.clock.watermark();
+        let watermark = self.watermark();
         // The table of a batch query can come from operators that wait for the end.
         let is_loaded = if self.graph.is_batch { watermark == i64::MAX } else { self.is_loaded };
         dataflow.send_progress(VERTEX, Progress { watermark, is_loaded });
@@ -255,7 +272,7 @@ impl ScanInput {
                 counts.filtered[0] += 1;
                 continue;
             }
-            let watermark = self.clock.watermark();
+            let watermark = self.watermark();
             let decoded = match self.scan.source.schemas.envelope {
                 None => self.decode(&record, &mut batch).map(|time| (time, None)),
                 Some(_) => self.decode_change(&record).map(|(time, change)| (time, Some(change))),

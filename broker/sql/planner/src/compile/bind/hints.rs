@@ -48,6 +48,9 @@ impl Binder<'_> {
                 }
                 "scan.bounded.mode" => definition.bound = bound,
                 "idle" | "scan.watermark.idle-timeout" => definition.idle_timeout_ms = duration(setting)?,
+                "history" if self.session.has_graph_engine() => {
+                    definition.unordered_history = crate::compile::source::is_unordered(setting)?;
+                }
                 "future" => definition.max_future_ms = duration(setting)?,
                 "json.ignore-parse-errors" | "csv.ignore-parse-errors" => {
                     definition.ignore_parse_errors = setting.value == "true";

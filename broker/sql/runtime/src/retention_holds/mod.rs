@@ -2,25 +2,29 @@
 //! that reads the partition, that is the latest snapshot and the entries after it; for a savepoint,
 //! the records after it. Retention and compaction leave this part untouched.
 //!
-//! The result depends only on the log and the metadata, so it is the same on every replica.
+//! Every replica finds the holds in its log and the metadata. `release` moves those in the way.
+
+mod release;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use leat_metadata::Image;
-use leat_pipeline::operator::{Stage, min_retained_offset};
+use leat_metadata::{Image, Savepoint};
+use leat_pipeline::operator::{Stage, StatePosition, min_retained_offset};
 use leat_storage::GroupId;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
+use self::release::{LogPosition, Release, Releases};
 use super::{inputs, log};
 use crate::Error;
 use futures_util::future::BoxFuture;
 use leat_disk::Pool;
-use leat_node::holds::RetentionHold;
+use leat_node::holds::{Removal, RetentionHold};
 use leat_node::partition::Partition;
 use leat_node::remote_read;
+use leat_node::server::Server;
 
 /// How long the caller waits for a scan that needs the object store. The scan then continues, and
 /// the whole log is retained until it ends.
@@ -32,6 +36,7 @@ pub(crate) struct RetentionHolds {
     scanned: Mutex<HashMap<GroupId, Vec<StageHold>>>,
     /// The partitions with a scan that waits for the object store.
     remote_scans: Mutex<HashSet<GroupId>>,
+    releases: Mutex<HashMap<GroupId, Releases>>,
 }
 
 /// Keeps a partition in `remote_scans`.
@@ -50,9 +55,19 @@ struct StageHold {
     stage: Stage,
     /// The index of the last entry scanned.
     last_scanned_index: u64,
-    /// The first offset that the stage reads after a restart; `None` if it has not started on this
-    /// partition.
-    next_offset: Option<i64>,
+    /// Where the stage resumes after a restart; `None` if it has not started on this partition.
+    position: Option<StatePosition>,
+}
+
+impl StageHold {
+    /// The first offset to retain. A snapshot after `roll` does not need the record before it.
+    fn first_offset(&self, roll: Option<LogPosition>) -> i64 {
+        match (self.position, roll) {
+            (Some(at), Some(roll)) if at.next_offset == roll.offset && at.last_index >= roll.index => roll.offset,
+            (Some(at), _) => min_retained_offset(at.next_offset),
+            (None, _) => 0,
+        }
+    }
 }
 
 impl RetentionHold for RetentionHolds {
@@ -65,10 +80,20 @@ impl RetentionHold for RetentionHolds {
         Box::pin(first_held_offset(self, image, pool, partition))
     }
 
+    fn release<'a>(
+        &'a self,
+        server: &'a Server,
+        partition: &'a Arc<Partition>,
+        offset: i64,
+        removal: Removal,
+    ) -> BoxFuture<'a, bool> {
+        Box::pin(Release { holds: self, server, partition, offset, removal }.run())
+    }
+
     fn replay_offsets(&self, image: &Image, partition: &Partition) -> Vec<i64> {
-        let holds = self.scanned.lock().get(&partition.group).cloned().unwrap_or_default();
+        let holds = self.stage_holds(partition);
         let is_running = |hold: &&StageHold| image.statements().any(|it| it.number == hold.pipeline && !it.paused);
-        holds.iter().filter(is_running).map(|hold| hold.next_offset.map_or(0, min_retained_offset)).collect()
+        holds.iter().filter(is_running).map(|hold| hold.first_offset(None)).collect()
     }
 }
 
@@ -79,8 +104,8 @@ async fn first_held_offset(
     pool: &Pool,
     partition: &Arc<Partition>,
 ) -> Option<i64> {
-    let (stages, savepoint_offset) =
-        (reading_stages(image, partition.group), first_savepoint_offset(image, partition.group));
+    let stages = reading_stages(image, partition.group);
+    let savepoint_offset = holds.savepoint_holds(image, partition).iter().map(|hold| hold.1).min().unwrap_or(i64::MAX);
     if stages.is_empty() {
         holds.scanned.lock().remove(&partition.group);
         return Some(savepoint_offset);
@@ -124,39 +149,51 @@ async fn scan_remotely(
 
 /// The pipeline number and stage of every stage that reads a partition.
 fn reading_stages(image: &Image, group: GroupId) -> Vec<(u64, Stage)> {
-    let pipelines = image.statements().filter_map(|statement| Some((statement.number, statement.topics.as_ref()?)));
+    let statements = image.statements().filter(|statement| !statement.is_hold_revoked);
+    let pipelines = statements.filter_map(|statement| Some((statement.number, statement.topics.as_ref()?)));
     let reading_stages =
         pipelines.flat_map(|(number, topics)| inputs(topics).map(move |(stage, topic)| (number, stage, topic)));
     reading_stages.filter(|(.., topic)| *topic == group.topic_id).map(|(number, stage, _)| (number, stage)).collect()
 }
 
-/// The first offset of a partition that savepoints still need.
-fn first_savepoint_offset(image: &Image, group: GroupId) -> i64 {
-    let retained_offsets = image.savepoints().flat_map(|savepoint| {
-        // A savepoint already includes the data in flight between the stages.
-        let sources = savepoint.pipeline.topics.iter().flat_map(inputs).filter(|(stage, _)| *stage != Stage::Merge);
-        sources.filter(move |(_, topic)| *topic == group.topic_id).filter_map(move |(stage, _)| {
-            let part = savepoint.parts.get(&(stage.to_disk().into(), group.partition))?;
-            let resumes_reading = part.entry > 0;
-            resumes_reading.then_some(min_retained_offset(part.next_offset))
-        })
-    });
-    retained_offsets.min().unwrap_or(i64::MAX)
-}
-
 impl RetentionHolds {
+    /// The savepoints that need records of a partition, each with the first offset.
+    fn savepoint_holds(&self, image: &Image, partition: &Partition) -> Vec<(Arc<Savepoint>, i64)> {
+        let (group, mut holds) = (partition.group, Vec::new());
+        let intact_from = partition.log_start().max(partition.reader().map_or(0, |reader| reader.clean_end()));
+        for savepoint in image.savepoints() {
+            // A savepoint already includes the data in flight between the stages.
+            let sources = savepoint.pipeline.topics.iter().flat_map(inputs).filter(|(stage, _)| *stage != Stage::Merge);
+            let parts = (sources.filter(|(_, topic)| *topic == group.topic_id))
+                .filter_map(|(stage, _)| savepoint.parts.get(&(stage.to_disk().into(), group.partition)));
+            let resumable = parts.filter(|part| part.entry > 0 && part.next_offset >= intact_from);
+            if let Some(offset) = resumable.map(|part| min_retained_offset(part.next_offset)).min()
+                && !self.with_releases(partition, |releases| releases.revoked_savepoints.contains(&savepoint.number))
+            {
+                holds.push((savepoint.clone(), offset));
+            }
+        }
+        holds
+    }
+
+    /// The results of the last scan.
+    fn stage_holds(&self, partition: &Partition) -> Vec<StageHold> {
+        self.scanned.lock().get(&partition.group).cloned().unwrap_or_default()
+    }
+
     fn scan(&self, partition: &Partition, stages: &[(u64, Stage)]) -> Result<i64, Error> {
-        let previous = self.scanned.lock().get(&partition.group).cloned().unwrap_or_default();
+        let previous = self.stage_holds(partition);
         let mut holds = Vec::with_capacity(stages.len());
         for &(pipeline, stage) in stages {
             let cached = previous.iter().find(|cached| (cached.pipeline, cached.stage) == (pipeline, stage));
             let (previous_scanned_index, cached) =
-                cached.map_or((0, None), |cached| (cached.last_scanned_index, cached.next_offset));
+                cached.map_or((0, None), |cached| (cached.last_scanned_index, cached.position));
             let last_scanned_index = partition.applied();
-            let next_offset = log::next_offset(partition, pipeline, stage, previous_scanned_index, cached)?;
-            holds.push(StageHold { pipeline, stage, last_scanned_index, next_offset });
+            let position = log::restart_position(partition, pipeline, stage, previous_scanned_index, cached)?;
+            holds.push(StageHold { pipeline, stage, last_scanned_index, position });
         }
-        let min_offset = holds.iter().map(|holds| holds.next_offset.map_or(0, min_retained_offset)).min();
+        let roll = self.roll(partition);
+        let min_offset = holds.iter().map(|hold| hold.first_offset(roll)).min();
         self.scanned.lock().insert(partition.group, holds);
         Ok(min_offset.unwrap_or(i64::MAX))
     }

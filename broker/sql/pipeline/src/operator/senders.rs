@@ -1,0 +1,75 @@
+//! The partitions that send to a later stage, and how one that is added to a source joins them.
+
+use std::collections::BTreeMap;
+
+use super::snapshot::channels_with_deferred;
+use super::{Operator, OperatorError, Pipeline, RestoredOperator, SourcePartitions, Stage, StageState};
+use crate::graph::plan::Layout;
+
+/// What a later stage knows about the partitions of one source.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Senders {
+    /// See [`Stage::scan_index`].
+    pub scan: u8,
+    pub count: u32,
+    /// The watermark that the stage has acted on. It stays until every partition has sent one.
+    pub watermark: i64,
+}
+
+impl Pipeline {
+    /// The partitions of the internal topic that take a watermark directly from a source stage.
+    pub fn watermark_receivers(&self, stage: Stage) -> Vec<i32> {
+        if !self.needs_watermark(stage, true) {
+            return Vec::new();
+        }
+        let Some(graph) = self.plan.graph() else { return (0..self.partition_count(Stage::Merge)).collect() };
+        let (layout, scan) = (Layout::new(graph, self.output_partitions), usize::from(stage.scan_index()));
+        let readers = graph.nodes.iter().filter(|node| node.inputs.iter().any(|it| graph.nodes[*it].stage == scan));
+        let mut partitions: Vec<i32> = readers.flat_map(|node| layout.partitions(node.stage)).collect();
+        partitions.sort_unstable();
+        partitions.dedup();
+        partitions
+    }
+}
+
+impl Operator {
+    /// The sources that send to this stage.
+    pub fn senders(&self) -> Vec<Senders> {
+        let senders = |scan: usize, (count, watermark): (usize, i64)| Senders {
+            scan: scan as u8,
+            count: count as u32,
+            watermark,
+        };
+        match &self.stage {
+            StageState::Source(_) => Vec::new(),
+            StageState::Merge(stage) => vec![senders(0, (stage.sender_count(), stage.watermark()))],
+            StageState::Graph(stage) => {
+                let scans = 0..=self.role.pipeline.topics.further_sources.len();
+                scans.filter_map(|scan| Some(senders(scan, stage.senders(scan)?))).collect()
+            }
+        }
+    }
+
+    pub(super) fn add_senders(&mut self, SourcePartitions { scan, count, .. }: SourcePartitions) {
+        match &mut self.stage {
+            StageState::Source(_) => {}
+            StageState::Merge(stage) => stage.add_senders(count as usize),
+            StageState::Graph(stage) => stage.add_senders(scan.into(), count as usize),
+        }
+    }
+
+    /// Gives a new source stage the watermark of its [start entry](super::PipelineStart::watermark).
+    pub fn with_initial_watermark(mut self, watermark: Option<i64>) -> Result<RestoredOperator, OperatorError> {
+        let mut out = Vec::new();
+        match (&mut self.stage, watermark) {
+            (StageState::Source(stage), Some(watermark)) => stage.advance_watermark(watermark, &mut out)?,
+            (StageState::Graph(stage), Some(watermark)) => {
+                stage.push_initial_watermark(watermark);
+                self.run_compacted(&mut out)?;
+            }
+            (StageState::Merge(_), _) | (_, None) => {}
+        }
+        self.advance_sequences(&out);
+        Ok((self, channels_with_deferred(BTreeMap::new(), out)))
+    }
+}

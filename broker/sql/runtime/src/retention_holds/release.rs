@@ -1,0 +1,227 @@
+//! Moves the holds that keep records from being removed. A running stage saves a snapshot. Any other
+//! hold stays, is measured, and is revoked beyond `leat.pipeline.held.bytes.max`.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use leat_metadata::record::PipelinePaused;
+use leat_metadata::{INTEGRITY_LEVEL, Kind, Statement};
+use leat_node::holds::Removal;
+use leat_node::partition::Partition;
+use leat_node::server::Server;
+use leat_pipeline::operator::{Control, Stage};
+use leat_protocol::records::entry::EntryKind;
+use leat_replica::ProposalOutcome;
+use leat_storage::log::ROLL_FRAME;
+
+use super::{RetentionHolds, StageHold};
+use crate::log;
+
+/// For this long after a request, or after the hold last moved, a snapshot is worth waiting for.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// After this long without a snapshot, the stage counts as stopped.
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A partition that cannot commit must not delay the retention of the others for longer.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What this broker has done about the holds on one partition, in one leader epoch.
+#[derive(Debug, Default)]
+pub(super) struct Releases {
+    leader_epoch: i32,
+    /// The latest entry that started a segment.
+    roll: Option<LogPosition>,
+    requests: HashMap<(u64, Stage), Request>,
+    measurements: Vec<Measurement>,
+    pub(super) revoked_savepoints: HashSet<u64>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LogPosition {
+    pub(super) index: u64,
+    pub(super) offset: i64,
+}
+
+/// A request for a snapshot.
+#[derive(Debug, Clone, Copy)]
+struct Request {
+    index: u64,
+    /// Where the stage's hold is, and since when.
+    held_offset: i64,
+    since: Instant,
+}
+
+/// What a pipeline or savepoint has kept one kind of removal from freeing.
+#[derive(Debug, Clone, Copy)]
+struct Measurement {
+    holder: u64,
+    removal: Removal,
+    bytes: u64,
+    at: Instant,
+}
+
+impl RetentionHolds {
+    pub(super) fn with_releases<R>(&self, partition: &Partition, access: impl FnOnce(&mut Releases) -> R) -> R {
+        let (mut all, leader_epoch) = (self.releases.lock(), partition.leader_epoch());
+        let releases = all.entry(partition.group).or_default();
+        if releases.leader_epoch != leader_epoch {
+            *releases = Releases { leader_epoch, ..Releases::default() };
+        }
+        access(releases)
+    }
+
+    /// An entry that shares no segment and no chunk with the records before it.
+    pub(super) fn roll(&self, partition: &Partition) -> Option<LogPosition> {
+        let roll = self.with_releases(partition, |releases| releases.roll)?;
+        partition
+            .remote()
+            .chunk_of_entry(roll.index)
+            .is_none_or(|chunk| chunk.base_offset == roll.offset)
+            .then_some(roll)
+    }
+
+    /// What a pipeline or savepoint holds back in the partitions that this broker leads.
+    pub(crate) fn held_bytes(&self, server: &Server, holder: u64) -> u64 {
+        let config = server.config();
+        // Nothing is measured once retention no longer wants the records.
+        let interval = Duration::from_millis(config.log_retention_check_interval_ms.max(config.log_cleaner_backoff_ms));
+        let is_current =
+            |it: &&Measurement| it.holder == holder && it.at.elapsed() / 3 < interval.max(RESPONSE_TIMEOUT);
+        let all = self.releases.lock();
+        let by_partition = all.iter().filter_map(|(group, releases)| {
+            let bytes = releases.measurements.iter().filter(is_current).map(|it| it.bytes).max()?;
+            server.partition_of(*group)?.is_local_leader().then_some(bytes)
+        });
+        by_partition.sum()
+    }
+}
+
+/// One attempt to have the records of a partition before `offset` released.
+pub(super) struct Release<'a> {
+    pub(super) holds: &'a RetentionHolds,
+    pub(super) server: &'a Server,
+    pub(super) partition: &'a Arc<Partition>,
+    pub(super) offset: i64,
+    pub(super) removal: Removal,
+}
+
+impl Release<'_> {
+    /// Returns whether a hold is about to move.
+    pub(super) async fn run(self) -> bool {
+        let (holds, partition, image) = (self.holds, self.partition, self.server.image());
+        let (mut measurements, mut is_pending) = (Vec::new(), false);
+        for (savepoint, held_offset) in holds.savepoint_holds(&image, partition) {
+            if self.exceeds_limit(savepoint.number, held_offset, &mut measurements).await {
+                tracing::error!(
+                    savepoint = %savepoint.name, partition = %partition.dir_name(),
+                    "a savepoint holds back more than leat.pipeline.held.bytes.max; no pipeline can start from it any more"
+                );
+                holds.with_releases(partition, |releases| releases.revoked_savepoints.insert(savepoint.number));
+            }
+        }
+        for hold in holds.stage_holds(partition) {
+            let held_offset = hold.first_offset(holds.roll(partition)).max(partition.log_start());
+            // A stage trims the internal topic itself.
+            if held_offset >= self.offset || hold.stage == Stage::Merge || !partition.is_ready_leader() {
+                continue;
+            }
+            let Some(statement) = image.statements().find(|it| it.number == hold.pipeline) else { continue };
+            let exceeds_limit = self.exceeds_limit(hold.pipeline, held_offset, &mut measurements).await;
+            if image.level() < INTEGRITY_LEVEL {
+                continue;
+            }
+            let waited =
+                if statement.paused { Some(Duration::MAX) } else { self.request_snapshot(hold, held_offset).await };
+            is_pending |= waited.is_some_and(|waited| waited < RESPONSE_TIMEOUT);
+            if exceeds_limit && waited.is_some_and(|waited| waited >= STOP_TIMEOUT) {
+                self.revoke(statement).await;
+            }
+        }
+        if let Some(releases) = holds.releases.lock().get_mut(&partition.group) {
+            releases.measurements.retain(|it| it.removal != self.removal);
+            releases.measurements.extend(measurements);
+        }
+        is_pending
+    }
+
+    /// Measures what a hold keeps from being removed.
+    async fn exceeds_limit(&self, holder: u64, held_offset: i64, measurements: &mut Vec<Measurement>) -> bool {
+        let (Some(reader), removal, end) = (self.partition.reader(), self.removal, self.offset) else { return false };
+        let start = match removal {
+            Removal::Retention => held_offset,
+            Removal::Compaction => held_offset.max(reader.clean_end()),
+            // The client gets an error instead.
+            Removal::DeleteRecords => return false,
+        };
+        if start >= end {
+            return false;
+        }
+        let Ok(bytes) = log::on_pool(&self.server.pool, move || Ok(reader.size_bytes_of(start..end)?)).await else {
+            return false;
+        };
+        measurements.push(Measurement { holder, removal, bytes, at: Instant::now() });
+        u64::try_from(self.server.config().leat_pipeline_held_bytes_max).is_ok_and(|limit| bytes > limit)
+    }
+
+    /// Requests a snapshot, unless the stage has yet to reach an earlier request. Returns for how long
+    /// its hold has not moved since then; `None` if the request cannot be committed.
+    async fn request_snapshot(&self, hold: StageHold, held_offset: i64) -> Option<Duration> {
+        let (holds, partition, key) = (self.holds, self.partition, (hold.pipeline, hold.stage));
+        let last_index = hold.position.map_or(0, |position| position.last_index);
+        let waited = holds.with_releases(partition, |releases| {
+            let request = releases.requests.get_mut(&key).filter(|request| request.index > last_index)?;
+            if request.held_offset != held_offset {
+                (request.held_offset, request.since) = (held_offset, Instant::now());
+            }
+            Some(request.since.elapsed())
+        });
+        if waited.is_some() {
+            return waited;
+        }
+        // The snapshot would otherwise be deleted with the last record.
+        if self.offset >= partition.high_watermark() && holds.roll(partition).is_none_or(|it| it.offset < self.offset) {
+            let roll = self.commit((ROLL_FRAME.0, Bytes::from_static(ROLL_FRAME.1))).await?;
+            holds.with_releases(partition, |releases| releases.roll = Some(roll));
+        }
+        let index = self.commit(Control::SnapshotRequest { pipeline: hold.pipeline }.encode()).await?.index;
+        let request = Request { index, held_offset, since: Instant::now() };
+        holds.with_releases(partition, |releases| releases.requests.insert(key, request));
+        Some(Duration::ZERO)
+    }
+
+    async fn commit(&self, (kind, payload): (EntryKind, Bytes)) -> Option<LogPosition> {
+        let proposal = self.server.shard(self.partition).propose(self.partition, kind, payload);
+        match tokio::time::timeout(COMMIT_TIMEOUT, proposal).await {
+            Ok(Ok(ProposalOutcome::Appended { base_offset, index })) => {
+                Some(LogPosition { index, offset: base_offset })
+            }
+            _ => None,
+        }
+    }
+
+    /// Stops a pipeline for good. Its holds end only once the metadata says so, because it could not
+    /// tell later that its start and its snapshots were deleted.
+    async fn revoke(&self, statement: &Statement) {
+        let reason = format!(
+            "it held back more than leat.pipeline.held.bytes.max={} of {}, so its sources no longer retain what it \
+             needs: drop the pipeline and create it again",
+            self.server.config().leat_pipeline_held_bytes_max,
+            self.partition.dir_name()
+        );
+        let record = PipelinePaused {
+            name: statement.name.clone(),
+            number: statement.number,
+            paused: true,
+            reason: Some(reason.clone()),
+            revokes_hold: true,
+            ..PipelinePaused::default()
+        };
+        // After a failure, the next check tries again.
+        if self.server.commit_records(vec![Kind::PipelinePaused(record).into()]).await.is_ok() {
+            tracing::error!(pipeline = statement.name, reason, "a pipeline has stopped");
+        }
+    }
+}
