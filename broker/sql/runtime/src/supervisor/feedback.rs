@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use leat_metadata::{INTEGRITY_LEVEL, Image};
-use leat_pipeline::operator::{Entry, OperatorId, Role, Stage};
+use leat_pipeline::operator::{OperatorId, Role, Stage};
 use leat_protocol::records::BatchHeader;
 use leat_sql_catalog::cycles;
 
@@ -21,7 +21,7 @@ const INITIAL_RECORDS: u64 = 10;
 const IDLE_CHECKS_MIN: u32 = 25;
 
 /// The records that a task has read, by the pipeline that wrote them.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct InputCounts {
     /// Earlier records count as those of clients, since what caused them is no longer known.
     first_new_offset: i64,
@@ -30,19 +30,17 @@ pub(crate) struct InputCounts {
 }
 
 impl InputCounts {
-    pub(crate) fn new(first_new_offset: i64) -> InputCounts {
-        InputCounts { first_new_offset, by_writer: BTreeMap::new() }
+    pub(crate) fn new(next_offset: i64, high_watermark: i64) -> InputCounts {
+        let backlog = u64::try_from(high_watermark.saturating_sub(next_offset)).unwrap_or(0);
+        InputCounts { first_new_offset: high_watermark, by_writer: BTreeMap::from([(0, backlog)]) }
     }
 
-    pub(crate) fn add(&mut self, entries: &[Entry]) {
-        for entry in entries {
-            if let Entry::Batch(batch) = entry
-                && let Ok(header) = BatchHeader::parse(batch)
-            {
-                let writer = Role::pipeline_of_producer(header.producer_id);
-                let writer = writer.filter(|_| header.base_offset >= self.first_new_offset).unwrap_or(0);
-                *self.by_writer.entry(writer).or_default() += u64::try_from(header.records_count).unwrap_or(0);
-            }
+    pub(crate) fn add(&mut self, batch: &[u8]) {
+        if let Ok(header) = BatchHeader::parse(batch)
+            && header.base_offset >= self.first_new_offset
+        {
+            let writer = Role::pipeline_of_producer(header.producer_id).unwrap_or(0);
+            *self.by_writer.entry(writer).or_default() += u64::try_from(header.records_count).unwrap_or(0);
         }
     }
 }

@@ -105,7 +105,6 @@ impl ActiveTask<'_> {
         }
         match entries {
             Ok(entries) => {
-                self.input_counts.add(&entries);
                 if self.store_wait.finish() {
                     self.report_status();
                 }

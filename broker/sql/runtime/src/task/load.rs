@@ -150,6 +150,7 @@ impl Task {
 
     pub(super) fn activate(&self, (operator, channel): RestoredOperator, pace: Pace) -> ActiveTask<'_> {
         let account = StateAccount::new(self, &self.usage.leader_state, &operator);
+        let input_counts = InputCounts::new(operator.next_offset(), self.partition.high_watermark());
         let mut active = ActiveTask {
             task: self,
             operator: Lendable::new(operator),
@@ -174,7 +175,7 @@ impl Task {
             account,
             stall_reason: None,
             store_wait: StoreWait::default(),
-            input_counts: InputCounts::new(self.partition.high_watermark()),
+            input_counts,
             reported_at: Instant::now(),
         };
         for channel in channel {

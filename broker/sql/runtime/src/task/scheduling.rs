@@ -15,6 +15,7 @@ use leat_pipeline::stage::{Emission, Target};
 use super::{ActiveTask, Pace, Task, TaskExit, faults};
 use crate::log;
 use crate::scheduler::{Priority, Slice};
+use crate::supervisor::InputCounts;
 
 /// A step ends within an entry after this many bytes of emissions, or this time.
 const STEP_OUTPUT_BYTES_MAX: usize = 1 << 20;
@@ -32,6 +33,7 @@ struct Step {
     backlog: Option<(Arc<Partition>, Pool)>,
     snapshot_interval_bytes: u64,
     input_bytes: usize,
+    input_counts: InputCounts,
     out: Vec<Emission>,
     output_bytes: usize,
 }
@@ -73,6 +75,7 @@ impl Step {
         let entry = self.entries.next()?;
         if let Entry::Batch(batch) = &entry {
             self.input_bytes += batch.len();
+            self.input_counts.add(batch);
         }
         faults::inject(&self.pipeline, &entry);
         Some(entry)
@@ -142,8 +145,16 @@ impl ActiveTask<'_> {
         }
         let backlog = read_ahead.then(|| (self.task.partition.clone(), self.task.server.pool.clone()));
         let (pipeline, out) = (self.task.role.pipeline.clone(), Vec::new());
-        let mut step =
-            Step { pipeline, entries, backlog, snapshot_interval_bytes, input_bytes: 0, out, output_bytes: 0 };
+        let mut step = Step {
+            pipeline,
+            entries,
+            backlog,
+            snapshot_interval_bytes,
+            input_bytes: 0,
+            input_counts: std::mem::take(&mut self.input_counts),
+            out,
+            output_bytes: 0,
+        };
         let can_linger = self.can_linger();
         if can_linger {
             self.last_behind_at = Some(Instant::now());
@@ -160,7 +171,8 @@ impl ActiveTask<'_> {
             self.account.charge_graph(&self.operator, step.output_bytes);
         }
         self.account.charge_graph(&self.operator, 0);
-        let Step { input_bytes: bytes, out, entries, .. } = step;
+        let Step { input_bytes: bytes, out, entries, input_counts, .. } = step;
+        self.input_counts = input_counts;
         if bytes > 0 {
             self.account.budget.record_applied(bytes);
             self.last_data_at = Instant::now();
