@@ -7,7 +7,9 @@ use leat_metadata::PipelineTopicIds;
 use leat_pipeline::format::to_json;
 use leat_pipeline::operator::{Backend, Pipeline};
 use leat_pipeline::plan::PhysicalPlan;
-use leat_planner::compile::{Action, Catalog, Compiled, Definition, MATERIALIZED_SETTING, NewRecord, Session};
+use leat_planner::compile::{
+    Action, Catalog, Compiled, Definition, ENGINE_SETTING, MATERIALIZED_SETTING, NewRecord, Session,
+};
 use leat_planner::{optimize, sql};
 use leat_protocol::Uuid;
 use serde_json::Value as Json;
@@ -19,6 +21,9 @@ use crate::topic::{Record, Topic};
 
 /// The memory for the state of one graph. It is small, so that modest inputs reach sorted runs.
 const STATE_MEMORY_BYTES: u64 = 1 << 20;
+
+/// The limit of a broker with 128 MiB.
+const LINEAR_ENTRY_BYTES_MAX: usize = 16 << 20;
 
 /// The result of a statement.
 #[derive(Debug, Clone, PartialEq)]
@@ -64,6 +69,13 @@ impl Harness {
     #[must_use]
     pub fn with_seed(self, seed: u64) -> Harness {
         Harness { schedule: Some(Schedule(seed)), ..self }
+    }
+
+    /// Plans statements as earlier releases did, with the linear engine where they used it.
+    #[must_use]
+    pub fn with_released_plans(mut self) -> Harness {
+        self.session.set(ENGINE_SETTING, None);
+        self
     }
 
     /// Starts the pipeline of a view that has none, as a client's request for its topic does.
@@ -276,6 +288,7 @@ impl Harness {
             flush_rows: self.flush_rows,
             scalar_json: crate::scalar_json(),
             linear: &leat_linear::Engine,
+            linear_entry_bytes_max: LINEAR_ENTRY_BYTES_MAX,
             backend: self.backend(),
             schemas: self.schemas(),
         };

@@ -27,3 +27,7 @@ fn scalar_json() -> bool {
 
 #[cfg(test)]
 mod cases;
+#[cfg(test)]
+mod engines;
+#[cfg(test)]
+mod tables;

@@ -21,6 +21,7 @@ pub struct Engine;
 impl LinearEngine for Engine {
     fn new_stage(&self, role: &Role, plan: Arc<Plan>, wall_ms: i64) -> Result<StageState, PlanError> {
         let (pipeline, partition) = (&role.pipeline, role.partition);
+        let bytes_max = pipeline.linear_entry_bytes_max;
         Ok(match role.stage {
             Stage::Source => {
                 let stage = SourceStage::with_schemas(
@@ -31,16 +32,18 @@ impl LinearEngine for Engine {
                     pipeline.flush_rows,
                     &pipeline.schemas,
                 )?;
-                StageState::Source(Box::new(stage))
+                StageState::Source(Box::new(stage.with_entry_bytes_max(bytes_max)))
             }
             Stage::Merge => {
                 let stage = MergeStage::with_schemas(plan, partition, pipeline.source_partitions, &pipeline.schemas)?;
-                StageState::Merge(Box::new(stage.with_output_partitions(pipeline.output_partitions)))
+                StageState::Merge(Box::new(
+                    stage.with_entry_bytes_max(bytes_max).with_output_partitions(pipeline.output_partitions),
+                ))
             }
             Stage::Table => {
                 let (table_partitions, output_partitions) = (pipeline.table_partitions, pipeline.output_partitions);
                 let stage = SourceStage::for_table(plan, partition, table_partitions, output_partitions, wall_ms)?;
-                StageState::Source(Box::new(stage))
+                StageState::Source(Box::new(stage.with_entry_bytes_max(bytes_max)))
             }
             Stage::Scan(_) => return Err(PlanError::Invalid("only a graph has further scans")),
         })

@@ -302,6 +302,7 @@ impl Tasks {
             flush_rows: entry.statement.flush_rows.max(1),
             scalar_json: crate::scalar_json(),
             linear: &leat_linear::Engine,
+            linear_entry_bytes_max: usize::try_from(self.pipelines.memory.limit_bytes()).unwrap_or(usize::MAX),
             backend: self.pipelines.backend.clone(),
             schemas,
         }))

@@ -162,6 +162,7 @@ impl SimPipeline {
             flush_rows: 7,
             scalar_json: std::env::var_os("SCALAR_JSON").is_some(),
             linear: &leat_linear::Engine,
+            linear_entry_bytes_max: usize::MAX,
             schemas: leat_pipeline::format::schema::Schemas::default(),
             backend: Backend::in_memory(64 << 10),
         };

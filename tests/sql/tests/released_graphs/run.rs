@@ -128,6 +128,7 @@ fn pipeline(graph: Graph, partitions: i32) -> Pipeline {
         flush_rows: 10_000,
         scalar_json: std::env::var_os("SCALAR_JSON").is_some(),
         linear: &leat_linear::Engine,
+        linear_entry_bytes_max: usize::MAX,
         backend: Backend::in_memory(Backend::DEFAULT_MEMORY_BYTES),
         schemas: Schemas::default(),
     }

@@ -62,6 +62,8 @@ pub struct Pipeline {
     pub scalar_json: bool,
     /// Runs linear plans.
     pub linear: &'static dyn LinearEngine,
+    /// A linear stage stops at a log entry that needs more memory.
+    pub linear_entry_bytes_max: usize,
     /// Holds the state of a graph.
     pub backend: Arc<Backend>,
     pub schemas: Schemas,

@@ -44,6 +44,7 @@ fn role() -> Role {
         flush_rows: 1,
         scalar_json: false,
         linear: &leat_linear::Engine,
+        linear_entry_bytes_max: usize::MAX,
         schemas: leat_pipeline::format::schema::Schemas::default(),
         backend: Backend::in_memory(1 << 20),
     };

@@ -87,6 +87,8 @@ pub(super) struct Receiver {
     waiting: std::ops::Range<u64>,
     /// Rows for one vertex that are not yet queued.
     rows: Option<(usize, Batch)>,
+    /// Progress applies at its place among the rows, instead of at the end of the entry.
+    keeps_progress_order: bool,
 }
 
 impl Receiver {
@@ -101,7 +103,15 @@ impl Receiver {
             })
         });
         let (inlets, alignment) = (inlets.collect(), Alignment::None);
-        Receiver { inlets, work: Work::Idle, savepoint: 0, alignment, waiting: 0..0, rows: None }
+        Receiver {
+            inlets,
+            work: Work::Idle,
+            savepoint: 0,
+            alignment,
+            waiting: 0..0,
+            rows: None,
+            keeps_progress_order: config.graph.is_lowered,
+        }
     }
 
     pub(super) fn push_entry(&mut self, records: RecordIter) {
@@ -177,10 +187,14 @@ impl Receiver {
         Ok(Fed::Events)
     }
 
-    fn end_input(&mut self, dataflow: &mut Dataflow) {
+    fn send_rows(&mut self, dataflow: &mut Dataflow) {
         if let Some((vertex, batch)) = self.rows.take() {
             dataflow.send_rows(vertex, batch);
         }
+    }
+
+    fn end_input(&mut self, dataflow: &mut Dataflow) {
+        self.send_rows(dataflow);
         self.work = Work::Flush;
     }
 
@@ -232,7 +246,13 @@ impl Receiver {
                 let (_, batch) = self.rows.get_or_insert_with(|| (*vertex, dataflow.batch_for(*vertex)));
                 message::read_rows(rows, batch)?;
             }
-            Body::Progress { progress, .. } => senders[partition].progress = progress,
+            Body::Progress { progress, .. } => {
+                senders[partition].progress = progress;
+                if self.keeps_progress_order {
+                    self.send_rows(dataflow);
+                    self.inlets.iter().for_each(|inlet| inlet.send_progress(dataflow));
+                }
+            }
             Body::Barrier { savepoint, .. } => {
                 if savepoint > self.savepoint {
                     (self.savepoint, self.alignment) = (savepoint, Alignment::Waiting);
