@@ -27,6 +27,7 @@ async fn handle(server: &Arc<Server>, coordinators: &Arc<Coordinators>, pipeline
         PeerRequest::FindTransactions(request) => coordinators::handle_find_transactions(coordinators, request).await,
         PeerRequest::ShareState(request) => coordinators::handle_share_state(coordinators, request).await,
         PeerRequest::Records(records_request) => pipelines::handle_records_request(server, *records_request).await,
+        PeerRequest::Query(request) => pipelines::query::handle_request(pipelines, request.clone()).await,
         PeerRequest::ReadIndex(group) => {
             server.local_read_index((*group).into()).await.map(|read_index| read_index.cast_unsigned().into())
         }

@@ -4,7 +4,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use leat_pipeline::graph::plan::StageKind;
-use leat_pipeline::graph::{LocalConfig, LocalGraph, ScanInput, decode_result};
+use leat_pipeline::graph::{LocalConfig, LocalGraph, RunOutcome, ScanInput, decode_result};
 use leat_pipeline::operator::Control;
 use leat_pipeline::plan::{Source, StartPosition};
 use leat_pipeline::stage::{Emission, Target};
@@ -55,10 +55,9 @@ impl Harness {
                 let (input, entries) = &mut inputs[index];
                 match entries.next() {
                     Some(entry) => {
-                        stages.apply::<Box<dyn Error>>(*input, entry, &mut |_| Ok(visible), &mut |step, _| {
-                            emissions.extend(step);
-                            Ok(())
-                        })?
+                        stages.set_visible_schemas(*input, visible);
+                        stages.push(*input, entry)?;
+                        while stages.step(&mut emissions)? == RunOutcome::Paused {}
                     }
                     None => drop(inputs.remove(index)),
                 }

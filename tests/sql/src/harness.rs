@@ -182,7 +182,7 @@ impl Harness {
                 let name = names.find(|name| self.running.iter().all(|running| running.pipeline.name != *name));
                 self.start_pipeline(&name.unwrap_or_default(), plan)?;
             }
-            Action::Show(sql::Show::Pipelines) => return Ok(self.show_pipelines()),
+            Action::Show(sql::Show::Pipelines | sql::Show::Queries) => return Ok(self.show_pipelines()),
             Action::InsertValues { topic, partitions, records } => {
                 self.ensure_topic(&topic, partitions.unwrap_or(1));
                 for NewRecord { key, value, timestamp } in records.encode(&self.schemas())? {

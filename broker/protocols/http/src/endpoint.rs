@@ -42,6 +42,7 @@ pub(crate) struct Context {
     registry_request_permits: Arc<Semaphore>,
     api_request_permits: Arc<Semaphore>,
     stream_permits: Arc<Semaphore>,
+    script_permits: Arc<Semaphore>,
     /// For the API requests that are being served, so that they leave jobs to the streams.
     api_job_permits: Arc<Semaphore>,
     /// One permit per byte.
@@ -70,6 +71,7 @@ impl Context {
             registry_request_permits: Arc::new(Semaphore::new(limits::registry_requests_max(connections_max))),
             api_request_permits: Arc::new(Semaphore::new(limits::api_requests_max(connections_max))),
             stream_permits: Arc::new(Semaphore::new(limits::streams_max(connections_max))),
+            script_permits: Arc::new(Semaphore::new(limits::scripts_max(connections_max))),
             api_job_permits: Arc::new(Semaphore::new(limits::API_REQUESTS_MAX)),
             large_response_permits: Arc::new(Semaphore::new(limits::LARGE_RESPONSES_BYTES_MAX as usize)),
             metrics: Worker::start("leat-metrics", limits::METRICS_REQUESTS_MAX, threads)?,
@@ -191,7 +193,13 @@ impl Endpoint {
             Endpoint::NotFound => return Err(not_found()),
             Endpoint::MethodNotAllowed(allow) => return Err(method_not_allowed(&parts, *allow)),
             Endpoint::Metrics => (&context.metrics, Arc::new(|request| Box::pin(scrape::handle(request)))),
-            Endpoint::Sql => (&context.sql, Arc::new(|request| Box::pin(async { sql::handle(request) }))),
+            Endpoint::Sql => {
+                let permits = context.script_permits.clone();
+                (
+                    &context.sql,
+                    Arc::new(move |request| Box::pin(std::future::ready(sql::handle(request, permits.clone())))),
+                )
+            }
             Endpoint::Registry(handler) => (&context.registry, handler.clone()),
             Endpoint::Api(operation) => {
                 let (operation, key) = (operation.clone(), context.token_key.clone());
@@ -219,7 +227,10 @@ impl Endpoint {
             connection.activity.hold(Box::new(permit.expect("the semaphore is never closed")));
         }
         let permit = worker.acquire().await;
-        connection.activity.hold(Box::new(permit.clone()));
+        // Queries that run for days must not make control statements wait.
+        if !matches!(self, Endpoint::Sql) {
+            connection.activity.hold(Box::new(permit.clone()));
+        }
         let bytes = match body {
             Some(body) => body::read(body).await.map_err(|error| self.body_error(error))?,
             None => Bytes::new(),

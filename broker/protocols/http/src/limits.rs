@@ -31,7 +31,7 @@ pub(crate) const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const LINGER_BYTES_MAX: u64 = 64 << 20;
 
 /// The requests that each worker serves at once, which bounds the memory of their bodies. Further
-/// requests wait. SQL has a lower limit of its own, beyond which a request fails immediately.
+/// requests wait. A SQL request counts only until its script starts.
 pub(crate) const METRICS_REQUESTS_MAX: usize = 16;
 pub(crate) const SQL_REQUESTS_MAX: usize = 64;
 pub(crate) const REGISTRY_REQUESTS_MAX: usize = 64;
@@ -69,6 +69,14 @@ pub(crate) fn registry_requests_max(connections_max: usize) -> usize {
 pub(crate) fn api_requests_max(connections_max: usize) -> usize {
     requests_max(connections_max) / 2
 }
+
+/// How many of those may be SQL scripts. The rest remains for control statements, the API and
+/// metrics. A script counts once more for each [`SCRIPT_PERMIT_BYTES`] of its body.
+pub(crate) fn scripts_max(connections_max: usize) -> usize {
+    (requests_max(connections_max) / 8 * 7).min(256)
+}
+
+pub(crate) const SCRIPT_PERMIT_BYTES: usize = 128 << 10;
 
 /// How many of those may consume records. Each has a consumer with connections and buffers.
 pub(crate) fn streams_max(connections_max: usize) -> usize {

@@ -5,6 +5,7 @@
 //! that the request was readable; the outcome of the statements is in the events.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::response::Response;
@@ -14,11 +15,12 @@ use hyper::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use leat_api::SqlRequest;
 use leat_authorizer::can_use_sql;
 use leat_sql::{self as sql, BUFFERED_EVENTS_MAX, Event, Script};
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::spawn_local;
 
 use crate::endpoint::{ApiRequest, ApiResult};
 use crate::error::{ApiError, response};
+use crate::limits::SCRIPT_PERMIT_BYTES;
 
 /// Why a request's body cannot be parsed as a SQL script.
 #[derive(Debug, thiserror::Error)]
@@ -29,24 +31,28 @@ enum BodyError {
     NotUtf8,
 }
 
-pub(super) fn handle(ApiRequest { services, session, parts, body }: ApiRequest) -> ApiResult {
+pub(super) fn handle(ApiRequest { services, session, parts, body }: ApiRequest, permits: Arc<Semaphore>) -> ApiResult {
     if !can_use_sql(&services.server.config(), &services.server.image(), session.caller().client()) {
         let reason =
             "SQL requires a permission on a topic; grant one with `leat acl add NAME --allow read --topic TOPIC`";
         return Err(ApiError::new(StatusCode::FORBIDDEN, reason));
     }
-    let Ok(permit) = services.pipelines.script_permits.clone().try_acquire_owned() else {
-        return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "too many statements are running; try again"));
-    };
     let header = |name| parts.headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok()).unwrap_or_default();
     let script = parse_body(&body, header(CONTENT_TYPE).starts_with("application/json"))
         .map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, error.to_string()))?;
+    let permit = permits.try_acquire_many_owned(1 + (body.len() / SCRIPT_PERMIT_BYTES) as u32).ok().map(Arc::new);
+    if permit.is_none() && !script.is_control() {
+        let reason = "too many statements are running; try again, or TERMINATE a query that SHOW QUERIES lists";
+        return Err(ApiError::new(StatusCode::SERVICE_UNAVAILABLE, reason));
+    }
+    // A client that does not read keeps its connection after the script has ended.
+    let response_permit = permit.clone();
     let (sender, events) = mpsc::channel(BUFFERED_EVENTS_MAX);
     spawn_local(async move {
         sql::run(services.pipelines, session, script, sender).await;
         drop(permit);
     });
-    Ok(respond(events, header(ACCEPT).contains("text/event-stream")))
+    Ok(respond(events, header(ACCEPT).contains("text/event-stream"), response_permit))
 }
 
 fn parse_body(body: &[u8], is_json: bool) -> Result<Script, BodyError> {
@@ -60,7 +66,11 @@ fn parse_body(body: &[u8], is_json: bool) -> Result<Script, BodyError> {
 }
 
 /// Encodes the events on this thread, so that the server's thread only copies bytes.
-fn respond(events: mpsc::Receiver<Event>, is_event_stream: bool) -> Response {
+fn respond(
+    events: mpsc::Receiver<Event>,
+    is_event_stream: bool,
+    permit: Option<Arc<OwnedSemaphorePermit>>,
+) -> Response {
     let (sender, mut chunks) = mpsc::channel(1);
     spawn_local(async move {
         let mut lines = sql::encode(events, is_event_stream);
@@ -78,7 +88,10 @@ fn respond(events: mpsc::Receiver<Event>, is_event_stream: bool) -> Response {
         }
     });
     let content_type = if is_event_stream { "text/event-stream" } else { "application/x-ndjson" };
-    let body = Body::from_stream(stream::poll_fn(move |context| chunks.poll_recv(context)));
+    let body = Body::from_stream(stream::poll_fn(move |context| {
+        let _permit = &permit;
+        chunks.poll_recv(context)
+    }));
     let mut response = response(content_type, body);
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response

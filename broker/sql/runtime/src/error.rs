@@ -13,6 +13,8 @@ pub enum Error {
     ReplicaBehind { partition: String, upto: i64 },
     #[error("{partition} waits for its oldest segments from another replica; see `leat cluster health`")]
     StartMissing { partition: String },
+    #[error("cannot read partition {partition} of {topic}: {reason}")]
+    Unreadable { topic: String, partition: i32, reason: Box<Error> },
     #[error("the savepoint's topic was deleted")]
     SavepointTopicDeleted,
     #[error("a part of the savepoint is missing")]
@@ -50,6 +52,7 @@ impl Error {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Api(error) => error.kind(),
+            Self::Unreadable { reason, .. } => reason.kind(),
             Self::Stopping | Self::ReplicaBehind { .. } | Self::StartMissing { .. } => ErrorKind::Retriable,
             Self::Storage(error) if error.is_retryable() || self.is_remote() => ErrorKind::Retriable,
             Self::SavepointTopicDeleted => ErrorKind::NotFound,

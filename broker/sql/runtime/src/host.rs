@@ -16,18 +16,18 @@ use leat_sql_catalog::{Catalog, CatalogEntry, missing_permission};
 use leat_state::Backend;
 use leat_storage::GroupId;
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::{self, LocalSet};
 
 use super::account::MemoryPool;
 use super::inputs;
 use super::quarantine::Quarantine;
+use super::query::Queries;
 use super::registry::PipelineRegistry;
 use super::retention_holds::RetentionHolds;
 use super::run_files::RunDirectory;
 use super::scheduler::{Scheduler, Worker};
 use super::status::StatusBoard;
-use super::tables::KeyIndexCache;
 use super::task::Task;
 use super::usage::Usage;
 use super::watermark_routes::WatermarkRoutes;
@@ -38,7 +38,7 @@ use leat_node::server::Server;
 pub struct Pipelines {
     pub server: Arc<Server>,
     pub(crate) status_board: Arc<StatusBoard>,
-    pub tables: Arc<KeyIndexCache>,
+    pub(crate) queries: Queries,
     /// Holds the state of all graphs on this node: of pipelines and of queries.
     pub backend: Arc<Backend>,
     /// The memory of all pipelines and queries, and their accounts.
@@ -47,16 +47,10 @@ pub struct Pipelines {
     pub scheduler: Arc<Scheduler>,
     /// The registered schemas that this node has.
     pub schemas: Schemas,
-    /// Limits how many scripts run at the same time.
-    pub script_permits: Arc<Semaphore>,
     holds: Arc<RetentionHolds>,
     /// The catalog that was compiled last, and the image that it came from.
     catalog: Mutex<Option<(Arc<Image>, Arc<Catalog>)>>,
 }
-
-/// The maximum number of concurrent scripts. The remaining HTTP connections are reserved for
-/// metrics and health checks.
-const CONCURRENT_SCRIPTS_MAX: usize = 32;
 
 /// How often the memory limit is divided between linear stages and graphs.
 const REBALANCE_INTERVAL: Duration = Duration::from_secs(1);
@@ -78,8 +72,7 @@ impl Pipelines {
             backend,
             server,
             status_board: Arc::default(),
-            tables: Arc::default(),
-            script_permits: Arc::new(Semaphore::new(CONCURRENT_SCRIPTS_MAX)),
+            queries: Queries::default(),
         })
     }
 

@@ -25,6 +25,7 @@ mod output_channel;
 mod pause;
 mod pipeline_state;
 mod quarantine;
+pub mod query;
 mod records;
 mod registry;
 pub mod reports;

@@ -94,7 +94,7 @@ pub(crate) fn next_rollback(partition: &Partition, first_index: u64) -> Option<u
     epochs.find(|epoch| is_rollback(std::mem::replace(&mut term, epoch.term), epoch.term)).map(|it| it.first_index)
 }
 
-fn read_stable(
+pub(crate) fn read_stable(
     partition: &Partition,
     first_index: u64,
     read: impl Fn(&LogReader, u64) -> leat_storage::Result<Vec<Bytes>>,

@@ -8,6 +8,7 @@ use leat_planner::sql::{Assert, AssertTarget};
 use tokio::sync::mpsc;
 
 use super::authorization::SqlAuthorizer;
+use super::query::Context;
 use super::{BUFFERED_EVENTS_MAX, Event, EventSender, Failure, ScriptError, pull, query};
 use leat_metadata::ErrorKind;
 use leat_node::server::Server;
@@ -50,31 +51,28 @@ pub(super) async fn run(
 
 /// `ASSERT VALUES`: repeats the query until the row appears or, if the assertion expects no such
 /// row, disappears.
-pub(super) async fn run_row(
-    pipelines: &Pipelines,
-    assertion: &RowAssertion,
-    out: &EventSender,
-) -> Result<(), ScriptError> {
+pub(super) async fn run_row(cx: Context<'_>, assertion: &RowAssertion) -> Result<(), ScriptError> {
     let timeout = assertion.timeout_ms.map_or(DEFAULT_TIMEOUT, |ms| Duration::from_millis(ms.unsigned_abs()));
     let started = Instant::now();
-    while has_row(pipelines, assertion, out).await? == assertion.expect_absent {
+    while has_row(cx, assertion).await? == assertion.expect_absent {
         if started.elapsed() >= timeout {
             return Err(Failure::new(ErrorKind::Conflict, assertion.failure_message()).into());
         }
         tokio::time::sleep(POLL_INTERVAL.min(timeout)).await;
     }
     let what = if assertion.expect_absent { "no such row" } else { "the row" };
-    out.send(Event::Done(format!("{} has {what}.", assertion.source))).await
+    cx.out.send(Event::Done(format!("{} has {what}.", assertion.source))).await
 }
 
 /// Whether the query currently returns the row.
-async fn has_row(pipelines: &Pipelines, assertion: &RowAssertion, out: &EventSender) -> Result<bool, ScriptError> {
+async fn has_row(cx: Context<'_>, assertion: &RowAssertion) -> Result<bool, ScriptError> {
     let (events, mut receiver) = mpsc::channel(BUFFERED_EVENTS_MAX);
     let query = async move {
-        let out = out.redirect(events);
+        let out = cx.out.redirect(events);
+        let cx = Context { out: &out, ..cx };
         match &assertion.query {
-            Action::Pull(pull) => pull::run(pipelines, pull, &out).await,
-            other => query::run(pipelines, other.clone(), query::Options::UNTIL_END, &out).await,
+            Action::Pull(pull) => pull::run(cx, pull).await,
+            other => query::run(cx, other.clone(), query::Options::UNTIL_END).await,
         }
     };
     let find_row = async {

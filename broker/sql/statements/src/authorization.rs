@@ -84,26 +84,23 @@ impl SqlAuthorizer<'_> {
         statements.iter().try_for_each(|statement| match statement.kind {
             // Tools run it before they delete a topic.
             StatementKind::Show(Show::Pipelines) => Ok(()),
-            StatementKind::Set { .. }
-            | StatementKind::Unset(_)
-            | StatementKind::Show(_)
-            | StatementKind::ShowCreate { .. }
-            | StatementKind::Describe { .. }
-            | StatementKind::DescribeAll(_)
-            | StatementKind::Pause(_)
-            | StatementKind::Terminate(_)
-            | StatementKind::Drop { .. }
-            | StatementKind::DropType { .. }
-            | StatementKind::DropSavepoint { .. } => check_user(self.server, self.session.caller()),
+            ref kind if inspects_or_stops(kind) => check_user(self.server, self.session.caller()),
             _ => check_access(self.server, self.session.caller()),
         })
     }
 
+    /// The principal whose queries the client may list and end; `None` for those of all.
+    pub(super) fn restricted_principal(&self) -> Option<String> {
+        self.with_auth_context(|auth| (!auth.is_admin()).then(|| auth.client.principal.to_owned()))
+    }
+
+    pub(super) fn check_session(&self) -> Result<(), ScriptError> {
+        if self.session.is_expired() { Err(session_expired()) } else { Ok(()) }
+    }
+
     /// Authorizes a statement and records it in the audit log.
     pub(super) fn authorize(&self, catalog: &Catalog, action: &Action) -> Result<(), ScriptError> {
-        if self.session.is_expired() {
-            return Err(session_expired());
-        }
+        self.check_session()?;
         Ok(authorize_as(self.server, self.session.caller(), catalog, action)?)
     }
 
@@ -149,6 +146,24 @@ impl SqlAuthorizer<'_> {
             }
         }
     }
+}
+
+/// Whether a statement starts no work.
+pub(super) fn inspects_or_stops(kind: &StatementKind) -> bool {
+    matches!(
+        kind,
+        StatementKind::Set { .. }
+            | StatementKind::Unset(_)
+            | StatementKind::Show(_)
+            | StatementKind::ShowCreate { .. }
+            | StatementKind::Describe { .. }
+            | StatementKind::DescribeAll(_)
+            | StatementKind::Pause(_)
+            | StatementKind::Terminate(_)
+            | StatementKind::Drop { .. }
+            | StatementKind::DropType { .. }
+            | StatementKind::DropSavepoint { .. }
+    )
 }
 
 /// Fails unless this broker runs SQL, and does so for this caller.

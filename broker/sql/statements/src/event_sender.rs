@@ -1,6 +1,7 @@
 //! The channel from a script to its client. Every row passes through it, so it applies the client's
 //! quotas.
 
+use std::cell::Cell;
 use std::time::Duration;
 
 use leat_admin::{Caller, Meter};
@@ -10,6 +11,20 @@ use tokio::sync::mpsc;
 
 use super::{Event, ScriptError};
 
+/// About this much of rows waits for a slow client at each step, or one larger row.
+pub(super) const BUFFERED_BYTES_MAX: usize = 128 << 10;
+
+/// The approximate memory of a row.
+pub(super) fn row_bytes(row: &[Json]) -> usize {
+    let heap_bytes = |cell: &Json| match cell {
+        Json::String(text) => text.len(),
+        Json::Array(elements) => row_bytes(elements),
+        Json::Object(fields) => fields.iter().map(|(name, it)| name.len() + row_bytes(std::slice::from_ref(it))).sum(),
+        Json::Null | Json::Bool(_) | Json::Number(_) => 0,
+    };
+    size_of::<Json>() + size_of_val(row) + row.iter().map(heap_bytes).sum::<usize>()
+}
+
 /// The channel to the client; closed once the client stops reading.
 #[derive(Debug)]
 pub(super) struct EventSender {
@@ -17,16 +32,18 @@ pub(super) struct EventSender {
     pub(super) meter: Meter,
     /// False if the broker itself reads the events, so that no bytes are consumed.
     is_remote: bool,
+    /// The rows that were sent since the channel was last known to be empty.
+    buffered_bytes: Cell<usize>,
 }
 
 impl EventSender {
     pub(super) fn new(events: mpsc::Sender<Event>, meter: Meter) -> EventSender {
-        EventSender { events, meter, is_remote: true }
+        EventSender { events, meter, is_remote: true, buffered_bytes: Cell::new(0) }
     }
 
     /// A channel for a query that the same client causes, but whose rows stay in the broker.
     pub(super) fn redirect(&self, events: mpsc::Sender<Event>) -> EventSender {
-        EventSender { events, meter: self.meter.clone(), is_remote: false }
+        EventSender { events, meter: self.meter.clone(), is_remote: false, buffered_bytes: Cell::new(0) }
     }
 
     pub(super) fn caller(&self) -> &Caller {
@@ -58,7 +75,15 @@ impl EventSender {
     }
 
     async fn send_unmetered(&self, event: Event) -> Result<(), ScriptError> {
-        self.events.send(event).await.map_err(|_| ScriptError::Disconnected)
+        if let Event::Row(row) | Event::Retract(row) = &event {
+            self.buffered_bytes.set(self.buffered_bytes.get() + row_bytes(row));
+        }
+        self.events.send(event).await.map_err(|_| ScriptError::Disconnected)?;
+        if self.buffered_bytes.get() >= BUFFERED_BYTES_MAX {
+            drop(self.events.reserve_many(self.events.max_capacity()).await);
+            self.buffered_bytes.set(0);
+        }
+        Ok(())
     }
 
     /// Waits for a throttle time. Fails if the client disconnects meanwhile.

@@ -28,6 +28,7 @@ mod read_your_writes;
 mod rejections;
 mod replace;
 mod rules;
+mod running_queries;
 mod savepoint;
 mod schemas;
 mod settings;
@@ -52,7 +53,6 @@ use leat_pipeline::format::to_json;
 use leat_pipeline::graph::plan::SortKey;
 use leat_planner::compile::{self, Action, Compiled, RULES_SETTING};
 use leat_planner::sql::{self, Show};
-use leat_sql_catalog as sql_catalog;
 use serde_json::{Value as Json, json};
 use tokio::sync::mpsc;
 
@@ -73,6 +73,9 @@ pub const BUFFERED_EVENTS_MAX: usize = 256;
 /// The maximum size of a script.
 pub(crate) const SCRIPT_BYTES_MAX: usize = 1 << 20;
 
+/// A longer script is not parsed only to decide whether a busy broker admits it.
+const CONTROL_SCRIPT_BYTES_MAX: usize = 16 << 10;
+
 /// Statements to execute in order.
 #[derive(Debug, Clone, Default)]
 pub struct Script {
@@ -83,6 +86,20 @@ pub struct Script {
     pub until_end: bool,
     /// If set, no statement runs unless all of them only read.
     pub read_only: bool,
+}
+
+impl Script {
+    /// Whether it only lists, describes, stops or resumes what runs. A broker admits such a script
+    /// however many others it runs.
+    pub fn is_control(&self) -> bool {
+        let is_control = |statement: &sql::Statement| {
+            authorization::inspects_or_stops(&statement.kind) || matches!(statement.kind, sql::StatementKind::Resume(_))
+        };
+        self.text.len() <= CONTROL_SCRIPT_BYTES_MAX
+            && sql::expand(&self.text, &self.settings).is_ok_and(|text| {
+                text.len() <= CONTROL_SCRIPT_BYTES_MAX && sql::parse(&text).is_ok_and(|all| all.iter().all(is_control))
+            })
+    }
 }
 
 /// An event sent to the client, in order. A setting whose value is `None` is removed.
@@ -266,6 +283,10 @@ async fn execute_statements(
         for notice in notices.into_iter().filter(|_| !is_bounded) {
             out.send(Event::Notice(notice)).await?;
         }
+        if let Some(id) = running_queries::terminated_by(&catalog, &action) {
+            boxed(running_queries::terminate(pipelines, &authorizer, id, out)).await?;
+            continue;
+        }
         authorizer.authorize(&catalog, &action)?;
         topics::check_mutation_quota(server, &out.meter, &action)?;
         if boxed(undeclared.describe(&action, out)).await? {
@@ -327,7 +348,6 @@ async fn execute(
     out: &EventSender,
 ) -> Result<(), ScriptError> {
     let server = &pipelines.server;
-    let read_topics: Vec<String> = sql_catalog::query_topics(&action).into_iter().map(str::to_owned).collect();
     let session = compile::Session::from_settings(stored.settings.clone());
     let wait = Duration::from_millis(session.wait_ms());
     match action {
@@ -353,16 +373,8 @@ async fn execute(
                 records.encode(&pipelines.schemas).map_err(|reason| Failure::new(ErrorKind::Invalid, reason))?;
             boxed(values::insert(server, &topic, partitions, records, out)).await
         }
-        Action::Push { .. } | Action::Query(_) => {
-            if query::is_bounded(&action, until_end) {
-                boxed(read_your_writes::wait_for_topics(pipelines, "The result", &read_topics, wait, out)).await?;
-            }
-            let options = query::Options { until_end, reports_progress: session.reports_progress() };
-            boxed(authorizer.run_while_authorized(&read_topics, out, query::run(pipelines, action, options, out))).await
-        }
-        Action::Pull(pull) => {
-            boxed(read_your_writes::wait_for_topics(pipelines, &pull.table.name, &read_topics, wait, out)).await?;
-            boxed(authorizer.run_while_authorized(&read_topics, out, pull::run(pipelines, &pull, out))).await
+        Action::Push { .. } | Action::Query(_) | Action::Pull(_) | Action::AssertRow(_) | Action::Print(_) => {
+            boxed(running_queries::run(pipelines, authorizer, stored, action, until_end, out)).await
         }
         Action::Row { columns, values } => {
             let row = columns.iter().zip(&values).map(|((_, data_type), value)| to_json(data_type, value)).collect();
@@ -375,12 +387,6 @@ async fn execute(
         }
         Action::DropType { name, is_missing } => boxed(define::drop_type(server, &name, is_missing, out)).await,
         Action::Assert(assert) => boxed(assert::run(pipelines, authorizer, &assert, out)).await,
-        Action::AssertRow(row) => {
-            boxed(authorizer.run_while_authorized(&read_topics, out, assert::run_row(pipelines, &row, out))).await
-        }
-        Action::Print(print) => {
-            boxed(authorizer.run_while_authorized(&read_topics, out, print::run(server, &print, until_end, out))).await
-        }
         Action::Show(what) => boxed(show::list(pipelines, authorizer, catalog, stored.settings, what, out)).await,
         Action::ShowCreate(name) => boxed(show::create(catalog, &name, out)).await,
         Action::Describe { name, extended } => boxed(show::describe(pipelines, catalog, &name, extended, out)).await,

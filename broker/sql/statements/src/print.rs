@@ -1,93 +1,88 @@
 //! `PRINT topic`: shows records without a stream or table definition, as JSON if they name a schema.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use bytes::Bytes;
 use leat_admin::Caller;
-use leat_pipeline::operator::BATCH_BYTES_MAX;
+use leat_metadata::ErrorKind;
+use leat_pipeline::graph::ScanInput;
+use leat_pipeline::graph::plan::ScanRange;
+use leat_pipeline::operator::read_records;
+use leat_pipeline::plan::StartPosition;
 use leat_planner::sql::Print;
-use leat_protocol::records::{self, BatchHeader, Record};
+use leat_protocol::records::Record;
 use leat_schema::framing::{Frame, KEY_HEADER, VALUE_HEADER};
-use leat_storage::GroupId;
 use leat_values::value::{Type, Value};
 use serde_json::{Value as Json, json};
 
+use super::query::Context;
 use super::schemas::CallerSubjects;
 use super::topics::require;
-use super::{Event, EventSender, Failure, ScriptError};
+use super::{Event, Failure, ScriptError};
 use leat_node::server::Server;
-use leat_sql_runtime::records_from;
+use leat_sql_runtime::query::{Cursor, Cursors};
+use leat_sql_runtime::scheduler::Priority;
 
-/// How long to wait for a partition's leader.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// How often to poll for new records while there are none.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often to look for added partitions while there are no records.
+const IDLE_INTERVAL: Duration = Duration::from_millis(200);
 
 const COLUMNS: [(&str, &str); 5] =
     [("rowtime", "TIMESTAMP"), ("partition", "INTEGER"), ("offset", "BIGINT"), ("key", "STRING"), ("value", "STRING")];
 
 /// Prints a topic's records as they arrive. With `until_end`, stops at the current end of the
 /// topic.
-pub(super) async fn run(server: &Server, print: &Print, until_end: bool, out: &EventSender) -> Result<(), ScriptError> {
-    let image = server.image();
-    let topic = require(&image, &print.topic)?;
-    let mut cursors = Vec::new();
-    for partition in 0..topic.partition_count() {
-        let group = GroupId { topic_id: topic.id, partition };
-        let end = server.read_index_with_retry(group, Instant::now() + LEADER_TIMEOUT).await;
-        let end = end.map_err(|reason| {
-            Failure::new(reason.kind(), format!("cannot read partition {partition} of {}: {reason}", topic.name))
-        })?;
-        cursors.push((group, if print.from_beginning { 0 } else { end }, end));
-    }
-    out.send(Event::Columns(COLUMNS.map(|(name, data_type)| (name.to_owned(), data_type.to_owned())).to_vec())).await?;
-    let (mut records_seen, mut remaining) = (0, print.limit.unwrap_or(u64::MAX));
-    loop {
-        let mut is_idle = true;
-        for (group, position, end) in &mut cursors {
-            if until_end && *position >= *end {
-                continue;
-            }
-            let Some((batches, next_offset)) = records_from(server, *group, *position).await? else {
-                // The remaining offsets were deleted or hold no records.
-                *position = if until_end { *end } else { *position };
-                continue;
-            };
+pub(super) async fn run(cx: Context<'_>, print: &Print, until_end: bool) -> Result<(), ScriptError> {
+    let mut cursors = Cursors::new(cx.pipelines, cx.account.clone());
+    let start = if print.from_beginning { StartPosition::Earliest } else { StartPosition::Latest };
+    cursors.open(require(&cx.pipelines.server.image(), &print.topic)?, &start, &ScanRange::ALL, until_end).await?;
+    cx.out
+        .send(Event::Columns(COLUMNS.map(|(name, data_type)| (name.to_owned(), data_type.to_owned())).to_vec()))
+        .await?;
+    let mut records_seen = 0;
+    while !(until_end && cursors.all().iter().all(Cursor::has_reached_end)) {
+        let mut is_idle = cursors.open_added_partition().is_none();
+        for index in 0..cursors.all().len() {
+            let Some((entries, _reservation)) = cursors.read(index).await? else { continue };
             is_idle = false;
-            let mut renderer = Renderer { server, caller: out.caller(), topic: &print.topic, subjects: None };
-            for record in data_records(&batches, *position)? {
-                records_seen += 1;
-                if records_seen % print.interval == 0 {
-                    out.send(Event::Row(renderer.row(group.partition, &record).await)).await?;
-                    remaining -= 1;
-                }
-                if remaining == 0 {
-                    return Ok(());
-                }
-            }
-            *position = next_offset;
-        }
-        if is_idle {
-            if until_end {
+            if !send_records(cx, print, cursors.all()[index].group.partition, entries, &mut records_seen).await? {
                 return Ok(());
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        cx.out.send_notices(cursors.poll()).await?;
+        if is_idle {
+            cursors.wait(IDLE_INTERVAL).await;
         }
     }
+    Ok(())
 }
 
-fn data_records(batches: &[Bytes], start_offset: i64) -> Result<Vec<Record>, Failure> {
-    let mut all = Vec::new();
-    for batch in batches {
-        if BatchHeader::parse(batch)?.is_control() {
-            continue;
-        }
-        for record in records::records(batch, BATCH_BYTES_MAX)? {
-            all.extend(Some(record?).filter(|record| record.offset >= start_offset));
+/// Returns false once the client has all records that `LIMIT` allows.
+async fn send_records(
+    Context { pipelines, account, out }: Context<'_>,
+    print: &Print,
+    partition: i32,
+    entries: Vec<ScanInput>,
+    records_seen: &mut u64,
+) -> Result<bool, ScriptError> {
+    let mut renderer =
+        Renderer { server: &pipelines.server, caller: out.caller(), topic: &print.topic, subjects: None };
+    let mut reservation = account.reservation();
+    for entry in entries {
+        let ScanInput::Batch { batch, first_offset } = entry else { continue };
+        let records = pipelines.scheduler.run(account, Priority::Normal, move || read_records(&batch)).await;
+        let records = records.map_err(|reason| Failure::new(ErrorKind::Internal, reason.to_string()))??;
+        reservation.set(records.body().len() as u64);
+        for record in records {
+            let record = record?;
+            *records_seen += u64::from(record.offset >= first_offset);
+            if record.offset >= first_offset && records_seen.is_multiple_of(print.interval) {
+                out.send(Event::Row(renderer.row(partition, &record).await)).await?;
+                if print.limit == Some(*records_seen / print.interval) {
+                    return Ok(false);
+                }
+            }
         }
     }
-    Ok(all)
+    Ok(true)
 }
 
 /// Renders records that have been read before it is first used.

@@ -22,8 +22,9 @@ const RESULTS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum time that `ADVANCE` waits for the results of each pipeline.
 const ADVANCE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// How often the stages' progress is polled.
+/// How often the stages' progress is polled, at first and during a long wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(250);
 
 /// Waits until a table's topic has all results of the source offsets in `AT LEAST OFFSET`. They are
 /// offsets of the pipeline's first source; its other sources count up to their current ends.
@@ -75,6 +76,13 @@ pub(super) async fn wait_for_topics(
         }
     }
     Ok(())
+}
+
+/// Waits until a pipeline has delivered the results of everything acknowledged before the call.
+pub(super) async fn wait_for_pipeline(pipelines: &Pipelines, number: u64, timeout: Duration) -> Result<(), Failure> {
+    let catalog = pipelines.catalog(&pipelines.server.image());
+    let Some(entry) = catalog.by_number(number) else { return Ok(()) };
+    Waiter { pipelines, entry, deadline: Deadline::after(timeout) }.wait_until_delivered(None).await
 }
 
 /// Waits until the pipelines that read some topics, and those downstream, have closed their windows
@@ -227,6 +235,7 @@ impl Waiter<'_> {
     /// Polls the reports of the pipeline's stages until `what_lags` returns `None`. Fails if the
     /// pipeline stops or the deadline passes.
     async fn poll_until(&self, what_lags: impl Fn(&[StageReport]) -> Option<String>) -> Result<(), Failure> {
+        let started = Instant::now();
         loop {
             let (reports, _) = reports::collect(self.pipelines, Some(self.entry.statement.number)).await;
             let Some(lagging) = what_lags(&reports) else { return Ok(()) };
@@ -237,7 +246,7 @@ impl Waiter<'_> {
                 let seconds = self.deadline.timeout.as_secs();
                 return Err(Failure::new(ErrorKind::Retriable, format!("{lagging} within {seconds} s")));
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep((started.elapsed() / 16).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX)).await;
         }
     }
 }

@@ -9,7 +9,8 @@ use leat_node::server::Server;
 use leat_pipeline::plan::PhysicalPlan;
 use leat_planner::compile::{self, JOINED_SUFFIX, NewRecord};
 use leat_planner::optimize;
-use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, tables};
+use leat_sql_runtime::query::{KeyRange, TableScan};
+use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 use leat_storage::GroupId;
 
 use super::create::CreateAs;
@@ -110,12 +111,11 @@ pub(super) async fn clear_table(pipelines: &Pipelines, old: &CatalogEntry, new: 
     let server = &pipelines.server;
     let image = server.image();
     let topic = require(&image, &output.topic)?;
-    for partition in 0..topic.partition_count() {
+    let (mut scan, account) = (TableScan::open(pipelines, topic).await?, pipelines.memory.query());
+    while let Some((partition, records, _reservation)) = scan.next_page(&account, &mut KeyRange::default()).await? {
         let group = GroupId { topic_id: topic.id, partition };
-        let rows = tables::newest_records(pipelines, group, &[]).await?.into_iter();
-        let tombstones: Vec<NewRecord> = rows
-            .filter(|(_, row)| row.value.is_some())
-            .map(|(key, row)| NewRecord { key: Some(key.to_vec()), value: None, timestamp: Some(row.timestamp) })
+        let tombstones: Vec<NewRecord> = (records.into_iter().filter(|row| row.value.is_some()))
+            .map(|row| NewRecord { key: Some(row.key), value: None, timestamp: Some(row.timestamp) })
             .collect();
         write_tombstones(server, group, &tombstones).await?;
     }

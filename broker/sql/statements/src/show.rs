@@ -31,9 +31,12 @@ pub(super) async fn list(
     let server = &pipelines.server;
     match target {
         Show::Streams | Show::Tables | Show::Views => send_definitions(pipelines, catalog, target, out).await,
-        Show::Pipelines => {
+        Show::Pipelines | Show::Queries => {
             let reports = collect_reports(pipelines, None, out).await?;
-            let rows: Vec<_> = catalog.pipelines().map(|entry| pipeline_row(server, entry, &reports)).collect();
+            let mut rows: Vec<_> = catalog.pipelines().map(|entry| pipeline_row(server, entry, &reports)).collect();
+            if target == Show::Queries {
+                rows.extend(super::running_queries::rows(pipelines, authorizer, out).await?);
+            }
             out.send_table(
                 &[
                     "pipeline",

@@ -69,15 +69,9 @@ fn identifier(call: &Call, name: &str) -> Result<String, Error> {
 
 async fn execute(call: &Call, text: String) -> Result<(), Error> {
     let (pipelines, session) = (call.services.pipelines.clone(), call.session.clone());
-    let Ok(permit) = pipelines.script_permits.clone().try_acquire_owned() else {
-        return Err(Error::unavailable("too many statements are running; try again"));
-    };
     let (sender, mut events) = mpsc::channel(BUFFERED_EVENTS_MAX);
     // A task of its own, so that a client that disconnects does not leave a change half done.
-    tokio::task::spawn_local(async move {
-        leat_sql::run(pipelines, session, Script { text, ..Script::default() }, sender).await;
-        drop(permit);
-    });
+    tokio::task::spawn_local(leat_sql::run(pipelines, session, Script { text, ..Script::default() }, sender));
     while let Some(event) = events.recv().await {
         match event {
             Event::Done(_) => return Ok(()),

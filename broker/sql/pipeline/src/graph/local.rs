@@ -1,18 +1,23 @@
-//! Runs all stages of a graph on the caller's thread, for a query. Each exchange stage has one
+//! Runs all stages of a graph in short steps, for a query. Each exchange stage has one
 //! partition, and receives its records directly instead of through a topic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use leat_protocol::records::{BatchError, Builder, Compression};
+use leat_protocol::records::{Builder, Compression};
 use leat_state::{Backend, Store};
 
 use super::plan::{Graph, Layout, StageId, StageKind};
 use super::{GraphStage, RunOutcome, StageConfig};
 use crate::PlanError;
+use crate::codec::CorruptState;
 use crate::format::schema::{Schemas, VisibleSchemas};
+use crate::operator::emission_bytes;
 use crate::stage::{Emission, StageError, Target};
+
+/// The records for other stages are passed on once they have this size, or their sender is idle.
+const EXCHANGE_BYTES_MAX: usize = 256 << 10;
 
 /// What a query feeds to one partition of a scan.
 #[derive(Debug, Clone)]
@@ -44,73 +49,101 @@ pub struct LocalConfig {
     pub schemas: Schemas,
 }
 
-/// Receives the results and side outputs of a step.
-type Deliver<'a, E> = &'a mut dyn FnMut(Vec<Emission>, &LocalGraph) -> Result<(), E>;
-
-/// Returns more schemas than these, or a later end offset, for a record that names another schema.
-type ExtendSchemas<'a, E> = &'a mut dyn FnMut(VisibleSchemas) -> Result<VisibleSchemas, E>;
-
 /// The stages of a query. An *input* is the index of a partition among those of all scans.
 #[derive(Debug)]
 pub struct LocalGraph {
-    /// The inputs, then the exchange stages in the order of the layout.
+    graph: Arc<Graph>,
+    config: LocalConfig,
+    backend: Arc<Backend>,
+    /// The exchange stages in the order of the layout, then the inputs.
     stages: Vec<GraphStage>,
-    input_count: usize,
+    exchange_count: usize,
+    /// The stages that have work, some with a batch that they have yet to receive. The last one runs.
+    /// Stages send only to later ones, so a receiver is always idle.
+    stack: Vec<(usize, Option<Bytes>)>,
+    /// What the running stage has emitted for other stages, and its size.
+    unsent: BTreeMap<i32, Builder>,
+    unsent_bytes: usize,
 }
 
 impl LocalGraph {
     pub fn new(graph: &Arc<Graph>, config: &LocalConfig, backend: &Arc<Backend>) -> Result<LocalGraph, PlanError> {
-        let new_stage = |stage: StageId, partition, source_partitions| {
-            let LocalConfig { flush_rows, wall_ms, scalar_json, .. } = *config;
-            let graph = graph.clone();
-            let config = StageConfig {
-                graph,
-                stage,
-                partition,
-                source_partitions,
-                output_partitions: 1,
-                flush_rows,
-                wall_ms,
-                scalar_json,
-                schemas: config.schemas.clone(),
-            };
-            GraphStage::new(config, Store::new(backend.clone()))
+        let mut local = LocalGraph {
+            graph: graph.clone(),
+            config: config.clone(),
+            backend: backend.clone(),
+            stages: Vec::new(),
+            exchange_count: 0,
+            stack: Vec::new(),
+            unsent: BTreeMap::new(),
+            unsent_bytes: 0,
         };
-        let mut stages = Vec::new();
+        let layout = Layout::new(graph, 1);
+        for (stage, partition) in (0..layout.partition_count()).filter_map(|partition| layout.locate(partition)) {
+            local.stages.push(local.new_stage(stage, partition)?);
+        }
+        local.exchange_count = local.stages.len();
         for (stage, &partitions) in config.scan_partitions.iter().enumerate() {
             debug_assert!(matches!(graph.stages.get(stage), Some(StageKind::Source(_))));
             for partition in 0..partitions {
-                stages.push(new_stage(stage, partition, partitions)?);
+                local.stages.push(local.new_stage(stage, partition)?);
             }
         }
-        let (input_count, layout) = (stages.len(), Layout::new(graph, 1));
-        for (stage, partition) in (0..layout.partition_count()).filter_map(|partition| layout.locate(partition)) {
-            stages.push(new_stage(stage, partition, 0)?);
+        Ok(local)
+    }
+
+    fn new_stage(&self, stage: StageId, partition: i32) -> Result<GraphStage, PlanError> {
+        let LocalConfig { flush_rows, wall_ms, scalar_json, .. } = self.config;
+        let config = StageConfig {
+            graph: self.graph.clone(),
+            stage,
+            partition,
+            source_partitions: self.config.scan_partitions.get(stage).copied().unwrap_or(0),
+            output_partitions: 1,
+            flush_rows,
+            wall_ms,
+            scalar_json,
+            schemas: self.config.schemas.clone(),
+        };
+        let mut stage = GraphStage::new(config, Store::new(self.backend.clone()))?;
+        stage.use_short_runs();
+        Ok(stage)
+    }
+
+    /// Appends an input for the next partition of a scan. It holds back the watermark, and its rows
+    /// for windows that have closed are late. Like [`LocalGraph::push`], it leaves work to do.
+    pub fn add_input(&mut self, scan: StageId) -> Result<(), PlanError> {
+        let partition = self.config.scan_partitions[scan];
+        self.config.scan_partitions[scan] += 1;
+        let mut stage = self.new_stage(scan, partition)?;
+        let receivers = &mut self.stages[..self.exchange_count];
+        receivers.iter_mut().for_each(|receiver| receiver.add_senders(scan, partition.unsigned_abs() as usize + 1));
+        if let Some(watermark) = receivers.iter().filter_map(|receiver| Some(receiver.senders(scan)?.1)).max() {
+            stage.push_initial_watermark(watermark);
+            self.stack.push((self.stages.len(), None));
         }
-        Ok(LocalGraph { stages, input_count })
+        self.stages.push(stage);
+        Ok(())
+    }
+
+    pub fn stages(&self) -> &[GraphStage] {
+        &self.stages
     }
 
     /// The source stage of an input.
     pub fn input(&self, input: usize) -> &GraphStage {
-        &self.stages[input]
+        &self.stages[self.exchange_count + input]
     }
 
-    /// The size of the state, in memory and in files.
-    pub fn state_bytes(&self) -> u64 {
-        self.stages.iter().map(|stage| stage.memory_bytes() + stage.store().disk_bytes()).sum()
+    /// Extends the schemas that the records of an input see.
+    pub fn set_visible_schemas(&mut self, input: usize, visible: VisibleSchemas) {
+        self.stages[self.exchange_count + input].set_visible_schemas(visible);
     }
 
-    /// Feeds an input, and runs all stages until they are idle. `deliver` gets the results and side
-    /// outputs after each bounded step of work, even if there are none, so that it can cancel the
-    /// query. After an error the graph cannot continue.
-    pub fn apply<E: From<StageError> + From<BatchError>>(
-        &mut self,
-        input: usize,
-        entry: ScanInput,
-        extend_schemas: ExtendSchemas<'_, E>,
-        deliver: Deliver<'_, E>,
-    ) -> Result<(), E> {
-        let stage = &mut self.stages[input];
+    /// Feeds an input. The graph must be idle.
+    pub fn push(&mut self, input: usize, entry: ScanInput) -> Result<(), StageError> {
+        self.stack.push((self.exchange_count + input, None));
+        let stage = &mut self.stages[self.exchange_count + input];
         match entry {
             ScanInput::Batch { batch, first_offset } => stage.push_batch(&batch, first_offset)?,
             ScanInput::Tick { elapsed_ms, wall_ms } => stage.push_tick(elapsed_ms, wall_ms),
@@ -118,40 +151,38 @@ impl LocalGraph {
             ScanInput::Loaded => stage.push_start(),
             ScanInput::End => stage.push_end(),
         }
-        self.run(input, deliver)?;
-        while self.stages[input].awaiting_offset().is_some() {
-            let visible = extend_schemas(self.stages[input].visible_schemas())?;
-            self.stages[input].set_visible_schemas(visible);
-            self.run(input, deliver)?;
-        }
         Ok(())
     }
 
-    /// Runs a stage, depth first. Stages send only to later ones, so a receiver is always idle, and
-    /// at most one step's records are buffered for each stage.
-    fn run<E: From<StageError> + From<BatchError>>(&mut self, index: usize, deliver: Deliver<'_, E>) -> Result<(), E> {
-        loop {
-            let (stage, mut emissions) = (&mut self.stages[index], Vec::new());
-            let outcome = stage.run(&mut emissions)?;
-            if stage.store().needs_maintenance() {
-                stage.store_mut().maintain().map_err(StageError::from)?;
-            }
-            let mut batches = BTreeMap::new();
-            emissions.retain(|Emission { target, timestamp, key, value, headers }| {
-                let Target::Merge(partition) = *target else { return true };
-                let batch = batches.entry(partition).or_insert_with(|| Builder::new(Compression::None, None));
-                batch.push(*timestamp, key.as_deref(), value.as_deref(), headers);
-                false
-            });
-            deliver(emissions, self)?;
-            for (partition, batch) in batches {
-                let receiver = self.input_count + partition.unsigned_abs() as usize;
-                self.stages[receiver].push_batch(&batch.finish()?, 0)?;
-                self.run(receiver, deliver)?;
-            }
-            if matches!(outcome, RunOutcome::Idle | RunOutcome::AwaitsSchemas) {
-                return Ok(());
+    /// Makes one call of an operator, and appends its results and side outputs. After an error the
+    /// graph cannot continue.
+    pub fn step(&mut self, out: &mut Vec<Emission>) -> Result<RunOutcome, StageError> {
+        let Some((index, batch)) = self.stack.pop() else { return Ok(RunOutcome::Idle) };
+        let (stage, mut emissions) = (&mut self.stages[index], Vec::new());
+        if let Some(batch) = batch {
+            stage.push_batch(&batch, 0)?;
+        }
+        let outcome = stage.run(&mut emissions)?;
+        if stage.store().needs_maintenance() {
+            stage.store_mut().maintain()?;
+        }
+        for emission in emissions {
+            let Target::Merge(partition) = emission.target else {
+                out.push(emission);
+                continue;
+            };
+            self.unsent_bytes += emission_bytes(&emission);
+            let batch = self.unsent.entry(partition).or_insert_with(|| Builder::new(Compression::None, None));
+            batch.push(emission.timestamp, emission.key.as_deref(), emission.value.as_deref(), &emission.headers);
+        }
+        self.stack.extend((outcome != RunOutcome::Idle).then_some((index, None)));
+        if outcome == RunOutcome::Idle || self.unsent_bytes >= EXCHANGE_BYTES_MAX {
+            self.unsent_bytes = 0;
+            while let Some((partition, batch)) = self.unsent.pop_last() {
+                let batch = batch.finish().map_err(|_| CorruptState("exchanged records do not fit a batch"))?;
+                self.stack.push((partition.unsigned_abs() as usize, Some(batch)));
             }
         }
+        Ok(if outcome == RunOutcome::AwaitsSchemas { outcome } else { RunOutcome::Paused })
     }
 }

@@ -38,6 +38,7 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<StatementKind, Error> {
         "VARIABLES" => Show::Variables,
         "TYPES" => Show::Types,
         "FUNCTIONS" => Show::Functions,
+        "QUERIES" => Show::Queries,
         _ => Show::Pipelines,
     };
     Ok(match (kind, cursor.consume(&["EXTENDED"])) {

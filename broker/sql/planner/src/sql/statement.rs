@@ -203,8 +203,10 @@ pub enum Show {
     Tables,
     /// What `CREATE VIEW` has created.
     Views,
-    /// Pipelines (also `QUERIES`).
+    /// Pipelines (also `JOBS`).
     Pipelines,
+    /// Pipelines, and the queries of clients.
+    Queries,
     /// Savepoints.
     Savepoints,
     /// Topics.

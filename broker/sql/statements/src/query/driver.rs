@@ -1,27 +1,29 @@
-//! The loop of a query's thread: decides which input to read next, and lets time pass.
+//! The loop of a query: decides which input to read next, and lets time pass.
 
 use std::time::{Duration, Instant};
 
 use leat_node::clock::now_ms;
 use leat_pipeline::graph::ScanInput;
 use leat_pipeline::stage::TickDemand;
+use leat_sql_runtime::query::{Cursor, Cursors};
 
 use super::input::{Input, Priority};
-use super::results::Results;
-use crate::ScriptError;
+use super::queue::EntryQueue;
+use super::worker::{Steps, Worker};
+use crate::{Event, Failure, ScriptError};
 
-/// How often to poll for new entries while there are none.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How often a query without new entries looks for added partitions and for watermarks of writers.
+const IDLE_INTERVAL: Duration = Duration::from_millis(200);
+
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The stages of a query. `input` is an index into the driver's inputs.
-pub(super) trait Stages: Send {
-    /// Applies entries of an input, and delivers their results.
-    fn apply(&mut self, input: usize, entries: Vec<ScanInput>, results: &mut Results) -> Result<(), ScriptError>;
+pub(super) trait Stages: Steps {
+    /// Queues entries. The stages must be idle.
+    fn push(&mut self, entries: EntryQueue);
 
-    /// Called while no input has new entries.
-    fn on_idle(&mut self, _results: &mut Results) -> Result<(), ScriptError> {
-        Ok(())
-    }
+    /// Appends an input for the next partition of a scan.
+    fn add_input(&mut self, scan: usize) -> Result<(), Failure>;
 
     fn watermark(&self, input: usize) -> i64;
 
@@ -32,54 +34,66 @@ pub(super) trait Stages: Send {
 }
 
 /// A running query.
-pub(super) struct Driver {
+pub(super) struct Driver<'a> {
     pub(super) inputs: Vec<Input>,
-    pub(super) stages: Box<dyn Stages>,
-    pub(super) flush_interval: Duration,
+    pub(super) cursors: Cursors<'a>,
+    pub(super) worker: Worker<'a, dyn Stages>,
+    /// When progress was last reported, if the client wants any.
+    pub(super) progress_at: Option<Instant>,
 }
 
-impl Driver {
+impl Driver<'_> {
     /// Runs until all inputs have ended, or the client needs no more rows.
-    pub(super) fn run(&mut self, results: &mut Results) -> Result<(), ScriptError> {
-        loop {
-            results.check_open()?;
-            results.report_progress(|| self.progress());
-            let has_read = self.read_round(results)?;
-            if self.inputs.iter().all(Input::is_done) {
-                return (0..self.inputs.len()).try_for_each(|index| self.close(index, results));
-            }
+    pub(super) async fn run(mut self) -> Result<(), ScriptError> {
+        let cx = self.worker.cx;
+        while !self.worker.is_complete() && !self.inputs.iter().all(Input::is_done) {
+            self.report_progress().await?;
+            let has_read = self.read_round().await?;
+            cx.out.send_notices(self.cursors.poll()).await?;
             if !has_read {
-                std::thread::sleep(POLL_INTERVAL);
-                results.start_work();
-                self.tick_idle_inputs(results)?;
-                self.advance_idle_inputs(results)?;
-                self.stages.on_idle(results)?;
+                self.add_partitions().await?;
+                let timeout = self.tick_idle_inputs().await?;
+                self.advance_idle_inputs().await?;
+                self.worker.flush().await?;
+                self.cursors.wait(if self.worker.is_complete() { Duration::ZERO } else { timeout }).await;
             }
         }
+        for index in self.select(|_| true) {
+            self.close(index).await?;
+        }
+        self.worker.finish().await
     }
 
-    /// The number of offsets that have been read, and that of all that the query reads.
-    fn progress(&self) -> (u64, u64) {
-        self.inputs.iter().map(Input::progress).fold((0, 0), |sum, (read, total)| (sum.0 + read, sum.1 + total))
+    async fn report_progress(&mut self) -> Result<(), ScriptError> {
+        let Some(at) = self.progress_at.as_mut().filter(|at| at.elapsed() >= PROGRESS_INTERVAL) else { return Ok(()) };
+        *at = Instant::now();
+        let partitions = self.cursors.all().iter().map(Cursor::progress);
+        let (records, total) = partitions.fold((0, 0), |sum, (read, total)| (sum.0 + read, sum.1 + total));
+        self.worker.cx.out.send(Event::Progress { records, total }).await
+    }
+
+    async fn apply(&mut self, index: usize, entries: Vec<ScanInput>) -> Result<(), ScriptError> {
+        self.worker.stages().push(EntryQueue::new(index, entries));
+        self.worker.run().await
     }
 
     /// Reads some entries. Returns whether there were any.
-    fn read_round(&mut self, results: &mut Results) -> Result<bool, ScriptError> {
+    async fn read_round(&mut self) -> Result<bool, ScriptError> {
         // Rows would only wait in the state until the tables are loaded.
-        let is_loading = |input: &Input| input.scan.priority == Priority::Table && !input.is_loaded();
-        if self.inputs.iter().any(is_loading) {
-            return self.read_each(is_loading, results);
+        let loading = self.select(|input| input.scan.priority == Priority::Table && !input.is_loaded);
+        if !loading.is_empty() {
+            return self.read_each(loading).await;
         }
         if let Some(index) = self.inputs.iter().position(|it| it.scan.priority == Priority::Sequential && !it.is_closed)
         {
-            return self.read(index, results);
+            return self.read(index).await;
         }
-        let has_read = self.read_each(|input| input.scan.priority != Priority::EventTime, results)?;
+        let has_read = self.read_each(self.select(|input| input.scan.priority != Priority::EventTime)).await?;
         // Rows wait in the state for the lowest watermark, so the input that has it is read first.
         let mut by_watermark = self.select(|input| input.scan.priority == Priority::EventTime);
-        by_watermark.sort_by_key(|&index| (self.stages.watermark(index), self.inputs[index].last_data_at));
+        by_watermark.sort_by_key(|&index| (self.worker.stages().watermark(index), self.inputs[index].last_data_at));
         for index in by_watermark {
-            if self.read(index, results)? {
+            if self.read(index).await? {
                 return Ok(true);
             }
         }
@@ -91,76 +105,115 @@ impl Driver {
         (0..self.inputs.len()).filter(|&index| is_selected(&self.inputs[index])).collect()
     }
 
-    fn read_each(&mut self, is_selected: impl Fn(&Input) -> bool, results: &mut Results) -> Result<bool, ScriptError> {
-        self.select(is_selected).into_iter().try_fold(false, |any, index| Ok(self.read(index, results)? || any))
+    async fn read_each(&mut self, indexes: Vec<usize>) -> Result<bool, ScriptError> {
+        let mut has_read = false;
+        for index in indexes {
+            has_read |= !self.worker.is_complete() && self.read(index).await?;
+        }
+        Ok(has_read)
     }
 
     /// Applies the next entries of an input. Returns whether there were any.
-    fn read(&mut self, index: usize, results: &mut Results) -> Result<bool, ScriptError> {
-        results.start_work();
-        self.update_wall_clock(index, results)?;
-        let Some(entries) = self.inputs[index].read()? else { return Ok(false) };
-        self.stages.apply(index, entries, results)?;
-        if self.inputs[index].is_done() && self.inputs[index].scan.closes_at_own_end {
-            self.close(index, results)?;
-        }
-        Ok(true)
-    }
-
-    /// Flushes an input that has ended, and lets its watermark pass all windows.
-    fn close(&mut self, index: usize, results: &mut Results) -> Result<(), ScriptError> {
-        if std::mem::replace(&mut self.inputs[index].is_closed, true) {
-            return Ok(());
-        }
-        self.stages.apply(index, vec![tick(Duration::ZERO), ScanInput::End], results)
-    }
-
-    /// Sends the wall-clock time to an input's stage, which accepts only rows at most
-    /// `max_future_ms` after the latest wall-clock time it has received.
-    fn update_wall_clock(&mut self, index: usize, results: &mut Results) -> Result<(), ScriptError> {
-        let lag_ms = now_ms().saturating_sub(self.stages.wall_ms(index));
-        match self.inputs[index].scan.max_future_ms {
-            Some(max_future_ms) if lag_ms >= max_future_ms / 4 => {
-                self.stages.apply(index, vec![tick(Duration::ZERO)], results)
+    async fn read(&mut self, index: usize) -> Result<bool, ScriptError> {
+        let (input, cursor) = (&mut self.inputs[index], &self.cursors.all()[index]);
+        if !input.is_loaded && cursor.has_reached_end() {
+            input.is_loaded = true;
+            let closes = input.is_done() && input.scan.closes_at_own_end;
+            self.apply(index, vec![ScanInput::Loaded]).await?;
+            if closes {
+                self.close(index).await?;
             }
-            _ => Ok(()),
+            return Ok(true);
         }
+        if let Some(watermark) = input.writer.as_mut().and_then(|it| it.take(cursor.next_offset(), input.is_loaded)) {
+            return self.apply(index, vec![ScanInput::Advance(watermark)]).await.map(|()| true);
+        }
+        let Some((mut entries, _reservation)) = self.cursors.read(index).await? else { return Ok(false) };
+        if entries.iter().any(|entry| matches!(entry, ScanInput::Batch { .. })) {
+            (input.last_data_at, input.idle_target) = (Instant::now(), None);
+        }
+        if let Some(writer) = &mut input.writer {
+            writer.observe(&entries);
+        }
+        // A stage accepts only rows at most `max_future_ms` after its wall-clock time.
+        let lag_ms = now_ms().saturating_sub(self.worker.stages().wall_ms(index));
+        if input.scan.max_future_ms.is_some_and(|max_future_ms| lag_ms >= max_future_ms / 4) {
+            entries.insert(0, tick(Duration::ZERO));
+        }
+        // After the read, so that no record from after a partition was added closes a window without it.
+        self.add_partitions().await?;
+        self.apply(index, entries).await.map(|()| true)
     }
 
-    /// Reports elapsed idle time to the stages, as a leader's ticks would.
-    fn tick_idle_inputs(&mut self, results: &mut Results) -> Result<(), ScriptError> {
-        for index in self.select(|_| true) {
-            let input = &mut self.inputs[index];
-            let idle_for = input.last_data_at.max(input.last_tick_at).elapsed();
-            let is_due = match self.stages.tick_demand(index) {
-                TickDemand::None => false,
-                TickDemand::AfterInactivity(ms) => idle_for >= Duration::from_millis(ms.unsigned_abs()),
-                TickDemand::Flush => idle_for >= self.flush_interval,
-            };
-            if is_due {
-                input.last_tick_at = Instant::now();
-                self.stages.apply(index, vec![tick(idle_for)], results)?;
-            }
+    async fn add_partitions(&mut self) -> Result<(), ScriptError> {
+        while !self.worker.is_complete()
+            && let Some(previous) = self.cursors.open_added_partition()
+        {
+            let Input { scan, ref writer, .. } = self.inputs[previous];
+            let writer = writer.as_ref().map(|writer| writer.for_next_partition());
+            self.inputs.push(Input { writer, ..Input::new(scan) });
+            self.worker.stages().add_input(scan.index)?;
+            self.worker.run().await?;
         }
         Ok(())
     }
 
+    /// Flushes an input that has ended, and lets its watermark pass all windows.
+    async fn close(&mut self, index: usize) -> Result<(), ScriptError> {
+        self.inputs[index].is_closed = true;
+        self.apply(index, vec![tick(Duration::ZERO), ScanInput::End]).await
+    }
+
+    /// Reports idle time to the stages, as a leader's ticks would. Returns when to call it again.
+    async fn tick_idle_inputs(&mut self) -> Result<Duration, ScriptError> {
+        let flush_interval = Duration::from_millis(self.worker.cx.pipelines.server.config().leat_pipeline_flush_ms);
+        let mut timeout = IDLE_INTERVAL;
+        for index in self.select(|input| !input.scan.is_bounded) {
+            let input = &mut self.inputs[index];
+            let since = input.last_data_at.max(input.last_tick_at);
+            let idle_for = self.cursors.all()[index].caught_up_at().unwrap_or(since).saturating_duration_since(since);
+            let demand = self.worker.stages().tick_demand(index);
+            input.unflushed_since = (demand == TickDemand::Flush).then(|| input.unflushed_since.unwrap_or(since));
+            let until_flush = input.unflushed_since.map(|at| flush_interval.saturating_sub(at.elapsed()));
+            timeout = timeout.min(until_flush.unwrap_or(timeout));
+            let is_due = match demand {
+                TickDemand::AfterInactivity(ms) => idle_for >= Duration::from_millis(ms.unsigned_abs()),
+                TickDemand::None | TickDemand::Flush => until_flush == Some(Duration::ZERO),
+            };
+            if is_due {
+                (input.last_tick_at, input.unflushed_since) = (since + idle_for, None);
+                self.apply(index, vec![tick(idle_for)]).await?;
+            }
+        }
+        Ok(timeout)
+    }
+
     /// Advances the watermarks of idle partitions to follow the active ones. Inputs that are idle
     /// and have no other partition to follow in their scan follow the other scans.
-    fn advance_idle_inputs(&mut self, results: &mut Results) -> Result<(), ScriptError> {
-        let follows_others = |input: &Input| input.scan.idle_timeout.is_some();
-        let (idle, active): (Vec<usize>, Vec<usize>) =
-            self.select(follows_others).into_iter().partition(|&index| self.inputs[index].is_idle());
-        let watermark = |index: &usize| self.stages.watermark(*index);
+    async fn advance_idle_inputs(&mut self) -> Result<(), ScriptError> {
+        let followers = self.select(|input| input.scan.idle_timeout.is_some());
+        let (inputs, cursors, stages) = (&mut self.inputs, self.cursors.all(), &*self.worker.stages());
+        let (mut idle, active): (Vec<_>, Vec<_>) =
+            (followers.into_iter().map(|index| (inputs[index].scan.index, index)))
+                .partition(|&(_, index)| inputs[index].is_idle(&cursors[index]));
+        idle.sort_unstable();
+        let watermark = |(_, index): &(usize, usize)| stages.watermark(*index);
         let mut advances = Vec::new();
-        for scan in idle.chunk_by(|&left, &right| self.inputs[left].scan.index == self.inputs[right].scan.index) {
-            let is_in_scan = |index: &&usize| self.inputs[**index].scan.index == self.inputs[scan[0]].scan.index;
-            let target = active.iter().filter(is_in_scan).map(watermark).min();
+        for scan in idle.chunk_by(|left, right| left.0 == right.0) {
+            let target = active.iter().filter(|other| other.0 == scan[0].0).map(watermark).min();
             let target = target.or_else(|| scan.iter().map(watermark).chain(active.iter().map(watermark).min()).max());
-            let target = target.unwrap_or(i64::MIN);
-            advances.extend(scan.iter().filter(|index| watermark(index) < target).map(|&index| (index, target)));
+            for &(_, index) in scan {
+                let pending = &mut inputs[index].idle_target;
+                let due = pending.take_if(|(_, at)| cursors[index].caught_up_at() >= Some(*at)).map(|(to, _)| to);
+                let target = target.filter(|to| Some(*to) > due && *to > stages.watermark(index));
+                *pending = pending.or(target.map(|to| (to, Instant::now())));
+                advances.extend(due.map(|to| (index, to)));
+            }
         }
-        advances.into_iter().try_for_each(|(index, to)| self.stages.apply(index, vec![ScanInput::Advance(to)], results))
+        for (index, to) in advances {
+            self.apply(index, vec![ScanInput::Advance(to)]).await?;
+        }
+        Ok(())
     }
 }
 

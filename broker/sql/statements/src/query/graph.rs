@@ -1,23 +1,28 @@
 //! The stages of a query that runs as a graph. Their state is in the broker's state backend.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use leat_metadata::ErrorKind;
 use leat_node::clock::now_ms;
 use leat_pipeline::graph::plan::{Graph, NodeId, NodeKind};
-use leat_pipeline::graph::{LocalConfig, LocalGraph, ScanInput};
+use leat_pipeline::graph::{GraphStage, LocalConfig, LocalGraph, RunOutcome};
 use leat_pipeline::plan::Source;
-use leat_pipeline::stage::TickDemand;
+use leat_pipeline::stage::{Emission, Target, TickDemand};
 use leat_planner::compile::GraphQuery;
+use leat_sql_runtime::account::Reservation;
 use leat_sql_runtime::budget::{self, StateLimit};
-use leat_sql_runtime::{Pipelines, scalar_json};
+use leat_sql_runtime::query::Cursors;
+use leat_sql_runtime::scalar_json;
 
-use super::driver::{Driver, Stages};
+use super::Context;
+use super::driver::Stages;
 use super::input::{Input, Priority, Scan};
-use super::results::Results;
-use super::schemas::SchemaLookup;
+use super::queue::{EntryQueue, known_schemas};
+use super::worker::{Step, Steps};
 use crate::{Failure, ScriptError};
+
+/// How far a query continues after its last row, to learn of the rows that it has dropped.
+const REPORT_STEPS_MAX: usize = 64;
 
 /// Whether a query ends by itself. The table of a join does not keep it running.
 pub(super) fn is_bounded(query: &GraphQuery) -> bool {
@@ -31,7 +36,13 @@ fn scans(graph: &Graph) -> impl Iterator<Item = (NodeId, &Source)> {
     nodes.filter_map(|(id, node)| if let NodeKind::Scan(scan) = &node.kind { Some((id, &scan.source)) } else { None })
 }
 
-pub(super) async fn open(pipelines: &Pipelines, graph: Graph, is_bounded: bool) -> Result<Driver, ScriptError> {
+pub(super) async fn open(
+    cx: Context<'_>,
+    cursors: &mut Cursors<'_>,
+    graph: Graph,
+    is_bounded: bool,
+) -> Result<(Vec<Input>, Box<dyn Stages>), ScriptError> {
+    let pipelines = cx.pipelines;
     let (server, graph) = (&pipelines.server, Arc::new(graph));
     let (mut inputs, mut scan_partitions) = (Vec::new(), Vec::new());
     for (index, (node, source)) in scans(&graph).enumerate() {
@@ -46,7 +57,7 @@ pub(super) async fn open(pipelines: &Pipelines, graph: Graph, is_bounded: bool) 
         if graph.feeds_table(node) {
             scan.priority = Priority::Table;
         }
-        let partitions = Input::open_all(server, source, scan, &graph.scan_range(node)).await?;
+        let partitions = Input::open_all(cx, cursors, source, scan, &graph.scan_range(node)).await?;
         scan_partitions.push(i32::try_from(partitions.len()).unwrap_or(i32::MAX));
         inputs.extend(partitions);
     }
@@ -59,34 +70,66 @@ pub(super) async fn open(pipelines: &Pipelines, graph: Graph, is_bounded: bool) 
         scalar_json: scalar_json(),
         schemas: pipelines.schemas.clone(),
     };
-    let graph = LocalGraph::new(&graph, &local, &pipelines.backend)?;
-    let stages = Box::new(GraphStages {
-        graph,
-        limit: StateLimit::of(server, true),
-        schemas: SchemaLookup::new(server.clone()),
-    });
-    Ok(Driver { inputs, stages, flush_interval: Duration::from_millis(config.leat_pipeline_flush_ms) })
+    let mut graph = LocalGraph::new(&graph, &local, &pipelines.backend)?;
+    (0..inputs.len()).for_each(|input| graph.set_visible_schemas(input, known_schemas(&pipelines.schemas)));
+    let stages = GraphStages { graph, limit: StateLimit::of(server, true), queue: EntryQueue::default() };
+    Ok((inputs, Box::new(stages)))
 }
 
 struct GraphStages {
     graph: LocalGraph,
     limit: Option<StateLimit>,
-    schemas: SchemaLookup,
+    queue: EntryQueue,
+}
+
+impl Steps for GraphStages {
+    fn step(&mut self, out: &mut Vec<Emission>) -> Result<Step, Failure> {
+        match self.graph.step(out)? {
+            RunOutcome::AwaitsSchemas => return Ok(Step::AwaitsSchemas),
+            RunOutcome::Idle => match self.queue.entries.pop_front() {
+                Some(entry) => self.graph.push(self.queue.input, entry)?,
+                None => return Ok(Step::Idle),
+            },
+            _ => {}
+        }
+        Ok(Step::Paused)
+    }
+
+    fn set_latest_schemas(&mut self, sequence_max: u64) {
+        self.graph.set_visible_schemas(self.queue.input, self.queue.latest_schemas(sequence_max));
+    }
+
+    fn measure(&mut self, reservation: &mut Reservation) -> Result<(), Failure> {
+        let sum = |bytes: fn(&GraphStage) -> u64| self.graph.stages().iter().map(bytes).sum::<u64>();
+        let disk_bytes = sum(|stage| stage.store().disk_bytes());
+        reservation.set(sum(GraphStage::buffer_bytes));
+        reservation.set_state(sum(|stage| stage.store().memory_bytes()), disk_bytes);
+        match self.limit.map(|limit| (sum(GraphStage::memory_bytes) + disk_bytes, limit.bytes())) {
+            Some((bytes, limit)) if bytes > limit => {
+                Err(Failure::new(ErrorKind::Exhausted, budget::query_exceeded_message(bytes, limit)))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn report_dropped(&mut self, out: &mut Vec<Emission>) {
+        for _ in 0..REPORT_STEPS_MAX {
+            let outcome = self.graph.step(out);
+            out.retain(|emission| matches!(emission.target, Target::Late | Target::Rejected));
+            if !matches!(outcome, Ok(RunOutcome::Paused)) {
+                break;
+            }
+        }
+    }
 }
 
 impl Stages for GraphStages {
-    fn apply(&mut self, input: usize, entries: Vec<ScanInput>, results: &mut Results) -> Result<(), ScriptError> {
-        let limit = self.limit.map(StateLimit::bytes);
-        let mut deliver = |emissions, graph: &LocalGraph| match limit.map(|limit| (graph.state_bytes(), limit)) {
-            Some((bytes, limit)) if bytes > limit => {
-                Err(Failure::new(ErrorKind::Exhausted, budget::query_exceeded_message(bytes, limit)).into())
-            }
-            _ => results.push(emissions),
-        };
-        self.schemas.prepare(&entries);
-        let mut extend_schemas = |visible| self.schemas.extend(visible).map_err(ScriptError::from);
-        entries.into_iter().try_for_each(|entry| self.graph.apply(input, entry, &mut extend_schemas, &mut deliver))?;
-        results.flush()
+    fn push(&mut self, entries: EntryQueue) {
+        self.queue = entries;
+    }
+
+    fn add_input(&mut self, scan: usize) -> Result<(), Failure> {
+        Ok(self.graph.add_input(scan)?)
     }
 
     fn watermark(&self, input: usize) -> i64 {

@@ -58,10 +58,14 @@ impl JoinAggregation {
         Ok(out)
     }
 
-    /// Flushes pending changes while the input is idle.
+    pub(super) fn needs_flush(&self) -> bool {
+        self.source.tick_demand() == TickDemand::Flush
+    }
+
+    /// Flushes pending changes.
     pub(super) fn flush(&mut self) -> Result<Vec<Emission>, Failure> {
         let mut out = Vec::new();
-        if self.source.tick_demand() == TickDemand::Flush {
+        if self.needs_flush() {
             self.source.tick(0, now_ms(), &mut out)?;
         }
         Ok(out)

@@ -1,22 +1,15 @@
-//! One partition that a query reads.
+//! When a query reads each partition, and what it knows about the partition's time.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use futures_util::future::try_join_all;
-use leat_node::server::Server;
-use leat_pipeline::graph::ScanInput;
 use leat_pipeline::graph::plan::ScanRange;
 use leat_pipeline::plan::Source;
-use leat_protocol::Uuid;
-use leat_sql_runtime::tables;
-use leat_storage::GroupId;
+use leat_sql_runtime::query::{Cursor, Cursors};
 
-use super::local_log::LocalLog;
-use super::remote_log::{RemoteLog, needs_replica};
+use super::Context;
 use super::writer_watermark::WriterWatermark;
+use crate::ScriptError;
 use crate::topics::require;
-use crate::{Failure, ScriptError};
 
 /// When an input is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,139 +55,57 @@ impl Scan {
     }
 }
 
-/// The entries of a partition, in order.
-pub(super) trait Log: Send {
-    /// The next entries; `None` if there are none now. A bounded log has none after its end.
-    fn read(&mut self) -> Result<Option<Vec<ScanInput>>, Failure>;
-
-    /// The offset after the records that have been read.
-    fn next_offset(&self) -> i64;
-
-    /// The offset at which the log ended when it was opened, or at which a bounded query stops.
-    fn end_offset(&self) -> i64;
-
-    /// Whether a bounded query stops early, at the start of an open transaction.
-    fn ends_at_open_transaction(&self) -> bool {
-        false
-    }
-
-    /// Whether everything that the log held when it was opened has been read.
-    fn has_reached_end(&self) -> bool;
-}
-
+/// One partition of a scan. It has the same index as its cursor and its source stage.
 pub(super) struct Input {
     pub(super) scan: Scan,
-    pub(super) topic: Uuid,
-    log: Box<dyn Log>,
-    start_offset: i64,
     pub(super) writer: Option<WriterWatermark>,
-    is_loaded: bool,
+    /// The stage has received all records that existed when the query started.
+    pub(super) is_loaded: bool,
     /// The stage has received the final watermark.
     pub(super) is_closed: bool,
-    /// When the last record arrived, and when the stage last received a tick.
     pub(super) last_data_at: Instant,
+    /// The end of the idle time that ticks have reported.
     pub(super) last_tick_at: Instant,
+    pub(super) unflushed_since: Option<Instant>,
+    /// The watermark of the other partitions at some time. It applies if this one was idle until then.
+    pub(super) idle_target: Option<(i64, Instant)>,
 }
 
 impl Input {
-    /// Opens all partitions of a source. A bounded scan includes everything that was acknowledged
-    /// before the call, and may skip the records outside of `range`.
+    pub(super) fn new(scan: Scan) -> Input {
+        let now = Instant::now();
+        Input {
+            scan,
+            writer: None,
+            is_loaded: false,
+            is_closed: false,
+            last_data_at: now,
+            last_tick_at: now,
+            unflushed_since: None,
+            idle_target: None,
+        }
+    }
+
+    /// Opens all partitions of a source.
     pub(super) async fn open_all(
-        server: &Arc<Server>,
+        cx: Context<'_>,
+        cursors: &mut Cursors<'_>,
         source: &Source,
         scan: Scan,
         range: &ScanRange,
     ) -> Result<Vec<Input>, ScriptError> {
-        let image = server.image();
-        let topic = require(&image, &source.topic)?;
-        let open = async |partition| -> Result<Input, Failure> {
-            let log =
-                open_log(server, source, GroupId { topic_id: topic.id, partition }, scan.is_bounded, range).await?;
-            let now = Instant::now();
-            Ok(Input {
-                scan,
-                topic: topic.id,
-                start_offset: log.next_offset(),
-                log,
-                writer: None,
-                is_loaded: false,
-                is_closed: false,
-                last_data_at: now,
-                last_tick_at: now,
-            })
-        };
-        Ok(try_join_all((0..topic.partition_count()).map(open)).await?)
-    }
-
-    /// The number of offsets that have been read, and of all up to the end.
-    pub(super) fn progress(&self) -> (u64, u64) {
-        let count = |end: i64| end.saturating_sub(self.start_offset).max(0).unsigned_abs();
-        (count(self.log.next_offset().min(self.log.end_offset())), count(self.log.end_offset()))
-    }
-
-    pub(super) fn ends_at_open_transaction(&self) -> bool {
-        self.log.ends_at_open_transaction()
-    }
-
-    pub(super) fn is_loaded(&self) -> bool {
-        self.is_loaded
+        let image = cx.pipelines.server.image();
+        let opened = cursors.open(require(&image, &source.topic)?, &source.start, range, scan.is_bounded).await?;
+        Ok(opened.map(|_| Input::new(scan)).collect())
     }
 
     pub(super) fn is_done(&self) -> bool {
         self.scan.is_bounded && self.is_loaded
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        self.scan.idle_timeout.is_some_and(|timeout| self.last_data_at.elapsed() >= timeout)
+    /// Only time in which a replica had no records counts, not that of an outage or a slow client.
+    pub(super) fn is_idle(&self, cursor: &Cursor) -> bool {
+        let idle_for = cursor.caught_up_at().map(|at| at.saturating_duration_since(self.last_data_at));
+        self.scan.idle_timeout.zip(idle_for).is_some_and(|(timeout, idle_for)| idle_for >= timeout)
     }
-
-    /// The next entries; `None` if there are none now.
-    pub(super) fn read(&mut self) -> Result<Option<Vec<ScanInput>>, Failure> {
-        if !self.is_loaded && self.log.has_reached_end() {
-            self.is_loaded = true;
-            return Ok(Some(vec![ScanInput::Loaded]));
-        }
-        if let Some(watermark) =
-            self.writer.as_mut().and_then(|writer| writer.take(self.log.next_offset(), self.is_loaded))
-        {
-            return Ok(Some(vec![ScanInput::Advance(watermark)]));
-        }
-        let entries = self.log.read()?;
-        if entries.iter().flatten().any(|entry| matches!(entry, ScanInput::Batch { .. })) {
-            self.last_data_at = Instant::now();
-        }
-        if let (Some(writer), Some(entries)) = (&mut self.writer, &entries) {
-            writer.observe(entries);
-        }
-        Ok(entries)
-    }
-}
-
-async fn open_log(
-    server: &Arc<Server>,
-    source: &Source,
-    group: GroupId,
-    is_bounded: bool,
-    range: &ScanRange,
-) -> Result<Box<dyn Log>, Failure> {
-    let is_read = range.partitions.contains(&group.partition.into());
-    let offsets = *range.offsets.start()..if is_read { range.offsets.end().saturating_add(1) } else { 0 };
-    let name = format!("partition {} of {}", group.partition, source.topic);
-    let replica = if is_bounded {
-        let caught_up = tables::catch_up(server, group).await;
-        match caught_up
-            .map_err(|reason| Failure::new(reason.kind(), format!("cannot read {name} right now: {reason}")))?
-        {
-            (_, Some(replica)) => replica,
-            (end_offset, None) => {
-                return Ok(Box::new(RemoteLog::new(server.clone(), group, name, source, end_offset)?.within(offsets)));
-            }
-        }
-    } else {
-        let no_replica = || needs_replica(&name, "does not end");
-        let replica = server.partition_of(group).ok_or_else(no_replica)?;
-        server.shard(&replica).open(&replica).await;
-        replica
-    };
-    Ok(Box::new(LocalLog::new(replica, source, is_bounded, offsets, *range.timestamps.start()).await?))
 }

@@ -10,27 +10,34 @@ mod graph;
 mod grouping;
 mod input;
 mod linear;
-mod local_log;
-mod remote_log;
+mod queue;
 mod results;
-mod schemas;
+mod worker;
 mod writer_watermark;
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use leat_metadata::ErrorKind;
 use leat_pipeline::plan::Source;
 use leat_planner::compile::{Action, Dialect};
 use leat_sql_runtime::Pipelines;
-use tokio::sync::{mpsc, oneshot};
+use leat_sql_runtime::account::Account;
+use leat_sql_runtime::query::{Cursor, Cursors};
 
 use self::driver::Driver;
-use self::dropped::DroppedRows;
-use self::results::{Results, RowFormat};
+pub(crate) use self::queue::known_schemas;
+pub(crate) use self::results::{Results, RowFormat};
+pub(crate) use self::worker::{Step, Steps, Worker};
 use super::{Event, EventSender, Failure, ScriptError};
 
-/// The number of chunks of events that wait for the client.
-const QUEUED_CHUNKS_MAX: usize = 16;
+/// Where a query runs, what it is charged to, and where its events go.
+#[derive(Clone, Copy)]
+pub(crate) struct Context<'a> {
+    pub(crate) pipelines: &'a Pipelines,
+    pub(crate) account: &'a Arc<Account>,
+    pub(crate) out: &'a EventSender,
+}
 
 /// How a client runs its query.
 #[derive(Debug, Clone, Copy)]
@@ -60,22 +67,23 @@ pub(super) fn is_continuous(action: &Action) -> bool {
 
 /// Runs an `Action::Push` or `Action::Query`.
 pub(super) async fn run(
-    pipelines: &Pipelines,
+    cx: Context<'_>,
     query: Action,
     Options { until_end, reports_progress }: Options,
-    out: &EventSender,
 ) -> Result<(), ScriptError> {
+    let Context { pipelines, account, out } = cx;
+    let mut cursors = Cursors::new(pipelines, account.clone());
     let is_bounded = is_bounded(&query, until_end);
     let order = if let Action::Query(query) = &query { query.client_order.clone() } else { Vec::new() };
-    let (mut driver, format, limit, delay_ms) = match query {
+    let ((mut inputs, stages), format, limit, delay_ms) = match query {
         Action::Push { mut plan, upstream_join, columns, limit } => {
             if until_end {
                 plan.extend_default_grace();
             }
             let plan = Arc::new(*plan);
-            let driver = linear::open(pipelines, plan.clone(), upstream_join.map(Arc::from), is_bounded).await?;
+            let opened = linear::open(cx, &mut cursors, plan.clone(), upstream_join.map(Arc::from), is_bounded).await?;
             let delay_ms = watermark_delay_ms(pipelines, plan.sources());
-            (driver, RowFormat::Records { plan, columns }, limit, delay_ms)
+            (opened, RowFormat::Records { plan, columns }, limit, delay_ms)
         }
         Action::Query(mut query) => {
             if until_end {
@@ -86,11 +94,11 @@ pub(super) async fn run(
             }
             let format = RowFormat::Changes { encoder: query.encoder(), shows_retractions: query.shows_retractions };
             let (limit, delay_ms) = (query.limit, watermark_delay_ms(pipelines, query.graph.sources()));
-            (graph::open(pipelines, query.graph, is_bounded).await?, format, limit, delay_ms)
+            (graph::open(cx, &mut cursors, query.graph, is_bounded).await?, format, limit, delay_ms)
         }
         _ => return Err(Failure::new(ErrorKind::Internal, "the statement is not a query").into()),
     };
-    if driver.inputs.iter().any(input::Input::ends_at_open_transaction) {
+    if cursors.all().iter().any(Cursor::ends_at_open_transaction) {
         let notice = "A transaction is open. Its records, and those after them in their partitions, are not included.";
         out.send(Event::Notice(notice.to_owned())).await?;
     }
@@ -101,28 +109,12 @@ pub(super) async fn run(
             out.send(Event::Order(order)).await?;
         }
     }
-    let (sender, mut chunks) = mpsc::channel(QUEUED_CHUNKS_MAX);
-    let follow_writers = writer_watermark::follow(pipelines, &mut driver.inputs);
-    let mut results = Results::new(format, limit, sender, out.meter.clone());
-    results.set_reports(DroppedRows::new(delay_ms), is_bounded, reports_progress);
-    let outcome = spawn(driver, results)?;
-    // If this future is dropped, the thread sees that the channel is closed, and exits.
-    let forward = async {
-        while let Some(events) = chunks.recv().await {
-            for event in events {
-                out.send(event).await?;
-            }
-        }
-        Ok::<(), ScriptError>(())
-    };
+    let follow_writers = writer_watermark::follow(pipelines, &mut inputs, cursors.all());
+    let worker = Worker::new(cx, stages, Results::new(format, limit, delay_ms, is_bounded));
+    let driver = Driver { inputs, cursors, worker, progress_at: (is_bounded && reports_progress).then(Instant::now) };
     tokio::select! {
-        forwarded = forward => forwarded?,
-        () = follow_writers => {}
-    }
-    match outcome.await.map_err(|_| Failure::new(ErrorKind::Internal, "the query stopped unexpectedly"))? {
-        // The client is still connected, so the query has reached its limit.
-        Err(ScriptError::Disconnected) => Ok(()),
-        outcome => outcome,
+        result = driver.run() => result,
+        () = follow_writers => Ok(()),
     }
 }
 
@@ -132,20 +124,4 @@ fn watermark_delay_ms<'a>(pipelines: &Pipelines, sources: impl Iterator<Item = &
     let is_flink =
         |source: &&Source| catalog.definitions.get(&source.name).is_some_and(|it| it.dialect == Dialect::Flink);
     sources.filter(is_flink).map(|source| source.out_of_orderness_ms).max()
-}
-
-fn spawn(mut driver: Driver, mut results: Results) -> Result<oneshot::Receiver<Result<(), ScriptError>>, Failure> {
-    let (sender, outcome) = oneshot::channel();
-    let worker = std::thread::Builder::new().name("leat-query".into()).spawn(move || {
-        // A cold partition must not look empty, or the query would take it for idle.
-        leat_node::remote_read::allow_blocking();
-        let outcome = match driver.run(&mut results) {
-            // A query that has reached its limit reports its dropped rows too.
-            Ok(()) | Err(ScriptError::Disconnected) => results.finish(),
-            failed => failed,
-        };
-        // The client may have disconnected.
-        let _ = sender.send(outcome);
-    });
-    worker.map(|_| outcome).map_err(|error| Failure::new(ErrorKind::Exhausted, error.to_string()))
 }

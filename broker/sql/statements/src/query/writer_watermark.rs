@@ -4,12 +4,14 @@
 //! A writer does not maintain its watermark over idle partitions, or inherit one, for the sake of a
 //! query. While it reports no progress, the records' timestamps advance the watermark, with a delay.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use leat_pipeline::graph::ScanInput;
 use leat_protocol::Uuid;
 use leat_protocol::records::BatchHeader;
 use leat_sql_runtime::Pipelines;
+use leat_sql_runtime::query::Cursor;
 use tokio::sync::watch;
 
 use super::input::Input;
@@ -51,6 +53,10 @@ impl WriterWatermark {
         WriterWatermark { progress, partition, awaited: None, out_of_orderness_ms, from_records, checkpoint, current }
     }
 
+    pub(super) fn for_next_partition(&self) -> WriterWatermark {
+        WriterWatermark::new(self.progress.clone(), self.partition + 1, self.out_of_orderness_ms)
+    }
+
     /// Takes note of entries that were read.
     pub(super) fn observe(&mut self, entries: &[ScanInput]) {
         for entry in entries {
@@ -86,26 +92,28 @@ impl WriterWatermark {
 }
 
 /// Connects the inputs that follow a writer. The future polls the writers, and never completes.
-pub(super) fn follow<'a>(pipelines: &'a Pipelines, inputs: &mut [Input]) -> impl Future<Output = ()> + use<'a> {
-    let mut scans: Vec<(Uuid, i32, watch::Sender<WriterProgress>)> = Vec::new();
-    let partitions_by_scan = inputs.chunk_by_mut(|left, right| left.scan.index == right.scan.index);
-    for partitions in partitions_by_scan.filter(|partitions| partitions[0].scan.follows_writer) {
-        let (sender, progress) = watch::channel(WriterProgress::default());
-        scans.push((partitions[0].topic, i32::try_from(partitions.len()).unwrap_or(i32::MAX), sender));
-        for (partition, input) in partitions.iter_mut().enumerate() {
-            input.writer = Some(WriterWatermark::new(progress.clone(), partition, input.scan.out_of_orderness_ms));
-        }
+pub(super) fn follow<'a>(
+    pipelines: &'a Pipelines,
+    inputs: &mut [Input],
+    cursors: &[Cursor],
+) -> impl Future<Output = ()> + use<'a> {
+    let mut topics = BTreeMap::<Uuid, watch::Sender<WriterProgress>>::new();
+    for (input, cursor) in inputs.iter_mut().zip(cursors).filter(|(input, _)| input.scan.follows_writer) {
+        let progress = topics.entry(cursor.group.topic_id).or_default().subscribe();
+        let partition = cursor.group.partition.unsigned_abs() as usize;
+        input.writer = Some(WriterWatermark::new(progress, partition, input.scan.out_of_orderness_ms));
     }
     async move {
-        while !scans.is_empty() {
-            for (topic, partitions, sender) in &scans {
+        while !topics.is_empty() {
+            for (topic, sender) in &topics {
                 let watermark = writer_watermark(pipelines, *topic).await;
                 let is_new =
                     |watermark: &i64| sender.borrow().end_offsets.is_empty() || *watermark > sender.borrow().watermark;
                 let Some(watermark) = watermark.filter(is_new) else { continue };
+                let partitions = pipelines.server.image().topic_by_id(*topic).map_or(0, |it| it.partition_count());
                 let deadline = Instant::now() + LEADER_TIMEOUT;
                 // A partition may have no leader now. The next round tries again.
-                if let Ok(end_offsets) = end_offsets(&pipelines.server, *topic, 0..*partitions, deadline).await {
+                if let Ok(end_offsets) = end_offsets(&pipelines.server, *topic, 0..partitions, deadline).await {
                     sender.send_replace(WriterProgress { watermark, end_offsets });
                 }
             }

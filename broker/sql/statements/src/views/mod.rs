@@ -3,6 +3,8 @@
 //!
 //! The pipeline is created as the view's creator, whoever asks for it.
 
+mod completeness;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -20,6 +22,7 @@ use leat_sql_catalog::query_topics;
 use leat_sql_runtime::{Catalog, ORPHANED_SETTING, PLANNER_STACK_BYTES, Pipelines};
 use tokio::sync::mpsc;
 
+pub(super) use self::completeness::wait_for_topics;
 use super::authorization::authorize_as;
 use super::create::{CreateAs, NewPipeline};
 use super::stored::StoredStatement;
@@ -193,6 +196,7 @@ pub fn start(pipelines: Arc<Pipelines>) -> std::io::Result<JoinHandle<()>> {
         runtime.block_on(async {
             tokio::select! {
                 () = serve_requests(&pipelines, requests) => {}
+                () = completeness::track(&pipelines) => {}
                 () = adopt_topics(&pipelines) => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }

@@ -1,0 +1,106 @@
+//! What the queries of clients need from the cluster: any partition's log, and a list of themselves.
+//!
+//! ```text
+//!   Cursors, TableScan --Seek, Fetch, TablePage--> a replica: the local one, or else the leader
+//!   Cursors            --Watch-------------------> that replica, until it has new entries
+//! ```
+//!
+//! A replica keeps nothing for a query. Each request holds its whole position, so another replica
+//! can serve the next one.
+
+mod cursors;
+mod fetch;
+mod key_index;
+mod registry;
+mod replica;
+mod seek;
+mod table;
+mod watch;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use leat_metadata::{ApiError, INTEGRITY_LEVEL};
+use leat_node::peers::{PeerRequest, PeerResponse};
+use leat_node::server::Server;
+use leat_protocol::ErrorCode;
+use leat_replica::wire::Group;
+use parking_lot::Mutex;
+use prost::Message;
+
+pub use self::cursors::{Cursor, Cursors};
+pub use self::registry::{QueryId, QueryReport, Registration, list, terminate};
+pub use self::table::{KeyRange, KeyedRecord, TableScan};
+use crate::account::Account;
+use crate::{Error, Pipelines};
+
+/// A read returns about this much, or one larger batch. A query holds one read at a time.
+const READ_BYTES_MAX: u32 = 256 << 10;
+
+/// What the queries of this broker share.
+#[derive(Debug, Default)]
+pub struct Queries {
+    registry: registry::Registry,
+    key_indexes: Arc<key_index::KeyIndexes>,
+    peer_account: Mutex<Option<Arc<Account>>>,
+}
+
+/// The body of [`PeerRequest::Query`].
+#[derive(Clone, PartialEq, Message)]
+struct Request {
+    /// The partition of a read.
+    #[prost(message, optional, tag = "1")]
+    group: Option<Group>,
+    #[prost(oneof = "Operation", tags = "2, 3, 4, 5, 6, 7")]
+    operation: Option<Operation>,
+}
+
+#[derive(Clone, PartialEq, prost::Oneof)]
+enum Operation {
+    #[prost(message, tag = "2")]
+    Seek(seek::Seek),
+    #[prost(message, tag = "3")]
+    Fetch(fetch::Fetch),
+    #[prost(message, tag = "4")]
+    TablePage(table::PageRequest),
+    #[prost(message, tag = "5")]
+    Watch(watch::Watch),
+    #[prost(message, tag = "6")]
+    List(registry::Selection),
+    #[prost(message, tag = "7")]
+    Terminate(registry::Selection),
+}
+
+/// Whether all brokers know [`PeerRequest::Query`].
+fn is_supported(server: &Server) -> bool {
+    server.image().level() >= INTEGRITY_LEVEL
+}
+
+async fn send<R: Message + Default>(server: &Server, node: i32, request: Request) -> Result<R, Error> {
+    let response = server.peers.request(node, PeerRequest::Query(request.encode_to_vec().into())).await?;
+    R::decode(response.body).map_err(Error::ReportEncoding)
+}
+
+/// Handles [`PeerRequest::Query`].
+pub async fn handle_request(pipelines: &Pipelines, request: Bytes) -> Result<PeerResponse, ApiError> {
+    let Ok(Request { group, operation: Some(operation) }) = Request::decode(request) else {
+        return Err(ApiError::new(ErrorCode::INVALID_REQUEST, "the request of a query cannot be decoded"));
+    };
+    let (group, registry) = (group.unwrap_or_default().into(), &pipelines.queries.registry);
+    let body = match operation {
+        Operation::Seek(seek) => replica::handle(pipelines, group, seek).await?,
+        Operation::Fetch(fetch) => replica::handle(pipelines, group, fetch).await?,
+        Operation::TablePage(page) => replica::handle(pipelines, group, page).await?,
+        Operation::Watch(watch) => watch.serve(&pipelines.server).await.encode_to_vec(),
+        Operation::List(selection) => registry.list(&selection).encode_to_vec(),
+        Operation::Terminate(selection) => registry.terminate(&selection).encode_to_vec(),
+    };
+    Ok(PeerResponse { index: 0, body: body.into() })
+}
+
+/// The reads for other brokers' queries together get the CPU share of one statement.
+fn peer_account(pipelines: &Pipelines) -> Arc<Account> {
+    let mut account = pipelines.queries.peer_account.lock();
+    account.take_if(|account| account.check().is_err());
+    account.get_or_insert_with(|| pipelines.memory.query()).clone()
+}

@@ -1,0 +1,199 @@
+//! Chooses the replica for a read, and runs the read there: on the scheduler's threads, never on
+//! those that serve consumers.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use leat_metadata::ApiError;
+use leat_node::partition::{NO_LEADER, Partition, State};
+use leat_node::server::Server;
+use leat_protocol::ErrorCode;
+use leat_replica::is_rollback;
+use leat_storage::GroupId;
+use prost::Message;
+
+use super::key_index::KeyIndexes;
+use super::{Operation, READ_BYTES_MAX, Request, is_supported, peer_account, send};
+use crate::account::{Account, Reservation};
+use crate::scheduler::{Interrupted, Priority};
+use crate::{Error, Pipelines, log, tables};
+
+/// How long a query waits for a partition when it starts, and how long a bounded one does later.
+pub(super) const START_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const OUTAGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+
+/// How long a replica may take to catch up before the leader is tried.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(20);
+
+/// What a replica needs to serve a read.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Precondition {
+    /// It has the records before this offset.
+    pub(super) offset: i64,
+    /// Its log has lost nothing since this term; 0 before the first read.
+    pub(super) term: u64,
+    /// It has waited briefly for the transactions that are open before the offset.
+    pub(super) awaits_transactions: bool,
+}
+
+/// What a read uses on the broker of its replica.
+#[derive(Debug)]
+pub(super) struct Replica {
+    pub(super) partition: Arc<Partition>,
+    pub(super) key_indexes: Arc<KeyIndexes>,
+    pub(super) server: Arc<Server>,
+}
+
+/// A short read of one partition.
+pub(super) trait Read: Clone + Send + Sync + 'static {
+    type Response: Message + Default + 'static;
+
+    fn into_operation(self) -> Operation;
+
+    fn precondition(&self) -> Precondition;
+
+    /// Blocks on the disk.
+    fn read(&self, replica: &Replica) -> Result<Self::Response, Error>;
+
+    /// Below feature level 5, a leader sends only records.
+    async fn read_records(&self, server: &Server, group: GroupId) -> Result<Self::Response, Error>;
+}
+
+/// Whether a replica follows its partition closely, so that a lack of entries means there are none.
+pub(super) fn is_current(partition: &Partition) -> bool {
+    let is_impaired = partition.is_reassigning() || partition.is_recovering() || partition.is_disk_full();
+    partition.state() == State::Open
+        && (partition.is_local_leader() || (partition.leader().0 != NO_LEADER && !is_impaired))
+}
+
+/// Whether an error ends with an election or a move.
+pub(super) fn is_transient(error: &Error) -> bool {
+    // The second code is that of an unreachable broker.
+    matches!(error, Error::Api(it) if [ErrorCode::NOT_LEADER_OR_FOLLOWER, ErrorCode::NOT_CONTROLLER].contains(&it.code))
+}
+
+pub(super) fn unavailable(reason: &str) -> Error {
+    ApiError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, reason).into()
+}
+
+/// Names the partition in an error.
+pub(super) fn cannot_read(topic: &str, group: GroupId, reason: Error) -> Error {
+    Error::Unreadable { topic: topic.to_owned(), partition: group.partition, reason: Box::new(reason) }
+}
+
+/// Waits for the memory of a read.
+pub(super) async fn reserve(account: &Arc<Account>) -> Result<Reservation, ApiError> {
+    let reservation = account.reserve(READ_BYTES_MAX.into()).await;
+    reservation.map_err(|cancellation| ApiError::new(ErrorCode::THROTTLING_QUOTA_EXCEEDED, cancellation.0))
+}
+
+/// Makes one attempt. Returns the response, and the node that has served it.
+pub(super) async fn read<R: Read>(
+    pipelines: &Pipelines,
+    account: &Arc<Account>,
+    group: GroupId,
+    request: &R,
+) -> Result<(R::Response, i32), Error> {
+    let server = &pipelines.server;
+    if server.image().topic_by_id(group.topic_id).is_none() {
+        return Err(ApiError::new(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "the topic was deleted").into());
+    }
+    let local = open(server, group).await;
+    let leader = server.leader_of(group).map(|it| it.leader).filter(|node| ![NO_LEADER, server.node_id].contains(node));
+    let has_alternative = leader.is_some() && is_supported(server);
+    if let Some(partition) = local.filter(|partition| is_current(partition) || !has_alternative) {
+        match serve(pipelines, account, partition, request).await {
+            Err(error) if has_alternative && !error.is_remote() => {}
+            result => return Ok((result?, server.node_id)),
+        }
+    }
+    let leader = leader.ok_or_else(|| unavailable("it has no leader"))?;
+    if !is_supported(server) {
+        return Ok((request.read_records(server, group).await?, leader));
+    }
+    let request = Request { group: Some(group.into()), operation: Some(request.clone().into_operation()) };
+    Ok((send(server, leader, request).await?, leader))
+}
+
+/// Like [`read`], but waits out elections and moves.
+pub(super) async fn read_with_retry<R: Read>(
+    pipelines: &Pipelines,
+    account: &Arc<Account>,
+    group: GroupId,
+    request: &R,
+) -> Result<R::Response, Error> {
+    let deadline = Instant::now() + OUTAGE_TIMEOUT;
+    loop {
+        match read(pipelines, account, group, request).await {
+            Err(error) if is_transient(&error) && Instant::now() < deadline => tokio::time::sleep(RETRY_BACKOFF).await,
+            result => return Ok(result?.0),
+        }
+    }
+}
+
+/// Serves the read of another broker, and encodes the response.
+pub(super) async fn handle<R: Read>(pipelines: &Pipelines, group: GroupId, request: R) -> Result<Vec<u8>, ApiError> {
+    let result = match open(&pipelines.server, group).await.filter(|partition| partition.is_local_leader()) {
+        Some(partition) => serve(pipelines, &peer_account(pipelines), partition, &request).await,
+        None => Err(unavailable("its leader has changed")),
+    };
+    result.map(|response| response.encode_to_vec()).map_err(|error| match error {
+        Error::Api(error) => error,
+        other => ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, other.to_string()),
+    })
+}
+
+async fn open(server: &Server, group: GroupId) -> Option<Arc<Partition>> {
+    let partition = server.partition_of(group)?;
+    server.shard(&partition).open(&partition).await;
+    (partition.state() == State::Open).then_some(partition)
+}
+
+async fn serve<R: Read>(
+    pipelines: &Pipelines,
+    account: &Arc<Account>,
+    partition: Arc<Partition>,
+    request: &R,
+) -> Result<R::Response, Error> {
+    let log_id = partition.log_id();
+    meet(&partition, request.precondition()).await?;
+    let replica = Replica {
+        partition: partition.clone(),
+        key_indexes: pipelines.queries.key_indexes.clone(),
+        server: pipelines.server.clone(),
+    };
+    let (request, replica) = (request.clone(), Arc::new(replica));
+    let read = move || request.read(&replica);
+    let attempt = pipelines.scheduler.run(account, Priority::Normal, read.clone()).await;
+    let result = match attempt {
+        Ok(attempt) => log::finish_remotely(attempt, read).await,
+        Err(panic @ Interrupted::Panicked(_)) => {
+            Err(ApiError::new(ErrorCode::UNKNOWN_SERVER_ERROR, panic.to_string()).into())
+        }
+        Err(reason) => Err(unavailable(&reason.to_string())),
+    };
+    // A log that was closed meanwhile may have looked empty.
+    let is_same_log = partition.state() == State::Open && partition.log_id() == log_id;
+    if is_same_log { result } else { Err(unavailable("its replica was closed")) }
+}
+
+async fn meet(partition: &Arc<Partition>, precondition: Precondition) -> Result<(), Error> {
+    let Precondition { offset, term, awaits_transactions } = precondition;
+    if term > 0 && is_rollback(term, last_term(partition)) {
+        let message = "it was restored or recovered, and may have lost records that the query has read; run the \
+                       query again";
+        return Err(ApiError::new(ErrorCode::OFFSET_OUT_OF_RANGE, message).into());
+    }
+    let caught_up = tokio::time::timeout(CATCH_UP_TIMEOUT, tables::wait_for_offset(partition, offset)).await;
+    caught_up.map_err(|_| unavailable(&format!("no reachable replica has reached offset {offset}")))?;
+    if awaits_transactions {
+        tables::wait_for_transactions(partition, offset).await;
+    }
+    Ok(())
+}
+
+pub(super) fn last_term(partition: &Partition) -> u64 {
+    partition.reader().map_or(0, |reader| reader.last_entry().1)
+}

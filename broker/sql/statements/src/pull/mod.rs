@@ -1,0 +1,76 @@
+//! Pull queries: the current rows of a table, in the order of their keys' bytes.
+
+mod rows;
+mod version;
+
+use leat_pipeline::format::to_json;
+use leat_pipeline::plan::ColumnOrigin;
+use leat_planner::compile::Pull;
+use leat_sql_runtime::query::{KeyRange, TableScan};
+use leat_values::value::Value;
+
+use self::rows::TableRows;
+use super::query::{Context, Results, RowFormat, Worker};
+use super::topics::require;
+use super::{Event, Failure, ScriptError, counts, read_your_writes};
+
+/// A query with `LIMIT` first looks at this many keys more than it needs, since some are deleted.
+const SPARE_KEYS: u64 = 64;
+
+/// Runs a pull query.
+pub(super) async fn run(cx: Context<'_>, pull: &Pull) -> Result<(), ScriptError> {
+    let Context { pipelines, account, out } = cx;
+    if let Some(pipeline) = counts::pipeline_name(&pull.table) {
+        return counts::run(pipelines, pipeline, pull, out).await;
+    }
+    read_your_writes::wait_for_offsets(pipelines, pull).await?;
+    let image = pipelines.server.image();
+    let (topic, all) = (require(&image, &pull.table.topic)?, key_range(cx, pull));
+    let new_rows = |range: KeyRange| TableRows::new(pipelines, pull, topic.partitions.len(), range);
+    let first_rows = Box::new(new_rows(KeyRange { keys_max: first_keys(pull), ..all.clone() })?);
+    let (mut scan, format) = (TableScan::open(pipelines, topic).await?, RowFormat::Table(pull.columns.clone()));
+    out.send(Event::Columns(format.columns())).await?;
+    let mut worker = Worker::new(cx, first_rows, Results::new(format, pull.limit, None, true));
+    loop {
+        while !worker.is_complete()
+            && let Some((partition, records, _reservation)) =
+                scan.next_page(account, &mut worker.stages().range).await?
+        {
+            let has_records = !records.is_empty();
+            worker.stages().push(partition, records);
+            if has_records { worker.run().await? } else { worker.flush().await? }
+        }
+        worker.stages().end();
+        worker.run().await?;
+        let last = worker.stages().range.last.take();
+        if worker.is_complete() || last == all.last {
+            return worker.finish().await;
+        }
+        *worker.stages() = new_rows(KeyRange { after: last, ..all.clone() })?;
+        scan = TableScan::open(pipelines, topic).await?;
+    }
+}
+
+/// The keys that can match.
+fn key_range(cx: Context<'_>, pull: &Pull) -> KeyRange {
+    let range = KeyRange { prefix: pull.key_prefix(&cx.pipelines.schemas).into(), ..KeyRange::default() };
+    let key_columns = pull.table.columns.iter().filter(|column| matches!(column.origin, ColumnOrigin::Key(_))).count();
+    let is_whole_key = key_columns == 1 && !pull.table.windowed && !range.prefix.is_empty();
+    KeyRange { last: is_whole_key.then(|| range.prefix.clone()), ..range }
+}
+
+/// How many keys probably hold all rows that `LIMIT` allows.
+fn first_keys(pull: &Pull) -> Option<u32> {
+    let limit = pull.limit.filter(|_| pull.filter.is_none() && version::has_unique_keys(&pull.table))?;
+    let keys = limit.saturating_add(limit / 2).saturating_add(SPARE_KEYS);
+    u32::try_from(keys).ok().filter(|_| keys <= KeyRange::KEYS_MAX)
+}
+
+/// Projects a row onto the requested columns.
+pub(super) fn project(pull: &Pull, row: &[Value]) -> Result<Event, Failure> {
+    let cells = pull.columns.iter().map(|field| {
+        let value = field.expr.eval(row)?;
+        Ok(to_json(&field.data_type, &value))
+    });
+    cells.collect::<Result<Vec<_>, Failure>>().map(Event::Row)
+}

@@ -1,0 +1,122 @@
+//! What one record of a table means for a pull query, as an entry of the query's state.
+//!
+//! ```text
+//!   key     the row's identity, escaped so that it keeps its order; then the partition
+//!   value   timestamp | record key | outcome | the result, or an error message
+//! ```
+
+use leat_metadata::ErrorKind;
+use leat_pipeline::codec::{CorruptState, Reader, put_bytes, put_int, put_value};
+use leat_pipeline::format::{Decoder, RecordInput};
+use leat_pipeline::plan::{ColumnOrigin, Format};
+use leat_pipeline::stage::{Emission, StageError, Target, header};
+use leat_planner::compile::{Definition, Pull};
+
+use crate::Failure;
+
+/// The outcomes. A tombstone and a row that does not match are both absent.
+const ABSENT: u8 = 0;
+const ROW: u8 = 1;
+const REJECTED: u8 = 2;
+const FAILED: u8 = 3;
+
+/// Whether equal keys always have the same bytes. Producers may serialize JSON differently.
+pub(super) fn has_unique_keys(table: &Definition) -> bool {
+    table.materialized || (table.key_format == Format::Kafka && table.key_window.is_none())
+}
+
+pub(super) fn entry_key(table: &Definition, decoder: &mut Decoder, record: &RecordInput<'_>) -> Vec<u8> {
+    let (mut key, mut row) = (Vec::new(), Vec::new());
+    let is_decoded = !has_unique_keys(table) && decoder.decode_without_value(record, &mut row).is_ok();
+    let values = row.iter().zip(&table.columns).filter(|(_, column)| matches!(column.origin, ColumnOrigin::Key(_)));
+    if is_decoded && values.clone().any(|(value, _)| !value.is_null()) {
+        key.push(0);
+        values.for_each(|(value, _)| put_value(&mut key, value));
+    } else {
+        key.push(1);
+        put_escaped(&mut key, record.key.unwrap_or_default());
+    }
+    key.extend(record.partition.to_be_bytes());
+    key
+}
+
+/// Appends bytes so that what follows them does not affect their order.
+pub(super) fn put_escaped(out: &mut Vec<u8>, bytes: &[u8]) {
+    for &byte in bytes {
+        out.push(byte);
+        out.extend((byte == 0).then_some(u8::MAX));
+    }
+    out.extend([0, 0]);
+}
+
+/// Filters and projects a record. An error matters only if no later record replaces this one.
+pub(super) fn entry_value(pull: &Pull, decoder: &mut Decoder, record: &RecordInput<'_>) -> Vec<u8> {
+    let ((outcome, body), mut value) = (evaluate(pull, decoder, record), Vec::new());
+    put_int(&mut value, record.timestamp);
+    put_bytes(&mut value, record.key.unwrap_or_default());
+    value.push(outcome);
+    put_bytes(&mut value, &body);
+    value
+}
+
+fn evaluate(pull: &Pull, decoder: &mut Decoder, record: &RecordInput<'_>) -> (u8, Vec<u8>) {
+    let (mut row, mut result) = (Vec::new(), Vec::new());
+    if record.value.is_none() {
+        return (ABSENT, result);
+    }
+    let matches = decoder.decode(record, &mut row).and_then(|()| match &pull.filter {
+        Some(filter) => Ok(filter.eval(&row)?.as_bool() == Some(true)),
+        None => Ok(true),
+    });
+    match matches {
+        // The weight.
+        Ok(true) => put_int(&mut result, 1),
+        Ok(false) => return (ABSENT, result),
+        Err(reason) => return (REJECTED, reason.0.into_bytes()),
+    }
+    for field in &pull.columns {
+        match field.expr.eval(&row) {
+            Ok(value) => put_value(&mut result, &value),
+            Err(error) => return (FAILED, error.to_string().into_bytes()),
+        }
+    }
+    (ROW, result)
+}
+
+/// The newest record of a row in one partition.
+pub(super) struct Version<'a> {
+    pub(super) timestamp: i64,
+    pub(super) key: &'a [u8],
+    outcome: u8,
+    body: &'a [u8],
+}
+
+impl<'a> Version<'a> {
+    pub(super) fn decode(value: &'a [u8]) -> Result<Version<'a>, StageError> {
+        let mut reader = Reader::new(value);
+        Ok(Version { timestamp: reader.int()?, key: reader.bytes()?, outcome: reader.byte()?, body: reader.bytes()? })
+    }
+
+    pub(super) fn is_absent(&self) -> bool {
+        self.outcome == ABSENT
+    }
+
+    /// Emits the result as a graph does.
+    pub(super) fn emit(&self, out: &mut Vec<Emission>) -> Result<(), Failure> {
+        let message = || String::from_utf8_lossy(self.body).into_owned();
+        let (target, value, headers) = match self.outcome {
+            ABSENT => return Ok(()),
+            ROW => (Target::Output(0), Some(self.body.to_vec()), Vec::new()),
+            REJECTED => (Target::Rejected, None, vec![header("leat.reason", message())]),
+            _ => return Err(Failure::new(ErrorKind::Invalid, message())),
+        };
+        out.push(Emission { target, timestamp: 0, key: None, value, headers });
+        Ok(())
+    }
+}
+
+/// Splits an entry's key into the row's identity and the partition.
+pub(super) fn split_key(key: &[u8]) -> Result<(&[u8], i32), StageError> {
+    let (identity, partition) = key.split_last_chunk().ok_or(CorruptState("a row has no partition"))?;
+    Ok((identity, i32::from_be_bytes(*partition)))
+}
