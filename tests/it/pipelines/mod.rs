@@ -6,11 +6,13 @@ mod batch_queries;
 mod budget;
 mod chained;
 mod compacted;
+mod completeness;
 mod counts;
 mod cycles;
 pub(crate) mod exactly_once;
 mod examples;
 mod graphs;
+mod holds;
 mod inference;
 #[cfg(debug_assertions)]
 mod isolation;

@@ -139,3 +139,22 @@ async fn an_aggregate_continues_on_a_copied_cluster_and_after_its_next_failover(
     cluster.kill(node);
     add(5..7, 21).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forced_resume_delivers_every_later_record_once() {
+    if skip_unless_leat("a_forced_resume_delivers_every_later_record_once") {
+        return;
+    }
+    for (directory, cause) in [("numbers-0", "has lost records"), ("copy-0", "has lost results")] {
+        let mut broker = restored(&[directory], 15, true).await;
+        send(&broker.bootstrap, 100..102).await;
+        expect_stop(&mut broker, cause).await;
+        broker.sql.execute("RESUME copy FORCE").await.expect("a resumed pipeline");
+        let later = "SELECT COUNT(*), SUM(n) FROM copy WHERE n >= 100";
+        super::expect_rows(&broker.sql, later, json!([[2, 201]])).await;
+        broker.kill();
+        send(&broker.bootstrap, 102..103).await;
+        super::expect_rows(&broker.sql, later, json!([[3, 303]])).await;
+        broker.stop().await;
+    }
+}

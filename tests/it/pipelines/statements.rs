@@ -226,8 +226,8 @@ async fn the_first_row_after_a_long_idle_period_is_not_rejected_as_future() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_input_records_and_output_topic_of_a_pipeline_cannot_be_deleted() {
-    if skip_unless_leat("the_input_records_and_output_topic_of_a_pipeline_cannot_be_deleted") {
+async fn the_unread_records_and_output_topic_of_a_pipeline_cannot_be_deleted() {
+    if skip_unless_leat("the_unread_records_and_output_topic_of_a_pipeline_cannot_be_deleted") {
         return;
     }
     let mut fixture = Fixture::new().await;
@@ -240,9 +240,9 @@ async fn the_input_records_and_output_topic_of_a_pipeline_cannot_be_deleted() {
         .await;
     super::read(&fixture.broker.bootstrap(), "doubled", |records| records.len() >= 2).await;
     let mut connection = Target::of(&fixture.broker).connect();
-    assert_eq!(delete_records(&mut connection, "kept", 2), Err(ErrorCode::POLICY_VIOLATION));
-    fixture.execute("PAUSE doubled;").await;
-    assert_eq!(delete_records(&mut connection, "kept", 2), Err(ErrorCode::POLICY_VIOLATION));
+    assert_eq!(delete_records(&mut connection, "kept", 2), Ok(2));
+    fixture.execute("PAUSE doubled; INSERT INTO kept (a) VALUES (3);").await;
+    assert_eq!(delete_records(&mut connection, "kept", 3), Err(ErrorCode::POLICY_VIOLATION));
     let admin = Admin::builder().bootstrap(fixture.broker.bootstrap()).build().await.expect("an admin");
     let rejected = admin
         .delete_topics(&["doubled"])
@@ -252,7 +252,7 @@ async fn the_input_records_and_output_topic_of_a_pipeline_cannot_be_deleted() {
         .expect_err("a pipeline writes to the topic");
     assert_eq!(rejected.code(), Some(ErrorCode::POLICY_VIOLATION));
     fixture.execute("DROP STREAM doubled DELETE TOPIC;").await;
-    wait_until("the retention hold is released", || delete_records(&mut connection, "kept", 2) == Ok(2));
+    wait_until("the retention hold is released", || delete_records(&mut connection, "kept", 3) == Ok(3));
     admin.close().await;
     fixture.stop();
 }
