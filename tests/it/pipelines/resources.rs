@@ -61,6 +61,8 @@ async fn a_huge_value_stops_its_statement_and_never_becomes_a_result() {
     }
     let constant = format!("SELECT {};", huge.replace("(v,", "('0123456789',"));
     assert!(sql.execute(&constant).await.expect_err("too large").to_string().contains("memory"));
+    let rows = format!("INSERT INTO s (k) VALUES (1){};", ",(1)".repeat(250_000));
+    assert!(sql.execute(&rows).await.expect_err("too large").to_string().contains("leat.memory.bytes"));
     // ksqlDB's functions turn errors into null.
     let create = format!("CREATE STREAM huge AS SELECT ARRAY_LENGTH({huge}) AS n FROM s;");
     sql.execute(&format!("{create} CREATE STREAM small AS SELECT k FROM s;")).await.expect("pipelines");

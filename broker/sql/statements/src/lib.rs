@@ -31,6 +31,7 @@ mod rules;
 mod running_queries;
 mod savepoint;
 mod schemas;
+mod script_memory;
 mod settings;
 mod show;
 mod start;
@@ -223,6 +224,7 @@ async fn execute_statements(
         out.send(Event::Notice(notice)).await?;
     }
     let text = sql::expand(&script.text, &settings)?;
+    let _memory = script_memory::reserve(pipelines, &text).await?;
     let parsed = sql::parse_with(&text, pipelines.catalog(&server.image()).definitions.types())
         .map_err(|error| infer::suggest_quotes(&authorizer, &text, error))?;
     authorizer.check_script(&parsed)?;

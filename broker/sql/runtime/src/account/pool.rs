@@ -72,6 +72,12 @@ impl MemoryPool {
         self.open(None)
     }
 
+    /// A new account for a script's syntax tree. It is never cancelled to free memory, because a
+    /// statement that makes changes cannot be interrupted.
+    pub fn script(self: &Arc<Self>) -> Arc<Account> {
+        Arc::new(Account::new(self.clone(), None))
+    }
+
     /// The account that a pipeline's tasks share. A cancelled one is replaced.
     pub fn pipeline(self: &Arc<Self>, number: u64) -> Arc<Account> {
         self.find_pipeline(number).filter(|account| account.check().is_ok()).unwrap_or_else(|| self.open(Some(number)))

@@ -15,6 +15,9 @@ use crate::{Event, Failure, ScriptError};
 /// How often a query without new entries looks for added partitions and for watermarks of writers.
 const IDLE_INTERVAL: Duration = Duration::from_millis(200);
 
+/// The pages, batches and results of a query that emits its state.
+const END_BYTES_MAX: u64 = 4 << 20;
+
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The stages of a query. `input` is an index into the driver's inputs.
@@ -161,6 +164,10 @@ impl Driver<'_> {
     /// Flushes an input that has ended, and lets its watermark pass all windows.
     async fn close(&mut self, index: usize) -> Result<(), ScriptError> {
         self.inputs[index].is_closed = true;
+        // The end makes operators emit their state, which needs memory as a read does.
+        let account = self.worker.cx.account;
+        let reservation = account.reserve(END_BYTES_MAX.min(account.memory_bytes() + account.disk_bytes())).await;
+        let _reservation = reservation.map_err(|reason| Failure::new(leat_metadata::ErrorKind::Exhausted, reason.0))?;
         self.apply(index, vec![tick(Duration::ZERO), ScanInput::End]).await
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use leat_metadata::ErrorKind;
 use leat_node::clock::now_ms;
-use leat_pipeline::graph::plan::{Graph, NodeId, NodeKind};
+use leat_pipeline::graph::plan::{Graph, Limits, NodeId, NodeKind, Phase};
 use leat_pipeline::graph::{GraphStage, LocalConfig, LocalGraph, RunOutcome};
 use leat_pipeline::plan::Source;
 use leat_pipeline::stage::{Emission, Target, TickDemand};
@@ -24,6 +24,9 @@ use crate::{Failure, ScriptError};
 /// How far a query continues after its last row, to learn of the rows that it has dropped.
 const REPORT_STEPS_MAX: usize = 64;
 
+/// The buffer of an aggregate in a batch query, however little memory is free.
+const BUFFER_BYTES_MIN: u64 = 128 << 10;
+
 /// Whether a query ends by itself. The table of a join does not keep it running.
 pub(super) fn is_bounded(query: &GraphQuery) -> bool {
     query.is_bounded
@@ -39,10 +42,11 @@ fn scans(graph: &Graph) -> impl Iterator<Item = (NodeId, &Source)> {
 pub(super) async fn open(
     cx: Context<'_>,
     cursors: &mut Cursors<'_>,
-    graph: Graph,
+    mut graph: Graph,
     is_bounded: bool,
 ) -> Result<(Vec<Input>, Box<dyn Stages>), ScriptError> {
     let pipelines = cx.pipelines;
+    let buffers = limit_buffers(cx, &mut graph);
     let (server, graph) = (&pipelines.server, Arc::new(graph));
     let (mut inputs, mut scan_partitions) = (Vec::new(), Vec::new());
     for (index, (node, source)) in scans(&graph).enumerate() {
@@ -72,11 +76,26 @@ pub(super) async fn open(
     };
     let mut graph = LocalGraph::new(&graph, &local, &pipelines.backend)?;
     (0..inputs.len()).for_each(|input| graph.set_visible_schemas(input, known_schemas(&pipelines.schemas)));
-    let stages = GraphStages { graph, limit: StateLimit::of(server, true), queue: EntryQueue::default() };
+    let stages = GraphStages { graph, buffers, limit: StateLimit::of(server, true), queue: EntryQueue::default() };
     Ok((inputs, Box::new(stages)))
 }
 
+/// Sizes the buffers of aggregates. A batch query is faster with large ones, if memory is free.
+fn limit_buffers(cx: Context<'_>, graph: &mut Graph) -> Reservation {
+    let is_partial = |kind: &NodeKind| matches!(kind, NodeKind::Aggregate(it) if it.phase == Phase::Partial);
+    let count = graph.nodes.iter().filter(|node| graph.is_batch && is_partial(&node.kind)).count();
+    let reservation = cx.account.reserve_up_to((count * Limits::BATCH_BUFFER_BYTES) as u64);
+    let bytes = match reservation.bytes().checked_div(count as u64) {
+        Some(bytes) => bytes.max(BUFFER_BYTES_MIN),
+        None => cx.pipelines.server.config().memory_budget(Limits::BUFFER_BYTES as u64),
+    };
+    graph.limits = Limits::new(bytes as usize, None);
+    reservation
+}
+
 struct GraphStages {
+    /// What is reserved in advance for the buffers.
+    buffers: Reservation,
     graph: LocalGraph,
     limit: Option<StateLimit>,
     queue: EntryQueue,
@@ -102,7 +121,7 @@ impl Steps for GraphStages {
     fn measure(&mut self, reservation: &mut Reservation) -> Result<(), Failure> {
         let sum = |bytes: fn(&GraphStage) -> u64| self.graph.stages().iter().map(bytes).sum::<u64>();
         let disk_bytes = sum(|stage| stage.store().disk_bytes());
-        reservation.set(sum(GraphStage::buffer_bytes));
+        reservation.set(sum(GraphStage::buffer_bytes).saturating_sub(self.buffers.bytes()));
         reservation.set_state(sum(|stage| stage.store().memory_bytes()), disk_bytes);
         match self.limit.map(|limit| (sum(GraphStage::memory_bytes) + disk_bytes, limit.bytes())) {
             Some((bytes, limit)) if bytes > limit => {
