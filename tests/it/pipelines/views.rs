@@ -1,6 +1,6 @@
 //! Views: their readers run their queries, and they get a pipeline and a topic only on demand.
 
-use leat_client::{Admin, NewTopic, ProducerRecord};
+use leat_client::{Admin, Consumer, NewTopic, ProducerRecord};
 use serde_json::json;
 
 use super::{Fixture, expect_rows, kafka, read};
@@ -178,5 +178,24 @@ async fn terminate_stops_pipelines_and_keeps_views() {
     assert_eq!(fixture.rows("SHOW PIPELINES;").await.len(), 1);
     fixture.execute("TERMINATE v1; DROP VIEW v2; DROP VIEW v1 DELETE TOPIC;").await;
     assert!(fixture.rows("SHOW TOPICS;").await.iter().all(|row| row[0] != "v1"));
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_reader_of_a_views_topic_gets_all_rows() {
+    if skip_unless_leat("the_first_reader_of_a_views_topic_gets_all_rows") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    fixture.execute(&format!("CREATE TABLE visits {TIMED} {};", kafka("visits", 3))).await;
+    send_five_minutes(&fixture).await;
+    for name in ["printed", "consumed"] {
+        let query = "SELECT a.name FROM visits a JOIN visits b ON a.t = b.t";
+        fixture.execute(&format!("CREATE VIEW {name} AS {query};")).await;
+    }
+    assert_eq!(fixture.rows_until_end("PRINT printed FROM BEGINNING;").await.len(), 300);
+    let consumer = Consumer::builder().bootstrap(fixture.broker.bootstrap()).build().await.expect("a consumer");
+    let partitions = consumer.partitions("consumed").await.expect("partitions");
+    assert_eq!(consumer.end_offsets(&partitions).await.expect("offsets").into_values().sum::<i64>(), 300);
     fixture.stop();
 }

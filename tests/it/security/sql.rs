@@ -375,3 +375,31 @@ async fn a_view_whose_name_others_may_read_gets_a_warning() {
     fixture.allow(&[acl_for_ann(AclOperation::Read, "clicks")]).await;
     assert!(!warns("public_pages").await);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_an_administrator_lists_and_ends_the_queries_of_others() {
+    if skip_unless_leat("only_an_administrator_lists_and_ends_the_queries_of_others") {
+        return;
+    }
+    let fixture = Fixture::start().await;
+    let [mut admin, mut ann] = ["admin", "ann"].map(|user| fixture.sql(user));
+    admin
+        .execute("CREATE STREAM s (v INT) WITH (kafka_topic='s', value_format='JSON', partitions=1)")
+        .await
+        .expect("a stream");
+    fixture.allow(&[acl_for_ann(AclOperation::Read, "s")]).await;
+    let (mut sessions, mut queries) = ([admin.clone(), ann.clone(), ann.clone()], Vec::new());
+    for session in &mut sessions {
+        let mut events = session.run("PRINT s").await.expect("a query");
+        assert!(matches!(events.next().await, Ok(Some(Event::Columns(_)))));
+        queries.push(events);
+    }
+    let all = rows(&mut admin, "SHOW QUERIES").await;
+    assert_eq!((all.len(), rows(&mut ann, "SHOW QUERIES").await.len()), (3, 2));
+    let terminate = |index: usize| format!("TERMINATE {}", all[index][0].as_str().expect("an id"));
+    assert!(rejection(&mut ann, &terminate(0)).await.contains("there is no query"));
+    ann.execute(&terminate(1)).await.expect("her own query");
+    admin.execute(&terminate(2)).await.expect("any query");
+    assert_eq!(rows(&mut admin, "SHOW QUERIES").await.len(), 1);
+    fixture.broker.stop();
+}

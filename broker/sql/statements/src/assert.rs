@@ -45,7 +45,7 @@ pub(super) async fn run(
         if started.elapsed() >= timeout {
             return Err(reason.into());
         }
-        tokio::time::sleep(POLL_INTERVAL.min(timeout)).await;
+        out.throttle(POLL_INTERVAL.min(timeout)).await?;
     }
 }
 

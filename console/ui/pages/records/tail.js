@@ -74,8 +74,7 @@ export function sampledTail(topic, { partition }) {
 }
 
 /**
- * Searches the new offsets periodically. Unlike a push query, that needs no replica on this broker, and returns
- * a bounded number of rows.
+ * Searches the new offsets periodically. Unlike a push query, that returns a bounded number of rows.
  * @param {string} topic
  * @param {import("./selection.js").Selection} selection
  * @param {(text: string) => void} onNotice

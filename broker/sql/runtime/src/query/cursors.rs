@@ -154,7 +154,17 @@ impl<'a> Cursors<'a> {
     ) -> Result<Range<usize>, Error> {
         let (pipelines, account, name) = (self.pipelines, &self.account, Arc::<str>::from(&*topic.name));
         let seek = async |group: GroupId| -> Result<Fetch, Error> {
-            let end_offset = pipelines.server.read_index_with_retry(group, Instant::now() + START_TIMEOUT).await?;
+            let end_offset = match pipelines.server.read_index_with_retry(group, Instant::now() + START_TIMEOUT).await {
+                // A continuous query can start with what the local replica has.
+                Err(_)
+                    if !is_bounded
+                        && *start != StartPosition::Latest
+                        && pipelines.server.partition_of(group).is_some() =>
+                {
+                    0
+                }
+                end_offset => end_offset?,
+            };
             let seek = Seek::new(group.partition, start, range, end_offset, is_bounded);
             replica::read_with_retry(pipelines, account, group, &seek).await
         };
