@@ -49,7 +49,7 @@ pub(super) async fn track(pipelines: &Pipelines) {
         incomplete.send_replace(names);
         drop(image);
         tokio::select! {
-            Some(key) = fills.next() => _ = finished.insert(key),
+            Some(key) = fills.next() => finished.extend([key]),
             changed = metadata_changes.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(ADOPTION_DELAY / 10), if started.len() < current.len() => {}
         }
