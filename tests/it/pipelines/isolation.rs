@@ -7,7 +7,8 @@ use leat_client::sql::Sql;
 use leat_client::{Producer, ProducerRecord};
 use rustix::process::Signal;
 
-use super::{Fixture, read};
+use super::killable::KillableBroker;
+use super::{Fixture, expect_rows, read};
 use crate::cluster::leader;
 use crate::harness::{Cluster, skip_unless_leat, wait_until, wait_until_async};
 
@@ -148,6 +149,25 @@ async fn a_panic_stops_only_its_pipeline() {
     copies.expect_state(&["internal error (an injected fault)"]).await;
     copies.send("after the panic").await;
     copies.expect_records("sound", 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_paused_pipeline_reports_the_counts_of_its_snapshot_after_a_restart() {
+    if skip_unless_leat("a_paused_pipeline_reports_the_counts_of_its_snapshot_after_a_restart") {
+        return;
+    }
+    let mut broker = KillableBroker::start(&[]).await;
+    // The record makes a snapshot due, and a savepoint is written after that.
+    let script = format!(
+        "CREATE STREAM notes (note STRING) WITH (kafka_topic='notes', value_format='KAFKA', partitions=1);
+         CREATE STREAM copied AS SELECT note FROM notes; INSERT INTO notes VALUES ('{}');
+         SAVEPOINT copied 'after'; PAUSE copied;",
+        "n".repeat(30_000)
+    );
+    broker.sql.execute(&script).await.expect("a paused pipeline");
+    broker.kill();
+    expect_rows(&broker.sql, "SELECT applied FROM copied$counts;", serde_json::json!([[1]])).await;
+    broker.stop().await;
 }
 
 /// One entry would take hours, and emits nothing, so backpressure does not interrupt it.

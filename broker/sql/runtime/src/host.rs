@@ -231,6 +231,12 @@ impl Tasks {
             });
             if !is_unchanged {
                 running.task.abort();
+                if !image.statements().any(|statement| statement.number == id.pipeline)
+                    && let Some(account) = self.pipelines.memory.find_pipeline(id.pipeline)
+                {
+                    // This also interrupts a slice that is building a large value.
+                    account.cancel("the pipeline was dropped");
+                }
                 // A paused pipeline keeps its last status, since it loads no state.
                 if !desired.get(id).is_some_and(|(_, pipeline, ..)| pipeline.paused) {
                     board.remove(*id);

@@ -102,17 +102,4 @@ impl Operator {
             _ => {}
         }
     }
-
-    /// Applies what was queued for compacted records, which are not entries of their own.
-    pub(super) fn run_compacted(&mut self, deferred: &mut Vec<Emission>) -> Result<(), OperatorError> {
-        if let StageState::Graph(stage) = &mut self.stage {
-            let (mut size, mut counted) = (leat_values::guard::SizeCounter::default(), deferred.len());
-            while !matches!(stage.run(deferred)?, RunOutcome::Idle | RunOutcome::AwaitsSchemas) {
-                // The snapshot copies them.
-                size.add(2 * deferred[counted..].iter().map(super::emission_bytes).sum::<usize>());
-                counted = deferred.len();
-            }
-        }
-        Ok(())
-    }
 }

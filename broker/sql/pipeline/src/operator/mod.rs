@@ -13,6 +13,7 @@
 //! at 0, and each `CREATE OR REPLACE` increments it.
 
 mod barrier_alignment;
+mod compacted;
 mod entry;
 mod error;
 mod graph;
@@ -42,6 +43,7 @@ use crate::graph::GraphStage;
 use crate::stage::{Barrier, Emission, LinearMerge, LinearSource, StageError, Target};
 
 use self::barrier_alignment::AlignedCopy;
+pub use self::compacted::CompactedInput;
 pub use self::entry::{
     Advance, AlignmentAbort, Control, Delivered, PipelineStart, SavepointBarrier, SchemaDecision, SnapshotPart,
     SourcePartitions, Stage, Switch, Tick,
@@ -292,43 +294,6 @@ impl Operator {
         self.flushed_offset = self.flushed_offset();
         self.next_index += 1;
         self.replay_cost_bytes += ENTRY_REPLAY_COST_BYTES;
-    }
-
-    /// Applies the batches that survived compaction before the next entry, up to `end_offset`. They
-    /// differ between replicas, so the emissions are deferred until a snapshot includes them. The
-    /// visible schemas must be set up to `end_offset`.
-    pub fn apply_compacted(
-        &mut self,
-        batches: &[Bytes],
-        end_offset: i64,
-        deferred: &mut Vec<Emission>,
-    ) -> Result<(), OperatorError> {
-        for batch in batches {
-            if matches!(self.stage, StageState::Graph(_)) {
-                self.push_batch(batch)?;
-                self.run_compacted(deferred)?;
-            } else {
-                self.apply_batch(batch, self.restart_offset, deferred)?;
-            }
-            assert!(self.awaiting_offset().is_none(), "the schemas of compacted records are not decided");
-        }
-        self.next_offset = end_offset;
-        Ok(())
-    }
-
-    /// Applies the watermark of the latest `Control::Advance` entry among the entries that
-    /// `apply_compacted` skipped.
-    pub fn apply_compacted_watermark(
-        &mut self,
-        watermark: i64,
-        deferred: &mut Vec<Emission>,
-    ) -> Result<(), OperatorError> {
-        match &mut self.stage {
-            StageState::Source(stage) => stage.advance_watermark(watermark, deferred)?,
-            StageState::Merge(_) => {}
-            StageState::Graph(stage) => stage.push_advance(watermark),
-        }
-        self.run_compacted(deferred)
     }
 
     /// Applies the records of a batch from an offset on, to a linear stage.

@@ -65,7 +65,9 @@ impl Operator {
             (StageState::Source(stage), Some(watermark)) => stage.advance_watermark(watermark, &mut out)?,
             (StageState::Graph(stage), Some(watermark)) => {
                 stage.push_initial_watermark(watermark);
-                self.run_compacted(&mut out)?;
+                while !stage.is_idle() {
+                    stage.run(&mut out)?;
+                }
             }
             (StageState::Merge(_), _) | (_, None) => {}
         }

@@ -129,12 +129,27 @@ pub struct StateReader {
     next_index: u32,
     read_bytes: u64,
     is_complete: bool,
+    skips_store: bool,
 }
 
 impl StateReader {
     pub fn new(backend: Arc<Backend>) -> StateReader {
         let buffer = BytesMut::new();
-        StateReader { backend, buffer, header: None, import: None, next_index: 0, read_bytes: 0, is_complete: false }
+        StateReader {
+            backend,
+            buffer,
+            header: None,
+            import: None,
+            next_index: 0,
+            read_bytes: 0,
+            is_complete: false,
+            skips_store: false,
+        }
+    }
+
+    /// Ends before the store of a graph. The restored operator must only report its counts.
+    pub fn without_store(self) -> StateReader {
+        StateReader { skips_store: true, ..self }
     }
 
     /// Whether the last part has arrived.
@@ -159,6 +174,10 @@ impl StateReader {
             && let Some(frame) = take_frame(&mut self.buffer)
         {
             match self.header {
+                None if self.skips_store => {
+                    (self.header, self.buffer, self.is_complete) = (Some(frame), BytesMut::new(), true);
+                    return Ok(());
+                }
                 None => self.header = Some(frame),
                 Some(_) => import.push(&frame)?,
             }

@@ -2,12 +2,14 @@
 //! by offset, because compaction has removed their Raft entries or may do so at any time.
 
 use bytes::Bytes;
-use leat_pipeline::operator::{Operator, Stage};
+use leat_pipeline::operator::{CompactedInput, Operator, Stage};
+use leat_pipeline::stage::Emission;
 use leat_protocol::records::BatchHeader;
 
 use super::ticks::IDLE_CHECK_INTERVAL;
 use super::{ActiveTask, Pace, TaskExit};
 use crate::log;
+use crate::scheduler::Slice;
 
 /// The maximum bytes of emissions deferred until the next snapshot, with ample memory.
 const DEFERRED_BYTES_MAX: u64 = 4 << 20;
@@ -50,15 +52,7 @@ impl ActiveTask<'_> {
             self.account.budget.record_applied(batches.iter().map(Bytes::len).sum());
             self.pace = if next_offset < end_offset { Pace::Behind } else { Pace::CaughtUp };
             let missed_watermark = missed_watermark.take_if(|_| next_offset >= end_offset);
-            let work = move |operator: &mut Operator| {
-                let mut out = Vec::new();
-                operator.apply_compacted(&batches, next_offset, &mut out)?;
-                missed_watermark
-                    .map_or(Ok(()), |watermark| operator.apply_compacted_watermark(watermark, &mut out))
-                    .map(|()| out)
-            };
-            let result = self.task.work(&mut self.operator, self.pace, work).await;
-            let out = result.flatten()?;
+            let out = self.apply_in_slices(CompactedInput::new(batches, next_offset, missed_watermark)).await?;
             self.deliveries.has_deferred = true;
             deferred_bytes += out.iter().map(leat_pipeline::operator::emission_bytes).sum::<usize>();
             deferred.extend(out);
@@ -66,10 +60,26 @@ impl ActiveTask<'_> {
                 self.save_snapshot(std::mem::take(&mut deferred)).await?;
                 (deferred_bytes, self.deliveries.has_deferred) = (0, false);
             }
-            tokio::task::yield_now().await;
         }
         self.track_unflushed();
         Ok(())
+    }
+
+    async fn apply_in_slices(&mut self, mut input: CompactedInput) -> Result<Vec<Emission>, TaskExit> {
+        let mut is_applied = false;
+        while !is_applied {
+            let work = move |operator: &mut Operator| {
+                let slice = Slice::start();
+                loop {
+                    match operator.apply_compacted(&mut input) {
+                        Ok(false) if !slice.is_over() => {}
+                        result => return result.map(|is_applied| (is_applied, input)),
+                    }
+                }
+            };
+            (is_applied, input) = self.task.work(&mut self.operator, self.pace, work).await.flatten()?;
+        }
+        Ok(input.deferred)
     }
 
     /// The watermark that the log had reached before the pipeline started, if the stage is still

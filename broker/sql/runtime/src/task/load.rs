@@ -44,7 +44,7 @@ impl Task {
             let pace = if log::fits_one_read(&self.partition) { Pace::CaughtUp } else { Pace::Behind };
             self.activate(self.restore(Pace::Recovering).await?.ok_or(TaskExit::LeadershipLost)?, pace)
         } else {
-            let mut active = self.activate(self.initial_merge_state()?, Pace::Recovering);
+            let mut active = self.activate(self.initial_merge_state().await?, Pace::Recovering);
             // This state has the current number of source partitions, which a replay must not change.
             if !self.is_graph() && self.server.image().level() >= leat_metadata::INTEGRITY_LEVEL {
                 active.save_snapshot(Vec::new()).await?;
@@ -69,7 +69,8 @@ impl Task {
             self.read_log(self.load_pace(pace), move || log::find_recovery_point(&partition, id.pipeline, id.stage));
         let recovery_point = recovery_point.await?;
         if let Some((index, last_part)) = recovery_point.snapshot {
-            return self.restore_snapshot(pace, index, last_part).await.map(Some);
+            let state = StateReader::new(self.role.pipeline.backend.clone());
+            return self.restore_snapshot(pace, index, last_part, state).await.map(Some);
         }
         let Some((index, start)) = recovery_point.start else { return Ok(None) };
         let reader = self.partition.reader().ok_or(TaskExit::LeadershipLost)?;
@@ -77,23 +78,24 @@ impl Task {
             true => index,
             false => self.read_log(self.load_pace(pace), move || log::entry_index_of(&reader, start.offset)).await?,
         };
-        let (operator, _) = self.initial_state(next_index, start.offset, start.wall_ms)?;
+        let (operator, _) = self.initial_state(next_index, start.offset, start.wall_ms).await?;
         Ok(Some(operator.with_initial_watermark(start.watermark)?))
     }
 
     /// Restores the snapshot that ends with `last_part` at `index`, a few parts at a time.
-    async fn restore_snapshot(
+    pub(super) async fn restore_snapshot(
         &self,
         pace: Pace,
         index: u64,
         last_part: SnapshotPart,
+        mut state: StateReader,
     ) -> Result<RestoredOperator, TaskExit> {
         let open = || self.partition.reader().ok_or(TaskExit::LeadershipLost);
         let (reader, position) = (open()?, last_part.position());
         let step_bytes = last_part.state.len() + PARTS_PER_STEP.min(last_part.part_index as usize) * PART_BYTES;
         let find = move || SnapshotParts::find(&reader, index, last_part.clone());
         let locations = Arc::new(self.read_log(self.load_pace(pace), find).await?);
-        let (mut state, mut skipped) = (StateReader::new(self.role.pipeline.backend.clone()), 0);
+        let mut skipped = 0;
         while !state.is_complete() {
             let _memory = self.reserve(step_bytes as u64).await?;
             let (reader, locations) = (open()?, locations.clone());
@@ -128,9 +130,15 @@ impl Task {
         self.run_at_pace(self.load_pace(pace), work).await.map_err(TaskExit::stopped)?
     }
 
-    fn initial_state(&self, next_index: u64, next_offset: i64, wall_ms: i64) -> Result<RestoredOperator, TaskExit> {
-        let operator =
-            Operator::new(self.role.clone(), 0, wall_ms, next_index, next_offset).map_err(TaskExit::stopped)?;
+    async fn initial_state(
+        &self,
+        next_index: u64,
+        next_offset: i64,
+        wall_ms: i64,
+    ) -> Result<RestoredOperator, TaskExit> {
+        let role = self.role.clone();
+        let create = move || Operator::new(role, 0, wall_ms, next_index, next_offset).map_err(TaskExit::stopped);
+        let operator = self.load_step(Pace::Recovering, create).await?;
         Ok(self.with_spill_store((operator.ok_or(TaskExit::LeadershipLost)?, Vec::new())))
     }
 
@@ -141,9 +149,9 @@ impl Task {
     }
 
     /// The initial state of a merge stage that starts at the beginning of its topic.
-    pub(super) fn initial_merge_state(&self) -> Result<RestoredOperator, TaskExit> {
+    pub(super) async fn initial_merge_state(&self) -> Result<RestoredOperator, TaskExit> {
         match self.partition.log_start() {
-            0 => self.initial_state(1, 0, self.role.pipeline.created_ms),
+            0 => self.initial_state(1, 0, self.role.pipeline.created_ms).await,
             _ => Err(TaskExit::Stopped("its state is lost: recreate the pipeline".to_owned())),
         }
     }

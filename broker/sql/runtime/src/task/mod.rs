@@ -36,7 +36,7 @@ use futures_util::FutureExt;
 use leat_pipeline::RestoreError;
 use leat_pipeline::stage::Target;
 use leat_replica::ProposalOutcome;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;
 
 use self::delivered::Deliveries;
@@ -229,7 +229,10 @@ impl Task {
                 return self.status_board.remove(self.id());
             }
             let leader_epoch = self.partition.leader_epoch();
-            let Err(exit) = self.lead(standby, leader_epoch).await;
+            let exit = tokio::select! {
+                Err(exit) = self.lead(standby, leader_epoch) => exit,
+                () = self.wait_until_deposed(leader_epoch) => TaskExit::LeadershipLost,
+            };
             let (pipeline, partition) = (&self.role.pipeline.name, self.partition.dir_name());
             match exit {
                 TaskExit::GenerationSwitched | TaskExit::Replay => {}
@@ -273,6 +276,15 @@ impl Task {
         let was_standby = standby.is_some();
         let mut active = self.load(standby, leader_epoch).await?;
         Err(active.run_while_targets_agree(leader_epoch, was_standby).await)
+    }
+
+    /// Ends a former leader's task whatever it waits for, such as a target that is down.
+    async fn wait_until_deposed(&self, leader_epoch: i32) {
+        let changed = Arc::new(Notify::new());
+        let _watch = self.partition.watch(&changed);
+        while !self.has_lost_leadership(leader_epoch) {
+            changed.notified().await;
+        }
     }
 
     fn report_stop(&self, reason: String) {

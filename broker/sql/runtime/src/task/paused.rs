@@ -1,24 +1,26 @@
 //! The leader of a paused stage. It loads no state, because that state may be why it is paused.
 
 use std::convert::Infallible;
-use std::time::Duration;
 
-use leat_pipeline::operator::Stage;
+use leat_pipeline::operator::{Stage, StateReader};
 
 use super::{Pace, Task, TaskExit};
 use crate::log;
 use crate::start_offsets::PartitionOrigin;
 use crate::status::StageStatus;
 
-/// How often to check that this node is still the leader.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The counts of a linear stage can only be loaded with all of its state.
+const LINEAR_PARTS_MAX: u32 = 8;
 
 impl Task {
-    /// Reports where the stage has stopped, for as long as this node leads.
+    /// Reports where the stage has stopped, and never continues.
     pub(super) async fn lead_paused(&self, leader_epoch: i32) -> Result<Infallible, TaskExit> {
         let (id, restart_offset) = (self.id(), self.restart_offset(leader_epoch).await?);
         let last = self.status_board.stages_of(id.pipeline).into_iter().find(|(other, _)| *other == id);
-        let last = last.map(|(_, status)| status).unwrap_or_default();
+        let last = match last {
+            Some((_, status)) => status,
+            None => self.saved_status().await.unwrap_or_default(),
+        };
         let stop_reason = self.denial.as_deref().map(str::to_owned);
         if let Some(reason) = &stop_reason {
             tracing::warn!(pipeline = self.role.pipeline.name, %reason, "a pipeline has stopped");
@@ -27,10 +29,30 @@ impl Task {
         let status =
             StageStatus { next_offset, state_bytes: 0, spilled_bytes: 0, is_behind: false, stop_reason, ..last };
         self.status_board.set(id, status);
-        while !self.has_lost_leadership(leader_epoch) {
-            tokio::time::sleep(POLL_INTERVAL).await;
+        std::future::pending().await
+    }
+
+    /// The counts in the latest snapshot. Nothing is read of a pipeline that a broker has paused.
+    async fn saved_status(&self) -> Option<StageStatus> {
+        let (partition, id, pipeline) = (self.partition.clone(), self.id(), &self.role.pipeline);
+        if self.quarantine.reason(id.pipeline).is_some()
+            || self.server.image().statement(&pipeline.name)?.pause_reason.is_some()
+        {
+            return None;
         }
-        Err(TaskExit::LeadershipLost)
+        let find = move || log::find_recovery_point(&partition, id.pipeline, id.stage);
+        let snapshot = self.read_log(Pace::Recovering, find).await.ok()?.snapshot;
+        let (index, last_part) = snapshot.filter(|(_, part)| self.is_graph() || part.part_count <= LINEAR_PARTS_MAX)?;
+        let state = StateReader::new(pipeline.backend.clone()).without_store();
+        let (operator, _) = self.restore_snapshot(Pace::Recovering, index, last_part, state).await.ok()?;
+        Some(StageStatus {
+            watermark: operator.watermark(),
+            counts: operator.source_counts(),
+            merge_counts: operator.merge_counts(),
+            open_windows: operator.open_windows(),
+            node_counts: operator.node_counts(),
+            ..StageStatus::default()
+        })
     }
 
     /// The offset at which the stage will resume. If it has not started, this fixes its start.

@@ -27,6 +27,8 @@ const IN_FLIGHT_BYTES: u64 = (PARTS_IN_FLIGHT_MAX * PART_BYTES) as u64;
 /// A padding record follows each run of this many parts, so that the segment can end there.
 const PARTS_PER_PADDING: u32 = 64;
 
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Standbys apply an entry only after their leader has reported it, and need it until then.
 const TRIM_DELAY: Duration = Duration::from_secs(3);
 
@@ -50,6 +52,11 @@ impl Exports {
             join(&mut earlier).await?;
             export.await
         });
+    }
+
+    /// How long an idle task may wait before it checks its exports.
+    pub(super) fn check_delay(&self) -> Option<Duration> {
+        (!self.latest.is_empty()).then_some(CHECK_INTERVAL)
     }
 
     /// Fails if an export has failed.

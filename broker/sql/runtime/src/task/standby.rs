@@ -319,7 +319,7 @@ impl Task {
         let role = &self.role;
         let state = match self.restore(Pace::Behind).await? {
             Some(state) => state,
-            None if role.stage == Stage::Merge && role.pipeline.savepoint == 0 => self.initial_merge_state()?,
+            None if role.stage == Stage::Merge && role.pipeline.savepoint == 0 => self.initial_merge_state().await?,
             None => return Ok(None),
         };
         // Compacted records differ between replicas, so a standby needs a snapshot that includes

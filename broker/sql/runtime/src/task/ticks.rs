@@ -55,6 +55,7 @@ impl ActiveTask<'_> {
             self.writers_check_delay(),
             self.alignment_delay(),
             self.maintenance_delay(),
+            self.exports.check_delay(),
             self.stall_reason.as_ref().map(|_| STALL_POLL_INTERVAL),
         ];
         let wait = delays.into_iter().flatten().min().unwrap_or(Duration::from_secs(60));
