@@ -26,7 +26,7 @@ pub(crate) struct DiskLow(i32);
 
 impl DiskLow {
     pub(crate) fn stall_reason(self) -> String {
-        format!("{self}: it resumes when space is free")
+        format!("{self}: it resumes when space is free; add some, or delete topics or pipelines")
     }
 }
 

@@ -8,6 +8,7 @@
 
 mod pool;
 mod process;
+mod queue;
 mod reservation;
 #[cfg(test)]
 mod tests;
@@ -43,6 +44,8 @@ pub struct Account {
     disk_bytes: AtomicU64,
     cancellation: OnceLock<Cancellation>,
     cancelled: Notify,
+    /// The requests beyond its share of the pool.
+    queue: Arc<queue::WaitQueue>,
 }
 
 impl Account {
@@ -56,6 +59,7 @@ impl Account {
             disk_bytes: AtomicU64::new(0),
             cancellation: OnceLock::new(),
             cancelled: Notify::new(),
+            queue: Arc::default(),
         }
     }
 

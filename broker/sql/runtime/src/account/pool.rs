@@ -1,35 +1,25 @@
 //! The memory of all statements on this broker.
 //!
-//! Work that does not fit waits in order of arrival. Waiting alone could deadlock, because those
-//! who wait hold memory too. So one request at a time may exceed the limit, and state spills to make
-//! up for it. If the process still nears its limit, the largest accounts are cancelled.
+//! Work that does not fit waits, and state spills to make up for work that exceeds the limit. If the
+//! process still nears its own limit, the largest accounts are cancelled.
 
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
 
 use leat_state::Backend;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
 use super::Account;
 use super::process::{self, Monitor, Pressure};
+use super::queue::WaitQueue;
 
 /// Budgets shrink no further than for this much memory.
 const MEMORY_BYTES_MIN: u64 = 128 << 20;
 
-/// How long the work that exceeds the limit keeps the next from doing so. It may be waiting for a
-/// client or a partition.
-const OVERDRAFT_TIMEOUT: Duration = Duration::from_millis(500);
-
 /// Cancelling a smaller account would not help the process.
 const VICTIM_BYTES_MIN: u64 = 1 << 20;
-
-/// The permission to exceed the limit, identified by when it expires.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Overdraft(Instant);
 
 /// The budget for buffers and state, and the accounts that share it.
 #[derive(Debug)]
@@ -41,10 +31,7 @@ pub struct MemoryPool {
     state_bytes: AtomicU64,
     reserved_bytes: AtomicU64,
     accounts: Mutex<Vec<Weak<Account>>>,
-    /// Held by the first request that waits. The lock is fair.
-    queue: tokio::sync::Mutex<()>,
-    released: Notify,
-    overdraft: Mutex<Option<Overdraft>>,
+    pub(super) queue: Arc<WaitQueue>,
     monitor: Mutex<Monitor>,
     is_under_pressure: AtomicBool,
 }
@@ -59,9 +46,7 @@ impl MemoryPool {
             state_bytes: AtomicU64::new(state_bytes),
             reserved_bytes: AtomicU64::new(0),
             accounts: Mutex::default(),
-            queue: tokio::sync::Mutex::default(),
-            released: Notify::new(),
-            overdraft: Mutex::default(),
+            queue: Arc::default(),
             monitor: Mutex::new(Monitor::new(memory_bytes)),
             is_under_pressure: AtomicBool::new(false),
         })
@@ -135,44 +120,10 @@ impl MemoryPool {
         process::anonymous_bytes().unwrap_or(0).saturating_add(bytes) <= self.memory_bytes / 10 * 9
     }
 
-    pub(super) fn admits_at_once(&self, bytes: u64) -> bool {
-        bytes <= self.free_bytes() && self.queue.try_lock().is_ok()
-    }
-
-    /// Calls `grant` once it is the turn of a request, and before that of the next.
-    pub(super) async fn admit<T>(&self, bytes: u64, grant: impl FnOnce(Option<Overdraft>) -> T) -> T {
-        let _first = self.queue.lock().await;
-        loop {
-            self.check_process();
-            if bytes <= self.free_bytes() {
-                return grant(None);
-            }
-            // A large overdraft lasts longer, so that their sum grows at a bounded rate.
-            match self.start_overdraft(OVERDRAFT_TIMEOUT * (1 + (bytes * 16 / self.limit_bytes()) as u32)) {
-                Ok(overdraft) => return grant(Some(overdraft)),
-                Err(expiry) => _ = tokio::time::timeout_at(expiry.into(), self.released.notified()).await,
-            }
-        }
-    }
-
-    /// Fails with the time at which the current overdraft expires.
-    fn start_overdraft(&self, timeout: Duration) -> Result<Overdraft, Instant> {
-        let (mut current, now) = (self.overdraft.lock(), Instant::now());
-        match *current {
-            Some(Overdraft(expiry)) if expiry > now => Err(expiry),
-            _ => Ok(*current.insert(Overdraft(now + timeout))),
-        }
-    }
-
-    pub(super) fn end_overdraft(&self, overdraft: Overdraft) {
-        self.overdraft.lock().take_if(|current| *current == overdraft);
-        self.released.notify_one();
-    }
-
     pub(super) fn resize(&self, previous_bytes: u64, bytes: u64) {
         self.reserved_bytes.fetch_add(bytes.wrapping_sub(previous_bytes), Relaxed);
         if bytes < previous_bytes {
-            self.released.notify_one();
+            self.queue.notify();
         }
     }
 
@@ -208,12 +159,17 @@ impl MemoryPool {
         let Pressure::Critical { used_bytes } = pressure else { return };
         let mut accounts: Vec<_> =
             self.accounts.lock().iter().filter_map(Weak::upgrade).map(|it| (it.memory_bytes(), it)).collect();
+        // If the log has taken the memory, stopping statements helps so little that it comes last.
+        let sql_bytes: u64 = accounts.iter().map(|(bytes, _)| bytes).sum();
+        if sql_bytes < self.memory_bytes / 16 && used_bytes < self.memory_bytes / 10 * 9 {
+            return;
+        }
         // The memory of cancelled accounts counts first, since it is about to be freed.
         accounts.sort_by_cached_key(|(bytes, account)| (account.check().is_ok(), Reverse(*bytes)));
         let mut freed_bytes = 0;
         for (bytes, account) in accounts.into_iter().filter(|(bytes, _)| *bytes >= VICTIM_BYTES_MIN) {
             account.cancel(format!(
-                "the broker was running out of memory ({} of {} MiB), and this statement used the most ({} MiB): \
+                "the broker was running out of memory ({} of {} MiB), and of all statements this one used the most ({} MiB): \
                  raise leat.memory.bytes, or run fewer or smaller statements",
                 used_bytes >> 20,
                 self.memory_bytes >> 20,

@@ -3,9 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
-use super::pool::Overdraft;
+use super::queue::Overdraft;
 use super::{Account, Cancellation};
+
+/// How long a small overdraft keeps the next request waiting.
+const OVERDRAFT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A part of an account's memory.
 #[derive(Debug)]
@@ -33,7 +37,14 @@ impl Account {
     /// Reserves memory if that needs no wait. An account that uses little never waits for others.
     pub fn try_reserve(self: &Arc<Self>, bytes: u64) -> Option<Reservation> {
         let is_guaranteed = bytes == 0 || self.reserved_bytes.load(Relaxed) + bytes <= self.pool.guaranteed_bytes();
-        (is_guaranteed || self.pool.admits_at_once(bytes)).then(|| self.charge(bytes))
+        let fits = || !self.has_full_share() && bytes <= self.pool.free_bytes() && self.pool.queue.is_empty();
+        (is_guaranteed || fits()).then(|| self.charge(bytes))
+    }
+
+    /// With half of the pool, an account waits only for itself. If it is slow or blocked, it then
+    /// does not hold up the others.
+    fn has_full_share(&self) -> bool {
+        self.reserved_bytes.load(Relaxed) >= self.pool.limit_bytes() / 2
     }
 
     /// Waits for the memory of a unit of work. The caller may hold other reservations: the wait
@@ -54,8 +65,12 @@ impl Account {
             reservation.overdraft = overdraft;
             reservation
         };
+        let queue = if self.has_full_share() { &self.queue } else { &self.pool.queue };
+        let fits = || !self.has_full_share() && bytes <= self.pool.free_bytes();
+        // A large overdraft lasts longer, so that their sum grows at a bounded rate.
+        let timeout = OVERDRAFT_TIMEOUT * (1 + (bytes * 16 / self.pool.limit_bytes()) as u32);
         tokio::select! {
-            reservation = self.pool.admit(bytes, grant) => Ok(reservation),
+            reservation = queue.admit(fits, timeout, grant) => Ok(reservation),
             cancellation = self.cancelled() => Err(cancellation),
         }
     }
@@ -76,6 +91,9 @@ impl Reservation {
         let previous = self.bytes;
         replace(&self.account.reserved_bytes, &mut self.bytes, bytes);
         self.account.pool.resize(previous, bytes);
+        if bytes < previous {
+            self.account.queue.notify();
+        }
     }
 
     /// Records the size of state, which spills instead of making work wait.
@@ -89,9 +107,7 @@ impl Drop for Reservation {
     fn drop(&mut self) {
         self.set(0);
         self.set_state(0, 0);
-        if let Some(overdraft) = self.overdraft.take() {
-            self.account.pool.end_overdraft(overdraft);
-        }
+        drop(self.overdraft.take());
     }
 }
 

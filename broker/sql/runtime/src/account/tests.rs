@@ -24,6 +24,7 @@ async fn a_full_pool_runs_large_work_one_at_a_time_and_small_work_at_once() {
     let mut second = pin!(large.reserve(GIB));
     assert!(second.as_mut().now_or_never().is_none());
     assert!(small.try_reserve(1 << 20).is_some());
+    assert!(small.reserve(2 * GIB).now_or_never().is_some(), "the large account has a queue of its own");
     drop(first);
     drop((second.now_or_never().unwrap().unwrap(), resident));
     assert_eq!((pool.reserved_bytes(), large.memory_bytes()), (0, 0));

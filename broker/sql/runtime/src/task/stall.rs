@@ -59,9 +59,13 @@ impl ActiveTask<'_> {
             return Some(low.stall_reason());
         }
         let linear_bytes_max = self.task.worker.account.pool().request_bytes_max();
-        if !is_graph && let Some(bytes) = self.excess_in_pipeline(linear_bytes_max) {
+        if !is_graph && self.account.budget.may_exceed(linear_bytes_max, || 0) {
+            self.account.measure(&self.operator);
+        }
+        let bytes = self.account.bytes();
+        if !is_graph && bytes > linear_bytes_max {
             return Some(format!(
-                "its state takes {bytes} bytes on this broker, and a linear pipeline can use a quarter of \
+                "the state of one partition takes {bytes} bytes, and a linear stage can use a quarter of \
                  leat.memory.bytes: raise that, and run UPGRADE, after which only the disk limits the state"
             ));
         }
