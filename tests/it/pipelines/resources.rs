@@ -101,6 +101,22 @@ async fn a_list_that_outgrows_the_memory_fails_its_query() {
     assert_within_memory(&cluster);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_linear_stage_stops_before_its_snapshot_exhausts_the_memory() {
+    if skip_unless_leat("a_linear_stage_stops_before_its_snapshot_exhausts_the_memory") {
+        return;
+    }
+    let (cluster, mut sql) = small_broker(0..1).await;
+    let create = "SET 'rules'='2'; CREATE TABLE latest AS SELECT k, LATEST_BY_OFFSET(REPEAT(v, 10000)) AS v FROM s
+                  WINDOW TUMBLING (SIZE 1 DAY, GRACE PERIOD 1 DAY) GROUP BY k EMIT FINAL;";
+    sql.execute(create).await.expect("a pipeline");
+    for first in (0..3_000).step_by(50) {
+        sql.execute(&insert(first..first + 50)).await.expect("records");
+    }
+    wait_for_reason(&mut sql, "latest", "UPGRADE").await;
+    assert_within_memory(&cluster);
+}
+
 /// The disk that fills up is that of a broker which does not run the stage.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs permission to mount"]

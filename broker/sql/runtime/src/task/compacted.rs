@@ -28,6 +28,7 @@ impl ActiveTask<'_> {
         self.provide_compacted_schemas(end_offset, leader_epoch).await?;
         let mut missed_watermark = self.find_missed_watermark().await?;
         let (mut deferred, mut deferred_bytes) = (Vec::new(), 0);
+        let mut deferred_memory = self.task.worker.account.reservation();
         let bytes_max = self.task.server.config().memory_budget(DEFERRED_BYTES_MAX);
         while self.operator.next_offset() < end_offset || missed_watermark.is_some() {
             if self.has_lost_leadership(leader_epoch) {
@@ -38,7 +39,7 @@ impl ActiveTask<'_> {
                 tokio::time::sleep(IDLE_CHECK_INTERVAL).await;
                 continue;
             }
-            let _memory = self.task.reserve(DEFERRED_BYTES_MAX).await?;
+            let memory = self.task.reserve(DEFERRED_BYTES_MAX / 2).await?;
             let (reader, offset) = (reader.clone(), self.operator.next_offset());
             let read = self
                 .task
@@ -56,6 +57,8 @@ impl ActiveTask<'_> {
             self.deliveries.has_deferred = true;
             deferred_bytes += out.iter().map(leat_pipeline::operator::emission_bytes).sum::<usize>();
             deferred.extend(out);
+            drop(memory);
+            deferred_memory.set(deferred_bytes as u64);
             if next_offset >= end_offset || deferred_bytes as u64 >= bytes_max {
                 self.save_snapshot(std::mem::take(&mut deferred)).await?;
                 (deferred_bytes, self.deliveries.has_deferred) = (0, false);
