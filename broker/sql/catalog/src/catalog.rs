@@ -106,7 +106,7 @@ impl Catalog {
     /// The catalog of other statements. Those before the first difference are not compiled again,
     /// so that a script of many statements takes linear time.
     pub fn with_statements(&self, mut statements: Vec<Arc<Statement>>) -> Catalog {
-        statements.sort_by_key(|statement| statement.number);
+        statements.sort_by_key(|statement| statement.compile_order);
         let (mut catalog, mut is_prefix) = (Catalog::default(), true);
         for (index, statement) in statements.into_iter().enumerate() {
             let is_same = |old: &&CatalogEntry| !old.is_deferred && stored::has_same_source(&old.statement, &statement);
@@ -238,8 +238,13 @@ impl Catalog {
 
     /// Finds a statement by its number, hidden or not.
     pub fn by_number(&self, number: u64) -> Option<&CatalogEntry> {
-        let index = self.entries.binary_search_by_key(&number, |entry| entry.statement.number).ok()?;
-        self.entries.get(index)
+        // A migrated pipeline has the position of its predecessor.
+        let index = self.entries.binary_search_by_key(&number, |entry| entry.statement.compile_order).ok();
+        index
+            .map(|index| &self.entries[index])
+            .into_iter()
+            .chain(&self.entries)
+            .find(|it| it.statement.number == number)
     }
 
     /// The plan of a pipeline, which may already have been dropped.

@@ -28,7 +28,7 @@ pub use self::error::CatalogError;
 pub use self::lineage::{Lineage, cycles};
 pub use self::stages::StageTasks;
 pub use self::statement::{Denial, authorize_change, authorize_statement, protect_internal_topics};
-pub use self::stored::{GRAPH_RULES_VERSION, TYPE_PREFIX, recompile, rules_version, types_of};
+pub use self::stored::{GRAPH_RULES_VERSION, TYPE_PREFIX, migration, recompile, rules_version, types_of};
 use leat_authorizer::{authorize, can_alter_acls};
 
 /// A client, with the broker configuration and the metadata image against which it is authorized.

@@ -3,6 +3,7 @@
 
 use leat_config::Overrides;
 use leat_metadata::{Statement, StatementText};
+use leat_pipeline::graph::plan::Migration;
 use leat_pipeline::plan::PhysicalPlan;
 use leat_planner::compile::{self, Action, Definition, JOINED_SUFFIX, RULES_SETTING, Session};
 use leat_planner::{optimize, sql};
@@ -87,6 +88,12 @@ pub(crate) fn plan_of(
         Some(PhysicalPlan::Graph(_)) => Err(CatalogError::StoredPlan("it is missing".to_owned())),
         None => Err(CatalogError::NotAPipeline),
     }
+}
+
+/// How `plan` continues with the state of a savepoint's pipeline; `None` if that was linear.
+pub fn migration(saved: &Statement, plan: &PhysicalPlan) -> Result<Option<Migration>, optimize::Error> {
+    let graph = plan.graph().filter(|_| !saved.plan.is_empty());
+    graph.map(|graph| optimize::migration(&optimize::decode(&saved.plan)?, graph)).transpose()
 }
 
 /// Whether two statements with the same predecessors compile alike.

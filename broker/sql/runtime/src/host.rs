@@ -47,6 +47,8 @@ pub struct Pipelines {
     pub scheduler: Arc<Scheduler>,
     /// The registered schemas that this node has.
     pub schemas: Schemas,
+    /// Each statement that migrates a pipeline holds this for reading.
+    pub migrations: tokio::sync::RwLock<()>,
     holds: Arc<RetentionHolds>,
     /// The catalog that was compiled last, and the image that it came from.
     catalog: Mutex<Option<(Arc<Image>, Arc<Catalog>)>>,
@@ -65,6 +67,7 @@ impl Pipelines {
         let backend = Backend::new(Box::new(files), state_bytes);
         Arc::new(Pipelines {
             catalog: Mutex::default(),
+            migrations: tokio::sync::RwLock::default(),
             holds,
             scheduler: Scheduler::new(std::thread::available_parallelism().map_or(1, usize::from)),
             schemas: super::registry::schemas_of(&server),

@@ -36,6 +36,12 @@ impl PipelineState {
         if let Some(reason) = reports.stages_of(statement.number).iter().find_map(|it| it.status.stop_reason.clone()) {
             return PipelineState::Stopped(reason);
         }
+        let restored = image.savepoint_by_number(statement.savepoint).filter(|it| it.coordinator.is_some());
+        if restored.is_some_and(|it| !it.pending_restores.is_empty())
+            || image.stop_savepoint(statement.number).is_some()
+        {
+            return PipelineState::Stalled("its state is being migrated".to_owned());
+        }
         if let Some(reason) = reports.stalls.get(&statement.number) {
             return PipelineState::Stalled(reason.clone());
         }

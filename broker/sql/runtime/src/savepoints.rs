@@ -27,7 +27,7 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The partition of the savepoint's topic that stores a stage's state.
-fn group(server: &Server, savepoint: &Savepoint, stage: StagePartition) -> Result<GroupId, Error> {
+pub(super) fn group(server: &Server, savepoint: &Savepoint, stage: StagePartition) -> Result<GroupId, Error> {
     let image = server.image();
     let topic = image.topic_by_id(savepoint.state_topic).ok_or(Error::SavepointTopicDeleted)?;
     Ok(GroupId { topic_id: topic.id, partition: stage.1.rem_euclid(topic.partition_count().max(1)) })

@@ -126,3 +126,16 @@ impl<'a> ChunkReader<'a> {
         Some((group, take_bytes(input)?))
     }
 }
+
+/// Passes the group, key and value of each entry in a chunk of an export to `visitor`.
+pub fn visit_chunk<E: From<Error>>(
+    mut chunk: &[u8],
+    mut visitor: impl FnMut(Group<'_>, &[u8], &[u8]) -> Result<(), E>,
+) -> Result<(), E> {
+    let mut reader = ChunkReader::take(&mut chunk)?;
+    while !reader.entries.is_empty() {
+        let (group, value) = reader.advance().ok_or(Error::Corrupt("a chunk of a snapshot is malformed"))?;
+        visitor(Group { table: group.table(), key: group.key }, &reader.key, value)?;
+    }
+    Ok(())
+}

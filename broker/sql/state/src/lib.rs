@@ -35,6 +35,7 @@ mod store;
 mod tests;
 
 pub use backend::Backend;
+pub use chunk::visit_chunk;
 pub use entries::Entries;
 pub use export::Export;
 pub use files::{RunFile, RunFiles};

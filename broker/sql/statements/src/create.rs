@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use leat_admin::Caller;
 use leat_config::topic::TopicConfig;
-use leat_metadata::ErrorKind;
 use leat_metadata::record::StatementStored;
+use leat_metadata::{ErrorKind, Kind};
 use leat_node::server::Server;
 use leat_pipeline::plan::PhysicalPlan;
 use leat_planner::compile::{Action, Definition, RULES_SETTING};
@@ -14,8 +14,11 @@ use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 
 use super::define::kind_name;
 use super::pipeline_topics::{self, TopicOptions};
-use super::stored::StoredStatement;
-use super::{Event, EventSender, Failure, ScriptError, control, drop, placement, progress, replace, savepoint};
+use super::stored::{StoredStatement, commit};
+use super::{
+    Event, EventSender, Failure, ScriptError, boxed, control, drop, migration, placement, progress, readers, replace,
+    restart, savepoint,
+};
 
 /// A compiled `CREATE ... AS SELECT`.
 pub(super) struct CreateAs {
@@ -53,6 +56,7 @@ pub(super) struct NewPipeline {
     pub(super) create_as: CreateAs,
     pub(super) record: StatementStored,
     join_record: Option<StatementStored>,
+    notices: Vec<String>,
 }
 
 impl NewPipeline {
@@ -64,14 +68,20 @@ impl NewPipeline {
         mut create_as: CreateAs,
     ) -> Result<NewPipeline, Failure> {
         let prefix = create_as.plan.output().topic.clone();
-        let record = check(server, catalog, stored, &create_as.definition.name, &mut create_as.plan, &prefix).await?;
+        let (record, notices) =
+            check(server, catalog, stored, &create_as.definition.name, &mut create_as.plan, &prefix).await?;
         let mut join_record = None;
         if let Some(plan) = &mut create_as.upstream_join {
             let name = plan.output().name.clone();
-            let record = check(server, catalog, stored, &name, plan, &prefix).await?;
+            let (record, _) = check(server, catalog, stored, &name, plan, &prefix).await?;
             join_record = Some(StatementStored { replaces: true, ..record });
         }
-        Ok(NewPipeline { record: StatementStored { replaces: create_as.replaces, ..record }, join_record, create_as })
+        Ok(NewPipeline {
+            record: StatementStored { replaces: create_as.replaces, ..record },
+            join_record,
+            create_as,
+            notices,
+        })
     }
 
     /// Creates the topics and stores the statement. Returns a notice if a table's topic has rows.
@@ -91,26 +101,64 @@ impl NewPipeline {
         Ok(notice)
     }
 
+    /// Gives the started pipeline the partitions that its statement names, or says why it has others.
+    async fn rescale(
+        &self,
+        pipelines: &Pipelines,
+        stored: &StoredStatement<'_>,
+        owns_output: bool,
+        notices: &mut Vec<String>,
+        out: &EventSender,
+    ) {
+        let (image, new, output) = (pipelines.server.image(), &self.create_as, self.create_as.plan.output());
+        let count = image.topic(&output.topic).map(|topic| topic.partition_count());
+        let Some(count) = count.filter(|count| output.partitions.is_some_and(|it| it != *count)) else { return };
+        let (catalog, kept) =
+            (pipelines.catalog(&image), format!("Topic {} keeps its {count} partitions", output.topic));
+        let Some(entry) = catalog.pipeline(&self.record.name).ok().filter(|_| owns_output) else {
+            return notices.push(format!("{kept}, because it existed before."));
+        };
+        if let added @ Some(_) = migration::added_partitions(pipelines, stored, Some(entry), new, notices) {
+            let migrated = boxed(migration::run(pipelines, out.caller(), stored, (entry, &new.plan), added)).await;
+            notices.extend(migrated.unwrap_or_else(|reason| Some(format!("{kept}: {reason}."))));
+        }
+    }
+
     /// Starts the pipeline for a client, instead of the pipeline of that name if it replaces one.
     pub(super) async fn start_or_restart(
         &self,
         pipelines: &Pipelines,
         catalog: &Catalog,
+        stored: &StoredStatement<'_>,
         out: &EventSender,
     ) -> Result<(), ScriptError> {
         let (server, CreateAs { plan, definition, replaces, .. }) = (&pipelines.server, &self.create_as);
         let (kind, name, topic) = (kind_name(definition), &definition.name, &plan.output().topic);
-        match catalog.visible().find(|entry| *replaces && entry.statement.name == *name) {
+        let (new, mut notices, mut is_cleared) = (&self.create_as, self.notices.clone(), false);
+        let old = catalog.visible().find(|entry| *replaces && entry.statement.name == *name);
+        match old {
             Some(old) if old.statement.topics.is_some() => {
+                is_cleared = restart::replaces_all_rows(pipelines, old, new).await?;
                 drop::run(pipelines, catalog, name, false, out).await?;
-                replace::clear_table(pipelines, old, plan).await?;
+                if is_cleared {
+                    progress::wait_until_ended(pipelines, old.statement.number).await;
+                    restart::clear_table(pipelines, topic).await?;
+                }
             }
-            Some(old) => replace::check_unused(pipelines, &old.statement)?,
+            Some(old) => readers::check_unused(pipelines, &old.statement)?,
             None => {}
         }
-        if let Some(notice) = self.start(server, out.caller()).await? {
-            out.send(Event::Notice(notice)).await?;
+        let has_same_output = old.and_then(|old| old.plan.as_ref()).is_some_and(|old| old.output().topic == *topic);
+        let starts_empty = has_same_output && self.record.savepoint == 0 && (is_cleared || !plan.output().is_table);
+        if starts_empty && let Some(added) = migration::added_partitions(pipelines, stored, None, new, &mut notices) {
+            commit(server, Kind::PartitionsAdded(added).into()).await?;
         }
+        let cleared = || format!("Topic {topic} already has rows of the replaced pipeline. They are deleted.");
+        notices.extend(self.start(server, out.caller()).await?.map(|kept| if is_cleared { cleared() } else { kept }));
+        if !starts_empty {
+            self.rescale(pipelines, stored, has_same_output, &mut notices, out).await;
+        }
+        out.send_notices(notices).await?;
         progress::wait_for_start_positions(pipelines, name, out).await?;
         warn_if_shorter_retention(server, self.create_as.source_topic(), topic, out).await?;
         out.send_notices(pipeline_topics::warnings(server, name)).await?;
@@ -157,7 +205,7 @@ pub(super) async fn run(
     }
     NewPipeline::check(&pipelines.server, catalog, stored, create_as)
         .await?
-        .start_or_restart(pipelines, catalog, out)
+        .start_or_restart(pipelines, catalog, stored, out)
         .await
 }
 
@@ -174,7 +222,8 @@ pub(super) async fn insert(
     let (source, output) = (plan.source().topic.clone(), plan.output().topic.clone());
     let mut names = (1..).map(|number| format!("INSERT_{into}_{number}"));
     let name = names.find(|name| server.image().statement(name).is_none()).unwrap_or_default();
-    let record = check(server, catalog, stored, &name, &mut plan, &output).await?;
+    let (record, notices) = check(server, catalog, stored, &name, &mut plan, &output).await?;
+    out.send_notices(notices).await?;
     let retention_ms = inherited_retention_ms(server, &source);
     let options = TopicOptions { replicas: None, retention_ms, side_output_prefix: &output };
     pipeline_topics::create_and_store(server, out.caller(), vec![(record, &plan)], options).await?;
@@ -185,7 +234,7 @@ pub(super) async fn insert(
     out.send(Event::Done(format!("Pipeline {name} is running and appends to {into}."))).await
 }
 
-/// Checks a new pipeline, and returns its record. A savepoint may fix its number of partitions.
+/// Checks a new pipeline, and returns its record and notices. A savepoint may set its partitions.
 async fn check(
     server: &Server,
     catalog: &Catalog,
@@ -193,12 +242,15 @@ async fn check(
     name: &str,
     plan: &mut PhysicalPlan,
     side_output_prefix: &str,
-) -> Result<StatementStored, Failure> {
-    let start_savepoint = savepoint::resolve_start(server, catalog, plan)?;
+) -> Result<(StatementStored, Vec<String>), Failure> {
+    let mut notices = Vec::new();
+    let start_savepoint = savepoint::resolve_start(server, catalog, plan, &mut notices)?;
     check_acyclic(catalog, stored, plan)?;
     pipeline_topics::check(server, plan, side_output_prefix).await?;
     let settings = &super::start::record(server, catalog, plan, stored.settings).await?;
-    StoredStatement { start_savepoint, settings, ..stored.clone() }.pipeline_record(name, plan)
+    StoredStatement { start_savepoint, settings, ..stored.clone() }
+        .pipeline_record(name, plan)
+        .map(|record| (record, notices))
 }
 
 /// Rejects a graph that reads its own output, unless rules version 2 accepts its statement, as it

@@ -10,9 +10,10 @@ use leat_sql_runtime::Pipelines;
 use leat_values::value::Type;
 
 use super::authorization::SqlAuthorizer;
+use super::readers::{self, Readers};
 use super::stored::{StoredStatement, commit, store};
 use super::topics::{self, new_topic};
-use super::{Event, EventSender, Failure, ScriptError, progress, replace, settings, views};
+use super::{Event, EventSender, Failure, ScriptError, progress, settings, views};
 
 /// Defines a stream or a table over a topic.
 pub(super) async fn create_source(
@@ -23,7 +24,7 @@ pub(super) async fn create_source(
     out: &EventSender,
 ) -> Result<(), ScriptError> {
     let (server, kind, name) = (&pipelines.server, kind_name(definition), &definition.name);
-    let record = definition_record(pipelines, stored, name, replaces)?;
+    let (record, readers) = check_definition(pipelines, stored, name, replaces).await?;
     if server.image().topic(&definition.topic).is_none() {
         let auto_create = server.config().auto_create_topics_enable;
         let Some(partitions) = definition.partitions.or(auto_create.then_some(-1)) else {
@@ -41,7 +42,7 @@ pub(super) async fn create_source(
         topics::create(server, out.caller(), &request).await?;
         out.send(Event::Notice(format!("Topic {} is created.", definition.topic))).await?;
     }
-    store(server, vec![record]).await?;
+    readers.replace_with(pipelines, vec![record], Vec::new(), out).await?;
     out.send(Event::Done(format!("{kind} {name} reads topic {}.", definition.topic))).await
 }
 
@@ -56,7 +57,8 @@ pub(super) async fn create_view(
     out: &EventSender,
 ) -> Result<(), ScriptError> {
     let (server, name) = (&pipelines.server, &definition.name);
-    store(server, vec![definition_record(pipelines, stored, name, replaces)?]).await?;
+    let (record, readers) = check_definition(pipelines, stored, name, replaces).await?;
+    readers.replace_with(pipelines, vec![record], Vec::new(), out).await?;
     if authorizer.with_auth_context(|auth| leat_sql_catalog::is_view_exposed(auth, definition)) {
         let notice = format!(
             "Warning: users who may not read the sources of {name} may read topic {name}, which has the rows of the \
@@ -81,16 +83,24 @@ pub(super) async fn create_view(
     out.send(Event::Done(format!("View {name} is created."))).await
 }
 
-fn definition_record(
+async fn check_definition(
     pipelines: &Pipelines,
     stored: &StoredStatement<'_>,
     name: &str,
     replaces: bool,
-) -> Result<StatementStored, Failure> {
-    // A definition that others need keeps its statement number, so that it is still compiled before
-    // them.
-    let keeps_state = replaces && replace::check_definition_replaceable(pipelines, stored, name)?;
-    Ok(StatementStored { replaces, keeps_state, ..stored.record(name) })
+) -> Result<(StatementStored, Readers), Failure> {
+    let (image, record) = (pipelines.server.image(), StatementStored { replaces, ..stored.record(name) });
+    match image.statement(name).filter(|_| replaces) {
+        Some(old) if old.topics.is_some() => {
+            readers::check_unused(pipelines, old).map(|()| (record, Readers::default()))
+        }
+        // A definition that others need keeps its statement number, so that it is still compiled
+        // before them.
+        Some(old) if !pipelines.catalog(&image).dependents(old).is_empty() => {
+            Ok((StatementStored { keeps_state: true, ..record }, Readers::check(pipelines, old, stored).await?))
+        }
+        _ => Ok((record, Readers::default())),
+    }
 }
 
 /// Reports that a definition of that name already exists and is left unchanged.

@@ -59,6 +59,11 @@ fn create_rows(catalog: &Catalog, create_as: &CreateAs, settings: &Overrides) ->
     if let Some(old) = catalog.pipelines().find(|entry| entry.statement.name == create_as.definition.name) {
         let description = match replace::check_replaceable(catalog, old, create_as) {
             _ if create_as.has_start_position => "recreated, starting at the START FROM position".to_owned(),
+            Ok((replace::Continuation::Migration(notices), _)) => {
+                format!("continues with the existing state, after a migration. {}", notices.join(" "))
+                    .trim_end()
+                    .to_owned()
+            }
             Ok(_) => "continues with the existing state".to_owned(),
             Err(reason) => format!("needs START FROM: {reason}"),
         };

@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod accept_loss;
+mod alter;
 mod assert;
 mod authorization;
 mod control;
@@ -16,6 +17,7 @@ mod event_sender;
 mod explain;
 mod failure;
 mod infer;
+mod migration;
 mod pipeline_topics;
 mod placement;
 mod prepare;
@@ -25,8 +27,10 @@ mod pull;
 mod query;
 mod read_only;
 mod read_your_writes;
+mod readers;
 mod rejections;
 mod replace;
+mod restart;
 mod rules;
 mod running_queries;
 mod savepoint;
@@ -256,6 +260,9 @@ async fn execute_statements(
             }
             catalog = visible_catalog();
         }
+        let altered = alter::expand(&catalog, statement)?;
+        let (statement, cx) =
+            altered.as_ref().map_or((statement, cx), |(it, settings)| (it, infer::Context { settings, ..cx }));
         let PreparedStatement {
             mut compiled,
             settings: mut statement_settings,

@@ -4,7 +4,7 @@
 use leat_admin::Caller;
 use leat_metadata::record::{StatementStored, TopicRole};
 use leat_metadata::topics::{CREATED_PARTITIONS_MAX, NewTopic};
-use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Image, Kind, PipelineTopicIds, Record, Topic};
+use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Image, PipelineTopicIds, Topic};
 use leat_node::server::Server;
 use leat_pipeline::plan::PhysicalPlan;
 use leat_planner::compile::JOINED_SUFFIX;
@@ -128,10 +128,11 @@ pub(super) async fn create_and_store(
     let result = async {
         let mut records = Vec::new();
         for (record, plan) in pipelines {
-            let topics = creator.create_all(plan, options).await?;
-            let pause = cycles::initial_pause(&server.image(), &record.name, plan);
+            let added = record.added_partitions.as_ref().map_or(0, |added| added.partitions.len() as i32);
+            let topics = creator.create_all(plan, added, options).await?;
+            let pause = cycles::initial_pause(&server.image(), &record.name, plan).filter(|_| record.savepoint == 0);
             let record = StatementStored { pipeline: Some(topics.into()), ..record };
-            records.push(Record::from(Kind::StatementStored(Box::new(record))));
+            records.push(stored::with_limits(server, record)?);
             records.extend(pause);
         }
         stored::commit_all(server, records).await
@@ -156,6 +157,7 @@ impl TopicCreator<'_> {
     async fn create_all(
         &mut self,
         plan: &PhysicalPlan,
+        added_partitions: i32,
         options: TopicOptions<'_>,
     ) -> Result<PipelineTopicIds, Failure> {
         let (image, output) = (self.server.image(), plan.output());
@@ -192,7 +194,7 @@ impl TopicCreator<'_> {
         let mut topics =
             PipelineTopicIds { source: source.id, output: output_id, table, further_sources, ..Default::default() };
         if let Some(name) = &names.partials {
-            let request = topics::state_topic(name, plan.internal_partitions(partitions), replicas);
+            let request = topics::state_topic(name, plan.internal_partitions(partitions + added_partitions), replicas);
             topics.partials = Some(self.create(request).await?);
         }
         for (id, name) in [(&mut topics.late, names.late.as_ref()), (&mut topics.rejected, Some(&names.rejected))] {

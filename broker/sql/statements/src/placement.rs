@@ -18,7 +18,7 @@ use leat_sql_runtime::{records_from, tables};
 use leat_storage::GroupId;
 
 use super::create::CreateAs;
-use super::{Failure, replace};
+use super::{Failure, restart};
 
 /// The keys of misplaced rows are collected up to about this size, and then deleted.
 const PENDING_BYTES_MAX: usize = 16 << 20;
@@ -123,12 +123,12 @@ pub(super) async fn prepare_topic(server: &Arc<Server>, new: &CreateAs) -> Resul
 async fn delete(server: &Arc<Server>, group: GroupId, rows: BTreeMap<Bytes, i64>) -> Result<bool, Failure> {
     let tombstone = |(key, at): (Bytes, i64)| NewRecord { key: Some(key.to_vec()), value: None, timestamp: Some(at) };
     let tombstones: Vec<NewRecord> = rows.into_iter().map(tombstone).collect();
-    replace::write_tombstones(server, group, &tombstones).await?;
+    restart::write_tombstones(server, group, &tombstones).await?;
     Ok(!tombstones.is_empty())
 }
 
 /// A source of only the key columns of a table.
-fn key_source(table: &Definition, other: &Source) -> Source {
+pub(super) fn key_source(table: &Definition, other: &Source) -> Source {
     let keys = table.columns.iter().take_while(|column| matches!(column.origin, ColumnOrigin::Key(_)));
     let columns =
         keys.map(|it| Column { name: it.name.clone(), data_type: it.data_type.clone(), origin: it.origin.clone() });

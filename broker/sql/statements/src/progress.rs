@@ -77,6 +77,14 @@ pub(super) async fn wait_until_switched(pipelines: &Pipelines, names: &[String])
     true
 }
 
+/// Waits, for a limited time, until the tasks of a dropped pipeline have ended.
+pub(super) async fn wait_until_ended(pipelines: &Pipelines, number: u64) {
+    let deadline = Instant::now() + SWITCH_TIMEOUT;
+    while Instant::now() < deadline && !reports::collect(pipelines, Some(number)).await.0.is_empty() {
+        tokio::time::sleep(SWITCH_POLL_INTERVAL).await;
+    }
+}
+
 /// Waits until a new pipeline and its upstream join have committed their start positions, if those
 /// are the latest offsets. Below feature level 5, each task finds the end of its partition when it
 /// starts, and skips what was written until then. Sends a notice on a timeout.

@@ -40,6 +40,7 @@ fn only_reads(kind: &StatementKind) -> bool {
         | StatementKind::Pause(_)
         | StatementKind::Resume(_)
         | StatementKind::AcceptLoss(_)
+        | StatementKind::AddColumns { .. }
         | StatementKind::Upgrade(_)
         | StatementKind::Drop { .. }
         | StatementKind::DropSavepoint { .. }

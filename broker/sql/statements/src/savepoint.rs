@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use leat_admin::Caller;
 use leat_metadata::record::{SavepointDropped, SavepointStarted};
-use leat_metadata::{ErrorKind, Image, Kind, Record, Savepoint, StagePartition, Statement};
+use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Image, Kind, Record, Savepoint, StagePartition, Statement};
 use leat_pipeline::operator::{Control, SavepointBarrier, Stage};
 use leat_pipeline::plan::{PhysicalPlan, StartPosition};
 use leat_pipeline::stage::Barrier;
@@ -17,10 +17,10 @@ use serde_json::{Value as Json, json};
 use tokio::time::Instant;
 
 use super::progress::end_offsets;
-use super::replace::check_state_compatible;
+use super::replace::{Continuation, conflict, continuation};
 use super::stored::{commit, commit_all};
-use super::topics;
 use super::{Event, EventSender, Failure, ScriptError};
+use super::{settings, topics};
 use leat_node::clock::now_ms;
 use leat_node::server::Server;
 use leat_sql_runtime::{Catalog, inputs, punctuate};
@@ -87,9 +87,9 @@ pub(super) async fn take(
     // The join pipeline comes first: its barriers flow through both pipelines.
     let mut prepared = Vec::new();
     if let Some(join_statement) = image.statement(&join_name(pipeline)) {
-        prepared.push(prepare(server, out.caller(), &image, join_statement, join_name(name)).await?);
+        prepared.push(prepare(server, out.caller(), &image, join_statement, join_name(name), None).await?);
     }
-    prepared.push(prepare(server, out.caller(), &image, statement, name.to_owned()).await?);
+    prepared.push(prepare(server, out.caller(), &image, statement, name.to_owned(), None).await?);
     let (records, inputs): (Vec<Record>, Vec<BarrierInputs>) = prepared.into_iter().unzip();
     commit_all(server, records).await?;
     let prepared = send_barriers(server, name, &inputs[0]).await;
@@ -98,6 +98,22 @@ pub(super) async fn take(
         return Err(Failure::new(reason.kind(), format!("cannot take a savepoint of {pipeline}: {reason}")).into());
     }
     out.send(Event::Done(format!("Savepoint {name} of {pipeline} is taken."))).await
+}
+
+/// Takes a savepoint at which a pipeline stops until the savepoint is dropped, also after an error.
+pub(super) async fn stop(
+    server: &Arc<Server>,
+    caller: &Caller,
+    statement: &Statement,
+    name: &str,
+) -> Result<Arc<Savepoint>, Failure> {
+    let (record, inputs) =
+        prepare(server, caller, &server.image(), statement, name.to_owned(), Some(server.node_id)).await?;
+    commit(server, record).await?;
+    let version = |statement: &Statement| (statement.number, statement.previous_generations.len());
+    let savepoint = server.image().savepoint(name).filter(|it| version(&it.pipeline) == version(statement)).cloned();
+    let savepoint = savepoint.ok_or_else(|| conflict("it was replaced meanwhile"))?;
+    send_barriers(server, name, &inputs).await.map(|()| savepoint)
 }
 
 /// The name of a pipeline's upstream join pipeline, or of that join pipeline's savepoint.
@@ -122,7 +138,8 @@ async fn prepare(
     image: &Image,
     statement: &Statement,
     name: String,
-) -> Result<(Record, BarrierInputs), ScriptError> {
+    coordinator: Option<i32>,
+) -> Result<(Record, BarrierInputs), Failure> {
     let pipeline = &statement.name;
     let topics = statement
         .topics
@@ -152,7 +169,7 @@ async fn prepare(
         created_ms: now_ms(),
         state_topic: state_topic.as_bytes().to_vec(),
         part_count: to_u32(inputs.len()) + merge_partitions.unsigned_abs(),
-        coordinator: None,
+        coordinator,
     };
     Ok((Record::from(Kind::SavepointStarted(started)), inputs))
 }
@@ -232,7 +249,7 @@ async fn saved_records(server: &Server, savepoints: &[Arc<Savepoint>]) -> i64 {
 }
 
 /// Drops a savepoint and the topic that holds its state.
-async fn delete(server: &Arc<Server>, caller: &Caller, name: &str) -> Result<(), ScriptError> {
+pub(super) async fn delete(server: &Arc<Server>, caller: &Caller, name: &str) -> Result<(), Failure> {
     for savepoint in savepoints_named(&server.image(), name) {
         let dropped = SavepointDropped { name: savepoint.name.clone(), number: savepoint.number };
         commit(server, Record::from(Kind::SavepointDropped(dropped))).await?;
@@ -270,10 +287,12 @@ pub(super) fn resolve_start(
     server: &Server,
     catalog: &Catalog,
     plan: &mut PhysicalPlan,
+    notices: &mut Vec<String>,
 ) -> Result<Option<Arc<Savepoint>>, Failure> {
     let StartPosition::Savepoint(name) = &plan.source().start.clone() else { return Ok(None) };
     let image = server.image();
-    let savepoint = image.savepoint(name).filter(|savepoint| savepoint.is_complete());
+    let savepoint =
+        image.savepoint(name).filter(|savepoint| savepoint.is_complete() && savepoint.coordinator.is_none());
     let savepoint = savepoint.ok_or_else(|| {
         Failure::new(ErrorKind::NotFound, format!("there is no savepoint '{name}'; see SHOW SAVEPOINTS"))
     })?;
@@ -282,7 +301,13 @@ pub(super) fn resolve_start(
     let savepoint_plan = catalog
         .plan_of(&savepoint.pipeline)
         .map_err(|error| incompatible(format!("its original statement does not compile: {error}")))?;
-    check_state_compatible(&savepoint_plan, plan).map_err(|error| incompatible(error.to_string()))?;
+    let require_level = |change| settings::require_feature_level(server, INTEGRITY_LEVEL, change);
+    if let Continuation::Migration(warnings) =
+        continuation(&savepoint_plan, plan).map_err(|it| incompatible(it.to_string()))?
+    {
+        require_level("a change of the aggregates or stored columns")?;
+        notices.extend(warnings);
+    }
     let has_same_sources = || {
         let topics = plan.sources().map(|source| image.topic(&source.topic).map(|topic| topic.id));
         topics.eq(savepoint.pipeline.topics.iter().flat_map(|topics| topics.inputs()).map(Some))
@@ -291,16 +316,15 @@ pub(super) fn resolve_start(
     if !plan.source().upstream_watermark && !has_same_sources() {
         return Err(incompatible("the topic that it reads was recreated".to_owned()));
     }
-    // The number of output partitions determines which task owns a key, so it must not change.
     let merges = savepoint.parts.keys().filter(|(stage, _)| *stage == u32::from(Stage::Merge.to_disk())).count();
-    let keyed_stages = plan.internal_partitions(2) - plan.internal_partitions(1);
-    if keyed_stages > 0 {
-        let saved = (i32::try_from(merges).unwrap_or(i32::MAX) - plan.internal_partitions(1)) / keyed_stages + 1;
-        let existing_partitions = image.topic(&plan.output().topic).map(|topic| topic.partition_count());
-        if let Some(other) = existing_partitions.or(plan.output().partitions).filter(|other| *other != saved) {
-            return Err(incompatible(format!("its state has {saved} partitions, but the output has {other}")));
+    if let Some(saved) = plan.output_partitions(merges) {
+        let existing = image.topic(&plan.output().topic).map(|topic| topic.partition_count());
+        let count = existing.unwrap_or_else(|| *plan.output_mut().partitions.get_or_insert(saved));
+        if count != saved {
+            let reason = format!("its state has {saved} partitions, but the output has {count}");
+            plan.graph().ok_or_else(|| incompatible(format!("{reason}; UPGRADE its pipeline, and take another")))?;
+            require_level("another number of partitions than the savepoint has")?;
         }
-        plan.output_mut().partitions = Some(saved);
     }
     Ok(Some(savepoint.clone()))
 }

@@ -156,9 +156,8 @@ pub(super) fn effective_settings(
             settings.insert(RULES_SETTING.to_owned(), rules.to_string());
         }
     }
-    if has_graph_engine(server, catalog, &statement.without_explain().kind) {
-        settings.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned());
-    }
+    let engine = engine(server, catalog, &statement.without_explain().kind);
+    settings.extend(engine.map(|engine| (ENGINE_SETTING.to_owned(), engine)));
     settings
 }
 
@@ -171,16 +170,16 @@ pub(super) fn mark_new_pipeline(server: &Server, settings: &mut Overrides) {
 
 /// A query stores nothing, so it needs no feature level. A pipeline is planned like the state that
 /// it continues with.
-fn has_graph_engine(server: &Server, catalog: &Catalog, kind: &StatementKind) -> bool {
+fn engine(server: &Server, catalog: &Catalog, kind: &StatementKind) -> Option<String> {
     match kind {
-        StatementKind::Select(_) | StatementKind::AssertRow(_) => true,
+        StatementKind::Select(_) | StatementKind::AssertRow(_) => Some(GRAPH_ENGINE.to_owned()),
         StatementKind::CreateAs(_) | StatementKind::InsertSelect { .. } => {
             match predecessor(server, catalog, kind).filter(|old| old.topics.is_some()) {
-                Some(old) => old.settings.contains_key(ENGINE_SETTING),
-                None => server.image().level() >= INTEGRITY_LEVEL,
+                Some(old) => old.settings.get(ENGINE_SETTING).cloned(),
+                None => (server.image().level() >= INTEGRITY_LEVEL).then(|| GRAPH_ENGINE.to_owned()),
             }
         }
-        _ => false,
+        _ => None,
     }
 }
 

@@ -26,7 +26,8 @@ pub(super) async fn record(
     if let PhysicalPlan::Graph(graph) = plan {
         for source in Arc::make_mut(graph).sources_mut().filter(|source| source.watermark_from_writer) {
             let Some(topic) = image.topic(&source.topic) else { continue };
-            let mut writers = progress::writers(catalog, topic.id).map(|writer| writer.statement.number);
+            let mut writers = progress::writers(catalog, topic.id)
+                .map(|writer| *writer.statement.lineage.first().unwrap_or(&writer.statement.number));
             source.writer = writers.next().filter(|_| writers.next().is_none());
         }
     }

@@ -80,12 +80,14 @@ impl<'a> StoredStatement<'a> {
 }
 
 /// Commits statements together.
-pub(super) async fn store(server: &Server, mut records: Vec<StatementStored>) -> Result<(), Failure> {
-    for record in &mut records {
-        set_limits(server, record).map_err(|error| Failure::new(ErrorKind::Invalid, error.to_string()))?;
-    }
-    let records = records.into_iter().map(|record| Record::from(Kind::StatementStored(Box::new(record))));
-    commit_all(server, records.collect()).await
+pub(super) async fn store(server: &Server, records: Vec<StatementStored>) -> Result<(), Failure> {
+    commit_all(server, records.into_iter().map(|record| with_limits(server, record)).collect::<Result<_, _>>()?).await
+}
+
+/// The metadata record of a statement whose topics exist.
+pub(super) fn with_limits(server: &Server, mut record: StatementStored) -> Result<Record, Failure> {
+    set_limits(server, &mut record).map_err(|error| Failure::new(ErrorKind::Invalid, error.to_string()))?;
+    Ok(Kind::StatementStored(Box::new(record)).into())
 }
 
 /// Gives a new graph, or its next generation, the limits of this broker and of its output topic.

@@ -1,16 +1,16 @@
-//! `UPGRADE name`: moves a pipeline from SQL rules version 1 to version 2. It never moves one to
-//! version 3, which could not continue with its state.
+//! `UPGRADE name`: moves a pipeline from SQL rules version 1 to version 2, and from the linear engine
+//! to a graph. It never moves one to version 3, which would write other records.
 
 use leat_config::Overrides;
-use leat_metadata::{ErrorKind, SQL_SEMANTICS_V2_LEVEL, Statement};
-use leat_planner::compile::RULES_SETTING;
+use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, SQL_SEMANTICS_V2_LEVEL, Statement};
+use leat_planner::compile::{Action, ENGINE_SETTING, JOINED_SUFFIX, RULES_SETTING, UPGRADED_ENGINE};
 use leat_planner::sql;
 use leat_sql_catalog::{GRAPH_RULES_VERSION, recompile, rules_version};
-use leat_sql_runtime::{Catalog, Pipelines};
+use leat_sql_runtime::{Catalog, CatalogEntry, PipelineState, Pipelines};
 
 use super::create::{CreateAs, NewPipeline};
 use super::stored::StoredStatement;
-use super::{Event, EventSender, Failure, ScriptError, replace, settings};
+use super::{Event, EventSender, Failure, ScriptError, boxed, migration, readers, replace, restart, settings};
 
 /// The version that `UPGRADE` leads to.
 const TARGET_RULES_VERSION: u32 = 2;
@@ -34,7 +34,9 @@ pub(super) async fn run(
         .await?;
     }
     if rules >= TARGET_RULES_VERSION {
-        return out.send(Event::Done(format!("{name} follows the rules of version {rules} already."))).await;
+        let is_converted = boxed(convert(pipelines, name, out)).await?;
+        let suffix = if is_converted { ", and now runs as a graph" } else { " already" };
+        return out.send(Event::Done(format!("{name} follows the rules of version {rules}{suffix}."))).await;
     }
     let mut new_settings = statement.settings.clone();
     new_settings.insert(RULES_SETTING.to_owned(), TARGET_RULES_VERSION.to_string());
@@ -43,17 +45,78 @@ pub(super) async fn run(
     let Err(reason) = replace::check_replaceable(catalog, entry, &upgraded) else {
         check_readers_unchanged(pipelines, statement, &stored)?;
         replace::pipeline(pipelines, &stored, catalog, entry, &upgraded, out).await?;
+        boxed(convert(pipelines, name, out)).await?;
         return out.send(Event::Done(format!("{name} follows the rules of version {TARGET_RULES_VERSION}."))).await;
     };
-    let text = sql::with_start_from(&statement.text, "EARLIEST")?;
-    let restarted = compile(catalog, name, &text, &new_settings)?;
-    let pipeline = NewPipeline::check(server, catalog, &StoredStatement { text: &text, ..stored }, restarted).await?;
-    pipeline.start_or_restart(pipelines, catalog, out).await?;
+    boxed(recompute(pipelines, catalog, entry, new_settings, out)).await?;
     out.send(Event::Done(format!(
         "{name} follows the rules of version {TARGET_RULES_VERSION}. It restarts from EARLIEST, because its state \
          is incompatible: {reason}."
     )))
     .await
+}
+
+/// Converts a linear pipeline to a graph. Returns false, with a notice, if it stays linear.
+async fn convert(pipelines: &Pipelines, name: &str, out: &EventSender) -> Result<bool, ScriptError> {
+    let (server, catalog) = (&pipelines.server, pipelines.catalog(&pipelines.server.image()));
+    let entry = catalog.pipeline_or_view(name)?;
+    if entry.plan.as_ref().is_none_or(|plan| plan.graph().is_some()) {
+        return Ok(false);
+    }
+    let (statement, mut new_settings) = (&entry.statement, entry.statement.settings.clone());
+    new_settings.insert(ENGINE_SETTING.to_owned(), UPGRADED_ENGINE.to_owned());
+    let stored = StoredStatement { settings: &new_settings, ..StoredStatement::of(server, statement) };
+    let plan = settings::require_feature_level(server, INTEGRITY_LEVEL, "a graph").and_then(|()| {
+        match recompile(&statement.text, &new_settings, &catalog.definitions)? {
+            _ if statement.paused && statement.pause_reason.is_none() => {
+                Err(replace::conflict("RESUME it, and repeat UPGRADE"))
+            }
+            Action::Create { plan, .. } | Action::Insert { plan, .. }
+                if plan.graph().is_some_and(|graph| graph.is_lowered) && !name.ends_with(JOINED_SUFFIX) =>
+            {
+                check_readers_unchanged(pipelines, statement, &stored).map(|()| plan)
+            }
+            _ => Err(replace::conflict("no graph writes the same records, so recreate it with START FROM")),
+        }
+    });
+    let plan = match plan {
+        Ok(plan) => plan,
+        Err(reason) => return out.send(Event::Notice(format!("{name} stays linear: {reason}."))).await.map(|()| false),
+    };
+    // A stage that has stopped for lack of memory cannot reach a savepoint.
+    let is_stuck = PipelineState::collect(pipelines, entry).await.reason().is_some_and(|it| it.contains("UPGRADE"));
+    let is_own_table = plan.output().is_table && plan.output().name == name;
+    let notice = if !is_stuck {
+        migration::run(pipelines, out.caller(), &stored, (entry, &plan), None).await?
+    } else if is_own_table && restart::reads_all_history(server, &plan).await? {
+        boxed(recompute(pipelines, &catalog, entry, new_settings, out)).await?;
+        Some(format!("{name} had stopped, so it computes its table again from EARLIEST."))
+    } else {
+        return Err(replace::conflict(format!(
+            "{name} has stopped, so its state cannot be converted: raise the limit that SHOW PIPELINES names and repeat \
+             UPGRADE, or recreate it with CREATE OR REPLACE ... START FROM"
+        ))
+        .into());
+    };
+    out.send_notices(Vec::from_iter(notice)).await.map(|()| true)
+}
+
+/// Recreates a pipeline from EARLIEST, with other settings.
+async fn recompute(
+    pipelines: &Pipelines,
+    catalog: &Catalog,
+    entry: &CatalogEntry,
+    mut settings: Overrides,
+    out: &EventSender,
+) -> Result<(), ScriptError> {
+    let (server, statement) = (&pipelines.server, &entry.statement);
+    if server.image().level() >= INTEGRITY_LEVEL {
+        settings.insert(ENGINE_SETTING.to_owned(), UPGRADED_ENGINE.to_owned());
+    }
+    let text = sql::with_start_from(&statement.text, "EARLIEST")?;
+    let stored = StoredStatement { text: &text, settings: &settings, ..StoredStatement::of(server, statement) };
+    let pipeline = NewPipeline::check(server, catalog, &stored, compile(catalog, &statement.name, &text, &settings)?);
+    pipeline.await?.start_or_restart(pipelines, catalog, &stored, out).await
 }
 
 /// Recompiles a statement as a replacement for itself.
@@ -72,7 +135,7 @@ fn compile(catalog: &Catalog, name: &str, text: &str, settings: &Overrides) -> R
 fn check_readers_unchanged(pipelines: &Pipelines, old: &Statement, new: &StoredStatement<'_>) -> Result<(), Failure> {
     let before = pipelines.catalog(&pipelines.server.image());
     let after = before.with_change(old.number, Some(new.replacing(old)));
-    let Some(&(reader, _)) = replace::affected(&before, &after, old).first() else { return Ok(()) };
+    let Some(&(reader, _)) = readers::affected(&before, &after, old).first() else { return Ok(()) };
     let (reader, name) = (&reader.statement.name, &old.name);
     let message =
         format!("{reader} reads {name}, whose columns would change: drop {reader}, and recreate it after UPGRADE");

@@ -107,6 +107,11 @@ pub(super) async fn write(server: &Arc<Server>, group: GroupId, records: &[NewRe
         let timestamp = record.timestamp.unwrap_or_else(now_ms);
         builder.push(timestamp, record.key.as_deref(), record.value.as_deref(), &[]);
     }
+    append(server, group, builder).await
+}
+
+/// Appends one batch to a partition.
+pub(super) async fn append(server: &Arc<Server>, group: GroupId, builder: Builder) -> Result<(), Failure> {
     let batch = builder.finish()?;
     let header = BatchHeader::parse(&batch)?;
     let deadline = Instant::now() + IN_SYNC_TIMEOUT;

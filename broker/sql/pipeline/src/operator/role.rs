@@ -102,13 +102,18 @@ impl Pipeline {
         }
     }
 
+    /// The number under which it records watermarks in its output. A migration does not change it.
+    pub fn writer_number(&self) -> u64 {
+        self.lineage.first().copied().unwrap_or(self.number)
+    }
+
     /// Whether a watermark entry is addressed to this pipeline.
     pub fn is_target_of(&self, advance: &Advance) -> bool {
         [0, self.number].contains(&advance.pipeline) || self.lineage.contains(&advance.pipeline)
     }
 
     /// The plan of a generation; `None` if this broker does not know the generation yet.
-    fn plan_of(&self, generation: u32) -> Result<Option<PhysicalPlan>, PlanError> {
+    pub fn plan_of(&self, generation: u32) -> Result<Option<PhysicalPlan>, PlanError> {
         let index = usize::try_from(generation).unwrap_or(usize::MAX);
         match self.earlier_plans.get(index) {
             Some(plan) => Ok(Some(plan.clone().ok_or(PlanError::MissingGeneration)?)),
@@ -191,13 +196,18 @@ impl Role {
     }
 
     fn new_graph_stage(&self, graph: Arc<Graph>, wall_ms: i64, store: Option<Store>) -> Result<StageState, PlanError> {
+        let store = store.unwrap_or_else(|| Store::new(self.pipeline.backend.clone()));
+        Ok(StageState::Graph(Box::new(GraphStage::new(self.stage_config(graph, wall_ms)?, store)?)))
+    }
+
+    pub(super) fn stage_config(&self, graph: Arc<Graph>, wall_ms: i64) -> Result<StageConfig, PlanError> {
         let pipeline = &self.pipeline;
         let location = match self.stage {
             Stage::Merge => Layout::new(&graph, pipeline.output_partitions).locate(self.partition),
             stage => pipeline.scan(stage).map(|_| (usize::from(stage.scan_index()), self.partition)),
         };
         let (stage, partition) = location.ok_or(PlanError::Invalid("no stage reads this partition"))?;
-        let config = StageConfig {
+        Ok(StageConfig {
             graph,
             stage,
             partition,
@@ -207,8 +217,6 @@ impl Role {
             wall_ms,
             scalar_json: pipeline.scalar_json,
             schemas: pipeline.schemas.clone(),
-        };
-        let store = store.unwrap_or_else(|| Store::new(pipeline.backend.clone()));
-        Ok(StageState::Graph(Box::new(GraphStage::new(config, store)?)))
+        })
     }
 }

@@ -146,19 +146,8 @@ impl Operator {
         Ok(Some((operator, channels)))
     }
 
-    /// Restores an operator from its part of another pipeline's savepoint, with the emissions that
-    /// it must send after its first snapshot.
-    pub fn from_savepoint(
-        role: Role,
-        position: StatePosition,
-        state: StateReader,
-    ) -> Result<Option<(Operator, Vec<Emission>)>, RestoreError> {
-        let Some((operator, channels)) = Operator::restore(role, Some(0), position, state)? else { return Ok(None) };
-        Ok(Some((operator, channels.into_iter().flat_map(|channel| channel.pending).collect())))
-    }
-
     /// Restores the state into `generation`, or into the generation that saved it.
-    fn restore(
+    pub(super) fn restore(
         role: Role,
         generation: Option<u32>,
         position: StatePosition,

@@ -72,6 +72,12 @@ impl PhysicalPlan {
         }
     }
 
+    /// The inverse of [`PhysicalPlan::internal_partitions`]; `None` if no stage has a key.
+    pub fn output_partitions(&self, internal_partitions: usize) -> Option<i32> {
+        let (fewest, internal) = (self.internal_partitions(1), i32::try_from(internal_partitions).ok()?);
+        Some((internal - fewest).checked_div(self.internal_partitions(2) - fewest)? + 1)
+    }
+
     /// Whether the pipeline needs an internal topic.
     pub fn is_shuffled(&self) -> bool {
         self.internal_partitions(1) > 0

@@ -12,12 +12,12 @@ use crate::optimize::{lower, lower_query};
 const LINEAR_NOTICE: &str = "To write what its rules version always has, this pipeline runs on the linear engine, and \
     stops if its state does not fit in memory. Rules version 3 has no such limit.";
 
-/// Replaces the linear plan of an action by its graph.
-pub(super) fn prefer_graph(action: &mut Action, notices: &mut Vec<String>) {
+/// Replaces the linear plan of an action by its graph. After `UPGRADE`, that may differ in details.
+pub(super) fn prefer_graph(action: &mut Action, is_upgraded: bool, notices: &mut Vec<String>) {
     match action {
         Action::Create { plan, .. } | Action::Insert { plan, .. } => {
             let Some(linear) = plan.linear() else { return };
-            match has_equivalent_graph(linear).then(|| lower(linear)).flatten() {
+            match (has_equivalent_graph(linear) || is_upgraded && is_upgradable(linear)).then(|| lower(linear)) {
                 Some(graph) => *plan = graph.into(),
                 None => notices.push(LINEAR_NOTICE.to_owned()),
             }
@@ -35,7 +35,7 @@ pub(super) fn prefer_graph(action: &mut Action, notices: &mut Vec<String>) {
                 timestamps: Some(plan.output.timestamps),
             }));
         }
-        Action::AssertRow(assertion) => prefer_graph(&mut assertion.query, notices),
+        Action::AssertRow(assertion) => prefer_graph(&mut assertion.query, false, notices),
         _ => {}
     }
 }
@@ -48,6 +48,11 @@ fn has_equivalent_graph(plan: &Plan) -> bool {
             Body::Aggregate(it) => !it.is_over_table && !has_too_many_windows(&it.window) && keeps_its_keys(it),
             Body::Over(_) | Body::Join(_) => false,
         }
+}
+
+fn is_upgradable(plan: &Plan) -> bool {
+    let is_supported = |it: &Aggregate| !has_too_many_windows(&it.window) && keeps_its_keys(it);
+    !plan.source.upstream_watermark && !matches!(&plan.body, Body::Aggregate(it) if !is_supported(it))
 }
 
 /// Whether no result is replaced by one with another key, or by that of another group. A graph

@@ -55,7 +55,7 @@ pub use schemas::{
 };
 pub use session::{
     AllowedValues, DialectRules, ENGINE_SETTING, GRAPH_ENGINE, LATEST_RULES_VERSION, MATERIALIZED_SETTING,
-    QUERY_SETTINGS, RULES_SETTING, SETTINGS, Session,
+    QUERY_SETTINGS, RULES_SETTING, SETTINGS, Session, UPGRADED_ENGINE,
 };
 pub use statement::{compile, compile_until_end};
 pub use view::View;

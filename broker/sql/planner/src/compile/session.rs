@@ -32,7 +32,10 @@ pub const MATERIALIZED_SETTING: &str = "materialized";
 /// accept it.
 pub const ENGINE_SETTING: &str = "engine";
 
-/// The only value of [`ENGINE_SETTING`].
+/// The value of [`ENGINE_SETTING`] that `UPGRADE` sets.
+pub const UPGRADED_ENGINE: &str = "upgraded";
+
+/// The value of [`ENGINE_SETTING`] for a new statement.
 pub const GRAPH_ENGINE: &str = "graph";
 
 /// The settings that affect only queries. They are not stored with other statements.
@@ -218,7 +221,7 @@ impl Session {
 
     /// See [`ENGINE_SETTING`].
     pub(super) fn has_graph_engine(&self) -> bool {
-        self.get(ENGINE_SETTING) == Some(GRAPH_ENGINE)
+        self.get(ENGINE_SETTING).is_some()
     }
 
     /// Whether every `SELECT` without `EMIT` is a batch query, also in the Flink dialect.

@@ -60,7 +60,8 @@ fn run_compiler(statement: &Statement, compile: impl FnOnce() -> Result<Compiled
 fn action(kind: &StatementKind, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
     let mut compiled = compile_kind(kind, catalog, session)?;
     if session.has_graph_engine() {
-        super::engine::prefer_graph(&mut compiled.action, &mut compiled.notices);
+        let is_upgraded = session.get(super::ENGINE_SETTING) == Some(super::UPGRADED_ENGINE);
+        super::engine::prefer_graph(&mut compiled.action, is_upgraded, &mut compiled.notices);
     }
     Ok(compiled)
 }
@@ -126,6 +127,8 @@ fn compile_kind(kind: &StatementKind, catalog: &Catalog, session: &Session) -> R
         StatementKind::Pause(name) => Action::Pause(name.as_ref().map(|name| catalog_name(name, catalog))),
         StatementKind::Resume(name) => Action::Resume(name.as_ref().map(|name| catalog_name(name, catalog))),
         StatementKind::AcceptLoss(name) => Action::AcceptLoss(catalog_name(name, catalog)),
+        // A broker compiles the result of `sql::with_columns` instead.
+        StatementKind::AddColumns { name, .. } => return Err(Error::at(name.at, "ALTER needs a stored statement")),
         StatementKind::Upgrade(name) => Action::Upgrade(catalog_name(name, catalog)),
         StatementKind::Terminate(name) => Action::Terminate(name.as_ref().map(|name| catalog_name(name, catalog))),
         StatementKind::Drop { kind, name, if_exists, delete_topic } => {

@@ -1,13 +1,12 @@
-//! Checks whether a graph can continue with the state of another, when a pipeline is replaced or
-//! started from a savepoint.
+//! Checks that a graph has the operators of another, so that it can continue with their state.
 //!
-//! The graphs must have the same nodes apart from `Calc`s, and those must store and exchange the
-//! same values. A value is identified by its lineage: how it is computed from the sources' columns.
+//! The graphs must have the same nodes apart from `Calc`s, with the same keys and windows. A value is
+//! identified by its lineage: how it is computed from the sources' columns.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use leat_pipeline::graph::plan::{Aggregate, Graph, JoinMode, Node, NodeKind, Phase, Sink, SinkKey};
-use leat_pipeline::plan::{Column, ColumnOrigin, Placement, Source};
+use leat_pipeline::graph::plan::{Aggregate, Distribution, Graph, JoinMode, Node, NodeKind, Phase, Sink, SinkKey};
+use leat_pipeline::plan::{AggregateCall, Column, ColumnOrigin, Placement, Source};
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 
@@ -17,13 +16,17 @@ use super::expressions::map_references;
 /// A property of a graph: what a user would call it, and its value.
 type Fact = (&'static str, String);
 
-/// Checks that `new` can continue with the state of `old`. The output topic may differ.
-///
-/// # Errors
-/// Says what would change.
-pub fn check_compatible(old: &Graph, new: &Graph) -> Result<(), Error> {
+/// The lineages of a node's output columns, and of the calls of an aggregate.
+#[derive(Debug)]
+pub(super) struct NodeLineages {
+    pub(super) columns: Vec<usize>,
+    pub(super) calls: Vec<usize>,
+}
+
+/// The lineages in both graphs, unless they differ in more than their columns and aggregate calls.
+pub(super) fn compare(old: &Graph, new: &Graph) -> Result<[Vec<NodeLineages>; 2], Error> {
     let mut lineages = Lineages::default();
-    let (mut before, mut after) = (lineages.facts(old), lineages.facts(new));
+    let ((mut before, old_nodes), (mut after, new_nodes)) = (lineages.facts(old), lineages.facts(new));
     if let (Some(old), Some(new)) = (old.sink(), new.sink())
         && old.output.topic == new.output.topic
     {
@@ -44,7 +47,9 @@ pub fn check_compatible(old: &Graph, new: &Graph) -> Result<(), Error> {
     };
     match before.iter().zip(&after).find(|(before, after)| before != after) {
         Some((before, after)) if before.0 == after.0 => Err(Error(format!("{} would change", before.0))),
-        None if before.len() == after.len() && shape(old) == shape(new) && old.is_lowered == new.is_lowered => Ok(()),
+        None if before.len() == after.len() && shape(old) == shape(new) && old.is_lowered == new.is_lowered => {
+            Ok([old_nodes, new_nodes])
+        }
         _ => Err(Error("the kind of query would change".to_owned())),
     }
 }
@@ -120,12 +125,14 @@ impl Lineages {
         (self.number(format!("{outline:?} of {operands:?}")), None)
     }
 
-    fn facts(&mut self, graph: &Graph) -> Vec<Fact> {
-        let (mut facts, mut outputs) = (Vec::new(), Vec::<Vec<usize>>::new());
+    fn facts(&mut self, graph: &Graph) -> (Vec<Fact>, Vec<NodeLineages>) {
+        let (mut facts, mut outputs) = (Vec::new(), Vec::<NodeLineages>::new());
         let changing = graph.changing();
         for (id, node) in graph.nodes.iter().enumerate() {
-            let edge = |input: &usize| Edge { lineages: &outputs[*input], columns: &graph.nodes[*input].columns };
+            let edge =
+                |input: &usize| Edge { lineages: &outputs[*input].columns, columns: &graph.nodes[*input].columns };
             let inputs: Vec<Edge<'_>> = node.inputs.iter().map(edge).collect();
+            let mut calls = Vec::<usize>::new();
             let mut output: Vec<usize> = match &node.kind {
                 NodeKind::Scan(scan) => self.of_scan(&scan.source, node, graph.slot(id), &mut facts),
                 NodeKind::Calc(calc) => {
@@ -138,8 +145,17 @@ impl Lineages {
                     }
                     calc.projection.iter().map(|expr| self.of_expr(expr, inputs[0]).0).collect()
                 }
+                NodeKind::Aggregate(aggregate) if aggregate.phase == Phase::Final => {
+                    let input = &graph.nodes[node.inputs[0]];
+                    let partial = if let NodeKind::Exchange(_) = input.kind { input.inputs[0] } else { node.inputs[0] };
+                    calls.clone_from(&outputs[partial].calls);
+                    let keys = (0..aggregate.keys.len() + 2).map(|key| format!("key {key}"));
+                    let names = keys.chain(calls.iter().map(|call| format!("result {call}")));
+                    names.map(|name| self.number(format!("{name} of {}", graph.slot(id)))).collect()
+                }
                 NodeKind::Aggregate(aggregate) => {
-                    facts.extend(self.of_aggregate(aggregate, inputs[0]));
+                    calls = aggregate.calls.iter().map(|call| self.of_call(call, inputs[0])).collect();
+                    facts.extend(aggregate_facts(aggregate, inputs[0]));
                     Vec::new()
                 }
                 NodeKind::Sink(sink) => {
@@ -152,9 +168,9 @@ impl Lineages {
             for own in 0..node.columns.len() - output.len() {
                 output.push(self.number(format!("column {own} of {}", graph.slot(id))));
             }
-            outputs.push(output);
+            outputs.push(NodeLineages { columns: output, calls });
         }
-        facts
+        (facts, outputs)
     }
 
     fn of_scan(&mut self, source: &Source, node: &Node, slot: u32, facts: &mut Vec<Fact>) -> Vec<usize> {
@@ -175,24 +191,12 @@ impl Lineages {
         lineages
     }
 
-    fn of_aggregate(&mut self, aggregate: &Aggregate, input: Edge<'_>) -> Vec<Fact> {
-        if aggregate.phase == Phase::Final {
-            return Vec::new();
-        }
-        let keys: Vec<_> = aggregate.keys.iter().map(|&key| (input.lineages[key], &input.columns[key].1)).collect();
-        let mut calls = aggregate.calls.clone();
-        for expr in calls.iter_mut().flat_map(|call| call.argument.iter_mut().chain(&mut call.filter)) {
+    fn of_call(&mut self, call: &AggregateCall, input: Edge<'_>) -> usize {
+        let mut call = call.clone();
+        for expr in call.argument.iter_mut().chain(&mut call.filter) {
             *expr = Expr::Column(self.of_expr(expr, input).0);
         }
-        let window = aggregate.window.as_ref();
-        vec![
-            ("the key", format!("{keys:?}")),
-            ("the window", format!("{:?}", window.map(|it| (&it.window, input.lineages[it.time], it.grace_ms)))),
-            ("an aggregate", format!("{calls:?}")),
-            ("EMIT", format!("{:?}", window.map(|it| it.emit))),
-            ("the kind of the source", format!("{:?}", (aggregate.has_changing_input, aggregate.keeps_empty_groups))),
-            ("whether there is a RETENTION", format!("{:?}", window.map(|it| it.retention_ms.is_some()))),
-        ]
+        self.number(format!("{call:?}"))
     }
 
     /// For a node that passes the columns of its inputs on.
@@ -205,28 +209,43 @@ impl Lineages {
         {
             join.condition = None;
         }
-        let (name, is_stored) = match kind {
-            NodeKind::Unnest(_) => ("the array of EXPLODE or UNNEST", false),
-            NodeKind::Window(_) => ("the window", false),
-            NodeKind::LateFilter(_) => ("the grace period", false),
-            NodeKind::Union | NodeKind::Sort(_) | NodeKind::Collect => ("the kind of query", false),
-            NodeKind::Join(_) => ("the join", true),
-            NodeKind::Rank(_) => ("the ranking", true),
-            NodeKind::Over(_) => ("a frame or function of OVER", true),
-            _ => ("the key", true),
+        match &mut parameters {
+            NodeKind::Exchange(Distribution::Hash(key)) => key.iter_mut().for_each(|it| *it = inputs[0].lineages[*it]),
+            NodeKind::Join(join) => {
+                let both = [inputs[0].lineages, inputs[1].lineages].concat();
+                join.condition.iter_mut().for_each(|condition| condition.map_columns(&|column| both[column]));
+            }
+            _ => {}
+        }
+        let name = match kind {
+            NodeKind::Unnest(_) => "the array of EXPLODE or UNNEST",
+            NodeKind::Window(_) => "the window",
+            NodeKind::LateFilter(_) => "the grace period",
+            NodeKind::Union | NodeKind::Sort(_) | NodeKind::Collect => "the kind of query",
+            NodeKind::Join(_) => "the join",
+            NodeKind::Rank(_) => "the ranking",
+            NodeKind::Over(_) => "a frame or function of OVER",
+            _ => "the key",
         };
         facts.push((name, format!("{parameters:?}")));
-        if is_stored {
-            let types = |input: &Edge<'_>| input.columns.iter().map(|column| column.1.clone()).collect::<Vec<_>>();
-            let columns: Vec<_> = inputs.iter().map(|input| (input.lineages, types(input))).collect();
-            facts.push(("the set of columns stored for buffered rows", format!("{columns:?}")));
-        }
         if matches!(kind, NodeKind::Join(_)) || inputs.len() == 1 {
             return inputs.iter().flat_map(|input| input.lineages).copied().collect();
         }
         let alternatives = |column: usize| inputs.iter().map(|input| input.lineages[column]).collect::<Vec<_>>();
         (0..inputs[0].lineages.len()).map(|column| self.number(format!("{:?}", alternatives(column)))).collect()
     }
+}
+
+fn aggregate_facts(aggregate: &Aggregate, input: Edge<'_>) -> Vec<Fact> {
+    let keys: Vec<_> = aggregate.keys.iter().map(|&key| (input.lineages[key], &input.columns[key].1)).collect();
+    let window = aggregate.window.as_ref();
+    vec![
+        ("the key", format!("{keys:?}")),
+        ("the window", format!("{:?}", window.map(|it| (&it.window, input.lineages[it.time], it.grace_ms)))),
+        ("EMIT", format!("{:?}", window.map(|it| it.emit))),
+        ("the kind of the source", format!("{:?}", (aggregate.has_changing_input, aggregate.keeps_empty_groups))),
+        ("whether there is a RETENTION", format!("{:?}", window.map(|it| it.retention_ms.is_some()))),
+    ]
 }
 
 fn sink_key(sink: &Sink, input: Edge<'_>) -> String {

@@ -17,6 +17,7 @@ mod filters;
 mod fuse;
 mod keys;
 mod lower;
+mod migration;
 mod order;
 mod prune;
 mod share;
@@ -27,11 +28,11 @@ mod tests;
 
 use leat_pipeline::graph::plan::{Graph, NODES_MAX, NodeKind};
 
-pub use self::compatible::check_compatible;
 pub use self::explain::{explain, operator_name};
 pub use self::keys::unique_keys;
 pub use self::lower::lower;
 pub(crate) use self::lower::lower_query;
+pub use self::migration::{migration, migration_notices};
 pub use self::stored::{decode, encode};
 
 /// Why a graph cannot be planned, stored or continued.

@@ -47,6 +47,16 @@ pub(super) fn cut(logical: &Graph) -> Result<Graph, Error> {
     Ok(builder.finish())
 }
 
+/// For each node of a physical graph, the lists of columns whose hash is a row's partition.
+pub(super) fn partitionings(graph: &Graph) -> Vec<Keys> {
+    let mut builder = Builder::default();
+    builder.graph.stages.clone_from(&graph.stages);
+    for node in &graph.nodes {
+        builder.add(node.clone(), node.stage);
+    }
+    builder.properties.into_iter().map(|properties| properties.partitioning).collect()
+}
+
 impl Builder {
     /// Adds a logical node, and whatever must precede it.
     fn place(&mut self, mut node: Node) -> Result<NodeId, Error> {

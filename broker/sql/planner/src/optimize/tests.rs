@@ -2,7 +2,7 @@
 
 use leat_pipeline::graph::plan::Graph;
 
-use super::{check_compatible, decode, encode, explain, operator_name};
+use super::{decode, encode, explain, migration, operator_name};
 use crate::compile::{Action, Catalog, Session, compile};
 use crate::sql::parse;
 
@@ -57,7 +57,7 @@ fn stages_of(operator: &str, statements: &str) -> Vec<String> {
 /// Why the second statement cannot continue with the state of the first.
 fn conflict(old: &str, new: &str) -> Option<String> {
     let stored = decode(&encode(&graph(old)).unwrap()).unwrap();
-    check_compatible(&stored, &graph(new)).err().map(|error| error.0)
+    migration(&stored, &graph(new)).err().map(|error| error.0)
 }
 
 #[test]

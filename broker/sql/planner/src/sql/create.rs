@@ -99,7 +99,7 @@ fn parse_primary_key(cursor: &mut Cursor<'_>) -> Result<Vec<Identifier>, Error> 
     Ok(key_columns)
 }
 
-fn column(cursor: &mut Cursor<'_>) -> Result<ColumnDef, Error> {
+pub(super) fn column(cursor: &mut Cursor<'_>) -> Result<ColumnDef, Error> {
     let name = cursor.expect_identifier("a column's name")?;
     if cursor.consume(&["AS"]) {
         let expr = expression(cursor.take_list_item(), cursor.location())?;

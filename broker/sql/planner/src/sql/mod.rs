@@ -3,6 +3,7 @@
 //! This module extracts the streaming clauses from the tokens, and `sqlparser` parses the rest of a
 //! `SELECT`. Tokens keep their positions, so errors point into the original text.
 
+mod alter;
 mod assert;
 mod create;
 mod cursor;
@@ -30,6 +31,7 @@ mod variables;
 pub(crate) mod walk;
 mod window;
 
+pub use alter::with_columns;
 pub use create::COLUMNS_MAX;
 pub use error::{Error, nearest};
 pub use flat::JoinClause;

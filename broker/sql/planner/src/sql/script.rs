@@ -2,8 +2,8 @@
 
 use super::cursor::{Cursor, is_word};
 use super::{
-    Error, Identifier, ObjectKind, Statement, StatementKind, Types, assert, create, dialect, hint, insert, nested,
-    select, show, types,
+    Error, Identifier, ObjectKind, Statement, StatementKind, Types, alter, assert, create, dialect, hint, insert,
+    nested, select, show, types,
 };
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// Maximum length of a script, in bytes.
 const SCRIPT_BYTES_MAX: usize = 1 << 20;
 
-const STATEMENT_KEYWORDS: [&str; 23] = [
+const STATEMENT_KEYWORDS: [&str; 24] = [
     "CREATE",
     "SELECT",
     "INSERT",
@@ -35,6 +35,7 @@ const STATEMENT_KEYWORDS: [&str; 23] = [
     "ADVANCE",
     "SAVEPOINT",
     "PRINT",
+    "ALTER",
 ];
 
 /// Parses a script into statements.
@@ -155,14 +156,14 @@ pub fn with_start_from(text: &str, start: &str) -> Result<String, Error> {
 }
 
 /// The byte offset at which each line starts.
-struct LineIndex(Vec<usize>);
+pub(super) struct LineIndex(Vec<usize>);
 
 impl LineIndex {
-    fn new(text: &str) -> LineIndex {
+    pub(super) fn new(text: &str) -> LineIndex {
         LineIndex(std::iter::once(0).chain(text.match_indices('\n').map(|(index, _)| index + 1)).collect())
     }
 
-    fn byte_offset(&self, text: &str, at: Location) -> usize {
+    pub(super) fn byte_offset(&self, text: &str, at: Location) -> usize {
         let line = usize::try_from(at.line.saturating_sub(1)).ok().and_then(|line| self.0.get(line).copied());
         let line_start = line.unwrap_or(text.len());
         let column = usize::try_from(at.column.saturating_sub(1)).unwrap_or(usize::MAX);
@@ -195,6 +196,7 @@ fn parse_statement(cursor: &mut Cursor<'_>, script: &Arc<str>, lines: &LineIndex
             StatementKind::CreateType { name, data_type: types::parse(cursor)?.data_type, if_not_exists }
         }
         "CREATE" => create::parse(cursor)?,
+        "ALTER" => alter::parse(cursor, script, lines)?,
         "INSERT" => insert::parse(cursor)?,
         "DEFINE" => {
             let name = cursor.expect_identifier("the variable's name")?.text;

@@ -145,6 +145,13 @@ pub enum StatementKind {
     Resume(Option<Identifier>),
     /// `RESUME name FORCE`.
     AcceptLoss(Identifier),
+    /// `ALTER STREAM | TABLE name ADD COLUMN ...`.
+    AddColumns {
+        /// The stream or table.
+        name: Identifier,
+        /// The text of each column's definition.
+        columns: Vec<String>,
+    },
     /// `UPGRADE name`.
     Upgrade(Identifier),
     /// `DROP STREAM | TABLE | PIPELINE [IF EXISTS] name [DELETE TOPIC]`.

@@ -138,7 +138,7 @@ impl ActiveTask<'_> {
             }
             match next_action {
                 NextAction::Continue => {}
-                NextAction::Savepoint(savepoint) => self.save_savepoint_part(savepoint, leader_epoch).await?,
+                NextAction::Savepoint(savepoint) => self.reach_savepoint(savepoint).await?,
                 NextAction::SwitchGeneration => {
                     self.save_snapshot(Vec::new()).await?;
                     return Err(TaskExit::GenerationSwitched);

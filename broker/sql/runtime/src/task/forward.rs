@@ -39,7 +39,7 @@ impl ActiveTask<'_> {
         let Some(watermark) = watermark.filter(|watermark| *watermark > recorded) else { return };
         self.deliveries.recorded = (watermark, emitted_bytes);
         let (server, topic_id) = (server.clone(), pipeline.topics.output);
-        let advance = Control::Advance(Advance { pipeline: pipeline.number, watermark });
+        let advance = Control::Advance(Advance { pipeline: pipeline.writer_number(), watermark });
         tokio::task::spawn_local(async move {
             // A partition that misses one gets the next.
             join_all(

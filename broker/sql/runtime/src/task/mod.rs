@@ -13,6 +13,7 @@ mod load;
 mod memory;
 mod paused;
 mod remote;
+mod restore;
 mod rollback;
 mod savepoint;
 mod scheduling;
@@ -273,6 +274,7 @@ impl Task {
         if self.role.pipeline.paused {
             return self.lead_paused(leader_epoch).await;
         }
+        let standby = standby.filter(|(operator, _)| !self.may_be_past_stop(operator));
         let was_standby = standby.is_some();
         let mut active = self.load(standby, leader_epoch).await?;
         Err(active.run_while_targets_agree(leader_epoch, was_standby).await)

@@ -1,20 +1,17 @@
-//! Saves a stage's part of a savepoint when the barrier arrives, and restores it when a pipeline
-//! starts from the savepoint.
+//! Saves a stage's part of a savepoint when the barrier arrives. At the savepoint of a migration, the
+//! stage also stops.
 
-use leat_pipeline::operator::{AlignmentAbort, Control, Operator, StatePosition, StateReader, StateWriter};
+use leat_pipeline::operator::{AlignmentAbort, Control, Operator, StatePosition, StateWriter};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use leat_metadata::record::{SavepointRestored, SavepointSaved};
-use leat_metadata::{ApiError, Image, Kind, Record, Savepoint, StagePartition};
+use leat_metadata::record::SavepointSaved;
+use leat_metadata::{Image, Kind, Record, Savepoint, StagePartition};
 use leat_pipeline::plan::JOINED_SUFFIX;
 use leat_protocol::Uuid;
 
 use super::{ActiveTask, Pace, Task, TaskExit};
 use crate::savepoints;
-
-/// How often to check that this node is still the leader.
-const LEADERSHIP_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How often an exchange stage checks that the savepoint whose barriers it waits for still exists,
 /// and for how long it waits at most. Earlier stages may take minutes to save a large state.
@@ -54,25 +51,31 @@ impl ActiveTask<'_> {
         self.operator.aligning_savepoint().map(|_| ALIGNMENT_CHECK_INTERVAL)
     }
 
-    /// Starts to save this stage's part of a savepoint, while the stage continues.
-    pub(super) async fn save_savepoint_part(
-        &mut self,
-        savepoint_number: u64,
-        leader_epoch: i32,
-    ) -> Result<(), TaskExit> {
-        let (task, server) = (self.task, &self.task.server);
+    /// Handles the barrier of a savepoint.
+    pub(super) async fn reach_savepoint(&mut self, number: u64) -> Result<(), TaskExit> {
+        let (task, pipeline) = (self.task, self.task.role.pipeline.number);
         // The barrier may arrive before the savepoint appears in this node's metadata.
-        let mut metadata_changes = server.applied();
-        while !server.image().is_number_assigned(savepoint_number) {
-            let _ = tokio::time::timeout(LEADERSHIP_CHECK_INTERVAL, metadata_changes.changed()).await;
-            if self.has_lost_leadership(leader_epoch) {
-                return Err(TaskExit::LeadershipLost);
+        let image = task.wait_for_image(|image| image.is_number_assigned(number)).await?;
+        let passes = |image: &Image| {
+            task.may_continue(image) || image.stop_savepoint(pipeline).is_some_and(|it| it.number != number)
+        };
+        if !passes(&image) {
+            // The successor cannot send these results again.
+            self.channels.values().for_each(|channel| channel.set_linger(false));
+            for channel in self.channels.values() {
+                channel.wait_until_acked(channel.end_sequence()).await;
             }
         }
-        let image = server.image();
+        self.save_savepoint_part(&image, number).await?;
+        task.wait_for_image(passes).await.map(drop)
+    }
+
+    /// Starts to save this stage's part of a savepoint, while the stage continues.
+    async fn save_savepoint_part(&mut self, image: &Image, savepoint_number: u64) -> Result<(), TaskExit> {
+        let task = self.task;
         let stage_key = task.stage_partition();
         let pending =
-            task.savepoint_of(&image, savepoint_number).filter(|savepoint| !savepoint.parts.contains_key(&stage_key));
+            task.savepoint_of(image, savepoint_number).filter(|savepoint| !savepoint.parts.contains_key(&stage_key));
         let Some(savepoint) = pending else {
             self.operator.skip_savepoint();
             return Ok(());
@@ -134,6 +137,9 @@ impl Task {
             let work = move || writer.next_part().map(|part| (part, writer));
             let part;
             (part, writer) = self.run_at_pace(Pace::CaughtUp, work).await.map_err(TaskExit::stopped)??;
+            if let Ok(group) = savepoints::group(&self.server, savepoint, self.stage_partition()) {
+                self.wait_for_disk(group, part.bytes.len()).await;
+            }
             let written = savepoints::write(&self.server, savepoint, self.stage_partition(), attempt, &part).await;
             if written.is_err() || part.is_last() {
                 return Ok(written);
@@ -155,58 +161,27 @@ impl Task {
         (self.role.stage.to_disk().into(), self.role.partition)
     }
 
-    /// Restores the stage's state from the pipeline's savepoint, and saves it to this log as the
-    /// first snapshot. `None` if the pipeline does not start from a savepoint.
-    pub(super) async fn restore_savepoint(&self) -> Result<Option<ActiveTask<'_>>, TaskExit> {
+    /// Whether a standby may have passed a barrier at which the leader has to stop.
+    pub(super) fn may_be_past_stop(&self, standby: &Operator) -> bool {
         let image = self.server.image();
-        let Some(savepoint) = image.savepoint_by_number(self.role.pipeline.savepoint) else { return Ok(None) };
-        let Some(part) = savepoint.parts.get(&self.stage_partition()) else { return Ok(None) };
-        let state = self.read_state(savepoint, part.attempt).await?;
-        let (role, position) =
-            (self.role.clone(), StatePosition { last_index: part.entry, next_offset: part.next_offset });
-        let restored =
-            self.run_at_pace(Pace::Recovering, move || Operator::from_savepoint(role, position, state)).await;
-        let (operator, deferred) = restored.map_err(TaskExit::stopped)??.ok_or(TaskExit::LeadershipLost)?;
-        let mut active = self.activate(self.with_spill_store((operator, Vec::new())), Pace::Behind);
-        active.save_snapshot(deferred).await?;
-        Ok(Some(active))
+        !image.is_number_assigned(standby.last_savepoint()) || !self.may_continue(&image)
     }
 
-    async fn read_state(&self, savepoint: &Savepoint, attempt: u64) -> Result<StateReader, TaskExit> {
-        let (mut state, mut offset) = (StateReader::new(self.role.pipeline.backend.clone()), 0);
-        while !state.is_complete() {
-            let parts = savepoints::read(&self.server, savepoint, self.stage_partition(), attempt, &mut offset).await;
-            let parts = parts.map_err(|reason| {
-                tracing::debug!(
-                    savepoint = %savepoint.name, partition = %self.partition.dir_name(), %reason,
-                    "could not read a savepoint; trying again"
-                );
-                TaskExit::LeadershipLost
-            })?;
-            let work = move || parts.iter().try_for_each(|part| state.push(part)).map(|()| state);
-            state = self.run_at_pace(Pace::Recovering, work).await.map_err(TaskExit::stopped)??;
-        }
-        Ok(state)
+    /// False while the pipeline is being migrated, and once it has a successor.
+    fn may_continue(&self, image: &Image) -> bool {
+        let pipeline = &self.role.pipeline;
+        image.statement(&pipeline.name).is_some_and(|statement| statement.number == pipeline.number)
+            && image.stop_savepoint(pipeline.number).is_none()
     }
 
-    /// Reports that this stage no longer needs the savepoint, because it has a snapshot.
-    pub(super) async fn release_savepoint(&self) {
-        let (pipeline, savepoint) = (self.role.pipeline.number, self.role.pipeline.savepoint);
-        let (stage, partition) = self.stage_partition();
-        let image = self.server.image();
-        let is_awaited = |restore_key: &(u64, StagePartition)| {
-            image.savepoint_by_number(savepoint).is_some_and(|it| it.pending_restores.contains(restore_key))
-        };
-        if is_awaited(&(pipeline, (stage, partition))) {
-            let released = Kind::SavepointRestored(SavepointRestored { savepoint, pipeline, stage, partition });
-            if let Err(ApiError { message: reason, .. }) =
-                self.server.commit_records(vec![Record::from(released)]).await
-            {
-                tracing::warn!(
-                    partition = %self.partition.dir_name(), %reason,
-                    "could not release a savepoint; trying again at the next start"
-                );
+    pub(super) async fn wait_for_image(&self, is_done: impl Fn(&Image) -> bool) -> Result<Arc<Image>, TaskExit> {
+        let mut metadata_changes = self.server.applied();
+        loop {
+            let image = self.server.image();
+            if is_done(&image) {
+                return Ok(image);
             }
+            metadata_changes.changed().await.map_err(|_| TaskExit::LeadershipLost)?;
         }
     }
 }

@@ -133,7 +133,7 @@ impl<'a> DryRun<'a> {
     fn check_replacement(&self, action: &Action) -> Result<(), Failure> {
         match action {
             Action::Create { plan, definition, replaces: true, has_start_position: false, .. } => {
-                self.plans.get(&definition.name).map_or(Ok(()), |old| replace::check_state_compatible(old, plan))
+                self.plans.get(&definition.name).map_or(Ok(()), |old| replace::check_same_state(old, plan))
             }
             Action::DefineView { definition, replaces: true, .. } => {
                 let (name, mut after) = (&definition.name, self.definitions.clone());

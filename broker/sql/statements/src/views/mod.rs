@@ -26,7 +26,7 @@ pub(super) use self::completeness::wait_for_topics;
 use super::authorization::authorize_as;
 use super::create::{CreateAs, NewPipeline};
 use super::stored::StoredStatement;
-use super::{Failure, counts, progress, replace, schemas};
+use super::{Failure, counts, migration, progress, readers, schemas};
 
 /// After a failure, a view is not tried again for this long, unless the metadata changes. Clients
 /// poll for missing topics.
@@ -143,7 +143,7 @@ pub(super) async fn replace_by_pipeline(pipelines: &Pipelines, view: &Statement)
     {
         return Ok(());
     }
-    replace::check_unused(pipelines, view)?;
+    readers::check_unused(pipelines, view)?;
     create_pipeline(server, &pipelines.catalog(&image), view).await
 }
 
@@ -186,8 +186,8 @@ fn reads_own_output(plan: &PhysicalPlan) -> bool {
     plan.sources().any(|source| source.topic == plan.output().topic)
 }
 
-/// Starts the thread that creates the pipelines of views for Kafka clients. It exits when the
-/// broker stops.
+/// Starts the thread that creates the pipelines of views for Kafka clients, and finishes
+/// interrupted migrations. It exits when the broker stops.
 pub fn start(pipelines: Arc<Pipelines>) -> std::io::Result<JoinHandle<()>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let (requests, mut stop) = (pipelines.server.view_requests.take_receiver(), pipelines.server.stopping.subscribe());
@@ -197,6 +197,7 @@ pub fn start(pipelines: Arc<Pipelines>) -> std::io::Result<JoinHandle<()>> {
             tokio::select! {
                 () = serve_requests(&pipelines, requests) => {}
                 () = completeness::track(&pipelines) => {}
+                () = migration::recover(&pipelines) => {}
                 () = adopt_topics(&pipelines) => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }

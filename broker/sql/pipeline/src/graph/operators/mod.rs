@@ -7,6 +7,7 @@ mod copies;
 mod join;
 mod late_filter;
 mod materialize;
+mod migration;
 #[cfg(test)]
 mod model;
 mod normalize;
@@ -21,7 +22,13 @@ mod unnest;
 mod upsert_order;
 mod window;
 
+pub(crate) use self::aggregate::aggregator::SetCopy;
+pub(crate) use self::aggregate::migration::PartialState;
+pub(crate) use self::aggregate::upgrade::{GroupConverter, LinearGroup};
 pub use self::collect::decode_result;
+pub(crate) use self::migration::migrator;
+pub(crate) use self::over::Histories;
+pub(crate) use self::over::migration::LinearHistory;
 
 use super::operator::{Operator, Setup};
 use super::plan::NodeKind;

@@ -2,7 +2,7 @@
 
 use super::Built;
 use super::paging::{Budget, RowLoop};
-use super::upsert_order::{UpsertOrder, Version};
+use super::upsert_order::{Latest, UpsertOrder, Version};
 use crate::codec::Reader;
 use crate::graph::operator::{Context, Operator, Setup, Step, StepResult, Table};
 use crate::graph::plan::Normalize;
@@ -35,24 +35,34 @@ impl Operator for NormalizeOperator {
             let current = has_previous.then(|| Version::decode(&mut previous)).transpose()?;
             let time = self.plan.timestamp.and_then(|column| row.int(column)).unwrap_or(meta.time);
             let (version, is_added) = (Version::of(&Meta { time, ..meta }), !row.is_true(self.plan.deleted));
-            if self.order.applies(cx.inputs[0])
-                && !self.order.is_latest(cx.state, &self.key, current, (version, !is_added))?
-            {
-                cx.counts.freed[0] += meta.weight.unsigned_abs();
-                return Ok(Step::Done);
-            }
-            let keeps_upserts = self.plan.keeps_upserts;
-            if has_previous && !keeps_upserts {
-                cx.out.push_encoded(previous.take(previous.remaining())?)?;
+            let previous = previous.take(previous.remaining())?;
+            let (current, upsert) =
+                (current.map(|version| (version, previous)), (version, is_added.then(|| row.bytes())));
+            let is_ordered = self.order.applies(cx.inputs[0]);
+            let latest =
+                if is_ordered { self.order.apply(cx.state, &self.key, current, upsert)? } else { Latest::Upsert };
+            let (version, row, is_added) = match &latest {
+                Latest::Upsert => (version, row.bytes(), is_added),
+                Latest::Other(version, row) => (*version, &row[..], true),
+                Latest::Unchanged => {
+                    cx.counts.freed[0] += meta.weight.unsigned_abs();
+                    return Ok(Step::Done);
+                }
+            };
+            if has_previous && !self.plan.keeps_upserts {
+                cx.out.push_encoded(previous)?;
                 cx.out.finish_row(Meta { weight: -1, ..meta })?;
             }
-            if is_added || keeps_upserts {
-                cx.out.push_row(row, Meta { weight: 1, ..meta })?;
+            if let Latest::Other(..) = latest {
+                cx.out.push_encoded(row)?;
+                cx.out.finish_row(Meta { weight: 1, time: version.time, ..meta })?;
+            } else if is_added || self.plan.keeps_upserts {
+                cx.out.push_row(input.row, Meta { weight: 1, ..meta })?;
             }
             if is_added {
                 self.value.clear();
                 version.encode(&mut self.value);
-                self.value.extend_from_slice(if keeps_upserts { &[] } else { row.bytes() });
+                self.value.extend_from_slice(row);
                 cx.state.put(group, &[], &self.value)?;
             } else if has_previous {
                 cx.state.delete(group, &[])?;

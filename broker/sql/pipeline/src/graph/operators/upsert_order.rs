@@ -3,6 +3,9 @@
 //! That happens after partitions were added, or if writers use different partitioners. Partitions are
 //! read in no particular order, so the later time wins, as in a pull query. In the plans of earlier
 //! releases that holds only until the initial contents are loaded.
+//!
+//! A row that loses is kept. If a key has moved, its new row may be read before its old one, and must
+//! return when that is deleted.
 
 use leat_state::{Entries, Store};
 
@@ -21,8 +24,8 @@ const EXPIRED_MAX: usize = 4;
 /// Where and when an upsert was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Version {
-    partition: i64,
-    time: i64,
+    pub(super) partition: i64,
+    pub(super) time: i64,
 }
 
 impl Version {
@@ -40,13 +43,22 @@ impl Version {
     }
 }
 
+/// What a key has after an upsert.
+#[derive(Debug)]
+pub(super) enum Latest {
+    Unchanged,
+    Upsert,
+    /// The row that another partition still has after a deletion.
+    Other(Version, Vec<u8>),
+}
+
 #[derive(Debug)]
 pub(super) struct UpsertOrder {
-    /// The version of each deletion.
+    /// For each key, the version of its deletion and, by partition, the rows that have lost.
     deletions: Table,
     /// The keys of the deletions by their times; `None` if only the initial contents are ordered.
     expiry: Option<Timers>,
-    expired: Entries,
+    entries: Entries,
     value: Vec<u8>,
 }
 
@@ -54,7 +66,7 @@ impl UpsertOrder {
     /// Uses the operator's table with this index, and the next one.
     pub(super) fn new(setup: &Setup, table: u8) -> UpsertOrder {
         let expiry = setup.reconciles_tables.then(|| Timers::new(setup.table(table + 1)));
-        UpsertOrder { deletions: setup.table(table), expiry, expired: Entries::default(), value: Vec::new() }
+        UpsertOrder { deletions: setup.table(table), expiry, entries: Entries::default(), value: Vec::new() }
     }
 
     /// Whether the upserts of an input with this progress are ordered.
@@ -62,32 +74,73 @@ impl UpsertOrder {
         self.expiry.is_some() || !progress.is_loaded
     }
 
-    /// Whether an upsert is the latest of its key so far. `current` is the
-    /// version of the key's row, if it has one. At equal times a row wins over a deletion, which is
-    /// how a key moves to another partition.
-    pub(super) fn is_latest(
+    /// Orders an upsert, which has no row if it is a deletion. At equal times a row wins over a
+    /// deletion, which is how a key moves to another partition.
+    pub(super) fn apply(
         &mut self,
         state: &mut Store,
         key: &[u8],
-        current: Option<Version>,
-        (new, is_deletion): (Version, bool),
-    ) -> Result<bool, StageError> {
+        current: Option<(Version, &[u8])>,
+        (new, row): (Version, Option<&[u8]>),
+    ) -> Result<Latest, StageError> {
         let group = self.deletions.group(key);
         let latest = match current {
             None if state.get(group, &[], &mut self.value)? => Some(Version::decode(&mut Reader::new(&self.value))?),
-            current => current,
+            current => current.map(|(version, _)| version),
         };
-        let is_later = |latest: Version| (latest.time, current.is_some()) > (new.time, !is_deletion);
-        if latest.is_some_and(|latest| latest.partition != new.partition && is_later(latest)) {
-            return Ok(false);
+        if let Some(latest) = latest.filter(|latest| latest.partition != new.partition) {
+            let loses = (latest.time, current.is_some()) > (new.time, row.is_some());
+            self.set_loser(state, key, new, row.filter(|_| loses))?;
+            if loses {
+                return Ok(Latest::Unchanged);
+            }
+            self.set_loser(state, key, latest, current.map(|(_, row)| row))?;
         }
-        if is_deletion {
-            self.schedule_expiry(state, key, new.time)?;
-            self.value.clear();
-            new.encode(&mut self.value);
-            state.put(group, &[], &self.value)?;
+        if row.is_some() {
+            return Ok(Latest::Upsert);
         }
-        Ok(true)
+        if let Some((version, row)) = self.latest_loser(state, key)?.filter(|(version, _)| version.time >= new.time) {
+            self.set_loser(state, key, version, None)?;
+            return Ok(Latest::Other(version, row));
+        }
+        self.schedule_expiry(state, key, new.time)?;
+        self.value.clear();
+        new.encode(&mut self.value);
+        state.put(group, &[], &self.value)?;
+        Ok(Latest::Upsert)
+    }
+
+    fn set_loser(
+        &mut self,
+        state: &mut Store,
+        key: &[u8],
+        version: Version,
+        row: Option<&[u8]>,
+    ) -> Result<(), StageError> {
+        if self.expiry.is_none() {
+            return Ok(());
+        }
+        let (group, partition) = (self.deletions.group(key), version.partition.to_be_bytes());
+        let Some(row) = row else { return Ok(state.delete(group, &partition)?) };
+        self.value.clear();
+        version.encode(&mut self.value);
+        self.value.extend_from_slice(row);
+        Ok(state.put(group, &partition, &self.value)?)
+    }
+
+    fn latest_loser(&mut self, state: &mut Store, key: &[u8]) -> Result<Option<(Version, Vec<u8>)>, StageError> {
+        let (mut latest, mut from) = (None::<(Version, Vec<u8>)>, vec![0]);
+        while self.expiry.is_some() && state.scan(self.deletions.group(key), &from, 1, &mut self.entries)? {
+            for (partition, value) in self.entries.iter() {
+                let mut value = Reader::new(value);
+                let version = Version::decode(&mut value)?;
+                if latest.as_ref().is_none_or(|(latest, _)| version.time >= latest.time) {
+                    latest = Some((version, value.take(value.remaining())?.to_vec()));
+                }
+                from = [partition, &[0]].concat();
+            }
+        }
+        Ok(latest)
     }
 
     /// Moves the timer of a key to its new deletion, and forgets some old deletions.
@@ -97,8 +150,8 @@ impl UpsertOrder {
             expiry.cancel(state, Version::decode(&mut Reader::new(&self.value))?.time, key)?;
         }
         expiry.set(state, time, key, &[])?;
-        expiry.take_due(state, time.saturating_sub(DELETION_RETENTION_MS), EXPIRED_MAX, &mut self.expired)?;
-        for (timer, _) in self.expired.iter() {
+        expiry.take_due(state, time.saturating_sub(DELETION_RETENTION_MS), EXPIRED_MAX, &mut self.entries)?;
+        for (timer, _) in self.entries.iter() {
             state.delete(self.deletions.group(split_time(timer)?.1), &[])?;
         }
         Ok(())

@@ -21,6 +21,15 @@ pub struct Join {
     pub right_name: String,
 }
 
+impl Join {
+    /// Whether equal rows of a side share an entry, which a retraction can find. The right side of a
+    /// semi or anti join is a set, and usually has only the key's columns.
+    pub fn merges_equal_rows(&self, side: usize, is_changing: bool) -> bool {
+        matches!(self.mode, JoinMode::Regular(_) | JoinMode::Lookup(Lookup { deleted: None, .. }))
+            && (is_changing || (side == 1 && !self.kind.has_right_columns()))
+    }
+}
+
 /// Which rows a join emits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JoinKind {

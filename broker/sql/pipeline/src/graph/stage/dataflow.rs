@@ -65,10 +65,35 @@ pub(super) struct Dataflow {
     flush: Option<(Flush, usize)>,
 }
 
+/// Changes the counts and the saved bytes of a vertex, given its index, before they are restored.
+pub(super) type Rewrite<'a> = dyn FnMut(usize, &mut NodeCounts, &mut Vec<u8>) -> Result<(), CorruptState> + 'a;
+
+impl StageConfig {
+    /// What the operator of each node is built from.
+    pub(super) fn setups(&self) -> impl Fn(NodeId) -> Setup + use<> {
+        let (config, changing, deletion_columns) = (self.clone(), self.graph.changing(), self.graph.deletion_columns());
+        move |id| {
+            let (graph, node) = (&config.graph, &config.graph.nodes[id]);
+            Setup {
+                slot: graph.slot(id),
+                inputs: node.inputs.iter().map(|&input| graph.nodes[input].columns.clone()).collect(),
+                is_changing: node.inputs.iter().map(|&input| changing[input]).collect(),
+                deletion_columns: node.inputs.first().map_or_else(Vec::new, |&it| deletion_columns[it].clone()),
+                is_lowered: graph.is_lowered,
+                reconciles_tables: graph.reconciles_tables,
+                partition: config.partition,
+                output_partitions: config.output_partitions,
+                schemas: config.schemas.clone(),
+                limits: graph.limits,
+            }
+        }
+    }
+}
+
 impl Dataflow {
     pub(super) fn new(config: &StageConfig) -> Result<Dataflow, PlanError> {
         let (graph, mut vertices) = (&config.graph, Vec::<Vertex>::new());
-        let (changing, deletion_columns) = (graph.changing(), graph.deletion_columns());
+        let setup_of = config.setups();
         for (id, node) in graph.nodes.iter().enumerate() {
             let is_local = node.stage == config.stage;
             match &node.kind {
@@ -85,19 +110,8 @@ impl Dataflow {
                     }
                 }
                 kind if is_local => {
-                    let setup = Setup {
-                        slot: graph.slot(id),
-                        inputs: node.inputs.iter().map(|&input| graph.nodes[input].columns.clone()).collect(),
-                        is_changing: node.inputs.iter().map(|&input| changing[input]).collect(),
-                        deletion_columns: node.inputs.first().map_or_else(Vec::new, |&it| deletion_columns[it].clone()),
-                        is_lowered: graph.is_lowered,
-                        reconciles_tables: graph.reconciles_tables,
-                        partition: config.partition,
-                        output_partitions: config.output_partitions,
-                        schemas: config.schemas.clone(),
-                        limits: graph.limits,
-                    };
-                    let vertex = Vertex::new(config, id, Some(operators::build(kind, &setup)?), node.inputs.len());
+                    let vertex =
+                        Vertex::new(config, id, Some(operators::build(kind, &setup_of(id))?), node.inputs.len());
                     connect(&mut vertices, vertex, &node.inputs)?;
                 }
                 _ => {}
@@ -229,10 +243,12 @@ impl Dataflow {
         Ok(())
     }
 
-    pub(super) fn restore(&mut self, reader: &mut Reader<'_>) -> Result<(), StageError> {
-        for vertex in self.vertices.iter_mut().filter(|vertex| !vertex.is_calc) {
+    pub(super) fn restore(&mut self, reader: &mut Reader<'_>, rewrite: &mut Rewrite<'_>) -> Result<(), StageError> {
+        for (index, vertex) in self.vertices.iter_mut().enumerate().filter(|(_, vertex)| !vertex.is_calc) {
             vertex.counts = NodeCounts::decode(reader)?;
-            let mut saved = Reader::new(reader.bytes()?);
+            let mut saved = reader.bytes()?.to_vec();
+            rewrite(index, &mut vertex.counts, &mut saved)?;
+            let mut saved = Reader::new(&saved);
             match &mut vertex.operator {
                 Some(operator) => operator.restore(&mut saved)?,
                 None => vertex.output = Progress::decode(&mut saved)?,
@@ -243,6 +259,9 @@ impl Dataflow {
         if saved.len() == self.vertices.iter().filter(|vertex| vertex.is_calc).count() {
             let calcs = self.vertices.iter_mut().filter(|vertex| vertex.is_calc);
             calcs.zip(saved).for_each(|(vertex, counts)| vertex.counts = counts);
+        }
+        for (index, calc) in self.vertices.iter_mut().enumerate().filter(|(_, vertex)| vertex.is_calc) {
+            rewrite(index, &mut calc.counts, &mut Vec::new())?;
         }
         // All other progress follows from that of the scan or the exchanges.
         for index in 0..self.vertices.len() {

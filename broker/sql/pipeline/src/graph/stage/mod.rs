@@ -7,10 +7,12 @@ mod batch_pool;
 mod dataflow;
 mod exchange;
 mod message;
+mod migration;
 mod outcomes;
 mod receiver;
 mod report;
 mod scan;
+mod upgrade;
 
 use std::sync::Arc;
 
@@ -18,10 +20,12 @@ use bytes::Bytes;
 use leat_state::{Export, Store};
 use leat_values::value::{Type, Value};
 
-use self::dataflow::{Call, Dataflow};
+use self::dataflow::{Call, Dataflow, Rewrite};
 use self::exchange::Route;
+pub(crate) use self::migration::StageMigration;
 use self::receiver::{Fed, Receiver, WAITING_RECORDS};
 use self::scan::ScanInput;
+pub(crate) use self::upgrade::StageUpgrade;
 use super::plan::{Graph, NodeId, StageId, StageKind};
 use super::side_outputs::{Cause, SideOutputs, SideRow};
 use crate::codec::{CorruptState, Reader};
@@ -368,12 +372,16 @@ impl GraphStage {
     /// Restores a header, on a new stage with the imported store. The graph may be a compatible
     /// successor of the one that was saved.
     pub fn restore(&mut self, header: &[u8]) -> Result<(), StageError> {
+        self.restore_with(header, &mut |_, _, _| Ok(()))
+    }
+
+    fn restore_with(&mut self, header: &[u8], rewrite: &mut Rewrite<'_>) -> Result<(), StageError> {
         let mut reader = Reader::new(header);
         match &mut self.input {
             Input::Scan(scan) => scan.restore(&mut reader)?,
             Input::Exchange(receiver) => receiver.restore(&mut reader)?,
         }
-        self.dataflow.restore(&mut reader)?;
+        self.dataflow.restore(&mut reader, rewrite)?;
         if !reader.is_empty() {
             self.set_visible_schemas(VisibleSchemas::decode(&mut reader)?);
         }

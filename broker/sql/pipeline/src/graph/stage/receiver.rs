@@ -11,7 +11,7 @@ use super::dataflow::Dataflow;
 use super::message::{self, Body, Channel};
 use crate::codec::{CorruptState, Reader, put_len, put_uint};
 use crate::graph::operator::{Flush, Progress, Table};
-use crate::graph::plan::{NodeKind, StageId};
+use crate::graph::plan::{NodeKind, StageId, StageKind};
 use crate::graph::row::Batch;
 use crate::stage::StageError;
 
@@ -261,6 +261,24 @@ impl Receiver {
             }
         }
         Ok(())
+    }
+
+    /// After a migration: the partitions of each earlier keyed stage are new, and continue with the
+    /// progress that all the old ones had made.
+    pub(super) fn rescale(&mut self, config: &StageConfig) {
+        let ports = self.inlets.iter_mut().flat_map(|inlet| inlet.ports.iter_mut().zip(&inlet.stages));
+        for (senders, _) in ports.filter(|(_, stage)| config.graph.stages[**stage] == StageKind::Keyed) {
+            let progress = Progress::min_of(&Vec::from_iter(senders.iter().map(|sender| sender.progress)));
+            *senders = vec![SenderState { progress, is_aligned: false }; config.output_partitions as usize];
+        }
+    }
+
+    /// Continues with the progress of a linear stage, whose inputs had these numbers of partitions.
+    pub(super) fn assume_progress(&mut self, progress: Progress, senders: [usize; 2], dataflow: &mut Dataflow) {
+        for (inlet, count) in self.inlets.iter_mut().zip(senders) {
+            inlet.ports.fill(vec![SenderState { progress, is_aligned: false }; count]);
+            inlet.send_progress(dataflow);
+        }
     }
 
     /// A savepoint does not include the waiting records.

@@ -10,6 +10,7 @@ use super::StageConfig;
 use super::dataflow::Dataflow;
 use super::outcomes::Outcomes;
 use super::receiver::Fed;
+use super::upgrade::SourceHeader;
 use crate::PlanError;
 use crate::aggregate::{ArrivalOrder, RowPosition};
 use crate::codec::{CorruptState, Reader, put_uint};
@@ -390,6 +391,12 @@ impl ScanInput {
             self.clock.observe(time, &self.policy);
         }
         Ok(())
+    }
+
+    /// Continues where a linear stage has stopped. The next tick sends what that had not.
+    pub(super) fn upgrade(&mut self, SourceHeader { counts, clock, is_loaded, schemas }: SourceHeader) {
+        (self.outcomes.counts, self.clock, self.is_loaded, self.unflushed_rows) = (counts, clock, is_loaded, 1);
+        self.set_visible_schemas(schemas);
     }
 
     pub(super) fn save(&self, out: &mut Vec<u8>) {

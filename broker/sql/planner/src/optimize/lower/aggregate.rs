@@ -22,20 +22,22 @@ pub(super) fn pipeline(plan: &Plan, aggregate: &plan::Aggregate) -> Graph {
 pub(super) fn results(plan: &Plan, aggregate: &plan::Aggregate, fields: Vec<Field>) -> Chain {
     let mut chain = Chain::scan(plan, Vec::new(), watermark_filter(plan, aggregate));
     let partial = select_input(&mut chain, plan, aggregate);
-    let mut columns = chain.columns()[..aggregate.keys.len()].to_vec();
+    merge(chain, partial, fields)
+}
+
+/// Appends both phases of an aggregate, whose keys are the first columns, and computes `fields`.
+pub(super) fn merge(mut chain: Chain, partial: Aggregate, fields: Vec<Field>) -> Chain {
+    let mut columns = chain.columns()[..partial.keys.len()].to_vec();
     let exchanged: Vec<_> = columns.iter().cloned().chain([("partial".to_owned(), Type::Bytes)]).collect();
     chain.push(NodeKind::Aggregate(Box::new(partial.clone())), exchanged.clone());
     chain.graph.stages.push(StageKind::Keyed);
     chain.push(NodeKind::Exchange(Distribution::Hash(partial.keys.clone())), exchanged);
 
     columns.extend(["window_start", "window_end"].map(|name| (name.to_owned(), Type::BigInt)));
-    let calls = aggregate.calls.iter().enumerate();
+    let calls = partial.calls.iter().enumerate();
     columns.extend(calls.map(|(index, call)| (format!("aggregate_{index}"), call.result_type.clone())));
     columns.push(("is_final".to_owned(), Type::Boolean));
     chain.push(NodeKind::Aggregate(Box::new(Aggregate { phase: Phase::Final, ..partial })), columns);
-
-    // A group has no record that could be rejected.
-    let or_null = |it: Field| if can_fail(&it.expr) { Field { expr: Expr::OrNull(it.expr.into()), ..it } } else { it };
     chain.calc(Vec::new(), fields.into_iter().map(or_null).collect());
     chain
 }
@@ -97,7 +99,12 @@ fn watermark_filter(plan: &Plan, aggregate: &plan::Aggregate) -> Option<Expr> {
     })
 }
 
-fn is_not_null(expr: &Expr) -> Expr {
+/// After an exchange, there is no record that could be rejected.
+pub(super) fn or_null(field: Field) -> Field {
+    if can_fail(&field.expr) { Field { expr: Expr::OrNull(field.expr.into()), ..field } } else { field }
+}
+
+pub(super) fn is_not_null(expr: &Expr) -> Expr {
     Expr::Not(Expr::IsNull(expr.clone().into()).into())
 }
 

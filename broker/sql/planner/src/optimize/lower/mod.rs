@@ -8,6 +8,7 @@
 
 mod aggregate;
 mod projection;
+mod rows;
 
 use leat_pipeline::graph::plan::{Calc, Graph, Node, NodeKind, Scan, Sink, SinkField, SinkKey, StageKind, Unnest};
 use leat_pipeline::plan::{Body, Column, Field, Output, Plan};
@@ -19,12 +20,14 @@ use super::expressions::substitute;
 const TRUE: Expr = Expr::Literal(Value::Bool(true));
 const NULL: Expr = Expr::Literal(Value::Null);
 
-/// The graph of a pipeline; `None` if there is none for this kind of plan.
-pub fn lower(plan: &Plan) -> Option<Graph> {
+/// The graph of a pipeline.
+pub fn lower(plan: &Plan) -> Graph {
     match &plan.body {
-        Body::Project { .. } => Some(projection::pipeline(plan)),
-        Body::Aggregate(it) if !it.is_over_table => Some(aggregate::pipeline(plan, it)),
-        Body::Aggregate(_) | Body::Over(_) | Body::Join(_) => None,
+        Body::Project { .. } => projection::pipeline(plan),
+        Body::Aggregate(it) if it.is_over_table => rows::table_aggregate(plan, it),
+        Body::Aggregate(it) => aggregate::pipeline(plan, it),
+        Body::Over(it) => rows::over(plan, it),
+        Body::Join(it) => rows::join(plan, it),
     }
 }
 

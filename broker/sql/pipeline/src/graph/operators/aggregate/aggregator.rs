@@ -1,9 +1,12 @@
 //! Computes aggregate calls whose state is in the store: one small value for each group, which the
 //! caller stores, and the entries of the group's sets.
 
+mod migration;
+
 use leat_state::{Entries, Store};
 use leat_values::guard;
 
+pub(crate) use self::migration::SetCopy;
 use super::calls::{Calls, Place, SetKind};
 use super::value_set::{PAGE_ENTRIES, Scratch, ValueSet};
 use crate::PlanError;

@@ -83,6 +83,11 @@ impl Calls {
 }
 
 impl Set {
+    /// The bit of one of the set's calls in an amount.
+    pub(super) fn bit_of(&self, call: usize) -> usize {
+        self.calls.partition_point(|other| *other < call)
+    }
+
     /// The value and amount that a row contributes, given each call's argument; `None` if all of
     /// the set's calls skip the row.
     #[inline]

@@ -15,12 +15,14 @@ mod final_phase;
 mod group;
 mod groups;
 mod header;
+pub(super) mod migration;
 mod open_sessions;
 mod partial_phase;
 mod pending;
 mod results;
 #[cfg(test)]
 pub(super) mod tests;
+pub(super) mod upgrade;
 mod value_set;
 mod windowing;
 

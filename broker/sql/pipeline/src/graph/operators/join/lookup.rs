@@ -13,7 +13,7 @@ use super::stream::{Backlog, Unmatched, is_table_loaded, stream_progress};
 use crate::codec::{CorruptState, Reader, put_uint};
 use crate::graph::operator::{Context, Operator, Progress, Setup, Step, StepResult};
 use crate::graph::operators::paging::{Budget, Input, RowLoop};
-use crate::graph::operators::upsert_order::{UpsertOrder, Version};
+use crate::graph::operators::upsert_order::{Latest, UpsertOrder, Version};
 use crate::graph::plan::{Join, Lookup};
 use crate::graph::row::{Batch, Meta};
 use crate::stage::StageError;
@@ -39,7 +39,7 @@ struct Joiner {
 pub(super) fn build(plan: &Join, lookup: Lookup, setup: &Setup) -> Box<dyn Operator> {
     let addressing = match lookup.deleted {
         Some(_) => Addressing::Key,
-        None if setup.is_changing[1] || !plan.kind.has_right_columns() => Addressing::Content,
+        None if plan.merges_equal_rows(1, setup.is_changing[1]) => Addressing::Content,
         None => Addressing::Sequence,
     };
     let waiting = Side::new(setup, 0, Addressing::Time, lookup.wait.map(|wait| wait.timeout_ms));
@@ -170,10 +170,24 @@ impl Joiner {
         }
         let stored = table.find(cx.state, &key.bytes, row.bytes())?;
         if let Some(deleted) = self.plan.deleted.filter(|_| self.order.applies(cx.inputs[1])) {
-            let (current, new) = (stored.map(|header| Version::of(&header.meta)), Version::of(meta));
-            if !self.order.is_latest(cx.state, &key.bytes, current, (new, row.is_true(deleted)))? {
-                cx.counts.freed[1] += meta.weight.unsigned_abs();
-                return Ok(false);
+            let current = stored.map(|it| table.found_row().map(|row| (Version::of(&it.meta), row))).transpose()?;
+            let upsert = (Version::of(meta), (!row.is_true(deleted)).then(|| row.bytes()));
+            match self.order.apply(cx.state, &key.bytes, current, upsert)? {
+                Latest::Upsert => {}
+                Latest::Unchanged => {
+                    cx.counts.freed[1] += meta.weight.unsigned_abs();
+                    return Ok(false);
+                }
+                Latest::Other(version, row) => {
+                    let mut header = Header::new(Meta { weight: 1, time: version.time, ..*meta });
+                    header.meta.arrival.position.partition = version.partition.try_into().unwrap_or_default();
+                    cx.counts.freed[1] += u64::from(stored.is_some());
+                    match stored {
+                        Some(stored) => table.replace_equal(cx, &key.bytes, &row, stored, header)?,
+                        None => table.insert(cx, &key.bytes, version.time, header, &row)?,
+                    }
+                    return Ok(false);
+                }
             }
         }
         let stored_weight = stored.map_or(0, |header| header.meta.weight);

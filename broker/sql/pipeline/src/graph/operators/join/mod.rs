@@ -12,6 +12,7 @@
 mod interval;
 mod key;
 mod lookup;
+pub(super) mod migration;
 mod output;
 mod regular;
 mod side;

@@ -59,8 +59,7 @@ pub(super) fn build(plan: &Join, expiry: Expiry, setup: &Setup) -> Box<dyn Opera
         frees_matched: !emits_pairs && is_changing == [false; 2],
     };
     let stored = [0, 1].map(|port| {
-        // The right side of a semi or anti join is a set, and usually has only the key's columns.
-        let merges_rows = is_changing[port] || (port == 1 && !emits_pairs);
+        let merges_rows = plan.merges_equal_rows(port, is_changing[port]);
         Side::new(setup, port, if merges_rows { Addressing::Content } else { Addressing::Sequence }, expiry.0[port])
     });
     let joiner = Joiner { sides: Sides::new(plan, setup, stored), rules, change: Change::default() };

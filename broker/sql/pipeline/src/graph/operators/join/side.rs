@@ -134,6 +134,11 @@ impl Side {
         Ok(if is_found { Some(Header::decode(&self.value)?.0) } else { None })
     }
 
+    /// The row of the entry that [`Side::find`] has just found.
+    pub(super) fn found_row(&self) -> Result<&[u8], CorruptState> {
+        Ok(Header::decode(&self.value)?.1)
+    }
+
     /// Stores a row that has no entry. Only [`Addressing::Time`] uses `time`.
     pub(super) fn insert(
         &mut self,
@@ -287,7 +292,7 @@ impl Side {
 }
 
 /// The id and the key of the entry that a timer belongs to.
-fn split_timer_id(timer_id: &[u8]) -> Result<(&[u8], &[u8]), CorruptState> {
+pub(super) fn split_timer_id(timer_id: &[u8]) -> Result<(&[u8], &[u8]), CorruptState> {
     let mut reader = Reader::new(timer_id);
     Ok((reader.bytes()?, reader.take(reader.remaining())?))
 }

@@ -19,7 +19,7 @@ use crate::stage::StageError;
 
 /// The value of a version is this byte for a deletion, or else [`ROW`] and the row.
 const DELETION: u8 = 0;
-const ROW: u8 = 1;
+pub(super) const ROW: u8 = 1;
 
 #[derive(Debug)]
 struct TemporalJoin {

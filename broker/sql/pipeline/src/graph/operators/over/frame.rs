@@ -10,6 +10,7 @@
 
 use leat_values::value::Value;
 
+use super::migration::LinearHistory;
 use super::past_rows::{PastRows, arguments_from};
 use super::waiting::WaitingRow;
 use crate::PlanError;
@@ -119,6 +120,27 @@ impl Frame {
                     stacks.back.push(Accumulator::decode(call, reader)?);
                 }
                 Ok(())
+            }
+        }
+    }
+
+    /// Continues the frame of a linear stage, whose rows before `end` are in `past`.
+    pub(super) fn upgrade(
+        &mut self,
+        past: &mut PastRows<'_>,
+        history: &LinearHistory,
+        end: u64,
+    ) -> Result<(), StageError> {
+        let (first_call, start) = (self.first_call, history.starts[self.first_call]);
+        match &mut self.state {
+            FrameState::Unbounded(aggregator, aggregates) => {
+                aggregator.add_linear(past.state, aggregates, &history.accumulators[first_call..])
+            }
+            FrameState::Bounded(stacks) => {
+                (stacks.start, stacks.split, stacks.end) = (start, start, end);
+                (start..end).try_for_each(|number| {
+                    add(&mut stacks.back, &stacks.calls, arguments_from(past.get(number)?.1, first_call), number)
+                })
             }
         }
     }

@@ -4,6 +4,7 @@
 use leat_state::{Entries, Store};
 
 use super::frame::{Frame, FrameState};
+use super::migration::LinearHistory;
 use super::past_rows::{PastRows, arguments_from};
 use super::waiting::WaitingRow;
 use crate::PlanError;
@@ -35,8 +36,8 @@ impl Location {
 }
 
 #[derive(Debug)]
-pub(super) struct Histories {
-    frames: Vec<Frame>,
+pub(crate) struct Histories {
+    pub(super) frames: Vec<Frame>,
     /// The `LAG` calls, and the index of the first among all calls.
     lags: (Vec<Lag>, usize),
     /// Whether any result needs earlier rows themselves.
@@ -69,7 +70,7 @@ fn lookback_ms(plan: &Over) -> Option<i64> {
 }
 
 impl Histories {
-    pub(super) fn new(plan: &Over, setup: &Setup) -> Result<Histories, PlanError> {
+    pub(crate) fn new(plan: &Over, setup: &Setup) -> Result<Histories, PlanError> {
         let (mut frames, mut call_count) = (Vec::new(), 0);
         for frame in &plan.frames {
             // A call that has to read the whole frame must not make its neighbours do the same.
@@ -211,7 +212,23 @@ impl Histories {
         Ok(Some(self.first.saturating_sub(first) as usize))
     }
 
-    pub(super) fn save(&self, out: &mut Vec<u8>) {
+    /// Stores the history that a linear stage had of a key.
+    pub(crate) fn upgrade(&mut self, state: &mut Store, key: &[u8], history: &LinearHistory) -> Result<(), StageError> {
+        self.load(state, key)?;
+        let end = history.first + history.rows.len() as u64;
+        (self.first, self.emitted, self.added, self.newest_time) = (history.first, end, end, history.newest_time);
+        if let Some(lookback_ms) = self.lookback_ms {
+            self.expiry.set(state, self.newest_time.saturating_add(lookback_ms), key, &[])?;
+        }
+        let mut past = self.location.open(state);
+        for (number, (time, arguments)) in (self.first..).zip(&history.rows) {
+            past.put(number, *time, arguments)?;
+        }
+        self.frames.iter_mut().try_for_each(|frame| frame.upgrade(&mut past, history, end))?;
+        self.unload(state)
+    }
+
+    pub(crate) fn save(&self, out: &mut Vec<u8>) {
         for frame in &self.frames {
             if let FrameState::Unbounded(aggregator, _) = &frame.state {
                 aggregator.save(out);

@@ -6,6 +6,7 @@
 
 mod frame;
 mod history;
+pub(super) mod migration;
 mod past_rows;
 #[cfg(test)]
 mod tests;
@@ -14,7 +15,7 @@ mod waiting;
 use leat_state::Store;
 use leat_values::value::Type;
 
-use self::history::Histories;
+pub(crate) use self::history::Histories;
 use self::waiting::{Cursor, Waiting};
 use super::Built;
 use super::aggregate::arguments::{Arguments, event_time};

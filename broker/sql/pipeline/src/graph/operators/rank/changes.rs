@@ -54,9 +54,14 @@ struct Emitter {
     index: usize,
 }
 
+/// Whether the state is a [`Top::First`].
+pub(super) fn keeps_only_first(plan: &Rank, setup: &Setup) -> bool {
+    plan.limit == 1 && plan.function == RankFunction::RowNumber && !is_changing(setup)
+}
+
 pub(super) fn build(plan: &Rank, setup: &Setup) -> Box<dyn Operator> {
     let tables = Tables::new(setup);
-    let (top, rows) = if plan.limit == 1 && plan.function == RankFunction::RowNumber && !is_changing(setup) {
+    let (top, rows) = if keeps_only_first(plan, setup) {
         let top = Top::First { table: setup.table(0), partition: Vec::new(), stored: Vec::new() };
         (top, RowLoop::default().prefetching(&plan.partition, &[setup.table(0)]))
     } else {

@@ -11,6 +11,7 @@
 mod arrival;
 mod changes;
 mod deltas;
+pub(super) mod migration;
 mod order;
 mod ranking;
 mod renumbering;

@@ -68,7 +68,7 @@ pub(super) fn sort_key(key: &[u8]) -> Result<&[u8], CorruptState> {
 }
 
 #[inline]
-fn split(key: &[u8]) -> Result<(&[u8], &[u8]), CorruptState> {
+pub(super) fn split(key: &[u8]) -> Result<(&[u8], &[u8]), CorruptState> {
     key.split_last_chunk()
         .and_then(|(rest, sort_len)| rest.split_at_checked(u32::from_be_bytes(*sort_len) as usize))
         .ok_or(CorruptState("a key of a rank is truncated"))

@@ -58,7 +58,7 @@ pub(super) struct Groups {
 }
 
 /// The key of a window or pane.
-fn entry_key(first: i64, second: i64) -> [u8; 16] {
+pub(super) fn entry_key(first: i64, second: i64) -> [u8; 16] {
     let mut key = [0; 16];
     key[..8].copy_from_slice(&sortable(first));
     key[8..].copy_from_slice(&sortable(second));

@@ -1,0 +1,92 @@
+//! Migrates the waiting rows and the histories of `OVER`. Its calls do not change.
+
+use super::frame::FrameState;
+use super::history::Histories;
+use crate::PlanError;
+use crate::aggregate::{Accumulator, ArrivalOrder};
+use crate::codec::{CorruptState, Reader, put_int, put_uint};
+use crate::graph::migrator::{Destination, Migrator, SavedEntry};
+use crate::graph::operator::Setup;
+use crate::graph::plan::Over;
+use crate::graph::timers::split_time;
+use crate::stage::StageError;
+use crate::time::MIN_TIMESTAMP;
+
+const WAITING: u8 = 0;
+const SETS: u8 = 1;
+const HISTORIES: u8 = 2;
+const EXPIRY: u8 = 3;
+
+/// The history of a key, as a linear stage has saved it.
+#[derive(Debug)]
+pub(crate) struct LinearHistory {
+    /// The number of the first of `rows`, and the time and arguments of each.
+    pub(crate) first: u64,
+    pub(crate) rows: Vec<(i64, Vec<u8>)>,
+    pub(crate) newest_time: i64,
+    /// For each call, the number of the first row of a bounded frame, and the accumulator of an
+    /// unbounded one.
+    pub(crate) starts: Vec<u64>,
+    pub(crate) accumulators: Vec<Accumulator>,
+}
+
+#[derive(Debug)]
+struct OverMigrator {
+    emitted_until: i64,
+    sequence: u64,
+    histories: Histories,
+}
+
+pub(in super::super) fn build(plan: &Over, setup: &Setup) -> Result<Box<dyn Migrator>, PlanError> {
+    Ok(Box::new(OverMigrator { emitted_until: MIN_TIMESTAMP, sequence: 0, histories: Histories::new(plan, setup)? }))
+}
+
+impl Migrator for OverMigrator {
+    fn add_header(&mut self, saved: &mut Reader<'_>) -> Result<(), CorruptState> {
+        // No waiting row may be before this time.
+        let (emitted_until, sequence) = (saved.int()?, saved.uint()?);
+        self.emitted_until = if self.sequence == 0 { emitted_until } else { self.emitted_until.min(emitted_until) };
+        self.sequence = self.sequence.max(sequence);
+        // Sets get new ids.
+        saved.take(saved.remaining()).map(drop)
+    }
+
+    fn add_entry(&mut self, entry: SavedEntry<'_>, to: &mut Destination<'_>) -> Result<(), StageError> {
+        let mut value = Reader::new(entry.value);
+        let key = match entry.table {
+            SETS => return Ok(()),
+            WAITING => ArrivalOrder::decode(&mut value).and_then(|_| value.bytes())?,
+            EXPIRY => split_time(entry.key)?.1,
+            _ => entry.group,
+        };
+        match entry.table {
+            _ if !to.owns(key)? => Ok(()),
+            WAITING => {
+                let _arguments = value.bytes()?;
+                let value = to.migration.columns[0].suffix(entry.value, value.remaining())?;
+                to.kept[0] += 1;
+                to.put(SavedEntry { key: &[entry.key, to.key_suffix].concat(), value: &value, ..entry })
+            }
+            HISTORIES => {
+                // Three row numbers and a time.
+                (0..4).try_for_each(|_| value.skip_number())?;
+                let mut history = entry.value[..entry.value.len() - value.remaining()].to_vec();
+                for frame in &mut self.histories.frames {
+                    frame.decode(&mut value)?;
+                    if let FrameState::Unbounded(aggregator, aggregates) = &mut frame.state {
+                        *aggregates = aggregator.migrate(aggregates, None, to.sets);
+                    }
+                    frame.encode(&mut history);
+                }
+                to.put(SavedEntry { value: &history, ..entry })
+            }
+            _ => to.put(entry),
+        }
+    }
+
+    fn save(&self, out: &mut Vec<u8>) {
+        put_int(out, self.emitted_until);
+        put_uint(out, self.sequence);
+        self.histories.save(out);
+    }
+}

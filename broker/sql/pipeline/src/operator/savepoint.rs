@@ -1,0 +1,126 @@
+//! Restores an operator from another pipeline's savepoint. Its state is migrated if that pipeline had
+//! other columns, aggregates or partitions, or was linear.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::state_parts::{StatePosition, StateReader};
+use super::{Operator, Role, Stage, StageState, state};
+use crate::graph::plan::{Layout, Migration};
+use crate::graph::{StageMigration, StageUpgrade};
+use crate::plan::PhysicalPlan;
+use crate::stage::Emission;
+use crate::{PlanError, RestoreError};
+
+/// The caller adds the state of each [task](SavepointRestore::next_task), and after each calls
+/// [`SavepointRestore::step`] until it returns false.
+#[derive(Debug)]
+pub struct SavepointRestore {
+    role: Role,
+    position: StatePosition,
+    tasks: VecDeque<(Stage, i32)>,
+    method: Method,
+}
+
+#[derive(Debug)]
+enum Method {
+    Unchanged(Option<Box<StateReader>>),
+    /// With the old stage's first partition of its topic.
+    Migration(Box<StageMigration>, i32),
+    Upgrade(Box<StageUpgrade>),
+}
+
+impl SavepointRestore {
+    /// `migration` leads from the saved graph to this pipeline's first plan; a linear savepoint has
+    /// none. Returns `None` for a source partition that is newer than the savepoint.
+    pub fn new(
+        role: Role,
+        migration: Option<&Migration>,
+        saved: &BTreeMap<(Stage, i32), StatePosition>,
+    ) -> Result<Option<SavepointRestore>, RestoreError> {
+        let count = |stage: Stage| saved.keys().filter(|task| task.0 == stage).count();
+        let (pipeline, own_task) = (&role.pipeline, vec![(role.stage, role.partition)]);
+        let plan = pipeline.plan_of(0)?.ok_or(PlanError::MissingGeneration)?;
+        let old_count = plan.output_partitions(count(Stage::Merge)).unwrap_or(pipeline.output_partitions);
+        let (tasks, method) = match (plan, migration) {
+            (PhysicalPlan::Graph(graph), None) => {
+                let (config, sources) = (role.stage_config(graph, pipeline.created_ms)?, [Stage::Source, Stage::Table]);
+                let upgrade = StageUpgrade::new(config, &pipeline.backend, sources.map(count))?;
+                (upgrade.old_tasks(), Method::Upgrade(Box::new(upgrade)))
+            }
+            (PhysicalPlan::Graph(graph), Some(it)) if !it.is_identity() || old_count != pipeline.output_partitions => {
+                let config = role.stage_config(graph, pipeline.created_ms)?;
+                let [old, new] = [old_count, pipeline.output_partitions].map(|count| match role.stage {
+                    Stage::Merge => Layout::new(&config.graph, count).partitions(config.stage),
+                    _ => 0..role.partition + 1,
+                });
+                let counts = (old.end - old.start, new.end - new.start);
+                let migration = StageMigration::new(config, pipeline.backend.clone(), it, counts)?;
+                let tasks = migration.old_partitions().map(|partition| (role.stage, old.start + partition)).collect();
+                (tasks, Method::Migration(Box::new(migration), old.start))
+            }
+            _ => (own_task, Method::Unchanged(None)),
+        };
+        let position = match role.stage {
+            // The internal topic is new.
+            Stage::Merge => Some(StatePosition { last_index: 0, next_offset: 0 }),
+            _ => tasks.first().and_then(|task| saved.get(task)).copied(),
+        };
+        Ok(position.map(|position| SavepointRestore { role, position, tasks: tasks.into(), method }))
+    }
+
+    /// The old task whose state is needed next.
+    pub fn next_task(&self) -> Option<(Stage, i32)> {
+        self.tasks.front().copied()
+    }
+
+    /// Adds the state of that task.
+    pub fn add(&mut self, state: StateReader) -> Result<(), RestoreError> {
+        let (stage, partition) = self.tasks.pop_front().ok_or(RestoreError::Incomplete)?;
+        if let Method::Unchanged(unchanged) = &mut self.method {
+            *unchanged = Some(Box::new(state));
+            return Ok(());
+        }
+        let (bytes, store) = state.finish()?;
+        let (_, bytes) = state::decode(&bytes).ok_or(RestoreError::UnknownFormat)?;
+        match (&mut self.method, store) {
+            (Method::Migration(migration, first), Some(store)) => migration.add(partition - *first, bytes, store),
+            (Method::Upgrade(upgrade), None) => upgrade.add(stage, &bytes),
+            _ => Err(RestoreError::UnknownFormat),
+        }
+    }
+
+    /// Does a bounded amount of work on the state that was added last. Returns whether more is left.
+    pub fn step(&mut self) -> Result<bool, RestoreError> {
+        match &mut self.method {
+            Method::Unchanged(_) => Ok(false),
+            Method::Migration(migration, _) => migration.step(),
+            Method::Upgrade(upgrade) => upgrade.step(),
+        }
+    }
+
+    /// The operator, with the emissions that it must send after its first snapshot; `None` if this
+    /// broker does not have its schemas yet.
+    pub fn finish(self) -> Result<Option<(Operator, Vec<Emission>)>, RestoreError> {
+        let SavepointRestore { role, position, method, .. } = self;
+        let (stage, deferred) = match method {
+            Method::Unchanged(state) => {
+                let restored = Operator::restore(role, Some(0), position, *state.ok_or(RestoreError::Incomplete)?)?;
+                return Ok(
+                    restored.map(|(it, channels)| (it, channels.into_iter().flat_map(|it| it.pending).collect()))
+                );
+            }
+            Method::Migration(migration, _) => (migration.finish()?, Vec::new()),
+            Method::Upgrade(upgrade) => upgrade.finish()?,
+        };
+        let operator = Operator::new(role, 0, 0, position.last_index + 1, position.next_offset)?;
+        let operator = operator.map(|operator| Operator { stage: StageState::Graph(Box::new(stage)), ..operator });
+        Ok(operator.filter(|it| it.has_schemas(it.visible_schemas())).map(|operator| (operator, deferred)))
+    }
+}
+
+impl Operator {
+    /// The latest savepoint whose barrier was applied; 0 for none.
+    pub fn last_savepoint(&self) -> u64 {
+        self.last_savepoint
+    }
+}

@@ -1,0 +1,105 @@
+//! Restores a stage from the savepoint that its pipeline starts from, and migrates the state.
+
+use std::collections::BTreeMap;
+
+use leat_metadata::record::SavepointRestored;
+use leat_metadata::{ApiError, Kind, OUTPUT_RESTORE, Record, Savepoint, StagePartition};
+use leat_pipeline::RestoreError;
+use leat_pipeline::operator::{PART_BYTES, SavepointRestore, Stage, StatePosition, StateReader};
+
+use super::{ActiveTask, Pace, Task, TaskExit};
+use crate::savepoints;
+use crate::scheduler::Slice;
+
+impl Task {
+    /// Restores the stage's state from the pipeline's savepoint, and saves it to this log as the
+    /// first snapshot. `None` if no savepoint has state for the stage.
+    pub(super) async fn restore_savepoint(&self) -> Result<Option<ActiveTask<'_>>, TaskExit> {
+        let pipeline = &self.role.pipeline;
+        let moves_rows = |it: &Savepoint| it.pending_restores.contains(&(pipeline.number, OUTPUT_RESTORE));
+        let image = self
+            .wait_for_image(|it| !it.savepoint_by_number(pipeline.savepoint).is_some_and(|it| moves_rows(it)))
+            .await?;
+        let Some(savepoint) = image.savepoint_by_number(pipeline.savepoint) else { return Ok(None) };
+        let plan = pipeline.plan_of(0).map_err(TaskExit::stopped)?.ok_or(TaskExit::LeadershipLost)?;
+        let migration = leat_sql_catalog::migration(&savepoint.pipeline, &plan).map_err(TaskExit::stopped)?;
+        let positions = savepoint.parts.iter().filter_map(|(&(stage, partition), part)| {
+            let position = StatePosition { last_index: part.entry, next_offset: part.next_offset };
+            Some(((Stage::from_disk(u8::try_from(stage).ok()?)?, partition), position))
+        });
+        let (role, positions) = (self.role.clone(), BTreeMap::from_iter(positions));
+        let restore = self.restore_step(move || SavepointRestore::new(role, migration.as_ref(), &positions)).await?;
+        let Some(mut restore) = restore else { return Ok(None) };
+        while let Some((stage, partition)) = restore.next_task() {
+            let state = self.read_state(savepoint, (stage.to_disk().into(), partition)).await?;
+            restore = self.restore_step(move || restore.add(state).map(|()| restore)).await?;
+            let mut has_more = true;
+            while has_more {
+                (has_more, restore) = self.restore_step(move || Ok((run_slice(&mut restore)?, restore))).await?;
+            }
+        }
+        let (operator, deferred) =
+            self.restore_step(move || restore.finish()).await?.ok_or(TaskExit::LeadershipLost)?;
+        let mut active = self.activate(self.with_spill_store((operator, Vec::new())), Pace::Behind);
+        active.save_snapshot(deferred).await?;
+        Ok(Some(active))
+    }
+
+    async fn restore_step<R: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> Result<R, RestoreError> + Send + 'static,
+    ) -> Result<R, TaskExit> {
+        Ok(self.run_at_pace(Pace::Recovering, work).await.map_err(TaskExit::stopped)??)
+    }
+
+    async fn read_state(&self, savepoint: &Savepoint, task: StagePartition) -> Result<StateReader, TaskExit> {
+        let attempt = savepoint.parts.get(&task).ok_or(RestoreError::Incomplete)?.attempt;
+        let (mut state, mut offset) = (StateReader::new(self.role.pipeline.backend.clone()), 0);
+        while !state.is_complete() {
+            let _memory = self.reserve(PART_BYTES as u64).await?;
+            let parts = savepoints::read(&self.server, savepoint, task, attempt, &mut offset).await;
+            let parts = parts.map_err(|reason| {
+                tracing::debug!(
+                    savepoint = %savepoint.name, partition = %self.partition.dir_name(), %reason,
+                    "could not read a savepoint; trying again"
+                );
+                TaskExit::LeadershipLost
+            })?;
+            let work = move || parts.iter().try_for_each(|part| state.push(part)).map(|()| state);
+            state = self.run_at_pace(Pace::Recovering, work).await.map_err(TaskExit::stopped)??;
+        }
+        Ok(state)
+    }
+
+    /// Reports that this stage no longer needs the savepoint, because it has a snapshot.
+    pub(super) async fn release_savepoint(&self) {
+        let (pipeline, savepoint) = (self.role.pipeline.number, self.role.pipeline.savepoint);
+        let (stage, partition) = self.stage_partition();
+        let image = self.server.image();
+        let is_awaited = |restore_key: &(u64, StagePartition)| {
+            image.savepoint_by_number(savepoint).is_some_and(|it| it.pending_restores.contains(restore_key))
+        };
+        if is_awaited(&(pipeline, (stage, partition))) {
+            let released = Kind::SavepointRestored(SavepointRestored { savepoint, pipeline, stage, partition });
+            if let Err(ApiError { message: reason, .. }) =
+                self.server.commit_records(vec![Record::from(released)]).await
+            {
+                tracing::warn!(
+                    partition = %self.partition.dir_name(), %reason,
+                    "could not release a savepoint; trying again at the next start"
+                );
+            }
+        }
+    }
+}
+
+/// Migrates for one slice. Returns whether more is left.
+fn run_slice(restore: &mut SavepointRestore) -> Result<bool, RestoreError> {
+    let slice = Slice::start();
+    while restore.step()? {
+        if slice.is_over() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,22 @@
+//! `ALTER STREAM | TABLE ... ADD COLUMN`, which runs as a `CREATE OR REPLACE` of the stored statement.
+
+use leat_config::Overrides;
+use leat_metadata::ErrorKind;
+use leat_planner::sql::{self, Statement, StatementKind};
+use leat_sql_catalog::types_of;
+use leat_sql_runtime::Catalog;
+
+use super::Failure;
+
+/// The statement that an `ALTER` stands for, and its settings; `None` for any other statement.
+pub(super) fn expand(catalog: &Catalog, statement: &Statement) -> Result<Option<(Statement, Overrides)>, Failure> {
+    let StatementKind::AddColumns { name, columns } = &statement.kind else { return Ok(None) };
+    let stored = &catalog.find(&name.text)?.statement;
+    let mut types = catalog.definitions.types().clone();
+    types.extend(types_of(&stored.settings));
+    let replacement = sql::with_columns(&stored.text, columns, &types)?.ok_or_else(|| {
+        let message = format!("the columns of {} come from its query: change that with CREATE OR REPLACE", stored.name);
+        Failure::new(ErrorKind::Invalid, message)
+    })?;
+    Ok(Some((replacement, stored.settings.clone())))
+}

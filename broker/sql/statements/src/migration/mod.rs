@@ -1,0 +1,133 @@
+//! Migrates a pipeline: stops it at a savepoint, and replaces it by one that starts from there, with
+//! other columns, aggregates or partitions, or as a graph.
+//!
+//! The metadata alone says what remains to be done, so any broker can finish a migration.
+
+mod rescale;
+mod rows;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use leat_admin::Caller;
+use leat_metadata::record::{PartitionsAdded, SavepointRestored, StatementStored};
+use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Image, Kind, OUTPUT_RESTORE, Savepoint};
+use leat_node::clock::now_ms;
+use leat_pipeline::plan::PhysicalPlan;
+use leat_planner::compile::Action;
+use leat_sql_catalog::{AuthContext, Denial, authorize_statement};
+use leat_sql_runtime::{CatalogEntry, Pipelines};
+
+pub(super) use self::rescale::added_partitions;
+use super::pipeline_topics::{self, TopicOptions};
+use super::stored::{StoredStatement, commit};
+use super::{Failure, boxed, control, savepoint, settings, topics};
+
+const RECOVERY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Checks that a pipeline can be migrated now. It changes nothing.
+pub(super) async fn check(
+    pipelines: &Pipelines,
+    stored: &StoredStatement<'_>,
+    old: &CatalogEntry,
+    plan: &PhysicalPlan,
+) -> Result<(), Failure> {
+    let (server, name) = (&pipelines.server, &old.statement.name);
+    settings::require_feature_level(server, INTEGRITY_LEVEL, &format!("without START FROM, this change of {name}"))?;
+    let (config, image) = (server.config(), server.image());
+    let catalog = pipelines.catalog(&image);
+    control::require_progress(pipelines, &catalog, name).await?;
+    if old.statement.paused {
+        let message = format!("{name} is paused, and its state can be migrated only while it runs: RESUME it first");
+        return Err(Failure::new(ErrorKind::Conflict, message));
+    }
+    // Like a second writer of the output, the successor needs an internal topic with another name.
+    let second_writer = Action::Insert { plan: plan.clone(), into: name.clone() };
+    let auth = stored.owner.map(|owner| AuthContext { config: &config, image: &image, client: owner.client() });
+    match auth.filter(|auth| !auth.is_admin()).map(|auth| authorize_statement(auth, &catalog, &second_writer)) {
+        Some(Err(Denial::MissingPermission(missing))) => Err(missing.into()),
+        Some(Err(Denial::Other(reason))) => Err(reason.into()),
+        None | Some(Ok(())) => Ok(()),
+    }
+}
+
+/// Replaces `old`, which continues unchanged after an error. Returns a notice if the new pipeline has
+/// not started yet.
+pub(super) async fn run(
+    pipelines: &Pipelines,
+    caller: &Caller,
+    stored: &StoredStatement<'_>,
+    (old, plan): (&CatalogEntry, &PhysicalPlan),
+    added_partitions: Option<PartitionsAdded>,
+) -> Result<Option<String>, Failure> {
+    check(pipelines, stored, old, plan).await?;
+    let (server, statement, image) = (&pipelines.server, &old.statement, pipelines.server.image());
+    let output = topics::require(&image, &plan.output().topic)?;
+    let replicas = output.partition(0).and_then(|partition| i16::try_from(partition.replicas.len()).ok());
+    let options = TopicOptions { replicas, retention_ms: None, side_output_prefix: &output.name };
+    let (name, savepoint_name) = (&statement.name, format!("migration-{}-{}", statement.number, now_ms()));
+    let _running = pipelines.migrations.read().await;
+    let replaced = boxed(async {
+        let start_savepoint = Some(savepoint::stop(server, caller, statement, &savepoint_name).await?);
+        let record = StoredStatement { start_savepoint, ..stored.clone() }.pipeline_record(name, plan)?;
+        let record = StatementStored { replaces: true, added_partitions, ..record };
+        pipeline_topics::create_and_store(server, caller, vec![(record, plan)], options).await
+    });
+    let replaced = replaced.await;
+    let mut is_finished = boxed(finish(pipelines, caller, &savepoint_name)).await;
+    replaced.map_err(|reason| Failure::new(reason.kind(), format!("cannot migrate {name}: {reason}")))?;
+    if is_finished == Ok(false) {
+        savepoint::wait_until_restored(server, name).await;
+        is_finished = boxed(finish(pipelines, caller, &savepoint_name)).await;
+    }
+    Ok((is_finished != Ok(true)).then(|| {
+        format!("The migration of {name} continues in the background, while SHOW SAVEPOINTS lists {savepoint_name}.")
+    }))
+}
+
+/// Completes a migration that has a successor, and otherwise lets the old pipeline continue. Returns
+/// false while the successor restores its state.
+async fn finish(pipelines: &Pipelines, caller: &Caller, name: &str) -> Result<bool, Failure> {
+    let (server, image) = (&pipelines.server, pipelines.server.image());
+    let Some(savepoint) = image.savepoint(name) else { return Ok(true) };
+    let catalog = pipelines.catalog(&image);
+    if let Some(successor) = savepoint.pending_restores.get_min().and_then(|(number, _)| catalog.by_number(*number)) {
+        let (pipeline, (stage, partition)) = (successor.statement.number, OUTPUT_RESTORE);
+        if savepoint.pending_restores.contains(&(pipeline, OUTPUT_RESTORE)) {
+            rows::move_all(pipelines, successor).await?;
+            let moved = SavepointRestored { savepoint: savepoint.number, pipeline, stage, partition };
+            commit(server, Kind::SavepointRestored(moved).into()).await?;
+        }
+        return Ok(false);
+    }
+    let partials = savepoint.pipeline.topics.as_ref().and_then(|topics| image.topic_by_id(topics.partials?));
+    if let Some(partials) = partials.filter(|_| catalog.by_number(savepoint.pipeline.number).is_none()) {
+        topics::delete(server, caller, std::slice::from_ref(&partials.name)).await?;
+    }
+    savepoint::delete(server, caller, name).await.map(|()| true)
+}
+
+/// Finishes the migrations whose statements have ended: those of this broker and, on the metadata
+/// leader, those of brokers that are down.
+pub(super) async fn recover(pipelines: &Pipelines) {
+    let (server, mut metadata_changes) = (&pipelines.server, pipelines.server.applied());
+    let has_migrations = |image: &Image| image.savepoints().any(|savepoint| savepoint.coordinator.is_some());
+    while has_migrations(&server.image()) || metadata_changes.changed().await.is_ok() {
+        tokio::time::sleep(RECOVERY_INTERVAL).await;
+        if !has_migrations(&server.image()) || server.sync_image(RECOVERY_INTERVAL).await.is_err() {
+            continue;
+        }
+        // A statement holds the lock from before its savepoint exists, so the image is read first.
+        let (image, is_idle) = (server.image(), pipelines.migrations.try_write().is_ok());
+        let is_abandoned = |savepoint: &&Arc<Savepoint>| match savepoint.coordinator {
+            Some(node) if node == server.node_id => is_idle,
+            Some(node) => server.metadata.is_local_leader() && !server.peers.alive().contains_key(&node),
+            None => false,
+        };
+        for savepoint in image.savepoints().filter(is_abandoned) {
+            if let Err(reason) = boxed(finish(pipelines, &Caller::internal(), &savepoint.name)).await {
+                tracing::warn!(pipeline = savepoint.pipeline.name, %reason, "could not finish a migration; trying again");
+            }
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Moves the rows of a table that has gained partitions, while its pipeline waits.
+//!
+//! A row is copied to the partition of its key and then deleted from the old one, so an interrupted
+//! move can be repeated. The tombstone has the timestamp 0, so that it loses against every record of
+//! the new partition. The final result of a window never changes, and stays.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use leat_metadata::{ErrorKind, OUTPUT_RESTORE};
+use leat_pipeline::format::schema::Schemas;
+use leat_pipeline::format::{Decoder, RecordInput};
+use leat_pipeline::operator::read_records;
+use leat_pipeline::stage::{FINAL_HEADER, StageError};
+use leat_planner::compile::Definition;
+use leat_protocol::records::{Builder, Compression, Record};
+use leat_sql_runtime::scheduler::Priority;
+use leat_sql_runtime::{CatalogEntry, Pipelines, records_from, tables};
+use leat_state::{Group, Store};
+use leat_storage::GroupId;
+
+use crate::{Failure, placement, topics, values};
+
+const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Records, by the partition that they are written to.
+type Moves = BTreeMap<i32, Vec<Record>>;
+
+/// Finds the records of one partition whose keys belong in another, in two passes.
+struct MisplacedRows {
+    table: Definition,
+    decoder: Decoder,
+    partition: i32,
+    partition_count: usize,
+    /// The offset of the latest record of each such key.
+    latest: Store,
+}
+
+impl MisplacedRows {
+    /// The first pass only notes the offsets.
+    fn read(&mut self, batch: &Bytes, is_first_pass: bool) -> Result<Moves, Failure> {
+        let (partition, mut moves, mut latest) = (self.partition, Moves::new(), Vec::new());
+        for record in read_records(batch)? {
+            let record = record?;
+            let Some(key) = record.key.as_deref() else { continue };
+            let input = RecordInput { key: Some(key), value: None, headers: &[], timestamp: 0, partition, offset: 0 };
+            let home = placement::home_partition(&self.table, &mut self.decoder, &input, self.partition_count);
+            let Some(home) = home.filter(|home| *home != partition) else { continue };
+            let (group, offset) = (Group { table: 0, key }, record.offset.to_be_bytes());
+            let stays = match record.value {
+                Some(_) => record.headers.iter().any(|header| &*header.key == FINAL_HEADER),
+                None => record.timestamp == 0,
+            };
+            if is_first_pass {
+                self.latest.put(group, &[], &offset).map_err(StageError::from)?;
+            } else if !stays && self.latest.get(group, &[], &mut latest).map_err(StageError::from)? && latest == offset
+            {
+                moves.entry(home).or_default().push(record);
+            }
+        }
+        if self.latest.needs_maintenance() {
+            self.latest.maintain().map_err(StageError::from)?;
+        }
+        Ok(moves)
+    }
+}
+
+pub(super) async fn move_all(pipelines: &Pipelines, pipeline: &CatalogEntry) -> Result<(), Failure> {
+    let compiled = pipeline.plan.as_ref().zip(pipeline.definition());
+    let (plan, table) = compiled.ok_or_else(|| Failure::new(ErrorKind::Internal, "the statement does not compile"))?;
+    if !plan.graph().is_some_and(|graph| super::rescale::updates_rows(graph)) {
+        return Ok(());
+    }
+    let (server, image, account) = (&pipelines.server, pipelines.server.image(), pipelines.memory.query());
+    let topic = topics::require(&image, &plan.output().topic)?;
+    // New partitions come first, so that they have leaders before anything is written to them.
+    for partition in (0..topic.partition_count()).rev() {
+        let (group, latest) = (GroupId { topic_id: topic.id, partition }, Store::new(pipelines.backend.clone()));
+        let decoder = Decoder::new(&placement::key_source(table, plan.source()), &Schemas::default())?;
+        let mut rows =
+            MisplacedRows { table: table.clone(), decoder, partition, partition_count: topic.partitions.len(), latest };
+        let (end_offset, _) = tables::catch_up(server, group).await?;
+        for is_first_pass in [true, false] {
+            let mut offset = 0;
+            while offset < end_offset {
+                let read = records_from(server, group, offset).await?;
+                let (batches, next_offset) =
+                    read.ok_or_else(|| Failure::new(ErrorKind::Retriable, "a leader is behind"))?;
+                for batch in batches {
+                    let work = move || rows.read(&batch, is_first_pass).map(|moves| (moves, rows));
+                    let read = pipelines.scheduler.run(&account, Priority::Normal, work).await;
+                    let moves;
+                    (moves, rows) = read.map_err(|reason| Failure::new(ErrorKind::Retriable, reason.to_string()))??;
+                    write(pipelines, pipeline, group, &moves).await?;
+                }
+                offset = next_offset;
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn write(pipelines: &Pipelines, pipeline: &CatalogEntry, from: GroupId, moves: &Moves) -> Result<(), Failure> {
+    if moves.is_empty() {
+        return Ok(());
+    }
+    let (server, statement) = (&pipelines.server, &pipeline.statement);
+    let mut tombstones = Builder::new(Compression::None, None);
+    for (&partition, records) in moves {
+        let mut copies = Builder::new(Compression::None, None);
+        records.iter().for_each(|record| tombstones.push(0, record.key.as_deref(), None, &[]));
+        if records.iter().all(|record| record.value.is_none()) {
+            continue;
+        }
+        for row in records.iter().filter(|record| record.value.is_some()) {
+            copies.push(row.timestamp, row.key.as_deref(), row.value.as_deref(), &row.headers);
+        }
+        // Once the pipeline runs, a copy would overwrite a newer row.
+        server.sync_image(METADATA_TIMEOUT).await?;
+        let savepoint = server.image().savepoint_by_number(statement.savepoint).cloned();
+        if !savepoint.is_some_and(|it| it.pending_restores.contains(&(statement.number, OUTPUT_RESTORE))) {
+            return Err(Failure::new(ErrorKind::Conflict, "another broker has moved the rows"));
+        }
+        values::append(server, GroupId { partition, ..from }, copies).await?;
+    }
+    values::append(server, from, tombstones).await
+}

@@ -1,0 +1,172 @@
+//! The statements that read a replaced stream or table. A stored graph does not follow its source's
+//! columns by itself, so each one that compiles differently is replaced too.
+
+use leat_admin::Caller;
+use leat_config::Overrides;
+use leat_metadata::record::StatementStored;
+use leat_metadata::{INTEGRITY_LEVEL, Statement};
+use leat_pipeline::plan::PhysicalPlan;
+use leat_planner::compile::{self, Action, Definition, JOINED_SUFFIX};
+use leat_sql_catalog::recompile;
+use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
+
+use super::create::CreateAs;
+use super::replace::{self, Continuation, conflict};
+use super::stored::{StoredStatement, store};
+use super::{EventSender, Failure, ScriptError, boxed, migration, progress, schemas};
+
+/// The pipelines that change with a statement.
+#[derive(Default)]
+pub(super) struct Readers {
+    generations: Vec<StatementStored>,
+    migrations: Vec<(CatalogEntry, Overrides, PhysicalPlan, Vec<String>)>,
+}
+
+impl Readers {
+    /// Checks that all readers can follow the replacement of `old`, and registers their new schemas.
+    pub(super) async fn check(
+        pipelines: &Pipelines,
+        old: &Statement,
+        new: &StoredStatement<'_>,
+    ) -> Result<Readers, Failure> {
+        let (server, name) = (&pipelines.server, &old.name);
+        let before = pipelines.catalog(&server.image());
+        let after = before.with_change(old.number, Some(new.replacing(old)));
+        if let Some(Err(error)) = after.by_number(old.number).map(CatalogEntry::recompiled_plan) {
+            return Err(conflict(format!("{name} would depend on itself, or on a newer statement: {error}")));
+        }
+        let [old_definition, new_definition] = [&*before, &after].map(|it| it.definitions.get(name));
+        let has_level = server.image().level() >= INTEGRITY_LEVEL;
+        let gains_columns = has_level && old_definition.zip(new_definition).is_some_and(only_gains_columns);
+        let mut graphs = Vec::new();
+        for (reader, recompiled) in affected(&before, &after, old) {
+            match (&reader.plan, recompiled.recompiled_plan()) {
+                _ if old.topics.is_none() && !gains_columns => return Err(would_change(reader, name)),
+                (_, Err(error)) => {
+                    return Err(conflict(format!(
+                        "{} reads it, and would no longer compile: {error}",
+                        reader.statement.name
+                    )));
+                }
+                _ if old_definition.is_some_and(|it| it.view.is_some()) => return Err(would_change(reader, name)),
+                (Some(PhysicalPlan::Linear(_)), _) if old.topics.is_none() => {
+                    return Err(would_change(reader, name).with_hint("After UPGRADE, it can follow new columns."));
+                }
+                (None, _) | (Some(PhysicalPlan::Linear(_)), Ok(Some(PhysicalPlan::Linear(_)))) => {}
+                (Some(_), Ok(None)) => return Err(would_change(reader, name)),
+                (Some(_), Ok(Some(plan))) => {
+                    let explain = |reason| would_change(reader, name).with_hint(&format!("In its state, {reason}."));
+                    if replace::check_compatible(reader, plan).map_err(explain)? != Continuation::SameState {
+                        migration::check(pipelines, &StoredStatement::of(server, &reader.statement), reader, plan)
+                            .await?;
+                    }
+                    graphs.push(reader);
+                }
+            }
+        }
+        let (mut readers, mut catalog) = (Readers::default(), after.clone());
+        for reader in graphs {
+            let (statement, (settings, plan)) = (&reader.statement, compile_reader(pipelines, &catalog, reader).await?);
+            let stored = StoredStatement { settings: &settings, ..StoredStatement::of(server, statement) };
+            catalog = catalog.with_change(statement.number, Some(stored.replacing(statement)));
+            match replace::check_compatible(reader, &plan)? {
+                Continuation::SameState => readers.generations.push(stored.generation_record(statement, &plan)?),
+                Continuation::Migration(notices) => readers.migrations.push((reader.clone(), settings, plan, notices)),
+            }
+        }
+        Ok(readers)
+    }
+
+    /// Commits `records` together with the readers that keep their state, and then migrates the others.
+    pub(super) async fn replace_with(
+        mut self,
+        pipelines: &Pipelines,
+        records: Vec<StatementStored>,
+        mut notices: Vec<String>,
+        out: &EventSender,
+    ) -> Result<(), ScriptError> {
+        self.generations.extend(records);
+        let names =
+            Vec::from_iter(self.generations.iter().filter(|it| it.pipeline.is_some()).map(|it| it.name.clone()));
+        if !self.generations.is_empty() {
+            store(&pipelines.server, self.generations).await?;
+        }
+        progress::wait_until_switched(pipelines, &names).await;
+        for (reader, settings, plan, warnings) in &self.migrations {
+            let stored = StoredStatement { settings, ..StoredStatement::of(&pipelines.server, &reader.statement) };
+            let name = &reader.statement.name;
+            match boxed(migration::run(pipelines, out.caller(), &stored, (reader, plan), None)).await {
+                Ok(delay) => notices.extend(warnings.iter().map(|warning| format!("{name}: {warning}")).chain(delay)),
+                Err(reason) => notices.push(format!(
+                    "Warning: {name} writes its old columns until its statement is repeated with OR REPLACE: {reason}."
+                )),
+            }
+        }
+        out.send_notices(notices).await
+    }
+}
+
+fn only_gains_columns((old, new): (&Definition, &Definition)) -> bool {
+    (old.kind, &old.topic, old.key_format, old.value_format) == (new.kind, &new.topic, new.key_format, new.value_format)
+        && old.columns.len() < new.columns.len()
+        && old
+            .columns
+            .iter()
+            .all(|old| new.columns.iter().any(|it| it.name == old.name && it.data_type == old.data_type))
+}
+
+/// The settings and the plan of a reader's statement, whose schemas are registered as its creator.
+async fn compile_reader(
+    pipelines: &Pipelines,
+    catalog: &Catalog,
+    reader: &CatalogEntry,
+) -> Result<(Overrides, PhysicalPlan), Failure> {
+    let (statement, mut settings) = (&reader.statement, reader.statement.settings.clone());
+    settings.retain(|name, _| !compile::SCHEMA_ID_SETTINGS.contains(&name.as_str()));
+    let needs = compile::schema_needs(&recompile(&statement.text, &settings, &catalog.definitions)?);
+    if !needs.is_empty() {
+        let creator =
+            statement.creator.as_ref().map_or_else(Caller::internal, |it| Caller::new(&it.principal, it.host));
+        schemas::register(&pipelines.server, &creator, &needs, &mut settings).await?;
+    }
+    match recompile(&statement.text, &settings, &catalog.definitions)? {
+        Action::Create { plan, .. } | Action::Insert { plan, .. } => {
+            Ok((settings, replace::with_writers(reader, plan)))
+        }
+        _ => Err(conflict(format!("{} is not a pipeline", statement.name))),
+    }
+}
+
+/// The other statements that would compile differently, or not at all, after a change: each as it
+/// is in `before` and in `after`.
+pub(super) fn affected<'a>(
+    before: &'a Catalog,
+    after: &'a Catalog,
+    changed: &Statement,
+) -> Vec<(&'a CatalogEntry, &'a CatalogEntry)> {
+    let view_plan = |catalog: &Catalog, view: &Statement| Some(CreateAs::of(catalog.view_pipeline(view).ok()?)?.plan);
+    let is_affected = |(old, new): &(&CatalogEntry, &CatalogEntry)| match (old.recompiled_plan(), new.recompiled_plan())
+    {
+        (Err(_), _) => false,
+        (Ok(_), Err(_)) => true,
+        (Ok(_), Ok(_)) if old.statement.is_virtual_view() && old.definition() != new.definition() => {
+            view_plan(before, &old.statement).is_none_or(|plan| Some(plan) != view_plan(after, &new.statement))
+        }
+        (Ok(old), Ok(new)) => old != new,
+    };
+    let is_other = |entry: &&CatalogEntry| entry.statement.name.trim_end_matches(JOINED_SUFFIX) != changed.name;
+    let others = before.all_including_hidden().filter(is_other);
+    others.filter_map(|old| Some((old, after.by_number(old.statement.number)?))).filter(is_affected).collect()
+}
+
+/// Checks that no other statement needs a definition that is about to be dropped for a new one.
+pub(super) fn check_unused(pipelines: &Pipelines, old: &Statement) -> Result<(), Failure> {
+    let catalog = pipelines.catalog(&pipelines.server.image());
+    catalog.dependents(old).first().map_or(Ok(()), |dependent| Err(would_change(dependent, &old.name)))
+}
+
+fn would_change(dependent: &CatalogEntry, name: &str) -> Failure {
+    let verb = if dependent.plan.as_ref().is_some_and(|plan| plan.output().name == name) { "writes" } else { "reads" };
+    let dependent = dependent.statement.name.trim_end_matches(JOINED_SUFFIX);
+    conflict(format!("{dependent} {verb} {name}, and its plan would change: drop {dependent} first"))
+}
