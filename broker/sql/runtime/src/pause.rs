@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use leat_metadata::record::PipelinePaused;
 use leat_metadata::{INTEGRITY_LEVEL, Image, Kind, Record};
-use leat_node::server::Server;
+
+use crate::Pipelines;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -20,13 +21,17 @@ pub fn pause_record(image: &Image, name: &str, number: u64, reason: &str) -> Rec
 
 /// Returns once the pipeline with this number is paused or dropped. `reason` names the cause and
 /// the remedy; users see it until they resume the pipeline.
-pub async fn pause(server: &Server, pipeline: u64, reason: &str) {
+pub async fn pause(pipelines: &Pipelines, pipeline: u64, reason: &str) {
+    let server = &pipelines.server;
     loop {
         let image = server.image();
         let Some(statement) = image.statements().find(|it| it.number == pipeline && !it.paused) else { return };
         let name = statement.name.as_str();
         match server.commit_records(vec![pause_record(&image, name, pipeline, reason)]).await {
             Ok(_) => {
+                if image.level() < INTEGRITY_LEVEL {
+                    pipelines.status_board.pause_reasons.lock().insert(pipeline, reason.to_owned());
+                }
                 tracing::error!(pipeline = name, reason, "paused a pipeline");
                 return;
             }

@@ -31,7 +31,8 @@ impl PipelineState {
             return state;
         }
         if statement.paused {
-            return PipelineState::Paused(statement.pause_reason.clone());
+            let reason = statement.pause_reason.as_ref().or(reports.pause_reasons.get(&statement.number));
+            return PipelineState::Paused(reason.cloned());
         }
         if let Some(reason) = reports.stages_of(statement.number).iter().find_map(|it| it.status.stop_reason.clone()) {
             return PipelineState::Stopped(reason);

@@ -90,7 +90,7 @@ impl Quarantine {
                 continue;
             };
             if self.pipelines.server.is_caught_up() {
-                crate::pause(&self.pipelines.server, pipeline, &reason).await;
+                crate::pause(&self.pipelines, pipeline, &reason).await;
                 self.reasons.send_modify(|reasons| drop(reasons.remove(&pipeline)));
                 self.save();
             } else {

@@ -38,6 +38,8 @@ pub struct Reports {
     /// The live nodes that did not respond.
     pub unresponsive: Vec<i32>,
     pub(crate) stalls: BTreeMap<u64, String>,
+    /// Only of this node.
+    pub(crate) pause_reasons: BTreeMap<u64, String>,
     /// One for each node, and each pipeline or savepoint.
     usage: Vec<PipelineUsage>,
 }
@@ -58,6 +60,7 @@ impl Reports {
             let held_bytes = pipelines.held_bytes(savepoint.number);
             reports.usage.push(PipelineUsage { pipeline: savepoint.number, held_bytes, ..PipelineUsage::default() });
         }
+        reports.pause_reasons.clone_from(&board.pause_reasons.lock());
         reports.stages.sort_by_key(|report| report.id);
         reports
     }
@@ -155,7 +158,7 @@ async fn request_from(server: &Server, node: i32, pipeline: Option<u64>) -> Resu
     let decode =
         |stage: ReportedStage| from_wire(&stage).ok_or_else(|| Error::InvalidReport { stage: Box::new(stage) });
     let stages = stages.into_iter().map(decode).collect::<Result<_, _>>()?;
-    Ok(Reports { stages, usage, stalls, unresponsive: Vec::new() })
+    Ok(Reports { stages, usage, stalls, ..Reports::default() })
 }
 
 /// Handles a report request from another node.

@@ -59,6 +59,8 @@ pub(crate) struct StatusBoard {
     standby_bytes: Mutex<BTreeMap<OperatorId, u64>>,
     /// Why pipelines make no progress, as far as this node can see.
     pub(crate) stalls: Mutex<BTreeMap<u64, String>>,
+    /// Why this node has paused pipelines, if the metadata could not store that.
+    pub(crate) pause_reasons: Mutex<BTreeMap<u64, String>>,
     /// The cluster's reports of some pipelines, and when they were requested.
     pub(crate) cached_reports: Mutex<BTreeMap<u64, (Instant, Arc<Reports>)>>,
     /// Why the writes of a stage wait, and until when that report is valid.

@@ -110,7 +110,7 @@ async fn own_topics(
         if is_output || pipeline_topics::is_side_output(server, &image, topic).await {
             own.push(topic.id);
         } else {
-            notices.push(format!("Topic {} is not deleted, because it does not belong to the pipeline.", topic.name));
+            notices.push(format!("Topic {} is not deleted, because it may hold other data.", topic.name));
         }
     }
     own

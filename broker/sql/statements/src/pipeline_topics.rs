@@ -1,6 +1,8 @@
 //! The topics of a new pipeline. It deletes no existing topic, takes over none that holds somebody
 //! else's records, and leaves none behind if it cannot be created.
 
+use std::time::{Duration, Instant};
+
 use leat_admin::Caller;
 use leat_metadata::record::{StatementStored, TopicRole};
 use leat_metadata::topics::{CREATED_PARTITIONS_MAX, NewTopic};
@@ -15,7 +17,10 @@ use leat_sql_runtime::records_from;
 use leat_storage::GroupId;
 
 use super::topics::{self, new_topic, require};
-use super::{Failure, cycles, stored};
+use super::{Failure, cycles, progress, stored};
+
+/// How long a deletion waits for the leaders of a side output, to see whose records it has.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The options for the topics that a statement creates.
 #[derive(Debug, Clone, Copy)]
@@ -55,7 +60,7 @@ pub(super) async fn check(server: &Server, plan: &PhysicalPlan, side_output_pref
             return Err(Failure::new(ErrorKind::Invalid, message));
         }
         if let Some(topic) = image.topic(name)
-            && is_foreign(server, &image, topic).await
+            && is_foreign(server, &image, topic).await == Some(true)
         {
             let message = format!(
                 "the pipeline would write its late or rejected rows to topic '{name}', which holds other data: \
@@ -67,26 +72,32 @@ pub(super) async fn check(server: &Server, plan: &PhysicalPlan, side_output_pref
     Ok(())
 }
 
-/// Whether a topic with the name of a side output is known to be something else: a pipeline uses it
-/// otherwise, or a client wrote the first records of one of its partitions.
-async fn is_foreign(server: &Server, image: &Image, topic: &Topic) -> bool {
+/// Whether a topic with the name of a side output is something else: a pipeline uses it
+/// otherwise, or a client wrote the first records of one of its partitions. `None` if one is unreadable.
+async fn is_foreign(server: &Server, image: &Image, topic: &Topic) -> Option<bool> {
     if let Some(topics) = image.pipeline_writing_to(topic.id).and_then(|pipeline| pipeline.topics.as_ref()) {
-        return ![topics.late, topics.rejected].contains(&Some(topic.id));
+        return Some(![topics.late, topics.rejected].contains(&Some(topic.id)));
     }
+    let mut is_readable = true;
     for partition in 0..topic.partition_count() {
         let first_batches = records_from(server, GroupId { topic_id: topic.id, partition }, 0).await;
+        is_readable &= first_batches.is_ok();
         let batches = first_batches.into_iter().flatten().flat_map(|(batches, _)| batches);
         if batches.filter_map(|batch| BatchHeader::parse(&batch).ok()).any(|it| it.producer_id < PIPELINE_IDS) {
-            return true;
+            return Some(true);
         }
     }
-    false
+    is_readable.then_some(false)
 }
 
 /// Whether a topic with the name of a side output belongs to SQL, which may then delete it.
 pub(super) async fn is_side_output(server: &Server, image: &Image, topic: &Topic) -> bool {
     // The role of a topic from before feature level 5 is inferred, so the records count too.
-    !is_adopted(image, topic) && !is_foreign(server, image, topic).await
+    !is_adopted(image, topic)
+        && progress::end_offsets(server, topic.id, 0..topic.partition_count(), Instant::now() + LEADER_TIMEOUT)
+            .await
+            .is_ok()
+        && is_foreign(server, image, topic).await == Some(false)
 }
 
 fn is_adopted(image: &Image, topic: &Topic) -> bool {

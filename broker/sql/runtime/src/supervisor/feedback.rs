@@ -1,6 +1,7 @@
 //! Pauses the pipelines of a cycle of topics that does not converge. Whether one converges cannot be
 //! decided from its statements, so this is a token bucket: each record that enters the cycle pays
-//! for `leat.pipeline.feedback.ratio` records that are fed back.
+//! for `leat.pipeline.feedback.ratio` records that are fed back. The bucket holds no more than the
+//! records in the cycle can use, so years of input do not pay for one record that multiplies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,108 +18,103 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// A cycle starts as if this many records had entered it, so that a single one can iterate long.
 const INITIAL_RECORDS: u64 = 10;
 
-/// After this many checks without a record, a cycle without state has converged.
-const IDLE_CHECKS_MIN: u32 = 25;
+/// The most rows in one record of an internal topic.
+const EXCHANGE_ROWS: i128 = 1024;
+
+/// Marks the writer of records that existed when the task started. They may be a replay, so they are
+/// not charged again.
+const BACKLOG: u64 = 1 << 63;
 
 /// The records that a task has read, by the pipeline that wrote them.
 #[derive(Debug, Default)]
 pub(crate) struct InputCounts {
-    /// Earlier records count as those of clients, since what caused them is no longer known.
     first_new_offset: i64,
     /// 0 stands for clients.
     pub(crate) by_writer: BTreeMap<u64, u64>,
 }
 
 impl InputCounts {
-    pub(crate) fn new(next_offset: i64, high_watermark: i64) -> InputCounts {
-        let backlog = u64::try_from(high_watermark.saturating_sub(next_offset)).unwrap_or(0);
-        InputCounts { first_new_offset: high_watermark, by_writer: BTreeMap::from([(0, backlog)]) }
+    pub(crate) fn new(first_new_offset: i64) -> InputCounts {
+        InputCounts { first_new_offset, by_writer: BTreeMap::new() }
     }
 
     pub(crate) fn add(&mut self, batch: &[u8]) {
-        if let Ok(header) = BatchHeader::parse(batch)
-            && header.base_offset >= self.first_new_offset
-        {
-            let writer = Role::pipeline_of_producer(header.producer_id).unwrap_or(0);
-            *self.by_writer.entry(writer).or_default() += u64::try_from(header.records_count).unwrap_or(0);
-        }
+        let Ok(header) = BatchHeader::parse(batch) else { return };
+        let writer = Role::pipeline_of_producer(header.producer_id).unwrap_or(0);
+        let key = if header.base_offset < self.first_new_offset { writer | BACKLOG } else { writer };
+        *self.by_writer.entry(key).or_default() += u64::try_from(header.records_count).unwrap_or(0);
     }
 }
 
-/// The records of one cycle since it was last idle.
 #[derive(Debug, Default)]
-struct Balance {
-    entered: u64,
-    fed_back: u64,
-    /// State from before the first check can still emit records, at most one for each byte.
-    initial_state_bytes: u64,
-    idle_checks: u32,
+struct Bucket {
+    /// The records that may still be fed back, apart from the initial allowance.
+    tokens: i128,
+    /// The capacity at the last check. One check can miss records that move between brokers.
+    last_capacity: i128,
     /// The last counts of each task: entered, and fed back.
     tasks: BTreeMap<OperatorId, (u64, u64)>,
 }
 
-impl Balance {
-    fn update(&mut self, cycle: &BTreeSet<u64>, reports: &[StageReport]) {
-        let before = (self.entered, self.fed_back);
-        for StageReport { id, status, .. } in reports {
-            let sum = |is_feedback: bool| -> u64 {
-                let counts = status.records_by_writer.iter().filter(|_| id.stage != Stage::Merge);
-                counts.filter(|(writer, _)| cycle.contains(*writer) == is_feedback).map(|(_, count)| count).sum()
-            };
-            let (entered, fed_back) = (sum(false), sum(true));
+impl Bucket {
+    /// Returns whether the cycle may continue.
+    fn admit(&mut self, cycle: &BTreeSet<u64>, reports: &[StageReport], ratio: u64) -> bool {
+        let (worth, mut capacity) = (|records: u64| i128::from(records.saturating_mul(ratio)), 0);
+        for StageReport { id, status, lag } in reports {
+            let is_source = id.stage != Stage::Merge;
+            let counts = status.records_by_writer.iter().filter(|_| is_source);
+            let entered: u64 = counts.clone().filter(|it| !cycle.contains(&(*it.0 & !BACKLOG))).map(|it| it.1).sum();
+            let fed_back: u64 = counts.filter(|it| cycle.contains(it.0)).map(|it| it.1).sum();
+            let undelivered = status.next_offset - status.delivered_offset.clamp(0, status.next_offset.max(0));
+            let in_flight = worth((lag + undelivered).unsigned_abs());
+            // An internal record has many rows, and state can emit at most a record for each byte.
+            let potential =
+                if is_source { in_flight } else { in_flight * EXCHANGE_ROWS + i128::from(status.state_bytes) };
             let (old_entered, old_fed_back) = match self.tasks.insert(*id, (entered, fed_back)) {
                 Some(old) if old.0 <= entered && old.1 <= fed_back => old,
                 // The task has restarted.
                 Some(_) => (0, 0),
                 None => {
-                    self.initial_state_bytes += if id.stage == Stage::Merge { status.state_bytes } else { 0 };
+                    self.tokens += potential;
                     (0, fed_back)
                 }
             };
-            self.entered += entered - old_entered;
-            self.fed_back += fed_back - old_fed_back;
+            self.tokens += worth(entered - old_entered) - i128::from(fed_back - old_fed_back);
+            capacity += potential + worth(entered - old_entered + (fed_back - old_fed_back));
         }
-        let is_drained = |it: &StageReport| {
-            it.id.stage != Stage::Merge && it.lag == 0 && it.status.delivered_offset >= it.status.next_offset
-        };
-        let is_idle = before == (self.entered, self.fed_back)
-            && reports.len() == self.tasks.len()
-            && reports.iter().all(is_drained);
-        self.idle_checks = if is_idle { self.idle_checks.saturating_add(1) } else { 0 };
-        if self.idle_checks >= IDLE_CHECKS_MIN {
-            (self.entered, self.fed_back) = (0, 0);
+        if reports.len() == self.tasks.len() {
+            self.tokens = self.tokens.min(capacity.max(std::mem::replace(&mut self.last_capacity, capacity)));
+            // A cycle that has converged gets its initial allowance back.
+            self.tokens = if capacity == 0 { self.tokens.max(0) } else { self.tokens };
         }
-    }
-
-    fn exceeds(&self, ratio: u64) -> bool {
-        self.fed_back.saturating_sub(self.initial_state_bytes) > (self.entered + INITIAL_RECORDS).saturating_mul(ratio)
+        self.tokens + worth(INITIAL_RECORDS) >= 0
     }
 }
 
 pub(super) async fn watch(pipelines: &Pipelines) {
     let server = &pipelines.server;
     let (mut metadata_changes, mut previous) = (server.applied(), std::sync::Arc::new(Image::default()));
-    let mut balances: BTreeMap<BTreeSet<u64>, Balance> = BTreeMap::new();
+    let mut buckets: BTreeMap<BTreeSet<u64>, Bucket> = BTreeMap::new();
     loop {
         metadata_changes.mark_unchanged();
         let image = server.image();
         if !image.has_same_statements(&previous) {
             let runs = |cycle: &BTreeSet<u64>| image.statements().any(|it| cycle.contains(&it.number) && !it.paused);
-            let mut old = std::mem::take(&mut balances);
+            let mut old = std::mem::take(&mut buckets);
             for cycle in cycles(&image).into_iter().filter(runs) {
-                let balance = old.remove(&cycle).unwrap_or_default();
-                balances.insert(cycle, balance);
+                let bucket = old.remove(&cycle).unwrap_or_default();
+                buckets.insert(cycle, bucket);
             }
         }
-        for (cycle, balance) in &mut balances {
+        for (cycle, bucket) in &mut buckets {
             if server.metadata.is_local_leader() && image.level() >= INTEGRITY_LEVEL {
-                check(pipelines, cycle, balance).await;
+                check(pipelines, cycle, bucket).await;
             } else {
-                *balance = Balance::default();
+                *bucket = Bucket::default();
             }
         }
         previous = image;
-        if !balances.is_empty() {
+        if !buckets.is_empty() {
             tokio::time::sleep(CHECK_INTERVAL).await;
         } else if metadata_changes.changed().await.is_err() {
             return;
@@ -126,20 +122,55 @@ pub(super) async fn watch(pipelines: &Pipelines) {
     }
 }
 
-async fn check(pipelines: &Pipelines, cycle: &BTreeSet<u64>, balance: &mut Balance) {
+async fn check(pipelines: &Pipelines, cycle: &BTreeSet<u64>, bucket: &mut Bucket) {
     let (ratio, mut reports) = (pipelines.server.config().leat_pipeline_feedback_ratio, Vec::new());
     for &pipeline in cycle {
         reports.extend(Reports::collect(pipelines, Some(pipeline)).await.stages);
     }
-    balance.update(cycle, &reports);
-    if balance.exceeds(ratio) {
-        let Balance { entered, fed_back, .. } = std::mem::take(balance);
+    if !bucket.admit(cycle, &reports, ratio) {
+        *bucket = Bucket::default();
         let reason = format!(
-            "its cycle of topics fed back {fed_back} records for {entered} that entered it: break the cycle, or raise \
-             leat.pipeline.feedback.ratio={ratio} and RESUME"
+            "its cycle of topics fed back more than {ratio} records for each that entered it: break the cycle, or \
+             raise leat.pipeline.feedback.ratio and RESUME"
         );
         for &pipeline in cycle {
-            pause(&pipelines.server, pipeline, &reason).await;
+            pause(pipelines, pipeline, &reason).await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::StageStatus;
+
+    /// Checks pipeline 1, which reads its own output, with a ratio of 100.
+    fn admit(bucket: &mut Bucket, counts: &[(u64, u64)], lag: i64) -> bool {
+        let status = StageStatus { records_by_writer: counts.iter().copied().collect(), ..StageStatus::default() };
+        let id = OperatorId { pipeline: 1, stage: Stage::Source, partition: 0 };
+        bucket.admit(&BTreeSet::from([1]), &[StageReport { id, status, lag }], 100)
+    }
+
+    #[test]
+    fn earlier_input_does_not_pay_for_a_record_that_multiplies() {
+        let mut bucket = Bucket::default();
+        for entered in 1_000_000..1_000_004 {
+            assert!(admit(&mut bucket, &[(0, entered)], 1));
+        }
+        assert!(!admit(&mut bucket, &[(0, 1_000_004), (1, 2_000)], 2_000));
+    }
+
+    #[test]
+    fn a_restart_neither_charges_nor_credits_fed_back_records() {
+        let mut bucket = Bucket::default();
+        assert!(admit(&mut bucket, &[(0, 1)], 1));
+        assert!(admit(&mut bucket, &[(1 | BACKLOG, 50_000)], 50_000));
+        assert!(!admit(&mut bucket, &[(1 | BACKLOG, 50_000), (1, 2_000)], 50_000));
+    }
+
+    #[test]
+    fn a_backlog_can_converge_after_a_change_of_the_metadata_leader() {
+        let mut bucket = Bucket::default();
+        assert!((1..100).all(|round| admit(&mut bucket, &[(1, round * 50_000)], 50_000)));
     }
 }

@@ -158,7 +158,7 @@ impl Task {
 
     pub(super) fn activate(&self, (operator, channel): RestoredOperator, pace: Pace) -> ActiveTask<'_> {
         let account = StateAccount::new(self, &self.usage.leader_state, &operator);
-        let input_counts = InputCounts::new(operator.next_offset(), self.partition.high_watermark());
+        let input_counts = InputCounts::new(self.partition.high_watermark());
         let mut active = ActiveTask {
             task: self,
             operator: Lendable::new(operator),
