@@ -68,3 +68,23 @@ fn readers_equal_the_table_when_keys_move_and_updates_fail() {
         assert!(harness.records("copied-rejected").iter().all(|record| record.key.is_some()), "original records");
     }
 }
+
+#[test]
+fn only_the_last_record_of_each_partition_competes() {
+    for seed in 0..4 {
+        let mut harness = Harness::new(1_000).with_seed(seed);
+        harness.ensure_topic("t", 2);
+        harness.run(&format!("{SOURCES} {READERS}")).unwrap();
+        let upserts = [(0, 100), (1, 50), (0, 10)].map(|(partition, timestamp): (i32, i64)| Record {
+            partition: Some(partition),
+            timestamp,
+            key: Some(json!({"id": 1}).to_string().into()),
+            value: Some(json!({"id": 1, "x": timestamp.to_string(), "ms": 0}).to_string().into()),
+            headers: Vec::new(),
+        });
+        harness.produce_all("t", upserts).unwrap();
+        for reader in ["copied", "grouped"] {
+            assert_eq!(rows(&mut harness, reader), [[json!(1), json!(50)]], "seed {seed}: {reader}");
+        }
+    }
+}

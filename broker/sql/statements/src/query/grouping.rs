@@ -19,9 +19,9 @@ pub(super) struct JoinAggregation {
 }
 
 impl JoinAggregation {
-    pub(super) fn new(plan: Arc<Plan>, flush_rows: u64) -> Result<JoinAggregation, Failure> {
-        let source = SourceStage::new(plan.clone(), 0, 1, now_ms(), flush_rows)?;
-        Ok(JoinAggregation { source, merge: MergeStage::new(plan, 0, 1)? })
+    pub(super) fn new(plan: Arc<Plan>, flush_rows: u64, bytes_max: usize) -> Result<JoinAggregation, Failure> {
+        let source = SourceStage::new(plan.clone(), 0, 1, now_ms(), flush_rows)?.with_entry_bytes_max(bytes_max);
+        Ok(JoinAggregation { source, merge: MergeStage::new(plan, 0, 1)?.with_entry_bytes_max(bytes_max) })
     }
 
     pub(super) fn merge_stage_mut(&mut self) -> &mut MergeStage {

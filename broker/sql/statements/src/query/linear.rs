@@ -57,7 +57,9 @@ pub(super) async fn open(
 ) -> Result<(Vec<Input>, Box<dyn Stages>), ScriptError> {
     let (pipelines, config) = (cx.pipelines, cx.pipelines.server.config());
     let flush_rows = config.leat_pipeline_flush_rows;
-    let grouping = upstream_join.as_ref().map(|_| JoinAggregation::new(plan.clone(), flush_rows)).transpose()?;
+    let bytes_max = usize::try_from(pipelines.memory.limit_bytes()).unwrap_or(usize::MAX);
+    let grouping =
+        upstream_join.as_ref().map(|_| JoinAggregation::new(plan.clone(), flush_rows, bytes_max)).transpose()?;
     let plan = upstream_join.unwrap_or(plan);
     let (mut inputs, mut stages, mut source_partitions) = (Vec::new(), Vec::new(), 0);
     for (index, source) in plan.sources().enumerate() {
@@ -73,12 +75,13 @@ pub(super) async fn open(
                 }
             };
             stage.set_visible_schemas(known_schemas(&pipelines.schemas));
-            stages.push(stage);
+            stages.push(stage.with_entry_bytes_max(bytes_max));
         }
         source_partitions = if is_table { source_partitions } else { count };
         inputs.extend(partitions);
     }
     let merge = plan.body.is_shuffled().then(|| MergeStage::new(plan.clone(), 0, source_partitions)).transpose()?;
+    let merge = merge.map(|stage| stage.with_entry_bytes_max(bytes_max));
     let stages = Box::new(LinearStages {
         plan,
         inputs: stages,

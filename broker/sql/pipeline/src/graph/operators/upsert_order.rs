@@ -48,7 +48,7 @@ impl Version {
 pub(super) enum Latest {
     Unchanged,
     Upsert,
-    /// The row that another partition still has after a deletion.
+    /// The row that another partition still has after a deletion, or after an earlier timestamp.
     Other(Version, Vec<u8>),
 }
 
@@ -96,12 +96,16 @@ impl UpsertOrder {
             }
             self.set_loser(state, key, latest, current.map(|(_, row)| row))?;
         }
+        if (row.is_none() || latest.is_some_and(|latest| latest.time > new.time))
+            && let Some((version, other)) = self.latest_loser(state, key)?
+            && (version.time, true) > (new.time, row.is_some())
+        {
+            self.set_loser(state, key, version, None)?;
+            self.set_loser(state, key, new, row)?;
+            return Ok(Latest::Other(version, other));
+        }
         if row.is_some() {
             return Ok(Latest::Upsert);
-        }
-        if let Some((version, row)) = self.latest_loser(state, key)?.filter(|(version, _)| version.time >= new.time) {
-            self.set_loser(state, key, version, None)?;
-            return Ok(Latest::Other(version, row));
         }
         self.schedule_expiry(state, key, new.time)?;
         self.value.clear();
