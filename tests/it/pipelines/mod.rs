@@ -21,6 +21,7 @@ pub(crate) mod killable;
 mod large_state;
 mod leaders;
 mod live_queries;
+mod migrations;
 mod placement;
 mod pull;
 mod queries;

@@ -43,7 +43,7 @@ pub enum StatementResult {
 #[derive(Debug, Default)]
 pub struct Harness {
     pub(crate) catalog: Catalog,
-    session: Session,
+    pub(crate) session: Session,
     pub(crate) registry: Arc<MemoryRegistry>,
     pub(crate) topics: BTreeMap<String, Topic>,
     pub(crate) running: Vec<RunningPipeline>,

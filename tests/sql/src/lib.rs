@@ -30,4 +30,6 @@ mod cases;
 #[cfg(test)]
 mod engines;
 #[cfg(test)]
+mod migrations;
+#[cfg(test)]
 mod tables;

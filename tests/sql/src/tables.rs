@@ -88,3 +88,27 @@ fn only_the_last_record_of_each_partition_competes() {
         }
     }
 }
+
+/// A rescaled pipeline copies a row, deletes the original, and may then update it with an earlier time.
+#[test]
+fn a_moved_row_survives_in_whichever_order_its_partitions_are_read() {
+    let mut harness = Harness::new(1_000);
+    harness.ensure_topic("t", 2);
+    harness.run(&format!("{SOURCES} {READERS}")).unwrap();
+    let orders = [[0, 0, 1, 1], [0, 1, 0, 1], [0, 1, 1, 0], [1, 0, 0, 1], [1, 0, 1, 0], [1, 1, 0, 0]];
+    for (id, order) in orders.into_iter().enumerate() {
+        let mut logs = [[(9, Some("1")), (0, None)].into_iter(), [(9, Some("1")), (5, Some("2"))].into_iter()];
+        let key: Option<Vec<u8>> = Some(json!({"id": id}).to_string().into());
+        for partition in order {
+            let (timestamp, x) = logs[partition as usize].next().unwrap();
+            let value = x.map(|x| json!({"id": id, "x": x, "ms": 1}).to_string().into());
+            let record = Record { partition: Some(partition), timestamp, key: key.clone(), value, headers: Vec::new() };
+            harness.produce("t", record).unwrap();
+        }
+        harness.produce("probes", Record { value: key, ..Record::default() }).unwrap();
+    }
+    let expected = Vec::from_iter((0..orders.len()).map(|id| vec![json!(id), json!(2)]));
+    for reader in ["copied", "chained", "inserted", "grouped", "joined"] {
+        assert_eq!(rows(&mut harness, reader), expected, "{reader}");
+    }
+}

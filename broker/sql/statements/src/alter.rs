@@ -14,7 +14,7 @@ pub(super) fn expand(catalog: &Catalog, statement: &Statement) -> Result<Option<
     let stored = &catalog.find(&name.text)?.statement;
     let mut types = catalog.definitions.types().clone();
     types.extend(types_of(&stored.settings));
-    let replacement = sql::with_columns(&stored.text, columns, &types)?.ok_or_else(|| {
+    let replacement = sql::add_columns(&stored.text, columns, &types)?.ok_or_else(|| {
         let message = format!("the columns of {} come from its query: change that with CREATE OR REPLACE", stored.name);
         Failure::new(ErrorKind::Invalid, message)
     })?;

@@ -127,7 +127,7 @@ fn compile_kind(kind: &StatementKind, catalog: &Catalog, session: &Session) -> R
         StatementKind::Pause(name) => Action::Pause(name.as_ref().map(|name| catalog_name(name, catalog))),
         StatementKind::Resume(name) => Action::Resume(name.as_ref().map(|name| catalog_name(name, catalog))),
         StatementKind::AcceptLoss(name) => Action::AcceptLoss(catalog_name(name, catalog)),
-        // A broker compiles the result of `sql::with_columns` instead.
+        // A broker compiles the result of `sql::add_columns` instead.
         StatementKind::AddColumns { name, .. } => return Err(Error::at(name.at, "ALTER needs a stored statement")),
         StatementKind::Upgrade(name) => Action::Upgrade(catalog_name(name, catalog)),
         StatementKind::Terminate(name) => Action::Terminate(name.as_ref().map(|name| catalog_name(name, catalog))),

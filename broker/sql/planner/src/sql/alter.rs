@@ -1,10 +1,10 @@
 //! `ALTER STREAM | TABLE name ADD ...`, in the syntax of ksqlDB and of Flink.
 
-use sqlparser::tokenizer::{Token, Tokenizer};
+use sqlparser::tokenizer::Token;
 
-use super::cursor::{Cursor, is_word};
+use super::cursor::Cursor;
 use super::script::LineIndex;
-use super::{ColumnOrigin, Error, Statement, StatementKind, Types, create, dialect, parse_with};
+use super::{ColumnOrigin, Error, Statement, StatementKind, Types, create, parse_with, with_columns};
 
 /// Parses what follows `ALTER`.
 pub(super) fn parse(cursor: &mut Cursor<'_>, script: &str, lines: &LineIndex) -> Result<StatementKind, Error> {
@@ -34,17 +34,11 @@ pub(super) fn parse(cursor: &mut Cursor<'_>, script: &str, lines: &LineIndex) ->
 ///
 /// # Errors
 /// Returns the first syntax error.
-pub fn with_columns(text: &str, columns: &[String], types: &Types) -> Result<Option<Statement>, Error> {
+pub fn add_columns(text: &str, columns: &[String], types: &Types) -> Result<Option<Statement>, Error> {
     if !matches!(&parse_with(text, types)?[..], [Statement { kind: StatementKind::Define(_), .. }]) {
         return Ok(None);
     }
-    let tokens = Tokenizer::new(&dialect::LeatDialect, text).tokenize_with_location();
-    let mut tokens = tokens.map_err(|error| Error::at(error.location, error.message))?;
-    tokens.retain(|token| !matches!(token.token, Token::Whitespace(_)));
-    let end = tokens.windows(2).rfind(|pair| pair[0].token == Token::RParen && is_word(&pair[1].token, "WITH"));
-    let Some(end) = end else { return Ok(None) };
-    let (before, after) = text.split_at(LineIndex::new(text).byte_offset(text, end[0].span.start));
-    let mut statement = parse_with(&format!("{before}, {}{after}", columns.join(", ")), types)?.pop();
+    let mut statement = parse_with(&with_columns(text, &[], columns, &[])?, types)?.pop();
     if let Some(Statement { kind: StatementKind::Define(define), .. }) = &mut statement {
         (define.or_replace, define.if_not_exists) = (true, false);
     }

@@ -31,7 +31,7 @@ mod variables;
 pub(crate) mod walk;
 mod window;
 
-pub use alter::with_columns;
+pub use alter::add_columns;
 pub use create::COLUMNS_MAX;
 pub use error::{Error, nearest};
 pub use flat::JoinClause;
