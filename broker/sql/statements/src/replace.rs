@@ -39,7 +39,10 @@ pub(super) async fn pipeline(
     let (mut notices, mut records) = (Vec::new(), Vec::new());
     let added_partitions = migration::added_partitions(pipelines, stored, Some(old), new, &mut notices);
     if let Some(count) = added_partitions.as_ref().and(plan.output().partitions) {
-        notices.push(format!("Topic {} now has {count} partitions.", plan.output().topic));
+        notices.push(format!(
+            "Topic {} now has {count} partitions, so its consumers find keys in other ones.",
+            plan.output().topic
+        ));
     }
     if continuation == Continuation::SameState && added_partitions.is_none() {
         for (entry, plan) in join_entry.zip(new.upstream_join.as_ref()).into_iter().chain([(old, plan)]) {

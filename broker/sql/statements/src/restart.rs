@@ -5,7 +5,7 @@ use std::sync::Arc;
 use leat_config::topic::TopicConfig;
 use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::server::Server;
-use leat_pipeline::plan::{PhysicalPlan, StartPosition};
+use leat_pipeline::plan::{PhysicalPlan, StartPosition, TombstonePolicy};
 use leat_planner::compile::NewRecord;
 use leat_protocol::records::BatchHeader;
 use leat_sql_runtime::query::{KeyRange, TableScan};
@@ -40,13 +40,17 @@ pub(super) async fn replaces_all_rows(
 pub(super) async fn reads_all_history(server: &Server, plan: &PhysicalPlan) -> Result<bool, Failure> {
     let image = server.image();
     for source in plan.sources() {
-        if source.start != StartPosition::Earliest {
+        let topic = require(&image, &source.topic)?;
+        let policy = TopicConfig::resolve(&topic.configs, &server.config()).cleanup_policy;
+        // Compaction takes nothing from a table, but rows from a stream.
+        if source.start != StartPosition::Earliest
+            || (policy.compact && source.tombstones != TombstonePolicy::Delete && !source.final_results_only)
+        {
             return Ok(false);
         }
-        let topic = require(&image, &source.topic)?;
-        let deletes = TopicConfig::resolve(&topic.configs, &server.config()).cleanup_policy.delete;
-        for group in
-            (0..topic.partition_count()).filter(|_| deletes).map(|partition| GroupId { topic_id: topic.id, partition })
+        for group in (0..topic.partition_count())
+            .filter(|_| policy.delete)
+            .map(|partition| GroupId { topic_id: topic.id, partition })
         {
             let (end_offset, _) = tables::catch_up(server, group).await?;
             let first = records_from(server, group, 0).await?.and_then(|(batches, _)| batches.into_iter().next());

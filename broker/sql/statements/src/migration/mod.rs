@@ -10,9 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leat_admin::Caller;
-use leat_metadata::record::{PartitionsAdded, SavepointRestored, StatementStored};
+use leat_metadata::record::{PartitionsAdded, PipelinePaused, SavepointRestored, StatementStored};
 use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Image, Kind, OUTPUT_RESTORE, Savepoint};
 use leat_node::clock::now_ms;
+use leat_pipeline::graph::plan::NodeKind;
 use leat_pipeline::plan::PhysicalPlan;
 use leat_planner::compile::Action;
 use leat_sql_catalog::{AuthContext, Denial, authorize_statement};
@@ -37,7 +38,9 @@ pub(super) async fn check(
     let (config, image) = (server.config(), server.image());
     let catalog = pipelines.catalog(&image);
     control::require_progress(pipelines, &catalog, name).await?;
-    if old.statement.paused {
+    // The projection of a table had no state in earlier releases, which replaced it while it was paused.
+    let mut nodes = plan.graph().into_iter().flat_map(|graph| &graph.nodes);
+    if old.statement.paused && !nodes.any(|node| matches!(&node.kind, NodeKind::Normalize(it) if it.keeps_upserts)) {
         let message = format!("{name} is paused, and its state can be migrated only while it runs: RESUME it first");
         return Err(Failure::new(ErrorKind::Conflict, message));
     }
@@ -61,6 +64,25 @@ pub(super) async fn run(
     added_partitions: Option<PartitionsAdded>,
 ) -> Result<Option<String>, Failure> {
     check(pipelines, stored, old, plan).await?;
+    let (name, migration) =
+        (&old.statement.name, boxed(replace(pipelines, caller, stored, (old, plan), added_partitions)));
+    if !old.statement.paused {
+        return migration.await;
+    }
+    let pause = |paused| Kind::PipelinePaused(PipelinePaused { name: name.clone(), paused, ..Default::default() });
+    commit(&pipelines.server, pause(false).into()).await?;
+    let migrated = migration.await;
+    commit(&pipelines.server, pause(true).into()).await?;
+    migrated.map(|_| Some(format!("To migrate its state, {name} has processed the records that were waiting.")))
+}
+
+async fn replace(
+    pipelines: &Pipelines,
+    caller: &Caller,
+    stored: &StoredStatement<'_>,
+    (old, plan): (&CatalogEntry, &PhysicalPlan),
+    added_partitions: Option<PartitionsAdded>,
+) -> Result<Option<String>, Failure> {
     let (server, statement, image) = (&pipelines.server, &old.statement, pipelines.server.image());
     let output = topics::require(&image, &plan.output().topic)?;
     let replicas = output.partition(0).and_then(|partition| i16::try_from(partition.replicas.len()).ok());
