@@ -3,9 +3,10 @@
 //! The decision is written to a local file, and then committed to the metadata. It is never inferred
 //! from an unclean start, so a broker that is killed for another reason pauses nothing.
 
+use std::cell::RefCell;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use leat_metadata::INTEGRITY_LEVEL;
 use leat_storage::quarantine::{self, Reasons, abort};
@@ -13,7 +14,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::Pipelines;
-use crate::account::Reservation;
+use crate::scheduler::SliceMemory;
 
 /// How often the slices in progress are checked.
 const WATCH_INTERVAL: Duration = Duration::from_millis(10);
@@ -29,13 +30,8 @@ const PROPAGATION_DELAY: Duration = Duration::from_secs(1);
 pub(crate) struct Quarantine {
     pipelines: Arc<Pipelines>,
     reasons: watch::Sender<Reasons>,
-}
-
-/// A slice that is seen more than once.
-struct LongSlice {
-    started_at: Instant,
-    unaccounted_bytes: u64,
-    growth: Reservation,
+    /// Pipelines that still run, but are paused if the process dies during their current slice.
+    suspects: RefCell<Reasons>,
 }
 
 impl Quarantine {
@@ -44,7 +40,7 @@ impl Quarantine {
             tracing::warn!(%error, "ignoring the list of quarantined pipelines");
             Reasons::new()
         });
-        Quarantine { pipelines, reasons: watch::Sender::new(reasons) }
+        Quarantine { pipelines, reasons: watch::Sender::new(reasons), suspects: RefCell::default() }
     }
 
     pub(crate) fn reason(&self, pipeline: u64) -> Option<Arc<str>> {
@@ -66,8 +62,10 @@ impl Quarantine {
     /// Blocks instead of queueing behind other writes: the process may have only milliseconds left.
     fn save(&self) {
         let server = &self.pipelines.server;
+        let mut reasons = self.suspects.borrow().clone();
+        reasons.extend(self.reasons.borrow().clone());
         if server.image().level() >= INTEGRITY_LEVEL
-            && let Err(error) = quarantine::save(&server.env, &server.directory, &self.reasons.borrow())
+            && let Err(error) = quarantine::save(&server.env, &server.directory, &reasons)
         {
             tracing::warn!(%error, "could not save the list of quarantined pipelines");
         }
@@ -101,30 +99,42 @@ impl Quarantine {
 
     /// Finds the slice that is aborting the process, or filling its memory.
     async fn watch_slices(&self) -> Infallible {
-        let mut long_slice = None;
+        let mut long_slices = Vec::new();
         loop {
-            if long_slice.is_none() {
+            if long_slices.is_empty() {
                 self.pipelines.scheduler.wait_until_busy().await;
             }
             sleep(WATCH_INTERVAL).await;
             if let Some(pipeline) = abort::aborting_owner() {
                 self.record_abort(pipeline as u64).await;
             }
-            long_slice = self.charge_oldest_slice(long_slice);
+            self.charge_long_slices(&mut long_slices);
         }
     }
 
-    /// A slice reports its memory only when it ends. Until then, the oldest is charged with whatever
-    /// the process gains beyond all budgets, so that its account is the one that gets cancelled.
-    fn charge_oldest_slice(&self, known: Option<LongSlice>) -> Option<LongSlice> {
-        let (account, started_at) = self.pipelines.scheduler.oldest_slice()?;
-        let unaccounted_bytes = self.pipelines.memory.unaccounted_bytes();
-        let known = known.filter(|slice| slice.started_at == started_at);
-        let mut slice =
-            known.unwrap_or_else(|| LongSlice { started_at, unaccounted_bytes, growth: account.reservation() });
-        slice.growth.set_state(unaccounted_bytes.saturating_sub(slice.unaccounted_bytes), 0);
-        self.pipelines.memory.check_process();
-        Some(slice)
+    /// Charges slices with their memory, so that the right account is cancelled. That may come too
+    /// late to be saved, so a pipeline whose slice takes more than any may reserve is saved before.
+    fn charge_long_slices(&self, long_slices: &mut Vec<SliceMemory>) {
+        let (pool, mut running) = (&self.pipelines.memory, self.pipelines.scheduler.running_slices());
+        long_slices.retain(|known| running.iter().any(|slice| Arc::ptr_eq(slice, &known.slice)));
+        running.retain(|slice| slice.started_at.elapsed() >= WATCH_INTERVAL);
+        running.retain(|slice| !long_slices.iter().any(|known| Arc::ptr_eq(slice, &known.slice)));
+        long_slices.extend(running.into_iter().map(SliceMemory::new));
+        let (node, mut suspects) = (self.pipelines.server.node_id, Reasons::new());
+        for memory in long_slices {
+            if memory.update() > pool.request_bytes_max()
+                && let Some(pipeline) = memory.slice.account.pipeline()
+            {
+                let reason = format!(
+                    "broker {node} died while it was running out of memory for this pipeline: raise leat.memory.bytes"
+                );
+                suspects.insert(pipeline, reason);
+            }
+        }
+        if self.suspects.replace(suspects.clone()) != suspects {
+            self.save();
+        }
+        pool.check_process();
     }
 
     /// Commits the pause before the process ends, so that no other broker takes the pipeline over.

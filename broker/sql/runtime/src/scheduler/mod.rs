@@ -4,6 +4,7 @@
 //! A slice computes, and reads local files. It never waits for a client, a peer or memory.
 
 mod queue;
+mod slice_memory;
 #[cfg(test)]
 mod tests;
 mod threads;
@@ -16,6 +17,7 @@ use std::time::{Duration, Instant};
 use leat_disk::background;
 use tokio::sync::oneshot;
 
+pub(crate) use self::slice_memory::SliceMemory;
 pub use self::threads::Scheduler;
 use crate::account::{Account, Cancellation};
 

@@ -1,10 +1,12 @@
 //! The scheduler's threads. Linux lets a thread lower its priority but not raise it again, so each
 //! priority has threads of its own, which take slices from the same queue.
+//!
+//! A thread of idle priority never locks that queue, because it could starve with the lock. Another
+//! thread takes its slices for it.
 
-use std::sync::{Arc, OnceLock};
-use std::thread::{self, ThreadId};
-use std::time::{Duration, Instant};
-use std::{fmt, io};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+use std::{fmt, io, thread};
 
 use leat_disk::background::IdlePool;
 use leat_storage::quarantine::abort;
@@ -14,6 +16,7 @@ use tokio::sync::Notify;
 
 use super::Priority;
 use super::queue::FairQueue;
+use super::slice_memory::RunningSlice;
 use crate::PLANNER_STACK_BYTES;
 use crate::account::Account;
 
@@ -24,14 +27,12 @@ type Work = Box<dyn FnOnce(&Account) + Send>;
 
 struct Job {
     account: Arc<Account>,
-    requested: Priority,
     work: Work,
 }
 
 struct State {
     queue: FairQueue<Job>,
-    /// The slices in progress, oldest first.
-    running: Vec<(ThreadId, Arc<Account>, Instant)>,
+    running: Vec<Arc<RunningSlice>>,
     cpu_share: f64,
     is_stopping: bool,
 }
@@ -40,9 +41,9 @@ struct State {
 pub struct Scheduler {
     thread_count: usize,
     state: Mutex<State>,
-    job_available: Condvar,
+    /// By priority.
+    job_available: [Condvar; 2],
     busy: Notify,
-    idle_pool: OnceLock<IdlePool>,
 }
 
 impl fmt::Debug for Scheduler {
@@ -58,7 +59,9 @@ pub(crate) struct Threads(Arc<Scheduler>);
 impl Drop for Threads {
     fn drop(&mut self) {
         self.0.state.lock().is_stopping = true;
-        self.0.job_available.notify_all();
+        for condvar in &self.0.job_available {
+            condvar.notify_all();
+        }
     }
 }
 
@@ -71,21 +74,19 @@ impl Scheduler {
         Arc::new(Scheduler {
             thread_count,
             state: Mutex::new(State { queue, running: Vec::new(), cpu_share: 1.0, is_stopping: false }),
-            job_available: Condvar::new(),
+            job_available: Default::default(),
             busy: Notify::new(),
-            idle_pool: OnceLock::new(),
         })
     }
 
     /// Starts the threads. Until then, slices wait.
     pub(crate) fn start(self: &Arc<Self>) -> io::Result<Threads> {
         let idle_pool = IdlePool::start("leat-backlog", self.thread_count)?.with_stack_bytes(PLANNER_STACK_BYTES);
-        self.idle_pool.get_or_init(|| idle_pool);
-        let threads = Threads(self.clone());
-        for _ in 0..self.thread_count {
-            let scheduler = self.clone();
+        let (threads, idle_pool) = (Threads(self.clone()), Arc::new(idle_pool));
+        for priority in [Priority::Normal, Priority::Background].repeat(self.thread_count) {
+            let (scheduler, idle_pool) = (self.clone(), idle_pool.clone());
             let builder = thread::Builder::new().name("leat-operators".into()).stack_size(PLANNER_STACK_BYTES);
-            builder.spawn(move || scheduler.serve())?;
+            builder.spawn(move || scheduler.serve(priority, &idle_pool))?;
         }
         Ok(threads)
     }
@@ -95,9 +96,8 @@ impl Scheduler {
         self.state.lock().cpu_share = cpu_share;
     }
 
-    /// The account of the oldest slice in progress, and when that started.
-    pub(crate) fn oldest_slice(&self) -> Option<(Arc<Account>, Instant)> {
-        self.state.lock().running.first().map(|(_, account, started_at)| (account.clone(), *started_at))
+    pub(crate) fn running_slices(&self) -> Vec<Arc<RunningSlice>> {
+        self.state.lock().running.clone()
     }
 
     /// Completes once a slice is queued or in progress. It has a single caller.
@@ -108,65 +108,73 @@ impl Scheduler {
         }
     }
 
-    pub(super) fn submit(self: &Arc<Self>, account: Arc<Account>, requested: Priority, work: Work) {
+    pub(super) fn submit(&self, account: Arc<Account>, priority: Priority, work: Work) {
         let mut state = self.state.lock();
         if state.is_stopping {
             return;
         }
-        let idle_pool = self.idle_pool.get().filter(|pool| requested == Priority::Background && !pool.is_starved());
-        let is_background = idle_pool.is_some_and(|pool| {
-            let scheduler = self.clone();
-            let run_next = move || {
-                scheduler.run_next(&mut scheduler.state.lock(), Priority::Background);
-            };
-            pool.spawn(state.cpu_share, run_next).is_ok()
-        });
-        let priority = if is_background { Priority::Background } else { Priority::Normal };
-        state.queue.push(Arc::as_ptr(&account).addr(), priority, Job { account, requested, work });
+        state.queue.push(Arc::as_ptr(&account).addr(), priority, Job { account, work });
         drop(state);
-        if !is_background {
-            self.job_available.notify_one();
-        }
+        self.job_available[priority as usize].notify_one();
         self.busy.notify_one();
     }
 
-    /// The main loop of a thread of normal priority.
-    fn serve(&self) {
+    /// The main loop of a thread.
+    fn serve(&self, priority: Priority, idle_pool: &IdlePool) {
         // On Linux, this affects only the calling thread.
         if let Err(error) = rustix::process::nice(NICE_INCREMENT) {
             tracing::debug!(%error, "could not lower the priority of a thread");
         }
         let mut state = self.state.lock();
         loop {
-            while self.run_next(&mut state, Priority::Normal) {}
+            while let Some((key, Job { account, work })) = state.queue.pop(priority) {
+                let (slice, cpu_share) = (RunningSlice::new(account), state.cpu_share);
+                state.running.push(slice.clone());
+                let cpu_time = MutexGuard::unlocked(&mut state, || {
+                    let cpu_time = match priority {
+                        Priority::Normal => run(&slice, work),
+                        Priority::Background => run_in_background(idle_pool, cpu_share, slice.clone(), work),
+                    };
+                    slice.account.add_cpu_time(cpu_time);
+                    cpu_time
+                });
+                state.running.retain(|other| !Arc::ptr_eq(other, &slice));
+                state.queue.finish(key, priority, cpu_time);
+            }
             if state.is_stopping {
                 return;
             }
-            self.job_available.wait(&mut state);
+            self.job_available[priority as usize].wait(&mut state);
         }
     }
+}
 
-    /// Runs the next slice, without the lock. Returns false if there is none.
-    fn run_next(&self, state: &mut MutexGuard<'_, State>, priority: Priority) -> bool {
-        let Some((key, Job { account, requested, work })) = state.queue.pop(priority) else { return false };
-        let (id, started_at, cpu_share) = (thread::current().id(), Instant::now(), state.cpu_share);
-        state.running.push((id, account.clone(), started_at));
-        let cpu_time = MutexGuard::unlocked(state, || {
-            let before = thread_cpu_time();
-            abort::set_owner(account.pipeline().and_then(|number| usize::try_from(number).ok()));
-            work(&account);
-            abort::set_owner(None);
-            let cpu_time = thread_cpu_time().saturating_sub(before);
-            account.add_cpu_time(cpu_time);
-            if let Some(idle_pool) = self.idle_pool.get().filter(|_| requested != priority) {
-                idle_pool.reduce_deficit(cpu_share, cpu_time);
-            }
-            cpu_time
-        });
-        state.running.retain(|(other, ..)| *other != id);
-        state.queue.finish(key, priority, cpu_time);
-        true
+/// Returns the slice's CPU time.
+fn run(slice: &RunningSlice, work: Work) -> Duration {
+    let before = thread_cpu_time();
+    slice.attach_to_current_thread();
+    abort::set_owner(slice.account.pipeline().and_then(|number| usize::try_from(number).ok()));
+    work(&slice.account);
+    abort::set_owner(None);
+    thread_cpu_time().saturating_sub(before)
+}
+
+/// Like [`run`], on a thread of idle priority unless those get less than their share.
+fn run_in_background(idle_pool: &IdlePool, cpu_share: f64, slice: Arc<RunningSlice>, work: Work) -> Duration {
+    let ((sender, jobs), (reply, result)) = (mpsc::channel::<(Arc<RunningSlice>, Work)>(), mpsc::channel());
+    // The work follows separately, so that it is not lost if no thread can be started.
+    let serve = move || {
+        if let Ok((slice, work)) = jobs.recv() {
+            let _ = reply.send(run(&slice, work));
+        }
+    };
+    if idle_pool.is_starved() || idle_pool.spawn(cpu_share, serve).is_err() {
+        let cpu_time = run(&slice, work);
+        idle_pool.reduce_deficit(cpu_share, cpu_time);
+        return cpu_time;
     }
+    let _ = sender.send((slice, work));
+    result.recv().unwrap_or_default()
 }
 
 fn thread_cpu_time() -> Duration {
