@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use leat_client::sql::Sql;
-use leat_client::{Producer, ProducerRecord};
+use leat_client::{Compression, Producer, ProducerRecord};
 use serde_json::json;
 
 use super::Fixture;
@@ -57,4 +57,32 @@ async fn scans_lookups_and_limits_return_the_first_rows_by_key() {
     }
     let expected = Vec::from_iter(model.iter().map(|(key, n)| vec![json!(key), json!(n), json!(body)]));
     assert!(Fixture::rows_of(&mut sessions[1], "SELECT * FROM docs;").await == expected);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_batch_or_value_that_exceeds_the_memory_fails_only_its_query() {
+    if skip_unless_leat("a_batch_or_value_that_exceeds_the_memory_fails_only_its_query") {
+        return;
+    }
+    let cluster = Cluster::start(2, &["leat.memory.bytes=134217728"]);
+    let mut sessions = [1, 2].map(|node| Sql::new(cluster.http_address(node)));
+    let options = "value_format='JSON', partitions=1, replicas=1";
+    let script = format!(
+        "CREATE TABLE docs (id STRING PRIMARY KEY, n INT) WITH (kafka_topic='docs', {options});
+         CREATE STREAM events (n INT) WITH (kafka_topic='events', {options}); INSERT INTO events VALUES (1);
+         CREATE STREAM copied AS SELECT * FROM events; ASSERT VALUES copied (n) VALUES (1) TIMEOUT 60 SECONDS;"
+    );
+    sessions[0].execute(&script).await.expect("a table and a pipeline");
+    let builder = Producer::builder().bootstrap(cluster.bootstrap()).compression(Compression::Lz4);
+    let producer = builder.max_request_size(20 << 20).build().await.expect("a producer");
+    let delivery = producer.send(ProducerRecord::to("docs").key("k").value(" ".repeat(17 << 20))).await;
+    delivery.expect("buffer space").await.expect("an acknowledgement");
+    let list = "SELECT TRANSFORM(GENERATE_SERIES(1, 1000), x => REPEAT(stage, 100000)) FROM copied$counts;";
+    for session in &mut sessions {
+        for text in ["SELECT * FROM docs;", list] {
+            let error = session.execute(text).await.expect_err(text).to_string();
+            assert!(error.contains("leat.memory.bytes"), "{text}: {error}");
+        }
+        assert_eq!(Fixture::rows_of(session, "SELECT * FROM events;").await.len(), 1);
+    }
 }

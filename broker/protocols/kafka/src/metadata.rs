@@ -29,8 +29,11 @@ const VIEW_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) async fn handle(context: &Context, request: MetadataRequest, version: i16) -> MetadataResponse {
     // A view gets its topic even if the request allows no topic creation.
     let by_name = request.topics.iter().flatten().filter(|topic| topic.topic_id.is_nil());
-    let (views, names) = (&context.server.view_requests, Vec::from_iter(by_name.filter_map(|it| it.name.as_deref())));
-    views.request(&context.server.image(), names.iter().copied()).await;
+    // Only the request that causes a topic waits for it, since it delays the others on its connection.
+    let (views, image) = (&context.server.view_requests, context.server.image());
+    let names =
+        Vec::from_iter(by_name.filter_map(|it| it.name.as_deref()).filter(|it| image.is_missing_view_topic(it)));
+    views.request(&image, names.iter().copied()).await;
     views.wait_until_complete(&context.server.image(), &names, VIEW_TIMEOUT).await;
     let missing = missing(&context.server.image(), &request);
     if !missing.is_empty() {

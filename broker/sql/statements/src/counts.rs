@@ -1,13 +1,19 @@
 //! The virtual tables of a pipeline's row counts: `name$counts` by outcome (applied, late, filtered
 //! and so on) for each stage and partition, and `name$operators` for each operator of a graph.
 
+use std::sync::Arc;
+
+use leat_metadata::ErrorKind;
+use leat_pipeline::format::to_json;
 use leat_pipeline::operator::Stage;
 use leat_planner::compile::{COUNTS_SUFFIX, Definition, OPERATORS_SUFFIX, Pull, operator_rows};
-use leat_sql_runtime::Pipelines;
+use leat_sql_runtime::scheduler::Priority;
+use leat_values::guard;
 use leat_values::value::Value;
 
+use super::query::Context;
 use super::show::{self, TaskReport};
-use super::{Event, EventSender, ScriptError, pull};
+use super::{Event, Failure, ScriptError};
 
 /// The pipeline that a virtual table reports on; `None` for any other table.
 pub(super) fn pipeline_name(table: &Definition) -> Option<&str> {
@@ -16,10 +22,9 @@ pub(super) fn pipeline_name(table: &Definition) -> Option<&str> {
 }
 
 pub(super) async fn run(
-    pipelines: &Pipelines,
+    Context { pipelines, account, out }: Context<'_>,
     pipeline: &str,
     query: &Pull,
-    out: &EventSender,
 ) -> Result<(), ScriptError> {
     let catalog = pipelines.catalog(&pipelines.server.image());
     let entry = catalog.pipeline(pipeline)?;
@@ -38,11 +43,29 @@ pub(super) async fn run(
         None if by_operator => Vec::new(),
         None => vec![row(task)],
     });
-    let limit = query.limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(usize::MAX);
-    for row in rows.filter(|row| query.matches(row)).take(limit) {
-        out.send(pull::project(query, &row)?).await?;
+    let (mut remaining, query) = (query.limit.unwrap_or(u64::MAX), Arc::new(query.clone()));
+    for row in rows {
+        if remaining == 0 {
+            break;
+        }
+        let query = query.clone();
+        let result = pipelines.scheduler.run(account, Priority::Normal, move || evaluate(&query, &row)).await;
+        if let Some(event) = result.map_err(|reason| Failure::new(ErrorKind::Internal, reason.to_string()))?? {
+            out.send(event).await?;
+            remaining -= 1;
+        }
     }
     Ok(())
+}
+
+/// Filters and projects a row.
+fn evaluate(query: &Pull, row: &[Value]) -> Result<Option<Event>, Failure> {
+    if !query.matches(row) {
+        return Ok(None);
+    }
+    let values = guard::collect(query.columns.iter().map(|field| field.expr.eval(row)))?;
+    let cells = query.columns.iter().zip(values.iter()).map(|(field, value)| to_json(&field.data_type, value));
+    Ok(Some(Event::Row(cells.collect())))
 }
 
 /// The row for one stage and partition, with its values in the order of

@@ -202,7 +202,7 @@ impl<'a> Cursors<'a> {
         if cursor.next.is_done() || cursor.caught_up_at.is_some() || cursor.outage.is_some_and(|it| it.retry_at > now) {
             return Ok(None);
         }
-        let mut reservation = replica::reserve(&self.account).await?;
+        let mut reservation = replica::reserve(&self.account, cursor.watched.is_some()).await?;
         let result = replica::read(self.pipelines, &self.account, cursor.group, &cursor.next).await;
         let (FetchResponse { entries, next, tail, deleted_offsets }, node) = match result {
             Ok(response) => response,

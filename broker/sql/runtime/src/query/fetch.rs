@@ -4,7 +4,6 @@
 use bytes::Bytes;
 use leat_metadata::{ApiError, SQL_SEMANTICS_V3_LEVEL};
 use leat_node::partition::Partition;
-use leat_node::server::Server;
 use leat_pipeline::graph::ScanInput;
 use leat_pipeline::operator::{Control, Entry};
 use leat_protocol::ErrorCode;
@@ -12,10 +11,10 @@ use leat_protocol::records::BatchHeader;
 use leat_storage::{GroupId, LogReader};
 use prost::Message;
 
-use super::replica::{Precondition, Read, Replica, is_current, last_term, unavailable};
+use super::replica::{Precondition, Read, Replica, knows_tail, last_term, unavailable};
 use super::watch::Tail;
 use super::{Operation, READ_BYTES_MAX};
-use crate::{Error, log, records_from};
+use crate::{Error, Pipelines, log, records_from};
 
 /// The index of a position that has only an offset. Compacted records have no Raft entries.
 pub(super) const UNKNOWN_INDEX: u64 = 0;
@@ -188,12 +187,21 @@ impl Read for Fetch {
         Precondition { offset: self.offset.max(self.end_offset), term: self.term, awaits_transactions: false }
     }
 
-    fn read(&self, Replica { partition, .. }: &Replica) -> Result<FetchResponse, Error> {
+    fn needs_leader(&self) -> bool {
+        self.has_reached_end()
+    }
+
+    fn read(&self, Replica { partition, server, .. }: &Replica) -> Result<FetchResponse, Error> {
         log::check_start(partition)?;
         let (tail, offset) = (Tail::of(partition), self.offset.max(partition.log_start()));
         let mut response = FetchResponse::new(Fetch { offset, term: self.term.max(last_term(partition)), ..*self });
         response.deleted_offsets = if self.term > 0 { offset - self.offset } else { 0 };
-        let Some(reader) = partition.reader() else { return Ok(FetchResponse { tail: Some(tail), ..response }) };
+        let finish = |response: FetchResponse| match knows_tail(server, partition) {
+            true => Ok(response),
+            false if response.next == *self => Err(unavailable("it has no leader")),
+            false => Ok(FetchResponse { tail: None, ..response }),
+        };
+        let Some(reader) = partition.reader() else { return finish(FetchResponse { tail: Some(tail), ..response }) };
         let first_entry = reader.first_entry()?;
         let result = if self.index <= first_entry.0 && offset < first_entry.1 {
             response.read_compacted(partition, &reader, first_entry)
@@ -207,20 +215,19 @@ impl Read for Fetch {
             Err(_) if reader.first_entry()? != first_entry || partition.log_start() > offset => {
                 Err(unavailable("its oldest entries are being removed"))
             }
-            Ok(()) if response.next == *self && !is_current(partition) => Err(unavailable("it has no leader")),
-            result => result.map(|()| response),
+            result => result.and_then(|()| finish(response)),
         }
     }
 
-    async fn read_records(&self, server: &Server, group: GroupId) -> Result<FetchResponse, Error> {
+    async fn read_records(&self, pipelines: &Pipelines, group: GroupId) -> Result<FetchResponse, Error> {
         let mut response = FetchResponse::new(*self);
-        let read = records_from(server, group, self.offset).await?;
+        let read = records_from(&pipelines.server, group, self.offset).await?;
         response.tail = read.is_none().then(Tail::default);
         // The remaining offsets were deleted, hold no records, or follow an open transaction.
         let read = read.unwrap_or((Vec::new(), if self.is_bounded { self.end_offset } else { self.offset }));
         // Leaders of earlier releases send aborted records too.
         let is_transactional = |batch: &Bytes| BatchHeader::parse(batch).is_ok_and(|it| it.is_transactional());
-        if server.image().level() < SQL_SEMANTICS_V3_LEVEL && read.0.iter().any(is_transactional) {
+        if pipelines.server.image().level() < SQL_SEMANTICS_V3_LEVEL && read.0.iter().any(is_transactional) {
             let message = "below feature level 4, only a broker with a replica can read its transactions; connect to \
                            one, or finish the upgrade";
             return Err(ApiError::new(ErrorCode::UNSUPPORTED_VERSION, message).into());

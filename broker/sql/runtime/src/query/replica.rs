@@ -10,6 +10,7 @@ use leat_node::server::Server;
 use leat_protocol::ErrorCode;
 use leat_replica::is_rollback;
 use leat_storage::GroupId;
+use leat_values::guard;
 use prost::Message;
 
 use super::key_index::KeyIndexes;
@@ -26,6 +27,11 @@ pub(super) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// How long a replica may take to catch up before the leader is tried.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(20);
+
+/// By then, another broker has given up its request.
+const PEER_TIMEOUT: Duration = Duration::from_secs(3);
+
+const SMALL_READ_BYTES: u64 = 16 << 10;
 
 /// What a replica needs to serve a read.
 #[derive(Debug, Clone, Copy)]
@@ -54,15 +60,26 @@ pub(super) trait Read: Clone + Send + Sync + 'static {
 
     fn precondition(&self) -> Precondition;
 
+    /// Whether the read follows the end of the log, which a follower may not have.
+    fn needs_leader(&self) -> bool {
+        false
+    }
+
     /// Blocks on the disk.
     fn read(&self, replica: &Replica) -> Result<Self::Response, Error>;
 
     /// Below feature level 5, a leader sends only records.
-    async fn read_records(&self, server: &Server, group: GroupId) -> Result<Self::Response, Error>;
+    async fn read_records(&self, pipelines: &Pipelines, group: GroupId) -> Result<Self::Response, Error>;
 }
 
-/// Whether a replica follows its partition closely, so that a lack of entries means there are none.
-pub(super) fn is_current(partition: &Partition) -> bool {
+/// Whether a replica's lack of entries means that there are none. Below feature level 5, only a local
+/// replica has the watermarks, so a follower has to do.
+pub(super) fn knows_tail(server: &Server, partition: &Partition) -> bool {
+    is_current(partition) && (partition.is_local_leader() || !is_supported(server))
+}
+
+/// Whether a replica is expected to follow its leader closely.
+fn is_current(partition: &Partition) -> bool {
     let is_impaired = partition.is_reassigning() || partition.is_recovering() || partition.is_disk_full();
     partition.state() == State::Open
         && (partition.is_local_leader() || (partition.leader().0 != NO_LEADER && !is_impaired))
@@ -83,9 +100,18 @@ pub(super) fn cannot_read(topic: &str, group: GroupId, reason: Error) -> Error {
     Error::Unreadable { topic: topic.to_owned(), partition: group.partition, reason: Box::new(reason) }
 }
 
-/// Waits for the memory of a read.
-pub(super) async fn reserve(account: &Arc<Account>) -> Result<Reservation, ApiError> {
-    let reservation = account.reserve(READ_BYTES_MAX.into()).await;
+/// Runs a read that decompresses batches. One that is too large fails this read, and not its account,
+/// which may be shared.
+pub(super) fn with_memory_limit<T>(bytes_max: u64, read: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+    guard::run_with_limit(bytes_max as usize, read).map_err(|_| {
+        let message = format!("a batch has more than {bytes_max} bytes when decompressed: raise leat.memory.bytes");
+        ApiError::new(ErrorCode::THROTTLING_QUOTA_EXCEEDED, message)
+    })?
+}
+
+/// Waits for the memory of a read. One that is probably small does not queue behind scans.
+pub(super) async fn reserve(account: &Arc<Account>, is_small: bool) -> Result<Reservation, ApiError> {
+    let reservation = account.reserve(if is_small { SMALL_READ_BYTES } else { READ_BYTES_MAX.into() }).await;
     reservation.map_err(|cancellation| ApiError::new(ErrorCode::THROTTLING_QUOTA_EXCEEDED, cancellation.0))
 }
 
@@ -103,7 +129,7 @@ pub(super) async fn read<R: Read>(
     let local = open(server, group).await;
     let leader = server.leader_of(group).map(|it| it.leader).filter(|node| ![NO_LEADER, server.node_id].contains(node));
     let has_alternative = leader.is_some() && is_supported(server);
-    if let Some(partition) = local.filter(|partition| is_current(partition) || !has_alternative) {
+    if let Some(partition) = local.filter(|it| !has_alternative || (is_current(it) && !request.needs_leader())) {
         match serve(pipelines, account, partition, request).await {
             Err(error) if has_alternative && !error.is_remote() => {}
             result => return Ok((result?, server.node_id)),
@@ -111,7 +137,7 @@ pub(super) async fn read<R: Read>(
     }
     let leader = leader.ok_or_else(|| unavailable("it has no leader"))?;
     if !is_supported(server) {
-        return Ok((request.read_records(server, group).await?, leader));
+        return Ok((request.read_records(pipelines, group).await?, leader));
     }
     let request = Request { group: Some(group.into()), operation: Some(request.clone().into_operation()) };
     Ok((send(server, leader, request).await?, leader))
@@ -136,7 +162,11 @@ pub(super) async fn read_with_retry<R: Read>(
 /// Serves the read of another broker, and encodes the response.
 pub(super) async fn handle<R: Read>(pipelines: &Pipelines, group: GroupId, request: R) -> Result<Vec<u8>, ApiError> {
     let result = match open(&pipelines.server, group).await.filter(|partition| partition.is_local_leader()) {
-        Some(partition) => serve(pipelines, &peer_account(pipelines), partition, &request).await,
+        Some(partition) => {
+            let account = peer_account(pipelines);
+            let result = tokio::time::timeout(PEER_TIMEOUT, serve(pipelines, &account, partition, &request)).await;
+            result.unwrap_or_else(|_| Err(unavailable("its leader is busy")))
+        }
         None => Err(unavailable("its leader has changed")),
     };
     result.map(|response| response.encode_to_vec()).map_err(|error| match error {
@@ -165,7 +195,8 @@ async fn serve<R: Read>(
         server: pipelines.server.clone(),
     };
     let (request, replica) = (request.clone(), Arc::new(replica));
-    let read = move || request.read(&replica);
+    let bytes_max = pipelines.memory.limit_bytes();
+    let read = move || with_memory_limit(bytes_max, || request.read(&replica));
     let attempt = pipelines.scheduler.run(account, Priority::Normal, read.clone()).await;
     let result = match attempt {
         Ok(attempt) => log::finish_remotely(attempt, read).await,

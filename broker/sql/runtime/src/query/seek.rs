@@ -1,6 +1,5 @@
 //! Finds where a query starts in a partition, and where the log ends at that time.
 
-use leat_node::server::Server;
 use leat_pipeline::graph::plan::ScanRange;
 use leat_pipeline::operator::read_records;
 use leat_pipeline::plan::StartPosition;
@@ -10,8 +9,8 @@ use prost::Message;
 
 use super::Operation;
 use super::fetch::{Fetch, UNKNOWN_INDEX};
-use super::replica::{Precondition, Read, Replica, last_term};
-use crate::{Error, log, records_from};
+use super::replica::{Precondition, Read, Replica, last_term, with_memory_limit};
+use crate::{Error, Pipelines, log, records_from};
 
 /// Requests the first [`Fetch`] of a query.
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -79,14 +78,15 @@ impl Read for Seek {
         Ok(fetch)
     }
 
-    async fn read_records(&self, server: &Server, group: GroupId) -> Result<Fetch, Error> {
+    async fn read_records(&self, pipelines: &Pipelines, group: GroupId) -> Result<Fetch, Error> {
         let mut fetch = Fetch { offset: self.fetch.offset.min(self.fetch.end_offset), ..self.fetch };
         while let Some(timestamp) = self.start_timestamp.filter(|_| fetch.offset < fetch.end_offset)
-            && let Some((batches, next_offset)) = records_from(server, group, fetch.offset).await?
+            && let Some((batches, next_offset)) = records_from(&pipelines.server, group, fetch.offset).await?
         {
             let has_start = |batch: &[u8]| BatchHeader::parse(batch).is_ok_and(|it| it.max_timestamp >= timestamp);
             for batch in batches.iter().filter(|batch| has_start(batch)) {
-                if let Some(first) = read_records(batch)?.flatten().find(|it| it.timestamp >= timestamp) {
+                let records = with_memory_limit(pipelines.memory.limit_bytes(), || Ok(read_records(batch)?))?;
+                if let Some(first) = records.flatten().find(|it| it.timestamp >= timestamp) {
                     return Ok(Fetch { offset: first.offset.max(fetch.offset), ..fetch });
                 }
             }

@@ -8,7 +8,6 @@ use std::time::Instant;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use leat_metadata::Topic;
-use leat_node::server::Server;
 use leat_pipeline::format::Header;
 use leat_pipeline::operator::read_records;
 use leat_protocol::records::{BatchHeader, Record};
@@ -127,7 +126,7 @@ impl<'a> TableScan<'a> {
         while let Some((group, request)) = self.remaining.pop() {
             if request.offset < request.end_offset {
                 let request = PageRequest { range: range.clone(), ..request };
-                let mut reservation = replica::reserve(account).await?;
+                let mut reservation = replica::reserve(account, !range.prefix.is_empty()).await?;
                 let page = replica::read_with_retry(self.pipelines, account, group, &request).await;
                 let Page { records, next } = page.map_err(|error| cannot_read(&self.topic.name, group, error))?;
                 range.last = next.range.last.as_deref().map(Bytes::copy_from_slice);
@@ -258,9 +257,10 @@ impl Read for PageRequest {
         Ok(page)
     }
 
-    async fn read_records(&self, server: &Server, group: GroupId) -> Result<Page, Error> {
+    async fn read_records(&self, pipelines: &Pipelines, group: GroupId) -> Result<Page, Error> {
         let mut page = Page { records: Vec::new(), next: self.clone() };
-        page.scan(records_from(server, group, self.offset).await?)?;
+        let read = records_from(&pipelines.server, group, self.offset).await?;
+        replica::with_memory_limit(pipelines.memory.limit_bytes(), || page.scan(read))?;
         Ok(page)
     }
 }

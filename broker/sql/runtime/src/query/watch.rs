@@ -10,7 +10,7 @@ use leat_node::server::Server;
 use leat_replica::wire::Group;
 use prost::Message;
 
-use super::replica::{RETRY_BACKOFF, is_current};
+use super::replica::{RETRY_BACKOFF, knows_tail};
 use super::{Operation, Request, is_supported, send};
 
 /// Well below the timeout of a request between brokers.
@@ -45,7 +45,7 @@ pub(super) struct Watch {
 pub(super) struct WatchedPartition {
     #[prost(message, required, tag = "1")]
     pub(super) group: Group,
-    /// `None` if the broker has no current replica.
+    /// `None` if the broker no longer knows it.
     #[prost(message, optional, tag = "2")]
     pub(super) tail: Option<Tail>,
 }
@@ -68,7 +68,7 @@ impl Watch {
 
     pub(super) async fn serve(mut self, server: &Server) -> Watch {
         let replica =
-            |watched: &WatchedPartition| server.partition_of(watched.group.into()).filter(|it| is_current(it));
+            |watched: &WatchedPartition| server.partition_of(watched.group.into()).filter(|it| knows_tail(server, it));
         let change = |watched: &WatchedPartition| {
             let unchanged = replica(watched).zip(watched.tail).filter(|(partition, tail)| Tail::of(partition) == *tail);
             async move {

@@ -3,16 +3,14 @@
 mod rows;
 mod version;
 
-use leat_pipeline::format::to_json;
 use leat_pipeline::plan::ColumnOrigin;
 use leat_planner::compile::Pull;
 use leat_sql_runtime::query::{KeyRange, TableScan};
-use leat_values::value::Value;
 
 use self::rows::TableRows;
 use super::query::{Context, Results, RowFormat, Worker};
 use super::topics::require;
-use super::{Event, Failure, ScriptError, counts, read_your_writes};
+use super::{Event, ScriptError, counts, read_your_writes};
 
 /// A query with `LIMIT` first looks at this many keys more than it needs, since some are deleted.
 const SPARE_KEYS: u64 = 64;
@@ -21,7 +19,7 @@ const SPARE_KEYS: u64 = 64;
 pub(super) async fn run(cx: Context<'_>, pull: &Pull) -> Result<(), ScriptError> {
     let Context { pipelines, account, out } = cx;
     if let Some(pipeline) = counts::pipeline_name(&pull.table) {
-        return counts::run(pipelines, pipeline, pull, out).await;
+        return counts::run(cx, pipeline, pull).await;
     }
     read_your_writes::wait_for_offsets(pipelines, pull).await?;
     let image = pipelines.server.image();
@@ -64,13 +62,4 @@ fn first_keys(pull: &Pull) -> Option<u32> {
     let limit = pull.limit.filter(|_| pull.filter.is_none() && version::has_unique_keys(&pull.table))?;
     let keys = limit.saturating_add(limit / 2).saturating_add(SPARE_KEYS);
     u32::try_from(keys).ok().filter(|_| keys <= KeyRange::KEYS_MAX)
-}
-
-/// Projects a row onto the requested columns.
-pub(super) fn project(pull: &Pull, row: &[Value]) -> Result<Event, Failure> {
-    let cells = pull.columns.iter().map(|field| {
-        let value = field.expr.eval(row)?;
-        Ok(to_json(&field.data_type, &value))
-    });
-    cells.collect::<Result<Vec<_>, Failure>>().map(Event::Row)
 }

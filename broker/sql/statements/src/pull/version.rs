@@ -11,6 +11,7 @@ use leat_pipeline::format::{Decoder, RecordInput};
 use leat_pipeline::plan::{ColumnOrigin, Format};
 use leat_pipeline::stage::{Emission, StageError, Target, header};
 use leat_planner::compile::{Definition, Pull};
+use leat_values::guard;
 
 use crate::Failure;
 
@@ -79,6 +80,7 @@ fn evaluate(pull: &Pull, decoder: &mut Decoder, record: &RecordInput<'_>) -> (u8
             Ok(value) => put_value(&mut result, &value),
             Err(error) => return (FAILED, error.to_string().into_bytes()),
         }
+        guard::check_row(result.len());
     }
     (ROW, result)
 }

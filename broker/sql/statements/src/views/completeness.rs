@@ -32,7 +32,11 @@ pub(super) async fn track(pipelines: &Pipelines) {
         let (image, mut names, mut current) = (server.image(), BTreeSet::new(), HashSet::new());
         for view in image.statements().filter(|statement| statement.settings.contains_key(VIEW_SETTING)) {
             let key = image.topic(&view.name).map(|topic| (topic.id, view.topics.is_some()));
-            if key.is_none_or(|key| !finished.contains(&key)) {
+            let is_new = match view.topics {
+                Some(_) => fill_timeout(view).is_some(),
+                None => key.is_none() || incomplete.borrow().contains(&view.name),
+            };
+            if is_new && key.is_none_or(|key| !finished.contains(&key)) {
                 names.insert(view.name.clone());
             }
             current.extend(key);
@@ -56,13 +60,17 @@ pub(super) async fn track(pipelines: &Pipelines) {
     }
 }
 
+/// How much longer the topic of a view's pipeline may be withheld.
+fn fill_timeout(view: &Statement) -> Option<Duration> {
+    FILL_TIMEOUT.checked_sub(Duration::from_millis(now_ms().saturating_sub(view.created_ms).max(0).unsigned_abs()))
+}
+
 async fn wait_until_filled(pipelines: &Pipelines, view: &Statement) {
     if view.topics.is_none() {
         // The topic is created just before its pipeline.
         return tokio::time::sleep(if super::is_terminated(view) { Duration::ZERO } else { ADOPTION_DELAY * 2 }).await;
     }
-    let age = Duration::from_millis(now_ms().saturating_sub(view.created_ms).max(0).unsigned_abs());
-    let Some(timeout) = FILL_TIMEOUT.checked_sub(age) else { return };
+    let Some(timeout) = fill_timeout(view) else { return };
     let mut metadata_changes = pipelines.server.applied();
     let is_running = || {
         pipelines
