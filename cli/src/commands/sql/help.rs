@@ -1,7 +1,7 @@
 //! The shell's `help` command: a synopsis of every statement.
 
 /// Statements and their descriptions. Their keywords are also used for completion.
-const STATEMENTS: [(&str, &str); 31] = [
+const STATEMENTS: [(&str, &str); 32] = [
     (
         "CREATE STREAM name (column TYPE, ...) WITH (kafka_topic='...', value_format='JSON');",
         "define a stream over a topic",

@@ -129,7 +129,7 @@ pub struct Normalize {
     /// there is any.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub counts_copies: bool,
-    /// The output stays upserts, without those that another partition has superseded. No row is stored.
+    /// The output stays upserts, without those that another partition has superseded.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keeps_upserts: bool,
     /// The column of the record's timestamp, which orders the upserts of different partitions; `None`
