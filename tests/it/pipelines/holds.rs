@@ -149,12 +149,6 @@ async fn what_a_paused_pipeline_and_a_savepoint_hold_is_visible_and_capped() {
         let error = broker.sql.execute(statement).await.expect_err("its records are gone").to_string();
         assert!(error.contains("leat.pipeline.held.bytes.max=20000"), "{error}");
     }
-    let again = "DROP TABLE totals DELETE TOPIC;
-        CREATE TABLE totals AS SELECT 'all' AS k, COUNT(*) AS n FROM events GROUP BY 'all' START FROM SAVEPOINT 'first'";
-    broker.sql.execute(again).await.expect("a pipeline");
-    wait_until_async("the savepoint's pipeline stops", async || {
-        json!(show(&mut broker, "SHOW PIPELINES").await).to_string().contains("records 0 to 29 were deleted")
-    })
-    .await;
+    assert!(Fixture::rows_of(&mut broker.sql, "SHOW SAVEPOINTS").await.is_empty());
     broker.stop().await;
 }

@@ -65,7 +65,11 @@ impl PartitionOrigin {
         match settings.and_then(|settings| settings.get(SETTING)?.split(';').nth(source)) {
             _ if pipeline.savepoint != 0 => PartitionOrigin::Added,
             Some(item) => PartitionOrigin::parse(item, role.partition),
-            // The pipeline is older than the feature level, so its first partitions have started.
+            // The pipeline is older than the feature level. Its side topics were created with as many
+            // partitions as its first source had.
+            None if role.stage == Stage::Source && role.partition < pipeline.side_partitions => {
+                PartitionOrigin::Initial(None)
+            }
             None if image.level() >= INTEGRITY_LEVEL => PartitionOrigin::Added,
             None => PartitionOrigin::Initial(None),
         }

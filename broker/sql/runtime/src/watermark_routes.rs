@@ -64,7 +64,8 @@ impl WatermarkRoutes {
         let mut writer_counts = HashMap::<Uuid, usize>::new();
         pipelines.iter().for_each(|pipeline| *writer_counts.entry(pipeline.topics.output).or_default() += 1);
         for pipeline in pipelines {
-            if writer_counts[&pipeline.topics.output] == 1 && pipeline.forwards_to_all_partitions() {
+            let reads_output = pipeline.topics.inputs().any(|topic| topic == pipeline.topics.output);
+            if writer_counts[&pipeline.topics.output] == 1 && !reads_output && pipeline.forwards_to_all_partitions() {
                 routes.sole_writers.insert(pipeline.number, Writer::new(pipeline));
             }
             let timed: Vec<(Stage, Uuid)> = timed_inputs(pipeline, &awaited_topics).collect();

@@ -105,7 +105,7 @@ async fn first_held_offset(
     partition: &Arc<Partition>,
 ) -> Option<i64> {
     let stages = reading_stages(image, partition.group);
-    let savepoint_offset = holds.savepoint_holds(image, partition).iter().map(|hold| hold.1).min().unwrap_or(i64::MAX);
+    let savepoint_offset = savepoint_holds(image, partition.group).iter().map(|hold| hold.1).min().unwrap_or(i64::MAX);
     if stages.is_empty() {
         holds.scanned.lock().remove(&partition.group);
         return Some(savepoint_offset);
@@ -156,26 +156,20 @@ fn reading_stages(image: &Image, group: GroupId) -> Vec<(u64, Stage)> {
     reading_stages.filter(|(.., topic)| *topic == group.topic_id).map(|(number, stage, _)| (number, stage)).collect()
 }
 
-impl RetentionHolds {
-    /// The savepoints that need records of a partition, each with the first offset.
-    fn savepoint_holds(&self, image: &Image, partition: &Partition) -> Vec<(Arc<Savepoint>, i64)> {
-        let (group, mut holds) = (partition.group, Vec::new());
-        let intact_from = partition.log_start().max(partition.reader().map_or(0, |reader| reader.clean_end()));
-        for savepoint in image.savepoints() {
-            // A savepoint already includes the data in flight between the stages.
-            let sources = savepoint.pipeline.topics.iter().flat_map(inputs).filter(|(stage, _)| *stage != Stage::Merge);
-            let parts = (sources.filter(|(_, topic)| *topic == group.topic_id))
-                .filter_map(|(stage, _)| savepoint.parts.get(&(stage.to_disk().into(), group.partition)));
-            let resumable = parts.filter(|part| part.entry > 0 && part.next_offset >= intact_from);
-            if let Some(offset) = resumable.map(|part| min_retained_offset(part.next_offset)).min()
-                && !self.with_releases(partition, |releases| releases.revoked_savepoints.contains(&savepoint.number))
-            {
-                holds.push((savepoint.clone(), offset));
-            }
-        }
-        holds
-    }
+/// The savepoints that need records of a partition, each with the first offset.
+fn savepoint_holds(image: &Image, group: GroupId) -> Vec<(Arc<Savepoint>, i64)> {
+    let holds = image.savepoints().filter_map(|savepoint| {
+        // A savepoint already includes the data in flight between the stages.
+        let sources = savepoint.pipeline.topics.iter().flat_map(inputs).filter(|(stage, _)| *stage != Stage::Merge);
+        let parts = (sources.filter(|(_, topic)| *topic == group.topic_id))
+            .filter_map(|(stage, _)| savepoint.parts.get(&(stage.to_disk().into(), group.partition)));
+        let offset = parts.filter(|part| part.entry > 0).map(|part| min_retained_offset(part.next_offset)).min()?;
+        Some((savepoint.clone(), offset))
+    });
+    holds.collect()
+}
 
+impl RetentionHolds {
     /// The results of the last scan.
     fn stage_holds(&self, partition: &Partition) -> Vec<StageHold> {
         self.scanned.lock().get(&partition.group).cloned().unwrap_or_default()

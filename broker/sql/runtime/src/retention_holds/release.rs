@@ -1,22 +1,23 @@
 //! Moves the holds that keep records from being removed. A running stage saves a snapshot. Any other
 //! hold stays, is measured, and is revoked beyond `leat.pipeline.held.bytes.max`.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use leat_metadata::record::PipelinePaused;
-use leat_metadata::{INTEGRITY_LEVEL, Kind, Statement};
+use leat_metadata::record::{PipelinePaused, SavepointDropped, TopicDeleted};
+use leat_metadata::{INTEGRITY_LEVEL, Kind, Savepoint, Statement};
 use leat_node::holds::Removal;
 use leat_node::partition::Partition;
 use leat_node::server::Server;
 use leat_pipeline::operator::{Control, Stage};
+use leat_pipeline::plan::JOINED_SUFFIX;
 use leat_protocol::records::entry::EntryKind;
 use leat_replica::ProposalOutcome;
 use leat_storage::log::ROLL_FRAME;
 
-use super::{RetentionHolds, StageHold};
+use super::{RetentionHolds, StageHold, savepoint_holds};
 use crate::log;
 
 /// For this long after a request, or after the hold last moved, a snapshot is worth waiting for.
@@ -36,7 +37,6 @@ pub(super) struct Releases {
     roll: Option<LogPosition>,
     requests: HashMap<(u64, Stage), Request>,
     measurements: Vec<Measurement>,
-    pub(super) revoked_savepoints: HashSet<u64>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -64,7 +64,7 @@ struct Measurement {
 }
 
 impl RetentionHolds {
-    pub(super) fn with_releases<R>(&self, partition: &Partition, access: impl FnOnce(&mut Releases) -> R) -> R {
+    fn with_releases<R>(&self, partition: &Partition, access: impl FnOnce(&mut Releases) -> R) -> R {
         let (mut all, leader_epoch) = (self.releases.lock(), partition.leader_epoch());
         let releases = all.entry(partition.group).or_default();
         if releases.leader_epoch != leader_epoch {
@@ -113,19 +113,21 @@ impl Release<'_> {
     pub(super) async fn run(self) -> bool {
         let (holds, partition, image) = (self.holds, self.partition, self.server.image());
         let (mut measurements, mut is_pending) = (Vec::new(), false);
-        for (savepoint, held_offset) in holds.savepoint_holds(&image, partition) {
-            if self.exceeds_limit(savepoint.number, held_offset, &mut measurements).await {
-                tracing::error!(
-                    savepoint = %savepoint.name, partition = %partition.dir_name(),
-                    "a savepoint holds back more than leat.pipeline.held.bytes.max; no pipeline can start from it any more"
-                );
-                holds.with_releases(partition, |releases| releases.revoked_savepoints.insert(savepoint.number));
+        if !partition.is_ready_leader() {
+            return false;
+        }
+        for (savepoint, held_offset) in savepoint_holds(&image, partition.group) {
+            // The savepoint of a migration is the only state of its pipeline.
+            if self.exceeds_limit(savepoint.number, held_offset, &mut measurements).await
+                && savepoint.coordinator.is_none()
+            {
+                self.drop_savepoint(&savepoint).await;
             }
         }
         for hold in holds.stage_holds(partition) {
             let held_offset = hold.first_offset(holds.roll(partition)).max(partition.log_start());
             // A stage trims the internal topic itself.
-            if held_offset >= self.offset || hold.stage == Stage::Merge || !partition.is_ready_leader() {
+            if held_offset >= self.offset || hold.stage == Stage::Merge {
                 continue;
             }
             let Some(statement) = image.statements().find(|it| it.number == hold.pipeline) else { continue };
@@ -140,9 +142,11 @@ impl Release<'_> {
                 self.revoke(statement).await;
             }
         }
-        if let Some(releases) = holds.releases.lock().get_mut(&partition.group) {
-            releases.measurements.retain(|it| it.removal != self.removal);
-            releases.measurements.extend(measurements);
+        if !measurements.is_empty() || holds.releases.lock().contains_key(&partition.group) {
+            holds.with_releases(partition, |releases| {
+                releases.measurements.retain(|it| it.removal != self.removal);
+                releases.measurements.extend(measurements);
+            });
         }
         is_pending
     }
@@ -181,8 +185,10 @@ impl Release<'_> {
         if waited.is_some() {
             return waited;
         }
-        // The snapshot would otherwise be deleted with the last record.
-        if self.offset >= partition.high_watermark() && holds.roll(partition).is_none_or(|it| it.offset < self.offset) {
+        // The snapshot would otherwise be deleted with the last record. One that is not committed yet
+        // counts, since a roll after it would end its segment early.
+        let end_offset = partition.reader()?.end_offset();
+        if self.offset >= end_offset && holds.roll(partition).is_none_or(|it| it.offset < self.offset) {
             let roll = self.commit((ROLL_FRAME.0, Bytes::from_static(ROLL_FRAME.1))).await?;
             holds.with_releases(partition, |releases| releases.roll = Some(roll));
         }
@@ -200,6 +206,31 @@ impl Release<'_> {
             }
             _ => None,
         }
+    }
+
+    /// Drops a savepoint, with that of its upstream or downstream pipeline, unless one is being restored.
+    async fn drop_savepoint(&self, savepoint: &Savepoint) {
+        let (image, name) = (self.server.image(), savepoint.name.trim_end_matches(JOINED_SUFFIX));
+        for name in [name.to_owned(), format!("{name}{JOINED_SUFFIX}")] {
+            let Some(savepoint) = image.savepoint(&name) else { continue };
+            let dropped = SavepointDropped { name: name.clone(), number: savepoint.number };
+            if !self.commit_record(Kind::SavepointDropped(dropped)).await {
+                return;
+            }
+            tracing::error!(
+                savepoint = name, partition = %self.partition.dir_name(),
+                "dropped a savepoint that held back more than leat.pipeline.held.bytes.max"
+            );
+            let topic_id = savepoint.state_topic.as_bytes().to_vec();
+            if !self.commit_record(Kind::TopicDeleted(TopicDeleted { topic_id })).await {
+                tracing::warn!(savepoint = name, "could not delete the topic of a dropped savepoint");
+            }
+        }
+    }
+
+    /// Returns whether the metadata has applied the record.
+    async fn commit_record(&self, kind: Kind) -> bool {
+        self.server.commit_records(vec![kind.into()]).await.is_ok_and(|outcomes| outcomes.iter().all(Result::is_ok))
     }
 
     /// Stops a pipeline for good. Its holds end only once the metadata says so, because it could not
@@ -220,7 +251,7 @@ impl Release<'_> {
             ..PipelinePaused::default()
         };
         // After a failure, the next check tries again.
-        if self.server.commit_records(vec![Kind::PipelinePaused(record).into()]).await.is_ok() {
+        if self.commit_record(Kind::PipelinePaused(record)).await {
             tracing::error!(pipeline = statement.name, reason, "a pipeline has stopped");
         }
     }

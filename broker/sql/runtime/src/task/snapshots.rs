@@ -10,11 +10,13 @@ use bytes::BytesMut;
 use leat_node::append::deliver;
 use leat_node::clock::now_ms;
 use leat_node::peers::AppendOutcome;
+use leat_node::shard::log_config;
 use leat_pipeline::operator::{
     Control, Delivered, Operator, PART_BYTES, SnapshotWriter, Stage, StatePosition, min_retained_offset, padding_batch,
 };
 use leat_pipeline::stage::Emission;
 use leat_protocol::records::BatchHeader;
+use leat_storage::log::ROLL_FRAME;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -139,6 +141,7 @@ impl Task {
         leader_epoch: i32,
         progress: &watch::Sender<()>,
     ) -> Result<StatePosition, TaskExit> {
+        self.roll_if_full();
         let mut in_flight = VecDeque::with_capacity(PARTS_IN_FLIGHT_MAX);
         loop {
             // Never at idle priority, since the stage's writes wait while a part is read.
@@ -173,6 +176,18 @@ impl Task {
                 self.commit_padding().await?;
             }
             in_flight.push_back(self.propose(&Control::Snapshot(part)));
+        }
+    }
+
+    /// Snapshots do not count toward `segment.bytes`, but can be half of the internal topic, of which
+    /// only whole segments are freed.
+    fn roll_if_full(&self) {
+        if self.role.stage == Stage::Merge
+            && self.server.image().level() >= leat_metadata::INTEGRITY_LEVEL
+            && let Some(Ok(bytes)) = self.partition.reader().map(|reader| reader.size_bytes())
+            && bytes > u64::from(log_config(&self.partition.config(), self.role.partition).segment_bytes)
+        {
+            drop(self.server.shard(&self.partition).propose(&self.partition, ROLL_FRAME.0, ROLL_FRAME.1.into()));
         }
     }
 
