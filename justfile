@@ -109,7 +109,7 @@ tiering *ARGS: _release
 fuzz TARGET SECONDS="60":
     cd protocol && cargo +nightly fuzz run {{ TARGET }} -- -max_total_time={{ SECONDS }}
 
-# Test the storage crate, which has all `unsafe` code, under AddressSanitizer (needs a nightly toolchain)
+# Test the storage crate, which has all `unsafe` blocks, under AddressSanitizer (needs a nightly toolchain)
 [group('long tests')]
 sanitize:
     RUSTFLAGS=-Zsanitizer=address cargo +nightly test -p leat-storage --lib --target "$(rustc --print host-tuple)"

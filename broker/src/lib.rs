@@ -32,4 +32,5 @@ pub use leat_maintenance::recovery::{Survived, Survivor};
 pub use leat_net::fetch_session;
 pub use leat_node::error::Error;
 pub use leat_node::loggers::open_log_levels;
+pub use leat_sql_runtime::account::set_allocator_purge;
 pub use test_broker::TestBroker;

@@ -1,12 +1,10 @@
 //! The `leat` binary: the allocator, and the commands of `lib.rs`.
 
-#![forbid(unsafe_code)]
+mod allocator;
 
 use std::process::ExitCode;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
+    leat_broker::set_allocator_purge(allocator::purge);
     leat_cli::main()
 }

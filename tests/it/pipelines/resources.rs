@@ -96,8 +96,11 @@ async fn a_list_that_outgrows_the_memory_fails_its_query() {
         return;
     }
     let (cluster, mut sql) = small_broker(0..1_000).await;
-    let error = sql.execute("SELECT COLLECT_LIST(REPEAT(v, 50000)) FROM s;").await.expect_err("too large");
-    assert!(error.to_string().contains("leat.memory.bytes"), "{error}");
+    let queries = ["SELECT COLLECT_LIST(REPEAT(v, 50000)) FROM s;", "SELECT GENERATE_SERIES(k, 1000000) FROM s;"];
+    for query in queries {
+        let error = sql.execute(query).await.expect_err("too large");
+        assert!(error.to_string().contains("leat.memory.bytes"), "{error}");
+    }
     assert_within_memory(&cluster);
 }
 
@@ -107,10 +110,10 @@ async fn a_linear_stage_stops_before_its_snapshot_exhausts_the_memory() {
         return;
     }
     let (cluster, mut sql) = small_broker(0..1).await;
-    let create = "SET 'rules'='2'; CREATE TABLE latest AS SELECT k, LATEST_BY_OFFSET(REPEAT(v, 10000)) AS v FROM s
-                  WINDOW TUMBLING (SIZE 1 DAY, GRACE PERIOD 1 DAY) GROUP BY k EMIT FINAL;";
+    let create = "SET 'rules'='2'; CREATE STREAM latest AS SELECT REPEAT(v, 10000) AS v,
+                  COUNT(*) OVER (PARTITION BY k ORDER BY ROWTIME GRACE PERIOD 1 DAY) AS n FROM s;";
     sql.execute(create).await.expect("a pipeline");
-    for first in (0..3_000).step_by(50) {
+    for first in (0..1_500).step_by(50) {
         sql.execute(&insert(first..first + 50)).await.expect("records");
     }
     wait_for_reason(&mut sql, "latest", "UPGRADE").await;

@@ -79,7 +79,7 @@ impl Accumulators {
 
     pub(crate) fn bytes(&self) -> usize {
         let inline = size_of::<Accumulators>() + size_of_val(&*self.items);
-        inline + self.items.iter().map(Accumulator::bytes).sum::<usize>()
+        inline + self.items.iter().map(|item| item.bytes() + item.value_bytes()).sum::<usize>()
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {

@@ -26,7 +26,10 @@ pub(crate) struct DiskLow(i32);
 
 impl DiskLow {
     pub(crate) fn stall_reason(self) -> String {
-        format!("{self}: it resumes when space is free; add some, or delete topics or pipelines")
+        format!(
+            "{self}: it resumes when space is free. Add some, or delete topics or pipelines; meanwhile its sources \
+             keep its unread records, up to leat.pipeline.held.bytes.max"
+        )
     }
 }
 

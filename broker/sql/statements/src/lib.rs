@@ -240,7 +240,7 @@ async fn execute_statements(
     for (index, statement) in parsed.iter().enumerate() {
         out.meter.wait_for_time().await;
         let (cx, mut catalog) =
-            (infer::Context { authorizer: &authorizer, settings: &settings, out }, visible_catalog());
+            (infer::Context { authorizer: &authorizer, settings: &settings, out, pipelines }, visible_catalog());
         // No statement of a statement set starts unless all of them compile and are authorized.
         let mut target_views = Vec::new();
         for (index, other) in parsed.iter().enumerate().skip(index).take(statement.statement_set_len).skip(1) {
@@ -273,7 +273,7 @@ async fn execute_statements(
             rules_notice,
         } = boxed(prepare(cx, catalog, statement, refusals.get(&index), script.until_end)).await?;
         let statement = with_columns.as_ref().unwrap_or(statement);
-        let cx = infer::Context { authorizer: &authorizer, settings: &statement_settings, out };
+        let cx = infer::Context { authorizer: &authorizer, settings: &statement_settings, out, pipelines };
         if boxed(undeclared.store_for(cx, &catalog, &compiled.action)).await? {
             catalog = visible_catalog();
             compiled = settings::compile(server, &catalog, statement, cx.settings, script.until_end)?;
@@ -301,7 +301,7 @@ async fn execute_statements(
         if boxed(undeclared.describe(&action, out)).await? {
             continue;
         }
-        let cx = infer::Context { authorizer: &authorizer, settings: &statement_settings, out };
+        let cx = infer::Context { authorizer: &authorizer, settings: &statement_settings, out, pipelines };
         boxed(infer::report_hidden_topics(cx, &catalog, statement, &action)).await?;
         if with_columns.is_none() {
             boxed(infer::report_absent_columns(cx, &catalog, &undeclared, &action)).await?;

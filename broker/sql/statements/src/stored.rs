@@ -98,6 +98,10 @@ fn set_limits(server: &Server, record: &mut StatementStored) -> Result<(), optim
     }
     let mut graph = optimize::decode(&record.plan)?;
     let output = graph.sink().and_then(|sink| image.topic(&sink.output.topic));
+    // A pipeline of an earlier release may have larger results, which its successor must not reject.
+    let was_limited = |old: &Statement| optimize::decode(&old.plan).is_ok_and(|it| it.limits.record_bytes.is_some());
+    let predecessor = image.statement(&record.name).filter(|old| old.topics.is_some());
+    let output = output.filter(|_| predecessor.is_none_or(|old| was_limited(old)));
     let buffer_bytes = server.config().memory_budget(Limits::BUFFER_BYTES as u64) as usize;
     graph.limits = Limits::new(buffer_bytes, output.map(|topic| max_message_bytes(server, topic.id)));
     record.plan = optimize::encode(&graph)?.into();

@@ -17,6 +17,7 @@ mod exact_sum;
 mod quantile;
 mod result;
 mod rows;
+mod value_bytes;
 mod variance;
 
 use std::collections::{BTreeMap, BTreeSet};

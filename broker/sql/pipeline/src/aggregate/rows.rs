@@ -137,7 +137,7 @@ impl RowRetention {
 /// Distinct values, ordered by first arrival.
 #[derive(Debug, Clone, Default)]
 pub struct FirstDistinct {
-    values: BTreeMap<Value, ArrivalOrder>,
+    pub(super) values: BTreeMap<Value, ArrivalOrder>,
     /// The latest arrival among `values`.
     latest_arrival: Option<ArrivalOrder>,
 }

@@ -22,6 +22,7 @@ use leat_values::guard::{self, Interruption};
 use tokio::sync::Notify;
 
 pub use self::pool::MemoryPool;
+pub use self::process::set_allocator_purge;
 pub use self::reservation::Reservation;
 
 /// Each time that a value grows by this much, the process is measured before it continues.
@@ -79,7 +80,7 @@ impl Account {
         let check = move |bytes: usize| {
             let (bytes, pool) = (bytes as u64, &account.pool);
             let has_grown = bytes >= largest.bytes() + LARGE_VALUE_BYTES;
-            if bytes > pool.limit_bytes() || (has_grown && !pool.can_allocate(2 * bytes)) {
+            if bytes > pool.limit_bytes() || (has_grown && !pool.monitor.can_allocate(bytes)) {
                 account.cancel(format!(
                     "one of its values, groups or batches needs {} MiB of memory, more than this broker has for it: \
                      raise leat.memory.bytes, or build smaller lists and strings",

@@ -32,14 +32,17 @@ pub struct MemoryPool {
     reserved_bytes: AtomicU64,
     accounts: Mutex<Vec<Weak<Account>>>,
     pub(super) queue: Arc<WaitQueue>,
-    monitor: Mutex<Monitor>,
+    pub(super) monitor: Monitor,
     is_under_pressure: AtomicBool,
 }
 
 impl MemoryPool {
     /// `memory_bytes` is `leat.memory.bytes`; 0 stands for the machine's memory.
     pub(crate) fn new(memory_bytes: u64, backend: Arc<Backend>, state_bytes: u64) -> Arc<MemoryPool> {
-        let memory_bytes = if memory_bytes == 0 { process::machine_bytes() } else { memory_bytes };
+        let memory_bytes =
+            if memory_bytes == 0 { process::machine_bytes() } else { memory_bytes.max(MEMORY_BYTES_MIN) };
+        // A program that embeds the broker may have more memory than it gives to it.
+        let is_process_limit = process::anonymous_bytes().unwrap_or(0) < memory_bytes;
         Arc::new(MemoryPool {
             memory_bytes,
             backend,
@@ -47,7 +50,7 @@ impl MemoryPool {
             reserved_bytes: AtomicU64::new(0),
             accounts: Mutex::default(),
             queue: Arc::default(),
-            monitor: Mutex::new(Monitor::new(memory_bytes)),
+            monitor: Monitor::new(if is_process_limit { memory_bytes } else { process::machine_bytes() }),
             is_under_pressure: AtomicBool::new(false),
         })
     }
@@ -83,7 +86,7 @@ impl MemoryPool {
 
     /// The limit of all reservations. With state, SQL gets a quarter of a small broker's memory.
     pub fn limit_bytes(&self) -> u64 {
-        self.memory_bytes.max(MEMORY_BYTES_MIN) / 8
+        self.memory_bytes / 8
     }
 
     /// The sum of all reservations.
@@ -115,11 +118,6 @@ impl MemoryPool {
         self.limit_bytes() / 4 / self.accounts.lock().len().max(1) as u64
     }
 
-    /// Whether the process can allocate this much more and stay safely within its limit.
-    pub(super) fn can_allocate(&self, bytes: u64) -> bool {
-        process::anonymous_bytes().unwrap_or(0).saturating_add(bytes) <= self.memory_bytes / 10 * 9
-    }
-
     pub(super) fn resize(&self, previous_bytes: u64, bytes: u64) {
         self.reserved_bytes.fetch_add(bytes.wrapping_sub(previous_bytes), Relaxed);
         if bytes < previous_bytes {
@@ -146,9 +144,7 @@ impl MemoryPool {
 
     /// Measures the process, if that is due. This covers whatever reservations underestimate.
     pub(crate) fn check_process(&self) {
-        if let Some(mut monitor) = self.monitor.try_lock()
-            && let Some(pressure) = monitor.poll()
-        {
+        if let Some(pressure) = self.monitor.poll() {
             self.relieve(pressure);
         }
     }
@@ -161,22 +157,24 @@ impl MemoryPool {
             self.accounts.lock().iter().filter_map(Weak::upgrade).map(|it| (it.memory_bytes(), it)).collect();
         // If the log has taken the memory, stopping statements helps so little that it comes last.
         let sql_bytes: u64 = accounts.iter().map(|(bytes, _)| bytes).sum();
-        if sql_bytes < self.memory_bytes / 16 && used_bytes < self.memory_bytes / 10 * 9 {
+        let is_emergency = used_bytes >= self.memory_bytes / 8 * 7;
+        if sql_bytes < self.memory_bytes / 16 && !is_emergency {
             return;
         }
         // The memory of cancelled accounts counts first, since it is about to be freed.
         accounts.sort_by_cached_key(|(bytes, account)| (account.check().is_ok(), Reverse(*bytes)));
+        let needed_bytes = if is_emergency { sql_bytes / 8 * 7 } else { self.memory_bytes / 16 };
         let mut freed_bytes = 0;
         for (bytes, account) in accounts.into_iter().filter(|(bytes, _)| *bytes >= VICTIM_BYTES_MIN) {
             account.cancel(format!(
-                "the broker was running out of memory ({} of {} MiB), and of all statements this one used the most ({} MiB): \
-                 raise leat.memory.bytes, or run fewer or smaller statements",
+                "the broker was running out of memory ({} of {} MiB), and this was among its largest statements \
+                 ({} MiB): raise leat.memory.bytes, or run fewer or smaller statements",
                 used_bytes >> 20,
                 self.memory_bytes >> 20,
                 bytes >> 20
             ));
             freed_bytes += bytes;
-            if freed_bytes >= self.memory_bytes / 16 {
+            if freed_bytes >= needed_bytes {
                 break;
             }
         }

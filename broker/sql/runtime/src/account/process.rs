@@ -1,10 +1,24 @@
 //! Compares the process's anonymous memory, which the kernel cannot reclaim, with its limit.
 
 use std::fs;
-use std::time::{Duration, Instant};
+use std::sync::OnceLock;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 
 /// A measurement takes some microseconds.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+const POLL_INTERVAL_MS: u64 = 5;
+
+/// How often memory is purged under high pressure. Reusing it then costs page faults.
+const PURGE_INTERVAL_MS: u64 = 100;
+
+static PURGE: OnceLock<fn()> = OnceLock::new();
+
+/// Sets the function that makes the global allocator return unused memory to the kernel. Near
+/// `leat.memory.bytes`, brokers call it before they stop SQL statements.
+pub fn set_allocator_purge(purge: fn()) {
+    PURGE.get_or_init(|| purge);
+}
 
 /// The memory that a machine without `/proc` is assumed to have.
 const DEFAULT_MACHINE_BYTES: u64 = 4 << 30;
@@ -26,38 +40,71 @@ pub(super) enum Pressure {
     },
 }
 
+/// It has no lock, because a thread with idle priority could hold one for seconds.
 #[derive(Debug)]
 pub(super) struct Monitor {
-    limit_bytes: u64,
-    due: Instant,
+    percent_bytes: u64,
+    started_at: Instant,
+    poll_due_ms: AtomicU64,
+    purge_due_ms: AtomicU64,
     /// The lowest use since the pressure was last critical.
-    lowest_bytes: u64,
+    lowest_bytes: AtomicU64,
 }
 
 impl Monitor {
     pub(super) fn new(limit_bytes: u64) -> Monitor {
-        Monitor { limit_bytes, due: Instant::now(), lowest_bytes: 0 }
+        let (poll_due_ms, purge_due_ms, lowest_bytes) = Default::default();
+        Monitor {
+            percent_bytes: limit_bytes / 100,
+            started_at: Instant::now(),
+            poll_due_ms,
+            purge_due_ms,
+            lowest_bytes,
+        }
     }
 
     /// The pressure, if a measurement is due.
-    pub(super) fn poll(&mut self) -> Option<Pressure> {
-        let now = Instant::now();
-        (now >= self.due).then(|| {
-            self.due = now + POLL_INTERVAL;
-            self.observe(anonymous_bytes().unwrap_or(0))
+    pub(super) fn poll(&self) -> Option<Pressure> {
+        let now_ms = self.started_at.elapsed().as_millis() as u64;
+        let is_due = |due_ms: &AtomicU64, interval_ms: u64| {
+            due_ms.load(Relaxed) <= now_ms && due_ms.swap(now_ms + interval_ms, Relaxed) <= now_ms
+        };
+        is_due(&self.poll_due_ms, POLL_INTERVAL_MS).then(|| {
+            self.observe(purge_from(match is_due(&self.purge_due_ms, PURGE_INTERVAL_MS) {
+                true => HIGH_PERCENT * self.percent_bytes,
+                false => self.critical_bytes(),
+            }))
         })
     }
 
-    /// The allocator keeps freed memory for a while, so only further growth is critical again.
-    pub(super) fn observe(&mut self, used_bytes: u64) -> Pressure {
-        let percent = self.limit_bytes / 100;
-        if used_bytes >= (CRITICAL_PERCENT * percent).max(self.lowest_bytes + GROWTH_PERCENT * percent) {
-            self.lowest_bytes = used_bytes;
+    /// Whether the process can allocate this much more before the pressure is critical.
+    pub(super) fn can_allocate(&self, bytes: u64) -> bool {
+        let used_bytes_max = (CRITICAL_PERCENT * self.percent_bytes).saturating_sub(bytes);
+        purge_from(used_bytes_max) < used_bytes_max
+    }
+
+    /// Cancelled statements take a while to free their memory, so only growth is critical again.
+    fn critical_bytes(&self) -> u64 {
+        (CRITICAL_PERCENT * self.percent_bytes)
+            .max(self.lowest_bytes.load(Relaxed) + GROWTH_PERCENT * self.percent_bytes)
+    }
+
+    pub(super) fn observe(&self, used_bytes: u64) -> Pressure {
+        if used_bytes >= self.critical_bytes() {
+            self.lowest_bytes.store(used_bytes, Relaxed);
             return Pressure::Critical { used_bytes };
         }
-        self.lowest_bytes = self.lowest_bytes.min(used_bytes);
-        if used_bytes >= HIGH_PERCENT * percent { Pressure::High } else { Pressure::Low }
+        self.lowest_bytes.fetch_min(used_bytes, Relaxed);
+        if used_bytes >= HIGH_PERCENT * self.percent_bytes { Pressure::High } else { Pressure::Low }
     }
+}
+
+/// The process's memory, after a purge if it had reached `threshold_bytes`.
+fn purge_from(threshold_bytes: u64) -> u64 {
+    let bytes = anonymous_bytes().unwrap_or(0);
+    let Some(purge) = PURGE.get().filter(|_| bytes >= threshold_bytes) else { return bytes };
+    purge();
+    anonymous_bytes().unwrap_or(0)
 }
 
 /// The second and third fields of `statm` are the resident pages, and those of them that files back.

@@ -40,12 +40,12 @@ impl WaitQueue {
     pub(super) async fn admit<T>(
         self: &Arc<Self>,
         fits: impl Fn() -> bool,
-        timeout: Duration,
+        timeout: impl Fn() -> Duration,
         grant: impl FnOnce(Option<Overdraft>) -> T,
     ) -> T {
         let _first = self.first.lock().await;
         while !fits() {
-            match self.start_overdraft(timeout) {
+            match self.start_overdraft(timeout()) {
                 Ok(overdraft) => return grant(Some(overdraft)),
                 Err(expiry) => _ = tokio::time::timeout_at(expiry.into(), self.released.notified()).await,
             }

@@ -67,8 +67,12 @@ impl Account {
         };
         let queue = if self.has_full_share() { &self.queue } else { &self.pool.queue };
         let fits = || !self.has_full_share() && bytes <= self.pool.free_bytes();
-        // A large overdraft lasts longer, so that their sum grows at a bounded rate.
-        let timeout = OVERDRAFT_TIMEOUT * (1 + (bytes * 16 / self.pool.limit_bytes()) as u32);
+        // Overdrafts last longer the larger they and the earlier ones are, so their sum grows slowly.
+        let timeout = || {
+            let limit = self.pool.limit_bytes();
+            let excess_bytes = self.pool.reserved_bytes().saturating_sub(limit).min(limit);
+            OVERDRAFT_TIMEOUT * (1 + ((2 * bytes + excess_bytes) * 8 / limit) as u32)
+        };
         tokio::select! {
             reservation = queue.admit(fits, timeout, grant) => Ok(reservation),
             cancellation = self.cancelled() => Err(cancellation),

@@ -43,7 +43,7 @@ async fn critical_pressure_cancels_only_the_largest_account() {
     let pool = pool();
     let (small, large) = (pool.pipeline(1), pool.pipeline(2));
     let _held = (small.reserve(GIB).await.unwrap(), large.reserve(5 * GIB).await.unwrap());
-    (0..2).for_each(|_| pool.relieve(Pressure::Critical { used_bytes: 60 * GIB }));
+    (0..2).for_each(|_| pool.relieve(Pressure::Critical { used_bytes: 52 * GIB }));
     assert!(large.cancelled().await.0.contains("5120 MiB"));
     assert!(small.check().is_ok() && Arc::ptr_eq(&small, &pool.pipeline(1)));
     assert!(pool.pipeline(2).check().is_ok(), "a resumed pipeline gets a new account");
@@ -51,7 +51,7 @@ async fn critical_pressure_cancels_only_the_largest_account() {
 
 #[test]
 fn memory_that_the_allocator_keeps_cancels_nothing_more() {
-    let mut monitor = Monitor::new(1_000);
+    let monitor = Monitor::new(1_000);
     let critical =
         [500, 810, 810, 815, 830, 700, 800].map(|it| matches!(monitor.observe(it), Pressure::Critical { .. }));
     assert_eq!(critical, [false, true, false, false, true, false, true]);

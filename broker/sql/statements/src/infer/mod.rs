@@ -35,6 +35,7 @@ pub(super) struct Context<'a> {
     /// The effective settings of the statement.
     pub(super) settings: &'a Overrides,
     pub(super) out: &'a EventSender,
+    pub(super) pipelines: &'a leat_sql_runtime::Pipelines,
 }
 
 impl<'a> Context<'a> {

@@ -71,9 +71,16 @@ pub(super) async fn schema_of(cx: Context<'_>, name: &str, bytes: u32) -> Result
     let (server, image) = (cx.server(), cx.server().image());
     let Some(topic) = image.topic(name).filter(|_| cx.authorizer.can_read(name)) else { return Ok(None) };
     let end_offsets = end_offsets(server, topic).await?;
+    let _memory = reserve(cx, bytes).await?;
     let (samples, is_whole) = sample_topic(server, topic, &end_offsets, bytes).await?;
     let offset_count = end_offsets.iter().map(|(_, end)| end.unsigned_abs()).sum();
     Ok(Some(compute(cx, move || infer_schema(&samples, is_whole, offset_count)).await?))
+}
+
+/// Waits for the memory of a sample, and of the batches that it is taken from.
+async fn reserve(cx: Context<'_>, bytes: u32) -> Result<leat_sql_runtime::account::Reservation, Failure> {
+    let account = cx.pipelines.memory.script();
+    account.reserve(2 * u64::from(bytes)).await.map_err(|reason| Failure::new(ErrorKind::Exhausted, reason.0))
 }
 
 /// Adds the values of a topic to a schema that [`schema_of`] has returned: all of them, or the
@@ -92,6 +99,7 @@ pub(super) async fn scan(
     let (mut profile, mut record_count, mut bytes) = (schema.profile, 0, 0);
     while bytes < bytes_max && profile.size() < SCAN_FIELDS_MAX {
         let Some((partition, offset)) = positions.pop_front() else { break };
+        let _memory = reserve(cx, SAMPLE_BYTES).await?;
         let run = tokio::select! {
             run = sample_partition(server, topic, partition, Some(offset), SAMPLE_BYTES) => run?,
             () = cx.out.closed() => return Err(ScriptError::Disconnected),

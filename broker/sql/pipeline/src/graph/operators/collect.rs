@@ -30,5 +30,7 @@ pub fn decode_result(emission: &Emission) -> Option<(i64, Vec<Value>)> {
     while !reader.is_empty() {
         values.push(reader.value().ok()?);
     }
+    // The caller converts them to JSON values, which are several times as large.
+    leat_values::guard::check_row(values.iter().map(Value::memory_bytes).sum());
     Some((weight, values))
 }

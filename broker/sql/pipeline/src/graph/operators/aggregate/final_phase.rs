@@ -144,6 +144,6 @@ impl Operator for FinalPhase {
     }
 
     fn memory_bytes(&self) -> usize {
-        self.pending.bytes()
+        self.pending.bytes() + self.groups.scratch_bytes()
     }
 }

@@ -21,7 +21,7 @@ use super::results::{GroupRow, Results, retract};
 use super::windowing::{Windowing, before};
 use crate::PlanError;
 use crate::codec::CorruptState;
-use crate::graph::operator::{Context, Setup, Table};
+use crate::graph::operator::{Context, IDLE_BUFFER_BYTES_MAX, Setup, Table};
 use crate::graph::plan::Aggregate;
 use crate::graph::timers::{sortable, split_time};
 use crate::plan::Emit;
@@ -92,6 +92,11 @@ impl Groups {
             value: Vec::new(),
             page: Entries::default(),
         })
+    }
+
+    /// What a large group leaves in the buffers: its encoding, its accumulators and its results.
+    pub(super) fn scratch_bytes(&self) -> usize {
+        3 * self.value.capacity().saturating_sub(IDLE_BUFFER_BYTES_MAX)
     }
 
     /// Reads a group, or starts a new one and returns false.
