@@ -63,7 +63,8 @@ fn evaluate(query: &Pull, row: &[Value]) -> Result<Option<Event>, Failure> {
     if !query.matches(row) {
         return Ok(None);
     }
-    let values = guard::collect(query.columns.iter().map(|field| field.expr.eval(row)))?;
+    let values =
+        guard::collect(query.columns.iter().map(|field| field.expr.eval(row).map(std::borrow::Cow::into_owned)))?;
     let cells = query.columns.iter().zip(values.iter()).map(|(field, value)| to_json(&field.data_type, value));
     Ok(Some(Event::Row(cells.collect())))
 }
