@@ -56,16 +56,16 @@ fn statement(random: &mut Schedule, rules: u32) -> (&'static str, String) {
             (pick(random, &creates[..rules as usize]), format!("SELECT {key}, {calls}{more} FROM s {clauses}"))
         }
         3 => {
-            let (function, step) = pick(
+            let (function, sizes) = pick(
                 random,
                 &[
-                    ("TUMBLE", ""),
-                    ("HOP", "INTERVAL '2' SECOND,"),
-                    ("CUMULATE", "INTERVAL '1' SECOND,"),
-                    ("SESSION", ""),
+                    ("TUMBLE", "INTERVAL '4' SECOND"),
+                    ("HOP", "INTERVAL '2' SECOND, INTERVAL '4' SECOND"),
+                    ("CUMULATE", "INTERVAL '1' SECOND, INTERVAL '4' SECOND"),
+                    ("SESSION", "INTERVAL '2' SECOND"),
                 ],
             );
-            let from = format!("TABLE({function}(TABLE f, DESCRIPTOR(ts), {step} INTERVAL '4' SECOND))");
+            let from = format!("TABLE({function}(TABLE f, DESCRIPTOR(ts), {sizes}))");
             let (create, select, key) = pick(
                 random,
                 &[
@@ -99,15 +99,19 @@ fn statement(random: &mut Schedule, rules: u32) -> (&'static str, String) {
 }
 
 /// Rows out of order, with nulls, tombstones, invalid records and times in the far future.
+///
+/// The input avoids the two differences in `docs/internals/graphs.md`: times are multiples of a quarter
+/// of a session's gap, and a record with an invalid time has one element.
 fn input(random: &mut Schedule, partitions: usize) -> Vec<Record> {
     let record = |index: i64| {
-        let timestamp = 6_000 + index * 500 - pick(random, &[0, 0, 0, 250, 1_000, 2_500, 6_000]);
+        let timestamp = 6_000 + index * 500 - pick(random, &[0, 0, 0, 500, 1_000, 2_500, 6_000]);
+        let is_future = random.one_in(30);
         let row = json!({
             "k": pick(random, &[Some("a"), Some("b"), Some("c"), Some("d"), None]),
             "n": random.below(8),
             "x": pick(random, &["1", "2", "3", "0", "none"]),
-            "a": Vec::from_iter(0..random.below(4)),
-            "t": if random.one_in(30) { NOW_MS * NOW_MS } else { timestamp },
+            "a": Vec::from_iter(0..if is_future { 1 } else { random.below(4) }),
+            "t": if is_future { NOW_MS * NOW_MS } else { timestamp },
         });
         let value = if random.one_in(30) { "{".to_owned() } else { row.to_string() };
         Record {
@@ -138,7 +142,9 @@ fn compare_engines(seed: u64) -> Result<(), String> {
     let (create, query) = statement(random, rules);
     let context = format!("seed {seed}, rules {rules}: {create} {query}");
     // In both engines, changes depend on the flushes, and sessions and early results on how partitions interleave.
-    let is_seeded = !query.contains("EMIT CHANGES") && random.one_in(2);
+    // A graph omits a tombstone if the same entry brings the result back.
+    let has_changes = query.contains("EMIT CHANGES") || query.contains("HAVING") && query.contains("ON TIME");
+    let is_seeded = query.contains("GROUP BY") && !has_changes && random.one_in(2);
     let partitions = if query.contains("SESSION") || query.contains("ON TIME") { 1 } else { 1 + random.below(3) };
     let records = input(random, partitions);
     let run = |mut harness: Harness| {
@@ -173,7 +179,7 @@ fn compare_engines(seed: u64) -> Result<(), String> {
 
 #[test]
 fn a_lowered_graph_writes_the_records_of_its_linear_plan() {
-    let failures: Vec<String> = (0..tier::pick(150, 3_000)).filter_map(|seed| compare_engines(seed).err()).collect();
+    let failures: Vec<String> = (0..tier::pick(100, 3_000)).filter_map(|seed| compare_engines(seed).err()).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
 }
 

@@ -26,7 +26,7 @@ const READERS: &str = "
     INSERT INTO inserted SELECT id, CAST(x AS INT) FROM t WHERE CAST(x AS INT) > 0;
     CREATE TABLE grouped AS SELECT id, SUM(n) AS n FROM (SELECT id, CAST(x AS INT) AS n FROM t) WHERE n > 0 GROUP BY id;
     CREATE TABLE joined AS SELECT probes.id, CAST(t.x AS INT) AS n
-        FROM probes JOIN t FOR SYSTEM_TIME AS OF probes.p ON probes.id = t.id WHERE t.x <> '0';";
+        FROM probes JOIN t FOR SYSTEM_TIME AS OF probes.p ON probes.id = t.id WHERE CAST(t.x AS INT) > 0;";
 
 fn rows(harness: &mut Harness, table: &str) -> Vec<Vec<Json>> {
     match harness.run(&format!("SELECT id, n FROM {table} ORDER BY id;")).unwrap().pop() {

@@ -136,7 +136,11 @@ impl PartialPhase {
             Shape::Sessions { .. } => {
                 let from = time.max(self.windowing.closed_until(cx.watermark()).saturating_add(1));
                 (is_on_time && time < watermark)
-                    || self.sessions.any_ends(row.key_in(&self.keys, &mut self.key), from, closed_until)
+                    || self.sessions.any_ends(
+                        row.key_in(&self.keys, &mut self.key),
+                        from,
+                        self.windowing.fired_until(watermark),
+                    )
             }
             Shape::None | Shape::Slices(_) => false,
         }
