@@ -1,5 +1,7 @@
 //! Every interface reports a pipeline that makes no progress, or whose results lack rows.
 
+use std::time::Duration;
+
 use leat_client::sql::{Event, Sql};
 use serde_json::json;
 
@@ -125,9 +127,12 @@ async fn late_and_rejected_rows_are_mentioned_wherever_results_are_read() {
     for (text, expected) in [("SELECT * FROM copied EMIT CHANGES;", "2 late rows"), (query, "2 rows were late")] {
         let mut events = fixture.sql.run(text).await.expect(text);
         let is_expected = |event| matches!(event, Event::Notice(notice) if notice.contains(expected));
-        wait_until_async(text, async || is_expected(events.next().await.expect("an event").expect("no end"))).await;
+        let notice = async { while !is_expected(events.next().await.expect("an event").expect("no end")) {} };
+        tokio::time::timeout(Duration::from_secs(60), notice).await.expect(text);
     }
     let pipeline = Api::at(fixture.broker.http_addresses()[0]).get("/v1/pipelines/counts").expect("a pipeline");
     assert!(["memory_bytes", "disk_bytes"].iter().all(|it| pipeline[*it].as_u64() > Some(0)), "{pipeline}");
+    let notices = sql.execute("TERMINATE ALL; SELECT * FROM counts;").await.expect("a table").concat();
+    assert!(notices.contains("had late rows: see topic counts-late"), "{notices}");
     fixture.stop();
 }

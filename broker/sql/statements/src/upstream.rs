@@ -2,10 +2,11 @@
 //! pipelines upstream of its topics, and those pipelines that do not run.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use leat_metadata::Image;
+use leat_metadata::record::TopicRole;
 use leat_pipeline::graph::plan::NodeKind;
 use leat_pipeline::operator::Stage;
 use leat_planner::compile::Action;
@@ -14,10 +15,7 @@ use leat_sql_catalog::{Lineage, query_topics};
 use leat_sql_runtime::{Catalog, CatalogEntry, PipelineState, Pipelines, Reports, StageReport};
 
 use super::infer::{INFERRED_SETTING, widening_hint};
-use super::{Event, EventSender, ScriptError, query};
-
-/// How long a query waits for the reports of a pipeline.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
+use super::{Event, EventSender, ScriptError, progress, query};
 
 /// When a continuous query first reports, and how often after that.
 const FIRST_REPORT_DELAY: Duration = Duration::from_secs(1);
@@ -84,6 +82,7 @@ impl<'a> Upstream<'a> {
         let catalog = self.pipelines.catalog(&image);
         let entries = upstream.into_iter().filter_map(|number| catalog.by_number(number));
         let mut notices = join_all(entries.map(|entry| self.notices_of(&image, entry))).await.concat();
+        notices.extend(self.notices_without_writer(&image).await);
         notices.dedup();
         for notice in notices.iter().filter(|notice| !self.notices.contains(notice)) {
             out.send(Event::Notice(notice.clone())).await?;
@@ -125,13 +124,34 @@ impl<'a> Upstream<'a> {
         vec![HIDDEN_NOTICE.to_owned()]
     }
 
+    /// The counts of a terminated pipeline are gone, but its side outputs remain.
+    async fn notices_without_writer(&self, image: &Image) -> Vec<String> {
+        let (server, mut notices) = (&self.pipelines.server, Vec::new());
+        for topic in self.topics.iter().filter_map(|id| image.topic_by_id(*id)) {
+            for kind in ["late", "rejected"] {
+                if let Some(side) = image.topic(&format!("{}-{kind}", topic.name))
+                    && side.role == TopicRole::SideOutput
+                    && image.pipeline_writing_to(topic.id).is_none()
+                    && let Ok(ends) =
+                        progress::end_offsets(server, side.id, 0..side.partition_count(), Instant::now()).await
+                    && ends.iter().any(|(_, end)| *end > 0)
+                {
+                    notices.push(format!(
+                        "A pipeline that wrote {} had {kind} rows: see topic {}.",
+                        topic.name, side.name
+                    ));
+                }
+            }
+        }
+        notices
+    }
+
     async fn reports_of(&self, pipeline: u64) -> Arc<Reports> {
         // A request to every broker would slow down a lookup by key severalfold.
         if self.is_lookup && self.pipelines.server.peers.is_clustered() {
             return Reports::cached(self.pipelines, pipeline).await;
         }
-        let collected = tokio::time::timeout(REPORT_TIMEOUT, Reports::collect(self.pipelines, Some(pipeline))).await;
-        Arc::new(collected.unwrap_or_else(|_| Reports::local(self.pipelines, Some(pipeline))))
+        Arc::new(Reports::collect(self.pipelines, Some(pipeline)).await)
     }
 
     fn inference_hint(&self, entry: &CatalogEntry) -> Option<String> {

@@ -19,8 +19,9 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The default `transaction.timeout.ms` of Kafka's producers.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a task waits for, and its position. Any change is progress.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+/// What a task waits for, and its position. Only a position that is greater than any before is
+/// progress, so a task that keeps restarting makes none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Wait {
     Leader,
     Start,
@@ -38,8 +39,8 @@ enum Wait {
     },
 }
 
-/// Since when each wait has been observed.
-type Waits = HashMap<(OperatorId, Wait), Instant>;
+/// For each task and index of [`waits_of`]: the furthest wait, and since when.
+type Waits = HashMap<(OperatorId, usize), (Wait, Instant)>;
 
 pub(super) async fn watch(pipelines: &Pipelines) {
     let (mut waits, mut metadata_changes) = (Waits::new(), pipelines.server.applied());
@@ -76,9 +77,10 @@ fn check(
         let topic = image.topic_by_id(topic_id)?;
         for partition in 0..topic.partition_count() {
             let id = OperatorId { pipeline: statement.number, stage, partition };
-            for wait in waits_of(server, GroupId { topic_id, partition }, statuses.get(&id)).into_iter().flatten() {
-                let since = previous.get(&(id, wait)).copied().unwrap_or_else(Instant::now);
-                waits.insert((id, wait), since);
+            let current = waits_of(server, GroupId { topic_id, partition }, statuses.get(&id));
+            for (key, wait) in current.into_iter().enumerate().filter_map(|(index, wait)| Some(((id, index), wait?))) {
+                let furthest = previous.get(&key).copied().filter(|(furthest, _)| *furthest >= wait);
+                let (_, since) = *waits.entry(key).or_insert(furthest.unwrap_or((wait, Instant::now())));
                 let timeout =
                     if matches!(wait, Wait::Transaction { .. }) { TRANSACTION_TIMEOUT } else { STALL_TIMEOUT };
                 if reason.is_none() && since.elapsed() >= timeout {
@@ -91,26 +93,28 @@ fn check(
     reason
 }
 
-/// Another node's task is for that node to watch, and a stopped one has its own reason.
-fn waits_of(server: &Server, group: GroupId, status: Option<&StageStatus>) -> [Option<Wait>; 2] {
+/// The waits for delivery, for input and for a transaction. Another node's task is for that node to
+/// watch, and a stopped one has its own reason.
+fn waits_of(server: &Server, group: GroupId, status: Option<&StageStatus>) -> [Option<Wait>; 3] {
     match server.leader_of(group) {
-        None => return [Some(Wait::Leader), None],
-        Some(report) if report.leader != server.node_id => return [None, None],
+        None => return [None, Some(Wait::Leader), None],
+        Some(report) if report.leader != server.node_id => return [None; 3],
         Some(_) => {}
     }
-    let Some((status, partition)) = status.zip(server.partition_of(group)) else { return [Some(Wait::Start), None] };
-    if status.stop_reason.is_some() {
-        return [None, None];
-    }
-    let offset = status.next_offset;
-    let input = if offset < partition.last_stable_offset() {
-        let rows = status.node_counts.iter().flat_map(|(_, counts)| [counts.added_out, counts.retracted_out]);
-        Some(Wait::Input { offset, operator_rows: rows.fold(0, u64::wrapping_add) })
-    } else {
-        (offset < partition.high_watermark()).then_some(Wait::Transaction { offset })
+    let Some((status, partition)) = status.zip(server.partition_of(group)) else {
+        return [None, Some(Wait::Start), None];
     };
+    if status.stop_reason.is_some() {
+        return [None; 3];
+    }
+    let (offset, stable_offset) = (status.next_offset, partition.last_stable_offset());
+    let rows = status.node_counts.iter().flat_map(|(_, it)| [it.added_out, it.retracted_out, it.freed[0]]);
     let delivery = Wait::Delivery { offset: status.delivered_offset, watermark: status.delivered_watermark };
-    [status.is_delivering.then_some(delivery), input]
+    [
+        status.is_delivering.then_some(delivery),
+        (offset < stable_offset).then(|| Wait::Input { offset, operator_rows: rows.fold(0, u64::saturating_add) }),
+        (stable_offset..partition.high_watermark()).contains(&offset).then_some(Wait::Transaction { offset }),
+    ]
 }
 
 fn describe(server: &Server, image: &Image, topics: &PipelineTopicIds, wait: Wait) -> String {
