@@ -460,9 +460,12 @@ async fn forward_lines(
             lines.push_back(serde_json::from_slice(&buffer.split_to(end)).map_err(corrupt));
             buffer.advance(1);
         }
-        if let Some(last) = lines.back() {
-            use SqlResponseLine::{Changelog, Columns, Order, Progress, Retract, Row};
+        use SqlResponseLine::{Changelog, Columns, Notice, Order, Progress, Retract, Row};
+        // A query can send notices while it runs.
+        if let Some(last) = lines.iter().rfind(|line| !matches!(line, Ok(Notice(_)))) {
             is_query = matches!(last, Ok(Columns(_) | Row(_) | Changelog(_) | Retract(_) | Order(_) | Progress(_)));
+        }
+        if !lines.is_empty() {
             // This fails only if the receiver was dropped, which is checked above.
             _ = chunks.send(lines).await;
         }

@@ -132,7 +132,8 @@ async fn late_and_rejected_rows_are_mentioned_wherever_results_are_read() {
     }
     let pipeline = Api::at(fixture.broker.http_addresses()[0]).get("/v1/pipelines/counts").expect("a pipeline");
     assert!(["memory_bytes", "disk_bytes"].iter().all(|it| pipeline[*it].as_u64() > Some(0)), "{pipeline}");
-    let notices = sql.execute("TERMINATE ALL; SELECT * FROM counts;").await.expect("a table").concat();
+    // The session continues only if dropping its query after a notice has cancelled that.
+    let notices = fixture.sql.execute("TERMINATE ALL; SELECT * FROM counts;").await.expect("a table").concat();
     assert!(notices.contains("had late rows: see topic counts-late"), "{notices}");
     fixture.stop();
 }

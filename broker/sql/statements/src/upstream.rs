@@ -17,8 +17,7 @@ use leat_sql_runtime::{Catalog, CatalogEntry, PipelineState, Pipelines, Reports,
 use super::infer::{INFERRED_SETTING, widening_hint};
 use super::{Event, EventSender, ScriptError, progress, query};
 
-/// When a continuous query first reports, and how often after that.
-const FIRST_REPORT_DELAY: Duration = Duration::from_secs(1);
+/// How often a continuous query reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) const HISTORY_HINT: &str =
@@ -51,7 +50,7 @@ impl<'a> Upstream<'a> {
         Upstream { pipelines, visible, topics, is_lookup, is_continuous, notices: Vec::new() }
     }
 
-    /// Runs the statement. Reports at its end and, if it is continuous, while it runs.
+    /// Runs the statement. Reports at its end and, if it is continuous, before and while it runs.
     pub(super) async fn report_with(
         mut self,
         statement: impl Future<Output = Result<(), ScriptError>>,
@@ -61,6 +60,9 @@ impl<'a> Upstream<'a> {
             return statement.await;
         }
         let is_continuous = self.is_continuous;
+        if is_continuous {
+            self.report(out).await?;
+        }
         tokio::select! {
             result = statement => result?,
             result = self.report_periodically(out), if is_continuous => result?,
@@ -69,10 +71,9 @@ impl<'a> Upstream<'a> {
     }
 
     async fn report_periodically(&mut self, out: &EventSender) -> Result<(), ScriptError> {
-        tokio::time::sleep(FIRST_REPORT_DELAY).await;
         loop {
-            self.report(out).await?;
             tokio::time::sleep(REPORT_INTERVAL).await;
+            self.report(out).await?;
         }
     }
 
