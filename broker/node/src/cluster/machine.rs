@@ -132,6 +132,7 @@ impl MetadataMachine {
     fn affected_topic(&self, kind: &Kind) -> Option<Arc<Topic>> {
         let id = match kind {
             Kind::PartitionsAdded(record) => &record.topic_id,
+            Kind::StatementStored(record) => &record.added_partitions.as_ref()?.topic_id,
             Kind::TopicRestoreCompleted(record) => &record.topic_id,
             Kind::HistoryRestored(record) => &record.topic_id,
             Kind::TopicDeleted(record) => &record.topic_id,
@@ -189,7 +190,10 @@ impl MetadataMachine {
                     self.reconcile_topic(&topic);
                 }
             }
-            (Kind::StatementStored(record), _) => {
+            (Kind::StatementStored(record), rescaled_output) => {
+                if let Some(topic) = rescaled_output.and_then(|topic| current_topic(&topic.name)) {
+                    self.reconcile_topic(&topic);
+                }
                 let topics = self.image.statement(&record.name).and_then(|statement| statement.topics.as_ref());
                 let inputs = topics.into_iter().flat_map(|topics| topics.inputs());
                 inputs.filter_map(|id| self.server.partitions.topic(id)).for_each(|local| require_ticks(&local));
