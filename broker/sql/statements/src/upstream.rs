@@ -83,7 +83,7 @@ impl<'a> Upstream<'a> {
         let catalog = self.pipelines.catalog(&image);
         let entries = upstream.into_iter().filter_map(|number| catalog.by_number(number));
         let mut notices = join_all(entries.map(|entry| self.notices_of(&image, entry))).await.concat();
-        notices.extend(self.notices_without_writer(&image).await);
+        self.add_side_outputs(&image, &mut notices).await;
         notices.dedup();
         for notice in notices.iter().filter(|notice| !self.notices.contains(notice)) {
             out.send(Event::Notice(notice.clone())).await?;
@@ -125,14 +125,16 @@ impl<'a> Upstream<'a> {
         vec![HIDDEN_NOTICE.to_owned()]
     }
 
-    /// The counts of a terminated pipeline are gone, but its side outputs remain.
-    async fn notices_without_writer(&self, image: &Image) -> Vec<String> {
-        let (server, mut notices) = (&self.pipelines.server, Vec::new());
+    /// The counts of a terminated pipeline are gone, and those of a paused one can be outdated. Their
+    /// side outputs remain.
+    async fn add_side_outputs(&self, image: &Image, notices: &mut Vec<String>) {
+        let server = &self.pipelines.server;
         for topic in self.topics.iter().filter_map(|id| image.topic_by_id(*id)) {
             for kind in ["late", "rejected"] {
                 if let Some(side) = image.topic(&format!("{}-{kind}", topic.name))
                     && side.role == TopicRole::SideOutput
-                    && image.pipeline_writing_to(topic.id).is_none()
+                    && image.pipeline_writing_to(topic.id).is_none_or(|writer| writer.paused)
+                    && !notices.iter().any(|notice| notice.contains(&*side.name))
                     && let Ok(ends) =
                         progress::end_offsets(server, side.id, 0..side.partition_count(), Instant::now()).await
                     && ends.iter().any(|(_, end)| *end > 0)
@@ -144,7 +146,6 @@ impl<'a> Upstream<'a> {
                 }
             }
         }
-        notices
     }
 
     async fn reports_of(&self, pipeline: u64) -> Arc<Reports> {
