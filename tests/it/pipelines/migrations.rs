@@ -85,6 +85,33 @@ async fn a_rescaled_table_has_each_row_in_the_partition_of_its_key_for_all_reade
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rescaling_leaves_no_old_rows_of_open_windows_or_of_rules_version_2() {
+    if skip_unless_leat("rescaling_leaves_no_old_rows_of_open_windows_or_of_rules_version_2") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    fixture.execute(&format!("{EVENTS} {}", insert_each_key(1_000))).await;
+    let window = "WINDOW TUMBLING (SIZE 1 HOUR)";
+    let tables = [("a", 3, window), ("b", 2, window), ("c", 2, "")];
+    for (name, rules, window) in tables {
+        let query = format!("AS SELECT v, k, COUNT(*) AS n FROM events {window} GROUP BY k, v EMIT CHANGES;");
+        fixture.execute(&format!("SET 'rules'='{rules}'; CREATE TABLE {name} {query}")).await;
+        expect_rows(&fixture.sql, &format!("SELECT n FROM {name};"), json!(vec![[1]; KEYS])).await;
+        let answer = fixture.execute(&format!("CREATE OR REPLACE TABLE {name} WITH (partitions=3) {query}")).await;
+        assert!(answer.concat().contains("now has 3 partitions"), "{answer:?}");
+    }
+    fixture.execute(&insert_each_key(1_000)).await;
+    for (name, ..) in tables {
+        read(&fixture.broker.bootstrap(), name, |records| {
+            let newest = BTreeMap::from_iter(records.iter().map(|it| ((it.partition, &it.key), it.value.as_deref())));
+            newest.into_values().flatten().eq([&br#"{"n":2}"#[..]; KEYS])
+        })
+        .await;
+    }
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kill_9_during_a_migration_changes_no_result_and_repeats_none() {
     if skip_unless_leat("kill_9_during_a_migration_changes_no_result_and_repeats_none") {
         return;

@@ -4,10 +4,11 @@ use leat_admin::Admin;
 use leat_metadata::acl::Operation;
 use leat_metadata::record::PartitionsAdded;
 use leat_metadata::{INTEGRITY_LEVEL, Topic};
-use leat_pipeline::graph::plan::{Graph, NodeKind};
+use leat_pipeline::graph::plan::{Graph, NodeKind, SinkKey};
 use leat_pipeline::plan::{PhysicalPlan, Placement, Source, TombstonePolicy};
 use leat_sql_catalog::AuthContext;
 use leat_sql_runtime::{CatalogEntry, Pipelines};
+use leat_values::expr::Expr;
 
 use crate::create::CreateAs;
 use crate::stored::StoredStatement;
@@ -62,7 +63,7 @@ fn check_rescalable(pipelines: &Pipelines, topic: &Topic, old: &CatalogEntry, ne
         matches!(&node.kind, NodeKind::Aggregate(it) if it.window.as_ref().is_some_and(|it| it.retention_ms.is_some()))
     });
     let obstacles = [
-        (graph.is_lowered && output.placement == Placement::Legacy, "rows of rules versions 1 and 2"),
+        (has_legacy_placement(graph) && hashed_key_fields(graph).is_none(), "these rows of rules version 1 or 2"),
         (is_windowed && output.key_format.schema_format().is_some(), "windows whose key has a schema"),
         (has_retention, "windows with RETENTION"),
     ];
@@ -77,6 +78,25 @@ fn check_rescalable(pipelines: &Pipelines, topic: &Topic, old: &CatalogEntry, ne
     match pipelines.catalog(&pipelines.server.image()).pipelines().find(|it| it.plan.iter().any(counts_moved_rows)) {
         Some(reader) => Err(format!("{} would misread the rows that move, so drop it first", reader.statement.name)),
         None => Ok(()),
+    }
+}
+
+fn has_legacy_placement(graph: &Graph) -> bool {
+    graph.is_lowered && graph.sink().is_some_and(|sink| sink.output.placement == Placement::Legacy)
+}
+
+/// Rules versions 1 and 2 place a group by the hash of its values. These are the fields of the record
+/// key that have them, if it has all.
+pub(super) fn hashed_key_fields(graph: &Graph) -> Option<Vec<usize>> {
+    let [.., groups, results, _] = &graph.nodes[..] else { return None };
+    match (&groups.kind, &results.kind, &graph.sink()?.key) {
+        (NodeKind::Aggregate(groups), NodeKind::Calc(calc), SinkKey::Fields { fields, .. })
+            if has_legacy_placement(graph) =>
+        {
+            let field_of = |key| fields.iter().position(|field| calc.projection[field.column] == Expr::Column(key));
+            (0..groups.keys.len()).map(field_of).collect()
+        }
+        _ => None,
     }
 }
 

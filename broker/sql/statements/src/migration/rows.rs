@@ -9,17 +9,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use leat_metadata::{ErrorKind, OUTPUT_RESTORE};
+use leat_pipeline::codec::put_value;
 use leat_pipeline::format::schema::Schemas;
 use leat_pipeline::format::{Decoder, RecordInput};
 use leat_pipeline::operator::read_records;
 use leat_pipeline::stage::{FINAL_HEADER, StageError};
 use leat_planner::compile::Definition;
+use leat_protocol::partitioner;
 use leat_protocol::records::{Builder, Compression, Record};
 use leat_sql_runtime::scheduler::Priority;
 use leat_sql_runtime::{CatalogEntry, Pipelines, records_from, tables};
 use leat_state::{Group, Store};
 use leat_storage::GroupId;
 
+use super::rescale::{hashed_key_fields, updates_rows};
 use crate::{Failure, placement, topics, values};
 
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,6 +34,7 @@ type Moves = BTreeMap<i32, Vec<Record>>;
 struct MisplacedRows {
     table: Definition,
     decoder: Decoder,
+    hashed_fields: Option<Vec<usize>>,
     partition: i32,
     partition_count: usize,
     /// The offset of the latest record of each such key.
@@ -38,15 +42,26 @@ struct MisplacedRows {
 }
 
 impl MisplacedRows {
+    fn home_partition(&mut self, key: &[u8]) -> Option<i32> {
+        let input = RecordInput { key: Some(key), value: None, headers: &[], timestamp: 0, partition: 0, offset: 0 };
+        let Some(fields) = &self.hashed_fields else {
+            return placement::home_partition(&self.table, &mut self.decoder, &input, self.partition_count);
+        };
+        let (mut row, mut group) = (Vec::new(), Vec::new());
+        self.decoder.decode_without_value(&input, &mut row).ok()?;
+        for &field in fields {
+            put_value(&mut group, row.get(field)?);
+        }
+        i32::try_from(partitioner::for_key(&group, self.partition_count)).ok()
+    }
+
     /// The first pass only notes the offsets.
     fn read(&mut self, batch: &Bytes, is_first_pass: bool) -> Result<Moves, Failure> {
         let (partition, mut moves, mut latest) = (self.partition, Moves::new(), Vec::new());
         for record in read_records(batch)? {
             let record = record?;
             let Some(key) = record.key.as_deref() else { continue };
-            let input = RecordInput { key: Some(key), value: None, headers: &[], timestamp: 0, partition, offset: 0 };
-            let home = placement::home_partition(&self.table, &mut self.decoder, &input, self.partition_count);
-            let Some(home) = home.filter(|home| *home != partition) else { continue };
+            let Some(home) = self.home_partition(key).filter(|home| *home != partition) else { continue };
             let (group, offset) = (Group { table: 0, key }, record.offset.to_be_bytes());
             let stays = match record.value {
                 Some(_) => record.headers.iter().any(|header| &*header.key == FINAL_HEADER),
@@ -69,17 +84,21 @@ impl MisplacedRows {
 pub(super) async fn move_all(pipelines: &Pipelines, pipeline: &CatalogEntry) -> Result<(), Failure> {
     let compiled = pipeline.plan.as_ref().zip(pipeline.definition());
     let (plan, table) = compiled.ok_or_else(|| Failure::new(ErrorKind::Internal, "the statement does not compile"))?;
-    if !plan.graph().is_some_and(|graph| super::rescale::updates_rows(graph)) {
-        return Ok(());
-    }
+    let Some(graph) = plan.graph().filter(|graph| updates_rows(graph)) else { return Ok(()) };
     let (server, image, account) = (&pipelines.server, pipelines.server.image(), pipelines.memory.query());
     let topic = topics::require(&image, &plan.output().topic)?;
     // New partitions come first, so that they have leaders before anything is written to them.
     for partition in (0..topic.partition_count()).rev() {
         let (group, latest) = (GroupId { topic_id: topic.id, partition }, Store::new(pipelines.backend.clone()));
         let decoder = Decoder::new(&placement::key_source(table, plan.source()), &Schemas::default())?;
-        let mut rows =
-            MisplacedRows { table: table.clone(), decoder, partition, partition_count: topic.partitions.len(), latest };
+        let mut rows = MisplacedRows {
+            table: table.clone(),
+            decoder,
+            hashed_fields: hashed_key_fields(graph),
+            partition,
+            partition_count: topic.partitions.len(),
+            latest,
+        };
         let (end_offset, _) = tables::catch_up(server, group).await?;
         for is_first_pass in [true, false] {
             let mut offset = 0;
