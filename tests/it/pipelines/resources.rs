@@ -1,5 +1,8 @@
 //! Careless statements stay within the broker's memory and disk, and within their topic's limits.
 
+use std::io::Write as _;
+use std::net::TcpStream;
+
 use leat_client::sql::Sql;
 use leat_client::{Admin, ConfigOperation, ConfigResource, NewTopic, Producer, ProducerRecord, ResourceKind};
 use leat_tests::tier::pick;
@@ -117,6 +120,25 @@ async fn a_linear_stage_stops_before_its_snapshot_exhausts_the_memory() {
         sql.execute(&insert(first..first + 50)).await.expect("records");
     }
     wait_for_reason(&mut sql, "latest", "UPGRADE").await;
+    assert_within_memory(&cluster);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_that_do_not_read_give_up_their_memory() {
+    if skip_unless_leat("clients_that_do_not_read_give_up_their_memory") {
+        return;
+    }
+    let (cluster, mut sql) = small_broker(0..100).await;
+    let query = "SELECT REPEAT(v, 100000) AS a, REPEAT(v, 99999) AS b FROM s";
+    let connect = |_| {
+        let mut client = TcpStream::connect(cluster.http_address(1)).expect("a connection");
+        write!(client, "POST /v1/sql HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n\r\n{query}", query.len())
+            .expect("a request");
+        client
+    };
+    let _clients = Vec::from_iter((0..pick(10, 150)).map(connect));
+    wait_until_async("a query is stopped", async || cluster.log(1).contains("was not reading its results")).await;
+    assert_eq!(Fixture::rows_of(&mut sql, &format!("{query} LIMIT 2")).await.len(), 2);
     assert_within_memory(&cluster);
 }
 

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::limits::{HEADER_TIMEOUT, RESPONSE_TIMEOUT};
 
-/// The phase of one connection. Only the server's thread uses it.
+/// The phase of one connection.
 #[derive(Debug)]
 pub(crate) struct Activity(watch::Sender<State>);
 
@@ -74,6 +74,11 @@ impl Activity {
             state.is_idle = true;
             state.permits.clear();
         });
+    }
+
+    /// Makes the current phase time out, which closes the connection.
+    pub(crate) fn expire(&self) {
+        self.0.send_modify(|state| state.enter(Some(Duration::ZERO)));
     }
 
     /// When the current phase has begun; `None` while a request holds a permit.

@@ -194,10 +194,12 @@ impl Endpoint {
             Endpoint::MethodNotAllowed(allow) => return Err(method_not_allowed(&parts, *allow)),
             Endpoint::Metrics => (&context.metrics, Arc::new(|request| Box::pin(scrape::handle(request)))),
             Endpoint::Sql => {
-                let permits = context.script_permits.clone();
+                let (permits, activity) = (context.script_permits.clone(), connection.activity.clone());
                 (
                     &context.sql,
-                    Arc::new(move |request| Box::pin(std::future::ready(sql::handle(request, permits.clone())))),
+                    Arc::new(move |request| {
+                        Box::pin(std::future::ready(sql::handle(request, permits.clone(), activity.clone())))
+                    }),
                 )
             }
             Endpoint::Registry(handler) => (&context.registry, handler.clone()),

@@ -32,6 +32,7 @@ mod routes;
 mod scrape;
 mod session_token;
 mod sql;
+mod sql_stream;
 mod startup;
 mod worker;
 

@@ -9,18 +9,20 @@ use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::response::Response;
-use futures_util::{StreamExt as _, stream};
+use futures_util::stream;
 use hyper::StatusCode;
 use hyper::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use leat_api::SqlRequest;
 use leat_authorizer::can_use_sql;
-use leat_sql::{self as sql, BUFFERED_EVENTS_MAX, Event, Script};
+use leat_sql::{self as sql, BUFFERED_EVENTS_MAX, Script};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::spawn_local;
 
+use crate::activity::Activity;
 use crate::endpoint::{ApiRequest, ApiResult};
 use crate::error::{ApiError, response};
 use crate::limits::SCRIPT_PERMIT_BYTES;
+use crate::sql_stream::EventStream;
 
 /// Why a request's body cannot be parsed as a SQL script.
 #[derive(Debug, thiserror::Error)]
@@ -31,7 +33,11 @@ enum BodyError {
     NotUtf8,
 }
 
-pub(super) fn handle(ApiRequest { services, session, parts, body }: ApiRequest, permits: Arc<Semaphore>) -> ApiResult {
+pub(super) fn handle(
+    ApiRequest { services, session, parts, body }: ApiRequest,
+    permits: Arc<Semaphore>,
+    activity: Arc<Activity>,
+) -> ApiResult {
     if !can_use_sql(&services.server.config(), &services.server.image(), session.caller().client()) {
         let reason =
             "SQL requires a permission on a topic; grant one with `leat acl add NAME --allow read --topic TOPIC`";
@@ -48,11 +54,14 @@ pub(super) fn handle(ApiRequest { services, session, parts, body }: ApiRequest, 
     // A client that does not read keeps its connection after the script has ended.
     let response_permit = permit.clone();
     let (sender, events) = mpsc::channel(BUFFERED_EVENTS_MAX);
+    let ((chunks, body), is_sse) = (mpsc::channel(1), header(ACCEPT).contains("text/event-stream"));
+    // The events are encoded on this thread, so that the server's thread only copies bytes.
+    spawn_local(EventStream { chunks, is_sse, pool: services.pipelines.memory.clone(), activity }.run(events));
     spawn_local(async move {
         sql::run(services.pipelines, session, script, sender).await;
         drop(permit);
     });
-    Ok(respond(events, header(ACCEPT).contains("text/event-stream"), response_permit))
+    Ok(respond(body, is_sse, response_permit))
 }
 
 fn parse_body(body: &[u8], is_json: bool) -> Result<Script, BodyError> {
@@ -65,32 +74,15 @@ fn parse_body(body: &[u8], is_json: bool) -> Result<Script, BodyError> {
     Ok(Script { text: text.to_owned(), ..Script::default() })
 }
 
-/// Encodes the events on this thread, so that the server's thread only copies bytes.
 fn respond(
-    events: mpsc::Receiver<Event>,
+    mut chunks: mpsc::Receiver<Bytes>,
     is_event_stream: bool,
     permit: Option<Arc<OwnedSemaphorePermit>>,
 ) -> Response {
-    let (sender, mut chunks) = mpsc::channel(1);
-    spawn_local(async move {
-        let mut lines = sql::encode(events, is_event_stream);
-        let forward = async {
-            while let Ok(slot) = sender.reserve().await
-                && let Some(text) = lines.next().await
-            {
-                slot.send(Ok::<_, Infallible>(Bytes::from(text)));
-            }
-        };
-        // Dropping the events tells the script that its client has disconnected.
-        tokio::select! {
-            () = forward => {}
-            () = sender.closed() => {}
-        }
-    });
     let content_type = if is_event_stream { "text/event-stream" } else { "application/x-ndjson" };
     let body = Body::from_stream(stream::poll_fn(move |context| {
         let _permit = &permit;
-        chunks.poll_recv(context)
+        chunks.poll_recv(context).map(|chunk| chunk.map(Ok::<_, Infallible>))
     }));
     let mut response = response(content_type, body);
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));

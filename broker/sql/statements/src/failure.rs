@@ -25,7 +25,7 @@ pub struct Failure {
 
 impl Failure {
     /// A failure without a position in the statement.
-    pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Failure {
+    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Failure {
         let message = message.into();
         Failure { kind, text: message.clone(), message, line: 0, column: 0 }
     }

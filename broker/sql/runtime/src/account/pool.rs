@@ -109,7 +109,8 @@ impl MemoryPool {
         self.is_under_pressure.load(Relaxed)
     }
 
-    pub(super) fn free_bytes(&self) -> u64 {
+    /// What can be reserved without a wait.
+    pub fn free_bytes(&self) -> u64 {
         if self.is_under_pressure.load(Relaxed) { 0 } else { self.limit_bytes().saturating_sub(self.reserved_bytes()) }
     }
 

@@ -17,8 +17,8 @@ const COMPRESSION_RATIO: usize = 32;
 /// A stage pauses once its rows and results take about this much.
 const WORKING_BYTES_MAX: usize = 2 << 20;
 
-/// A stage that is throttled for longer counts as stopped, not just as slow.
-const REPORTED_THROTTLE_TIME_MIN: Duration = Duration::from_secs(30);
+/// A stage that waits longer for memory or its quota counts as stopped, not just as slow.
+const REPORTED_WAIT_MIN: Duration = Duration::from_secs(30);
 
 /// The memory for the entries that a task is applying.
 #[derive(Debug, Default)]
@@ -44,7 +44,10 @@ impl ReadAdmission {
             return Ok(Some(entries));
         }
         drop(entries);
-        (self.reservation, self.has_waited) = (Some(task.reserve(bytes).await?), true);
+        tokio::select! {
+            reservation = task.reserve(bytes) => (self.reservation, self.has_waited) = (Some(reservation?), true),
+            () = task.report_memory_wait() => {}
+        }
         Ok(None)
     }
 }
@@ -72,6 +75,19 @@ impl Task {
         self.worker.account.reserve(bytes).await.map_err(TaskExit::stopped)
     }
 
+    /// Shows a long wait for memory in the stage's status. Completes when the leader changes.
+    async fn report_memory_wait(&self) {
+        let (leader, since) = (self.partition.leader(), Instant::now());
+        while self.partition.leader() == leader {
+            if since.elapsed() > REPORTED_WAIT_MIN {
+                let reason =
+                    "it waits for memory that other work holds: raise leat.memory.bytes, or run fewer statements";
+                self.status_board.block(self.id(), reason.to_owned(), 3 * STALL_POLL_INTERVAL);
+            }
+            tokio::time::sleep(STALL_POLL_INTERVAL).await;
+        }
+    }
+
     /// Waits until all replicas of a partition have space. The stage's status says so meanwhile.
     pub(crate) async fn wait_for_disk(&self, group: GroupId, bytes: usize) {
         while let Err(low) = self.usage.disk.admit(&self.server, group, bytes).await {
@@ -96,7 +112,7 @@ impl Task {
         let (charged_rate, charged_at) = (rate(), Instant::now());
         let time = server.quotas.charge(&server.image(), QuotaType::BytesIn, (user, client_id.as_str()), bytes as f64);
         while charged_at.elapsed() < time && rate() == charged_rate {
-            if time > REPORTED_THROTTLE_TIME_MIN {
+            if time > REPORTED_WAIT_MIN {
                 let reason = format!("it has exceeded the producer_byte_rate of {user}: it resumes within that quota");
                 self.status_board.block(self.id(), reason, 3 * STALL_POLL_INTERVAL);
             }
