@@ -142,6 +142,21 @@ async fn clients_that_do_not_read_give_up_their_memory() {
     assert_within_memory(&cluster);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lists_over_a_long_frame_stop_a_linear_stage_within_its_batch() {
+    if skip_unless_leat("lists_over_a_long_frame_stop_a_linear_stage_within_its_batch") {
+        return;
+    }
+    let (cluster, mut sql) = small_broker(0..300).await;
+    let create = "SET 'rules'='2'; CREATE STREAM lists AS SELECT
+                  COLLECT_LIST(REPEAT(v, 2000)) OVER (ORDER BY ROWTIME ROWS 900 PRECEDING GRACE PERIOD 0 SECONDS) AS l FROM s;";
+    sql.execute(create).await.expect("a pipeline");
+    let later = format!("INSERT INTO s (ROWTIME, k) VALUES ({}, 0);", jiff::Timestamp::now().as_millisecond() + 60_000);
+    sql.execute(&later).await.expect("a row that advances the watermark");
+    wait_for_reason(&mut sql, "lists", "leat.memory.bytes").await;
+    assert_within_memory(&cluster);
+}
+
 /// The disk that fills up is that of a broker which does not run the stage.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs permission to mount"]

@@ -5,6 +5,7 @@ use leat_pipeline::aggregate::{Accumulator, AggregateOverflow, ArrivalOrder};
 use leat_pipeline::codec::{CorruptState, Reader, put_int, put_uint, put_value};
 use leat_pipeline::plan::AggregateCall;
 use leat_pipeline::time::MIN_TIMESTAMP;
+use leat_values::guard;
 use leat_values::value::Value;
 
 /// One accumulator for each aggregate function call of the plan.
@@ -44,6 +45,7 @@ impl Accumulators {
                 Argument::Filtered => {}
             }
         }
+        guard::check_value(self.bytes());
         Ok(())
     }
 
@@ -70,10 +72,12 @@ impl Accumulators {
         for ((accumulator, call), other) in self.items.iter_mut().zip(calls).zip(&other.items) {
             accumulator.merge(call, other)?;
         }
+        guard::check_value(self.bytes());
         Ok(())
     }
 
     pub(crate) fn results<'a>(&'a self, calls: &'a [AggregateCall]) -> impl Iterator<Item = Value> + 'a {
+        guard::check_value(self.bytes());
         self.items.iter().zip(calls).map(|(accumulator, call)| accumulator.result(call))
     }
 

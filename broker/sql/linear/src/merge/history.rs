@@ -199,7 +199,10 @@ impl History {
     }
 
     pub(super) fn bytes(&self) -> usize {
-        let rows = self.rows.iter().map(|past_row| size_of::<PastRow>() + size_of_val(&*past_row.arguments));
+        let argument_bytes =
+            |it: &Argument| if let Argument::Value(value) = it { value.memory_bytes() } else { size_of::<Argument>() };
+        let rows =
+            self.rows.iter().map(|row| size_of::<PastRow>() + row.arguments.iter().map(argument_bytes).sum::<usize>());
         let frames = self.frames.iter().map(|state| match state {
             FrameState::Unbounded(accumulators) => accumulators.bytes(),
             FrameState::Bounded(stacks) => stacks.front.iter().chain(&stacks.back).map(Accumulators::bytes).sum(),

@@ -14,6 +14,7 @@ use crate::{Emission, SpillStore, StageError};
 use leat_pipeline::aggregate::{AggregateOverflow, RowPosition};
 use leat_pipeline::codec::{CorruptState, Reader};
 use leat_pipeline::plan::Over;
+use leat_values::guard::SizeCounter;
 use leat_values::value::Value;
 
 /// The `OVER` state of all keys.
@@ -105,9 +106,9 @@ impl OverState {
     /// no future row can reach.
     fn take_ready(&mut self, over: &Over, watermark: i64) -> Result<Vec<ReadyRow>, StageError> {
         let cutoff = watermark.saturating_sub(over.grace_ms);
-        let mut ready = Vec::new();
+        let (mut ready, mut size) = (Vec::new(), SizeCounter::default());
         self.keys.fire_timers(over, watermark, |key, key_state| {
-            key_state.take_before(over, cutoff, key, &mut ready)?;
+            key_state.take_before(over, cutoff, key, &mut ready, &mut size)?;
             let expires_at = key_state.history.as_ref().and_then(|history| history.expires_at(over));
             if expires_at.is_some_and(|expires_at| expires_at < cutoff) {
                 key_state.history = None;
@@ -153,6 +154,7 @@ impl OverKeyState {
         time: i64,
         key: &Key,
         ready: &mut Vec<ReadyRow>,
+        size: &mut SizeCounter,
     ) -> Result<(), AggregateOverflow> {
         let mut rows = self.waiting.take_before(time).into_iter().peekable();
         while let Some(time) = rows.peek().map(|input| input.time) {
@@ -161,6 +163,7 @@ impl OverKeyState {
             while let Some(input) = rows.next_if(|input| input.time == time) {
                 let (order, mut row) = (emit_order(&input), input.projected_values.into_vec());
                 history.push(over, time, input.arguments, &mut row)?;
+                size.add(row.iter().map(Value::memory_bytes).sum());
                 ready.push((order, key.clone(), row));
             }
             // In `RANGE` frames, rows with the same time are peers and include each other.

@@ -98,11 +98,7 @@ pub(super) fn estimated_row_bytes(row: &ShuffledRow) -> usize {
     size_of::<ShuffledRow>() + size_of_val(&*row.projected_values) + size_of_val(&*row.arguments) + values
 }
 
-/// Estimated heap memory of a value; only strings and bytes count.
+/// Estimated heap memory of a value.
 pub(super) fn heap_bytes(value: &Value) -> usize {
-    match value {
-        Value::String(text) => text.len(),
-        Value::Bytes(bytes) => bytes.len(),
-        _ => 0,
-    }
+    value.memory_bytes() - size_of::<Value>()
 }

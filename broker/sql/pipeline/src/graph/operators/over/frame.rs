@@ -259,6 +259,7 @@ fn add<'a>(
     for ((accumulator, call), argument) in accumulators.iter_mut().zip(calls).zip(arguments) {
         if !argument.is_empty() {
             accumulator.add_encoded(call, argument, 1, &arrival(number))?;
+            leat_values::guard::check_row(accumulator.value_bytes());
         }
     }
     Ok(())
