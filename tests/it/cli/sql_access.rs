@@ -2,7 +2,7 @@
 //! its check for pipelines.
 
 use std::fs;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::TcpStream;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -10,7 +10,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use leat_security::authority::{CertificateAuthority, Validity};
 
 use super::leat::{command, leat};
-use crate::harness::{CommandOutput, Process, free_port};
+use crate::harness::{CommandOutput, Process, free_port, raise_open_file_limit, wait_until};
 
 /// Starts a broker with its data in `directory`, and returns its HTTP address too.
 fn start(directory: &Path, args: &[&str]) -> (Process, String) {
@@ -70,13 +70,17 @@ fn no_topic_is_deleted_while_the_check_for_pipelines_is_unavailable() {
     let (broker, http) = start(directory.path(), &["--listen", "127.0.0.1:0"]);
     let run = |args: &[&str]| leat(&[args, &["-b", &broker.bootstrap]].concat());
     run(&["topic", "create", "t"]).ok();
-    // Start queries until the broker accepts no more.
-    let start_query = || {
-        let (mut stream, mut status) = (TcpStream::connect(&http).unwrap(), [0; 12]);
-        stream.write_all(b"POST /v1/sql HTTP/1.1\r\nContent-Length: 7\r\n\r\nPRINT t").unwrap();
-        (stream.read_exact(&mut status).is_ok() && status.ends_with(b"200")).then_some(stream)
+    // Queries cannot keep out the check, so fill the HTTP server with requests that await their bodies.
+    raise_open_file_limit();
+    let start_request = |_| {
+        let mut stream = TcpStream::connect(&http).ok()?;
+        stream.write_all(b"POST /v1/sql HTTP/1.1\r\nContent-Length: 7\r\n\r\n").ok()?;
+        stream.set_nonblocking(true).ok().map(|()| stream)
     };
-    let _queries: Vec<TcpStream> = std::iter::from_fn(start_query).collect();
+    let (requests, mut status) = (Vec::from_iter((0..520).filter_map(start_request)), [0; 12]);
+    wait_until("a request is refused", || {
+        requests.iter().any(|stream| stream.peek(&mut status).is_ok() && status.ends_with(b"503"))
+    });
     let error = run(&["topic", "delete", "t"]).failed(3);
     assert!(error.contains("nothing was deleted") && error.contains("--force"), "{error}");
     assert_eq!(run(&["topic", "delete", "t", "--force"]).ok(), "t deleted\n");
