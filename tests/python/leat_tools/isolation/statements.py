@@ -74,7 +74,7 @@ def ordinary(rng: Random) -> list[Statement]:
 
 def careless(rng: Random) -> list[Statement]:
     """These need much more memory or time than their input suggests. They may stop with a reason."""
-    wide = f"CONCAT(CAST(id AS VARCHAR), RPAD(customer, {rng.choice((2_000, 20_000, 100_000))}, 'x'))"
+    wide = f"CONCAT(CAST(id AS VARCHAR), REPEAT(SUBSTRING(customer, 1, 1), {rng.choice((2_000, 20_000, 100_000))}))"
     return [
         _window("fine_hops", rng, "customer", rng.choice((600, 1800)), 1, having="HAVING COUNT(*) = 7 AND MIN(amount) > 100"),
         Statement("wide_values", "TABLE", f"SELECT region, COUNT(DISTINCT {wide}) AS n FROM orders GROUP BY region", "region, n"),
@@ -96,7 +96,7 @@ ENDLESS = (
     "SET 'rules' = '2'; CREATE TABLE {0} AS SELECT id, COUNT(*) AS n FROM orders WINDOW HOPPING (SIZE 1 DAYS, ADVANCE BY 1 SECONDS) GROUP BY id;",
     """CREATE STREAM {0} AS SELECT a.region, a.id, b.id, c.id FROM orders a
        JOIN orders b WITHIN 1 DAYS ON a.region = b.region JOIN orders c WITHIN 1 DAYS ON a.region = c.region;""",
-    "CREATE STREAM {0} AS SELECT EXPLODE(GENERATE_SERIES(0, amount * 100)) AS e, RPAD(customer, 500000, 'x') AS padded FROM orders;",
+    "CREATE STREAM {0} AS SELECT EXPLODE(GENERATE_SERIES(0, amount * 100)) AS e, REPEAT(SUBSTRING(customer, 1, 1), 500000) AS padded FROM orders;",
     """CREATE STREAM {0}_input (n INT) WITH (kafka_topic='{0}', value_format='JSON', partitions=1);
        CREATE STREAM {0} AS SELECT EXPLODE(ARRAY[n, n]) AS n FROM {0}_input; INSERT INTO {0}_input VALUES (1);""",
 )
@@ -106,5 +106,5 @@ QUERIES = (
     "SELECT * FROM customers WHERE credit > 500",
     "SELECT customer, COUNT(*) AS n, MAX(amount) AS top FROM orders GROUP BY customer",
     "SELECT id FROM orders ORDER BY amount, id LIMIT 10",
-    "SELECT COUNT(DISTINCT CONCAT(CAST(id AS VARCHAR), RPAD(customer, 5000, 'x'))) AS n FROM orders",
+    "SELECT COUNT(DISTINCT CONCAT(CAST(id AS VARCHAR), REPEAT(SUBSTRING(customer, 1, 1), 5000))) AS n FROM orders",
 )
