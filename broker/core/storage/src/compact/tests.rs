@@ -349,7 +349,9 @@ fn raft_reads_only_the_uncleaned_entries() {
         let (mut log, _) = open(&env, temp.path(), hint.clone()).unwrap();
         let reader = log.reader();
         let first = reader.first_index();
-        assert!(first > 90 && first < log.next_index());
+        let header = reader.entry_header(first).unwrap();
+        assert!(header.base_offset > 0 && !header.is_entry());
+        assert_eq!(Some(header.base_offset), reader.active_base_offset(), "only the active segment is uncleaned");
         assert_eq!((reader.term_of(first - 1), reader.term_of(first - 2)), (Some(1), None));
         assert_eq!(reader.read_entries(first, u64::MAX, u64::MAX).unwrap(), entries[first as usize - 1..]);
         for index in [1, first - 1] {
