@@ -277,7 +277,7 @@ pub(super) async fn task_reports(
     out: &EventSender,
 ) -> Result<Vec<TaskReport>, ScriptError> {
     if entry.statement.paused {
-        let notice = "A paused pipeline loads no state: after a restart or a leader change, its counts show as 0.";
+        let notice = "After a restart or a leader change, a paused pipeline shows the counts of its last snapshot.";
         out.send(Event::Notice(notice.to_owned())).await?;
     }
     let stages = entry.stages(&pipelines.server.image());
