@@ -15,12 +15,16 @@ fn script(text: &str) -> Result<Vec<Compiled>, Error> {
 
 pub(super) fn script_with(text: &str, mut session: Session) -> Result<Vec<Compiled>, Error> {
     let mut catalog = Catalog::new();
-    let mut all = Vec::new();
-    for statement in parse(&expand(text, &BTreeMap::new())?)? {
+    let (mut all, mut declarations) = (Vec::new(), BTreeMap::<String, String>::new());
+    for mut statement in parse(&expand(text, &BTreeMap::new())?)? {
+        if let crate::sql::StatementKind::AddColumns { name, columns } = &statement.kind {
+            statement = crate::sql::add_columns(&declarations[&name.text], columns, catalog.types())?.unwrap();
+        }
         let compiled = compile(&statement, &catalog, &session)?;
         assert_eq!(compile(&statement, &catalog, &session).as_ref(), Ok(&compiled), "compilation is deterministic");
         match &compiled.action {
             Action::Define { definition, .. } | Action::DefineView { definition, .. } => {
+                declarations.insert(definition.name.clone(), statement.text.clone());
                 catalog.put(definition.clone())
             }
             Action::Create { definition, .. } => {
