@@ -214,3 +214,23 @@ async fn a_later_reader_takes_the_watermarks_that_its_writer_has_recorded() {
     expect_sum(&broker.sql, "counts", 45).await;
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn latest_skips_nothing_in_a_partition_that_had_no_leader() {
+    if skip_unless_leat("latest_skips_nothing_in_a_partition_that_had_no_leader") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    let bootstrap = cluster.bootstrap();
+    Sql::new(cluster.http_address(1)).execute(&format!("{EVENTS}, replicas=1)")).await.expect("a stream");
+    send(&bootstrap, 0, [at(1)]).await;
+    let node = crate::cluster::leader(&bootstrap, "events", 0, None).await;
+    cluster.terminate(node);
+    let mut sql = Sql::new(cluster.http_address(node % 3 + 1));
+    let messages =
+        sql.execute("CREATE STREAM copy AS SELECT t FROM events START FROM LATEST").await.expect("a pipeline");
+    assert!(messages.concat().contains("one has no leader"), "{messages:?}");
+    cluster.restart(node);
+    send(&bootstrap, 0, [at(2)]).await;
+    expect_rows(&sql, "SELECT t FROM copy", json!([[2000]])).await;
+}

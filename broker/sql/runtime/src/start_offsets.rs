@@ -2,19 +2,21 @@
 //! start much later, so these are stored with the statement.
 //!
 //! The setting has an item for each source, separated by `;`: its number of partitions and, if it is
-//! read from LATEST, the end offset of each, separated by `,`.
+//! read from LATEST, the end offset of each, separated by `,`, or -1 for one without a leader.
 
 use std::time::{Duration, Instant};
 
-use futures_util::future::try_join_all;
-use leat_metadata::{ApiError, INTEGRITY_LEVEL, Image};
+use futures_util::future::join_all;
+use leat_metadata::{INTEGRITY_LEVEL, Image};
 use leat_node::server::Server;
 use leat_pipeline::operator::{Role, Stage};
 use leat_pipeline::plan::{PhysicalPlan, Source, StartPosition};
-use leat_protocol::ErrorCode;
 use leat_storage::GroupId;
 
 pub const SETTING: &str = "start.offsets";
+
+/// In place of the end offset of a partition that had no leader.
+pub(crate) const UNKNOWN_OFFSET: i64 = -1;
 
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -27,32 +29,30 @@ pub(crate) enum PartitionOrigin {
 }
 
 /// The value of [`SETTING`] for a pipeline that is created now.
-pub async fn capture(server: &Server, plan: &PhysicalPlan) -> Result<String, ApiError> {
+pub async fn capture(server: &Server, plan: &PhysicalPlan) -> String {
     let (sources, mut items): (Vec<&Source>, _) = (plan.sources().collect(), Vec::new());
     for source in sources {
-        let numbers = capture_source(server, source).await?;
+        let numbers = capture_source(server, source).await;
         items.push(numbers.iter().map(i64::to_string).collect::<Vec<_>>().join(","));
     }
-    Ok(items.join(";"))
+    items.join(";")
 }
 
-async fn capture_source(server: &Server, source: &Source) -> Result<Vec<i64>, ApiError> {
+async fn capture_source(server: &Server, source: &Source) -> Vec<i64> {
     let topic = server.image().topic(&source.topic).map(|topic| (topic.id, topic.partition_count()));
     // The topic after an upstream join is created with the pipeline, and never gains partitions.
-    let Some((topic_id, count)) = topic.filter(|_| !source.upstream_watermark) else { return Ok(Vec::new()) };
+    let Some((topic_id, count)) = topic.filter(|_| !source.upstream_watermark) else { return Vec::new() };
     let (mut numbers, deadline) = (vec![i64::from(count)], Instant::now() + LEADER_TIMEOUT);
     if source.start == StartPosition::Latest {
         let ends = (0..count).map(|partition| server.read_index_with_retry(GroupId { topic_id, partition }, deadline));
-        numbers.extend(try_join_all(ends).await.map_err(|_| {
-            let message = format!(
-                "a partition of {} has no leader, so its LATEST offset is unknown: try again once \
-                 `leat cluster health` passes, or use START FROM TIMESTAMP",
-                source.topic
-            );
-            ApiError::new(ErrorCode::NOT_LEADER_OR_FOLLOWER, message)
-        })?);
+        numbers.extend(join_all(ends).await.into_iter().map(|end| end.unwrap_or(UNKNOWN_OFFSET)));
     }
-    Ok(numbers)
+    numbers
+}
+
+/// Whether a value of [`SETTING`] lacks the end offset of a partition.
+pub fn has_unknown_offset(value: &str) -> bool {
+    value.split([',', ';']).any(|number| number.parse::<i64>() == Ok(UNKNOWN_OFFSET))
 }
 
 impl PartitionOrigin {

@@ -247,7 +247,7 @@ async fn check(
     let start_savepoint = savepoint::resolve_start(server, catalog, plan, &mut notices)?;
     check_acyclic(catalog, stored, plan)?;
     pipeline_topics::check(server, plan, side_output_prefix).await?;
-    let settings = &super::start::record(server, catalog, plan, stored.settings).await?;
+    let settings = &super::start::record(server, catalog, plan, stored.settings).await;
     StoredStatement { start_savepoint, settings, ..stored.clone() }
         .pipeline_record(name, plan)
         .map(|record| (record, notices))

@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use leat_node::server::Server;
 use leat_pipeline::plan::{JOINED_SUFFIX, PhysicalPlan, Placement, StartPosition};
 use leat_protocol::Uuid;
-use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, StageStatus, reports};
+use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, StageStatus, reports, start_offsets};
 use leat_storage::GroupId;
 
 use super::{Event, EventSender, Failure, ScriptError};
@@ -94,10 +94,22 @@ pub(super) async fn wait_for_start_positions(
     out: &EventSender,
 ) -> Result<(), ScriptError> {
     let (catalog, join_name) = (pipelines.catalog(&pipelines.server.image()), format!("{name}{JOINED_SUFFIX}"));
+    let image = pipelines.server.image();
+    let is_unknown = |name: &str| {
+        let offsets = image.statement(name).and_then(|statement| statement.settings.get(start_offsets::SETTING));
+        offsets.is_some_and(|offsets| start_offsets::has_unknown_offset(offsets))
+    };
+    if is_unknown(name) || is_unknown(&join_name) {
+        let notice = format!(
+            "Pipeline {name} has not started on every partition, because one has no leader. It reads that partition \
+             from the first record of its next leader, or from the first that is dated after now."
+        );
+        out.send(Event::Notice(notice)).await?;
+    }
     let names: Vec<String> = (catalog.all_including_hidden())
         .filter(|entry| [name, &join_name].contains(&entry.statement.name.as_str()))
         .filter(|entry| entry.statement.topics.is_some() && entry.plan.as_ref().is_some_and(starts_at_latest))
-        .filter(|entry| !entry.statement.settings.contains_key(leat_sql_runtime::start_offsets::SETTING))
+        .filter(|entry| !entry.statement.settings.contains_key(start_offsets::SETTING))
         .map(|entry| entry.statement.name.clone())
         .collect();
     if wait_until_switched(pipelines, &names).await {

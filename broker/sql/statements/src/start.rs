@@ -8,7 +8,7 @@ use leat_node::server::Server;
 use leat_pipeline::plan::PhysicalPlan;
 use leat_sql_runtime::{Catalog, start_offsets};
 
-use super::{Failure, progress};
+use super::progress;
 
 /// Names the writers of the sources in the plan, and returns the settings with the start offsets.
 pub(super) async fn record(
@@ -16,13 +16,13 @@ pub(super) async fn record(
     catalog: &Catalog,
     plan: &mut PhysicalPlan,
     settings: &Overrides,
-) -> Result<Overrides, Failure> {
+) -> Overrides {
     let (image, mut settings) = (server.image(), settings.clone());
     settings.remove(start_offsets::SETTING);
     if image.level() < INTEGRITY_LEVEL {
-        return Ok(settings);
+        return settings;
     }
-    settings.insert(start_offsets::SETTING.to_owned(), start_offsets::capture(server, plan).await?);
+    settings.insert(start_offsets::SETTING.to_owned(), start_offsets::capture(server, plan).await);
     if let PhysicalPlan::Graph(graph) = plan {
         for source in Arc::make_mut(graph).sources_mut().filter(|source| source.watermark_from_writer) {
             let Some(topic) = image.topic(&source.topic) else { continue };
@@ -35,5 +35,5 @@ pub(super) async fn record(
                 writer.filter(|_| !reads_topic).map(|writer| *writer.lineage.first().unwrap_or(&writer.number));
         }
     }
-    Ok(settings)
+    settings
 }

@@ -52,3 +52,19 @@ fn a_restore_warns_of_expired_records() {
     let warning = notices("", &restore);
     assert!(warning.contains(&format!("expired records of {}.", old.topic)), "{warning}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_does_not_take_new_results_of_old_events_for_expired() {
+    let (bucket, directory) = (Bucket::new(), tempfile::tempdir().unwrap());
+    let url = bucket.path().display();
+    let mut broker = crate::pipelines::killable::KillableBroker::start(&[&format!("leat.remote.url={url}")]).await;
+    let script = "CREATE STREAM events (t BIGINT) WITH (kafka_topic='events', value_format='JSON', timestamp='t', retention_ms=-1);
+        CREATE STREAM copy WITH (retention_ms=3600000) AS SELECT * FROM events; INSERT INTO events (t) VALUES (1000)";
+    broker.sql.execute(script).await.unwrap();
+    let mut output = Partition { topic: "copy".to_owned(), connection: broker.connect() };
+    crate::harness::wait_until("the result is written", || output.list_offset(-1).offset == 1);
+    back_up(&broker.bootstrap);
+    let printed = notices("", &format!("restore --from {url} --data-dir {}", directory.path().display()));
+    assert!(!printed.contains("expired records"), "{printed}");
+    broker.stop().await;
+}

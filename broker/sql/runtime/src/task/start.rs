@@ -17,7 +17,7 @@ use leat_storage::GroupId;
 
 use super::rollback::SILENT_WAIT_MAX;
 use super::{ActiveTask, Pace, Task, TaskExit};
-use crate::start_offsets::PartitionOrigin;
+use crate::start_offsets::{PartitionOrigin, UNKNOWN_OFFSET};
 use crate::{delivery, log};
 
 /// Each attempt can add an entry to the receiver's log.
@@ -40,6 +40,7 @@ impl Task {
         let start = match (declared.map(|source| &source.start), origin) {
             (None, _) | (Some(StartPosition::Latest), PartitionOrigin::Added) => StartPosition::Earliest,
             (Some(StartPosition::Latest), PartitionOrigin::Initial(Some(end))) => {
+                let end = if end == UNKNOWN_OFFSET { self.end_at_creation(leader_epoch).await? } else { end };
                 StartPosition::Offsets(vec![(role.partition, end)])
             }
             (Some(start), _) => start.clone(),
@@ -58,6 +59,16 @@ impl Task {
         let (pipeline, scan) = (role.pipeline.number, role.stage.scan_index());
         self.commit(&Control::Start(PipelineStart { pipeline, offset, wall_ms: now_ms(), compacted, scan, watermark }))
             .await
+    }
+
+    /// Where a partition that had no leader at the pipeline's creation ended then: before the records
+    /// of this leader, and before those of any other that are dated after the creation.
+    async fn end_at_creation(&self, leader_epoch: i32) -> Result<i64, TaskExit> {
+        let (partition, created) = (self.partition.clone(), StartPosition::Timestamp(self.role.pipeline.created_ms));
+        let by_time = self.read_log(Pace::CaughtUp, move || log::start(&partition, &created)).await?;
+        let epochs = self.partition.reader().map(|reader| reader.epochs()).unwrap_or_default();
+        let own = epochs.iter().find(|epoch| epoch.term >= u64::from(leader_epoch.unsigned_abs()));
+        Ok(own.map_or(by_time, |epoch| epoch.start_offset.min(by_time)))
     }
 
     /// The current number of partitions of the topic that this task reads.

@@ -5,6 +5,8 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use leat_object_store::layout;
+use leat_protocol::records::PIPELINE_IDS;
+use leat_replica::producers::ProducerState;
 use leat_storage::restore_target::substitute_chunk;
 use leat_storage::{Chunk, RemoteLog};
 
@@ -35,6 +37,8 @@ pub(super) async fn restore(
         let objects = destination.list(&layout::partition(cluster_id, entry.group)).await?;
         existing.extend(objects.into_iter().map(|object| (object.name, object.size)));
     }
+    let last_offsets = ProducerState::decode(&snapshot.checkpoint.producers).unwrap_or_default().last_offsets();
+    let last_result = last_offsets.into_iter().filter(|(id, _)| *id >= PIPELINE_IDS).map(|(_, last)| last).max();
     let restore_one = async |original: &Chunk| -> Result<Chunk> {
         let _memory = context.chunk_memory.acquire_many(original.len.min(MEMORY_BYTES_MAX)).await;
         let from = layout::chunk(&manifest.cluster_id, entry.group, original);
@@ -58,7 +62,11 @@ pub(super) async fn restore(
                 }
             }
         }
-        context.note_timestamp(entry, chunk.max_timestamp);
+        let has_results = last_result >= Some(chunk.base_offset);
+        context.note_timestamp(
+            entry,
+            if has_results { chunk.max_timestamp.max(chunk.written_ms) } else { chunk.max_timestamp },
+        );
         advance(if copies { original.len.into() } else { 0 });
         Ok(chunk)
     };

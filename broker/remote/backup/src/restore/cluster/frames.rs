@@ -92,7 +92,13 @@ impl<'a> FrameWriter<'a> {
         for frame in records::split(frames) {
             let (header, _) = frame?;
             (self.offset, self.last_term) = (header.next_offset(), header.partition_leader_epoch);
-            if header.records_count > 0 && header.max_timestamp >= 0 && self.offset > self.entry.log_start_offset {
+            // The age of a result counts from the write of its segment, which is now.
+            let is_result = header.producer_id >= records::PIPELINE_IDS;
+            if !is_result
+                && header.records_count > 0
+                && header.max_timestamp >= 0
+                && self.offset > self.entry.log_start_offset
+            {
                 oldest_ms = oldest_ms.min(header.max_timestamp);
             }
         }
