@@ -127,7 +127,12 @@ pub(super) fn summarize(
         sources,
         output: output.map(|topic| topic.name.to_string()),
         outcomes: RowOutcomes::sum(stages.iter().filter(|it| it.is_source()).flat_map(StageProgress::statuses)),
-        lag: reports.flatten().map(|report| report.lag).reduce(i64::saturating_add),
+        // Until a source reports, an empty internal topic does not mean that the pipeline has caught up.
+        lag: reports
+            .flatten()
+            .map(|report| report.lag)
+            .reduce(i64::saturating_add)
+            .filter(|lag| *lag > 0 || stages.iter().any(|it| it.is_source() && it.statuses().next().is_some())),
         state_bytes: stages.iter().filter_map(|it| it.sum(|status| status.state_bytes)).reduce(u64::saturating_add),
         uses_event_time: stages.iter().any(|stage| stage.is_timed),
         watermark: event_time::lowest_watermark(stages),

@@ -10,6 +10,7 @@ mod pool;
 mod process;
 mod queue;
 mod reservation;
+mod spill_permit;
 #[cfg(test)]
 mod tests;
 
@@ -24,6 +25,7 @@ use tokio::sync::Notify;
 pub use self::pool::MemoryPool;
 pub use self::process::set_allocator_purge;
 pub use self::reservation::Reservation;
+pub use self::spill_permit::SpillPermit;
 
 /// Each time that a value grows by this much, the process is measured before it continues.
 const LARGE_VALUE_BYTES: u64 = 4 << 20;

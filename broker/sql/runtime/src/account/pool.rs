@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use super::Account;
 use super::process::{self, Monitor, Pressure};
 use super::queue::WaitQueue;
+use super::spill_permit::SpillQueues;
 
 /// Budgets shrink no further than for this much memory.
 const MEMORY_BYTES_MIN: u64 = 128 << 20;
@@ -32,6 +33,7 @@ pub struct MemoryPool {
     reserved_bytes: AtomicU64,
     accounts: Mutex<Vec<Weak<Account>>>,
     pub(super) queue: Arc<WaitQueue>,
+    pub(super) spill_queues: SpillQueues,
     pub(super) monitor: Monitor,
     is_under_pressure: AtomicBool,
 }
@@ -50,6 +52,7 @@ impl MemoryPool {
             reserved_bytes: AtomicU64::new(0),
             accounts: Mutex::default(),
             queue: Arc::default(),
+            spill_queues: SpillQueues::default(),
             monitor: Monitor::new(if is_process_limit { memory_bytes } else { process::machine_bytes() }),
             is_under_pressure: AtomicBool::new(false),
         })

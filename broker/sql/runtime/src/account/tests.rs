@@ -56,3 +56,16 @@ fn memory_that_the_allocator_keeps_cancels_nothing_more() {
         [500, 810, 810, 815, 830, 700, 800].map(|it| matches!(monitor.observe(it), Pressure::Critical { .. }));
     assert_eq!(critical, [false, true, false, false, true, false, true]);
 }
+
+#[tokio::test]
+async fn two_queries_with_large_spills_run_at_a_time() {
+    let pool = pool();
+    let (small, large) = (pool.query(), pool.query());
+    let mut state = large.reservation();
+    state.set_state(0, 2 * GIB);
+    let (first, _second) = (large.spill_permit().await, large.spill_permit().await);
+    let mut third = pin!(large.spill_permit());
+    assert!(third.as_mut().now_or_never().is_none() && small.spill_permit().await.is_none());
+    drop(first);
+    assert!(third.now_or_never().is_some());
+}
