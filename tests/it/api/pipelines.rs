@@ -27,7 +27,7 @@ fn pipelines_are_described_and_controlled_by_their_exact_names() {
          CREATE TABLE users (id STRING PRIMARY KEY, city STRING) WITH (kafka_topic='users', value_format='JSON', partitions=1);
          CREATE STREAM `all` WITH (kafka_topic='big') AS SELECT * FROM clicks WHERE n > 1;
          CREATE STREAM `a``; RESUME ALL --` WITH (kafka_topic='odd') AS SELECT * FROM clicks;
-         SET 'rules' = '2';
+         DEFINE released_plans = 'true'; SET 'rules' = '2';
          CREATE STREAM joined AS SELECT c.id, u.city FROM clicks c JOIN users u ON c.id = u.id;
          INSERT INTO clicks (id, n) VALUES ('a', 1), ('b', 2), ('c', 3);",
     );

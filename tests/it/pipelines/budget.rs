@@ -121,7 +121,7 @@ async fn the_limit_holds_for_all_pipelines_together_and_stalls_only_those_that_g
     let mut tables =
         names.map(|name| format!("CREATE TABLE {name} AS SELECT who, COUNT(*) AS n FROM visits GROUP BY who;"));
     // Half of them are linear.
-    tables[2].push_str("SET 'rules'='2';");
+    tables[2].push_str("DEFINE released_plans = 'true'; SET 'rules'='2';");
     let statements = format!(
         "CREATE STREAM visits (who VARCHAR) WITH (kafka_topic='visits', value_format='JSON', partitions=1);
          CREATE STREAM copies AS SELECT who FROM visits; {}",

@@ -59,7 +59,7 @@ async fn the_rows_of_added_partitions_are_counted_or_late() {
     let mut cluster = Cluster::start(3, &[]);
     let (bootstrap, mut sql) = (cluster.bootstrap(), Sql::new(cluster.http_address(1)));
     let (plain, nested) = (windows("plain", "events"), windows("nested", "(SELECT k FROM events WHERE t >= 0)"));
-    let linear = "SET 'rules' = '2'; CREATE STREAM linear AS SELECT k,
+    let linear = "DEFINE released_plans = 'true'; SET 'rules' = '2'; CREATE STREAM linear AS SELECT k,
         COUNT(*) OVER (PARTITION BY k ORDER BY ROWTIME GRACE PERIOD 0 SECONDS) AS n FROM events; UNSET 'rules';";
     sql.execute(&format!("{EVENTS}, idle='never'); {plain} {nested} {linear}")).await.expect("pipelines");
     send(&bootstrap, 0, (0..100).map(at)).await;

@@ -203,7 +203,7 @@ async fn upgrade_converts_the_state_of_a_linear_join() {
     };
     let names = "CREATE TABLE names (id STRING PRIMARY KEY, name STRING) WITH (kafka_topic='names', value_format='JSON', partitions=3);
         INSERT INTO names VALUES ('a', 'ann'); INSERT INTO events VALUES ('a', 1, 1);";
-    fixture.execute(&format!("SET 'rules'='2'; {EVENTS} {names} {}", join(""))).await;
+    fixture.execute(&format!("DEFINE released_plans = 'true'; SET 'rules'='2'; {EVENTS} {names} {}", join(""))).await;
     let error = fixture.sql.execute(&join(", t")).await.expect_err("a linear state").to_string();
     assert!(error.contains("UPGRADE joined"), "{error}");
     let answer = fixture.execute("UPGRADE joined;").await.concat();

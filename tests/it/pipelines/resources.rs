@@ -113,7 +113,8 @@ async fn a_linear_stage_stops_before_its_snapshot_exhausts_the_memory() {
         return;
     }
     let (cluster, mut sql) = small_broker(0..1).await;
-    let create = "SET 'rules'='2'; CREATE STREAM latest AS SELECT REPEAT(v, 10000) AS v,
+    let create =
+        "DEFINE released_plans = 'true'; SET 'rules'='2'; CREATE STREAM latest AS SELECT REPEAT(v, 10000) AS v,
                   COUNT(*) OVER (PARTITION BY k ORDER BY ROWTIME GRACE PERIOD 1 DAY) AS n FROM s;";
     sql.execute(create).await.expect("a pipeline");
     for first in (0..1_500).step_by(50) {
@@ -148,7 +149,7 @@ async fn lists_over_a_long_frame_stop_a_linear_stage_within_its_batch() {
         return;
     }
     let (cluster, mut sql) = small_broker(0..300).await;
-    let create = "SET 'rules'='2'; CREATE STREAM lists AS SELECT
+    let create = "DEFINE released_plans = 'true'; SET 'rules'='2'; CREATE STREAM lists AS SELECT
                   COLLECT_LIST(REPEAT(v, 2000)) OVER (ORDER BY ROWTIME ROWS 900 PRECEDING GRACE PERIOD 0 SECONDS) AS l FROM s;";
     sql.execute(create).await.expect("a pipeline");
     let later = format!("INSERT INTO s (ROWTIME, k) VALUES ({}, 0);", jiff::Timestamp::now().as_millisecond() + 60_000);

@@ -403,3 +403,29 @@ async fn only_an_administrator_lists_and_ends_the_queries_of_others() {
     assert_eq!(rows(&mut admin, "SHOW QUERIES").await.len(), 1);
     fixture.broker.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_of_a_table_needs_no_permission_for_its_intermediate_topic() {
+    if skip_unless_leat("a_copy_of_a_table_needs_no_permission_for_its_intermediate_topic") {
+        return;
+    }
+    let fixture = Fixture::start().await;
+    let (mut admin, mut user) = (fixture.sql("admin"), fixture.sql("ann"));
+    let table = "CREATE TABLE stock (id STRING PRIMARY KEY, n INT) WITH (kafka_topic='stock', value_format='JSON', partitions=1);
+                 INSERT INTO stock VALUES ('a', 1)";
+    admin.execute(table).await.expect("a table");
+    fixture.allow(&[acl_for_ann(AclOperation::Read, "stock")]).await;
+    for topic in ["copied", "copied-rejected"] {
+        fixture
+            .allow(&[AclOperation::Create, AclOperation::Write, AclOperation::Read].map(|it| acl_for_ann(it, topic)))
+            .await;
+    }
+    user.execute("CREATE TABLE copied AS SELECT * FROM stock").await.expect("a copy");
+    expect(&mut user, "copied", &[&[json!("a"), json!(1)]]).await;
+    user.execute("CREATE OR REPLACE TABLE copied AS SELECT id, n, n + 1 AS m FROM stock").await.expect("a new column");
+    admin.execute("INSERT INTO stock VALUES ('a', 2)").await.expect("a record");
+    expect(&mut user, "copied", &[&[json!("a"), json!(2), json!(3)]]).await;
+    user.execute("DROP TABLE copied").await.expect("the copy is dropped");
+    fixture.admin.close().await;
+    fixture.broker.stop();
+}

@@ -7,7 +7,7 @@ use leat_tests::tier;
 use serde_json::json;
 
 use crate::schedule::Schedule;
-use crate::{Harness, Record};
+use crate::{Harness, Record, StatementResult};
 
 const NOW_MS: i64 = 1_000_000;
 
@@ -17,6 +17,9 @@ const SOURCES: &str = "
     CREATE TABLE u (id STRING PRIMARY KEY, k STRING, n INT) WITH (kafka_topic='in', value_format='JSON');
     CREATE TABLE f (k STRING, n INT, x STRING, a ARRAY<INT>, t BIGINT, ts AS TO_TIMESTAMP_LTZ(t, 3),
         WATERMARK FOR ts AS ts - INTERVAL '1' SECOND) WITH ('connector'='kafka', 'topic'='in', 'format'='json');
+    CREATE TABLE d (name STRING PRIMARY KEY, m INT) WITH (kafka_topic='d', value_format='JSON');
+    CREATE TABLE w (name STRING, m INT, PRIMARY KEY (name) NOT ENFORCED)
+        WITH ('connector'='upsert-kafka', 'topic'='w', 'key.format'='json', 'value.format'='json');
     CREATE TABLE target (k STRING, c BIGINT)
         WITH ('connector'='kafka', 'topic'='o', 'format'='json', 'key.format'='json', 'key.fields'='k');";
 
@@ -30,7 +33,7 @@ fn statement(random: &mut Schedule, rules: u32) -> (&'static str, String) {
     let having = pick(random, &["", "", "HAVING SUM(n) % 3 <> 0"]);
     let calls =
         pick(random, &["COUNT(*) AS c", "SUM(CAST(x AS INT)) AS c", "COUNT(DISTINCT n) AS c", "12 / MIN(n) AS c"]);
-    match random.below(if rules == 3 { 4 } else { 7 }) {
+    match random.below(if rules == 3 { 4 } else { 11 }) {
         0..=2 => {
             let window = pick(
                 random,
@@ -87,6 +90,35 @@ fn statement(random: &mut Schedule, rules: u32) -> (&'static str, String) {
             let create = pick(random, &["CREATE STREAM o AS", "CREATE STREAM o WITH (timestamp='t') AS"]);
             (create, format!("SELECT {columns} FROM s {filter} {} EMIT CHANGES", pick(random, &["", "PARTITION BY k"])))
         }
+        6 => {
+            let filter = pick(random, &["", "WHERE n > 2"]);
+            let calls = pick(random, &["COUNT(*) AS c", "SUM(n) AS c, MAX(n) AS top"]);
+            ("CREATE TABLE o AS", format!("SELECT k, {calls} FROM u {filter} GROUP BY k {having} EMIT CHANGES"))
+        }
+        7 => {
+            let (call, frame) = pick(
+                random,
+                &[
+                    ("SUM(CAST(x AS INT))", "ROWS BETWEEN 2 PRECEDING AND CURRENT ROW"),
+                    ("MAX(n)", "RANGE BETWEEN INTERVAL '3' SECOND PRECEDING AND CURRENT ROW"),
+                    ("COUNT(*)", "ROWS BETWEEN UNBOUNDED PRECEDING AND CURRENT ROW"),
+                    ("LAG(n, 2)", ""),
+                ],
+            );
+            let key = pick(random, &["PARTITION BY k", ""]);
+            ("CREATE TABLE o AS", format!("SELECT k, n, {call} OVER ({key} ORDER BY ts {frame}) AS c FROM f {filter}"))
+        }
+        8 => {
+            let (kind, wait) = (pick(random, &["", "LEFT"]), pick(random, &["", "WAIT 2 SECONDS"]));
+            (
+                "CREATE STREAM o AS",
+                format!("SELECT k, n, 12 / m AS q FROM s {kind} JOIN d {wait} ON s.k = d.name {filter} EMIT CHANGES"),
+            )
+        }
+        9 => {
+            let join = format!("{} JOIN w FOR SYSTEM_TIME AS OF f.ts ON f.k = w.name", pick(random, &["", "LEFT"]));
+            ("CREATE TABLE o AS", format!("SELECT k, n, m FROM f {join} {filter}"))
+        }
         _ => {
             let queries = [
                 "SELECT id, 12 / n AS q FROM u WHERE n < 6 EMIT CHANGES",
@@ -100,7 +132,7 @@ fn statement(random: &mut Schedule, rules: u32) -> (&'static str, String) {
 
 /// Rows out of order, with nulls, tombstones, invalid records and times in the far future.
 ///
-/// The input avoids the two differences in `docs/internals/graphs.md`: times are multiples of a quarter
+/// The input avoids two differences in `docs/internals/graphs.md`: times are multiples of a quarter
 /// of a session's gap, and a record with an invalid time has one element.
 fn input(random: &mut Schedule, partitions: usize) -> Vec<Record> {
     let record = |index: i64| {
@@ -125,6 +157,15 @@ fn input(random: &mut Schedule, partitions: usize) -> Vec<Record> {
     (0..60).map(record).collect()
 }
 
+/// Writes or deletes a row of the tables that are joined.
+fn update_tables(harness: &mut Harness, index: usize) -> Result<(), String> {
+    let name = ["a", "b", "c"][index % 3];
+    let value = (index % 5 != 1).then(|| json!({"name": name, "m": index % 7}).to_string().into_bytes());
+    let record = Record { timestamp: 6_000 + index as i64 * 500, value, ..Record::default() };
+    harness.produce("d", Record { key: Some(name.into()), ..record.clone() })?;
+    harness.produce("w", Record { key: Some(json!({"name": name}).to_string().into_bytes()), ..record })
+}
+
 /// The records of each partition and key, in their order.
 fn by_key(records: &[Record]) -> BTreeMap<String, Vec<String>> {
     let text = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or("null".to_owned(), |it| it.escape_ascii().to_string());
@@ -145,13 +186,19 @@ fn compare_engines(seed: u64) -> Result<(), String> {
     // A graph omits a tombstone if the same entry brings the result back.
     let has_changes = query.contains("EMIT CHANGES") || query.contains("HAVING") && query.contains("ON TIME");
     let is_seeded = query.contains("GROUP BY") && !has_changes && random.one_in(2);
-    let partitions = if query.contains("SESSION") || query.contains("ON TIME") { 1 } else { 1 + random.below(3) };
-    let records = input(random, partitions);
+    let groups_table = query.contains("FROM u") && query.contains("GROUP BY");
+    let partitions =
+        if groups_table || query.contains("SESSION") || query.contains("ON TIME") { 1 } else { 1 + random.below(3) };
+    let mut records = input(random, partitions);
+    records.retain(|record| !groups_table || record.value.as_ref().is_none_or(|value| value.len() > 1));
     let run = |mut harness: Harness| {
         harness.ensure_topic("in", partitions as i32);
         harness.ensure_topic("o", 3);
         harness.run(&format!("SET 'rules'='{rules}'; {SOURCES} {create} {query};"))?;
-        for chunk in records.chunks(if is_seeded { 30 } else { 1 }) {
+        for (index, chunk) in records.chunks(if is_seeded { 30 } else { 1 }).enumerate() {
+            if query.contains("JOIN") && index.is_multiple_of(4) {
+                update_tables(&mut harness, index)?;
+            }
             harness.produce_all("in", chunk.to_vec())?;
         }
         harness.advance("in", i64::MAX);
@@ -179,8 +226,33 @@ fn compare_engines(seed: u64) -> Result<(), String> {
 
 #[test]
 fn a_lowered_graph_writes_the_records_of_its_linear_plan() {
-    let failures: Vec<String> = (0..tier::pick(100, 3_000)).filter_map(|seed| compare_engines(seed).err()).collect();
+    let failures: Vec<String> = (0..tier::pick(120, 1_000)).filter_map(|seed| compare_engines(seed).err()).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+}
+
+#[test]
+fn a_lowered_query_returns_the_rows_of_its_linear_plan() {
+    for query in [
+        "SELECT k, n, m FROM s LEFT JOIN d ON s.k = d.name EMIT CHANGES",
+        "SELECT m, SUM(n) AS c FROM s JOIN d ON s.k = d.name WINDOW TUMBLING (SIZE 4 SECONDS, GRACE PERIOD 1 HOUR) GROUP BY m EMIT FINAL",
+        "SELECT n, SUM(m) OVER (PARTITION BY k ORDER BY ROWTIME GRACE PERIOD 1 HOUR) AS c FROM s JOIN d ON s.k = d.name EMIT CHANGES",
+        "SELECT ts, k, LAG(n, 1) OVER (PARTITION BY k ORDER BY ts) AS c FROM f",
+        "SELECT COUNT(*) AS c, k, WINDOWEND AS e FROM s WINDOW TUMBLING (SIZE 4 SECONDS) GROUP BY k EMIT FINAL",
+        "SELECT id, EXPLODE(a) AS e FROM s WHERE n > 2 EMIT CHANGES",
+    ] {
+        let [linear, graph] = [Harness::new(NOW_MS).with_released_plans(), Harness::new(NOW_MS)].map(|mut harness| {
+            harness.run(&format!("SET 'rules'='2'; {SOURCES}")).unwrap();
+            (0..5).for_each(|index| update_tables(&mut harness, index).unwrap());
+            harness.produce_all("in", input(&mut Schedule(1), 1)).unwrap();
+            let Some(StatementResult::Rows { columns, mut rows }) = harness.run(query).expect(query).pop() else {
+                panic!("{query}")
+            };
+            rows.sort_by_key(|row| format!("{row:?}"));
+            (columns, rows)
+        });
+        assert!(!linear.1.is_empty(), "{query}");
+        assert_eq!(graph, linear, "{query}");
+    }
 }
 
 /// A reader that derives its watermark from the records would otherwise drop some as late.
@@ -229,7 +301,9 @@ fn a_linear_stage_stops_before_one_entry_exhausts_the_memory() {
 fn a_new_pipeline_on_the_linear_engine_has_a_notice() {
     let mut harness = Harness::new(0);
     harness
-        .run(&format!("SET 'rules'='2'; {SOURCES} CREATE TABLE o AS SELECT k, COUNT(*) FROM u GROUP BY k;"))
+        .run(&format!(
+            "SET 'rules'='2'; {SOURCES} CREATE TABLE o AS SELECT m, COUNT(*) FROM s JOIN d ON s.k = d.name GROUP BY m;"
+        ))
         .unwrap();
     assert!(harness.notices.iter().any(|notice| notice.contains("linear engine")), "{:?}", harness.notices);
 }

@@ -8,7 +8,7 @@ use leat_pipeline::operator::{
     Stage, StatePart, StatePosition, StateReader, Tick, inputs,
 };
 use leat_pipeline::stage::{Barrier, Emission, Target};
-use leat_planner::compile::{ENGINE_SETTING, GRAPH_ENGINE, UPGRADED_ENGINE};
+use leat_planner::compile::{ENGINE_SETTING, GRAPH_ENGINE};
 use leat_planner::optimize;
 use leat_protocol::records::{self, Builder, Compression};
 use leat_tests::tier;
@@ -222,6 +222,6 @@ fn an_upgraded_pipeline_keeps_its_keys_values_and_partitions() {
     check(3, |statement| {
         let linear = compile(statement, None, 3);
         assert!(linear.plan.linear().is_some());
-        (linear.clone(), vec![linear, compile(statement, Some(UPGRADED_ENGINE), 3)])
+        (linear.clone(), vec![linear, compile(statement, Some(GRAPH_ENGINE), 3)])
     });
 }

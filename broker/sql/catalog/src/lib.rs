@@ -21,7 +21,7 @@ use leat_metadata::acl::Operation::{Describe, Read, Write};
 use leat_metadata::acl::{CLUSTER, Client, Operation, Permission, Resource};
 use leat_metadata::{Image, Statement};
 use leat_pipeline::plan::Source;
-use leat_planner::compile::{Action, Definition, JOINED_SUFFIX};
+use leat_planner::compile::{Action, Definition, ENGINE_SETTING, JOINED_SUFFIX};
 
 pub use self::catalog::{Catalog, CatalogEntry, ORPHANED_SETTING};
 pub use self::error::CatalogError;
@@ -116,7 +116,9 @@ pub fn missing_permission(config: &Config, image: &Image, pipeline: &Statement) 
         .inputs()
         .filter(|id| join_topics.is_none_or(|join_topics| join_topics.output != *id))
         .map(|id| (Read, id));
-    let required_permissions = inputs.chain(topics.outputs().map(|id| (Write, id)));
+    // From feature level 5, the topic between the stages is authorized only when it is created.
+    let partials = topics.partials.filter(|_| pipeline.settings.contains_key(ENGINE_SETTING));
+    let required_permissions = inputs.chain(topics.outputs().filter(|id| Some(*id) != partials).map(|id| (Write, id)));
     required_permissions
         .into_iter()
         .find_map(|(operation, id)| auth.require(operation, &image.topic_by_id(id)?.name).err())

@@ -165,6 +165,8 @@ fn authorize_pipeline(
     sources(plan.sources()).try_for_each(|topic| auth.require(Read, topic))?;
     let AuxiliaryTopics { partials, late, rejected } =
         AuxiliaryTopics::for_plan(auth.image, plan, side_output_prefix, replaced);
+    // In earlier releases a copy had no intermediate topic. It holds only what the output gets.
+    let partials = partials.filter(|_| plan.graph().is_none_or(|graph| !graph.is_table_copy()));
     for topic in [Some(plan.output().topic.clone()), partials, late, Some(rejected)].iter().flatten() {
         auth.require(Write, topic)?;
         if auth.image.topic(topic).is_none() {

@@ -16,6 +16,9 @@ use leat_sql_runtime::{Catalog, ORPHANED_SETTING, TYPE_PREFIX};
 use super::Failure;
 use super::infer::INFERRED_SETTING;
 
+/// In a debug build, tests define this variable to create the pipelines of earlier releases.
+const RELEASED_PLANS_VARIABLE: &str = "${released_plans}";
+
 /// The feature level from which every broker supports a rules version.
 fn level_of(rules: u32) -> u32 {
     match rules {
@@ -156,7 +159,7 @@ pub(super) fn effective_settings(
             settings.insert(RULES_SETTING.to_owned(), rules.to_string());
         }
     }
-    let engine = engine(server, catalog, &statement.without_explain().kind);
+    let engine = engine(server, catalog, &statement.without_explain().kind, session);
     settings.extend(engine.map(|engine| (ENGINE_SETTING.to_owned(), engine)));
     settings
 }
@@ -170,12 +173,13 @@ pub(super) fn mark_new_pipeline(server: &Server, settings: &mut Overrides) {
 
 /// A query stores nothing, so it needs no feature level. A pipeline is planned like the state that
 /// it continues with.
-fn engine(server: &Server, catalog: &Catalog, kind: &StatementKind) -> Option<String> {
+fn engine(server: &Server, catalog: &Catalog, kind: &StatementKind, session: &Overrides) -> Option<String> {
     match kind {
         StatementKind::Select(_) | StatementKind::AssertRow(_) => Some(GRAPH_ENGINE.to_owned()),
         StatementKind::CreateAs(_) | StatementKind::InsertSelect { .. } => {
             match predecessor(server, catalog, kind).filter(|old| old.topics.is_some()) {
                 Some(old) => old.settings.get(ENGINE_SETTING).cloned(),
+                None if cfg!(debug_assertions) && session.contains_key(RELEASED_PLANS_VARIABLE) => None,
                 None => (server.image().level() >= INTEGRITY_LEVEL).then(|| GRAPH_ENGINE.to_owned()),
             }
         }

@@ -28,9 +28,6 @@ use serde::{Deserialize, Serialize};
 /// likewise.
 pub const JOINED_SUFFIX: &str = "$joined";
 
-/// A day, in milliseconds.
-const DAY_MS: i64 = 86_400_000;
-
 /// A pipeline's plan.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Plan {
@@ -48,16 +45,6 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Extends the grace period to a day, unless the statement specifies one. Used for bounded
-    /// queries over existing data, which terminate whatever the grace period.
-    pub fn extend_default_grace(&mut self) {
-        if let Body::Aggregate(aggregate) = &mut self.body
-            && !aggregate.is_grace_explicit
-        {
-            aggregate.grace_ms = aggregate.grace_ms.max(DAY_MS);
-        }
-    }
-
     /// The sources that the plan reads.
     pub fn sources(&self) -> impl Iterator<Item = &Source> {
         let table = match &self.body {

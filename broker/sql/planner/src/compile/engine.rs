@@ -12,47 +12,53 @@ use crate::optimize::{lower, lower_query};
 const LINEAR_NOTICE: &str = "To write what its rules version always has, this pipeline runs on the linear engine, and \
     stops if its state does not fit in memory. Rules version 3 has no such limit.";
 
-/// Replaces the linear plan of an action by its graph. After `UPGRADE`, that may differ in details.
-pub(super) fn prefer_graph(action: &mut Action, is_upgraded: bool, notices: &mut Vec<String>) {
+/// The most windows per row in a query, whose updates for one row must fit in memory. Only rules
+/// versions 1 and 2 accept so many.
+pub const QUERY_WINDOWS_MAX: i64 = 1_000_000;
+
+/// Replaces the linear plan of an action by its graph.
+pub(super) fn prefer_graph(action: &mut Action, notices: &mut Vec<String>) {
     match action {
         Action::Create { plan, .. } | Action::Insert { plan, .. } => {
             let Some(linear) = plan.linear() else { return };
-            match (has_equivalent_graph(linear) || is_upgraded && is_upgradable(linear)).then(|| lower(linear)) {
+            match has_equivalent_graph(linear).then(|| lower(linear)) {
                 Some(graph) => *plan = graph.into(),
                 None => notices.push(LINEAR_NOTICE.to_owned()),
             }
         }
-        Action::Push { plan, columns, limit, .. } if has_equivalent_graph(plan) => {
+        Action::Push { plan, upstream_join, columns, limit } if windows_per_row(plan) <= QUERY_WINDOWS_MAX => {
             let fields = selected(plan.body.fields(), columns);
-            let Some(graph) = lower_query(plan, &fields) else { return };
+            let graph = lower_query(plan, upstream_join.as_deref(), columns, &fields);
+            let is_bounded = graph.sources().next().is_some_and(|source| source.bounded);
             *action = Action::Query(Box::new(GraphQuery {
                 graph,
                 columns: fields.into_iter().map(|field| (field.name, field.data_type)).collect(),
                 limit: *limit,
-                is_bounded: plan.source.bounded,
+                is_bounded,
                 shows_retractions: false,
                 client_order: Vec::new(),
                 timestamps: Some(plan.output.timestamps),
             }));
         }
-        Action::AssertRow(assertion) => prefer_graph(&mut assertion.query, false, notices),
+        Action::AssertRow(assertion) => prefer_graph(&mut assertion.query, notices),
         _ => {}
     }
 }
 
 /// A linear pipeline is compiled from its text at every start, so no release may accept more here.
 fn has_equivalent_graph(plan: &Plan) -> bool {
-    !plan.source.upstream_watermark
-        && match &plan.body {
-            Body::Project { .. } => true,
-            Body::Aggregate(it) => !it.is_over_table && !has_too_many_windows(&it.window) && keeps_its_keys(it),
-            Body::Over(_) | Body::Join(_) => false,
-        }
-}
-
-fn is_upgradable(plan: &Plan) -> bool {
     let is_supported = |it: &Aggregate| !has_too_many_windows(&it.window) && keeps_its_keys(it);
     !plan.source.upstream_watermark && !matches!(&plan.body, Body::Aggregate(it) if !is_supported(it))
+}
+
+fn windows_per_row(plan: &Plan) -> i64 {
+    let Body::Aggregate(aggregate) = &plan.body else { return 0 };
+    match aggregate.window {
+        Window::Hopping { size_ms, advance_ms: step_ms, .. } | Window::Cumulate { size_ms, step_ms, .. } => {
+            size_ms / step_ms.max(1)
+        }
+        _ => 1,
+    }
 }
 
 /// Whether no result is replaced by one with another key, or by that of another group. A graph

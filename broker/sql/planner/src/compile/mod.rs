@@ -46,6 +46,7 @@ pub use aggregate::AGGREGATE_FUNCTIONS as AGGREGATES;
 pub use assert::RowAssertion;
 pub use catalog::{Bound, COUNTS_COLUMNS, COUNTS_SUFFIX, Catalog, Definition, DefinitionColumn, Dialect, SourceKind};
 pub use compatible::{IncompatiblePlan, check_compatible, check_state_compatible};
+pub use engine::QUERY_WINDOWS_MAX;
 pub use insert::NewRecords;
 pub use leat_pipeline::plan::JOINED_SUFFIX;
 pub use operators_table::{OPERATORS_COLUMNS, OPERATORS_SUFFIX, operator_rows};
@@ -55,7 +56,7 @@ pub use schemas::{
 };
 pub use session::{
     AllowedValues, DialectRules, ENGINE_SETTING, GRAPH_ENGINE, LATEST_RULES_VERSION, MATERIALIZED_SETTING,
-    QUERY_SETTINGS, RULES_SETTING, SETTINGS, Session, UPGRADED_ENGINE,
+    QUERY_SETTINGS, RULES_SETTING, SETTINGS, Session,
 };
 pub use statement::{compile, compile_until_end};
 pub use view::View;
@@ -133,7 +134,7 @@ pub enum Action {
         /// The records.
         records: Box<NewRecords>,
     },
-    /// A push query: a temporary pipeline whose results are streamed to the client.
+    /// A query with a linear plan. A broker runs only the [`Action::Query`] that it is lowered to.
     Push {
         /// The plan to run.
         plan: Box<Plan>,

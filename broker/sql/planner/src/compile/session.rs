@@ -32,10 +32,7 @@ pub const MATERIALIZED_SETTING: &str = "materialized";
 /// accept it.
 pub const ENGINE_SETTING: &str = "engine";
 
-/// The value of [`ENGINE_SETTING`] that `UPGRADE` sets.
-pub const UPGRADED_ENGINE: &str = "upgraded";
-
-/// The value of [`ENGINE_SETTING`] for a new statement.
+/// The only value of [`ENGINE_SETTING`].
 pub const GRAPH_ENGINE: &str = "graph";
 
 /// The settings that affect only queries. They are not stored with other statements.

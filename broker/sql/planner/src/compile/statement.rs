@@ -60,8 +60,7 @@ fn run_compiler(statement: &Statement, compile: impl FnOnce() -> Result<Compiled
 fn action(kind: &StatementKind, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
     let mut compiled = compile_kind(kind, catalog, session)?;
     if session.has_graph_engine() {
-        let is_upgraded = session.get(super::ENGINE_SETTING) == Some(super::UPGRADED_ENGINE);
-        super::engine::prefer_graph(&mut compiled.action, is_upgraded, &mut compiled.notices);
+        super::engine::prefer_graph(&mut compiled.action, &mut compiled.notices);
     }
     Ok(compiled)
 }

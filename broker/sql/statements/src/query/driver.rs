@@ -7,9 +7,10 @@ use leat_pipeline::graph::ScanInput;
 use leat_pipeline::stage::TickDemand;
 use leat_sql_runtime::query::{Cursor, Cursors};
 
+use super::graph::GraphStages;
 use super::input::{Input, Priority};
 use super::queue::EntryQueue;
-use super::worker::{Steps, Worker};
+use super::worker::Worker;
 use crate::{Event, Failure, ScriptError};
 
 /// How often a query without new entries looks for added partitions and for watermarks of writers.
@@ -20,27 +21,11 @@ const END_BYTES_MAX: u64 = 4 << 20;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The stages of a query. `input` is an index into the driver's inputs.
-pub(super) trait Stages: Steps {
-    /// Queues entries. The stages must be idle.
-    fn push(&mut self, entries: EntryQueue);
-
-    /// Appends an input for the next partition of a scan.
-    fn add_input(&mut self, scan: usize) -> Result<(), Failure>;
-
-    fn watermark(&self, input: usize) -> i64;
-
-    /// The latest wall-clock time that an input has received.
-    fn wall_ms(&self, input: usize) -> i64;
-
-    fn tick_demand(&self, input: usize) -> TickDemand;
-}
-
 /// A running query.
 pub(super) struct Driver<'a> {
     pub(super) inputs: Vec<Input>,
     pub(super) cursors: Cursors<'a>,
-    pub(super) worker: Worker<'a, dyn Stages>,
+    pub(super) worker: Worker<'a, GraphStages>,
     /// When progress was last reported, if the client wants any.
     pub(super) progress_at: Option<Instant>,
 }
@@ -121,7 +106,7 @@ impl Driver<'_> {
         let (input, cursor) = (&mut self.inputs[index], &self.cursors.all()[index]);
         if !input.is_loaded && cursor.has_reached_end() {
             input.is_loaded = true;
-            let closes = input.is_done() && input.scan.closes_at_own_end;
+            let closes = input.is_done();
             self.apply(index, vec![ScanInput::Loaded]).await?;
             if closes {
                 self.close(index).await?;

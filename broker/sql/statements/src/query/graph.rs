@@ -15,7 +15,6 @@ use leat_sql_runtime::query::Cursors;
 use leat_sql_runtime::scalar_json;
 
 use super::Context;
-use super::driver::Stages;
 use super::input::{Input, Priority, Scan};
 use super::queue::{EntryQueue, known_schemas};
 use super::worker::{Step, Steps};
@@ -44,13 +43,13 @@ pub(super) async fn open(
     cursors: &mut Cursors<'_>,
     mut graph: Graph,
     is_bounded: bool,
-) -> Result<(Vec<Input>, Box<dyn Stages>), ScriptError> {
+) -> Result<(Vec<Input>, Box<GraphStages>), ScriptError> {
     let pipelines = cx.pipelines;
     let buffers = limit_buffers(cx, &mut graph);
     let (server, graph) = (&pipelines.server, Arc::new(graph));
     let (mut inputs, mut scan_partitions) = (Vec::new(), Vec::new());
     for (index, (node, source)) in scans(&graph).enumerate() {
-        let mut scan = Scan { closes_at_own_end: true, ..Scan::new(index, source, is_bounded || source.bounded) };
+        let mut scan = Scan::new(index, source, is_bounded || source.bounded);
         if graph.is_batch {
             scan.priority = Priority::Sequential;
         } else if graph.is_watermark_awaited(node) {
@@ -93,7 +92,7 @@ fn limit_buffers(cx: Context<'_>, graph: &mut Graph) -> Reservation {
     reservation
 }
 
-struct GraphStages {
+pub(super) struct GraphStages {
     /// What is reserved in advance for the buffers.
     buffers: Reservation,
     graph: LocalGraph,
@@ -142,24 +141,27 @@ impl Steps for GraphStages {
     }
 }
 
-impl Stages for GraphStages {
-    fn push(&mut self, entries: EntryQueue) {
+/// `input` is an index into the driver's inputs.
+impl GraphStages {
+    /// Queues entries. The stages must be idle.
+    pub(super) fn push(&mut self, entries: EntryQueue) {
         self.queue = entries;
     }
 
-    fn add_input(&mut self, scan: usize) -> Result<(), Failure> {
+    /// Appends an input for the next partition of a scan.
+    pub(super) fn add_input(&mut self, scan: usize) -> Result<(), Failure> {
         Ok(self.graph.add_input(scan)?)
     }
 
-    fn watermark(&self, input: usize) -> i64 {
+    pub(super) fn watermark(&self, input: usize) -> i64 {
         self.graph.input(input).watermark()
     }
 
-    fn wall_ms(&self, input: usize) -> i64 {
+    pub(super) fn wall_ms(&self, input: usize) -> i64 {
         self.graph.input(input).wall_ms()
     }
 
-    fn tick_demand(&self, input: usize) -> TickDemand {
+    pub(super) fn tick_demand(&self, input: usize) -> TickDemand {
         self.graph.input(input).tick_demand()
     }
 }

@@ -30,8 +30,6 @@ pub(super) struct Scan {
     pub(super) priority: Priority,
     /// Reading stops at the current end of the log.
     pub(super) is_bounded: bool,
-    /// A bounded input stops holding back the watermark once it has ended, not once all have.
-    pub(super) closes_at_own_end: bool,
     /// The watermark comes from the pipeline that writes the topic.
     pub(super) follows_writer: bool,
     pub(super) out_of_orderness_ms: i64,
@@ -46,7 +44,6 @@ impl Scan {
             index,
             priority: Priority::RoundRobin,
             is_bounded,
-            closes_at_own_end: false,
             follows_writer: source.watermark_from_writer && !is_bounded,
             out_of_orderness_ms: source.out_of_orderness_ms,
             idle_timeout: source.idle_timeout_ms.map(|ms| Duration::from_millis(ms.unsigned_abs())),

@@ -7,9 +7,7 @@
 mod driver;
 mod dropped;
 mod graph;
-mod grouping;
 mod input;
-mod linear;
 mod queue;
 mod results;
 mod worker;
@@ -20,7 +18,7 @@ use std::time::Instant;
 
 use leat_metadata::ErrorKind;
 use leat_pipeline::plan::Source;
-use leat_planner::compile::{Action, Dialect};
+use leat_planner::compile::{Action, Dialect, QUERY_WINDOWS_MAX};
 use leat_sql_runtime::Pipelines;
 use leat_sql_runtime::account::Account;
 use leat_sql_runtime::query::{Cursor, Cursors};
@@ -65,7 +63,7 @@ pub(super) fn is_continuous(action: &Action) -> bool {
     matches!(action, Action::Push { .. } | Action::Query(_)) && !is_bounded(action, false)
 }
 
-/// Runs an `Action::Push` or `Action::Query`.
+/// Runs an `Action::Query`.
 pub(super) async fn run(
     cx: Context<'_>,
     query: Action,
@@ -74,30 +72,25 @@ pub(super) async fn run(
     let Context { pipelines, account, out } = cx;
     let mut cursors = Cursors::new(pipelines, account.clone());
     let is_bounded = is_bounded(&query, until_end);
-    let order = if let Action::Query(query) = &query { query.client_order.clone() } else { Vec::new() };
-    let ((mut inputs, stages), format, limit, delay_ms) = match query {
-        Action::Push { mut plan, upstream_join, columns, limit } => {
-            if until_end {
-                plan.extend_default_grace();
-            }
-            let plan = Arc::new(*plan);
-            let opened = linear::open(cx, &mut cursors, plan.clone(), upstream_join.map(Arc::from), is_bounded).await?;
-            let delay_ms = watermark_delay_ms(pipelines, plan.sources());
-            (opened, RowFormat::Records { plan, columns }, limit, delay_ms)
-        }
-        Action::Query(mut query) => {
-            if until_end {
-                query.graph.extend_default_grace();
-            }
-            if is_bounded {
-                query.keep_final_rows();
-            }
-            let format = RowFormat::Changes { encoder: query.encoder(), shows_retractions: query.shows_retractions };
-            let (limit, delay_ms) = (query.limit, watermark_delay_ms(pipelines, query.graph.sources()));
-            (graph::open(cx, &mut cursors, query.graph, is_bounded).await?, format, limit, delay_ms)
+    let mut query = match query {
+        Action::Query(query) => query,
+        Action::Push { .. } => {
+            let message =
+                format!("a row would be in more than {QUERY_WINDOWS_MAX} windows: use a larger advance, slide or step");
+            return Err(Failure::new(ErrorKind::Invalid, message).into());
         }
         _ => return Err(Failure::new(ErrorKind::Internal, "the statement is not a query").into()),
     };
+    if until_end {
+        query.graph.extend_default_grace();
+    }
+    if is_bounded {
+        query.keep_final_rows();
+    }
+    let format = RowFormat::Changes { encoder: query.encoder(), shows_retractions: query.shows_retractions };
+    let (limit, order) = (query.limit, query.client_order.clone());
+    let delay_ms = watermark_delay_ms(pipelines, query.graph.sources());
+    let (mut inputs, stages) = graph::open(cx, &mut cursors, query.graph, is_bounded).await?;
     if cursors.all().iter().any(Cursor::ends_at_open_transaction) {
         let notice = "A transaction is open. Its records, and those after them in their partitions, are not included.";
         out.send(Event::Notice(notice.to_owned())).await?;

@@ -1,15 +1,14 @@
 //! Turns a query's emissions into events for its client, a bounded amount at a time.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 use leat_metadata::ErrorKind;
-use leat_pipeline::format::{object_to_push_json, to_json};
+use leat_pipeline::format::to_json;
 use leat_pipeline::graph::decode_result;
 use leat_pipeline::operator::emission_bytes;
-use leat_pipeline::plan::{Field, Plan};
+use leat_pipeline::plan::Field;
 use leat_pipeline::stage::{Emission, Target};
-use leat_planner::compile::{ResultColumn, ResultEncoder, ResultPosition};
+use leat_planner::compile::ResultEncoder;
 use serde_json::Value as Json;
 
 use super::dropped::DroppedRows;
@@ -18,8 +17,6 @@ use crate::{Event, Failure};
 
 /// How emissions become rows.
 pub(crate) enum RowFormat {
-    /// Records in JSON, from a linear plan.
-    Records { plan: Arc<Plan>, columns: Vec<ResultColumn> },
     /// Weighted rows, from a graph.
     Changes { encoder: ResultEncoder, shows_retractions: bool },
     /// The rows of a pull query.
@@ -30,9 +27,6 @@ impl RowFormat {
     /// The name and type of each column.
     pub(crate) fn columns(&self) -> Vec<(String, String)> {
         match self {
-            RowFormat::Records { columns, .. } => {
-                columns.iter().map(|column| (column.name.clone(), column.data_type.to_string())).collect()
-            }
             RowFormat::Table(fields) => fields.iter().map(|it| (it.name.clone(), it.data_type.to_string())).collect(),
             RowFormat::Changes { encoder, .. } => {
                 encoder.columns.iter().map(|(name, data_type)| (name.clone(), data_type.to_string())).collect()
@@ -48,7 +42,6 @@ impl RowFormat {
     fn row(&self, emission: &Emission) -> Result<Option<(i64, Vec<Json>)>, Failure> {
         let decode = || decode_result(emission).ok_or_else(|| Failure::new(ErrorKind::Internal, "a result is corrupt"));
         Ok(match self {
-            RowFormat::Records { plan, columns } => record_to_row(plan, columns, emission).map(|row| (1, row)),
             RowFormat::Changes { encoder, shows_retractions } => {
                 let (weight, values) = decode()?;
                 (weight > 0 || (weight < 0 && *shows_retractions)).then(|| (weight, encoder.to_json(&values)))
@@ -150,20 +143,4 @@ impl Results {
     pub(super) fn summary(&self) -> Vec<String> {
         self.dropped.summary()
     }
-}
-
-/// Converts a record to the statement's column order. Returns `None` for a tombstone, which has
-/// only a key.
-fn record_to_row(plan: &Plan, columns: &[ResultColumn], emission: &Emission) -> Option<Vec<Json>> {
-    let convert = |object: &[u8], fields: &[Field]| {
-        object_to_push_json(object, fields.iter().map(|field| (field.name.as_str(), &field.data_type)))
-    };
-    let (key_fields, value_fields) = plan.body.fields();
-    let value = convert(emission.value.as_deref()?, value_fields);
-    let key = convert(emission.key.as_deref().unwrap_or_default(), key_fields);
-    let cell = |column: &ResultColumn| match column.position {
-        ResultPosition::Key(index) => key.get(index),
-        ResultPosition::Value(index) => value.get(index),
-    };
-    Some(columns.iter().map(|column| cell(column).cloned().unwrap_or(Json::Null)).collect())
 }

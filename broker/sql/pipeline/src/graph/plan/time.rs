@@ -1,6 +1,6 @@
 //! Which parts of a graph depend on event time, and for how long they wait.
 
-use super::{Graph, JoinMode, NodeId, NodeKind, Phase, RankMode};
+use super::{Graph, JoinMode, Lookup, NodeId, NodeKind, Phase, RankMode, Temporal};
 use crate::plan::Window;
 use crate::window::Slicer;
 
@@ -118,7 +118,16 @@ impl Graph {
 
     /// Whether the graph can write to the late-records topic.
     pub fn has_late_output(&self) -> bool {
-        self.nodes.iter().any(|node| node.kind.waits_for_watermark(0))
+        self.nodes.iter().any(|node| match &node.kind {
+            // A linear join has the topic only for the rows that `WAIT` drops.
+            NodeKind::Join(join) if self.is_lowered => match &join.mode {
+                JoinMode::Lookup(Lookup { wait, .. }) | JoinMode::Temporal(Temporal { wait, .. }) => {
+                    wait.is_some_and(|it| it.record.is_some())
+                }
+                JoinMode::Regular(_) | JoinMode::Interval(_) => true,
+            },
+            kind => kind.waits_for_watermark(0),
+        })
     }
 
     /// The watermark of a scan at which no operator holds back a result of its rows up to `time`.
@@ -140,7 +149,8 @@ impl Graph {
         horizons.max().unwrap_or(time).saturating_add(1)
     }
 
-    /// Like [`Plan::extend_default_grace`](crate::plan::Plan::extend_default_grace).
+    /// Extends each grace period to a day, unless the statement specifies one. For queries that end
+    /// whatever the grace period.
     pub fn extend_default_grace(&mut self) {
         for node in &mut self.nodes {
             if let NodeKind::Aggregate(aggregate) = &mut node.kind

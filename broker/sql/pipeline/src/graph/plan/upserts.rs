@@ -16,6 +16,11 @@ impl Source {
 }
 
 impl Graph {
+    /// Whether the graph copies a table, and exchanges its rows only to reconcile their keys.
+    pub fn is_table_copy(&self) -> bool {
+        self.nodes.iter().any(|node| matches!(&node.kind, NodeKind::Normalize(it) if it.keeps_upserts))
+    }
+
     /// For each node whose rows are upserts, the columns that are true for a deletion. No expression
     /// over a deletion fails.
     pub(crate) fn deletion_columns(&self) -> Vec<Vec<usize>> {

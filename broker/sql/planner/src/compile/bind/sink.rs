@@ -97,6 +97,12 @@ impl Binder<'_> {
         if !keeps_upsert_key(&relation, &key) || output.schemas.envelope.is_some() {
             relation = self.normalize(relation)?;
         } else if relation.upsert_key.is_some() && self.session.has_graph_engine() {
+            // The values of a row that `WHERE` drops must not reach the internal topic.
+            if let Some(deleted) = relation.deleted {
+                for field in &mut value {
+                    field.expr = Expr::Case(vec![(Expr::Column(deleted), NULL)], field.expr.clone().into());
+                }
+            }
             // Only before the exchange can a failing row be rejected with its record.
             let columns = self.append(&mut relation, &value)?;
             value.iter_mut().zip(columns).for_each(|(field, column)| field.expr = Expr::Column(column));

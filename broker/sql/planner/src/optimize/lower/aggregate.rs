@@ -19,7 +19,7 @@ pub(super) fn pipeline(plan: &Plan, aggregate: &plan::Aggregate) -> Graph {
 }
 
 /// Aggregates the rows, and computes these fields of each group row.
-pub(super) fn results(plan: &Plan, aggregate: &plan::Aggregate, fields: Vec<Field>) -> Chain {
+fn results(plan: &Plan, aggregate: &plan::Aggregate, fields: Vec<Field>) -> Chain {
     let mut chain = Chain::scan(plan, Vec::new(), watermark_filter(plan, aggregate));
     let partial = select_input(&mut chain, plan, aggregate);
     merge(chain, partial, fields)
@@ -109,12 +109,12 @@ pub(super) fn is_not_null(expr: &Expr) -> Expr {
 }
 
 /// A condition that is true unless it fails as `expr` does; `None` if that cannot fail.
-fn evaluate(expr: &Expr) -> Option<Expr> {
+pub(super) fn evaluate(expr: &Expr) -> Option<Expr> {
     can_fail(expr).then(|| Expr::Case(vec![(Expr::IsNull(expr.clone().into()), TRUE)], TRUE.into()))
 }
 
 /// Like [`evaluate`], for a filter, and a condition on the rows that pass it.
-fn evaluate_if(filter: Option<&Expr>, then: Option<Expr>) -> Option<Expr> {
+pub(super) fn evaluate_if(filter: Option<&Expr>, then: Option<Expr>) -> Option<Expr> {
     match (filter, then) {
         (Some(filter), Some(then)) => Some(Expr::Case(vec![(filter.clone(), then)], TRUE.into())),
         (Some(filter), None) => evaluate(filter),

@@ -8,6 +8,7 @@
 
 mod aggregate;
 mod projection;
+mod query;
 mod rows;
 
 use leat_pipeline::graph::plan::{Calc, Graph, Node, NodeKind, Scan, Sink, SinkField, SinkKey, StageKind, Unnest};
@@ -15,6 +16,7 @@ use leat_pipeline::plan::{Body, Column, Field, Output, Plan};
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 
+pub(crate) use self::query::lower_query;
 use super::expressions::substitute;
 
 const TRUE: Expr = Expr::Literal(Value::Bool(true));
@@ -29,17 +31,6 @@ pub fn lower(plan: &Plan) -> Graph {
         Body::Over(it) => rows::over(plan, it),
         Body::Join(it) => rows::join(plan, it),
     }
-}
-
-/// The graph of a query that returns these fields of the plan's key and value.
-pub(crate) fn lower_query(plan: &Plan, selected: &[Field]) -> Option<Graph> {
-    let mut chain = match &plan.body {
-        Body::Project { .. } => projection::query(plan, selected),
-        Body::Aggregate(it) if !it.is_over_table => aggregate::results(plan, it, selected.to_vec()),
-        Body::Aggregate(_) | Body::Over(_) | Body::Join(_) => return None,
-    };
-    chain.push(NodeKind::Collect, chain.columns().to_vec());
-    Some(chain.graph)
 }
 
 /// A graph in which each node reads the one before it.

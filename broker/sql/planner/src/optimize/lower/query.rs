@@ -1,0 +1,68 @@
+//! Lowers the linear plan of a query: the graph of its pipeline, with the client in place of the sink.
+
+use leat_pipeline::graph::plan::{Graph, NodeKind, StageKind};
+use leat_pipeline::plan::{Body, ColumnOrigin, Field, Plan};
+use leat_values::expr::Expr;
+use leat_values::value::Type;
+
+use super::{Chain, field, lower, projection};
+use crate::compile::{ResultColumn, ResultPosition};
+
+/// `selected` has the fields of `columns`. `upstream_join` is the join whose results the plan reads.
+pub(crate) fn lower_query(
+    plan: &Plan,
+    upstream_join: Option<&Plan>,
+    columns: &[ResultColumn],
+    selected: &[Field],
+) -> Graph {
+    let mut chain = match &plan.body {
+        Body::Project { .. } => projection::query(plan, selected),
+        body => {
+            let mut chain = upstream_join.map_or_else(|| without_sink(plan), |join| after_join(join, plan));
+            let select = |column: &ResultColumn| match column.position {
+                ResultPosition::Key(index) => chain.column(index),
+                ResultPosition::Value(index) => chain.column(body.fields().0.len() + index),
+            };
+            let fields = columns.iter().map(select).collect();
+            chain.calc(Vec::new(), fields);
+            chain
+        }
+    };
+    chain.push(NodeKind::Collect, chain.columns().to_vec());
+    chain.graph
+}
+
+/// A chain whose first columns are the plan's key and value.
+fn without_sink(plan: &Plan) -> Chain {
+    let mut graph = lower(plan);
+    graph.nodes.pop();
+    Chain { graph, row: Vec::new(), time: 0 }
+}
+
+/// Puts a join in place of the plan's scan.
+fn after_join(join: &Plan, plan: &Plan) -> Chain {
+    let (mut chain, key_count) = (without_sink(join), join.body.fields().0.len());
+    let time = field("event_time", Type::BigInt, Expr::Column(chain.columns().len()));
+    // In a joined row, the stream's time follows its keys and values.
+    if let Body::Join(join) = &join.body
+        && let Some(node) = chain.graph.nodes.last_mut()
+        && let NodeKind::Calc(calc) = &mut node.kind
+    {
+        calc.projection.push(Expr::Column(join.stream_keys.len() + join.stream_projection.len()));
+        node.columns.push((time.name.clone(), Type::BigInt));
+    }
+    let scanned = plan.source.columns.iter().map(|column| match column.origin {
+        ColumnOrigin::Key(index) => chain.column(index),
+        ColumnOrigin::Value(index) => chain.column(key_count + index),
+        _ => time.clone(),
+    });
+    let fields = scanned.chain([time.clone()]).collect();
+    chain.calc(Vec::new(), fields);
+    for node in without_sink(plan).graph.nodes.into_iter().skip(1) {
+        if let NodeKind::Exchange(_) = node.kind {
+            chain.graph.stages.push(StageKind::Keyed);
+        }
+        chain.push(node.kind, node.columns);
+    }
+    chain
+}
