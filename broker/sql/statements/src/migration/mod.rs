@@ -7,7 +7,7 @@ mod rescale;
 mod rows;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use leat_admin::Caller;
 use leat_metadata::record::{PartitionsAdded, PipelinePaused, SavepointRestored, StatementStored};
@@ -25,6 +25,10 @@ use super::stored::{StoredStatement, commit};
 use super::{Failure, boxed, control, savepoint, settings, topics};
 
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a statement waits for the successor to report progress, and how often it asks.
+const START_TIMEOUT: Duration = Duration::from_secs(5);
+const START_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Checks that a pipeline can be migrated now. It changes nothing.
 pub(super) async fn check(
@@ -101,6 +105,11 @@ async fn replace(
     if is_finished == Ok(false) {
         savepoint::wait_until_restored(server, name).await;
         is_finished = boxed(finish(pipelines, caller, &savepoint_name)).await;
+    }
+    // The brokers count a long restore as a stall, until their next check.
+    let (catalog, deadline) = (pipelines.catalog(&server.image()), Instant::now() + START_TIMEOUT);
+    while Instant::now() < deadline && control::require_progress(pipelines, &catalog, name).await.is_err() {
+        tokio::time::sleep(START_POLL_INTERVAL).await;
     }
     Ok((is_finished != Ok(true)).then(|| {
         format!("The migration of {name} continues in the background, while SHOW SAVEPOINTS lists {savepoint_name}.")
