@@ -191,6 +191,40 @@ async fn an_added_column_reaches_the_readers_of_a_stream_and_a_new_aggregate() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_column_disturbs_no_insert_no_reader_and_no_field_number() {
+    if skip_unless_leat("a_new_column_disturbs_no_insert_no_reader_and_no_field_number") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let counts = |more: &str| {
+        let query = format!("SELECT k, {more} COUNT(*) AS n FROM copies GROUP BY k");
+        format!("CREATE OR REPLACE TABLE counts WITH (value_format='PROTOBUF') AS {query};")
+    };
+    let create = [
+        EVENTS,
+        &EVENTS.replace("events", "copies"),
+        "INSERT INTO copies SELECT * FROM events; CREATE STREAM csv WITH (value_format='DELIMITED') AS SELECT * FROM events;",
+        &counts(""),
+        "CREATE TABLE sizes AS SELECT n, COUNT(*) AS c FROM counts GROUP BY n; INSERT INTO events VALUES ('a', 1, 1);",
+    ];
+    fixture.execute(&create.concat()).await;
+    let change =
+        "ALTER STREAM copies ADD w INT; ALTER STREAM copies ADD x INT; ALTER STREAM events ADD (w INT, x INT);";
+    let answer = fixture.execute(change).await.concat();
+    assert!(answer.contains("keeps writing its old columns") && answer.contains("topic csv identifies"), "{answer}");
+    let renamed = counts("").replace("AS n", "AS other");
+    fixture.sql.execute(&renamed).await.expect_err("sizes reads n");
+    fixture.execute(&format!("{} INSERT INTO events VALUES ('a', 2, 2, 7, 0);", counts("MAX(w) AS m,"))).await;
+    expect_rows(&fixture.sql, "SELECT n, c FROM sizes WHERE c > 0;", json!([[2, 1]])).await;
+    expect_rows(&fixture.sql, "SELECT m, n FROM counts;", json!([[7, 2]])).await;
+    // Field 1 is still `n`.
+    let has_fields = |value: &[u8]| value.ends_with(&[8, 2, 16, 7]);
+    read(&fixture.broker.bootstrap(), "counts", |all| all.iter().any(|it| it.value.as_deref().is_some_and(has_fields)))
+        .await;
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn upgrade_converts_the_state_of_a_linear_join() {
     if skip_unless_leat("upgrade_converts_the_state_of_a_linear_join") {
         return;

@@ -151,7 +151,9 @@ impl Catalog {
         let is_dependent = |entry: &&CatalogEntry| {
             let stops_compiling = || without.by_number(entry.statement.number).is_some_and(|it| it.compiled.is_err());
             let scans_it = entry.plan.iter().flat_map(PhysicalPlan::sources).any(|source| source.name == target.name);
-            entry.statement.number != target.number && (scans_it || (entry.compiled.is_ok() && stops_compiling()))
+            let writes_it = entry.plan.as_ref().is_some_and(|plan| plan.output().name == target.name);
+            entry.statement.number != target.number
+                && (scans_it || writes_it || (entry.compiled.is_ok() && stops_compiling()))
         };
         self.entries.iter().filter(is_dependent).collect()
     }

@@ -42,7 +42,11 @@ pub(super) async fn create_source(
         topics::create(server, out.caller(), &request).await?;
         out.send(Event::Notice(format!("Topic {} is created.", definition.topic))).await?;
     }
-    readers.replace_with(pipelines, vec![record], Vec::new(), out).await?;
+    // For a definition that others need, `readers` has the warning.
+    let catalog = pipelines.catalog(&server.image());
+    let old = catalog.definitions.get(name).filter(|_| !record.keeps_state);
+    let warning = old.and_then(|old| readers::format_warning((old, definition)));
+    readers.replace_with(pipelines, vec![record], Vec::from_iter(warning), out).await?;
     out.send(Event::Done(format!("{kind} {name} reads topic {}.", definition.topic))).await
 }
 

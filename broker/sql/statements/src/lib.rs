@@ -324,6 +324,7 @@ async fn execute_statements(
         }
         let needs = compile::schema_needs(&action);
         if !needs.is_empty() {
+            boxed(readers::check_before_registration(pipelines, &action, &statement.text, &statement_settings)).await?;
             boxed(create::check_before_registration(server, &catalog, action)).await?;
             let notices = boxed(schemas::register(server, out.caller(), &needs, &mut statement_settings)).await?;
             out.send_notices(notices).await?;

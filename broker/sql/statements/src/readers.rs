@@ -5,7 +5,7 @@ use leat_admin::Caller;
 use leat_config::Overrides;
 use leat_metadata::record::StatementStored;
 use leat_metadata::{INTEGRITY_LEVEL, Statement};
-use leat_pipeline::plan::PhysicalPlan;
+use leat_pipeline::plan::{ColumnOrigin, Encoding, Format, PhysicalPlan};
 use leat_planner::compile::{self, Action, Definition, JOINED_SUFFIX};
 use leat_sql_catalog::recompile;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
@@ -18,6 +18,7 @@ use super::{EventSender, Failure, ScriptError, boxed, migration, progress, schem
 /// The pipelines that change with a statement.
 #[derive(Default)]
 pub(super) struct Readers {
+    notices: Vec<String>,
     generations: Vec<StatementStored>,
     migrations: Vec<(CatalogEntry, Overrides, PhysicalPlan, Vec<String>)>,
 }
@@ -29,43 +30,9 @@ impl Readers {
         old: &Statement,
         new: &StoredStatement<'_>,
     ) -> Result<Readers, Failure> {
-        let (server, name) = (&pipelines.server, &old.name);
-        let before = pipelines.catalog(&server.image());
-        let after = before.with_change(old.number, Some(new.replacing(old)));
-        if let Some(Err(error)) = after.by_number(old.number).map(CatalogEntry::recompiled_plan) {
-            return Err(conflict(format!("{name} would depend on itself, or on a newer statement: {error}")));
-        }
-        let [old_definition, new_definition] = [&*before, &after].map(|it| it.definitions.get(name));
-        let has_level = server.image().level() >= INTEGRITY_LEVEL;
-        let gains_columns = has_level && old_definition.zip(new_definition).is_some_and(only_gains_columns);
-        let mut graphs = Vec::new();
-        for (reader, recompiled) in affected(&before, &after, old) {
-            match (&reader.plan, recompiled.recompiled_plan()) {
-                _ if old.topics.is_none() && !gains_columns => return Err(would_change(reader, name)),
-                (_, Err(error)) => {
-                    return Err(conflict(format!(
-                        "{} reads it, and would no longer compile: {error}",
-                        reader.statement.name
-                    )));
-                }
-                _ if old_definition.is_some_and(|it| it.view.is_some()) => return Err(would_change(reader, name)),
-                (Some(PhysicalPlan::Linear(_)), _) if old.topics.is_none() => {
-                    return Err(would_change(reader, name).with_hint("After UPGRADE, it can follow new columns."));
-                }
-                (None, _) | (Some(PhysicalPlan::Linear(_)), Ok(Some(PhysicalPlan::Linear(_)))) => {}
-                (Some(_), Ok(None)) => return Err(would_change(reader, name)),
-                (Some(_), Ok(Some(plan))) => {
-                    let explain = |reason| would_change(reader, name).with_hint(&format!("In its state, {reason}."));
-                    if replace::check_compatible(reader, plan).map_err(explain)? != Continuation::SameState {
-                        migration::check(pipelines, &StoredStatement::of(server, &reader.statement), reader, plan)
-                            .await?;
-                    }
-                    graphs.push(reader);
-                }
-            }
-        }
-        let (mut readers, mut catalog) = (Readers::default(), after.clone());
-        for reader in graphs {
+        let (mut catalog, graphs, notices) = followers(pipelines, old, new).await?;
+        let (server, mut readers) = (&pipelines.server, Readers { notices, ..Readers::default() });
+        for reader in &graphs {
             let (statement, (settings, plan)) = (&reader.statement, compile_reader(pipelines, &catalog, reader).await?);
             let stored = StoredStatement { settings: &settings, ..StoredStatement::of(server, statement) };
             catalog = catalog.with_change(statement.number, Some(stored.replacing(statement)));
@@ -85,6 +52,7 @@ impl Readers {
         mut notices: Vec<String>,
         out: &EventSender,
     ) -> Result<(), ScriptError> {
+        notices.append(&mut self.notices);
         self.generations.extend(records);
         let names =
             Vec::from_iter(self.generations.iter().filter(|it| it.pipeline.is_some()).map(|it| it.name.clone()));
@@ -104,6 +72,98 @@ impl Readers {
         }
         out.send_notices(notices).await
     }
+}
+
+/// Fails for a replacement that its readers refuse, so that it registers no schema.
+pub(super) async fn check_before_registration(
+    pipelines: &Pipelines,
+    action: &Action,
+    text: &str,
+    settings: &Overrides,
+) -> Result<(), Failure> {
+    let Action::Create { definition, replaces: true, has_start_position: false, .. } = action else { return Ok(()) };
+    let (image, mut settings) = (pipelines.server.image(), settings.clone());
+    let Some(old) = image.statement(&definition.name).filter(|old| old.topics.is_some()) else { return Ok(()) };
+    settings.extend(
+        old.settings.clone().into_iter().filter(|(name, _)| compile::SCHEMA_ID_SETTINGS.contains(&name.as_str())),
+    );
+    let new = StoredStatement { text, settings: &settings, ..StoredStatement::of(&pipelines.server, old) };
+    followers(pipelines, old, &new).await.map(drop)
+}
+
+/// The catalog after a replacement, the graphs that have to follow it, and notices. It changes nothing.
+async fn followers(
+    pipelines: &Pipelines,
+    old: &Statement,
+    new: &StoredStatement<'_>,
+) -> Result<(Catalog, Vec<CatalogEntry>, Vec<String>), Failure> {
+    let (server, name) = (&pipelines.server, &old.name);
+    let before = pipelines.catalog(&server.image());
+    let after = before.with_change(old.number, Some(new.replacing(old)));
+    if let Some(Err(error)) = after.by_number(old.number).map(CatalogEntry::recompiled_plan) {
+        return Err(conflict(format!("{name} would depend on itself, or on a newer statement: {error}")));
+    }
+    let [old_definition, new_definition] = [&*before, &after].map(|it| it.definitions.get(name));
+    let has_level = server.image().level() >= INTEGRITY_LEVEL;
+    let gains_columns = has_level && old_definition.zip(new_definition).is_some_and(only_gains_columns);
+    let (mut graphs, mut notices) =
+        (Vec::new(), Vec::from_iter(old_definition.zip(new_definition).and_then(format_warning)));
+    for (reader, recompiled) in affected(&before, &after, old) {
+        notices.extend(reader.definition().zip(recompiled.definition()).and_then(format_warning));
+        match (&reader.plan, recompiled.recompiled_plan()) {
+            _ if old.topics.is_none() && !gains_columns => return Err(would_change(reader, name)),
+            // The graph of an `INSERT INTO` runs without its text. Its source and its target can
+            // only gain a column one after the other.
+            (Some(plan @ PhysicalPlan::Graph(_)), Err(_))
+                if gains_columns && reader.definition().is_none() && !is_positional(plan.output().value_format) =>
+            {
+                let reader = &reader.statement.name;
+                notices.push(format!("{reader} keeps writing its old columns, until its query and its target match."));
+            }
+            (_, Err(error)) => {
+                return Err(conflict(format!(
+                    "{} reads it, and would no longer compile: {error}",
+                    reader.statement.name
+                )));
+            }
+            _ if old_definition.is_some_and(|it| it.view.is_some()) => return Err(would_change(reader, name)),
+            (Some(PhysicalPlan::Linear(_)), _) if old.topics.is_none() => {
+                return Err(would_change(reader, name).with_hint("After UPGRADE, it can follow new columns."));
+            }
+            (None, _) | (Some(PhysicalPlan::Linear(_)), Ok(Some(PhysicalPlan::Linear(_)))) => {}
+            (Some(_), Ok(None)) => return Err(would_change(reader, name)),
+            (Some(_), Ok(Some(plan))) => {
+                let explain = |reason| would_change(reader, name).with_hint(&format!("In its state, {reason}."));
+                if replace::check_compatible(reader, plan).map_err(explain)? != Continuation::SameState {
+                    migration::check(pipelines, &StoredStatement::of(server, &reader.statement), reader, plan).await?;
+                }
+                graphs.push(reader.clone());
+            }
+        }
+    }
+    Ok((after, graphs, notices))
+}
+
+fn is_positional(format: Format) -> bool {
+    format != Format::Json && !format.is_framed()
+}
+
+/// A warning if the records that were written for the old columns do not match the new ones.
+pub(super) fn format_warning((old, new): (&Definition, &Definition)) -> Option<String> {
+    let [before, after] = [old, new].map(|definition| {
+        let fields =
+            definition.columns.iter().filter(|it| matches!(it.origin, ColumnOrigin::Value(_)) && it.computed.is_none());
+        Vec::from_iter(fields.map(|column| column.name.clone()))
+    });
+    let is_protobuf = new.value_format.schema_format().is_some_and(|format| format.encoding == Encoding::Protobuf);
+    let still_matches = before == after || (is_protobuf && after.starts_with(&before));
+    (is_positional(new.value_format) && new.view.is_none() && old.topic == new.topic && !still_matches).then(|| {
+        format!(
+            "Warning: the format of topic {} identifies fields by position, so records with the old columns of {} can be \
+             rejected or misread. To read them, declare a stream with those columns.",
+            new.topic, new.name
+        )
+    })
 }
 
 fn only_gains_columns((old, new): (&Definition, &Definition)) -> bool {
@@ -147,7 +207,7 @@ pub(super) fn affected<'a>(
     let view_plan = |catalog: &Catalog, view: &Statement| Some(CreateAs::of(catalog.view_pipeline(view).ok()?)?.plan);
     let is_affected = |(old, new): &(&CatalogEntry, &CatalogEntry)| match (old.recompiled_plan(), new.recompiled_plan())
     {
-        (Err(_), _) => false,
+        (Err(_), recompiled) => recompiled.is_ok() && old.plan.is_some(),
         (Ok(_), Err(_)) => true,
         (Ok(_), Ok(_)) if old.statement.is_virtual_view() && old.definition() != new.definition() => {
             view_plan(before, &old.statement).is_none_or(|plan| Some(plan) != view_plan(after, &new.statement))

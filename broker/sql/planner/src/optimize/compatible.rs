@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use leat_pipeline::graph::plan::{Aggregate, Distribution, Graph, JoinMode, Node, NodeKind, Phase, Sink, SinkKey};
-use leat_pipeline::plan::{AggregateCall, Column, ColumnOrigin, Placement, Source};
+use leat_pipeline::plan::{AggregateCall, Column, ColumnOrigin, Format, Placement, Source};
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 
@@ -174,7 +174,11 @@ impl Lineages {
     }
 
     fn of_scan(&mut self, source: &Source, node: &Node, slot: u32, facts: &mut Vec<Fact>) -> Vec<usize> {
-        let name = |column: &Column| format!("{slot} {:?} {:?}", column.name, column.origin);
+        let has_names = source.value_format == Format::Json || source.value_format.is_framed();
+        let name = |column: &Column| match &column.origin {
+            ColumnOrigin::Value(_) if has_names => format!("{slot} {:?}", column.name),
+            origin => format!("{slot} {:?} {origin:?}", column.name),
+        };
         let lineages: Vec<usize> = source.columns.iter().map(|column| self.number(name(column))).collect();
         let tombstone = source.columns.iter().position(|column| column.origin == ColumnOrigin::IsTombstone);
         self.tombstones.extend(tombstone.map(|column| lineages[column]));

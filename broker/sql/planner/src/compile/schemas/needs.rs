@@ -170,8 +170,30 @@ impl SchemaNeed {
             (Purpose::Create, Some(latest)) if self.has_same_columns(&latest.schema) => {
                 self.own_schema().into_iter().chain([Candidate::Id(latest.id)]).collect()
             }
-            _ => vec![self.own_schema()?],
+            _ => match &latest {
+                Some(latest) => vec![self.numbered_like(&latest.schema, notices).own_schema()?],
+                None => vec![self.own_schema()?],
+            },
         })
+    }
+
+    /// The fields of a Protobuf value are numbered in their order, so new ones follow those of `latest`.
+    fn numbered_like(&self, latest: &Schema, notices: &mut Vec<String>) -> SchemaNeed {
+        let mut need = self.clone();
+        if (self.part, self.format.encoding) == (Part::Value, Encoding::Protobuf)
+            && let Ok(Type::Struct(old)) = infer(self.format, latest, self.schema.full_name.as_deref())
+        {
+            let position = |name: &str| old.iter().position(|field| field.0.eq_ignore_ascii_case(name));
+            if self.fields.iter().filter_map(|field| position(&field.0)).count() == old.len() {
+                need.fields.sort_by_key(|field| position(&field.0).unwrap_or(usize::MAX));
+            } else if self.fields.iter().enumerate().any(|(at, field)| position(&field.0).is_some_and(|old| old != at))
+            {
+                let subject = &self.subject;
+                notices
+                    .push(format!("Warning: fields of {subject} get other numbers, so generated classes must change."));
+            }
+        }
+        need
     }
 
     /// The schema that the statement gives, or else the one that is derived from the columns.
