@@ -73,7 +73,7 @@ async fn a_pipeline_is_stalled_while_its_source_or_its_output_is_offline() {
     sql.execute(&(numbers("fragile", "partitions=1, replicas=1") + &numbers("solid", "partitions=1, replicas=3")))
         .await
         .expect("streams");
-    let pipelines = "CREATE STREAM reader WITH (replicas=3) AS SELECT * FROM fragile;
+    let pipelines = "CREATE TABLE reader WITH (replicas=3) AS SELECT n, COUNT(*) AS c FROM fragile GROUP BY n;
         INSERT INTO fragile SELECT * FROM solid;
         CREATE STREAM healthy AS SELECT * FROM solid;";
     sql.execute(pipelines).await.expect("pipelines");
@@ -87,7 +87,9 @@ async fn a_pipeline_is_stalled_while_its_source_or_its_output_is_offline() {
         let state = expect_state(&mut sql, name, "stalled: no progress").await;
         assert!(state.contains("fragile-0") && state.contains("has no leader"), "{state}");
     }
-    expect_alerts(&Api::at(cluster.http_address(observer)), "reader");
+    let api = Api::at(cluster.http_address(observer));
+    expect_alerts(&api, "reader");
+    assert!(api.get("/v1/pipelines/reader").expect("a pipeline")["lag"].is_null(), "only its second stage reports");
     expect_state(&mut sql, "healthy", "runs").await;
     cluster.restart(lost);
     for name in ["reader", "INSERT_fragile_1"] {

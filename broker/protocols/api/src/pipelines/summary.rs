@@ -44,7 +44,8 @@ pub(super) struct PipelineSummary {
     /// The topic that it writes; null if that was deleted.
     output: Option<String>,
     outcomes: Option<RowOutcomes>,
-    /// The records of the sources and of the internal topic that are not applied yet.
+    /// The records of the sources and of the internal topic that are not applied yet. Null until a
+    /// source reports.
     lag: Option<i64>,
     state_bytes: Option<u64>,
     /// Whether an operator waits for a watermark.
@@ -113,6 +114,7 @@ pub(super) fn summarize(
     let output = statement.topics.as_ref().and_then(|topics| image.topic_by_id(topics.output));
     let reports = stages.iter().flat_map(|stage| &stage.reports);
     let (tasks, reported_tasks) = (reports.clone().count(), reports.clone().flatten().count());
+    let outcomes = RowOutcomes::sum(stages.iter().filter(|it| it.is_source()).flat_map(StageProgress::statuses));
     PipelineSummary {
         name: statement.name.clone(),
         id: statement.number,
@@ -126,13 +128,8 @@ pub(super) fn summarize(
         held_bytes: usage.held_bytes,
         sources,
         output: output.map(|topic| topic.name.to_string()),
-        outcomes: RowOutcomes::sum(stages.iter().filter(|it| it.is_source()).flat_map(StageProgress::statuses)),
-        // Until a source reports, an empty internal topic does not mean that the pipeline has caught up.
-        lag: reports
-            .flatten()
-            .map(|report| report.lag)
-            .reduce(i64::saturating_add)
-            .filter(|lag| *lag > 0 || stages.iter().any(|it| it.is_source() && it.statuses().next().is_some())),
+        lag: reports.flatten().map(|report| report.lag).reduce(i64::saturating_add).filter(|_| outcomes.is_some()),
+        outcomes,
         state_bytes: stages.iter().filter_map(|it| it.sum(|status| status.state_bytes)).reduce(u64::saturating_add),
         uses_event_time: stages.iter().any(|stage| stage.is_timed),
         watermark: event_time::lowest_watermark(stages),
