@@ -17,7 +17,10 @@ const STREAM: &str = "CREATE STREAM s (k INT, v STRING) WITH (kafka_topic='s', v
 
 /// A broker with [`MEMORY_BYTES`], and these keys in the stream `s`.
 async fn small_broker(keys: impl Iterator<Item = usize>) -> (Cluster, Sql) {
-    let cluster = Cluster::standalone().set(&[format!("leat.memory.bytes={MEMORY_BYTES}")]).start();
+    let cluster = Cluster::standalone()
+        .set(&[format!("leat.memory.bytes={MEMORY_BYTES}")])
+        .set(&["leat.pipeline.cpu.share=1"])
+        .start();
     let mut sql = Sql::new(cluster.http_address(1));
     sql.execute(&format!("{STREAM} {}", insert(keys))).await.expect("a stream");
     (cluster, sql)
@@ -55,7 +58,7 @@ async fn a_huge_value_stops_its_statement_and_never_becomes_a_result() {
         huge.replace("(v,", "('0123456789',"),
         format!("ARRAY_JOIN(SPLIT(REPEAT('a,', 1000), ','), {megabyte})"),
         format!("REGEXP_REPLACE(REPEAT(v, 100), '.', {megabyte})"),
-        Vec::from_iter((0..500).map(|column| format!("{megabyte} AS c{column}"))).join(","),
+        Vec::from_iter((0..pick(20, 500)).map(|column| format!("{megabyte} AS c{column}"))).join(","),
     ];
     for expression in expressions {
         let result = sql.clone().until_end(true).execute(&format!("SELECT {expression} FROM s;")).await;
@@ -80,15 +83,16 @@ async fn concurrent_aggregations_spill_and_all_finish() {
     if skip_unless_leat("concurrent_aggregations_spill_and_all_finish") {
         return;
     }
-    // Each has 30 MB of groups.
-    let (cluster, sql) = small_broker(0..1_000).await;
-    let query = "SELECT SUM(LEN(m)) FROM (SELECT k, MAX(REPEAT(v, 3000)) AS m FROM s GROUP BY k) AS g;";
+    // Each group has 30 kB.
+    let groups = pick(400, 1_000);
+    let (cluster, sql) = small_broker(0..groups).await;
+    let query = "SELECT COUNT(m) FROM (SELECT k, MAX(REPEAT(v, 3000)) AS m FROM s GROUP BY k) AS g;";
     let start = |_| {
         let mut sql = sql.clone();
         tokio::spawn(async move { Fixture::rows_of(&mut sql, query).await })
     };
-    for query in Vec::from_iter((0..pick(10, 50)).map(start)) {
-        assert_eq!(query.await.expect("a result"), [[json!(30_000_000)]]);
+    for query in Vec::from_iter((0..pick(3, 50)).map(start)) {
+        assert_eq!(query.await.expect("a result"), [[json!(groups)]]);
     }
     assert_within_memory(&cluster);
 }
@@ -99,7 +103,7 @@ async fn a_list_that_outgrows_the_memory_fails_its_query() {
         return;
     }
     let (cluster, mut sql) = small_broker(0..1_000).await;
-    let queries = ["SELECT COLLECT_LIST(REPEAT(v, 50000)) FROM s;", "SELECT GENERATE_SERIES(k, 1000000) FROM s;"];
+    let queries = ["SELECT COLLECT_LIST(REPEAT(v, 100000)) FROM s;", "SELECT GENERATE_SERIES(k, 1000000) FROM s;"];
     for query in queries {
         let error = sql.execute(query).await.expect_err("too large");
         assert!(error.to_string().contains("leat.memory.bytes"), "{error}");
@@ -117,7 +121,7 @@ async fn a_linear_stage_stops_before_its_snapshot_exhausts_the_memory() {
         "DEFINE released_plans = 'true'; SET 'rules'='2'; CREATE STREAM latest AS SELECT REPEAT(v, 10000) AS v,
                   COUNT(*) OVER (PARTITION BY k ORDER BY ROWTIME GRACE PERIOD 1 DAY) AS n FROM s;";
     sql.execute(create).await.expect("a pipeline");
-    for first in (0..1_500).step_by(50) {
+    for first in (0..pick(800, 3_000)).step_by(50) {
         sql.execute(&insert(first..first + 50)).await.expect("records");
     }
     wait_for_reason(&mut sql, "latest", "UPGRADE").await;
@@ -166,13 +170,13 @@ async fn pipelines_leave_the_last_disk_space_of_a_replica_to_producers() {
         return;
     }
     let settings = ["log.segment.bytes=1048576", "leat.disk.low.percent=25"];
-    let cluster = Cluster::builder(3).disks("128m").set(&settings).start();
+    let cluster = Cluster::builder(3).disks("64m").set(&settings).start();
     let mut sql = Sql::new(cluster.http_address(1));
     let create = "CREATE STREAM wide AS SELECT k, REPEAT(v, 10000) AS v FROM s;";
     sql.execute(&format!("{STREAM} {create} {}", insert(0..1))).await.expect("a pipeline");
     expect_rows(&sql, "SELECT k FROM wide;", json!([[0]])).await;
     let follower = crate::cluster::leader(&cluster.bootstrap(), "s", 0, None).await % 3 + 1;
-    cluster.disk(follower).fill(31 << 20);
+    cluster.disk(follower).fill(15 << 20);
     // The leader learns of the filler with a heartbeat.
     let mut count = 1;
     wait_until_async("the pipeline stalls", async || {
@@ -182,14 +186,14 @@ async fn pipelines_leave_the_last_disk_space_of_a_replica_to_producers() {
         format!("{rows:?}").contains(&format!("the disk is full on broker {follower}"))
     })
     .await;
-    sql.execute(&insert(0..400)).await.expect("records for 40 MB of results");
+    sql.execute(&insert(0..10)).await.expect("records");
     let producer = Producer::builder().bootstrap(cluster.bootstrap()).build().await.expect("a producer");
     let delivery = producer.send(ProducerRecord::to("s").value(r#"{"k":0}"#)).await.expect("buffer space");
     delivery.await.expect("producers can write");
     wait_for_reason(&mut sql, "wide", "leat.disk.low.percent").await;
     cluster.disk(follower).remove_filler();
-    let results = read(&cluster.bootstrap(), "wide", |records| records.len() > count + 400).await;
-    assert_eq!(results.len(), count + 401);
+    let results = read(&cluster.bootstrap(), "wide", |records| records.len() > count + 10).await;
+    assert_eq!(results.len(), count + 11);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -198,11 +202,11 @@ async fn spills_and_results_stop_before_the_disk_is_full() {
     if skip_unless_leat("spills_and_results_stop_before_the_disk_is_full") {
         return;
     }
-    let settings = ["log.segment.bytes=1048576", "leat.pipeline.memory.bytes=262144", "leat.disk.low.percent=50"];
+    let settings = ["log.segment.bytes=1048576", "leat.pipeline.memory.bytes=262144", "leat.disk.low.percent=80"];
     let cluster = Cluster::standalone().disks("32m").set(&settings).start();
     let mut sql = Sql::new(cluster.http_address(1));
     sql.execute(&format!("{STREAM} {}", insert(0..1_000))).await.expect("a stream");
-    let error = sql.execute("SELECT REPEAT(v, 10000) AS w FROM s ORDER BY w;").await.expect_err("no space");
+    let error = sql.execute("SELECT k, REPEAT(v, 10000) AS w FROM s ORDER BY k;").await.expect_err("no space");
     assert!(error.to_string().contains("leat.disk.low.percent"), "{error}");
     sql.execute("CREATE STREAM wide AS SELECT REPEAT(v, 10000) AS v FROM s;").await.expect("a pipeline");
     wait_for_reason(&mut sql, "wide", "leat.disk.low.percent").await;

@@ -34,8 +34,12 @@ impl Driver<'_> {
     /// Runs until all inputs have ended, or the client needs no more rows.
     pub(super) async fn run(mut self) -> Result<(), ScriptError> {
         let cx = self.worker.cx;
+        let (is_bounded, mut spill_permit) = (self.inputs.iter().all(|input| input.scan.is_bounded), None);
         while !self.worker.is_complete() && !self.inputs.iter().all(Input::is_done) {
             self.report_progress().await?;
+            if is_bounded && spill_permit.is_none() {
+                spill_permit = cx.account.spill_permit().await;
+            }
             let has_read = self.read_round().await?;
             cx.out.send_notices(self.cursors.poll()).await?;
             if !has_read {
