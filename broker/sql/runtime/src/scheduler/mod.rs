@@ -79,16 +79,6 @@ impl Scheduler {
         self.spawn(account, priority, work).await.unwrap_or(Err(Interrupted::Stopping))
     }
 
-    /// Like [`Scheduler::run`], for a thread without an async runtime.
-    pub fn run_blocking<R: Send + 'static>(
-        self: &Arc<Self>,
-        account: &Arc<Account>,
-        priority: Priority,
-        work: impl FnOnce() -> R + Send + 'static,
-    ) -> Result<R, Interrupted> {
-        self.spawn(account, priority, work).blocking_recv().unwrap_or(Err(Interrupted::Stopping))
-    }
-
     fn spawn<R: Send + 'static>(
         self: &Arc<Self>,
         account: &Arc<Account>,

@@ -100,7 +100,7 @@ impl ActiveTask<'_> {
     }
 
     /// Freezes the state, to be written once all earlier emissions are acknowledged. Returns `deferred`.
-    pub(super) async fn start_snapshot(&mut self, deferred: Vec<Emission>) -> Result<Vec<Emission>, TaskExit> {
+    async fn start_snapshot(&mut self, deferred: Vec<Emission>) -> Result<Vec<Emission>, TaskExit> {
         // A graph streams its snapshot, so the stage need not wait for that memory.
         let bytes = self.account.bytes().min(self.task.worker.account.pool().request_bytes_max());
         let (built_bytes, streamed_bytes) =
