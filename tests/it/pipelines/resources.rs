@@ -57,7 +57,7 @@ async fn a_huge_value_stops_its_statement_and_never_becomes_a_result() {
         huge.clone(),
         huge.replace("(v,", "('0123456789',"),
         format!("ARRAY_JOIN(SPLIT(REPEAT('a,', 1000), ','), {megabyte})"),
-        format!("REGEXP_REPLACE(REPEAT(v, 100), '.', {megabyte})"),
+        "REGEXP_REPLACE(REPEAT(v, 2000), '.+', REPEAT('$0', 50000))".to_owned(),
         Vec::from_iter((0..pick(20, 500)).map(|column| format!("{megabyte} AS c{column}"))).join(","),
     ];
     for expression in expressions {
