@@ -40,7 +40,7 @@ async fn run_until_savepoint(sql: &Sql, statement: String, state: &str) {
     while !running.is_finished()
         && Fixture::rows_of(&mut observer, "SHOW SAVEPOINTS;").await.iter().all(|it| it[3] != state)
     {
-        tokio::time::sleep(Duration::from_millis(2)).await;
+        tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
@@ -208,10 +208,14 @@ async fn a_new_column_disturbs_no_insert_no_reader_and_no_field_number() {
         "CREATE TABLE sizes AS SELECT n, COUNT(*) AS c FROM counts GROUP BY n; INSERT INTO events VALUES ('a', 1, 1);",
     ];
     fixture.execute(&create.concat()).await;
+    let error =
+        fixture.sql.execute("ALTER STREAM events ADD w INT;").await.expect_err("unreadable results").to_string();
+    assert!(error.contains("topic csv identifies fields by position"), "{error}");
+    fixture.execute("DROP STREAM csv;").await;
     let change =
         "ALTER STREAM copies ADD w INT; ALTER STREAM copies ADD x INT; ALTER STREAM events ADD (w INT, x INT);";
     let answer = fixture.execute(change).await.concat();
-    assert!(answer.contains("keeps writing its old columns") && answer.contains("topic csv identifies"), "{answer}");
+    assert!(answer.contains("keeps writing its old columns"), "{answer}");
     let renamed = counts("").replace("AS n", "AS other");
     fixture.sql.execute(&renamed).await.expect_err("sizes reads n");
     fixture.execute(&format!("{} INSERT INTO events VALUES ('a', 2, 2, 7, 0);", counts("MAX(w) AS m,"))).await;

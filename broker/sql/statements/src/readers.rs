@@ -109,7 +109,11 @@ async fn followers(
     let (mut graphs, mut notices) =
         (Vec::new(), Vec::from_iter(old_definition.zip(new_definition).and_then(format_warning)));
     for (reader, recompiled) in affected(&before, &after, old) {
-        notices.extend(reader.definition().zip(recompiled.definition()).and_then(format_warning));
+        let definitions = reader.definition().zip(recompiled.definition());
+        if let Some(reason) = definitions.and_then(format_mismatch).filter(|_| old.topics.is_none()) {
+            return Err(would_change(reader, name).with_hint(&format!("It cannot follow, because {reason}.")));
+        }
+        notices.extend(definitions.and_then(format_warning));
         match (&reader.plan, recompiled.recompiled_plan()) {
             _ if old.topics.is_none() && !gains_columns => return Err(would_change(reader, name)),
             // The graph of an `INSERT INTO` runs without its text. Its source and its target can
@@ -148,8 +152,13 @@ fn is_positional(format: Format) -> bool {
     format != Format::Json && !format.is_framed()
 }
 
-/// A warning if the records that were written for the old columns do not match the new ones.
-pub(super) fn format_warning((old, new): (&Definition, &Definition)) -> Option<String> {
+pub(super) fn format_warning(definitions: (&Definition, &Definition)) -> Option<String> {
+    format_mismatch(definitions)
+        .map(|reason| format!("Warning: {reason}. A stream with the old columns can read them."))
+}
+
+/// Why the records that were written for the old columns do not match the new ones.
+pub(super) fn format_mismatch((old, new): (&Definition, &Definition)) -> Option<String> {
     let [before, after] = [old, new].map(|definition| {
         let fields =
             definition.columns.iter().filter(|it| matches!(it.origin, ColumnOrigin::Value(_)) && it.computed.is_none());
@@ -159,9 +168,8 @@ pub(super) fn format_warning((old, new): (&Definition, &Definition)) -> Option<S
     let still_matches = before == after || (is_protobuf && after.starts_with(&before));
     (is_positional(new.value_format) && new.view.is_none() && old.topic == new.topic && !still_matches).then(|| {
         format!(
-            "Warning: the format of topic {} identifies fields by position, so records with the old columns of {} can be \
-             rejected or misread. To read them, declare a stream with those columns.",
-            new.topic, new.name
+            "topic {} identifies fields by position, so its earlier records would be rejected or misread",
+            new.topic
         )
     })
 }

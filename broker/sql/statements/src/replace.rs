@@ -10,7 +10,7 @@ use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 
 use super::create::CreateAs;
 use super::define::kind_name;
-use super::readers::Readers;
+use super::readers::{Readers, format_mismatch};
 use super::stored::StoredStatement;
 use super::{Event, EventSender, Failure, ScriptError, boxed, migration};
 
@@ -92,6 +92,11 @@ pub(super) fn check_replaceable<'a>(
     new: &CreateAs,
 ) -> Result<(Continuation, Option<&'a CatalogEntry>), Failure> {
     let continuation = check_compatible(old, &new.plan)?;
+    if matches!(&continuation, Continuation::Migration(additions) if !additions.is_empty())
+        && let Some(reason) = old.definition().and_then(|old| format_mismatch((old, &new.definition)))
+    {
+        return Err(conflict(reason));
+    }
     let Some(upstream_join) = &new.upstream_join else { return Ok((continuation, None)) };
     let join_entry = catalog.pipelines().find(|entry| entry.statement.name == upstream_join.output().name);
     let join_entry = join_entry.ok_or_else(|| conflict("the existing pipeline has no join"))?;
