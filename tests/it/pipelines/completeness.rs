@@ -199,7 +199,7 @@ async fn a_later_reader_takes_the_watermarks_that_its_writer_has_recorded() {
     if skip_unless_leat("a_later_reader_takes_the_watermarks_that_its_writer_has_recorded") {
         return;
     }
-    let mut broker = KillableBroker::start(&["leat.pipeline.base.bytes=16777216"]).await;
+    let mut broker = KillableBroker::start(&["leat.pipeline.base.bytes=16777216", "leat.pipeline.cpu.share=1"]).await;
     let script = format!("{EVENTS}, idle='never'); CREATE STREAM copy AS SELECT * FROM events;");
     broker.sql.execute(&script).await.expect("a writer");
     let large = |second: i64| json!({ "k": "a", "t": second * 1000, "padding": ".".repeat(100_000) });

@@ -2,7 +2,7 @@
 //! rollbacks that have happened, and no later one.
 
 use leat_metadata::record::PipelinePaused;
-use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Kind};
+use leat_metadata::{INTEGRITY_LEVEL, Kind};
 use leat_node::server::Server;
 use leat_pipeline::operator::Control;
 use leat_sql_runtime::{Catalog, punctuate};
