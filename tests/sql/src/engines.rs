@@ -92,7 +92,7 @@ fn statement(random: &mut Schedule, rules: u32) -> (&'static str, String) {
         }
         6 => {
             let filter = pick(random, &["", "WHERE n > 2"]);
-            let calls = pick(random, &["COUNT(*) AS c", "SUM(n) AS c, MAX(n) AS top"]);
+            let calls = pick(random, &["COUNT(*) AS c", "SUM(n) AS c, AVG(n) AS mean"]);
             ("CREATE TABLE o AS", format!("SELECT k, {calls} FROM u {filter} GROUP BY k {having} EMIT CHANGES"))
         }
         7 => {
