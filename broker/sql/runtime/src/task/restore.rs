@@ -40,8 +40,11 @@ impl Task {
         }
         let (operator, deferred) =
             self.restore_step(move || restore.finish()).await?.ok_or(TaskExit::LeadershipLost)?;
-        let mut active = self.activate(self.with_spill_store((operator, Vec::new())), Pace::Behind);
+        // The readers of a migrated pipeline are waiting for its results.
+        let pace = if savepoint.coordinator.is_some() { Pace::Recovering } else { Pace::Behind };
+        let mut active = self.activate(self.with_spill_store((operator, Vec::new())), pace);
         active.save_snapshot(deferred).await?;
+        active.pace = pace;
         Ok(Some(active))
     }
 

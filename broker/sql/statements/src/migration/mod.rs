@@ -17,7 +17,7 @@ use leat_pipeline::graph::plan::NodeKind;
 use leat_pipeline::plan::PhysicalPlan;
 use leat_planner::compile::Action;
 use leat_sql_catalog::{AuthContext, Denial, authorize_statement};
-use leat_sql_runtime::{CatalogEntry, Pipelines};
+use leat_sql_runtime::{CatalogEntry, PipelineState, Pipelines};
 
 pub(super) use self::rescale::added_partitions;
 use super::pipeline_topics::{self, TopicOptions};
@@ -99,7 +99,13 @@ async fn replace(
         let record = StatementStored { replaces: true, added_partitions, ..record };
         pipeline_topics::create_and_store(server, caller, vec![(record, plan)], options).await
     });
-    let replaced = replaced.await;
+    let mut replaced = replaced.await;
+    // A cause such as a full disk may end with the savepoint.
+    if replaced.is_err()
+        && let PipelineState::Stopped(cause) = PipelineState::collect(pipelines, old).await
+    {
+        replaced = replaced.map_err(|failure| Failure::new(failure.kind(), format!("it has stopped: {cause}")));
+    }
     let mut is_finished = boxed(finish(pipelines, caller, &savepoint_name)).await;
     replaced.map_err(|reason| Failure::new(reason.kind(), format!("cannot migrate {name}: {reason}")))?;
     if is_finished == Ok(false) {

@@ -76,7 +76,11 @@ fn check_rescalable(pipelines: &Pipelines, topic: &Topic, old: &CatalogEntry, ne
         plan.sources().any(|source| source.topic == *topic.name && !is_safe(source))
     };
     match pipelines.catalog(&pipelines.server.image()).pipelines().find(|it| it.plan.iter().any(counts_moved_rows)) {
-        Some(reader) => Err(format!("{} would misread the rows that move, so drop it first", reader.statement.name)),
+        Some(reader) => Err(format!(
+            "{} would misread the rows that move, because it reads them as a stream or is planned as before feature \
+             level 5: drop it, and create it again afterwards",
+            reader.statement.name
+        )),
         None => Ok(()),
     }
 }
