@@ -339,7 +339,7 @@ async fn execute_statements(
             flush_rows: server.config().leat_pipeline_flush_rows,
             owner: owner.as_ref(),
         };
-        let upstream = Upstream::of(pipelines, &catalog, &action, script.until_end);
+        let upstream = Upstream::of(pipelines, &catalog, &action, stored.settings, script.until_end);
         let execution = boxed(execute(pipelines, &authorizer, &catalog, &stored, action, script.until_end, out));
         boxed(upstream.report_with(execution, out)).await?;
         out.send_notices(boxed(schemas::publish(server, out.caller(), &needs)).await).await?;

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use leat_config::Overrides;
 use leat_metadata::Image;
 use leat_metadata::record::TopicRole;
 use leat_pipeline::graph::plan::NodeKind;
 use leat_pipeline::operator::Stage;
-use leat_planner::compile::Action;
+use leat_planner::compile::{Action, Session};
 use leat_protocol::Uuid;
 use leat_sql_catalog::{Lineage, query_topics};
 use leat_sql_runtime::{Catalog, CatalogEntry, PipelineState, Pipelines, Reports, StageReport};
@@ -33,12 +34,20 @@ pub(super) struct Upstream<'a> {
     topics: Vec<Uuid>,
     is_lookup: bool,
     is_continuous: bool,
+    /// The query waits for its pipelines, and reports a paused one itself.
+    waits: bool,
     /// The notices of the last report, which are not repeated.
     notices: Vec<String>,
 }
 
 impl<'a> Upstream<'a> {
-    pub(super) fn of(pipelines: &'a Pipelines, visible: &'a Catalog, action: &Action, until_end: bool) -> Self {
+    pub(super) fn of(
+        pipelines: &'a Pipelines,
+        visible: &'a Catalog,
+        action: &Action,
+        settings: &Overrides,
+        until_end: bool,
+    ) -> Self {
         let image = pipelines.server.image();
         let topics = query_topics(action).into_iter().filter_map(|name| Some(image.topic(name)?.id)).collect();
         let is_lookup = matches!(action, Action::Pull(pull) if !pull.key.is_empty());
@@ -47,7 +56,10 @@ impl<'a> Upstream<'a> {
             Action::Print(_) => !until_end,
             _ => false,
         };
-        Upstream { pipelines, visible, topics, is_lookup, is_continuous, notices: Vec::new() }
+        let waits = !is_continuous
+            && !matches!(action, Action::AssertRow(_) | Action::Print(_))
+            && Session::from_settings(settings.clone()).wait_ms() > 0;
+        Upstream { pipelines, visible, topics, waits, is_lookup, is_continuous, notices: Vec::new() }
     }
 
     /// Runs the statement. Reports at its end and, if it is continuous, before and while it runs.
@@ -97,7 +109,8 @@ impl<'a> Upstream<'a> {
         let Some(topics) = &entry.statement.topics else { return notices };
         let reports = self.reports_of(number).await;
         let state = PipelineState::of(&self.pipelines.server, entry, &reports);
-        if state != PipelineState::Running {
+        let is_reported = self.waits && state == PipelineState::Paused(None);
+        if state != PipelineState::Running && !is_reported {
             notices.push(format!("Results may be missing: pipeline {name} {}.", state.predicate()));
         }
         let see = |topic: Option<Uuid>| {
