@@ -1,6 +1,7 @@
 //! A pipeline that is migrated halfway has the results of one that runs without a change.
 
 use std::collections::BTreeMap;
+use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
 use leat_pipeline::operator::{
@@ -182,7 +183,7 @@ fn contents(records: &[Emission], is_table: bool, with_partitions: bool) -> Vec<
 }
 
 /// Checks each statement of a section. `plan` returns the reference, and the pipelines to go through.
-fn check(section: usize, plan: fn(&str) -> (Arc<Pipeline>, Vec<Arc<Pipeline>>)) {
+fn check(section: usize, plan: impl Fn(&str) -> (Arc<Pipeline>, Vec<Arc<Pipeline>>) + RefUnwindSafe) {
     let compare = |statement: &str| {
         let (reference, pipelines) = plan(statement);
         let (is_table, is_linear) = (reference.plan.output().is_table, reference.plan.linear().is_some());
