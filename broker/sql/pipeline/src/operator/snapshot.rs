@@ -99,7 +99,11 @@ impl Operator {
         self.aligned_copy = None;
         match &mut self.stage {
             StageState::Source(stage) => stage.save(&mut state)?,
-            StageState::Merge(stage) => stage.save(&mut state)?,
+            StageState::Merge(stage) => {
+                // Growing by doubling would hold the state twice.
+                state.reserve(stage.bytes() + stage.spilled_bytes());
+                stage.save(&mut state)?;
+            }
             StageState::Graph(stage) => return StateWriter::streamed(state, stage.save()?),
         }
         Ok(StateWriter::whole(state))
