@@ -192,6 +192,10 @@ impl Cluster {
         self.process(node).peak_resident_bytes()
     }
 
+    pub(crate) fn peak_anonymous_bytes(&self, node: usize) -> u64 {
+        self.process(node).peak_anonymous_bytes()
+    }
+
     /// Whether a broker was started, and not stopped since.
     pub(crate) fn is_running(&self, node: usize) -> bool {
         self.brokers[node - 1].is_some()

@@ -168,6 +168,11 @@ impl Process {
         self.status_bytes("VmHWM:")
     }
 
+    /// The peak without the pages of mapped files, such as the binary, as they are now.
+    pub(crate) fn peak_anonymous_bytes(&self) -> u64 {
+        self.peak_resident_bytes().saturating_sub(self.status_bytes("RssFile:"))
+    }
+
     fn status_bytes(&self, field_name: &str) -> u64 {
         let status = fs::read_to_string(format!("/proc/{}/status", self.child.id())).expect("its status");
         let line = status.lines().find(|line| line.starts_with(field_name)).expect("a line of this name");

@@ -30,9 +30,9 @@ fn insert(keys: impl Iterator<Item = usize>) -> String {
     format!("INSERT INTO s VALUES {};", keys.map(|k| format!("({k}, '{k:010}')")).collect::<Vec<_>>().join(","))
 }
 
-/// The peak includes the pages of the binary, which a container could reclaim.
+/// Only anonymous memory counts, because a container reclaims the pages of files.
 fn assert_within_memory(cluster: &Cluster) {
-    let bytes = cluster.peak_resident_bytes(1);
+    let bytes = cluster.peak_anonymous_bytes(1);
     assert!(bytes < MEMORY_BYTES, "{} MiB", bytes >> 20);
 }
 
