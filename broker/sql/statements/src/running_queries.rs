@@ -32,11 +32,10 @@ pub(super) async fn run(
         host: client.host.to_string(),
         statement: stored.text.to_owned(),
         topics: topics.clone(),
-        is_continuous,
         ..QueryReport::default()
     };
     let (registration, session) =
-        (Registration::new(pipelines, report)?, Session::from_settings(stored.settings.clone()));
+        (Registration::new(pipelines, report), Session::from_settings(stored.settings.clone()));
     let cx = Context { pipelines, account: &registration.account, out };
     let query = async {
         if !is_continuous {

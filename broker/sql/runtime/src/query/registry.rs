@@ -16,10 +16,6 @@ use super::{Operation, Request, is_supported, send};
 use crate::account::Account;
 use crate::{Error, Pipelines};
 
-/// The most queries without an end on one broker. The HTTP server admits more scripts than these,
-/// so that dashboards cannot keep out other statements.
-const CONTINUOUS_QUERIES_MAX: usize = 200;
-
 /// A listed statement is cut after this many characters.
 const STATEMENT_CHARS_MAX: usize = 4_096;
 
@@ -58,8 +54,6 @@ pub struct QueryReport {
     pub statement: String,
     #[prost(string, repeated, tag = "5")]
     pub topics: Vec<String>,
-    #[prost(bool, tag = "6")]
-    pub is_continuous: bool,
     #[prost(uint64, tag = "7")]
     pub elapsed_ms: u64,
     #[prost(uint64, tag = "8")]
@@ -141,23 +135,14 @@ impl<'a> Registration<'a> {
     pub const TERMINATED: &'static str = "TERMINATE has ended it";
 
     /// Gives a query its id and account.
-    pub fn new(pipelines: &'a Pipelines, mut report: QueryReport) -> Result<Registration<'a>, ApiError> {
+    pub fn new(pipelines: &'a Pipelines, mut report: QueryReport) -> Registration<'a> {
         let (registry, account) = (&pipelines.queries.registry, pipelines.memory.query());
         let (mut running, mut last_number) = (registry.running.lock(), registry.last_number.lock());
-        if report.is_continuous
-            && running.values().filter(|it| it.report.is_continuous).count() >= CONTINUOUS_QUERIES_MAX
-        {
-            let message = format!(
-                "this broker runs its maximum of {CONTINUOUS_QUERIES_MAX} continuous queries: use another broker, or \
-                 TERMINATE one that SHOW QUERIES lists"
-            );
-            return Err(ApiError::new(ErrorCode::THROTTLING_QUOTA_EXCEEDED, message));
-        }
         let number = now_ms().unsigned_abs().max(*last_number + 1);
         (*last_number, report.id) = (number, QueryId { node: pipelines.server.node_id, number }.to_string());
         report.statement = report.statement.chars().take(STATEMENT_CHARS_MAX).collect();
         running.insert(number, RunningQuery { report, started: Instant::now(), account: account.clone() });
-        Ok(Registration { registry, number, account })
+        Registration { registry, number, account }
     }
 }
 
