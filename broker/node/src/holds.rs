@@ -3,16 +3,12 @@
 
 use std::fmt::Debug;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use futures_util::future::{self, BoxFuture};
 use leat_disk::Pool;
 use leat_metadata::Image;
 
 use crate::partition::Partition;
-use crate::server::Server;
-
-const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What would remove records that are held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,13 +31,7 @@ pub trait RetentionHold: Debug + Send + Sync {
 
     /// Requests that the records before `offset` be released. Returns whether a reader is about to
     /// release some.
-    fn release<'a>(
-        &'a self,
-        _server: &'a Server,
-        _partition: &'a Arc<Partition>,
-        _offset: i64,
-        _removal: Removal,
-    ) -> BoxFuture<'a, bool> {
+    fn release<'a>(&'a self, _partition: &'a Arc<Partition>, _offset: i64, _removal: Removal) -> BoxFuture<'a, bool> {
         Box::pin(future::ready(false))
     }
 
@@ -54,32 +44,5 @@ pub trait RetentionHold: Debug + Send + Sync {
     /// Whether the reader needs the partition's local segments, even those that are uploaded.
     fn needs_local_segments(&self, _partition: &Partition) -> bool {
         false
-    }
-}
-
-impl Server {
-    /// Has the readers of a partition release the records before `offset`, and waits for them until
-    /// `deadline` at most. Returns [`Server::first_held_offset`].
-    pub async fn release_records(
-        &self,
-        partition: &Arc<Partition>,
-        offset: i64,
-        removal: Removal,
-        deadline: Instant,
-    ) -> Option<i64> {
-        let holds = self.retention_holds.lock().clone();
-        loop {
-            let (held_offset, mut is_pending) = (self.first_held_offset(partition).await?, false);
-            for hold in &holds {
-                is_pending |= hold.release(self, partition, offset, removal).await;
-            }
-            if held_offset >= offset {
-                return Some(held_offset);
-            }
-            if !is_pending || Instant::now() >= deadline {
-                return self.first_held_offset(partition).await;
-            }
-            tokio::time::sleep(RELEASE_POLL_INTERVAL).await;
-        }
     }
 }

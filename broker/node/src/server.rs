@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use leat_cluster_api::BalancerStatus;
@@ -18,7 +19,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::audit::Audit;
 use crate::gateway::Gateway;
-use crate::holds::RetentionHold;
+use crate::holds::{Removal, RetentionHold};
 use crate::listeners::ClientListener;
 use crate::metrics::Metrics;
 use crate::partition::{NO_LEADER, Partition, Registry, State};
@@ -418,6 +419,32 @@ impl Server {
         self.first_held_offset(partition).await?;
         let image = self.image();
         Some(self.retention_holds.lock().iter().flat_map(|hold| hold.replay_offsets(&image, partition)).collect())
+    }
+
+    /// Has the readers of a partition release the records before `offset`, and waits for them until
+    /// `deadline` at most. Returns [`Server::first_held_offset`].
+    pub async fn release_records(
+        &self,
+        partition: &Arc<Partition>,
+        offset: i64,
+        removal: Removal,
+        deadline: Instant,
+    ) -> Option<i64> {
+        const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+        let holds = self.retention_holds.lock().clone();
+        loop {
+            let (held_offset, mut is_pending) = (self.first_held_offset(partition).await?, false);
+            for hold in &holds {
+                is_pending |= hold.release(partition, offset, removal).await;
+            }
+            if held_offset >= offset {
+                return Some(held_offset);
+            }
+            if !is_pending || Instant::now() >= deadline {
+                return self.first_held_offset(partition).await;
+            }
+            tokio::time::sleep(RELEASE_POLL_INTERVAL).await;
+        }
     }
 
     /// The lowest offset of the partition that any retention hold needs; `i64::MAX` if there is

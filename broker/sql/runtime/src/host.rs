@@ -59,7 +59,7 @@ const REBALANCE_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Pipelines {
     pub fn new(server: Arc<Server>) -> Arc<Pipelines> {
-        let holds = Arc::new(RetentionHolds::default());
+        let holds = Arc::new(RetentionHolds::new(&server));
         server.add_hold(holds.clone());
         let files = RunDirectory::new(server.clone());
         let config = server.config();

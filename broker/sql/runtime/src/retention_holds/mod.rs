@@ -7,7 +7,7 @@
 mod release;
 
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use leat_metadata::{Image, Savepoint};
@@ -32,6 +32,8 @@ const REMOTE_SCAN_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct RetentionHolds {
+    /// Weak, because the server owns its holds.
+    server: Weak<Server>,
     /// The results of earlier scans, so that the next scan reads only newer entries.
     scanned: Mutex<HashMap<GroupId, Vec<StageHold>>>,
     /// The partitions with a scan that waits for the object store.
@@ -80,14 +82,11 @@ impl RetentionHold for RetentionHolds {
         Box::pin(first_held_offset(self, image, pool, partition))
     }
 
-    fn release<'a>(
-        &'a self,
-        server: &'a Server,
-        partition: &'a Arc<Partition>,
-        offset: i64,
-        removal: Removal,
-    ) -> BoxFuture<'a, bool> {
-        Box::pin(Release { holds: self, server, partition, offset, removal }.run())
+    fn release<'a>(&'a self, partition: &'a Arc<Partition>, offset: i64, removal: Removal) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let Some(server) = self.server.upgrade() else { return false };
+            Release { holds: self, server: &server, partition, offset, removal }.run().await
+        })
     }
 
     fn replay_offsets(&self, image: &Image, partition: &Partition) -> Vec<i64> {
@@ -170,6 +169,10 @@ fn savepoint_holds(image: &Image, group: GroupId) -> Vec<(Arc<Savepoint>, i64)> 
 }
 
 impl RetentionHolds {
+    pub(crate) fn new(server: &Arc<Server>) -> RetentionHolds {
+        RetentionHolds { server: Arc::downgrade(server), ..RetentionHolds::default() }
+    }
+
     /// The results of the last scan.
     fn stage_holds(&self, partition: &Partition) -> Vec<StageHold> {
         self.scanned.lock().get(&partition.group).cloned().unwrap_or_default()
