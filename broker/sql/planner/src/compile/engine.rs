@@ -7,10 +7,16 @@ use leat_values::expr::Expr;
 use super::fields::selected;
 use super::grouped::has_too_many_windows;
 use super::{Action, GraphQuery};
-use crate::optimize::{lower, lower_query};
+use crate::optimize::{encode, lower, lower_query};
 
 const LINEAR_NOTICE: &str = "To write what its rules version always has, this pipeline runs on the linear engine, and \
     stops if its state does not fit in memory. Rules version 3 has no such limit.";
+
+const TOO_LARGE_NOTICE: &str = "The expressions are too long or too deeply nested for a stored graph, so this \
+    pipeline runs on the linear engine, and stops if its state does not fit in memory.";
+
+/// The metadata's limit for a stored plan. Like [`has_equivalent_graph`], it must never accept more.
+const LOWERED_BYTES_MAX: usize = 1 << 20;
 
 /// The most windows per row in a query, whose updates for one row must fit in memory. Only rules
 /// versions 1 and 2 accept so many.
@@ -22,7 +28,8 @@ pub(super) fn prefer_graph(action: &mut Action, notices: &mut Vec<String>) {
         Action::Create { plan, .. } | Action::Insert { plan, .. } => {
             let Some(linear) = plan.linear() else { return };
             match has_equivalent_graph(linear).then(|| lower(linear)) {
-                Some(graph) => *plan = graph.into(),
+                Some(graph) if encode(&graph).is_ok_and(|it| it.len() <= LOWERED_BYTES_MAX) => *plan = graph.into(),
+                Some(_) => notices.push(TOO_LARGE_NOTICE.to_owned()),
                 None => notices.push(LINEAR_NOTICE.to_owned()),
             }
         }
