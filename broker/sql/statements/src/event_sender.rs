@@ -32,18 +32,26 @@ pub(super) struct EventSender {
     pub(super) meter: Meter,
     /// False if the broker itself reads the events, so that no bytes are consumed.
     is_remote: bool,
+    /// False for a client that would fail on a notice about a pipeline's state or counts.
+    pub(super) accepts_status_notices: bool,
     /// The rows that were sent since the channel was last known to be empty.
     buffered_bytes: Cell<usize>,
 }
 
 impl EventSender {
     pub(super) fn new(events: mpsc::Sender<Event>, meter: Meter) -> EventSender {
-        EventSender { events, meter, is_remote: true, buffered_bytes: Cell::new(0) }
+        EventSender { events, meter, is_remote: true, accepts_status_notices: true, buffered_bytes: Cell::new(0) }
     }
 
     /// A channel for a query that the same client causes, but whose rows stay in the broker.
     pub(super) fn redirect(&self, events: mpsc::Sender<Event>) -> EventSender {
-        EventSender { events, meter: self.meter.clone(), is_remote: false, buffered_bytes: Cell::new(0) }
+        EventSender {
+            events,
+            meter: self.meter.clone(),
+            is_remote: false,
+            accepts_status_notices: self.accepts_status_notices,
+            buffered_bytes: Cell::new(0),
+        }
     }
 
     pub(super) fn caller(&self) -> &Caller {

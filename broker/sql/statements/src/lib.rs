@@ -197,7 +197,8 @@ impl<T: Into<Failure>> From<T> for ScriptError {
 /// Executes a client's script. Stops at the first error, when the client disconnects, or when its
 /// session expires. A statement that makes changes is never interrupted.
 pub async fn run(pipelines: Arc<Pipelines>, session: Session, script: Script, events: mpsc::Sender<Event>) {
-    let out = EventSender::new(events, Meter::new(pipelines.server.clone(), session.caller().clone()));
+    let mut out = EventSender::new(events, Meter::new(pipelines.server.clone(), session.caller().clone()));
+    out.accepts_status_notices = !upstream::is_windowed_table_request(&pipelines.server.image(), &script.text);
     match out.meter.measure(execute_statements(&pipelines, &session, script, &out)).await {
         Ok(()) | Err(ScriptError::Disconnected) => {}
         Err(ScriptError::Failed(failure)) => {

@@ -276,7 +276,7 @@ pub(super) async fn task_reports(
     entry: &CatalogEntry,
     out: &EventSender,
 ) -> Result<Vec<TaskReport>, ScriptError> {
-    if entry.statement.paused {
+    if entry.statement.paused && out.accepts_status_notices {
         let notice = "After a restart or a leader change, a paused pipeline shows the counts of its last snapshot.";
         out.send(Event::Notice(notice.to_owned())).await?;
     }

@@ -27,6 +27,15 @@ pub(super) const HISTORY_HINT: &str =
 /// For a client that may read the results, but not see the pipeline.
 const HIDDEN_NOTICE: &str = "A pipeline upstream has late or rejected rows, or does not run: ask its owner.";
 
+/// Whether a script comes from a `WindowedTable` of leat-client, which takes any notice for a timeout
+/// and has `record_counts` instead. Released versions can be recognized only by their text.
+pub(super) fn is_windowed_table_request(image: &Image, script: &str) -> bool {
+    let Some((_, query)) = script.strip_prefix("SET 'wait' = '").and_then(|rest| rest.split_once(" ms'; ")) else {
+        return false;
+    };
+    query.split('`').nth(1).is_some_and(|table| image.statement(&format!("{table}-source")).is_some())
+}
+
 pub(super) struct Upstream<'a> {
     pipelines: &'a Pipelines,
     /// The client's view of the catalog.
@@ -68,7 +77,7 @@ impl<'a> Upstream<'a> {
         statement: impl Future<Output = Result<(), ScriptError>>,
         out: &EventSender,
     ) -> Result<(), ScriptError> {
-        if self.topics.is_empty() {
+        if self.topics.is_empty() || !out.accepts_status_notices {
             return statement.await;
         }
         let is_continuous = self.is_continuous;
