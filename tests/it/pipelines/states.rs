@@ -132,8 +132,13 @@ async fn late_and_rejected_rows_are_mentioned_wherever_results_are_read() {
         let notice = async { while !is_expected(events.next().await.expect("an event").expect("no end")) {} };
         tokio::time::timeout(Duration::from_secs(60), notice).await.expect(text);
     }
-    let pipeline = Api::at(fixture.broker.http_addresses()[0]).get("/v1/pipelines/counts").expect("a pipeline");
-    assert!(["memory_bytes", "disk_bytes"].iter().all(|it| pipeline[*it].as_u64() > Some(0)), "{pipeline}");
+    // The internal topic is empty until `leat.pipeline.flush.ms` has passed.
+    wait_until_async("the pipeline reports its usage", async || {
+        let pipeline = Api::at(fixture.broker.http_addresses()[0]).get("/v1/pipelines/counts").expect("a pipeline");
+        let is_reported = ["memory_bytes", "disk_bytes"].iter().all(|it| pipeline[*it].as_u64() > Some(0));
+        is_reported.then_some(()).ok_or(pipeline.to_string())
+    })
+    .await;
     // The session continues only if dropping its query after a notice has cancelled that.
     let notices = fixture.sql.execute("TERMINATE ALL; SELECT * FROM counts;").await.expect("a table").concat();
     assert!(notices.contains("had late rows: see topic counts-late"), "{notices}");
