@@ -26,6 +26,9 @@ pub const NO_SEQUENCE: i32 = -1;
 /// producers start at 0, a batch that was ever appended counts as a duplicate however old it is,
 /// and they never expire.
 pub const PIPELINE_IDS: i64 = 1 << 62;
+/// The bits of a pipeline's producer id that identify its task. With all of them set, the producer is
+/// the migration that precedes the pipeline.
+pub const PIPELINE_TASK_MASK: i64 = (1 << 27) - 1;
 /// The timestamp of a record that has none.
 pub const NO_TIMESTAMP: i64 = -1;
 

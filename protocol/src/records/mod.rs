@@ -45,8 +45,8 @@ pub use builder::Builder;
 pub use codec::Compression;
 pub use error::BatchError;
 pub use header::{
-    BatchHeader, HEADER_LEN, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP, PIPELINE_IDS, TimestampType,
-    next_sequence,
+    BatchHeader, HEADER_LEN, NO_PRODUCER_EPOCH, NO_PRODUCER_ID, NO_SEQUENCE, NO_TIMESTAMP, PIPELINE_IDS,
+    PIPELINE_TASK_MASK, TimestampType, next_sequence,
 };
 pub use iter::{Header, Record, RecordIter, RecordRef, RecordRefs, records};
 pub use marker::{Marker, MarkerCheck};

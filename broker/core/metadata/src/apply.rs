@@ -479,6 +479,7 @@ impl Image {
                 {
                     return Err(RecordError::UnknownTopic(deleted));
                 }
+                self.check_no_rows_move(&statement)?;
                 if statement.savepoint != 0 {
                     self.hand_over(record, &mut statement)?;
                     self.add_pending_restores(&statement)?;

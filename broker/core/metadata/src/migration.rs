@@ -21,6 +21,19 @@ impl Image {
         self.savepoints().find(|savepoint| savepoint.coordinator.is_some() && savepoint.pipeline.number == pipeline)
     }
 
+    /// Rejects a new writer of a topic whose rows are moving, because its results would fence the move.
+    pub(super) fn check_no_rows_move(&self, new: &Statement) -> Result<(), RecordError> {
+        let output = |statement: &Statement| statement.topics.as_ref().map(|topics| topics.output);
+        let moves_rows = |statement: &Statement| {
+            let savepoint = self.savepoint_by_number(statement.savepoint);
+            savepoint.is_some_and(|it| it.pending_restores.contains(&(statement.number, OUTPUT_RESTORE)))
+        };
+        if self.statements().any(|other| output(other) == output(new) && moves_rows(other)) {
+            return Err(RecordError::Invalid("the output is being migrated: try again afterwards"));
+        }
+        Ok(())
+    }
+
     /// Lets a new statement take the place of the pipeline that has stopped at its savepoint, if any.
     pub(super) fn hand_over(&mut self, record: &StatementStored, successor: &mut Statement) -> Result<(), RecordError> {
         let Some(savepoint) = self.savepoint_by_number(record.savepoint).filter(|it| it.coordinator.is_some()) else {

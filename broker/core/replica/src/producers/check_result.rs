@@ -29,6 +29,8 @@ pub enum Rejection {
     NegativeSequence { sequence: i32 },
     /// The producer has been replaced by one with a newer epoch.
     StaleEpoch { epoch: i16, current: i16 },
+    /// The rows that a migration moves would overwrite newer results.
+    FencedMigration,
     /// A newer epoch does not start at sequence 0.
     EpochNotFromZero { epoch: i16, sequence: i32 },
     /// The first batch of a transactional producer in this partition has not been appended.
@@ -52,7 +54,9 @@ impl Rejection {
     pub fn error_code(self) -> ErrorCode {
         match self {
             Self::NegativeSequence { .. } => ErrorCode::INVALID_RECORD,
-            Self::StaleEpoch { .. } | Self::LateMarker { .. } => ErrorCode::INVALID_PRODUCER_EPOCH,
+            Self::StaleEpoch { .. } | Self::LateMarker { .. } | Self::FencedMigration => {
+                ErrorCode::INVALID_PRODUCER_EPOCH
+            }
             // Clients then abort and bump their epoch. A sequence error would be fatal.
             Self::AbortedDuplicate { .. } => ErrorCode::UNKNOWN_PRODUCER_ID,
             Self::NotTransactional => ErrorCode::INVALID_TXN_STATE,
@@ -73,6 +77,7 @@ impl fmt::Display for Rejection {
             Self::StaleEpoch { epoch, current } => {
                 write!(f, "producer epoch {epoch} is older than {current}, the last one seen here")
             }
+            Self::FencedMigration => write!(f, "the partition has results from after the migration"),
             Self::EpochNotFromZero { epoch, sequence } => {
                 write!(f, "the first batch of producer epoch {epoch} must have base sequence 0, not {sequence}")
             }

@@ -33,7 +33,7 @@ mod transaction_tests;
 
 use std::collections::HashMap;
 
-use leat_protocol::records::{BatchHeader, Marker, MarkerCheck, NO_SEQUENCE, PIPELINE_IDS};
+use leat_protocol::records::{BatchHeader, Marker, MarkerCheck, NO_SEQUENCE, PIPELINE_IDS, PIPELINE_TASK_MASK};
 
 pub use self::check_result::{Rejection, Verdict};
 pub use self::codec::DecodeError;
@@ -107,6 +107,9 @@ impl ProducerState {
         }
         let existing = self.0.as_ref().and_then(|state| state.producers.get(&batch.producer_id));
         if batch.producer_id >= PIPELINE_IDS {
+            if self.is_fenced_migration(batch.producer_id) {
+                return Verdict::Reject(Rejection::FencedMigration);
+            }
             return existing
                 .map_or_else(|| Producer::default().check_emission(batch), |existing| existing.check_emission(batch));
         }
@@ -119,6 +122,13 @@ impl ProducerState {
             }
             verdict => verdict,
         }
+    }
+
+    /// Whether the producer is a migration whose pipeline, or a later one, has written here.
+    fn is_fenced_migration(&self, id: i64) -> bool {
+        let is_later = |other: &i64| *other != id && *other >= (id & !PIPELINE_TASK_MASK);
+        (id & PIPELINE_TASK_MASK) == PIPELINE_TASK_MASK
+            && self.0.as_ref().is_some_and(|state| state.producers.keys().any(is_later))
     }
 
     /// Like [`ProducerState::check`], and rejects an unknown producer's batch with a sequence above

@@ -2,7 +2,7 @@
 //! Leat's own.
 
 use leat_protocol::ErrorCode;
-use leat_protocol::records::BatchHeader;
+use leat_protocol::records::{BatchHeader, PIPELINE_IDS, PIPELINE_TASK_MASK};
 
 use super::{ActiveProducer, BATCHES_RETAINED, PRODUCERS_MAX, ProducerState, Verdict};
 
@@ -293,4 +293,19 @@ fn rejections_state_the_expected_value() {
     assert_eq!(reason(header(100, 1, 5, 1)), "producer epoch 1 is older than 2, the last one seen here");
     assert_eq!(reason(header(100, 3, 5, 1)), "the first batch of producer epoch 3 must have base sequence 0, not 5");
     assert!(reason(header(100, 2, 9, 1)).starts_with("base sequence 9 does not follow 4, "));
+}
+
+#[test]
+fn a_migration_is_fenced_by_the_first_result_of_its_pipeline_or_a_later_one() {
+    let task = |pipeline: i64| PIPELINE_IDS + pipeline * (PIPELINE_TASK_MASK + 1);
+    let migration = task(5) + PIPELINE_TASK_MASK;
+    for later in [task(5), task(6), task(6) + PIPELINE_TASK_MASK] {
+        let mut partition = Partition::default();
+        assert_eq!(partition.produce(header(task(4), 0, 0, 1)), Ok(0));
+        assert_eq!(partition.produce(header(migration, 0, 0, 1)), Ok(1));
+        assert_eq!(partition.produce(header(migration, 0, 1, 1)), Ok(2));
+        partition.append(header(later, 0, 0, 1));
+        assert_eq!(partition.produce(header(migration, 0, 2, 1)), Err(ErrorCode::INVALID_PRODUCER_EPOCH));
+        assert_eq!(partition.produce(header(task(4), 0, 1, 1)), Ok(4));
+    }
 }

@@ -16,7 +16,7 @@ use super::StageState;
 use super::entry::{Advance, Stage};
 use crate::PlanError;
 use leat_metadata::PipelineTopicIds;
-use leat_protocol::records::PIPELINE_IDS;
+use leat_protocol::records::{PIPELINE_IDS, PIPELINE_TASK_MASK};
 
 /// The producer ids of graphs start here. Those of linear plans reach it after 2^39 statements.
 const GRAPH_IDS: i64 = PIPELINE_IDS + (1 << 61);
@@ -164,6 +164,11 @@ impl Role {
             PIPELINE_IDS..GRAPH_IDS => Some((producer_id - PIPELINE_IDS).cast_unsigned() >> 22),
             _ => None,
         }
+    }
+
+    /// The producer id of the migration that moves a table's rows before this pipeline starts.
+    pub fn migration_producer_id(pipeline: u64) -> i64 {
+        GRAPH_IDS + (pipeline.cast_signed() << 27) + PIPELINE_TASK_MASK
     }
 
     /// The producer id, by which a partition detects duplicate records.

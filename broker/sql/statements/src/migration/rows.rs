@@ -5,27 +5,35 @@
 //! the new partition. The final result of a window never changes, and stays.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use leat_metadata::{ErrorKind, OUTPUT_RESTORE};
+use bytes::{Bytes, BytesMut};
+use leat_metadata::{ErrorKind, OUTPUT_RESTORE, Statement};
+use leat_node::append::deliver;
+use leat_node::peers::AppendOutcome;
+use leat_node::server::Server;
 use leat_pipeline::codec::put_value;
 use leat_pipeline::format::schema::Schemas;
 use leat_pipeline::format::{Decoder, RecordInput};
-use leat_pipeline::operator::read_records;
+use leat_pipeline::operator::{Role, read_records};
 use leat_pipeline::stage::{FINAL_HEADER, StageError};
 use leat_planner::compile::Definition;
 use leat_protocol::partitioner;
-use leat_protocol::records::{Builder, Compression, Record};
+use leat_protocol::records::{BatchHeader, Builder, Compression, Record};
 use leat_sql_runtime::scheduler::Priority;
 use leat_sql_runtime::{CatalogEntry, Pipelines, records_from, tables};
 use leat_state::{Group, Store};
 use leat_storage::GroupId;
 
 use super::rescale::{hashed_key_fields, updates_rows};
-use crate::{Failure, placement, topics, values};
+use crate::{Failure, placement, topics};
 
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// For how long, and how often, an append is retried.
+const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Records, by the partition that they are written to.
 type Moves = BTreeMap<i32, Vec<Record>>;
@@ -87,6 +95,7 @@ pub(super) async fn move_all(pipelines: &Pipelines, pipeline: &CatalogEntry) -> 
     let Some(graph) = plan.graph().filter(|graph| updates_rows(graph)) else { return Ok(()) };
     let (server, image, account) = (&pipelines.server, pipelines.server.image(), pipelines.memory.query());
     let topic = topics::require(&image, &plan.output().topic)?;
+    let mut writer = Writer { server, successor: &pipeline.statement, sequences: BTreeMap::new() };
     // New partitions come first, so that they have leaders before anything is written to them.
     for partition in (0..topic.partition_count()).rev() {
         let (group, latest) = (GroupId { topic_id: topic.id, partition }, Store::new(pipelines.backend.clone()));
@@ -111,7 +120,7 @@ pub(super) async fn move_all(pipelines: &Pipelines, pipeline: &CatalogEntry) -> 
                     let read = pipelines.scheduler.run(&account, Priority::Normal, work).await;
                     let moves;
                     (moves, rows) = read.map_err(|reason| Failure::new(ErrorKind::Retriable, reason.to_string()))??;
-                    write(pipelines, pipeline, group, &moves).await?;
+                    writer.write(group, &moves).await?;
                 }
                 offset = next_offset;
             }
@@ -120,28 +129,67 @@ pub(super) async fn move_all(pipelines: &Pipelines, pipeline: &CatalogEntry) -> 
     Ok(())
 }
 
-async fn write(pipelines: &Pipelines, pipeline: &CatalogEntry, from: GroupId, moves: &Moves) -> Result<(), Failure> {
-    if moves.is_empty() {
-        return Ok(());
-    }
-    let (server, statement) = (&pipelines.server, &pipeline.statement);
-    let mut tombstones = Builder::new(Compression::None, None);
-    for (&partition, records) in moves {
-        let mut copies = Builder::new(Compression::None, None);
-        records.iter().for_each(|record| tombstones.push(0, record.key.as_deref(), None, &[]));
-        if records.iter().all(|record| record.value.is_none()) {
-            continue;
+/// Writes with a producer id that a partition rejects once it has a result of the successor. So a
+/// coordinator that another broker has replaced cannot overwrite a newer row.
+struct Writer<'a> {
+    server: &'a Arc<Server>,
+    successor: &'a Statement,
+    /// The next sequence, by partition.
+    sequences: BTreeMap<i32, i32>,
+}
+
+impl Writer<'_> {
+    async fn write(&mut self, from: GroupId, moves: &Moves) -> Result<(), Failure> {
+        if moves.is_empty() {
+            return Ok(());
         }
-        for row in records.iter().filter(|record| record.value.is_some()) {
-            copies.push(row.timestamp, row.key.as_deref(), row.value.as_deref(), &row.headers);
-        }
-        // Once the pipeline runs, a copy would overwrite a newer row.
-        server.sync_image(METADATA_TIMEOUT).await?;
-        let savepoint = server.image().savepoint_by_number(statement.savepoint).cloned();
-        if !savepoint.is_some_and(|it| it.pending_restores.contains(&(statement.number, OUTPUT_RESTORE))) {
+        self.server.sync_image(METADATA_TIMEOUT).await?;
+        let savepoint = self.server.image().savepoint_by_number(self.successor.savepoint).cloned();
+        if !savepoint.is_some_and(|it| it.pending_restores.contains(&(self.successor.number, OUTPUT_RESTORE))) {
             return Err(Failure::new(ErrorKind::Conflict, "another broker has moved the rows"));
         }
-        values::append(server, GroupId { partition, ..from }, copies).await?;
+        for (&partition, records) in moves {
+            let copies = |batch: &mut Builder| {
+                for row in records.iter().filter(|record| record.value.is_some()) {
+                    batch.push(row.timestamp, row.key.as_deref(), row.value.as_deref(), &row.headers);
+                }
+            };
+            self.append(GroupId { partition, ..from }, copies).await?;
+        }
+        let tombstones = |batch: &mut Builder| {
+            moves.values().flatten().for_each(|record| batch.push(0, record.key.as_deref(), None, &[]));
+        };
+        self.append(from, tombstones).await
     }
-    values::append(server, from, tombstones).await
+
+    /// Appends a batch at least once.
+    async fn append(&mut self, group: GroupId, fill: impl Fn(&mut Builder)) -> Result<(), Failure> {
+        let sequence = self.sequences.entry(group.partition).or_default();
+        let deadline = Instant::now() + APPEND_TIMEOUT;
+        loop {
+            let mut builder = Builder::new(Compression::None, None);
+            fill(&mut builder);
+            if builder.is_empty() {
+                return Ok(());
+            }
+            builder.set_producer(Role::migration_producer_id(self.successor.number), 0, *sequence);
+            let batch = builder.finish()?;
+            let header = BatchHeader::parse(&batch)?;
+            let failure: Failure = match deliver(self.server, group, BytesMut::from(&batch[..]), header).await {
+                AppendOutcome::Committed => {
+                    *sequence = header.base_sequence.wrapping_add(header.records_count) & i32::MAX;
+                    return Ok(());
+                }
+                AppendOutcome::ExpectsSequence(next) => {
+                    *sequence = next.cast_signed();
+                    Failure::new(ErrorKind::Retriable, "another broker is moving the rows")
+                }
+                AppendOutcome::Failed(error) => error.into(),
+            };
+            if Instant::now() >= deadline {
+                return Err(failure);
+            }
+            tokio::time::sleep(RETRY_BACKOFF).await;
+        }
+    }
 }
