@@ -21,6 +21,19 @@ impl Image {
         self.savepoints().find(|savepoint| savepoint.coordinator.is_some() && savepoint.pipeline.number == pipeline)
     }
 
+    /// A paused pipeline, and then its successor, runs only while the savepoint of its migration exists.
+    pub(super) fn set_paused_for_migration(&mut self, savepoint: &Savepoint, paused: bool) {
+        let old = &savepoint.pipeline;
+        if savepoint.coordinator.is_none() || !old.paused || old.pause_reason.is_some() || old.is_hold_revoked {
+            return;
+        }
+        let Some(current) = self.statements.get(&old.name) else { return };
+        if current.number == old.number || current.savepoint == savepoint.number {
+            let changed = Statement { paused, ..Statement::clone(current) };
+            self.statements.insert(old.name.clone(), Arc::new(changed));
+        }
+    }
+
     /// Rejects a new writer of a topic whose rows are moving, because its results would fence the move.
     pub(super) fn check_no_rows_move(&self, new: &Statement) -> Result<(), RecordError> {
         let output = |statement: &Statement| statement.topics.as_ref().map(|topics| topics.output);

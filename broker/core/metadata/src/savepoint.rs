@@ -97,6 +97,7 @@ impl Image {
             pending_restores: OrdSet::new(),
             coordinator: record.coordinator,
         };
+        self.set_paused_for_migration(&savepoint, false);
         self.next_statement_number += 1;
         self.savepoints.insert(record.name.clone(), Arc::new(savepoint));
         Ok(Outcome::Done)
@@ -159,7 +160,9 @@ impl Image {
         if let Some(statement) = self.statements().find(is_restoring) {
             return Err(RecordError::SavepointInUse(statement.name.clone()));
         }
+        let dropped = Arc::clone(existing);
         self.savepoints.remove(&record.name);
+        self.set_paused_for_migration(&dropped, true);
         Ok(Outcome::Done)
     }
 }

@@ -465,3 +465,25 @@ fn a_pipeline_and_the_deletion_of_its_topic_exclude_each_other_from_level_4() {
         }
     }
 }
+
+#[test]
+fn a_paused_pipeline_runs_only_while_it_is_migrated() {
+    for has_successor in [false, true] {
+        let pause = Kind::PipelinePaused(PipelinePaused { name: "a".into(), paused: true, ..Default::default() });
+        let stop = Kind::SavepointStarted(SavepointStarted {
+            name: "p".into(),
+            pipeline: "a".into(),
+            state_topic: id(3),
+            coordinator: Some(1),
+            ..Default::default()
+        });
+        let mut image = applied(&[stored(from_savepoint(0)), pause.into(), stop.into()]);
+        if has_successor {
+            image.apply(&stored(StatementStored { replaces: true, created_ms: 1, ..from_savepoint(2) })).unwrap();
+        }
+        let mut image = Image::from_snapshot(&image.to_snapshot()).unwrap();
+        assert!(!image.statement("a").unwrap().paused);
+        image.apply(&Kind::SavepointDropped(SavepointDropped { name: "p".into(), number: 2 }).into()).unwrap();
+        assert!(image.statement("a").unwrap().paused);
+    }
+}

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use leat_admin::Caller;
-use leat_metadata::record::{PartitionsAdded, PipelinePaused, SavepointRestored, StatementStored};
+use leat_metadata::record::{PartitionsAdded, SavepointRestored, StatementStored};
 use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Image, Kind, OUTPUT_RESTORE, Savepoint};
 use leat_node::clock::now_ms;
 use leat_pipeline::graph::plan::NodeKind;
@@ -68,16 +68,12 @@ pub(super) async fn run(
     added_partitions: Option<PartitionsAdded>,
 ) -> Result<Option<String>, Failure> {
     check(pipelines, stored, old, plan).await?;
-    let (name, migration) =
-        (&old.statement.name, boxed(replace(pipelines, caller, stored, (old, plan), added_partitions)));
+    let delay = boxed(replace(pipelines, caller, stored, (old, plan), added_partitions)).await?;
     if !old.statement.paused {
-        return migration.await;
+        return Ok(delay);
     }
-    let pause = |paused| Kind::PipelinePaused(PipelinePaused { name: name.clone(), paused, ..Default::default() });
-    commit(&pipelines.server, pause(false).into()).await?;
-    let migrated = migration.await;
-    commit(&pipelines.server, pause(true).into()).await?;
-    migrated.map(|_| Some(format!("To migrate its state, {name} has processed the records that were waiting.")))
+    let resumed = format!("To migrate its state, {} has processed the records that were waiting.", old.statement.name);
+    Ok(Some(Vec::from_iter(std::iter::once(resumed).chain(delay)).join(" ")))
 }
 
 async fn replace(
