@@ -9,6 +9,7 @@ use leat_node::clock::now_ms;
 use leat_node::server::Server;
 use leat_pipeline::graph::plan::Limits;
 use leat_pipeline::plan::PhysicalPlan;
+use leat_planner::compile::{ENGINE_SETTING, LINEAR_ENGINE};
 use leat_planner::optimize;
 use leat_sql_runtime::budget::max_message_bytes;
 
@@ -64,7 +65,11 @@ impl<'a> StoredStatement<'a> {
             );
             return Err(Failure::new(ErrorKind::Invalid, message));
         }
-        Ok(StatementStored { plan: graph.into(), ..self.record(name) })
+        let mut record = self.record(name);
+        if let Some(engine) = record.settings.iter_mut().find(|it| graph.is_empty() && it.key == ENGINE_SETTING) {
+            engine.value = Some(LINEAR_ENGINE.to_owned());
+        }
+        Ok(StatementStored { plan: graph.into(), ..record })
     }
 
     /// The record of a pipeline's next generation.
@@ -123,5 +128,32 @@ pub(super) async fn commit_all(server: &Server, records: Vec<Record>) -> Result<
         }
         Some(rejection) => Err(ApiError::from(rejection).into()),
         None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use leat_planner::compile::{Action, Catalog, GRAPH_ENGINE};
+    use leat_sql_catalog::recompile;
+
+    use super::*;
+
+    #[test]
+    fn a_pipeline_that_was_stored_as_linear_stays_so_when_it_could_be_a_graph() {
+        let (mut catalog, mut settings) = (Catalog::default(), Overrides::new());
+        let source = "CREATE STREAM s (k STRING) WITH (kafka_topic='s', value_format='JSON');";
+        let Ok(Action::Define { definition, .. }) = recompile(source, &settings, &catalog) else { panic!("no stream") };
+        catalog.put(definition);
+        let text = "CREATE TABLE t AS SELECT k, COUNT(*) AS n FROM s GROUP BY k;";
+        let plan = |settings: &Overrides| {
+            crate::create::CreateAs::of(recompile(text, settings, &catalog).expect("a plan")).expect("a pipeline").plan
+        };
+        let linear = plan(&settings);
+        settings.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned());
+        assert!(plan(&settings).graph().is_some());
+        let stored = StoredStatement { text, settings: &settings, start_savepoint: None, flush_rows: 1, owner: None };
+        let record = stored.pipeline_record("t", &linear).expect("a record");
+        let restored: Overrides = record.settings.into_iter().filter_map(|it| Some((it.key, it.value?))).collect();
+        assert_eq!(plan(&restored), linear);
     }
 }

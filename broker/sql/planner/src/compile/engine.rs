@@ -15,7 +15,7 @@ const LINEAR_NOTICE: &str = "To write what its rules version always has, this pi
 const TOO_LARGE_NOTICE: &str = "The expressions are too long or too deeply nested for a stored graph, so this \
     pipeline runs on the linear engine, and stops if its state does not fit in memory.";
 
-/// The metadata's limit for a stored plan. Like [`has_equivalent_graph`], it must never accept more.
+/// The metadata's limit for a stored plan.
 const LOWERED_BYTES_MAX: usize = 1 << 20;
 
 /// The most windows per row in a query, whose updates for one row must fit in memory. Only rules
@@ -52,7 +52,6 @@ pub(super) fn prefer_graph(action: &mut Action, notices: &mut Vec<String>) {
     }
 }
 
-/// A linear pipeline is compiled from its text at every start, so no release may accept more here.
 fn has_equivalent_graph(plan: &Plan) -> bool {
     let is_supported = |it: &Aggregate| !has_too_many_windows(&it.window) && keeps_its_keys(it);
     !plan.source.upstream_watermark && !matches!(&plan.body, Body::Aggregate(it) if !is_supported(it))

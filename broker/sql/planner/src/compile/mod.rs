@@ -55,8 +55,8 @@ pub use schemas::{
     Candidate, ColumnInference, RegisteredSchema, SCHEMA_ID_SETTINGS, SchemaNeed, Subjects, format_name, schema_needs,
 };
 pub use session::{
-    AllowedValues, DialectRules, ENGINE_SETTING, GRAPH_ENGINE, LATEST_RULES_VERSION, MATERIALIZED_SETTING,
-    QUERY_SETTINGS, RULES_SETTING, SETTINGS, Session,
+    AllowedValues, DialectRules, ENGINE_SETTING, GRAPH_ENGINE, LATEST_RULES_VERSION, LINEAR_ENGINE,
+    MATERIALIZED_SETTING, QUERY_SETTINGS, RULES_SETTING, SETTINGS, Session,
 };
 pub use statement::{compile, compile_until_end};
 pub use view::View;

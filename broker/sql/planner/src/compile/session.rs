@@ -32,8 +32,11 @@ pub const MATERIALIZED_SETTING: &str = "materialized";
 /// accept it.
 pub const ENGINE_SETTING: &str = "engine";
 
-/// The only value of [`ENGINE_SETTING`].
+/// The value of [`ENGINE_SETTING`] that asks for a graph wherever there is one.
 pub const GRAPH_ENGINE: &str = "graph";
+
+/// The value that is stored instead if there was none, so that the pipeline stays linear in every release.
+pub const LINEAR_ENGINE: &str = "linear";
 
 /// The settings that affect only queries. They are not stored with other statements.
 pub const QUERY_SETTINGS: [&str; 3] = [PROGRESS_SETTING, RETRACTIONS_SETTING, RUNTIME_MODE_SETTING];
@@ -214,6 +217,11 @@ impl Session {
     /// Whether queries are planned as graphs: from semantics version 3.
     pub(super) fn has_graphs(&self) -> bool {
         self.rules(Dialect::Flink).version >= 3
+    }
+
+    /// Whether a linear plan is replaced by its graph.
+    pub(super) fn lowers_linear_plans(&self) -> bool {
+        self.get(ENGINE_SETTING).is_some_and(|engine| engine != LINEAR_ENGINE)
     }
 
     /// See [`ENGINE_SETTING`].

@@ -59,7 +59,7 @@ fn run_compiler(statement: &Statement, compile: impl FnOnce() -> Result<Compiled
 
 fn action(kind: &StatementKind, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
     let mut compiled = compile_kind(kind, catalog, session)?;
-    if session.has_graph_engine() {
+    if session.lowers_linear_plans() {
         super::engine::prefer_graph(&mut compiled.action, &mut compiled.notices);
     }
     Ok(compiled)
