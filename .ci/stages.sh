@@ -138,7 +138,10 @@ stage_release() { cargo build --locked --release -p leat -p leat-client -p leat-
 
 stage_release_tests() {
   stage_release
-  LEAT_BIN=$CARGO_TARGET_DIR/release/leat cargo_test --test it -- --include-ignored "${NOT_THIS_RELEASE[@]}"
+  # Only a debug build can inject faults into a pipeline.
+  local faults=(--skip pipelines::isolation::a_pipeline_that_ --skip pipelines::isolation::an_endless_slice_
+    --skip pipelines::isolation::a_panic_)
+  LEAT_BIN=$CARGO_TARGET_DIR/release/leat cargo_test --test it -- --include-ignored "${NOT_THIS_RELEASE[@]}" "${faults[@]}"
 }
 
 # On a clean machine, two of the clients build librdkafka.

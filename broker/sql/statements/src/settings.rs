@@ -16,7 +16,7 @@ use leat_sql_runtime::{Catalog, ORPHANED_SETTING, TYPE_PREFIX};
 use super::Failure;
 use super::infer::INFERRED_SETTING;
 
-/// In a debug build, tests define this variable to create the pipelines of earlier releases.
+/// Tests define this variable to create the pipelines of earlier releases.
 const RELEASED_PLANS_VARIABLE: &str = "${released_plans}";
 
 /// The feature level from which every broker supports a rules version.
@@ -179,7 +179,7 @@ fn engine(server: &Server, catalog: &Catalog, kind: &StatementKind, session: &Ov
         StatementKind::CreateAs(_) | StatementKind::InsertSelect { .. } => {
             match predecessor(server, catalog, kind).filter(|old| old.topics.is_some()) {
                 Some(old) => old.settings.get(ENGINE_SETTING).cloned(),
-                None if cfg!(debug_assertions) && session.contains_key(RELEASED_PLANS_VARIABLE) => None,
+                None if session.contains_key(RELEASED_PLANS_VARIABLE) => None,
                 None => (server.image().level() >= INTEGRITY_LEVEL).then(|| GRAPH_ENGINE.to_owned()),
             }
         }
