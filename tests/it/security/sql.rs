@@ -429,3 +429,28 @@ async fn a_copy_of_a_table_needs_no_permission_for_its_intermediate_topic() {
     fixture.admin.close().await;
     fixture.broker.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_owner_of_a_pipeline_needs_its_internal_topic_for_as_long_as_it_runs() {
+    if skip_unless_leat("the_owner_of_a_pipeline_needs_its_internal_topic_for_as_long_as_it_runs") {
+        return;
+    }
+    let fixture = Fixture::start().await;
+    let (mut admin, mut user) = (fixture.sql("admin"), fixture.sql("ann"));
+    let stream = "CREATE STREAM s (k STRING) WITH (kafka_topic='s', value_format='JSON', partitions=1)";
+    admin.execute(stream).await.expect("a stream");
+    for topic in ["s", "t", "t-partials", "t-late", "t-rejected"] {
+        let operations = [AclOperation::Create, AclOperation::Write, AclOperation::Read];
+        fixture.allow(&operations.map(|it| acl_for_ann(it, topic))).await;
+    }
+    let create = "CREATE OR REPLACE TABLE t AS SELECT k, COUNT(*) AS n FROM s GROUP BY k";
+    user.execute(create).await.expect("a pipeline");
+    fixture.revoke(&acl_for_ann(AclOperation::Write, "t-partials")).await;
+    wait_until_async("the pipeline stops", async || {
+        let shown = format!("{:?}", rows(&mut admin, "SHOW PIPELINES").await);
+        (shown.contains("not authorized") && shown.contains("t-partials")).then_some(()).ok_or(shown)
+    })
+    .await;
+    fixture.admin.close().await;
+    fixture.broker.stop();
+}

@@ -21,7 +21,7 @@ use leat_metadata::acl::Operation::{Describe, Read, Write};
 use leat_metadata::acl::{CLUSTER, Client, Operation, Permission, Resource};
 use leat_metadata::{Image, Statement};
 use leat_pipeline::plan::Source;
-use leat_planner::compile::{Action, Definition, ENGINE_SETTING, JOINED_SUFFIX};
+use leat_planner::compile::{Action, Definition, JOINED_SUFFIX};
 
 pub use self::catalog::{Catalog, CatalogEntry, ORPHANED_SETTING};
 pub use self::error::CatalogError;
@@ -101,7 +101,8 @@ impl fmt::Display for MissingPermission {
 }
 
 /// The missing permission that prevents a pipeline from running, if any.
-pub fn missing_permission(config: &Config, image: &Image, pipeline: &Statement) -> Option<MissingPermission> {
+pub fn missing_permission(config: &Config, image: &Image, entry: &CatalogEntry) -> Option<MissingPermission> {
+    let pipeline: &Statement = &entry.statement;
     let (topics, creator) = (pipeline.topics.as_ref()?, pipeline.creator.as_ref()?);
     let auth = AuthContext { config, image, client: creator.client() };
     if auth.is_admin() {
@@ -116,8 +117,9 @@ pub fn missing_permission(config: &Config, image: &Image, pipeline: &Statement) 
         .inputs()
         .filter(|id| join_topics.is_none_or(|join_topics| join_topics.output != *id))
         .map(|id| (Read, id));
-    // From feature level 5, the topic between the stages is authorized only when it is created.
-    let partials = topics.partials.filter(|_| pipeline.settings.contains_key(ENGINE_SETTING));
+    // Nor does that of a table's copy, which had none in earlier releases.
+    let graph = entry.plan.as_ref().and_then(|plan| plan.graph());
+    let partials = topics.partials.filter(|_| graph.is_some_and(|graph| graph.is_table_copy()));
     let required_permissions = inputs.chain(topics.outputs().filter(|id| Some(*id) != partials).map(|id| (Write, id)));
     required_permissions
         .into_iter()

@@ -202,8 +202,7 @@ impl Tasks {
         for entry in catalog.pipelines() {
             // A pipeline whose owner lacks a permission is treated as paused until the permission
             // is granted.
-            let denial =
-                missing_permission(&config, image, &entry.statement).map(|missing| Arc::from(missing.to_string()));
+            let denial = missing_permission(&config, image, entry).map(|missing| Arc::from(missing.to_string()));
             let denial = denial.or_else(|| self.quarantine.reason(entry.statement.number));
             let denial = denial.or_else(|| disabled.clone());
             let registry = PipelineRegistry::new(&self.server, entry.statement.number);
