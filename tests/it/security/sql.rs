@@ -451,6 +451,8 @@ async fn the_owner_of_a_pipeline_needs_its_internal_topic_for_as_long_as_it_runs
         (shown.contains("not authorized") && shown.contains("t-partials")).then_some(()).ok_or(shown)
     })
     .await;
+    let response = admin.execute(create).await.expect("a replacement").concat();
+    assert!(response.contains("owner of t has changed from User:ann to User:admin"), "{response}");
     fixture.admin.close().await;
     fixture.broker.stop();
 }

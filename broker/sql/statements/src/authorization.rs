@@ -148,6 +148,20 @@ impl SqlAuthorizer<'_> {
     }
 }
 
+/// The notice for a statement that replaces one of another owner.
+pub(super) fn owner_notice(catalog: &Catalog, action: &Action, owner: Option<&Caller>) -> Option<String> {
+    let name = match action {
+        Action::Define { definition, already_exists: false, .. }
+        | Action::DefineView { definition, already_exists: false, .. }
+        | Action::Create { definition, already_exists: false, .. } => &definition.name,
+        _ => return None,
+    };
+    let replaced = catalog.visible().find(|entry| entry.statement.name == *name)?;
+    let [old, new] =
+        [replaced.statement.creator.as_ref(), owner].map(|owner| owner.map_or("nobody", |it| it.principal.as_str()));
+    (old != new).then(|| format!("The owner of {name} has changed from {old} to {new}."))
+}
+
 /// Whether a statement starts no work.
 pub(super) fn inspects_or_stops(kind: &StatementKind) -> bool {
     matches!(

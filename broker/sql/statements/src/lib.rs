@@ -340,9 +340,11 @@ async fn execute_statements(
             flush_rows: server.config().leat_pipeline_flush_rows,
             owner: owner.as_ref(),
         };
+        let owner_notice = authorization::owner_notice(&catalog, &action, stored.owner);
         let upstream = Upstream::of(pipelines, &catalog, &action, stored.settings, script.until_end);
         let execution = boxed(execute(pipelines, &authorizer, &catalog, &stored, action, script.until_end, out));
         boxed(upstream.report_with(execution, out)).await?;
+        out.send_notices(Vec::from_iter(owner_notice)).await?;
         out.send_notices(boxed(schemas::publish(server, out.caller(), &needs)).await).await?;
     }
     Ok(())
