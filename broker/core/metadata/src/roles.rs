@@ -19,6 +19,14 @@ impl Image {
         }
     }
 
+    /// Whether a topic was created for state, but no pipeline or savepoint uses it.
+    pub fn is_unused_state(&self, topic: &Topic) -> bool {
+        let mut pipelines = self.statements().filter_map(|statement| statement.topics.as_ref());
+        topic.role == TopicRole::State
+            && !pipelines.any(|topics| topics.inputs().chain(topics.outputs()).any(|id| id == topic.id))
+            && self.savepoints().all(|savepoint| savepoint.state_topic != topic.id)
+    }
+
     /// Gives roles to the topics from before feature level 5. The side outputs of a terminated
     /// pipeline are known only by their names.
     pub(super) fn infer_topic_roles(&mut self) {

@@ -487,3 +487,16 @@ fn a_paused_pipeline_runs_only_while_it_is_migrated() {
         assert!(image.statement("a").unwrap().paused);
     }
 }
+
+#[test]
+fn only_a_state_topic_without_a_pipeline_or_savepoint_is_unused() {
+    let topics = PipelineTopics { source: id(1), output: id(2), partials: id(4), ..PipelineTopics::default() };
+    let pipeline = stored(StatementStored { pipeline: Some(topics), ..from_savepoint(0) });
+    let image = applied(&[created("t", 5, 1), pipeline, started("p", "a", 1)]);
+    let topic = image.topic("t").unwrap();
+    assert!(!image.is_unused_state(topic));
+    for n in 1..=5 {
+        let state = Topic { id: Uuid::from_bytes([n; 16]), role: TopicRole::State, ..Topic::clone(topic) };
+        assert_eq!(image.is_unused_state(&state), n == 5);
+    }
+}

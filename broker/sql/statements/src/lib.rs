@@ -41,6 +41,7 @@ mod show;
 mod start;
 mod stored;
 mod topics;
+mod unused_topics;
 mod upgrade;
 mod upstream;
 mod values;

@@ -26,7 +26,7 @@ pub(super) use self::completeness::wait_for_topics;
 use super::authorization::authorize_as;
 use super::create::{CreateAs, NewPipeline};
 use super::stored::StoredStatement;
-use super::{Failure, counts, migration, progress, readers, schemas};
+use super::{Failure, counts, migration, progress, readers, schemas, unused_topics};
 
 /// After a failure, a view is not tried again for this long, unless the metadata changes. Clients
 /// poll for missing topics.
@@ -198,6 +198,7 @@ pub fn start(pipelines: Arc<Pipelines>) -> std::io::Result<JoinHandle<()>> {
                 () = serve_requests(&pipelines, requests) => {}
                 () = completeness::track(&pipelines) => {}
                 () = migration::recover(&pipelines) => {}
+                () = unused_topics::delete_periodically(&pipelines) => {}
                 () = adopt_topics(&pipelines) => {}
                 _ = stop.wait_for(|stop| *stop) => {}
             }
