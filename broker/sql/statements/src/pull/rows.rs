@@ -57,6 +57,8 @@ pub(super) struct TableRows {
     position: usize,
     /// The entry that wins so far among those of one row.
     newest: Option<Entry>,
+    /// Whether the timestamps of some key did not decide between its partitions.
+    pub(super) has_ties: bool,
 }
 
 impl TableRows {
@@ -83,6 +85,7 @@ impl TableRows {
             entries: Entries::default(),
             position: 0,
             newest: None,
+            has_ties: false,
         })
     }
 
@@ -157,11 +160,15 @@ impl TableRows {
         if identity != version::split_key(&entry.0)?.0 {
             return Ok(self.newest.replace(entry));
         }
-        let (newest, timestamp) = (Version::decode(value)?, Version::decode(&entry.1)?.timestamp);
+        let (newest, next) = (Version::decode(value)?, Version::decode(&entry.1)?);
+        let timestamp = next.timestamp;
         let input = RecordInput { key: Some(newest.key), value: None, headers: &[], timestamp, partition, offset: 0 };
         let mut home = || placement::home_partition(&self.pull.table, &mut self.decoder, &input, self.partition_count);
         if timestamp > newest.timestamp || (timestamp == newest.timestamp && home() != Some(partition)) {
+            self.has_ties |= newest.ties_with(&next);
             self.newest = Some(entry);
+        } else {
+            self.has_ties |= next.ties_with(&newest);
         }
         Ok(None)
     }

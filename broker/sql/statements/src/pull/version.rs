@@ -15,11 +15,12 @@ use leat_values::guard;
 
 use crate::Failure;
 
-/// The outcomes. A tombstone and a row that does not match are both absent.
+/// The outcomes. A row that does not match is absent.
 const ABSENT: u8 = 0;
 const ROW: u8 = 1;
 const REJECTED: u8 = 2;
 const FAILED: u8 = 3;
+const DELETED: u8 = 4;
 
 /// Whether equal keys always have the same bytes. Producers may serialize JSON differently.
 pub(super) fn has_unique_keys(table: &Definition) -> bool {
@@ -63,7 +64,7 @@ pub(super) fn entry_value(pull: &Pull, decoder: &mut Decoder, record: &RecordInp
 fn evaluate(pull: &Pull, decoder: &mut Decoder, record: &RecordInput<'_>) -> (u8, Vec<u8>) {
     let (mut row, mut result) = (Vec::new(), Vec::new());
     if record.value.is_none() {
-        return (ABSENT, result);
+        return (DELETED, result);
     }
     let matches = decoder.decode(record, &mut row).and_then(|()| match &pull.filter {
         Some(filter) => Ok(filter.eval(&row)?.as_bool() == Some(true)),
@@ -100,14 +101,20 @@ impl<'a> Version<'a> {
     }
 
     pub(super) fn is_absent(&self) -> bool {
-        self.outcome == ABSENT
+        matches!(self.outcome, ABSENT | DELETED)
+    }
+
+    /// Whether a graph may prefer this record to `winner`, and would then have another result.
+    pub(super) fn ties_with(&self, winner: &Version<'_>) -> bool {
+        let is_same = (self.is_absent() && winner.is_absent()) || self.body == winner.body;
+        self.timestamp == winner.timestamp && self.outcome != DELETED && !is_same
     }
 
     /// Emits the result as a graph does.
     pub(super) fn emit(&self, out: &mut Vec<Emission>) -> Result<(), Failure> {
         let message = || String::from_utf8_lossy(self.body).into_owned();
         let (target, value, headers) = match self.outcome {
-            ABSENT => return Ok(()),
+            ABSENT | DELETED => return Ok(()),
             ROW => (Target::Output(0), Some(self.body.to_vec()), Vec::new()),
             REJECTED => (Target::Rejected, None, vec![header("leat.reason", message())]),
             _ => return Err(Failure::new(ErrorKind::Invalid, message())),
@@ -121,4 +128,18 @@ impl<'a> Version<'a> {
 pub(super) fn split_key(key: &[u8]) -> Result<(&[u8], i32), StageError> {
     let (identity, partition) = key.split_last_chunk().ok_or(CorruptState("a row has no partition"))?;
     Ok((identity, i32::from_be_bytes(*partition)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_another_row_with_the_same_timestamp_is_a_tie() {
+        let row = Version { timestamp: 1, key: b"k", outcome: ROW, body: b"a" };
+        let (other, deleted) = (Version { body: b"b", ..row }, Version { outcome: DELETED, body: b"", ..row });
+        assert!(row.ties_with(&other) && row.ties_with(&deleted));
+        assert!(!row.ties_with(&row) && !deleted.ties_with(&row));
+        assert!(!row.ties_with(&Version { timestamp: 2, ..other }));
+    }
 }
