@@ -47,6 +47,8 @@ pub struct StageStatus {
     pub stop_reason: Option<String>,
     /// Whether some results are not acknowledged yet.
     pub(crate) is_delivering: bool,
+    /// How many of the task's steps have used all their time within one entry.
+    pub(crate) long_steps: u64,
     /// See [`InputCounts`](crate::supervisor::InputCounts).
     pub(crate) records_by_writer: BTreeMap<u64, u64>,
 }
@@ -59,6 +61,8 @@ pub(crate) struct StatusBoard {
     standby_bytes: Mutex<BTreeMap<OperatorId, u64>>,
     /// Why pipelines make no progress, as far as this node can see.
     pub(crate) stalls: Mutex<BTreeMap<u64, String>>,
+    /// When each stage last waited for its owner's quota.
+    pub(crate) throttled_at: Mutex<BTreeMap<OperatorId, Instant>>,
     /// Why this node has paused pipelines, if the metadata could not store that.
     pub(crate) pause_reasons: Mutex<BTreeMap<u64, String>>,
     /// The cluster's reports of some pipelines, and when they were requested.
@@ -87,6 +91,7 @@ impl Default for StageStatus {
             generation: None,
             stop_reason: None,
             is_delivering: false,
+            long_steps: 0,
             records_by_writer: BTreeMap::new(),
         }
     }
@@ -110,6 +115,7 @@ impl StatusBoard {
 
     pub(crate) fn remove(&self, id: OperatorId) {
         self.blocked.lock().remove(&id);
+        self.throttled_at.lock().remove(&id);
         self.statuses.lock().remove(&id);
         self.standby_bytes.lock().remove(&id);
     }

@@ -32,10 +32,10 @@ enum Wait {
     Transaction {
         offset: i64,
     },
-    /// `operator_rows` also changes within one large entry.
+    /// `work` counts rows and steps, so it also changes within one large entry.
     Input {
         offset: i64,
-        operator_rows: u64,
+        work: u64,
     },
 }
 
@@ -77,10 +77,10 @@ fn check(
         let topic = image.topic_by_id(topic_id)?;
         for partition in 0..topic.partition_count() {
             let id = OperatorId { pipeline: statement.number, stage, partition };
+            let throttled_at = pipelines.status_board.throttled_at.lock().get(&id).copied();
             let current = waits_of(server, GroupId { topic_id, partition }, statuses.get(&id));
             for (key, wait) in current.into_iter().enumerate().filter_map(|(index, wait)| Some(((id, index), wait?))) {
-                let furthest = previous.get(&key).copied().filter(|(furthest, _)| *furthest >= wait);
-                let (_, since) = *waits.entry(key).or_insert(furthest.unwrap_or((wait, Instant::now())));
+                let (_, since) = *waits.entry(key).or_insert(furthest(previous.get(&key).copied(), wait, throttled_at));
                 let timeout =
                     if matches!(wait, Wait::Transaction { .. }) { TRANSACTION_TIMEOUT } else { STALL_TIMEOUT };
                 if reason.is_none() && since.elapsed() >= timeout {
@@ -91,6 +91,12 @@ fn check(
         }
     }
     reason
+}
+
+/// The furthest wait, and since when. A task that its quota throttles is slow, not stalled.
+fn furthest(previous: Option<(Wait, Instant)>, wait: Wait, throttled_at: Option<Instant>) -> (Wait, Instant) {
+    let (wait, since) = previous.filter(|(furthest, _)| *furthest >= wait).unwrap_or((wait, Instant::now()));
+    (wait, since.max(throttled_at.unwrap_or(since)))
 }
 
 /// The waits for delivery, for input and for a transaction. Another node's task is for that node to
@@ -112,7 +118,8 @@ fn waits_of(server: &Server, group: GroupId, status: Option<&StageStatus>) -> [O
     let delivery = Wait::Delivery { offset: status.delivered_offset, watermark: status.delivered_watermark };
     [
         status.is_delivering.then_some(delivery),
-        (offset < stable_offset).then(|| Wait::Input { offset, operator_rows: rows.fold(0, u64::saturating_add) }),
+        (offset < stable_offset)
+            .then(|| Wait::Input { offset, work: rows.fold(status.long_steps, u64::saturating_add) }),
         (stable_offset..partition.high_watermark()).contains(&offset).then_some(Wait::Transaction { offset }),
     ]
 }
@@ -128,13 +135,25 @@ fn describe(server: &Server, image: &Image, topics: &PipelineTopicIds, wait: Wai
         (Wait::Transaction { offset }, _) => format!("a transaction is open at offset {offset}; commit or abort it"),
         (_, Some(output)) => format!("{output}, which it writes, has no leader; see `leat cluster health`"),
         (Wait::Start, None) => format!("broker {node} is still loading its state, or cannot write to the partition"),
-        (Wait::Delivery { .. }, None) => {
-            "its results are not acknowledged; check `leat cluster health` and its owner's quota".to_owned()
-        }
+        (Wait::Delivery { .. }, None) => "its results are not acknowledged; check `leat cluster health`".to_owned(),
         (Wait::Input { offset, .. }, None) => {
             format!(
                 "offset {offset} is not applied; check `leat cluster health`, and the load and log of broker {node}"
             )
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn throttling_and_work_within_an_entry_are_progress_but_a_restart_is_not() {
+        let (input, since) = (|work: u64| Wait::Input { offset: 7, work }, Instant::now());
+        let (previous, later) = (Some((input(3), since)), since + STALL_TIMEOUT);
+        assert_eq!(furthest(previous, input(0), None), (input(3), since));
+        assert_eq!(furthest(previous, input(3), Some(later)), (input(3), later));
+        assert_eq!(furthest(previous, input(4), None).0, input(4));
     }
 }

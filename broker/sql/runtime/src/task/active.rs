@@ -227,6 +227,7 @@ impl ActiveTask<'_> {
             generation: (self.task.server.image().level() >= leat_metadata::SQL_SEMANTICS_V3_LEVEL)
                 .then(|| self.operator.generation()),
             is_delivering: self.deliveries.is_pending(),
+            long_steps: self.long_steps,
             records_by_writer: self.input_counts.by_writer.clone(),
             stop_reason: self.stall_reason.clone().or_else(|| self.store_wait.failure.clone()),
         };

@@ -112,6 +112,7 @@ impl Task {
         let (charged_rate, charged_at) = (rate(), Instant::now());
         let time = server.quotas.charge(&server.image(), QuotaType::BytesIn, (user, client_id.as_str()), bytes as f64);
         while charged_at.elapsed() < time && rate() == charged_rate {
+            self.status_board.throttled_at.lock().insert(self.id(), Instant::now());
             if time > REPORTED_WAIT_MIN {
                 let reason = format!("it has exceeded the producer_byte_rate of {user}: it resumes within that quota");
                 self.status_board.block(self.id(), reason, 3 * STALL_POLL_INTERVAL);

@@ -184,6 +184,7 @@ impl Task {
             stall_reason: None,
             store_wait: StoreWait::default(),
             input_counts,
+            long_steps: 0,
             reported_at: Instant::now(),
         };
         for channel in channel {

@@ -121,6 +121,7 @@ struct ActiveTask<'a> {
     stall_reason: Option<String>,
     store_wait: StoreWait,
     input_counts: InputCounts,
+    long_steps: u64,
     reported_at: Instant,
 }
 

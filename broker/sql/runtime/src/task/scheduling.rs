@@ -173,6 +173,7 @@ impl ActiveTask<'_> {
         self.account.charge_graph(&self.operator, 0);
         let Step { input_bytes: bytes, out, entries, input_counts, .. } = step;
         self.input_counts = input_counts;
+        self.long_steps += u64::from(next_action.is_none());
         if bytes > 0 {
             self.account.budget.record_applied(bytes);
             self.last_data_at = Instant::now();
