@@ -175,3 +175,21 @@ fn health_checks_are_served_beside_idle_connections_and_streaming_queries() {
     newest.send("GET /healthz HTTP/1.1\r\nHost:");
     assert!(newest.is_closed());
 }
+
+#[test]
+fn control_statements_are_served_beside_unfinished_requests() {
+    if skip_unless_leat("control_statements_are_served_beside_unfinished_requests") {
+        return;
+    }
+    let (_broker, http, _directory) = start_with_http(&[]);
+    for paths in [["/v1/sql", "/v1/sql"], ["/v1/topics", "/subjects/s/versions"]] {
+        let start_request = |index: usize| {
+            let (mut connection, path, length) = (HttpConnection::open(http), paths[index % 2], [7, 70_000][index % 2]);
+            connection.send(&format!("POST {path} HTTP/1.1\r\nContent-Length: {length}\r\n\r\n"));
+            connection
+        };
+        let _unfinished: Vec<_> = (0..600).map(start_request).collect();
+        let response = HttpConnection::open(http).request("POST /v1/sql", "", "SHOW PIPELINES;");
+        assert!(response.status == 200 && response.body.contains("columns"), "{response:?}");
+    }
+}

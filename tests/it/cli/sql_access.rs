@@ -2,15 +2,16 @@
 //! its check for pipelines.
 
 use std::fs;
-use std::io::Write;
-use std::net::TcpStream;
+use std::io::{self, Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::path::Path;
+use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use leat_security::authority::{CertificateAuthority, Validity};
 
 use super::leat::{command, leat};
-use crate::harness::{CommandOutput, Process, free_port, raise_open_file_limit, wait_until};
+use crate::harness::{CommandOutput, Process, free_port};
 
 /// Starts a broker with its data in `directory`, and returns its HTTP address too.
 fn start(directory: &Path, args: &[&str]) -> (Process, String) {
@@ -64,23 +65,40 @@ fn a_denial_is_reported_as_one() {
     assert_eq!(deleted.ok(), "t deleted\n");
 }
 
+/// Forwards a Kafka connection, and replaces a string in the responses by one of the same length.
+fn forward_replacing(mut client: TcpStream, broker: &str, old: &str, new: &str) -> io::Result<()> {
+    let mut broker = TcpStream::connect(broker)?;
+    let (mut requests, mut upstream) = (client.try_clone()?, broker.try_clone()?);
+    thread::spawn(move || io::copy(&mut requests, &mut upstream));
+    loop {
+        let mut length = [0; 4];
+        broker.read_exact(&mut length)?;
+        let mut response = vec![0_u8; u32::from_be_bytes(length) as usize];
+        broker.read_exact(&mut response)?;
+        while let Some(at) = response.windows(old.len()).position(|bytes| bytes == old.as_bytes()) {
+            response[at..at + old.len()].copy_from_slice(new.as_bytes());
+        }
+        client.write_all(&[&length[..], &response[..]].concat())?;
+    }
+}
+
 #[test]
 fn no_topic_is_deleted_while_the_check_for_pipelines_is_unavailable() {
     let directory = tempfile::tempdir().unwrap();
-    let (broker, http) = start(directory.path(), &["--listen", "127.0.0.1:0"]);
-    let run = |args: &[&str]| leat(&[args, &["-b", &broker.bootstrap]].concat());
-    run(&["topic", "create", "t"]).ok();
-    // Queries cannot keep out the check, so fill the HTTP server with requests that await their bodies.
-    raise_open_file_limit();
-    let start_request = |_| {
-        let mut stream = TcpStream::connect(&http).ok()?;
-        stream.write_all(b"POST /v1/sql HTTP/1.1\r\nContent-Length: 7\r\n\r\n").ok()?;
-        stream.set_nonblocking(true).ok().map(|()| stream)
-    };
-    let (requests, mut status) = (Vec::from_iter((0..520).filter_map(start_request)), [0; 12]);
-    wait_until("a request is refused", || {
-        requests.iter().any(|stream| stream.peek(&mut status).is_ok() && status.ends_with(b"503"))
+    let [kafka, proxy, broken_http] = [(); 3].map(|()| format!("127.0.0.1:{}", free_port()));
+    let advertised = format!("advertised.listeners=PLAINTEXT://{proxy}");
+    let (_broker, http) = start(directory.path(), &["--listen", &kafka, "--set", &advertised]);
+    // The proxy directs clients to an HTTP port that closes every connection.
+    let [proxy_listener, http_listener] = [&proxy, &broken_http].map(|it| TcpListener::bind(it.as_str()).unwrap());
+    thread::spawn(move || http_listener.incoming().for_each(drop));
+    thread::spawn(move || {
+        while let Ok((client, _)) = proxy_listener.accept() {
+            let (kafka, old, new) = (kafka.clone(), http.clone(), broken_http.clone());
+            thread::spawn(move || forward_replacing(client, &kafka, &old, &new));
+        }
     });
+    let run = |args: &[&str]| leat(&[args, &["-b", &proxy]].concat());
+    run(&["topic", "create", "t"]).ok();
     let error = run(&["topic", "delete", "t"]).failed(3);
     assert!(error.contains("nothing was deleted") && error.contains("--force"), "{error}");
     assert_eq!(run(&["topic", "delete", "t", "--force"]).ok(), "t deleted\n");

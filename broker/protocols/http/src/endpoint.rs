@@ -43,6 +43,8 @@ pub(crate) struct Context {
     api_request_permits: Arc<Semaphore>,
     stream_permits: Arc<Semaphore>,
     script_permits: Arc<Semaphore>,
+    control_permits: Arc<Semaphore>,
+    large_script_permits: Semaphore,
     /// For the API requests that are being served, so that they leave jobs to the streams.
     api_job_permits: Arc<Semaphore>,
     /// One permit per byte.
@@ -72,6 +74,8 @@ impl Context {
             api_request_permits: Arc::new(Semaphore::new(limits::api_requests_max(connections_max))),
             stream_permits: Arc::new(Semaphore::new(limits::streams_max(connections_max))),
             script_permits: Arc::new(Semaphore::new(limits::scripts_max(connections_max))),
+            control_permits: Arc::new(Semaphore::new(limits::CONTROL_REQUESTS_MAX)),
+            large_script_permits: Semaphore::new(limits::SQL_REQUESTS_MAX),
             api_job_permits: Arc::new(Semaphore::new(limits::API_REQUESTS_MAX)),
             large_response_permits: Arc::new(Semaphore::new(limits::LARGE_RESPONSES_BYTES_MAX as usize)),
             metrics: Worker::start("leat-metrics", limits::METRICS_REQUESTS_MAX, threads)?,
@@ -185,7 +189,7 @@ impl Endpoint {
         let connection: Arc<Connection> = parts.extensions.remove().expect("the connection adds itself");
         origin::check(&parts, &connection.peer, self.sensitivity(), &server.config())
             .map_err(|error| ApiError::new(StatusCode::FORBIDDEN, error.to_string()))?;
-        let (worker, handler): (_, Handler) = match self {
+        let (worker, mut handler): (_, Handler) = match self {
             // These need no credentials, no permit and no quota, so that probes always work.
             Endpoint::Liveness => return health_response(health::check_liveness(server).await),
             Endpoint::Readiness => return health_response(readiness(context, parts.uri.query()).await),
@@ -193,15 +197,7 @@ impl Endpoint {
             Endpoint::NotFound => return Err(not_found()),
             Endpoint::MethodNotAllowed(allow) => return Err(method_not_allowed(&parts, *allow)),
             Endpoint::Metrics => (&context.metrics, Arc::new(|request| Box::pin(scrape::handle(request)))),
-            Endpoint::Sql => {
-                let (permits, activity) = (context.script_permits.clone(), connection.activity.clone());
-                (
-                    &context.sql,
-                    Arc::new(move |request| {
-                        Box::pin(std::future::ready(sql::handle(request, permits.clone(), activity.clone())))
-                    }),
-                )
-            }
+            Endpoint::Sql => (&context.sql, sql_handler(context.script_permits.clone(), &connection)),
             Endpoint::Registry(handler) => (&context.registry, handler.clone()),
             Endpoint::Api(operation) => {
                 let (operation, key) = (operation.clone(), context.token_key.clone());
@@ -212,6 +208,12 @@ impl Endpoint {
         // Until it is admitted, a request holds no permit and its connection can be evicted. So
         // clients without credentials, or beyond their quota, take nothing from the others.
         let session = self.admit(context, &connection, &parts).await?;
+        // A script that is still arriving holds no permit that a control statement needs.
+        let is_sql = matches!(self, Endpoint::Sql);
+        let bytes_max = body.as_ref().map_or(0, |body| body.size_hint().upper().unwrap_or(u64::MAX));
+        let is_large = is_sql && bytes_max > limits::SMALL_SCRIPT_BYTES_MAX;
+        let _body_permit = if is_large { context.large_script_permits.acquire().await.ok() } else { None };
+        let script = if is_sql { Some(self.read_body(body).await?) } else { None };
         let own_permits = match self {
             Endpoint::Registry(_) => Some(&context.registry_request_permits),
             Endpoint::Api(operation) if operation.is_stream => Some(&context.stream_permits),
@@ -219,7 +221,12 @@ impl Endpoint {
             _ => None,
         };
         for permits in own_permits.into_iter().chain([&context.request_permits]) {
-            let permit = permits.clone().try_acquire_owned();
+            let mut permit = permits.clone().try_acquire_owned();
+            if is_sql && permit.is_err() {
+                // Without script permits, only control statements run.
+                handler = sql_handler(Arc::new(Semaphore::new(0)), &connection);
+                permit = context.control_permits.clone().try_acquire_owned();
+            }
             let permit = permit.map_err(|_| unavailable("too many requests are in progress; try again"))?;
             connection.activity.hold(Box::new(permit));
         }
@@ -230,14 +237,13 @@ impl Endpoint {
         }
         let permit = worker.acquire().await;
         // Queries that run for days must not make control statements wait.
-        if !matches!(self, Endpoint::Sql) {
+        if !is_sql {
             connection.activity.hold(Box::new(permit.clone()));
         }
-        let bytes = match body {
-            Some(body) => body::read(body).await.map_err(|error| self.body_error(error))?,
-            None => Bytes::new(),
+        let bytes = match script {
+            Some(script) => script,
+            None => self.read_body(body).await?,
         };
-        *body = None;
 
         let request = ApiRequest { services: context.services.clone(), session, parts, body: bytes };
         let response_permits = own_permits.map(|_| context.large_response_permits.clone());
@@ -280,6 +286,15 @@ impl Endpoint {
         Ok(session)
     }
 
+    async fn read_body(&self, body: &mut Option<Body>) -> Result<Bytes, ApiError> {
+        let bytes = match body {
+            Some(body) => body::read(body).await.map_err(|error| self.body_error(error))?,
+            None => Bytes::new(),
+        };
+        *body = None;
+        Ok(bytes)
+    }
+
     /// SQL was released with status 400 for a body that is too large, and its clients report no
     /// other status as invalid input.
     fn body_error(&self, error: ApiError) -> ApiError {
@@ -288,6 +303,11 @@ impl Endpoint {
             _ => error,
         }
     }
+}
+
+fn sql_handler(permits: Arc<Semaphore>, connection: &Connection) -> Handler {
+    let activity = connection.activity.clone();
+    Arc::new(move |request| Box::pin(std::future::ready(sql::handle(request, permits.clone(), activity.clone()))))
 }
 
 /// Takes a permit for each byte of a large response. It runs on the worker, which builds one

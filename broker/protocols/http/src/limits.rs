@@ -37,6 +37,13 @@ pub(crate) const SQL_REQUESTS_MAX: usize = 64;
 pub(crate) const REGISTRY_REQUESTS_MAX: usize = 64;
 pub(crate) const API_REQUESTS_MAX: usize = 32;
 
+/// Every connection may be receiving a SQL body of this size. Of those with a larger or unknown size,
+/// [`SQL_REQUESTS_MAX`] are read at once, and the others wait.
+pub(crate) const SMALL_SCRIPT_BYTES_MAX: u64 = 16 << 10;
+
+/// The control statements that run beyond [`requests_max`]. Further ones get status 503.
+pub(crate) const CONTROL_REQUESTS_MAX: usize = 16;
+
 // Requests that wait for a metadata leader must leave permits to those that need none.
 const _: () = assert!(leat_node::schemas::LEADER_WAITERS_MAX < REGISTRY_REQUESTS_MAX);
 
