@@ -158,3 +158,19 @@ async fn a_forced_resume_delivers_every_later_record_once() {
         broker.stop().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_forced_resume_includes_the_upstream_join() {
+    if skip_unless_leat("a_forced_resume_includes_the_upstream_join") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let script = "SET 'rules'='2';
+        CREATE STREAM clicks (userid STRING KEY, n INT) WITH (kafka_topic='clicks', value_format='JSON', partitions=1);
+        CREATE TABLE users (id STRING PRIMARY KEY, city STRING) WITH (kafka_topic='users', value_format='JSON', partitions=1);
+        CREATE TABLE cities AS SELECT city, COUNT(*) AS total FROM clicks c JOIN users u ON c.userid = u.id GROUP BY city;
+        PAUSE ALL; RESUME cities FORCE;";
+    fixture.execute(script).await;
+    super::states::expect_state(&mut fixture.sql, "cities$joined", "runs").await;
+    fixture.stop();
+}

@@ -5,7 +5,8 @@ use leat_metadata::record::PipelinePaused;
 use leat_metadata::{INTEGRITY_LEVEL, Kind};
 use leat_node::server::Server;
 use leat_pipeline::operator::Control;
-use leat_sql_runtime::{Catalog, punctuate};
+use leat_pipeline::plan::JOINED_SUFFIX;
+use leat_sql_runtime::{Catalog, CatalogEntry, punctuate};
 use leat_storage::GroupId;
 
 use super::{Event, EventSender, Failure, ScriptError, control, settings, stored};
@@ -13,8 +14,22 @@ use super::{Event, EventSender, Failure, ScriptError, control, settings, stored}
 pub(super) async fn run(server: &Server, catalog: &Catalog, name: &str, out: &EventSender) -> Result<(), ScriptError> {
     settings::require_feature_level(server, INTEGRITY_LEVEL, "RESUME ... FORCE")?;
     let entry = catalog.pipeline_or_view(name)?;
-    let (statement, name) = (&entry.statement, &entry.statement.name);
-    control::require_recoverable(server, entry)?;
+    let name = &entry.statement.name;
+    let upstream_join = catalog.pipeline(&format!("{name}{JOINED_SUFFIX}")).ok();
+    let entries = Vec::from_iter(upstream_join.into_iter().chain([entry]));
+    entries.iter().try_for_each(|entry| control::require_recoverable(server, entry))?;
+    for entry in entries {
+        accept_and_restart(server, entry).await?;
+    }
+    let notice = "Lost results are not written again, and lost records stay counted. If those are produced again, they \
+                  count twice, or not at all in a window that has closed. \
+                  SHOW PIPELINES shows whether anything else stops the pipeline.";
+    out.send(Event::Notice(notice.to_owned())).await?;
+    out.send(Event::Done(format!("Pipeline {name} accepts its losses so far."))).await
+}
+
+async fn accept_and_restart(server: &Server, entry: &CatalogEntry) -> Result<(), Failure> {
+    let statement = &entry.statement;
     let (stages, accepted) = (entry.stages(&server.image()), Control::LossAccepted { pipeline: statement.number });
     for stage in stages {
         for partition in stage.partitions {
@@ -28,16 +43,12 @@ pub(super) async fn run(server: &Server, catalog: &Catalog, name: &str, out: &Ev
     }
     if statement.topics.is_some() {
         let resumed = PipelinePaused {
-            name: name.clone(),
+            name: statement.name.clone(),
             number: statement.number,
             restarts: true,
             ..PipelinePaused::default()
         };
         stored::commit(server, Kind::PipelinePaused(resumed).into()).await?;
     }
-    let notice = "Lost results are not written again, and lost records stay counted. If those are produced again, they \
-                  count twice, or not at all in a window that has closed. \
-                  SHOW PIPELINES shows whether anything else stops the pipeline.";
-    out.send(Event::Notice(notice.to_owned())).await?;
-    out.send(Event::Done(format!("Pipeline {name} accepts its losses so far."))).await
+    Ok(())
 }
