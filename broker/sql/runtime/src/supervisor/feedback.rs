@@ -15,6 +15,12 @@ use crate::{Pipelines, Reports, StageReport, pause};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
+/// The other brokers keep the buckets too, so that a new metadata leader credits nothing again.
+const FOLLOWER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The start of the reason for a pause. The ratio follows it.
+const REASON_PREFIX: &str = "its cycle of topics fed back more than ";
+
 /// A cycle starts as if this many records had entered it, so that a single one can iterate long.
 const INITIAL_RECORDS: u64 = 10;
 
@@ -54,9 +60,17 @@ struct Bucket {
     last_capacity: i128,
     /// The last counts of each task: entered, and fed back.
     tasks: BTreeMap<OperatorId, (u64, u64)>,
+    /// The ratio that the records in the cycle had used up when it was paused.
+    spent_ratio: u64,
 }
 
 impl Bucket {
+    /// The bucket with which a cycle resumes, from the reasons for which its pipelines are paused.
+    fn after_pause<'a>(reasons: impl Iterator<Item = &'a str>) -> Bucket {
+        let ratios = reasons.filter_map(|it| it.strip_prefix(REASON_PREFIX)?.split(' ').next()?.parse::<u64>().ok());
+        Bucket { spent_ratio: ratios.max().unwrap_or(0), ..Bucket::default() }
+    }
+
     /// Returns whether the cycle may continue.
     fn admit(&mut self, cycle: &BTreeSet<u64>, reports: &[StageReport], ratio: u64) -> bool {
         let (worth, mut capacity) = (|records: u64| i128::from(records.saturating_mul(ratio)), 0);
@@ -75,7 +89,7 @@ impl Bucket {
                 // The task has restarted.
                 Some(_) => (0, 0),
                 None => {
-                    self.tokens += potential;
+                    self.tokens += potential - potential / i128::from(ratio) * i128::from(self.spent_ratio.min(ratio));
                     (0, fed_back)
                 }
             };
@@ -98,24 +112,28 @@ pub(super) async fn watch(pipelines: &Pipelines) {
     loop {
         metadata_changes.mark_unchanged();
         let image = server.image();
+        let runs = |cycle: &BTreeSet<u64>| image.statements().any(|it| cycle.contains(&it.number) && !it.paused);
         if !image.has_same_statements(&previous) {
-            let runs = |cycle: &BTreeSet<u64>| image.statements().any(|it| cycle.contains(&it.number) && !it.paused);
             let mut old = std::mem::take(&mut buckets);
-            for cycle in cycles(&image).into_iter().filter(runs) {
-                let bucket = old.remove(&cycle).unwrap_or_default();
+            for cycle in cycles(&image) {
+                let bucket = old.remove(&cycle).filter(|_| runs(&cycle)).unwrap_or_else(|| {
+                    let statements = image.statements().filter(|it| cycle.contains(&it.number));
+                    Bucket::after_pause(statements.filter_map(|it| it.pause_reason.as_deref()))
+                });
                 buckets.insert(cycle, bucket);
             }
         }
+        let mut is_any_running = false;
         for (cycle, bucket) in &mut buckets {
-            if server.metadata.is_local_leader() && image.level() >= INTEGRITY_LEVEL {
+            if runs(cycle) && image.level() >= INTEGRITY_LEVEL {
+                is_any_running = true;
                 check(pipelines, cycle, bucket).await;
-            } else {
-                *bucket = Bucket::default();
             }
         }
         previous = image;
-        if !buckets.is_empty() {
-            tokio::time::sleep(CHECK_INTERVAL).await;
+        if is_any_running {
+            let interval = if server.metadata.is_local_leader() { CHECK_INTERVAL } else { FOLLOWER_CHECK_INTERVAL };
+            tokio::time::sleep(interval).await;
         } else if metadata_changes.changed().await.is_err() {
             return;
         }
@@ -128,9 +146,12 @@ async fn check(pipelines: &Pipelines, cycle: &BTreeSet<u64>, bucket: &mut Bucket
         reports.extend(Reports::collect(pipelines, Some(pipeline)).await.stages);
     }
     if !bucket.admit(cycle, &reports, ratio) {
-        *bucket = Bucket::default();
+        *bucket = Bucket { spent_ratio: ratio, ..Bucket::default() };
+        if !pipelines.server.metadata.is_local_leader() {
+            return;
+        }
         let reason = format!(
-            "its cycle of topics fed back more than {ratio} records for each that entered it: break the cycle, or \
+            "{REASON_PREFIX}{ratio} records for each that entered it: break the cycle, or \
              raise leat.pipeline.feedback.ratio and RESUME"
         );
         for &pipeline in cycle {
@@ -169,7 +190,17 @@ mod tests {
     }
 
     #[test]
-    fn a_backlog_can_converge_after_a_change_of_the_metadata_leader() {
+    fn a_resumed_backlog_is_credited_only_with_a_raised_ratio() {
+        for (old_ratio, continues) in [(100, false), (50, true)] {
+            let reason = format!("{REASON_PREFIX}{old_ratio} records");
+            let mut bucket = Bucket::after_pause(std::iter::once(reason.as_str()));
+            assert!(admit(&mut bucket, &[], 50_000));
+            assert_eq!(admit(&mut bucket, &[(1, 50_000)], 50_000), continues);
+        }
+    }
+
+    #[test]
+    fn a_backlog_can_converge_after_a_restart_of_the_broker() {
         let mut bucket = Bucket::default();
         assert!((1..100).all(|round| admit(&mut bucket, &[(1, round * 50_000)], 50_000)));
     }

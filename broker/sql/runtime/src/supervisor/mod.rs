@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! stalls    on every broker: tasks that have work and make no progress
-//! feedback  on the metadata leader: cycles of topics that do not converge
+//! feedback  on every broker: cycles of topics that do not converge; the metadata leader pauses them
 //! ```
 
 mod feedback;
