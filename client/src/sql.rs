@@ -25,7 +25,7 @@ use std::sync::Arc;
 use bytes::{Buf, Bytes, BytesMut};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper::header::{CONTENT_TYPE, HOST};
+use hyper::header::{ACCEPT, CONTENT_TYPE, HOST};
 use hyper::{Request, StatusCode};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
@@ -260,6 +260,7 @@ impl Sql {
         let body = serde_json::to_vec(&payload).map_err(|error| Error::Invalid(error.to_string()))?;
         let request = Request::post("/v1/sql")
             .header(HOST, &self.endpoint.address)
+            .header(ACCEPT, "application/x-ndjson")
             .header(CONTENT_TYPE, "application/json")
             .body(Full::new(Bytes::from(body)))
             .map_err(|error| Error::Invalid(error.to_string()))?;

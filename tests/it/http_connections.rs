@@ -193,3 +193,15 @@ fn control_statements_are_served_beside_unfinished_requests() {
         assert!(response.status == 200 && response.body.contains("columns"), "{response:?}");
     }
 }
+
+#[test]
+fn a_client_without_headers_gets_deferred_notices_at_the_end_of_its_query() {
+    if skip_unless_leat("a_client_without_headers_gets_deferred_notices_at_the_end_of_its_query") {
+        return;
+    }
+    let (_broker, http, _directory) = start_with_http(&[]);
+    let script = "CREATE STREAM s (n INT) WITH (kafka_topic='s', value_format='JSON', partitions=1);
+        CREATE STREAM copied AS SELECT * FROM s; PAUSE copied; SET 'wait' = '0 ms'; SELECT COUNT(*) FROM copied;";
+    let response = HttpConnection::open(http).request("POST /v1/sql", "", script);
+    assert!(response.body.contains("Results may be missing"), "{response:?}");
+}

@@ -11,7 +11,7 @@ use axum::body::{Body, Bytes};
 use axum::response::Response;
 use futures_util::stream;
 use hyper::StatusCode;
-use hyper::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use hyper::header::{ACCEPT, ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_TYPE, HeaderValue, USER_AGENT};
 use leat_api::SqlRequest;
 use leat_authorizer::can_use_sql;
 use leat_sql::{self as sql, BUFFERED_EVENTS_MAX, Script};
@@ -44,8 +44,10 @@ pub(super) fn handle(
         return Err(ApiError::new(StatusCode::FORBIDDEN, reason));
     }
     let header = |name| parts.headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok()).unwrap_or_default();
-    let script = parse_body(&body, header(CONTENT_TYPE).starts_with("application/json"))
+    let mut script = parse_body(&body, header(CONTENT_TYPE).starts_with("application/json"))
         .map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, error.to_string()))?;
+    // leat-client up to 0.3.0 can be recognized only by the headers that it lacks.
+    script.defers_updates = [ACCEPT, ACCEPT_ENCODING, USER_AGENT].iter().all(|name| !parts.headers.contains_key(name));
     let permit = permits.try_acquire_many_owned(1 + (body.len() / SCRIPT_PERMIT_BYTES) as u32).ok().map(Arc::new);
     if permit.is_none() && !script.is_control() {
         let reason = "too many statements are running; try again, or TERMINATE a query that SHOW QUERIES lists";
@@ -68,7 +70,7 @@ fn parse_body(body: &[u8], is_json: bool) -> Result<Script, BodyError> {
     if is_json {
         let SqlRequest { sql, settings, until_end, read_only } =
             serde_json::from_slice(body).map_err(|error| BodyError::Json { error })?;
-        return Ok(Script { text: sql, settings, until_end, read_only });
+        return Ok(Script { text: sql, settings, until_end, read_only, ..Script::default() });
     }
     let text = std::str::from_utf8(body).map_err(|_| BodyError::NotUtf8)?;
     Ok(Script { text: text.to_owned(), ..Script::default() })

@@ -1,7 +1,7 @@
 //! The channel from a script to its client. Every row passes through it, so it applies the client's
 //! quotas.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use leat_admin::{Caller, Meter};
@@ -13,6 +13,9 @@ use super::{Event, ScriptError};
 
 /// About this much of rows waits for a slow client at each step, or one larger row.
 pub(super) const BUFFERED_BYTES_MAX: usize = 128 << 10;
+
+/// Beyond this, the oldest deferred notice is dropped. Later ones have newer counts.
+const DEFERRED_NOTICES_MAX: usize = 32;
 
 /// The approximate memory of a row.
 pub(super) fn row_bytes(row: &[Json]) -> usize {
@@ -34,13 +37,24 @@ pub(super) struct EventSender {
     is_remote: bool,
     /// False for a client that would fail on a notice about a pipeline's state or counts.
     pub(super) accepts_status_notices: bool,
+    /// See [`Script::defers_updates`](crate::Script::defers_updates).
+    pub(super) defers_updates: bool,
+    deferred: RefCell<Vec<String>>,
     /// The rows that were sent since the channel was last known to be empty.
     buffered_bytes: Cell<usize>,
 }
 
 impl EventSender {
     pub(super) fn new(events: mpsc::Sender<Event>, meter: Meter) -> EventSender {
-        EventSender { events, meter, is_remote: true, accepts_status_notices: true, buffered_bytes: Cell::new(0) }
+        EventSender {
+            events,
+            meter,
+            is_remote: true,
+            accepts_status_notices: true,
+            defers_updates: false,
+            deferred: RefCell::default(),
+            buffered_bytes: Cell::new(0),
+        }
     }
 
     /// A channel for a query that the same client causes, but whose rows stay in the broker.
@@ -50,6 +64,8 @@ impl EventSender {
             meter: self.meter.clone(),
             is_remote: false,
             accepts_status_notices: self.accepts_status_notices,
+            defers_updates: false,
+            deferred: RefCell::default(),
             buffered_bytes: Cell::new(0),
         }
     }
@@ -82,7 +98,27 @@ impl EventSender {
         Ok(())
     }
 
+    /// Sends notices that can arise while a query has no rows.
+    pub(super) async fn send_updates(&self, notices: Vec<String>) -> Result<(), ScriptError> {
+        if !self.defers_updates {
+            return self.send_notices(notices).await;
+        }
+        let mut deferred = self.deferred.take();
+        deferred.extend(notices);
+        deferred.drain(..deferred.len().saturating_sub(DEFERRED_NOTICES_MAX));
+        self.deferred.replace(deferred);
+        Ok(())
+    }
+
+    pub(super) async fn send_deferred(&self) -> Result<(), ScriptError> {
+        for notice in self.deferred.take() {
+            self.events.send(Event::Notice(notice)).await.map_err(|_| ScriptError::Disconnected)?;
+        }
+        Ok(())
+    }
+
     async fn send_unmetered(&self, event: Event) -> Result<(), ScriptError> {
+        self.send_deferred().await?;
         if let Event::Row(row) | Event::Retract(row) = &event {
             self.buffered_bytes.set(self.buffered_bytes.get() + row_bytes(row));
         }

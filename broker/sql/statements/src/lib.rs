@@ -92,6 +92,9 @@ pub struct Script {
     pub until_end: bool,
     /// If set, no statement runs unless all of them only read.
     pub read_only: bool,
+    /// If set, a query's periodic notices wait for its next event. leat-client up to 0.3.0 does not
+    /// cancel a dropped query whose last event is a notice, and its session then hangs.
+    pub defers_updates: bool,
 }
 
 impl Script {
@@ -199,6 +202,7 @@ impl<T: Into<Failure>> From<T> for ScriptError {
 /// session expires. A statement that makes changes is never interrupted.
 pub async fn run(pipelines: Arc<Pipelines>, session: Session, script: Script, events: mpsc::Sender<Event>) {
     let mut out = EventSender::new(events, Meter::new(pipelines.server.clone(), session.caller().clone()));
+    out.defers_updates = script.defers_updates;
     out.accepts_status_notices = !upstream::is_windowed_table_request(&pipelines.server.image(), &script.text);
     match out.meter.measure(execute_statements(&pipelines, &session, script, &out)).await {
         Ok(()) | Err(ScriptError::Disconnected) => {}
@@ -345,6 +349,7 @@ async fn execute_statements(
         let upstream = Upstream::of(pipelines, &catalog, &action, stored.settings, script.until_end);
         let execution = boxed(execute(pipelines, &authorizer, &catalog, &stored, action, script.until_end, out));
         boxed(upstream.report_with(execution, out)).await?;
+        out.send_deferred().await?;
         out.send_notices(Vec::from_iter(owner_notice)).await?;
         out.send_notices(boxed(schemas::publish(server, out.caller(), &needs)).await).await?;
     }

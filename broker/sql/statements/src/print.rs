@@ -47,7 +47,7 @@ pub(super) async fn run(cx: Context<'_>, print: &Print, until_end: bool) -> Resu
                 return Ok(());
             }
         }
-        cx.out.send_notices(cursors.poll()).await?;
+        cx.out.send_updates(cursors.poll()).await?;
         if is_idle {
             cursors.wait(IDLE_INTERVAL).await;
         }

@@ -106,9 +106,7 @@ impl<'a> Upstream<'a> {
         let mut notices = join_all(entries.map(|entry| self.notices_of(&image, entry))).await.concat();
         self.add_side_outputs(&image, &mut notices).await;
         notices.dedup();
-        for notice in notices.iter().filter(|notice| !self.notices.contains(notice)) {
-            out.send(Event::Notice(notice.clone())).await?;
-        }
+        out.send_updates(notices.iter().filter(|notice| !self.notices.contains(notice)).cloned().collect()).await?;
         self.notices = notices;
         Ok(())
     }

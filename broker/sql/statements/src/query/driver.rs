@@ -41,7 +41,7 @@ impl Driver<'_> {
                 spill_permit = cx.account.spill_permit().await;
             }
             let has_read = self.read_round().await?;
-            cx.out.send_notices(self.cursors.poll()).await?;
+            cx.out.send_updates(self.cursors.poll()).await?;
             if !has_read {
                 self.add_partitions().await?;
                 let timeout = self.tick_idle_inputs().await?;

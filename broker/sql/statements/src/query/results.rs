@@ -133,10 +133,12 @@ impl Results {
     /// Takes the events. It is called after each slice, and several times a second while idle.
     pub(super) fn flush(&mut self) -> Vec<Event> {
         self.event_bytes = 0;
-        if !self.is_bounded {
-            self.events.extend(self.dropped.update().into_iter().map(Event::Notice));
-        }
         std::mem::take(&mut self.events)
+    }
+
+    /// The periodic notices of a continuous query.
+    pub(super) fn updates(&mut self) -> Vec<String> {
+        if self.is_bounded { Vec::new() } else { self.dropped.update() }
     }
 
     /// The notices at the end of the query.

@@ -119,7 +119,7 @@ impl<'a, S: Steps + ?Sized> Worker<'a, S> {
         for event in self.job().results.flush() {
             out.send(event).await?;
         }
-        Ok(())
+        out.send_updates(self.job().results.updates()).await
     }
 
     /// Sends the notices about dropped rows.
