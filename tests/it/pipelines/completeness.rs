@@ -210,6 +210,12 @@ async fn a_later_reader_takes_the_watermarks_that_its_writer_has_recorded() {
     // The paused writer reports no watermark, so only those in the log can close a window.
     broker.sql.execute(&format!("PAUSE copy; {}", windows("counts", "copy"))).await.expect("a reader");
     read(&broker.bootstrap, "counts", |records| !records.is_empty()).await;
+    // A query that kept the first window open until the end of the log would count this record.
+    let late = ProducerRecord::to("copy").timestamp(1000).value(at(1).to_string());
+    broker.producer.send(late).await.expect("buffer space").await.expect("an acknowledgement");
+    let query = "SET 'auto.offset.reset'='earliest'; SELECT k, COUNT(*) AS n FROM copy
+        WINDOW TUMBLING (SIZE 10 SECONDS, GRACE PERIOD 0 SECONDS) GROUP BY k EMIT FINAL LIMIT 1;";
+    assert_eq!(super::Fixture::rows_of(&mut broker.sql, query).await[0].last(), Some(&json!(10)));
     broker.sql.execute(&format!("RESUME copy; {ADVANCE}")).await.expect("a writer");
     expect_sum(&broker.sql, "counts", 45).await;
     broker.stop().await;

@@ -139,3 +139,12 @@ async fn has_switched(pipelines: &Pipelines, name: &str) -> bool {
     let tasks: usize = entry.stages(&image).iter().map(|stage| stage.partitions.len()).sum();
     reports.iter().filter(|report| is_switched(&report.status)).count() >= tasks
 }
+
+/// The number under which the only writer of a topic records its watermarks there.
+pub(super) fn recording_writer(catalog: &Catalog, topic: Uuid) -> Option<u64> {
+    let mut all = writers(catalog, topic);
+    let writer = &all.next().filter(|_| all.next().is_none())?.statement;
+    // If it reads the topic too, the advances with its number are for its own input.
+    let reads_topic = writer.topics.as_ref().is_some_and(|it| it.inputs().any(|id| id == topic));
+    (!reads_topic).then(|| *writer.lineage.first().unwrap_or(&writer.number))
+}

@@ -26,13 +26,7 @@ pub(super) async fn record(
     if let PhysicalPlan::Graph(graph) = plan {
         for source in Arc::make_mut(graph).sources_mut().filter(|source| source.watermark_from_writer) {
             let Some(topic) = image.topic(&source.topic) else { continue };
-            let mut writers = progress::writers(catalog, topic.id);
-            let writer = writers.next().filter(|_| writers.next().is_none()).map(|writer| &writer.statement);
-            // If it reads the topic too, the advances with its number are for its own input.
-            let reads_topic =
-                writer.and_then(|it| it.topics.as_ref()).is_some_and(|it| it.inputs().any(|id| id == topic.id));
-            source.writer =
-                writer.filter(|_| !reads_topic).map(|writer| *writer.lineage.first().unwrap_or(&writer.number));
+            source.writer = progress::recording_writer(catalog, topic.id);
         }
     }
     settings

@@ -180,6 +180,13 @@ impl<'a> Cursors<'a> {
         Ok(indexes)
     }
 
+    /// Makes cursors also return the watermarks that a pipeline has recorded in their partitions.
+    pub fn follow_writer(&mut self, indexes: Range<usize>, writer: u64) {
+        for cursor in &mut self.cursors[indexes] {
+            cursor.next.writer = writer;
+        }
+    }
+
     /// Appends a cursor at the start of a partition that was added to a topic, if there is one.
     /// Returns the index of the cursor of the partition before it.
     pub fn open_added_partition(&mut self) -> Option<usize> {
@@ -190,7 +197,12 @@ impl<'a> Cursors<'a> {
         let last = self.last_cursors.iter_mut().find(|last| has_next(self.cursors[**last].group))?;
         let previous = std::mem::replace(last, self.cursors.len());
         let Cursor { group, ref topic, next, .. } = self.cursors[previous];
-        let fetch = Fetch { until_offset: i64::MAX, min_timestamp: next.min_timestamp, ..Fetch::default() };
+        let fetch = Fetch {
+            until_offset: i64::MAX,
+            min_timestamp: next.min_timestamp,
+            writer: next.writer,
+            ..Fetch::default()
+        };
         let cursor = Cursor::new(GroupId { partition: group.partition + 1, ..group }, topic.clone(), fetch);
         self.cursors.push(cursor);
         Some(previous)

@@ -43,6 +43,9 @@ pub(super) struct Fetch {
     pub(super) is_bounded: bool,
     #[prost(bool, tag = "9")]
     pub(super) ends_at_open_transaction: bool,
+    /// The pipeline whose recorded watermarks the query takes, or 0.
+    #[prost(uint64, tag = "10")]
+    pub(super) writer: u64,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -155,7 +158,7 @@ impl FetchResponse {
                     let (elapsed_ms, wall_ms) = (tick.elapsed_ms, tick.wall_ms);
                     self.entries.push(FetchedEntry { elapsed_ms, wall_ms, ..FetchedEntry::default() });
                 }
-                Entry::Control(Control::Advance(advance)) if advance.pipeline == 0 => {
+                Entry::Control(Control::Advance(advance)) if [0, self.next.writer].contains(&advance.pipeline) => {
                     self.entries.push(FetchedEntry { watermark: Some(advance.watermark), ..FetchedEntry::default() });
                 }
                 Entry::Skipped(next_offset) => self.next.offset = self.next.offset.max(next_offset),

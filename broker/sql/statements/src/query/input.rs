@@ -9,6 +9,7 @@ use leat_sql_runtime::query::{Cursor, Cursors};
 use super::Context;
 use super::writer_watermark::WriterWatermark;
 use crate::ScriptError;
+use crate::progress::recording_writer;
 use crate::topics::require;
 
 /// When an input is read.
@@ -92,7 +93,13 @@ impl Input {
         range: &ScanRange,
     ) -> Result<Vec<Input>, ScriptError> {
         let image = cx.pipelines.server.image();
-        let opened = cursors.open(require(&image, &source.topic)?, &source.start, range, scan.is_bounded).await?;
+        let topic = require(&image, &source.topic)?;
+        let opened = cursors.open(topic, &source.start, range, scan.is_bounded).await?;
+        if scan.follows_writer
+            && let Some(writer) = recording_writer(&cx.pipelines.catalog(&image), topic.id)
+        {
+            cursors.follow_writer(opened.clone(), writer);
+        }
         Ok(opened.map(|_| Input::new(scan)).collect())
     }
 

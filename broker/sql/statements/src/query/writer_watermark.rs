@@ -1,5 +1,5 @@
 //! The watermark of a scan that takes it from the pipeline that writes its topic. That watermark is
-//! committed to the log only for pipelines, so a query polls the writer's reports.
+//! recorded in the log only now and then, so a query also polls the writer's reports.
 //!
 //! A writer does not maintain its watermark over idle partitions, or inherit one, for the sake of a
 //! query. While it reports no progress, the records' timestamps advance the watermark, with a delay.
