@@ -236,6 +236,7 @@ async fn latest_skips_nothing_in_a_partition_that_had_no_leader() {
     let messages =
         sql.execute("CREATE STREAM copy AS SELECT t FROM events START FROM LATEST").await.expect("a pipeline");
     assert!(messages.concat().contains("one has no leader"), "{messages:?}");
+    assert!(messages.concat().contains("can skip new records"), "{messages:?}");
     cluster.restart(node);
     send(&bootstrap, 0, [at(2)]).await;
     expect_rows(&sql, "SELECT t FROM copy", json!([[2000]])).await;

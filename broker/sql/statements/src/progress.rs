@@ -102,7 +102,9 @@ pub(super) async fn wait_for_start_positions(
     if is_unknown(name) || is_unknown(&join_name) {
         let notice = format!(
             "Pipeline {name} has not started on every partition, because one has no leader. It reads that partition \
-             from the first record of its next leader, or from the first that is dated after now."
+             from the first record of the leader on which it starts, or from the first that is dated after now. If \
+             the leader changes twice before that, it can skip new records with older timestamps: to rule that out, \
+             create it again once `leat cluster health` passes."
         );
         out.send(Event::Notice(notice)).await?;
     }
