@@ -66,5 +66,8 @@ async fn a_restore_does_not_take_new_results_of_old_events_for_expired() {
     back_up(&broker.bootstrap);
     let printed = notices("", &format!("restore --from {url} --data-dir {}", directory.path().display()));
     assert!(!printed.contains("expired records"), "{printed}");
+    // The copy of one topic has no producer ids, so retention does not recognize results in it.
+    let printed = notices(&broker.bootstrap, "restore --topic copy --as plain");
+    assert!(printed.contains("expired records"), "{printed}");
     broker.stop().await;
 }
