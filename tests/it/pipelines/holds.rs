@@ -11,6 +11,7 @@ use super::killable::KillableBroker;
 use super::{Fixture, expect_rows, read};
 use crate::cluster::leader;
 use crate::harness::{Cluster, Partition, create_topic, skip_unless_leat, wait_until, wait_until_async};
+use crate::tiering::fixture::Bucket;
 use crate::topics::delete_records;
 
 const SETTINGS: [&str; 3] =
@@ -150,5 +151,43 @@ async fn what_a_paused_pipeline_and_a_savepoint_hold_is_visible_and_capped() {
         assert!(error.contains("leat.pipeline.held.bytes.max=20000"), "{error}");
     }
     assert!(Fixture::rows_of(&mut broker.sql, "SHOW SAVEPOINTS").await.is_empty());
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_a_stopped_pipeline_holds_is_capped() {
+    if skip_unless_leat("what_a_stopped_pipeline_holds_is_capped") {
+        return;
+    }
+    let mut broker = twins(&[("retention.ms", "100")], &["leat.pipeline.held.bytes.max=20000"]).await;
+    super::restrictions::set(&broker.bootstrap, "", "leat.sql.enable", "false").await;
+    super::states::expect_state(&mut broker.sql, "totals", "stopped: SQL is off").await;
+    send(&broker, 0..30).await;
+    super::states::expect_state(&mut broker.sql, "totals", "stopped: it held back more").await;
+    wait_until("all records expire", || log_start(&broker, "events") == 30);
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn size_retention_of_a_tiered_source_keeps_its_limit_and_the_state() {
+    if skip_unless_leat("size_retention_of_a_tiered_source_keeps_its_limit_and_the_state") {
+        return;
+    }
+    let bucket = Bucket::new();
+    let settings = bucket.settings(&["leat.remote.chunk.bytes=5400", "leat.pipeline.base.bytes=4096"]);
+    let configs = [
+        ("remote.storage.enable", "true"),
+        ("segment.bytes", "5400"),
+        ("local.retention.bytes", "1"),
+        ("retention.bytes", "20000"),
+    ];
+    let mut broker = twins(&configs, &Vec::from_iter(settings.iter().map(String::as_str))).await;
+    send(&broker, 0..60).await;
+    // Twenty records reach the limit. Where chunks end depends on the times of the uploads.
+    wait_until("old records are deleted", || log_start(&broker, "events") >= 30);
+    broker.kill();
+    expect_rows(&broker.sql, TOTAL, json!([[60]])).await;
+    let start = log_start(&broker, "events");
+    assert!(start <= 40, "the log starts at {start}");
     broker.stop().await;
 }

@@ -38,6 +38,10 @@ impl KillableBroker {
         self.cluster.directory(1)
     }
 
+    pub(crate) fn log(&self) -> String {
+        self.cluster.log(1)
+    }
+
     pub(crate) fn connect(&self) -> Connection {
         self.cluster.connect(1)
     }

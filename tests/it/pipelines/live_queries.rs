@@ -167,3 +167,27 @@ async fn terminate_ends_a_query_that_computes_or_whose_client_does_not_read() {
     }
     fixture.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_query_fails_if_its_partition_is_restored() {
+    if skip_unless_leat("a_query_fails_if_its_partition_is_restored") {
+        return;
+    }
+    let (mut cluster, backup) = (Cluster::start(3, &[]), tempfile::tempdir().expect("a directory"));
+    let mut sql = Sql::new(cluster.http_address(1));
+    sql.execute(&format!("{EVENTS}, partitions=1, replicas=1);")).await.expect("a stream");
+    cluster.cli(1, "cluster move events --replicas 2 --execute").ok();
+    let mut queries = [start(&mut sql, "SELECT v FROM events EMIT CHANGES;").await];
+    send_and_expect(&cluster, 1, 0..2, &mut queries).await;
+    let directory = cluster.directory(2).join("events-0");
+    cluster.terminate(2);
+    crate::strays::copy_all(&directory, backup.path());
+    cluster.restart(2);
+    send_and_expect(&cluster, 1, 2..4, &mut queries).await;
+    cluster.terminate(2);
+    std::fs::remove_dir_all(&directory).expect("a directory");
+    crate::strays::copy_all(backup.path(), &directory);
+    cluster.restart(2);
+    let error = next_cell(&mut queries[0]).await.expect_err("the end");
+    assert!(error.contains("restored or recovered"), "{error}");
+}

@@ -174,3 +174,17 @@ async fn a_forced_resume_includes_the_upstream_join() {
     super::states::expect_state(&mut fixture.sql, "cities$joined", "runs").await;
     fixture.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn resume_restarts_a_stopped_pipeline_which_stops_again_if_the_cause_remains() {
+    if skip_unless_leat("resume_restarts_a_stopped_pipeline_which_stops_again_if_the_cause_remains") {
+        return;
+    }
+    let (mut broker, cause) = (restored(&["numbers-0"], 4, true).await, "numbers-0 has lost records");
+    expect_stop(&mut broker, cause).await;
+    let stops = broker.log().matches(cause).count();
+    let notices = broker.sql.execute("RESUME copy").await.expect("a restart").concat();
+    assert!(notices.contains("stops again if the cause remains"), "{notices}");
+    wait_until_async("a new task stops", async || broker.log().matches(cause).count() > stops).await;
+    broker.stop().await;
+}

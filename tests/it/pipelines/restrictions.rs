@@ -12,7 +12,7 @@ use crate::harness::{Cluster, skip_unless_leat, wait_until_async};
 const TOTALS: &str = "CREATE TABLE totals AS SELECT n, COUNT(*) AS total FROM events GROUP BY n;";
 
 /// Sets a key on one broker, or on all if `broker` is empty.
-async fn set(bootstrap: &str, broker: &'static str, key: &'static str, value: &'static str) {
+pub(super) async fn set(bootstrap: &str, broker: &'static str, key: &'static str, value: &'static str) {
     let admin = Admin::builder().bootstrap(bootstrap).build().await.expect("an admin");
     let resource = ConfigResource { kind: ResourceKind::Broker, name: broker.into() };
     let changes = [(key.into(), ConfigOperation::Set(value.into()))];
