@@ -191,3 +191,24 @@ async fn a_query_fails_if_its_partition_is_restored() {
     let error = next_cell(&mut queries[0]).await.expect_err("the end");
     assert!(error.contains("restored or recovered"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_broker_without_a_replica_serves_queries_below_feature_level_5() {
+    if skip_unless_leat("a_broker_without_a_replica_serves_queries_below_feature_level_5") {
+        return;
+    }
+    let mut cluster = Cluster::of(crate::released::archive::unpack("be43a59", "three"), 3, &[]);
+    cluster.restart_all();
+    let mut sql = Sql::new(cluster.http_address(1));
+    let create =
+        "CREATE STREAM lone (v BIGINT) WITH (kafka_topic='lone', value_format='JSON', partitions=1, replicas=1);";
+    sql.execute(&format!("{create} INSERT INTO lone VALUES (1);")).await.expect("a stream");
+    let node = crate::cluster::leader(&cluster.bootstrap(), "lone", 0, None).await;
+    let mut remote = Sql::new(cluster.http_address(node % 3 + 1));
+    wait_until_async("the broker knows the stream", async || remote.execute("DESCRIBE lone;").await).await;
+    super::expect_rows(&remote, "SELECT v FROM lone;", json!([[1]])).await;
+    let mut query = start(&mut remote, "SELECT v FROM lone EMIT CHANGES START FROM EARLIEST;").await;
+    assert_eq!(next_cell(&mut query).await, Ok(json!(1)));
+    sql.execute("INSERT INTO lone VALUES (2);").await.expect("a row");
+    assert_eq!(next_cell(&mut query).await, Ok(json!(2)));
+}
