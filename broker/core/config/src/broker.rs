@@ -647,7 +647,8 @@ broker_keys! {
         "A backfill does not slow down producers if CPUs are idle, and still finishes if none is.";
     leat_pipeline_held_bytes_max: i64 = "leat.pipeline.held.bytes.max", long(-1), Bytes, Some("-1"), Dynamic,
         "The most that a paused or stopped pipeline, or a savepoint, may [hold back](pipelines.md#retention-of-sources) \
-         from retention or compaction in one partition; -1 is no limit. Beyond it, the records are removed, \
+         from retention or compaction in one partition; -1 is no limit, unless one that is not paused \
+         [fills the disk](pipelines.md#memory-and-disk). Beyond it, the records are removed, \
          and the pipeline or savepoint can never continue.",
         "Only an operator can decide that disk space matters more than a pipeline's state.";
     leat_pipeline_standby: bool = "leat.pipeline.standby", Kind::Bool, None, Some("true"), Dynamic,

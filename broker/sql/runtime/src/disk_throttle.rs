@@ -28,7 +28,8 @@ impl DiskLow {
     pub(crate) fn stall_reason(self) -> String {
         format!(
             "{self}: it resumes when space is free. Add some, or delete topics or pipelines; meanwhile its sources \
-             keep its unread records, up to leat.pipeline.held.bytes.max"
+             keep its unread records, up to leat.pipeline.held.bytes.max, or without that limit until producers need \
+             their space. Then it stops for good"
         )
     }
 }

@@ -1,5 +1,6 @@
 //! Moves the holds that keep records from being removed. A running stage saves a snapshot. Any other
-//! hold stays, is measured, and is revoked beyond `leat.pipeline.held.bytes.max`.
+//! hold stays, is measured, and is revoked beyond `leat.pipeline.held.bytes.max`, or if it fills the
+//! disk.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use leat_metadata::record::{PipelinePaused, SavepointDropped, TopicDeleted};
 use leat_metadata::{INTEGRITY_LEVEL, Kind, Savepoint, Statement};
+use leat_node::disk_headroom::DiskHeadroom;
 use leat_node::holds::Removal;
 use leat_node::partition::Partition;
 use leat_node::server::Server;
@@ -138,8 +140,10 @@ impl Release<'_> {
             let waited =
                 if statement.paused { Some(Duration::MAX) } else { self.request_snapshot(hold, held_offset).await };
             is_pending |= waited.is_some_and(|waited| waited < RESPONSE_TIMEOUT);
-            if exceeds_limit && waited.is_some_and(|waited| waited >= STOP_TIMEOUT) {
-                self.revoke(statement).await;
+            if waited.is_some_and(|waited| waited >= STOP_TIMEOUT)
+                && let Some(excess) = self.excess(statement, exceeds_limit)
+            {
+                self.revoke(statement, &excess).await;
             }
         }
         if !measurements.is_empty() || holds.releases.lock().contains_key(&partition.group) {
@@ -149,6 +153,20 @@ impl Release<'_> {
             });
         }
         is_pending
+    }
+
+    /// What a pipeline that makes no progress holds back, if that is too much.
+    fn excess(&self, statement: &Statement, exceeds_limit: bool) -> Option<String> {
+        let (server, limit) = (self.server, self.server.config().leat_pipeline_held_bytes_max);
+        if exceeds_limit {
+            return Some(format!("more than leat.pipeline.held.bytes.max={limit} of {}", self.partition.dir_name()));
+        }
+        // A pipeline that waits for disk space would otherwise keep retention from ever freeing any.
+        let disk = server.disk_headroom().filter(|_| limit < 0 && !statement.paused)?;
+        let bytes = self.holds.held_bytes(server, statement.number);
+        fills_disk(disk, bytes).then(|| {
+            format!("{bytes} bytes while producers were running out of disk space on broker {}", server.node_id)
+        })
     }
 
     /// Measures what a hold keeps from being removed.
@@ -235,12 +253,9 @@ impl Release<'_> {
 
     /// Stops a pipeline for good. Its holds end only once the metadata says so, because it could not
     /// tell later that its start and its snapshots were deleted.
-    async fn revoke(&self, statement: &Statement) {
+    async fn revoke(&self, statement: &Statement, excess: &str) {
         let reason = format!(
-            "it held back more than leat.pipeline.held.bytes.max={} of {}, so its sources no longer retain what it \
-             needs: drop the pipeline and create it again",
-            self.server.config().leat_pipeline_held_bytes_max,
-            self.partition.dir_name()
+            "it held back {excess}, so its sources no longer retain what it needs: drop the pipeline and create it again"
         );
         let record = PipelinePaused {
             name: statement.name.clone(),
@@ -254,5 +269,25 @@ impl Release<'_> {
         if self.commit_record(Kind::PipelinePaused(record)).await {
             tracing::error!(pipeline = statement.name, reason, "a pipeline has stopped");
         }
+    }
+}
+
+/// Whether producers have used half of the space that SQL leaves them, and a hold has as much.
+fn fills_disk(disk: DiskHeadroom, held_bytes: u64) -> bool {
+    let half_bytes = disk.floor_bytes / 2;
+    disk.free_bytes < half_bytes && held_bytes >= half_bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hold_is_revoked_only_if_producers_need_its_space() {
+        let disk = |free_bytes, floor_bytes| DiskHeadroom { free_bytes, floor_bytes };
+        assert!(fills_disk(disk(49, 100), 50));
+        assert!(!fills_disk(disk(90, 100), 5_000), "only SQL has run out of space");
+        assert!(!fills_disk(disk(0, 100), 10), "something else has filled the disk");
+        assert!(!fills_disk(disk(0, 0), 5_000), "no space is left to producers");
     }
 }
