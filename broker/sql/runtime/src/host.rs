@@ -233,11 +233,11 @@ impl Tasks {
             });
             if !is_unchanged {
                 running.task.abort();
-                if !image.statements().any(|statement| statement.number == id.pipeline)
-                    && let Some(account) = self.pipelines.memory.find_pipeline(id.pipeline)
-                {
+                if !image.statements().any(|statement| statement.number == id.pipeline) {
                     // This also interrupts a slice that is building a large value.
-                    account.cancel("the pipeline was dropped");
+                    for account in self.pipelines.memory.accounts_of(id.pipeline) {
+                        account.cancel("the pipeline was dropped");
+                    }
                 }
                 // A paused pipeline keeps its last status, since it loads no state.
                 if !desired.get(id).is_some_and(|(_, pipeline, ..)| pipeline.paused) {

@@ -139,15 +139,15 @@ pub async fn collect(pipelines: &Pipelines, pipeline: Option<u64>) -> (Vec<Stage
 }
 
 fn local_usage(pipelines: &Pipelines, statement: &Statement) -> PipelineUsage {
-    let (pipeline, account) = (statement.number, pipelines.memory.find_pipeline(statement.number));
+    let (pipeline, accounts) = (statement.number, pipelines.memory.accounts_of(statement.number));
     let internal_topic = statement.topics.as_ref().and_then(|it| pipelines.server.partitions.topic(it.partials?));
     let replicas = internal_topic.iter().flat_map(|topic| topic.iter().flatten());
     let log_bytes: u64 = replicas.filter_map(|replica| replica.reader()?.size_bytes().ok()).sum();
     PipelineUsage {
         pipeline,
-        cpu_ms: account.as_ref().map_or(0, |it| u64::try_from(it.cpu_time().as_millis()).unwrap_or(u64::MAX)),
-        memory_bytes: account.as_ref().map_or(0, |it| it.memory_bytes()),
-        disk_bytes: log_bytes + account.as_ref().map_or(0, |it| it.disk_bytes()),
+        cpu_ms: accounts.last().map_or(0, |it| u64::try_from(it.cpu_time().as_millis()).unwrap_or(u64::MAX)),
+        memory_bytes: accounts.iter().map(|it| it.memory_bytes()).sum(),
+        disk_bytes: log_bytes + accounts.iter().map(|it| it.disk_bytes()).sum::<u64>(),
         held_bytes: pipelines.held_bytes(pipeline),
     }
 }

@@ -35,13 +35,15 @@ const LARGE_VALUE_BYTES: u64 = 4 << 20;
 #[error("{0}")]
 pub struct Cancellation(pub String);
 
-/// The resources of one query, or of all tasks and standbys of one pipeline, on this broker.
+/// The resources of one query, or of the leaders or the standbys of one pipeline, on this broker.
 #[derive(Debug)]
 pub struct Account {
     pool: Arc<MemoryPool>,
     /// The pipeline's number; `None` for a query.
     pipeline: Option<u64>,
-    cpu_nanos: AtomicU64,
+    is_standby: bool,
+    /// Shared by a pipeline's leaders and standbys.
+    cpu_nanos: Arc<AtomicU64>,
     reserved_bytes: AtomicU64,
     state_memory_bytes: AtomicU64,
     disk_bytes: AtomicU64,
@@ -56,7 +58,8 @@ impl Account {
         Account {
             pool,
             pipeline,
-            cpu_nanos: AtomicU64::new(0),
+            is_standby: false,
+            cpu_nanos: Arc::default(),
             reserved_bytes: AtomicU64::new(0),
             state_memory_bytes: AtomicU64::new(0),
             disk_bytes: AtomicU64::new(0),
@@ -69,6 +72,22 @@ impl Account {
     /// The pipeline's number; `None` for a query.
     pub fn pipeline(&self) -> Option<u64> {
         self.pipeline
+    }
+
+    /// The account of this pipeline's standbys, whose cancellation leaves its leaders running.
+    pub(crate) fn standbys(&self) -> Arc<Account> {
+        let accounts = self.pipeline.map(|number| self.pool.accounts_of(number)).unwrap_or_default();
+        let current =
+            accounts.into_iter().find(|it| it.is_standby && it.cpu_key() == self.cpu_key() && it.check().is_ok());
+        current.unwrap_or_else(|| {
+            let account = Account::new(self.pool.clone(), self.pipeline);
+            self.pool.register(Account { is_standby: true, cpu_nanos: self.cpu_nanos.clone(), ..account })
+        })
+    }
+
+    /// Accounts with the same key have one share of the CPU.
+    pub(crate) fn cpu_key(&self) -> usize {
+        Arc::as_ptr(&self.cpu_nanos).addr()
     }
 
     pub fn pool(&self) -> &MemoryPool {

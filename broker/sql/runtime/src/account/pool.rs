@@ -69,18 +69,32 @@ impl MemoryPool {
         Arc::new(Account::new(self.clone(), None))
     }
 
-    /// The account that a pipeline's tasks share. A cancelled one is replaced.
+    /// The account that a pipeline's leaders share. A cancelled one is replaced.
     pub fn pipeline(self: &Arc<Self>, number: u64) -> Arc<Account> {
         self.find_pipeline(number).filter(|account| account.check().is_ok()).unwrap_or_else(|| self.open(Some(number)))
     }
 
     /// The latest account of a pipeline, if it has tasks on this broker.
     pub fn find_pipeline(&self, number: u64) -> Option<Arc<Account>> {
-        self.accounts.lock().iter().rev().filter_map(Weak::upgrade).find(|account| account.pipeline == Some(number))
+        self.accounts_of(number).into_iter().rfind(|account| !account.is_standby)
+    }
+
+    /// The accounts of a pipeline's leaders and standbys, oldest first.
+    pub(crate) fn accounts_of(&self, number: u64) -> Vec<Arc<Account>> {
+        self.accounts
+            .lock()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .filter(|account| account.pipeline == Some(number))
+            .collect()
     }
 
     fn open(self: &Arc<Self>, pipeline: Option<u64>) -> Arc<Account> {
-        let account = Arc::new(Account::new(self.clone(), pipeline));
+        self.register(Account::new(self.clone(), pipeline))
+    }
+
+    pub(super) fn register(&self, account: Account) -> Arc<Account> {
+        let account = Arc::new(account);
         let mut accounts = self.accounts.lock();
         accounts.retain(|account| account.strong_count() > 0);
         accounts.push(Arc::downgrade(&account));
@@ -166,7 +180,7 @@ impl MemoryPool {
             return;
         }
         // The memory of cancelled accounts counts first, since it is about to be freed.
-        accounts.sort_by_cached_key(|(bytes, account)| (account.check().is_ok(), Reverse(*bytes)));
+        accounts.sort_by_cached_key(|(bytes, account)| (account.check().is_ok(), !account.is_standby, Reverse(*bytes)));
         let needed_bytes = if is_emergency { sql_bytes / 8 * 7 } else { self.memory_bytes / 16 };
         let mut freed_bytes = 0;
         for (bytes, account) in accounts.into_iter().filter(|(bytes, _)| *bytes >= VICTIM_BYTES_MIN) {

@@ -69,3 +69,18 @@ async fn two_queries_with_large_spills_run_at_a_time() {
     drop(first);
     assert!(third.now_or_never().is_some());
 }
+
+#[test]
+fn standbys_are_cancelled_first_and_without_their_pipeline() {
+    let pool = pool();
+    let leaders = pool.pipeline(1);
+    let standbys = leaders.standbys();
+    let (mut larger, mut smaller) = (leaders.reservation(), standbys.reservation());
+    larger.set_state(6 * GIB, 0);
+    smaller.set_state(5 * GIB, 0);
+    pool.relieve(Pressure::Critical { used_bytes: 52 * GIB });
+    assert!(standbys.check().is_err() && leaders.check().is_ok());
+    assert!(Arc::ptr_eq(&leaders, &pool.pipeline(1)) && leaders.standbys().check().is_ok());
+    standbys.add_cpu_time(Duration::from_secs(1));
+    assert_eq!(leaders.cpu_time(), Duration::from_secs(1));
+}

@@ -113,7 +113,7 @@ impl Scheduler {
         if state.is_stopping {
             return;
         }
-        state.queue.push(Arc::as_ptr(&account).addr(), priority, Job { account, work });
+        state.queue.push(account.cpu_key(), priority, Job { account, work });
         drop(state);
         self.job_available[priority as usize].notify_one();
         self.busy.notify_one();

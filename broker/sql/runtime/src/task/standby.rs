@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The leader confirms many entries at once. They count as a backlog if they take longer than this.
 const BACKLOG_DELAY: Duration = Duration::from_secs(1);
 
-/// How long after a disk error or a rollback a standby starts again.
+/// How long after a disk error, a lack of memory or a rollback a standby starts again.
 const RESTART_BACKOFF: Duration = Duration::from_secs(30);
 
 /// How often the state of a standby that is applying entries is measured. Measuring visits every
@@ -69,9 +69,25 @@ impl Task {
     /// Waits until the partition is open and led by this node, or deleted. Returns the standby's
     /// state, if there is one.
     pub(super) async fn wait_for_leadership(&self) -> Option<RestoredOperator> {
+        let (mut follower, mut backoff) = (self.clone(), Duration::ZERO);
+        loop {
+            follower.worker.account = self.worker.account.standbys();
+            let reason = tokio::select! {
+                biased;
+                cancellation = follower.worker.account.cancelled() => cancellation.0,
+                state = follower.follow_leader(backoff) => return state,
+            };
+            let (pipeline, partition) = (&self.role.pipeline.name, self.partition.dir_name());
+            tracing::warn!(pipeline, %partition, reason, "stopped a standby for now");
+            backoff = RESTART_BACKOFF;
+        }
+    }
+
+    /// Like [`Task::wait_for_leadership`], on the standbys' account. The standby starts after `backoff`.
+    async fn follow_leader(&self, backoff: Duration) -> Option<RestoredOperator> {
         let changed = Arc::new(Notify::new());
         let _watch = self.partition.watch(&changed);
-        let mut state = StandbyState::retry_after(Duration::ZERO);
+        let mut state = StandbyState::retry_after(backoff);
         loop {
             self.server.shard(&self.partition).open(&self.partition).await;
             let applied_index = self.partition.applied();
