@@ -60,11 +60,7 @@ impl Account {
         if let Some(reservation) = self.try_reserve(bytes) {
             return Ok(reservation);
         }
-        let grant = |overdraft| {
-            let mut reservation = self.charge(bytes);
-            reservation.overdraft = overdraft;
-            reservation
-        };
+        let grant = |overdraft| self.grant(bytes, overdraft);
         let queue = if self.has_full_share() { &self.queue } else { &self.pool.queue };
         let fits = || !self.has_full_share() && bytes <= self.pool.free_bytes();
         // Overdrafts last longer the larger they and the earlier ones are, so their sum grows slowly.
@@ -79,6 +75,19 @@ impl Account {
         }
     }
 
+    /// Waits only until this account is within a quarter of the pool. It is for work that another
+    /// broker awaits with memory of its own: in the common queue, two brokers would block each other.
+    pub(crate) async fn reserve_for_peer(self: &Arc<Self>, bytes: u64) -> Reservation {
+        let fits = || self.reserved_bytes.load(Relaxed) + bytes <= self.pool.limit_bytes() / 4;
+        self.queue.admit(fits, || OVERDRAFT_TIMEOUT, |overdraft| self.grant(bytes, overdraft)).await
+    }
+
+    fn grant(self: &Arc<Self>, bytes: u64, overdraft: Option<Overdraft>) -> Reservation {
+        let mut reservation = self.charge(bytes);
+        reservation.overdraft = overdraft;
+        reservation
+    }
+
     /// Reserves at most a quarter of the free memory, for a buffer that works at any size.
     pub fn reserve_up_to(self: &Arc<Self>, bytes: u64) -> Reservation {
         self.charge(bytes.min(self.pool.free_bytes() / 4))
@@ -88,6 +97,16 @@ impl Account {
 impl Reservation {
     pub fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// Grows to at least `bytes` if the pool has them. It takes no lock, so any thread can call it.
+    pub(crate) fn try_grow_to(&mut self, bytes: u64) -> bool {
+        let free_bytes = if self.account.has_full_share() { 0 } else { self.account.pool.free_bytes() };
+        let fits = bytes <= self.bytes + free_bytes;
+        if fits {
+            self.set(bytes.max(self.bytes));
+        }
+        fits
     }
 
     /// Records the size of buffers that exist. Beyond the pool's limit, new work waits.

@@ -84,3 +84,14 @@ fn standbys_are_cancelled_first_and_without_their_pipeline() {
     standbys.add_cpu_time(Duration::from_secs(1));
     assert_eq!(leaders.cpu_time(), Duration::from_secs(1));
 }
+
+#[tokio::test]
+async fn a_full_pool_ends_read_ahead_but_serves_peers() {
+    let pool = pool();
+    let (mut read_ahead, mut other, peers) = (pool.pipeline(1).reservation(), pool.query().reservation(), pool.query());
+    assert!(read_ahead.try_grow_to(GIB));
+    other.set(7 * GIB);
+    assert!(read_ahead.try_grow_to(GIB) && !read_ahead.try_grow_to(GIB + 1));
+    let _responses = [2 * GIB, GIB].map(|bytes| peers.reserve_for_peer(bytes).now_or_never().unwrap());
+    assert_eq!(pool.reserved_bytes(), 11 * GIB);
+}

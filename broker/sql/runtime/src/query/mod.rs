@@ -87,15 +87,15 @@ pub async fn handle_request(pipelines: &Pipelines, request: Bytes) -> Result<Pee
         return Err(ApiError::new(ErrorCode::INVALID_REQUEST, "the request of a query cannot be decoded"));
     };
     let (group, registry) = (group.unwrap_or_default().into(), &pipelines.queries.registry);
-    let body = match operation {
+    let body: Bytes = match operation {
         Operation::Seek(seek) => replica::handle(pipelines, group, seek).await?,
         Operation::Fetch(fetch) => replica::handle(pipelines, group, fetch).await?,
         Operation::TablePage(page) => replica::handle(pipelines, group, page).await?,
-        Operation::Watch(watch) => watch.serve(&pipelines.server).await.encode_to_vec(),
-        Operation::List(selection) => registry.list(&selection).encode_to_vec(),
-        Operation::Terminate(selection) => registry.terminate(&selection).encode_to_vec(),
+        Operation::Watch(watch) => watch.serve(&pipelines.server).await.encode_to_vec().into(),
+        Operation::List(selection) => registry.list(&selection).encode_to_vec().into(),
+        Operation::Terminate(selection) => registry.terminate(&selection).encode_to_vec().into(),
     };
-    Ok(PeerResponse { index: 0, body: body.into() })
+    Ok(PeerResponse { index: 0, body })
 }
 
 /// The reads for other brokers' queries together get the CPU share of one statement.

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use leat_metadata::ApiError;
 use leat_node::partition::{NO_LEADER, Partition, State};
 use leat_node::server::Server;
@@ -130,7 +131,7 @@ pub(super) async fn read<R: Read>(
     let leader = server.leader_of(group).map(|it| it.leader).filter(|node| ![NO_LEADER, server.node_id].contains(node));
     let has_alternative = leader.is_some() && is_supported(server);
     if let Some(partition) = local.filter(|it| !has_alternative || (is_current(it) && !request.needs_leader())) {
-        match serve(pipelines, account, partition, request).await {
+        match serve(pipelines, account, partition, request, |response| response).await {
             Err(error) if has_alternative && !error.is_remote() => {}
             result => return Ok((result?, server.node_id)),
         }
@@ -159,17 +160,36 @@ pub(super) async fn read_with_retry<R: Read>(
     }
 }
 
+/// An encoded response, which is charged for as long as it is in memory.
+struct ResponseBody {
+    bytes: Vec<u8>,
+    _memory: Reservation,
+}
+
+impl AsRef<[u8]> for ResponseBody {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 /// Serves the read of another broker, and encodes the response.
-pub(super) async fn handle<R: Read>(pipelines: &Pipelines, group: GroupId, request: R) -> Result<Vec<u8>, ApiError> {
+pub(super) async fn handle<R: Read>(pipelines: &Pipelines, group: GroupId, request: R) -> Result<Bytes, ApiError> {
     let result = match open(&pipelines.server, group).await.filter(|partition| partition.is_local_leader()) {
         Some(partition) => {
             let account = peer_account(pipelines);
-            let result = tokio::time::timeout(PEER_TIMEOUT, serve(pipelines, &account, partition, &request)).await;
+            let respond = async {
+                let mut memory = account.reserve_for_peer(READ_BYTES_MAX.into()).await;
+                let bytes: Vec<u8> =
+                    serve(pipelines, &account, partition, &request, |it: R::Response| it.encode_to_vec()).await?;
+                memory.set(bytes.len() as u64);
+                Ok::<_, Error>(Bytes::from_owner(ResponseBody { bytes, _memory: memory }))
+            };
+            let result = tokio::time::timeout(PEER_TIMEOUT, respond).await;
             result.unwrap_or_else(|_| Err(unavailable("its leader is busy")))
         }
         None => Err(unavailable("its leader has changed")),
     };
-    result.map(|response| response.encode_to_vec()).map_err(|error| match error {
+    result.map_err(|error| match error {
         Error::Api(error) => error,
         other => ApiError::new(ErrorCode::KAFKA_STORAGE_ERROR, other.to_string()),
     })
@@ -181,12 +201,14 @@ async fn open(server: &Server, group: GroupId) -> Option<Arc<Partition>> {
     (partition.state() == State::Open).then_some(partition)
 }
 
-async fn serve<R: Read>(
+/// `finish` runs on the thread of the read.
+async fn serve<R: Read, T: Send + 'static>(
     pipelines: &Pipelines,
     account: &Arc<Account>,
     partition: Arc<Partition>,
     request: &R,
-) -> Result<R::Response, Error> {
+    finish: fn(R::Response) -> T,
+) -> Result<T, Error> {
     let log_id = partition.log_id();
     meet(&partition, request.precondition()).await?;
     let replica = Replica {
@@ -196,7 +218,7 @@ async fn serve<R: Read>(
     };
     let (request, replica) = (request.clone(), Arc::new(replica));
     let bytes_max = pipelines.memory.limit_bytes();
-    let read = move || with_memory_limit(bytes_max, || request.read(&replica));
+    let read = move || with_memory_limit(bytes_max, || request.read(&replica)).map(finish);
     let attempt = pipelines.scheduler.run(account, Priority::Normal, read.clone()).await;
     let result = match attempt {
         Ok(attempt) => log::finish_remotely(attempt, read).await,

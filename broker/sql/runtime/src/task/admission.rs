@@ -29,6 +29,11 @@ pub(super) struct ReadAdmission {
 }
 
 impl ReadAdmission {
+    /// Whether there is memory for entries in place of the admitted ones, without a wait.
+    pub(super) fn try_admit_next(&mut self, entries: &[Entry]) -> bool {
+        self.reservation.as_mut().is_some_and(|reservation| reservation.try_grow_to(estimate_bytes(entries)))
+    }
+
     /// Returns the entries if there is memory to apply them. Otherwise it drops them and waits, and
     /// the caller reads them again.
     pub(super) async fn admit(&mut self, task: &Task, entries: Vec<Entry>) -> Result<Option<Vec<Entry>>, TaskExit> {

@@ -12,6 +12,7 @@ use leat_node::peers::{SourceProgress, StagePartition};
 use leat_pipeline::operator::{Entry, NextAction, Operator, OperatorError, Pipeline, Stage, emission_bytes};
 use leat_pipeline::stage::{Emission, Target};
 
+use super::admission::ReadAdmission;
 use super::{ActiveTask, Pace, Task, TaskExit, faults};
 use crate::log;
 use crate::scheduler::{Priority, Slice};
@@ -31,6 +32,7 @@ struct Step {
     entries: IntoIter<Entry>,
     /// Where to read more entries, for a task that is far behind.
     backlog: Option<(Arc<Partition>, Pool)>,
+    reads: ReadAdmission,
     snapshot_interval_bytes: u64,
     input_bytes: usize,
     input_counts: InputCounts,
@@ -69,8 +71,9 @@ impl Step {
 
     fn next_entry(&mut self, index: u64) -> Option<Entry> {
         if let Some((partition, pool)) = self.backlog.as_ref().filter(|_| self.entries.len() == 0) {
-            // An error is reported by the task's next read.
-            self.entries = log::read_chunk(partition, index, pool).unwrap_or_default().into_iter();
+            // The task's next read reports an error, or waits for memory.
+            let entries = log::read_chunk(partition, index, pool).ok()?;
+            self.entries = self.reads.try_admit_next(&entries).then_some(entries)?.into_iter();
         }
         let entry = self.entries.next()?;
         if let Entry::Batch(batch) = &entry {
@@ -149,6 +152,7 @@ impl ActiveTask<'_> {
             pipeline,
             entries,
             backlog,
+            reads: std::mem::take(&mut self.account.reads),
             snapshot_interval_bytes,
             input_bytes: 0,
             input_counts: std::mem::take(&mut self.input_counts),
@@ -171,7 +175,8 @@ impl ActiveTask<'_> {
             self.account.charge_graph(&self.operator, step.output_bytes);
         }
         self.account.charge_graph(&self.operator, 0);
-        let Step { input_bytes: bytes, out, entries, input_counts, .. } = step;
+        let Step { input_bytes: bytes, out, entries, input_counts, reads, .. } = step;
+        self.account.reads = reads;
         self.input_counts = input_counts;
         self.long_steps += u64::from(next_action.is_none());
         if bytes > 0 {
