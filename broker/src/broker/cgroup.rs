@@ -9,10 +9,8 @@ const UNLIMITED_BYTES_MIN: u64 = 1 << 60;
 
 /// The lowest limit of the cgroup and its ancestors. `root` is `/`, except in tests.
 pub(super) fn memory_limit_bytes(root: &Path) -> Option<u64> {
-    let read = |path: &Path| String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned();
-    let (cgroups, mounts) = (read(&root.join("proc/self/cgroup")), read(&root.join("proc/self/mountinfo")));
     let mut limits: Vec<u64> = Vec::new();
-    for (mount_point, cgroup) in mounts.lines().filter_map(|mount| locate(mount, &cgroups)) {
+    for (mount_point, cgroup) in locate_all(root) {
         for ancestor in cgroup.ancestors() {
             let read = |name: &str| read(&root.join(&mount_point).join(ancestor).join(name));
             // Above `memory.high`, the kernel throttles the process until it is useless.
@@ -25,6 +23,23 @@ pub(super) fn memory_limit_bytes(root: &Path) -> Option<u64> {
         }
     }
     limits.into_iter().filter(|bytes| (1..UNLIMITED_BYTES_MIN).contains(bytes)).min()
+}
+
+/// Where the cgroup's `memory.stat` can be.
+pub(super) fn memory_stat_paths(root: &Path) -> Vec<PathBuf> {
+    locate_all(root)
+        .into_iter()
+        .map(|(mount_point, cgroup)| root.join(mount_point).join(cgroup).join("memory.stat"))
+        .collect()
+}
+
+fn read(path: &Path) -> String {
+    String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
+}
+
+fn locate_all(root: &Path) -> Vec<(PathBuf, PathBuf)> {
+    let (cgroups, mounts) = (read(&root.join("proc/self/cgroup")), read(&root.join("proc/self/mountinfo")));
+    mounts.lines().filter_map(|mount| locate(mount, &cgroups)).collect()
 }
 
 /// For a line of `mountinfo` that can have the memory controller, returns the mount point and the

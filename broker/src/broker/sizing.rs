@@ -29,6 +29,10 @@ impl Sizing {
             tracing::warn!(limit_bytes, "leat.memory.bytes exceeds the cgroup's limit; the kernel may kill the broker");
         }
         config.fit_to_memory(limit_bytes);
+        if let Some(limit_bytes) = limit_bytes {
+            let spare_bytes = limit_bytes.saturating_sub(config.leat_memory_bytes);
+            leat_sql_runtime::account::set_cgroup(cgroup::memory_stat_paths(Path::new("/")), spare_bytes);
+        }
         // This is the lower of the cpuset's size and the lowest quota of the cgroup and its
         // ancestors, rounded down: a shard for a fraction of a CPU would get all shards throttled.
         // The thread pools use the same number.

@@ -6,6 +6,7 @@
 //!
 //! A lack of memory delays or cancels a statement. It never changes what a pipeline emits.
 
+mod kernel;
 mod pool;
 mod process;
 mod queue;
@@ -22,6 +23,7 @@ use std::time::Duration;
 use leat_values::guard::{self, Interruption};
 use tokio::sync::Notify;
 
+pub use self::kernel::set_cgroup;
 pub use self::pool::MemoryPool;
 pub use self::process::set_allocator_purge;
 pub use self::reservation::Reservation;

@@ -1,4 +1,4 @@
-//! Compares the process's anonymous memory, which the kernel cannot reclaim, with its limit.
+//! Compares the process's anonymous and kernel memory, which cannot be reclaimed, with its limit.
 
 use std::fs;
 use std::sync::OnceLock;
@@ -6,10 +6,13 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
+use super::kernel;
+
 /// A measurement takes some microseconds.
 const POLL_INTERVAL_MS: u64 = 5;
 
-/// How often memory is purged under high pressure. Reusing it then costs page faults.
+/// How often memory is purged under high pressure. Reusing it then costs page faults. The kernel's
+/// memory is measured as often.
 const PURGE_INTERVAL_MS: u64 = 100;
 
 static PURGE: OnceLock<fn()> = OnceLock::new();
@@ -71,7 +74,10 @@ impl Monitor {
         };
         is_due(&self.poll_due_ms, POLL_INTERVAL_MS).then(|| {
             self.observe(purge_from(match is_due(&self.purge_due_ms, PURGE_INTERVAL_MS) {
-                true => HIGH_PERCENT * self.percent_bytes,
+                true => {
+                    kernel::measure();
+                    HIGH_PERCENT * self.percent_bytes
+                }
                 false => self.critical_bytes(),
             }))
         })
@@ -101,10 +107,11 @@ impl Monitor {
 
 /// The process's memory, after a purge if it had reached `threshold_bytes`.
 fn purge_from(threshold_bytes: u64) -> u64 {
-    let bytes = anonymous_bytes().unwrap_or(0);
+    let used_bytes = || anonymous_bytes().unwrap_or(0) + kernel::excess_bytes();
+    let bytes = used_bytes();
     let Some(purge) = PURGE.get().filter(|_| bytes >= threshold_bytes) else { return bytes };
     purge();
-    anonymous_bytes().unwrap_or(0)
+    used_bytes()
 }
 
 /// The second and third fields of `statm` are the resident pages, and those of them that files back.
