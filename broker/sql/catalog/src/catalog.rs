@@ -1,10 +1,12 @@
 //! The statements in the metadata, compiled from their texts in the order in which they were
 //! stored.
 
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
+use leat_metadata::Statement;
 use leat_metadata::acl::Operation;
-use leat_metadata::{Image, Statement};
 use leat_pipeline::plan::PhysicalPlan;
 use leat_planner::compile::{self, Action, Definition, MATERIALIZED_SETTING};
 
@@ -32,7 +34,48 @@ pub struct CatalogEntry {
     is_hidden: bool,
 }
 
+/// Is called with each statement before it is compiled.
+type Observer<'a> = &'a dyn Fn(&Statement);
+
 impl CatalogEntry {
+    /// A statement that crashes the planner gets an error, and leaves the others usable.
+    fn compile_isolated(
+        statement: Arc<Statement>,
+        definitions: &compile::Catalog,
+        quarantined: &BTreeMap<u64, String>,
+        observer: Observer<'_>,
+    ) -> CatalogEntry {
+        if let Some(reason) = quarantined.get(&statement.number) {
+            return CatalogEntry::crashed(statement, reason.clone());
+        }
+        let result = catch_unwind(AssertUnwindSafe(|| {
+            observer(&statement);
+            CatalogEntry::compile(statement.clone(), definitions)
+        }));
+        match result {
+            Ok(entry) => entry,
+            Err(payload) if payload.is::<String>() || payload.is::<&str>() => {
+                let reason = "the planner panicked, and the broker's log has the cause: please report this bug";
+                CatalogEntry::crashed(statement, reason.to_owned())
+            }
+            // The caller was interrupted, which says nothing about the statement.
+            Err(payload) => resume_unwind(payload),
+        }
+    }
+
+    fn crashed(statement: Arc<Statement>, reason: String) -> CatalogEntry {
+        let (error, compiled) = (Some(reason.clone()), Err(CatalogError::PlannerCrash(reason)));
+        CatalogEntry {
+            statement,
+            plan: None,
+            previous_plans: Vec::new(),
+            error,
+            compiled,
+            is_deferred: false,
+            is_hidden: false,
+        }
+    }
+
     fn compile(statement: Arc<Statement>, definitions: &compile::Catalog) -> CatalogEntry {
         let compile = |generation| CompiledText::new(&statement.name, generation, definitions);
         let previous_plans = statement.previous_generations.iter().filter(|_| statement.topics.is_some());
@@ -96,39 +139,43 @@ impl CatalogEntry {
 pub struct Catalog {
     pub definitions: compile::Catalog,
     entries: Vec<CatalogEntry>,
+    /// Why statements must not be compiled, by their numbers.
+    quarantined: BTreeMap<u64, String>,
 }
 
 impl Catalog {
-    pub fn from_image(image: &Image) -> Catalog {
-        Catalog::default().with_statements(image.statements().cloned().collect())
+    /// An empty catalog. Those derived from it do not compile the `quarantined` statements.
+    pub fn new(quarantined: BTreeMap<u64, String>) -> Catalog {
+        Catalog { quarantined, ..Catalog::default() }
     }
 
     /// The catalog of other statements. Those before the first difference are not compiled again,
     /// so that a script of many statements takes linear time.
-    pub fn with_statements(&self, mut statements: Vec<Arc<Statement>>) -> Catalog {
+    pub fn with_statements(&self, mut statements: Vec<Arc<Statement>>, observer: Observer<'_>) -> Catalog {
         statements.sort_by_key(|statement| statement.compile_order);
-        let (mut catalog, mut is_prefix) = (Catalog::default(), true);
+        let (mut catalog, mut is_prefix) = (Catalog::new(self.quarantined.clone()), true);
         for (index, statement) in statements.into_iter().enumerate() {
             let is_same = |old: &&CatalogEntry| !old.is_deferred && stored::has_same_source(&old.statement, &statement);
             let old = self.entries.get(index).filter(|_| is_prefix).filter(is_same);
             is_prefix = old.is_some();
             let entry = match old {
                 Some(old) => CatalogEntry { statement, is_hidden: false, ..old.clone() },
-                None => CatalogEntry::compile(statement, &catalog.definitions),
+                None => CatalogEntry::compile_isolated(statement, &catalog.definitions, &self.quarantined, observer),
             };
             entry.define(&mut catalog.definitions);
             catalog.entries.push(entry);
         }
-        while catalog.compile_deferred() {}
+        while catalog.compile_deferred(observer) {}
         catalog
     }
 
     /// Retries the statements that did not compile: one that was replaced in place can read a view
     /// that is newer than itself. Returns whether any compiles now.
-    fn compile_deferred(&mut self) -> bool {
+    fn compile_deferred(&mut self, observer: Observer<'_>) -> bool {
         let mut has_progressed = false;
         for entry in self.entries.iter_mut().filter(|entry| entry.is_deferred && entry.compiled.is_err()) {
-            let retried = CatalogEntry::compile(entry.statement.clone(), &self.definitions);
+            let retried =
+                CatalogEntry::compile_isolated(entry.statement.clone(), &self.definitions, &self.quarantined, observer);
             if retried.compiled.is_ok() {
                 *entry = CatalogEntry { is_deferred: true, ..retried };
                 entry.define(&mut self.definitions);
@@ -141,7 +188,7 @@ impl Catalog {
     /// The catalog after one statement is replaced in place, or dropped.
     pub fn with_change(&self, number: u64, replacement: Option<Statement>) -> Catalog {
         let others = self.entries.iter().map(|entry| entry.statement.clone()).filter(|other| other.number != number);
-        self.with_statements(others.chain(replacement.map(Arc::new)).collect())
+        self.with_statements(others.chain(replacement.map(Arc::new)).collect(), &|_| {})
     }
 
     /// The statements that need a stream, table or view, hidden or not: those that read it, also

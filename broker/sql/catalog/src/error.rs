@@ -26,6 +26,8 @@ pub enum CatalogError {
     NoDefinition,
     #[error("its stored plan cannot be read: {0}")]
     StoredPlan(String),
+    #[error("{0}")]
+    PlannerCrash(String),
     #[error(transparent)]
     Sql(Box<sql::Error>),
 }
@@ -45,7 +47,7 @@ impl CatalogError {
             }
             Self::NameInUse { .. } => ErrorKind::AlreadyExists,
             Self::InternalTopic { .. } => ErrorKind::Denied,
-            Self::StoredPlan(_) => ErrorKind::Internal,
+            Self::StoredPlan(_) | Self::PlannerCrash(_) => ErrorKind::Internal,
             Self::NotAPipeline | Self::EmptyText | Self::NoJoin | Self::NoDefinition | Self::Sql(_) => {
                 ErrorKind::Invalid
             }

@@ -16,12 +16,12 @@ use leat_sql_catalog::{Catalog, CatalogEntry, missing_permission};
 use leat_state::Backend;
 use leat_storage::GroupId;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::task::{self, LocalSet};
 
 use super::account::MemoryPool;
 use super::inputs;
-use super::quarantine::Quarantine;
+use super::quarantine::{self, Quarantine};
 use super::query::Queries;
 use super::registry::PipelineRegistry;
 use super::retention_holds::RetentionHolds;
@@ -90,8 +90,8 @@ impl Pipelines {
         let cached = self.catalog.lock().clone();
         let catalog = match cached {
             Some((source, catalog)) if source.has_same_statements(image) => catalog,
-            Some((_, catalog)) => Arc::new(catalog.with_statements(image.statements().cloned().collect())),
-            None => Arc::new(Catalog::from_image(image)),
+            Some((_, catalog)) => Arc::new(quarantine::compile(&catalog, image)),
+            None => Arc::new(quarantine::compile(&Catalog::new(quarantine::planner_crashes(&self.server)), image)),
         };
         *self.catalog.lock() = Some((image.clone(), catalog.clone()));
         catalog
@@ -108,30 +108,47 @@ pub fn start(pipelines: &Arc<Pipelines>, mut stop: watch::Receiver<bool>) -> std
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     leat_storage::quarantine::abort::install_handler()?;
     let (pipelines, scheduler_threads) = (pipelines.clone(), pipelines.scheduler.start()?);
+    let quarantine = Arc::new(Quarantine::load(pipelines.clone()));
+    let (keep_watching, watcher) = start_watcher(quarantine.clone())?;
     std::thread::Builder::new().name("leat-pipelines".into()).stack_size(crate::PLANNER_STACK_BYTES).spawn(move || {
         LocalSet::new().block_on(&runtime, async move {
             let (running, last_entry_times) = (HashMap::new(), HashMap::new());
             let server = pipelines.server.clone();
-            let quarantine = Rc::new(Quarantine::load(pipelines.clone()));
             let tasks = Tasks {
                 pipelines: pipelines.clone(),
                 server,
                 status_board: pipelines.status_board.clone(),
                 running,
                 last_entry_times,
-                quarantine: quarantine.clone(),
+                quarantine,
                 usage: Rc::default(),
                 routes: watch::Sender::default(),
             };
             tokio::select! {
-                            () = tasks.run() => {}
-            () = crate::supervisor::run(&pipelines) => {}
-                            _ = quarantine.run() => {}
-                            _ = stop.wait_for(|stop| *stop) => {}
-                        }
+                () = tasks.run() => {}
+                () = crate::supervisor::run(&pipelines) => {}
+                _ = stop.wait_for(|stop| *stop) => {}
+            }
         });
-        drop(scheduler_threads);
+        drop((scheduler_threads, keep_watching));
+        let _ = watcher.join();
     })
+}
+
+/// Runs the quarantine until the sender is dropped. It has a thread of its own, because the pipeline
+/// thread compiles statements, which can take long or abort.
+fn start_watcher(quarantine: Arc<Quarantine>) -> std::io::Result<(oneshot::Sender<()>, JoinHandle<()>)> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    let (sender, dropped) = oneshot::channel::<()>();
+    let thread = std::thread::Builder::new().name("leat-quarantine".into()).spawn(move || {
+        LocalSet::new().block_on(&runtime, async move {
+            tokio::select! {
+                _ = quarantine.run() => {}
+                _ = dropped => {}
+            }
+        });
+    })?;
+    Ok((sender, thread))
 }
 
 /// The tasks of this node.
@@ -143,7 +160,7 @@ struct Tasks {
     /// When each partition's last entry was written; shared by all tasks that commit ticks to the
     /// partition.
     last_entry_times: HashMap<GroupId, Rc<Cell<Instant>>>,
-    quarantine: Rc<Quarantine>,
+    quarantine: Arc<Quarantine>,
     usage: Rc<Usage>,
     routes: watch::Sender<WatermarkRoutes>,
 }

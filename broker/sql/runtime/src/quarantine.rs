@@ -3,18 +3,21 @@
 //! The decision is written to a local file, and then committed to the metadata. It is never inferred
 //! from an unclean start, so a broker that is killed for another reason pauses nothing.
 
-use std::cell::RefCell;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leat_metadata::INTEGRITY_LEVEL;
+use leat_metadata::{INTEGRITY_LEVEL, Image, Statement};
+use leat_node::server::Server;
+use leat_sql_catalog::Catalog;
 use leat_storage::quarantine::{self, Reasons, abort};
+use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::Pipelines;
 use crate::scheduler::SliceMemory;
+use crate::task::faults;
 
 /// How often the slices in progress are checked.
 const WATCH_INTERVAL: Duration = Duration::from_millis(10);
@@ -25,13 +28,37 @@ const CATCH_UP_INTERVAL: Duration = Duration::from_millis(200);
 /// How long an abort waits after the commit, for the other brokers to learn of it.
 const PROPAGATION_DELAY: Duration = Duration::from_secs(1);
 
+/// How often an abort of the planner is looked for while no slice runs.
+const IDLE_WATCH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Marks the number of a statement that has crashed the planner. A pause would not keep it from being
+/// compiled, so it stays in the file.
+const PLANNER_FLAG: u64 = 1 << 63;
+
+/// The statements that this broker must not compile. [`Quarantine::load`] reports an unreadable file.
+pub(crate) fn planner_crashes(server: &Server) -> Reasons {
+    let flagged = quarantine::load(&server.env, &server.directory).unwrap_or_default().split_off(&PLANNER_FLAG);
+    flagged.into_iter().map(|(key, reason)| (key & !PLANNER_FLAG, reason)).collect()
+}
+
+/// Compiles the statements of an image, so that an abort is attributed to the one that causes it.
+pub(crate) fn compile(previous: &Catalog, image: &Image) -> Catalog {
+    let observer = |statement: &Statement| {
+        abort::set_owner(usize::try_from(statement.number | PLANNER_FLAG).ok());
+        faults::inject_into_planner(statement);
+    };
+    let catalog = previous.with_statements(image.statements().cloned().collect(), &observer);
+    abort::set_owner(None);
+    catalog
+}
+
 /// The pipelines that this broker treats as paused until the metadata says so.
 #[derive(Debug)]
 pub(crate) struct Quarantine {
     pipelines: Arc<Pipelines>,
     reasons: watch::Sender<Reasons>,
     /// Pipelines that still run, but are paused if the process dies during their current slice.
-    suspects: RefCell<Reasons>,
+    suspects: Mutex<Reasons>,
 }
 
 impl Quarantine {
@@ -40,7 +67,7 @@ impl Quarantine {
             tracing::warn!(%error, "ignoring the list of quarantined pipelines");
             Reasons::new()
         });
-        Quarantine { pipelines, reasons: watch::Sender::new(reasons), suspects: RefCell::default() }
+        Quarantine { pipelines, reasons: watch::Sender::new(reasons), suspects: Mutex::default() }
     }
 
     pub(crate) fn reason(&self, pipeline: u64) -> Option<Arc<str>> {
@@ -62,7 +89,9 @@ impl Quarantine {
     /// Blocks instead of queueing behind other writes: the process may have only milliseconds left.
     fn save(&self) {
         let server = &self.pipelines.server;
-        let mut reasons = self.suspects.borrow().clone();
+        // The lock also orders the writes of different threads.
+        let suspects = self.suspects.lock();
+        let mut reasons = Reasons::clone(&suspects);
         reasons.extend(self.reasons.borrow().clone());
         if server.image().level() >= INTEGRITY_LEVEL
             && let Err(error) = quarantine::save(&server.env, &server.directory, &reasons)
@@ -82,7 +111,7 @@ impl Quarantine {
     async fn commit_pauses(&self) -> Infallible {
         let mut changes = self.changes();
         loop {
-            let first = changes.borrow_and_update().clone().pop_first();
+            let first = changes.borrow_and_update().clone().pop_first().filter(|(key, _)| *key < PLANNER_FLAG);
             let Some((pipeline, reason)) = first else {
                 let _ = changes.changed().await;
                 continue;
@@ -102,7 +131,7 @@ impl Quarantine {
         let mut long_slices = Vec::new();
         loop {
             if long_slices.is_empty() {
-                self.pipelines.scheduler.wait_until_busy().await;
+                let _ = timeout(IDLE_WATCH_INTERVAL, self.pipelines.scheduler.wait_until_busy()).await;
             }
             sleep(WATCH_INTERVAL).await;
             if let Some(pipeline) = abort::aborting_owner() {
@@ -131,7 +160,8 @@ impl Quarantine {
                 suspects.insert(pipeline, reason);
             }
         }
-        if self.suspects.replace(suspects.clone()) != suspects {
+        let previous = std::mem::replace(&mut *self.suspects.lock(), suspects.clone());
+        if previous != suspects {
             self.save();
         }
         pool.check_process();
@@ -141,6 +171,16 @@ impl Quarantine {
     async fn record_abort(&self, pipeline: u64) {
         let server = &self.pipelines.server;
         let node = server.node_id;
+        if pipeline >= PLANNER_FLAG {
+            let reason = format!(
+                "it crashed the planner of broker {node}: please report this bug. Drop the statement, or to try again, \
+                 delete the file quarantine in that broker's data directory and restart it"
+            );
+            tracing::error!(statement = pipeline & !PLANNER_FLAG, reason, "quarantined a statement");
+            self.add(pipeline, reason);
+            abort::proceed();
+            return std::future::pending().await;
+        }
         self.add(pipeline, format!("it crashed broker {node}, whose log has the cause: please report this bug"));
         let _ = self.changes().wait_for(|reasons| !reasons.contains_key(&pipeline)).await;
         if server.peers.is_clustered() {

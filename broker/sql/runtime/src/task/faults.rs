@@ -5,6 +5,7 @@ use std::hint::black_box;
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use leat_metadata::Statement;
 use leat_pipeline::operator::{Entry, Pipeline};
 
 static FAULTY_PIPELINE: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("FAULTY_PIPELINE").ok());
@@ -34,6 +35,16 @@ pub(super) fn inject(pipeline: &Pipeline, entry: &Entry) {
     if text.contains("fault:leak") || text.contains("fault:hang") {
         tracing::warn!("an injected fault hangs");
         std::thread::sleep(Duration::MAX);
+    }
+}
+
+/// Called before a stored statement is compiled.
+pub(crate) fn inject_into_planner(statement: &Statement) {
+    if cfg!(debug_assertions)
+        && FAULTY_PIPELINE.as_ref() == Some(&statement.name)
+        && statement.text.contains("fault:planner")
+    {
+        std::process::abort();
     }
 }
 

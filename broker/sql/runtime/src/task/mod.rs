@@ -6,7 +6,7 @@ mod active;
 mod admission;
 mod compacted;
 mod delivered;
-mod faults;
+pub(crate) mod faults;
 mod forward;
 mod idle;
 mod load;
@@ -77,7 +77,7 @@ pub(super) struct Task {
     pub(super) last_entry_at: Rc<Cell<Instant>>,
     /// Runs the operator on the pipeline's account.
     pub(super) worker: Worker,
-    pub(super) quarantine: Rc<Quarantine>,
+    pub(super) quarantine: Arc<Quarantine>,
     /// What all tasks of this node use together.
     pub(super) usage: Rc<Usage>,
     pub(super) routes: watch::Receiver<WatermarkRoutes>,
