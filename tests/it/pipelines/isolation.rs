@@ -95,6 +95,7 @@ async fn a_pipeline_that_overflowed_its_stack_is_paused_at_the_next_start_and_lo
     copies.cluster.wait_for_exit(1);
     copies.cluster.restart(1);
     copies.expect_state(&["paused", "crashed broker 1"]).await;
+    expect_rows(&copies.sql(), "SELECT applied FROM faulty$counts;", serde_json::json!([[null]])).await;
     copies.sql().execute("RESUME faulty;").await.expect("a resumption");
     copies.expect_records("faulty", 2).await;
 }

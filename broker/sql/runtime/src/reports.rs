@@ -166,7 +166,10 @@ pub fn handle_request(pipelines: &Pipelines, request: StagesRequest) -> PeerResp
     let Reports { stages, usage, stalls, .. } = Reports::local(pipelines, request.pipeline);
     let mut response = Stages { stages: stages.iter().map(to_wire).collect(), usage, stalls };
     if pipelines.server.image().level() < INTEGRITY_LEVEL {
-        response.stages.iter_mut().for_each(|stage| stage.records_by_writer.clear());
+        for stage in &mut response.stages {
+            stage.records_by_writer.clear();
+            stage.lacks_counts = false;
+        }
         response = Stages { stages: response.stages, ..Stages::default() };
     }
     PeerResponse { index: 0, body: response.encode_to_vec().into() }
@@ -192,6 +195,7 @@ fn to_wire(report: &StageReport) -> ReportedStage {
             .collect(),
         merge_counters: vec![merge_counts.rows, merge_counts.aggregated, merge_counts.closed, merge_counts.filtered],
         open_windows: status.open_windows as u64,
+        lacks_counts: status.lacks_counts,
         state_bytes: status.state_bytes,
         spilled_bytes: status.spilled_bytes,
         stop_reason: status.stop_reason.clone(),
@@ -231,6 +235,7 @@ fn from_wire(reported: &ReportedStage) -> Option<StageReport> {
         counts: SourceCounts { rows, applied, late, filtered, rejected, assigned, window_late, failed },
         merge_counts: MergeCounts { rows: merged_rows, aggregated, closed, filtered: merged_filtered },
         open_windows: usize::try_from(reported.open_windows).ok()?,
+        lacks_counts: reported.lacks_counts,
         state_bytes: reported.state_bytes,
         spilled_bytes: reported.spilled_bytes,
         stop_reason: reported.stop_reason.clone(),

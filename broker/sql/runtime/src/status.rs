@@ -30,6 +30,8 @@ pub struct StageStatus {
     pub counts: SourceCounts,
     pub merge_counts: MergeCounts,
     pub open_windows: usize,
+    /// The counts and the watermark are unknown, because a paused stage has not loaded them.
+    pub lacks_counts: bool,
     /// The counts of a graph's nodes in this stage.
     pub node_counts: Vec<(NodeId, NodeCounts)>,
     /// If the stage forwards a watermark: all its results with earlier times are acknowledged.
@@ -82,6 +84,7 @@ impl Default for StageStatus {
             counts: SourceCounts::default(),
             merge_counts: MergeCounts::default(),
             open_windows: 0,
+            lacks_counts: false,
             node_counts: Vec::new(),
             output_watermark: None,
             state_bytes: 0,

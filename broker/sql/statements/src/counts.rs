@@ -88,6 +88,7 @@ fn row(task: &TaskReport) -> Vec<Value> {
         of_merge(merge.closed),
         of_source(source.failed),
     ];
+    let counts = counts.map(|count| count.filter(|_| !task.report.status.lacks_counts));
     let value = |count: Option<u64>| count.map_or(Value::Null, |it| Value::Int(i64::try_from(it).unwrap_or(i64::MAX)));
     [Value::string(&task.stage), Value::Int(task.partition.into())].into_iter().chain(counts.map(value)).collect()
 }

@@ -277,7 +277,7 @@ pub(super) async fn task_reports(
     out: &EventSender,
 ) -> Result<Vec<TaskReport>, ScriptError> {
     if entry.statement.paused && out.accepts_status_notices {
-        let notice = "After a restart or a leader change, a paused pipeline shows the counts of its last snapshot.";
+        let notice = "After a restart or a leader change, a paused pipeline shows the counts of its last snapshot, if it can load one.";
         out.send(Event::Notice(notice.to_owned())).await?;
     }
     let stages = entry.stages(&pipelines.server.image());
@@ -381,7 +381,7 @@ async fn describe_stages(pipelines: &Pipelines, entry: &CatalogEntry, out: &Even
     let min_watermark = tasks.iter().filter(is_source).map(|task| task.report.status.watermark).min();
     let rows = tasks.iter().map(|task| {
         let has_lowest_watermark = is_source(&task) && Some(task.report.status.watermark) == min_watermark;
-        stage_row(task, has_lowest_watermark && tasks.len() > 2)
+        stage_row(task, has_lowest_watermark && tasks.len() > 2 && !task.report.status.lacks_counts)
     });
     out.send_table(&column_names, rows.collect::<Vec<_>>()).await
 }
@@ -389,7 +389,9 @@ async fn describe_stages(pipelines: &Pipelines, entry: &CatalogEntry, out: &Even
 fn stage_row(task: &TaskReport, has_lowest_watermark: bool) -> Vec<Json> {
     let StageReport { status, lag, .. } = &task.report;
     let counts = &status.counts;
+    let known = |count: u64| if status.lacks_counts { Json::Null } else { json!(count) };
     let watermark = match status.watermark {
+        _ if status.lacks_counts => "unknown".to_owned(),
         MIN_TIMESTAMP => "none".to_owned(),
         time => {
             leat_values::expr::format_value(&leat_values::value::Value::Int(time), &leat_values::value::Type::Timestamp)
@@ -402,12 +404,12 @@ fn stage_row(task: &TaskReport, has_lowest_watermark: bool) -> Vec<Json> {
         json!(watermark),
         json!(status.next_offset),
         json!(lag),
-        json!(counts.rows),
-        json!(counts.applied),
-        json!(counts.late),
-        json!(counts.filtered),
-        json!(counts.rejected),
-        json!(status.open_windows),
+        known(counts.rows),
+        known(counts.applied),
+        known(counts.late),
+        known(counts.filtered),
+        known(counts.rejected),
+        known(status.open_windows as u64),
         json!(status.state_bytes),
     ]
 }

@@ -273,6 +273,9 @@ pub struct ReportedStage {
     /// From feature level 5.
     #[prost(btree_map = "uint64, uint64", tag = "31")]
     pub records_by_writer: std::collections::BTreeMap<u64, u64>,
+    /// The counters and the watermark are unknown. From feature level 5.
+    #[prost(bool, tag = "40")]
+    pub lacks_counts: bool,
 }
 
 /// The counters of one node of a graph, in the order in which the graph defines them.

@@ -56,7 +56,7 @@ pub(super) fn stages<'a>(entry: &'a CatalogEntry, image: &Image, reports: &'a [S
 
 /// A task that stops before it has loaded its state reports its reason, and zeros for the rest.
 fn has_progress(status: &StageStatus) -> bool {
-    status.stop_reason.is_none() || status.next_offset > 0
+    !status.lacks_counts && (status.stop_reason.is_none() || status.next_offset > 0)
 }
 
 fn is_timed(plan: &PhysicalPlan, stage: usize) -> bool {

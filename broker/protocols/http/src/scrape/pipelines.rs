@@ -139,7 +139,7 @@ fn write_outcomes<'a>(writer: &mut MetricsWriter, name: &str, help: &str, outcom
 /// Sums counts by pipeline, partition and outcome: the counters have no label for the stage.
 fn sum<'a>(outcomes: impl Iterator<Item = Outcome<'a>>) -> BTreeMap<(&'a str, i32, &'static str), u64> {
     let mut sums = BTreeMap::new();
-    for (running, outcome, count) in outcomes {
+    for (running, outcome, count) in outcomes.filter(|(running, ..)| !running.status.lacks_counts) {
         *sums.entry((running.pipeline.name.as_str(), running.partition, outcome)).or_default() += count;
     }
     sums

@@ -215,6 +215,7 @@ impl ActiveTask<'_> {
             counts: self.operator.source_counts(),
             merge_counts: self.operator.merge_counts(),
             open_windows: self.operator.open_windows(),
+            lacks_counts: false,
             node_counts: self.operator.node_counts(),
             next_offset: self.operator.next_offset(),
             delivered_offset: delivered.offset,

@@ -19,7 +19,10 @@ impl Task {
         let last = self.status_board.stages_of(id.pipeline).into_iter().find(|(other, _)| *other == id);
         let last = match last {
             Some((_, status)) => status,
-            None => self.saved_status().await.unwrap_or_default(),
+            None => self
+                .saved_status()
+                .await
+                .unwrap_or_else(|| StageStatus { lacks_counts: true, ..StageStatus::default() }),
         };
         let stop_reason = self.denial.as_deref().map(str::to_owned);
         if let Some(reason) = &stop_reason {
