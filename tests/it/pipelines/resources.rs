@@ -251,3 +251,22 @@ async fn a_result_dated_in_the_future_expires() {
     expect_rows(&fixture.sql, "SELECT t FROM copy;", json!([])).await;
     fixture.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_record_that_fits_only_when_compressed_is_copied() {
+    if skip_unless_leat("a_record_that_fits_only_when_compressed_is_copied") {
+        return;
+    }
+    let mut fixture = Fixture::with(&[("message.max.bytes", "20000")]).await;
+    let bootstrap = fixture.broker.bootstrap();
+    let create = "CREATE STREAM copy AS SELECT * FROM s; CREATE STREAM grown AS SELECT REPEAT(v, 2) AS v FROM s;";
+    fixture.execute(&format!("{STREAM} {create}")).await;
+    let producer = Producer::builder().bootstrap(&bootstrap).set("compression.type", "gzip").expect("a setting");
+    let producer = producer.build().await.expect("a producer");
+    let record = ProducerRecord::to("s").value(json!({ "k": 1, "v": "x".repeat(50_000) }).to_string());
+    producer.send(record).await.expect("buffer space").await.expect("an acknowledgement");
+    producer.close().await;
+    expect_rows(&fixture.sql, "SELECT LEN(v) FROM copy;", json!([[50_000]])).await;
+    read(&bootstrap, "grown-rejected", |records| !records.is_empty()).await;
+    fixture.stop();
+}

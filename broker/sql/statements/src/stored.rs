@@ -108,7 +108,14 @@ fn set_limits(server: &Server, record: &mut StatementStored) -> Result<(), optim
     let predecessor = image.statement(&record.name).filter(|old| old.topics.is_some());
     let output = output.filter(|_| predecessor.is_none_or(|old| was_limited(old)));
     let buffer_bytes = server.config().memory_budget(Limits::BUFFER_BYTES as u64) as usize;
-    graph.limits = Limits::new(buffer_bytes, output.map(|topic| max_message_bytes(server, topic.id)));
+    // A source's limit applies after compression, so a copy of a record that it has accepted may exceed it.
+    let sources = graph.sources().filter_map(|source| image.topic(&source.topic));
+    let source_bytes = sources.map(|topic| max_message_bytes(server, topic.id)).max().unwrap_or(0);
+    let record_bytes = output.map(|topic| match max_message_bytes(server, topic.id) {
+        bytes if bytes >= source_bytes && graph.only_copies_large_values() => Limits::RECORD_BYTES_MAX,
+        bytes => bytes,
+    });
+    graph.limits = Limits::new(buffer_bytes, record_bytes);
     record.plan = optimize::encode(&graph)?.into();
     Ok(())
 }

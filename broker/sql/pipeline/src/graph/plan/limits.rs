@@ -1,7 +1,11 @@
 //! The limits that a graph takes from its broker and its output topic. They decide what a stage
 //! emits, so a pipeline stores them with its plan. The format of the state does not depend on them.
 
+use leat_values::expr::Expr;
+use leat_values::value::Type;
 use serde::{Deserialize, Serialize};
+
+use super::{Graph, NodeKind};
 
 /// The default is that of plans from before feature level 5.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,6 +25,9 @@ impl Limits {
     /// The same in a batch query, which reads one partition at a time.
     pub const BATCH_BUFFER_BYTES: usize = 96 << 20;
 
+    /// The largest batch that the protocol allows.
+    pub const RECORD_BYTES_MAX: usize = i32::MAX as usize;
+
     /// The limits of a new plan.
     pub fn new(buffer_bytes: usize, record_bytes: Option<usize>) -> Limits {
         Limits { buffer_bytes: Some(buffer_bytes), record_bytes, late_windows: Some(256) }
@@ -28,5 +35,22 @@ impl Limits {
 
     pub(super) fn is_default(&self) -> bool {
         *self == Limits::default()
+    }
+}
+
+impl Graph {
+    /// Whether it computes no value that can be larger than those of its sources.
+    pub fn only_copies_large_values(&self) -> bool {
+        let can_grow = |expr: &Expr, data_type: &Type| {
+            matches!(data_type, Type::String | Type::Bytes | Type::Array(_) | Type::Map(..) | Type::Struct(_))
+                && !matches!(expr, Expr::Column(_) | Expr::Literal(_))
+        };
+        !self.nodes.iter().any(|node| match &node.kind {
+            NodeKind::Calc(calc) => {
+                calc.projection.iter().zip(&node.columns).any(|(expr, column)| can_grow(expr, &column.1))
+            }
+            NodeKind::Aggregate(_) | NodeKind::Over(_) => true,
+            _ => false,
+        })
     }
 }

@@ -244,8 +244,8 @@ impl RecordBuilder {
         }
         if batch_bytes(&record) > self.bytes_max {
             return Err(EncodeError::Unwritable(UnwritableResult(format!(
-                "the result takes {} bytes, and the output had max.message.bytes={} when the pipeline was created: \
-                 raise that, and replace the pipeline",
+                "the result takes {} bytes uncompressed, and the output had max.message.bytes={} when the pipeline \
+                 was created: raise that, and replace the pipeline",
                 batch_bytes(&record),
                 self.bytes_max
             ))));
