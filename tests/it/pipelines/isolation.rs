@@ -191,3 +191,20 @@ async fn more_endless_entries_than_threads_leave_room_for_others() {
     copies.expect_records("sound", 2).await;
     assert_eq!(Fixture::rows_of(&mut copies.sql().until_end(true), "SELECT note FROM notes;").await.len(), 2);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stored_statement_crashes_the_planner_only_once() {
+    if skip_unless_leat("a_stored_statement_crashes_the_planner_only_once") {
+        return;
+    }
+    let mut copies = Copies::start(1, 1).await;
+    copies.sql().execute("DROP STREAM faulty;").await.expect("a drop");
+    let create = "CREATE STREAM faulty AS SELECT note FROM notes WHERE note <> 'fault:planner';";
+    // The broker may die before it responds.
+    let _ = copies.sql().execute(create).await;
+    copies.cluster.wait_for_exit(1);
+    launch_with_faults(&mut copies.cluster, [1]);
+    copies.expect_state(&["cannot be compiled", "crashed the planner of broker 1"]).await;
+    copies.send("after the restart").await;
+    copies.expect_records("sound", 2).await;
+}
