@@ -193,8 +193,8 @@ async fn more_endless_entries_than_threads_leave_room_for_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stored_statement_crashes_the_planner_only_once() {
-    if skip_unless_leat("a_stored_statement_crashes_the_planner_only_once") {
+async fn a_pipeline_that_crashes_the_planner_does_so_only_once() {
+    if skip_unless_leat("a_pipeline_that_crashes_the_planner_does_so_only_once") {
         return;
     }
     let mut copies = Copies::start(1, 1).await;

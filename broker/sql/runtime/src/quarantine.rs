@@ -173,7 +173,7 @@ impl Quarantine {
         let node = server.node_id;
         if pipeline >= PLANNER_FLAG {
             let reason = format!(
-                "it crashed the planner of broker {node}: please report this bug. Drop the statement, or to try again, \
+                "it crashed the planner of broker {node}: please report this bug. Run DROP PIPELINE, or to try again, \
                  delete the file quarantine in that broker's data directory and restart it"
             );
             tracing::error!(statement = pipeline & !PLANNER_FLAG, reason, "quarantined a statement");
