@@ -1,0 +1,199 @@
+//! Compiles unary and binary operators.
+
+use crate::compile::coerce::{coerce, coerce_pair, common_type};
+use crate::compile::number::{arithmetic, is_number, negate};
+use crate::compile::scope::{TypedExpr};
+use crate::compile::session::{DialectRules};
+use crate::compile::{postgresql, temporal, time, strict};
+use crate::sql::{Error};
+use leat_values::expr::function::{Returns};
+use leat_values::expr::{Comparison, Expr, Operator};
+use leat_values::value::{Type};
+use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
+use sqlparser::tokenizer::{Location};
+use super::{compile_expr};
+use super::location::{location_of};
+use super::resolver::{Resolver};
+use super::predicates::{null_to_false};
+
+pub(super) fn unary(op: UnaryOperator, operand: &ast::Expr, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
+    let value = compile_expr(operand, resolver)?;
+    match op {
+        UnaryOperator::Not => {
+            Ok(TypedExpr::new(Expr::Not(coerce(value, &Type::Boolean, location_of(operand))?.into()), Type::Boolean))
+        }
+        _ if postgresql::applies(resolver.rules(), [&value])
+            || !matches!(op, UnaryOperator::Plus | UnaryOperator::Minus) =>
+        {
+            postgresql::unary(op, operand, value, resolver.rules(), location_of(operand))
+        }
+        UnaryOperator::Plus | UnaryOperator::Minus
+            if value.data_type == Type::Null && resolver.rules().has_graph_engine =>
+        {
+            Ok(value)
+        }
+        UnaryOperator::Plus if is_number(&value.data_type) => Ok(value),
+        UnaryOperator::Minus if is_number(&value.data_type) && value.data_type != Type::Timestamp => {
+            Ok(negate(value, resolver.rules()))
+        }
+        _ => Err(Error::at(location_of(operand), format!("'{op}' is not defined for {}", value.data_type))
+            .expected("a number")),
+    }
+}
+
+/// Compiles binary operators. A chain such as `1 + 1 + ...` is left-deep, so its left side is
+/// walked iteratively.
+pub(super) fn binary(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
+    let at = location_of(expr);
+    let mut pending_operations = Vec::new();
+    let mut inner = expr;
+    let mut result = loop {
+        if let Some(regrouped) = postgresql::regroup(inner, resolver.rules()) {
+            break compile_expr(&regrouped, resolver)?;
+        }
+        match inner {
+            ast::Expr::BinaryOp { left, op, right } if *op != BinaryOperator::Arrow => {
+                // An interval of months is no value, so the time that it is added to comes first.
+                let is_swapped =
+                    *op == BinaryOperator::Plus && resolver.rules().has_graph_engine && time::is_month_interval(left);
+                let (left, right) = if is_swapped { (right, left) } else { (left, right) };
+                pending_operations.push((left.as_ref(), op, right.as_ref()));
+                inner = left;
+            }
+            _ => break compile_expr(inner, resolver)?,
+        }
+        if let Some(whole) = resolver.compile_whole(inner)? {
+            break whole;
+        }
+        if let Some(expanded) = crate::compile::row_comparison::expand(inner, resolver.rules())? {
+            break compile_expr(&expanded, resolver)?;
+        }
+    };
+    while let Some(operation) = pending_operations.pop() {
+        result = apply_operator(result, operation, at, resolver)?;
+    }
+    Ok(result)
+}
+
+/// Compiles a binary operation whose left operand is already compiled.
+pub(in crate::compile) fn apply_operator(
+    mut left: TypedExpr,
+    (left_source, op, right_source): (&ast::Expr, &BinaryOperator, &ast::Expr),
+    at: Location,
+    resolver: &mut dyn Resolver,
+) -> Result<TypedExpr, Error> {
+    use BinaryOperator::{Eq, Gt, GtEq, Lt, LtEq, NotEq};
+    let rules = resolver.rules();
+    if let Some(shifted) = temporal::add_interval(op, &left, right_source, rules, at)? {
+        return Ok(shifted);
+    }
+    if let Some(shifted) = time::add_months(op, &left, right_source, resolver)? {
+        return Ok(shifted);
+    }
+    let mut right = compile_expr(right_source, resolver)?;
+    if matches!(op, Eq | NotEq | Lt | LtEq | Gt | GtEq) {
+        time::align_operands([(left_source, &mut left), (right_source, &mut right)], rules)?;
+    } else if *op == BinaryOperator::Minus {
+        time::align_difference([(left_source, &mut left), (right_source, &mut right)], rules);
+    }
+    if *op == BinaryOperator::StringConcat && (left.data_type == Type::String || right.data_type == Type::String) {
+        left = postgresql::time_to_text(left_source, left, rules)?;
+        right = postgresql::time_to_text(right_source, right, rules)?;
+    }
+    if postgresql::is_own_operator(op) {
+        [left_source, right_source].into_iter().try_for_each(postgresql::check_collation)?;
+    }
+    match time::operator(op, &left, &right, rules, at)? {
+        Some(result) => Ok(result),
+        None => operator(op, left, right, rules, [at, location_of(right_source)]),
+    }
+}
+
+fn operator(
+    op: &BinaryOperator,
+    left: TypedExpr,
+    right: TypedExpr,
+    rules: DialectRules,
+    [at, right_location]: [Location; 2],
+) -> Result<TypedExpr, Error> {
+    let both_strings = left.data_type == Type::String && right.data_type == Type::String;
+    let comparison = match op {
+        BinaryOperator::And | BinaryOperator::Or => return compile_and_or(op, left, right, at, right_location),
+        _ if postgresql::is_own_operator(op) || (rules.has_postgres_types && *op == BinaryOperator::StringConcat) => {
+            return postgresql::binary(op, left, right, rules, at);
+        }
+        BinaryOperator::StringConcat => return crate::compile::call::concat(left, right, rules, at),
+        // ksqlDB concatenates strings with either `||` or `+`.
+        BinaryOperator::Plus if both_strings && !rules.has_postgres_types => {
+            return crate::compile::call::concat_strict(left, right, rules, at);
+        }
+        BinaryOperator::Plus => return arithmetic(Operator::Add, left, right, rules, at),
+        BinaryOperator::Minus => return arithmetic(Operator::Subtract, left, right, rules, at),
+        BinaryOperator::Multiply => return arithmetic(Operator::Multiply, left, right, rules, at),
+        BinaryOperator::Divide => return arithmetic(Operator::Divide, left, right, rules, at),
+        BinaryOperator::Modulo => return arithmetic(Operator::Modulo, left, right, rules, at),
+        BinaryOperator::DuckIntegerDivide => {
+            crate::compile::aggregate::require_level_5(rules, "the operator '//'", at)?;
+            if [&left, &right].iter().any(|it| !matches!(it.data_type, Type::Integer | Type::BigInt | Type::Null)) {
+                return Err(Error::at(at, "'//' is defined only for integers").expected("TRUNC(x / y)"));
+            }
+            return postgresql::arithmetic(Operator::Divide, left, right, rules, at);
+        }
+        BinaryOperator::Eq => Comparison::Eq,
+        BinaryOperator::NotEq => Comparison::NotEq,
+        BinaryOperator::Lt => Comparison::Lt,
+        BinaryOperator::LtEq => Comparison::LtEq,
+        BinaryOperator::Gt => Comparison::Gt,
+        BinaryOperator::GtEq => Comparison::GtEq,
+        _ => return Err(Error::at(at, format!("the operator '{op}' is not supported"))),
+    };
+    let [left, right] = compared([left, right], rules, at)?;
+    let compared = Expr::Compare(comparison, left.into(), right.into());
+    Ok(TypedExpr::new(if rules.null_comparison_is_false { null_to_false(compared) } else { compared }, Type::Boolean))
+}
+
+/// Converts the operands of a comparison.
+pub(in crate::compile) fn compared(operands: [TypedExpr; 2], rules: DialectRules, at: Location) -> Result<[Expr; 2], Error> {
+    Ok(compared_with_type(operands, rules, at)?.0)
+}
+
+/// Like [`compared`], and also returns the type of the converted operands.
+pub(in crate::compile) fn compared_with_type(
+    mut operands: [TypedExpr; 2],
+    rules: DialectRules,
+    at: Location,
+) -> Result<([Expr; 2], Type), Error> {
+    if postgresql::applies(rules, &operands) {
+        let [left, right] = operands.each_ref().map(|operand| &operand.data_type);
+        // A literal gets the type of the other operand.
+        let common =
+            common_type(left, right).unwrap_or_else(|| Type::clone(if *left == Type::String { right } else { left }));
+        let keys = postgresql::compared(operands, rules, at)?;
+        let data_type = match &keys[0] {
+            Expr::Call(function, ..) if function.result == Returns::BigInt => Type::BigInt,
+            Expr::Call(function, ..) if function.name() == "SORT_KEY" && !matches!(common, Type::Array(_)) => {
+                Type::Bytes
+            }
+            _ => common,
+        };
+        return Ok((keys, data_type));
+    }
+    strict::align_compared(&mut operands, rules);
+    let [left, right] = operands;
+    let (left, right, common) = coerce_pair(left, right, at)?;
+    let operands = [left, right].map(|operand| strict::comparable(operand, &common, rules));
+    Ok((operands, if common == Type::Double && rules.has_one_zero { Type::BigInt } else { common }))
+}
+
+fn compile_and_or(
+    op: &BinaryOperator,
+    left: TypedExpr,
+    right: TypedExpr,
+    at: Location,
+    right_location: Location,
+) -> Result<TypedExpr, Error> {
+    let left = coerce(left, &Type::Boolean, at)?.into();
+    let right = coerce(right, &Type::Boolean, right_location)?.into();
+    let expr = if *op == BinaryOperator::And { Expr::And(left, right) } else { Expr::Or(left, right) };
+    Ok(TypedExpr::new(expr, Type::Boolean))
+}

@@ -1,0 +1,102 @@
+//! Resolves the names and the non-scalar calls of an expression.
+
+use crate::compile::nested::{field};
+use crate::compile::scope::{Scope, TypedExpr};
+use crate::compile::session::{DialectRules};
+use crate::sql::{Error};
+use leat_values::expr::function::{CUBE};
+use leat_values::expr::{Expr};
+use leat_values::value::{Type};
+use sqlparser::ast;
+use sqlparser::tokenizer::{Location};
+use super::{compile_expr};
+use super::location::{location_of, UNKNOWN_LOCATION};
+
+/// Resolves column names, and the calls that are not scalar functions: aggregates, `EXPLODE` and
+/// `OVER`.
+pub(in crate::compile) trait Resolver {
+    /// The dialect and semantics version used to compile the expression.
+    fn rules(&self) -> DialectRules;
+    /// Lets the resolver replace a whole expression, such as a GROUP BY key, with one column.
+    /// Returns `None` to have its subexpressions compiled instead.
+    fn compile_whole(&mut self, _expr: &ast::Expr) -> Result<Option<TypedExpr>, Error> {
+        Ok(None)
+    }
+    /// Resolves a name, which may be qualified.
+    fn resolve_name(&mut self, expr: &ast::Expr) -> Result<TypedExpr, Error>;
+    /// Compiles a non-scalar call; returns `None` for a scalar function.
+    fn compile_call(&mut self, _call: &ast::Function, _name: &str, _at: Location) -> Result<Option<TypedExpr>, Error> {
+        Ok(None)
+    }
+    /// Compiles a call with `OVER`.
+    fn compile_over(
+        &mut self,
+        _call: &ast::Function,
+        _over: &ast::WindowType,
+        name: &str,
+        at: Location,
+    ) -> Result<TypedExpr, Error> {
+        let remedy = match self.rules().version {
+            3.. => "it in SELECT or ORDER BY, outside of other such calls; QUALIFY filters by it",
+            _ => "OVER in a SELECT without GROUP BY",
+        };
+        Err(Error::at(at, format!("{name} OVER is not allowed here")).expected(remedy))
+    }
+}
+
+/// Resolves names to a row's columns.
+pub(in crate::compile) struct RowResolver<'a>(pub(in crate::compile) &'a Scope);
+
+impl Resolver for RowResolver<'_> {
+    fn rules(&self) -> DialectRules {
+        self.0.rules
+    }
+
+    fn compile_whole(&mut self, expr: &ast::Expr) -> Result<Option<TypedExpr>, Error> {
+        Ok(self.0.find_computed(expr).cloned())
+    }
+
+    fn resolve_name(&mut self, expr: &ast::Expr) -> Result<TypedExpr, Error> {
+        match expr {
+            ast::Expr::Identifier(ident) => self.0.column(&crate::sql::to_identifier(ident)),
+            ast::Expr::CompoundIdentifier(parts) => {
+                let mut path = parts.iter().map(crate::sql::to_identifier).peekable();
+                let Some(first) = path.next() else { return Err(Error::at(UNKNOWN_LOCATION, "a name is missing")) };
+                let column = match path.next_if(|_| self.0.is_qualifier(&first)) {
+                    Some(column) => self.0.qualified_column(&first, &column)?,
+                    None if self.0.rules.has_graph_engine && self.0.level_of(&first, 0).is_none() => {
+                        return Err(self.0.unknown_qualifier(&first));
+                    }
+                    None => self.0.column(&first)?,
+                };
+                path.try_fold(column, |typed, name| field(typed, &name))
+            }
+            _ => Err(Error::at(location_of(expr), "this is not supported here")),
+        }
+    }
+
+    fn compile_call(&mut self, call: &ast::Function, name: &str, at: Location) -> Result<Option<TypedExpr>, Error> {
+        if matches!(name, "EXPLODE" | "UNNEST" | "CUBE_EXPLODE") {
+            let [argument] = crate::compile::call::arguments(call, at)?[..] else {
+                return Err(Error::at(at, format!("{name} takes one array")));
+            };
+            let mut array = compile_expr(argument, self)?;
+            if name == "CUBE_EXPLODE" && matches!(array.data_type, Type::Array(_)) {
+                array =
+                    TypedExpr::new(Expr::Call(&CUBE, vec![array.expr], None), Type::Array(Box::new(array.data_type)));
+            }
+            return self.0.explode(array, at).map(Some);
+        }
+        if name == "PROCTIME"
+            && self.0.rules.has_proctime
+            && let Some(record_time) = self.0.record_time()
+        {
+            return Ok(Some(record_time));
+        }
+        if crate::compile::aggregate::is_aggregate(name) {
+            let error = Error::at(at, format!("{name} is an aggregate, which is not allowed here"));
+            return Err(error.expected("it in SELECT or ORDER BY, outside of other aggregates; HAVING filters by it"));
+        }
+        Ok(None)
+    }
+}
