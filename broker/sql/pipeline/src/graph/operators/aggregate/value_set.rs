@@ -93,7 +93,7 @@ impl ValueSet<'_> {
         match self.kind {
             _ if rows == 0 => Ok(0),
             SetKind::Accumulated(statistic) => self.add_accumulated(statistic, call, value, rows),
-            SetKind::Ranked { is_distinct } => self.add_ranked(is_distinct, value, rows),
+            SetKind::Ranked { is_distinct } => self.add_ranked(is_distinct, call, value, rows),
             SetKind::ByFrequency { is_descending } => self.add_by_frequency(is_descending, value, rows),
             SetKind::Distinct | SetKind::Counted => {
                 key.extend_from_slice(value);

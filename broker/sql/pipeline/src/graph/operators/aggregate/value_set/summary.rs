@@ -9,10 +9,14 @@ use crate::aggregate::{ANY_ARRIVAL, Accumulator};
 use crate::codec::{CorruptState, Reader, put_int};
 use crate::graph::operators::aggregate::aggregator::continue_after;
 use crate::graph::operators::sort_key::{invert, put_field};
-use crate::plan::{AggregateCall, Percentile, Statistic};
+use crate::plan::{AggregateCall, Function, Percentile, Statistic};
 use crate::stage::StageError;
 
 const LOST: CorruptState = CorruptState("a set has lost entries");
+
+/// The cursor follows the percentile whenever one of its counts passes a multiple of this. A result
+/// cannot yield, so the way through a large group is spread over the calls that add its rows.
+const CURSOR_STEP_ROWS: i64 = 1024;
 
 /// Where the last percentile was found. The next one is at most as far away as rows have changed.
 #[derive(Debug, Default)]
@@ -32,6 +36,10 @@ impl Cursor {
         let mut reader = Reader::new(bytes);
         let (count, below) = (reader.int()?, reader.int()?);
         Ok(Cursor { count, below, key: reader.take(reader.remaining())?.to_vec() })
+    }
+
+    fn steps(&self) -> [i64; 2] {
+        [self.count / CURSOR_STEP_ROWS, self.below / CURSOR_STEP_ROWS]
     }
 
     fn encode(&self, out: &mut Vec<u8>) {
@@ -72,11 +80,12 @@ impl ValueSet<'_> {
         Ok(change)
     }
 
-    pub(super) fn add_ranked(&mut self, is_distinct: bool, value: &[u8], rows: i64) -> Result<i64, StageError> {
+    pub(super) fn add_ranked(&mut self, is_distinct: bool, call: &AggregateCall, value: &[u8], rows: i64) -> Result<i64, StageError> {
         put_field(&mut self.scratch.key, value)?;
         let [old, new] =
             self.adjust_rows(self.entries, rows, value)?.map(|it| if is_distinct { it.min(1) } else { it });
         let (mut cursor, key) = (Cursor::decode(self.summary)?, &mut self.scratch.key);
+        let old_steps = cursor.steps();
         cursor.count += new - old;
         if *key < cursor.key {
             cursor.below += new - old;
@@ -88,6 +97,9 @@ impl ValueSet<'_> {
             (false, true) => self.state.put(self.index, key, &[])?,
             (true, false) => self.state.delete(self.index, key)?,
             _ => {}
+        }
+        if let Function::Percentile(percentile) = call.function && cursor.steps() != old_steps {
+            self.percentile(percentile)?;
         }
         Ok(new.signum() - old.signum())
     }
@@ -124,7 +136,7 @@ impl ValueSet<'_> {
             self.state.scan(self.entries, from, page_size(index - cursor.below + 1), page)?;
             page.last().ok_or(LOST)?;
             for (key, stored) in page.iter() {
-                // The first result passes many entries, and must remain cancellable.
+                // A value with many rows moves the cursor far, which must remain cancellable.
                 guard::check_value(stored.len());
                 let mut stored = Reader::new(stored);
                 let rows = stored.int()?.min(rows_max);
@@ -166,5 +178,39 @@ impl ValueSet<'_> {
         let Some((key, value)) = self.scratch.page.get(0) else { return Ok(Value::Null) };
         key.clone_into(self.summary);
         Ok(Reader::new(value).value()?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use leat_state::{Backend, Group, Store};
+
+    use super::*;
+    use crate::codec::put_value;
+    use crate::graph::operators::aggregate::calls::SetKind;
+    use crate::graph::operators::aggregate::tests::{INT, call};
+
+    #[test]
+    fn cursor_stays_near_the_percentile_before_the_first_result() {
+        let median = Percentile { fraction: 0.5, is_continuous: false, is_descending: false, is_distinct: false };
+        let call = call(Function::Percentile(median), Some(INT));
+        let mut set = ValueSet {
+            kind: SetKind::Ranked { is_distinct: false },
+            entries: Group { table: 0, key: b"entries" },
+            index: Group { table: 0, key: b"index" },
+            summary: &mut Vec::new(),
+            state: &mut Store::new(Backend::in_memory(64 << 20)),
+            scratch: &mut Scratch::default(),
+        };
+        // The updates move the median back without changing the number of rows.
+        let updates = (1..=5_000).flat_map(|int| [(10_000 - int, -1), (-int, 1)]);
+        for (int, rows) in (0..10_000).map(|int| (int, 1)).chain(updates) {
+            let mut value = Vec::new();
+            put_value(&mut value, &Value::Int(int));
+            set.add(&call, &value, rows).unwrap();
+            let cursor = Cursor::decode(set.summary).unwrap();
+            assert!((cursor.count / 2 - cursor.below).abs() <= 2 * CURSOR_STEP_ROWS, "{cursor:?}");
+        }
+        assert_eq!(set.percentile(median).unwrap(), Value::Int(-1));
     }
 }
