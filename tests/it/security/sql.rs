@@ -291,6 +291,26 @@ async fn a_view_gets_its_topic_only_with_the_permissions_of_its_creator() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dropping_a_readable_view_names_the_missing_permission() {
+    if skip_unless_leat("dropping_a_readable_view_names_the_missing_permission") {
+        return;
+    }
+    let fixture = Fixture::start().await;
+    let (mut admin, mut user) = (fixture.sql("admin"), fixture.sql("ann"));
+    let view = "CREATE MATERIALIZED VIEW pages AS SELECT page, COUNT(*) AS n FROM clicks GROUP BY page";
+    admin.execute(&format!("{CLICKS}; {view}")).await.expect("a view");
+    assert!(!rejection(&mut user, "DROP MATERIALIZED VIEW pages").await.contains("authorized"));
+    for (operation, expected) in [
+        (AclOperation::Read, "ann is not authorized to alter topic pages"),
+        (AclOperation::Alter, "describe the topics that it reads"),
+    ] {
+        fixture.allow(&[acl_for_ann(operation, "pages")]).await;
+        let rejected = rejection(&mut user, "DROP MATERIALIZED VIEW pages").await;
+        assert!(rejected.contains(expected) && !rejected.contains("clicks"), "{rejected}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inference_reveals_nothing_without_permission_to_read() {
     if skip_unless_leat("inference_reveals_nothing_without_permission_to_read") {
         return;

@@ -16,6 +16,8 @@ pub enum CatalogError {
     NameInUse { name: String },
     #[error("{topic} is an internal topic, which SQL cannot create, write or delete; use another topic")]
     InternalTopic { topic: String },
+    #[error("dropping {name} needs the permission to describe the topics that it reads")]
+    HiddenSources { name: String },
     #[error("the statement is not a pipeline")]
     NotAPipeline,
     #[error("the text has no statement")]
@@ -46,7 +48,7 @@ impl CatalogError {
                 ErrorKind::NotFound
             }
             Self::NameInUse { .. } => ErrorKind::AlreadyExists,
-            Self::InternalTopic { .. } => ErrorKind::Denied,
+            Self::InternalTopic { .. } | Self::HiddenSources { .. } => ErrorKind::Denied,
             Self::StoredPlan(_) | Self::PlannerCrash(_) => ErrorKind::Internal,
             Self::NotAPipeline | Self::EmptyText | Self::NoJoin | Self::NoDefinition | Self::Sql(_) => {
                 ErrorKind::Invalid

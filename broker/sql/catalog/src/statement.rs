@@ -98,6 +98,11 @@ pub fn authorize_statement(auth: AuthContext<'_>, catalog: &Catalog, action: &Ac
         Action::Pause(None) | Action::Resume(None) => catalog.pipelines().try_for_each(authorize_entry_change),
         Action::Terminate(None) => catalog.pipelines_and_views().try_for_each(authorize_entry_change),
         Action::Drop { name, is_missing: false, delete_topic, .. } => {
+            // A client can know the results of a pipeline that is hidden from it.
+            if let Some(definition) = catalog.definitions.get(name) && catalog.find(name).is_err() && catalog.is_hidden(name) {
+                auth.require(Alter, &definition.topic)?;
+                return Err(CatalogError::HiddenSources { name: name.clone() }.into());
+            }
             let entry = catalog.find(name)?;
             authorize_entry_change(entry)?;
             let topics = if *delete_topic { topics_to_delete(auth.image, catalog, entry) } else { Vec::new() };
