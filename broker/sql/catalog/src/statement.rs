@@ -99,7 +99,10 @@ pub fn authorize_statement(auth: AuthContext<'_>, catalog: &Catalog, action: &Ac
         Action::Terminate(None) => catalog.pipelines_and_views().try_for_each(authorize_entry_change),
         Action::Drop { name, is_missing: false, delete_topic, .. } => {
             // A client can know the results of a pipeline that is hidden from it.
-            if let Some(definition) = catalog.definitions.get(name) && catalog.find(name).is_err() && catalog.is_hidden(name) {
+            if let Some(definition) = catalog.definitions.get(name)
+                && catalog.find(name).is_err()
+                && catalog.is_hidden(name)
+            {
                 auth.require(Alter, &definition.topic)?;
                 return Err(CatalogError::HiddenSources { name: name.clone() }.into());
             }

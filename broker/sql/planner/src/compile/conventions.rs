@@ -46,7 +46,7 @@ pub(super) fn check_call(name: &str, arguments: &[TypedExpr], rules: DialectRule
             note("SUBSTRING is empty if a negative position is before the start", "RIGHT(text, n) is not");
         }
         ("REGEXP_REPLACE", [_, pattern, replacement]) => check_replacement(&pattern.expr, &replacement.expr),
-        ("ENCODE", [_, _, _]) => {
+        ("ENCODE", [_, from, to]) if !is_lossless_encoding(&from.expr, &to.expr) => {
             note("ENCODE(text, from, to) replaces invalid characters", "TO_BYTES and FROM_BYTES fail")
         }
         ("ARRAY_POSITION", _) => note("ARRAY_POSITION is 0 for a missing element", "NULLIF(..., 0) makes it null"),
@@ -110,6 +110,12 @@ fn check_replacement(pattern: &Expr, replacement: &Expr) {
     } else if !holds(pattern, |text| text.starts_with('^') && !text.contains('|')) {
         note("REGEXP_REPLACE replaces every match, not only the first", USE_POSTGRES);
     }
+}
+
+/// Whether `ENCODE` has no characters to replace, whatever its text is.
+fn is_lossless_encoding(from: &Expr, to: &Expr) -> bool {
+    let name = |expr: &Expr| constant(expr)?.as_str().map(str::to_ascii_lowercase);
+    matches!((name(from).as_deref(), name(to).as_deref()), (Some("utf8" | "hex" | "base64"), Some("hex" | "base64")))
 }
 
 fn constant(expr: &Expr) -> Option<Value> {

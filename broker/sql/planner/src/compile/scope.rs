@@ -66,6 +66,8 @@ pub(super) struct Scope {
     computed: Vec<(ast::Expr, TypedExpr)>,
     /// The `ORDER BY` of the subquery that has these rows, for the calls that depend on row order.
     pub(super) row_order: Vec<(TypedExpr, SortKey)>,
+    /// A join or `UNNEST` has discarded such an order.
+    pub(super) has_lost_order: bool,
     /// The table is a join with an alias, so several columns can have one name.
     pub(super) is_aliased_join: bool,
     /// Errors are discarded, so searching for similar names would only take time.
@@ -132,6 +134,7 @@ impl Scope {
             grouped_rows: None,
             computed: Vec::new(),
             row_order: Vec::new(),
+            has_lost_order: false,
             is_aliased_join: false,
             is_tentative: false,
         }
@@ -160,6 +163,7 @@ impl Scope {
         scope.record_time.clone_from(&left.record_time);
         scope.rules.has_zoned_columns |= right.rules.has_zoned_columns;
         for mut side in [left, right] {
+            scope.has_lost_order |= side.has_lost_order || !side.row_order.is_empty();
             scope.outer = scope.outer.or(side.outer.take());
             scope.computed.append(&mut side.computed);
             if side.sides.is_empty() {

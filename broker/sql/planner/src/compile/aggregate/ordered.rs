@@ -98,7 +98,12 @@ impl CallCompiler<'_> {
             }
         }
         if keys.is_empty() && !is_distinct && !self.has_window_order && !self.name.ends_with("_BY_OFFSET") {
-            if self.scope.rules.is_strict {
+            if self.scope.has_lost_order {
+                crate::compile::notices::add(format!(
+                    "Warning: a join or UNNEST loses the order of a subquery: write ORDER BY after the arguments of {}.",
+                    self.name
+                ));
+            } else if self.scope.rules.is_strict {
                 keys.clone_from(&self.scope.row_order);
             } else if !self.scope.row_order.is_empty() {
                 crate::compile::conventions::warn(

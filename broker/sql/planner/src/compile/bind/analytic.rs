@@ -208,6 +208,11 @@ impl Binder<'_> {
                         && spec.window_frame.as_ref().is_some_and(|it| it.units == ast::WindowFrameUnits::Rows)
                 }
             };
+            if counts_rows && spec.order_by.is_empty() && input.scope.has_lost_order {
+                crate::compile::notices::add(
+                    "Warning: a join or UNNEST loses the order of a subquery: write ORDER BY in OVER.",
+                );
+            }
             let has_row_order = input.scope.rules.is_strict && !input.scope.row_order.is_empty();
             let inherits_order = counts_rows && spec.order_by.is_empty() && has_row_order;
             let is_alike =

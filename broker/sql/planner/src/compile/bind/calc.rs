@@ -282,8 +282,10 @@ impl Binder<'_> {
         hidden.extend(super::scan::window_bound_names(&relation.record));
         let record_time = relation.time.processing.first().copied();
         let declared = all.into_iter().map(named).collect();
+        let has_lost_order = relation.scope.has_lost_order && !keeps_order;
         relation.scope = Scope::of_columns(relation.scope.rules, declared, hidden, record_time);
         relation.scope.row_order = row_order;
+        relation.scope.has_lost_order = has_lost_order;
         relation.lenient_from = None;
         Ok(relation)
     }

@@ -142,8 +142,10 @@ impl<'a> Binder<'a> {
                     self.join_tables(from, inputs, false, Context { depth: cx.inner_depth(table.at)?, ..cx })?;
                 // The alias hides the names of the joined tables.
                 let columns: Vec<_> = joined.scope.declared_columns().map(|(_, column)| column.clone()).collect();
+                let has_lost_order = joined.scope.has_lost_order;
                 joined.scope = Scope::of_columns(joined.scope.rules, columns, Vec::new(), None);
                 joined.scope.is_aliased_join = true;
+                joined.scope.has_lost_order = has_lost_order;
                 (joined, None)
             }
             TableKind::Nested(from) => {

@@ -4,13 +4,15 @@ use super::check::group_by;
 use super::group::{is_aggregate_call, window_column};
 use super::over::is_over_call;
 use super::relation::field_of;
+use super::series::selected_series;
 use super::subquery::is_subquery;
+use super::unnest::is_explode;
 use crate::compile::aggregate::is_set_list;
 use crate::compile::postgresql::retyped;
 use crate::compile::query::{Item, ItemValue};
 use crate::compile::scope::Scope;
 use crate::compile::session::Session;
-use crate::compile::typer::location_of;
+use crate::compile::typer::{RowResolver, compile_expr, location_of};
 use crate::compile::windowed_source::WINDOW_BOUNDS;
 use crate::sql::walk::{contains, find_all};
 use crate::sql::{Error, Query};
@@ -23,6 +25,25 @@ pub(super) fn resolve_all(query: &mut Query) -> Result<(), Error> {
         query.select.group_by = GroupByExpr::Expressions(keys.collect(), Vec::new());
     }
     Ok(())
+}
+
+/// The query without its keys, if all are constant. It then has a result even without input.
+pub(super) fn without_constants(query: &Query, scope: &Scope) -> Option<Box<Query>> {
+    let no_columns = Scope::empty(scope.rules);
+    let is_name = |expr: &Expr| matches!(expr, Expr::Identifier(_) | Expr::CompoundIdentifier(_));
+    // A name can also be a unit of time, or the parameter of a lambda.
+    let is_constant = |key: &Expr| match compile_expr(key, &mut RowResolver(&no_columns)) {
+        Ok(value) => value.expr.is_constant(),
+        Err(_) => contains(key, is_subquery) && !contains(key, is_name),
+    };
+    let keys = group_by(query);
+    let expands_rows = !find_all(keys, is_explode).is_empty() || !selected_series(query, scope.rules).is_empty();
+    if keys.is_empty() || query.window.is_some() || expands_rows || !keys.iter().all(is_constant) {
+        return None;
+    }
+    let mut total = Box::new(query.clone());
+    total.select.group_by = GroupByExpr::Expressions(Vec::new(), Vec::new());
+    Some(total)
 }
 
 /// The position of an aggregate stays a constant, by which ksqlDB's users aggregate all rows.

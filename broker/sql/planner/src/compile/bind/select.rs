@@ -17,17 +17,27 @@ use sqlparser::ast;
 
 impl Binder<'_> {
     pub(super) fn query(&mut self, query: &Query, cx: Context<'_>) -> Result<Selection, Error> {
+        let omits_constants = self.omits_constant_keys(query);
         self.within_query(query, cx, |binder, query, cx| {
             let (mut input, conjuncts) = binder.bind_from(query, cx)?;
             cx.enclose(&mut input.scope);
             // Within an expression, an unknown name can belong to an enclosing query.
-            if !cx.is_in_expression
-                && let Some(expansion) = super::aliases::expand(query, &conjuncts, &input.scope)?
-            {
-                return binder.select_from(&expansion.query, input, expansion.conjuncts.iter().collect(), cx);
-            }
-            binder.select_from(query, input, conjuncts, cx)
+            let expansion =
+                if cx.is_in_expression { None } else { super::aliases::expand(query, &conjuncts, &input.scope)? };
+            let (query, conjuncts) = match &expansion {
+                Some(expansion) => (&*expansion.query, expansion.conjuncts.iter().collect()),
+                None => (query, conjuncts),
+            };
+            let total = if omits_constants { super::group_keys::without_constants(query, &input.scope) } else { None };
+            binder.select_from(total.as_deref().unwrap_or(query), input, conjuncts, cx)
         })
+    }
+
+    /// Constants are no keys of `GROUP BY ALL`, except in a pipeline, whose records have them in their keys.
+    pub(super) fn omits_constant_keys(&self, query: &Query) -> bool {
+        matches!(query.select.group_by, ast::GroupByExpr::All(_))
+            && self.has_batch_results()
+            && self.session.has_graph_engine()
     }
 
     /// Checks a query, and calls `bind` with the query's own context.

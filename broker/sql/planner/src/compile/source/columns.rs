@@ -1,15 +1,15 @@
 //! The columns of a declaration, and the part of a record that each is read from.
 
+use super::options::Options;
 use crate::compile::catalog::{Definition, DefinitionColumn, Dialect, SourceKind};
-use crate::compile::scope::{Scope};
-use crate::compile::session::{Session};
+use crate::compile::scope::Scope;
+use crate::compile::session::Session;
 use crate::compile::typer::{RowResolver, compile_expr};
 use crate::sql::{self, Define, Error};
-use leat_pipeline::plan::{ColumnOrigin};
-use leat_values::value::{Type};
-use sqlparser::{ast};
-use sqlparser::tokenizer::{Location};
-use super::options::{Options};
+use leat_pipeline::plan::ColumnOrigin;
+use leat_values::value::Type;
+use sqlparser::ast;
+use sqlparser::tokenizer::Location;
 
 pub(super) fn add_columns(
     define: &Define,

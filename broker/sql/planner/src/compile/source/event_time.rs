@@ -1,20 +1,24 @@
 //! The event time that `WATERMARK` or the option `timestamp` selects.
 
+use super::columns::is_proctime;
+use super::options::Options;
 use crate::compile::catalog::{Definition, Dialect};
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::{DialectRules, Session};
 use crate::compile::typer::{RowResolver, compile_expr};
 use crate::sql::{self, Define, Error, Setting};
-use leat_pipeline::plan::{Field};
-use leat_values::expr::{Expr};
-use leat_values::value::{Type};
-use sqlparser::{ast};
-use super::options::{Options};
-use super::columns::{is_proctime};
+use leat_pipeline::plan::Field;
+use leat_values::expr::Expr;
+use leat_values::value::Type;
+use sqlparser::ast;
 
 /// The result timestamp selected by the `timestamp` option, as an expression over the key columns
 /// followed by the value columns.
-pub(in crate::compile) fn result_timestamp(options: &Options<'_>, key: &[Field], value: &[Field]) -> Result<Option<Expr>, Error> {
+pub(in crate::compile) fn result_timestamp(
+    options: &Options<'_>,
+    key: &[Field],
+    value: &[Field],
+) -> Result<Option<Expr>, Error> {
     let Some(setting) = options.find("timestamp") else { return Ok(None) };
     let name = sql::Identifier { text: setting.value.clone(), quoted: false, at: setting.value_location };
     let Some(index) = key.iter().chain(value).position(|field| name.matches(&field.name)) else {
@@ -35,7 +39,9 @@ fn to_timestamp_expr(
     rules: DialectRules,
 ) -> Result<Expr, Error> {
     match (options.find("timestamp_format"), &time.data_type) {
-        (Some(format), Type::String) => crate::compile::call::parse_time(time.expr, &format.value, rules, format.value_location),
+        (Some(format), Type::String) => {
+            crate::compile::call::parse_time(time.expr, &format.value, rules, format.value_location)
+        }
         (None, Type::BigInt | Type::Timestamp) => Ok(time.expr),
         (_, data_type) => {
             let error = Error::at(setting.value_location, format!("'{}' is a {data_type}", setting.value));

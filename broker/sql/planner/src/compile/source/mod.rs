@@ -4,17 +4,19 @@ mod columns;
 mod event_time;
 mod options;
 
-use super::catalog::{Bound, Definition, Dialect, SourceKind};
-use super::schemas::{self, FormatOptions};
-use super::session::{Session};
-use crate::sql::{self, Define, Error, ObjectKind, Setting};
-use leat_pipeline::plan::{ColumnOrigin, Format, RecordSchemas, TimestampFormat, Unwrapped};
+use self::columns::{add_columns, is_proctime};
+pub(super) use self::event_time::result_timestamp;
+use self::event_time::set_event_time;
 #[cfg(test)]
 pub(super) use self::options::{FLINK_OPTIONS, KSQL_OPTIONS};
-pub(super) use self::options::{is_unordered, Options, parse_duration, unwrapped_columns, timestamp_format, flink_scan_range, unused_options_notice};
-use self::columns::{add_columns, is_proctime};
-pub(super) use self::event_time::{result_timestamp};
-use self::event_time::{set_event_time};
+pub(super) use self::options::{
+    Options, flink_scan_range, is_unordered, parse_duration, timestamp_format, unused_options_notice, unwrapped_columns,
+};
+use super::catalog::{Bound, Definition, Dialect, SourceKind};
+use super::schemas::{self, FormatOptions};
+use super::session::Session;
+use crate::sql::{self, Define, Error, ObjectKind, Setting};
+use leat_pipeline::plan::{ColumnOrigin, Format, RecordSchemas, TimestampFormat, Unwrapped};
 
 /// Default of the `idle` option: a partition is idle after this many milliseconds without data.
 const DEFAULT_IDLE_TIMEOUT_MS: i64 = 30_000;

@@ -1,7 +1,7 @@
 //! Finds where an expression is in the text of its statement.
 
 use sqlparser::ast;
-use sqlparser::tokenizer::{Location};
+use sqlparser::tokenizer::Location;
 
 /// The location at which an expression starts.
 pub(in crate::compile) fn location_of(expr: &ast::Expr) -> Location {

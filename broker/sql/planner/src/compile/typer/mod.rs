@@ -5,24 +5,24 @@ mod operators;
 mod predicates;
 mod resolver;
 
+use self::location::UNKNOWN_LOCATION;
+pub(super) use self::location::location_of;
+pub(super) use self::operators::{apply_operator, compared, compared_with_type};
+use self::operators::{binary, unary};
+pub(super) use self::predicates::condition;
+use self::predicates::predicate;
+pub(super) use self::resolver::{Resolver, RowResolver};
 use super::coerce::{cast_with, unify};
 use super::nested::{chain, compile_arrow, resolve_root};
 use super::number::{literal, typed_string};
-use super::scope::{TypedExpr};
-use super::session::{DialectRules};
-use crate::optimize::expressions::{size_of};
-use super::{postgresql, temporal, time, conventions, strict};
+use super::scope::TypedExpr;
+use super::session::DialectRules;
+use super::{conventions, postgresql, strict, temporal, time};
+use crate::optimize::expressions::size_of;
 use crate::sql::{Error, parse_type_name};
 use leat_values::expr::{Comparison, Expr};
 use leat_values::value::{Type, Value};
 use sqlparser::ast::{self, BinaryOperator};
-pub(super) use self::location::{location_of};
-use self::location::{UNKNOWN_LOCATION};
-pub(super) use self::resolver::{Resolver, RowResolver};
-pub(super) use self::predicates::{condition};
-use self::predicates::{predicate};
-pub(super) use self::operators::{apply_operator, compared, compared_with_type};
-use self::operators::{unary, binary};
 
 /// The most operands and operators of a compiled expression.
 const SIZE_MAX: usize = 250_000;

@@ -1,20 +1,20 @@
 //! Compiles unary and binary operators.
 
+use super::compile_expr;
+use super::location::location_of;
+use super::predicates::null_to_false;
+use super::resolver::Resolver;
 use crate::compile::coerce::{coerce, coerce_pair, common_type};
 use crate::compile::number::{arithmetic, is_number, negate};
-use crate::compile::scope::{TypedExpr};
-use crate::compile::session::{DialectRules};
-use crate::compile::{postgresql, temporal, time, strict};
-use crate::sql::{Error};
-use leat_values::expr::function::{Returns};
+use crate::compile::scope::TypedExpr;
+use crate::compile::session::DialectRules;
+use crate::compile::{postgresql, strict, temporal, time};
+use crate::sql::Error;
+use leat_values::expr::function::Returns;
 use leat_values::expr::{Comparison, Expr, Operator};
-use leat_values::value::{Type};
+use leat_values::value::Type;
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
-use sqlparser::tokenizer::{Location};
-use super::{compile_expr};
-use super::location::{location_of};
-use super::resolver::{Resolver};
-use super::predicates::{null_to_false};
+use sqlparser::tokenizer::Location;
 
 pub(super) fn unary(op: UnaryOperator, operand: &ast::Expr, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
     let value = compile_expr(operand, resolver)?;
@@ -153,7 +153,11 @@ fn operator(
 }
 
 /// Converts the operands of a comparison.
-pub(in crate::compile) fn compared(operands: [TypedExpr; 2], rules: DialectRules, at: Location) -> Result<[Expr; 2], Error> {
+pub(in crate::compile) fn compared(
+    operands: [TypedExpr; 2],
+    rules: DialectRules,
+    at: Location,
+) -> Result<[Expr; 2], Error> {
     Ok(compared_with_type(operands, rules, at)?.0)
 }
 

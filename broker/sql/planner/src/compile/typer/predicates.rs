@@ -1,19 +1,19 @@
 //! Compiles conditions and predicates, such as `IN`, `BETWEEN` and `LIKE`.
 
+use super::location::location_of;
+use super::operators::compared;
+use super::resolver::Resolver;
+use super::{compile_expr, constant_string};
 use crate::compile::coerce::{cast_nested_constant, coerce, coerce_lenient, coerce_pair, common_type, unify};
-use crate::compile::nested::{compile_constructor};
-use crate::compile::number::{or_null};
-use crate::compile::scope::{TypedExpr};
-use crate::compile::{postgresql, time, conventions, strict};
-use crate::sql::{Error};
-use leat_values::expr::function::{LIKE};
+use crate::compile::nested::compile_constructor;
+use crate::compile::number::or_null;
+use crate::compile::scope::TypedExpr;
+use crate::compile::{conventions, postgresql, strict, time};
+use crate::sql::Error;
+use leat_values::expr::function::LIKE;
 use leat_values::expr::{Expr, Pattern};
 use leat_values::value::{Type, Value};
 use sqlparser::ast;
-use super::{compile_expr, constant_string};
-use super::location::{location_of};
-use super::resolver::{Resolver};
-use super::operators::{compared};
 
 /// Compiles predicates and all remaining expressions.
 pub(super) fn predicate(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {

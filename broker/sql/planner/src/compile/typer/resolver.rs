@@ -1,16 +1,16 @@
 //! Resolves the names and the non-scalar calls of an expression.
 
-use crate::compile::nested::{field};
+use super::compile_expr;
+use super::location::{UNKNOWN_LOCATION, location_of};
+use crate::compile::nested::field;
 use crate::compile::scope::{Scope, TypedExpr};
-use crate::compile::session::{DialectRules};
-use crate::sql::{Error};
-use leat_values::expr::function::{CUBE};
-use leat_values::expr::{Expr};
-use leat_values::value::{Type};
+use crate::compile::session::DialectRules;
+use crate::sql::Error;
+use leat_values::expr::Expr;
+use leat_values::expr::function::CUBE;
+use leat_values::value::Type;
 use sqlparser::ast;
-use sqlparser::tokenizer::{Location};
-use super::{compile_expr};
-use super::location::{location_of, UNKNOWN_LOCATION};
+use sqlparser::tokenizer::Location;
 
 /// Resolves column names, and the calls that are not scalar functions: aggregates, `EXPLODE` and
 /// `OVER`.

@@ -8,6 +8,7 @@ use crate::compile::aggregate::is_set_list;
 use crate::compile::bind::calc::{boolean, is_null, uses_column};
 use crate::compile::bind::check::group_by;
 use crate::compile::bind::decorrelate::has_failing_expr;
+use crate::compile::bind::group_keys::without_constants;
 use crate::compile::bind::join::{Condition, RIGHT};
 use crate::compile::bind::over::has_frames;
 use crate::compile::bind::relation::{Relation, field_of};
@@ -136,8 +137,11 @@ impl Binder<'_> {
         {
             return Err(needs_decorrelation(query));
         }
+        let omits_constants = self.omits_constant_keys(query);
         self.within_query(query, Context { is_in_expression: true, enclosing: None, ..cx }, |binder, query, cx| {
             let (input, conjuncts) = binder.bind_from(query, cx)?;
+            let total = if omits_constants { without_constants(query, &input.scope) } else { None };
+            let query = total.as_deref().unwrap_or(query);
             let is_local = |it: &&ast::Expr| {
                 contains(it, is_subquery)
                     || follows_clock(it, input.scope.rules)

@@ -80,7 +80,13 @@ impl ValueSet<'_> {
         Ok(change)
     }
 
-    pub(super) fn add_ranked(&mut self, is_distinct: bool, call: &AggregateCall, value: &[u8], rows: i64) -> Result<i64, StageError> {
+    pub(super) fn add_ranked(
+        &mut self,
+        is_distinct: bool,
+        call: &AggregateCall,
+        value: &[u8],
+        rows: i64,
+    ) -> Result<i64, StageError> {
         put_field(&mut self.scratch.key, value)?;
         let [old, new] =
             self.adjust_rows(self.entries, rows, value)?.map(|it| if is_distinct { it.min(1) } else { it });
@@ -98,7 +104,9 @@ impl ValueSet<'_> {
             (true, false) => self.state.delete(self.index, key)?,
             _ => {}
         }
-        if let Function::Percentile(percentile) = call.function && cursor.steps() != old_steps {
+        if let Function::Percentile(percentile) = call.function
+            && cursor.steps() != old_steps
+        {
             self.percentile(percentile)?;
         }
         Ok(new.signum() - old.signum())
