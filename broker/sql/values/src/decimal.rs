@@ -65,7 +65,16 @@ impl Decimal {
     /// Rounds to a `DECIMAL(precision, scale)`; `None` on overflow.
     pub fn fit(self, precision: u8, scale: u8) -> Option<Decimal> {
         let fitted = self.rescaled(scale)?;
-        (fitted.unscaled.unsigned_abs() < *POWERS_OF_TEN.get(usize::from(precision))?).then_some(fitted)
+        (fitted.unscaled.unsigned_abs() < POWERS_OF_TEN[usize::from(precision.min(DIGITS_MAX))]).then_some(fitted)
+    }
+
+    /// Removes the trailing zeros after `min_scale` places.
+    #[must_use]
+    pub fn trimmed(mut self, min_scale: u8) -> Decimal {
+        while self.scale > min_scale && self.unscaled % 10 == 0 {
+            self = Decimal { unscaled: self.unscaled / 10, scale: self.scale - 1 };
+        }
+        self
     }
 
     fn rescaled(self, scale: u8) -> Option<Decimal> {

@@ -13,7 +13,7 @@ use std::hash::{Hash, Hasher};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::decimal::Decimal;
+use crate::decimal::{DIGITS_MAX, Decimal};
 
 /// The type of a column or an expression.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ pub enum Type {
     /// `DOUBLE`, `FLOAT`.
     Double,
     /// `DECIMAL(precision, scale)`: the total number of digits, and the number after the decimal
-    /// point.
+    /// point. A precision over 38, which cannot be declared, is that of a [`Type::padded_decimal`].
     Decimal(u8, u8),
     /// `VARCHAR`, `STRING`, `CHAR`.
     String,
@@ -59,6 +59,25 @@ impl Type {
             Type::Struct(fields) => fields.iter().any(|(_, inner)| inner.has_double()),
             other => *other == Type::Double,
         }
+    }
+
+    /// A decimal of 38 digits whose places after `min_scale` are shown only where a value needs
+    /// them. Their number is added to the precision.
+    pub const fn padded_decimal(min_scale: u8, scale: u8) -> Type {
+        Type::Decimal(DIGITS_MAX + scale.saturating_sub(min_scale), scale)
+    }
+
+    /// The places that a [`Type::padded_decimal`] always shows; `None` for other types.
+    pub fn min_scale(&self) -> Option<u8> {
+        match *self {
+            Type::Decimal(precision, scale) if precision > DIGITS_MAX => scale.checked_sub(precision - DIGITS_MAX),
+            _ => None,
+        }
+    }
+
+    /// A decimal of this type as it is written in text.
+    pub fn without_padding(&self, decimal: Decimal) -> Decimal {
+        self.min_scale().map_or(decimal, |min_scale| decimal.trimmed(min_scale))
     }
 
     /// A map type with string keys.
@@ -274,7 +293,7 @@ impl fmt::Display for Type {
             Type::Integer => f.write_str("INTEGER"),
             Type::BigInt => f.write_str("BIGINT"),
             Type::Double => f.write_str("DOUBLE"),
-            Type::Decimal(precision, scale) => write!(f, "DECIMAL({precision}, {scale})"),
+            Type::Decimal(precision, scale) => write!(f, "DECIMAL({}, {scale})", DIGITS_MAX.min(*precision)),
             Type::String => f.write_str("STRING"),
             Type::Bytes => f.write_str("BYTES"),
             Type::Timestamp => f.write_str("TIMESTAMP"),

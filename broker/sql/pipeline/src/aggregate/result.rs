@@ -65,7 +65,7 @@ impl Accumulator {
                     Some((only, _)) if counts.len() == 1 => only.clone(),
                     _ => Value::Null,
                 },
-                _ => histogram(counts),
+                _ => histogram(counts, call),
             },
             Accumulator::Rows(rows) if rows.len() == 0 => call.empty_result.clone(),
             Accumulator::Rows(rows) => match call.function {
@@ -96,20 +96,20 @@ fn to_struct(row: Value) -> Value {
 }
 
 /// As in ksqlDB: maps each value, as a string, to its count.
-fn histogram(counts: &BTreeMap<Value, i64>) -> Value {
+fn histogram(counts: &BTreeMap<Value, i64>, call: &AggregateCall) -> Value {
     let mut entries: Vec<(Box<str>, Value)> =
-        counts.iter().map(|(value, &count)| (to_map_key(value), Value::Int(count))).collect();
+        counts.iter().map(|(value, &count)| (to_map_key(value, call), Value::Int(count))).collect();
     entries.sort();
     Value::Map(entries.into())
 }
 
-fn to_map_key(value: &Value) -> Box<str> {
+fn to_map_key(value: &Value, call: &AggregateCall) -> Box<str> {
     match value {
         Value::String(string) => string.clone(),
         Value::Int(int) => int.to_string().into(),
         Value::Double(double) => double.to_string().into(),
         Value::Bool(bool) => bool.to_string().into(),
-        Value::Decimal(..) => value.as_decimal().map_or_else(String::new, |decimal| decimal.to_string()).into(),
+        Value::Decimal(..) => leat_values::expr::format_value(value, &call.argument_type).into(),
         other => format!("{other:?}").into(),
     }
 }

@@ -2,18 +2,21 @@
 
 use serde_json::{Map, Value as Json};
 
-use leat_values::decimal::{DIGITS_MAX, Decimal, WIDE_SCALE};
+use leat_values::decimal::{DIGITS_MAX, Decimal};
 use leat_values::value::{Type, Value};
 
 /// A JSON number if a double represents all its digits, otherwise a string.
 fn decimal(decimal: Decimal, data_type: &Type) -> Json {
     const DOUBLE_EXACT_DIGITS: u8 = 15;
     let double = decimal.to_double();
-    // The trailing zeros of a bare `NUMERIC` are only padding.
-    let is_padded = *data_type == Type::Decimal(DIGITS_MAX, WIDE_SCALE)
-        && Decimal::from_double(double, DIGITS_MAX, WIDE_SCALE) == Some(decimal);
+    let decimal = data_type.without_padding(decimal);
+    let is_short = |it: Decimal| it.precision() <= DOUBLE_EXACT_DIGITS;
+    // Optional places make a string only of a value that a double would change.
+    let is_number = is_short(decimal)
+        || (data_type.min_scale().and_then(|scale| decimal.fit(DIGITS_MAX, scale)).is_some_and(is_short)
+            && Decimal::parse(&double.to_string()) == Some(decimal));
     match serde_json::Number::from_f64(double) {
-        Some(number) if is_padded || decimal.precision() <= DOUBLE_EXACT_DIGITS => Json::Number(number),
+        Some(number) if is_number => Json::Number(number),
         _ => Json::String(decimal.to_string()),
     }
 }

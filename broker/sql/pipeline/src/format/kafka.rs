@@ -69,7 +69,7 @@ pub(crate) fn write(value: &Value, data_type: &Type, out: &mut Vec<u8>) {
         (Value::Int(int), _) => out.extend_from_slice(&int.to_be_bytes()),
         (Value::Double(double), _) => out.extend_from_slice(&double.to_be_bytes()),
         (Value::Decimal(..), _) => {
-            out.extend_from_slice(value.as_decimal().map_or(String::new(), |decimal| decimal.to_string()).as_bytes());
+            out.extend_from_slice(leat_values::expr::format_value(value, data_type).as_bytes());
         }
         (Value::Bool(bool), _) => out.push(u8::from(*bool)),
         (Value::String(text), _) => out.extend_from_slice(text.as_bytes()),

@@ -123,7 +123,7 @@ pub(super) fn write(value: &Value, data_type: &Type, timestamps: TimestampFormat
         (Value::Double(double), _) if !double.is_finite() => leat_values::expr::format_double(*double),
         (Value::Double(double), _) => return drop(serde_json::to_writer(out, double)),
         (Value::Decimal(..), _) => match value.as_decimal() {
-            Some(decimal) => return drop(write!(out, "{decimal}")),
+            Some(decimal) => return drop(write!(out, "{}", data_type.without_padding(decimal))),
             None => return,
         },
         _ => return,

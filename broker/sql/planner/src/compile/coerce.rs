@@ -13,8 +13,25 @@ pub(super) fn precision_and_scale(data_type: &Type) -> Option<(u8, u8)> {
     match data_type {
         Type::Integer => Some((10, 0)),
         Type::BigInt => Some((19, 0)),
-        Type::Decimal(precision, scale) => Some((*precision, *scale)),
+        Type::Decimal(precision, scale) => Some((DIGITS_MAX.min(*precision), *scale)),
         _ => None,
+    }
+}
+
+/// An exact type without its optional places: the one that Flink's rules give the same expression.
+pub(super) fn unpadded(data_type: &Type) -> Type {
+    match data_type.min_scale() {
+        Some(0) => Type::Decimal(10, 0),
+        Some(scale) => Type::Decimal(DIGITS_MAX, scale),
+        None => data_type.clone(),
+    }
+}
+
+/// A decimal with `scale` places, which shows those of the common type of some exact types.
+pub(super) fn padded_common_type<'a>(types: impl IntoIterator<Item = &'a Type>, scale: u8) -> Type {
+    match types.into_iter().try_fold(Type::Null, |common, it| common_type(&common, &unpadded(it))) {
+        Some(Type::Decimal(_, min_scale)) => Type::padded_decimal(min_scale, scale),
+        _ => Type::Decimal(DIGITS_MAX, scale),
     }
 }
 
@@ -36,7 +53,10 @@ pub(super) fn common_type(a: &Type, b: &Type) -> Option<Type> {
                 precision_and_scale(a).zip(precision_and_scale(b))?;
             let integer_digits = (a_precision - a_scale).max(b_precision - b_scale);
             let scale = a_scale.max(b_scale).min(DIGITS_MAX - integer_digits);
-            Type::Decimal(integer_digits + scale, scale)
+            match a.min_scale().or(b.min_scale()) {
+                Some(_) => padded_common_type([a, b], scale),
+                None => Type::Decimal(integer_digits + scale, scale),
+            }
         }
     })
 }

@@ -1,6 +1,6 @@
 //! Literals and arithmetic, with the result types of each dialect.
 
-use super::coerce::{exact_literal_type, precision_and_scale};
+use super::coerce::{exact_literal_type, precision_and_scale, unpadded};
 use super::postgresql;
 use super::scope::TypedExpr;
 use super::session::DialectRules;
@@ -157,8 +157,8 @@ pub(super) fn arithmetic(
         (Type::Integer | Type::BigInt, Type::Integer | Type::BigInt) => Type::BigInt,
         (Type::Double, Type::Double) => Type::Double,
         (Type::Double, exact) | (exact, Type::Double) if precision_and_scale(exact).is_some() => Type::Double,
-        (a, b) => match precision_and_scale(a).zip(precision_and_scale(b)) {
-            Some((a, b)) => decimal_result_type(op, a, b, rules),
+        (a, b) => match decimal_result_type(op, a, b, rules) {
+            Some(data_type) => data_type,
             None => return Err(Error::at(at, format!("arithmetic is not defined for {a} and {b}")).expected("numbers")),
         },
     };
@@ -182,15 +182,12 @@ pub(super) fn arithmetic(
     Ok(if rules.errors_are_null && can_fail { or_null(typed) } else { typed })
 }
 
-/// The result type of an operation on two exact numbers, given their precisions and scales.
-fn decimal_result_type(
-    op: Operator,
-    (left_precision, left_scale): (u8, u8),
-    (right_precision, right_scale): (u8, u8),
-    rules: DialectRules,
-) -> Type {
+/// The precision and scale that an operation on two exact numbers needs.
+fn result_digits(op: Operator, left: &Type, right: &Type) -> Option<(u8, u8)> {
+    let (left_precision, left_scale) = precision_and_scale(left)?;
+    let (right_precision, right_scale) = precision_and_scale(right)?;
     let max_scale = left_scale.max(right_scale);
-    let (precision, scale) = match op {
+    Some(match op {
         Operator::Add | Operator::Subtract => {
             (max_scale + (left_precision - left_scale).max(right_precision - right_scale) + 1, max_scale)
         }
@@ -200,11 +197,17 @@ fn decimal_result_type(
             (left_precision - left_scale + right_scale + scale, scale)
         }
         Operator::Modulo => ((left_precision - left_scale).min(right_precision - right_scale) + max_scale, max_scale),
-    };
+    })
+}
+
+/// The result type of an operation; `None` unless both operands are exact numbers.
+fn decimal_result_type(op: Operator, left: &Type, right: &Type, rules: DialectRules) -> Option<Type> {
+    let (precision, scale) = result_digits(op, left, right)?;
     let (precision, capped_scale) = cap_precision(precision, scale);
     if !rules.is_strict {
-        return Type::Decimal(precision, capped_scale);
+        return Some(Type::Decimal(precision, capped_scale));
     }
+    let max_scale = precision_and_scale(left)?.1.max(precision_and_scale(right)?.1);
     // A lack of integer digits is an error, but a rounded fraction would go unnoticed.
     let kept_scale = capped_scale.max(scale.min(WIDE_SCALE.max(max_scale)));
     if op == Operator::Multiply && kept_scale < scale {
@@ -212,7 +215,13 @@ fn decimal_result_type(
             "A product of decimals is rounded from {scale} to {kept_scale} places: cast its factors to a smaller DECIMAL(p, s)."
         ));
     }
-    Type::Decimal(precision, kept_scale)
+    let (shown_precision, shown_scale) = result_digits(op, &unpadded(left), &unpadded(right))?;
+    let (_, min_scale) = cap_precision(shown_precision, shown_scale);
+    Some(if min_scale < kept_scale {
+        Type::padded_decimal(min_scale, kept_scale)
+    } else {
+        Type::Decimal(precision, kept_scale)
+    })
 }
 
 /// Wraps an expression so that it yields null instead of failing, as functions and operators do in

@@ -137,6 +137,8 @@ pub enum BareDecimal {
     Integral,
     /// A decimal that keeps the fraction of its input, or else has this scale.
     Fractional(u8),
+    /// Likewise with 19 places, which are shown without trailing zeros.
+    Padded,
 }
 
 /// The name of an expression without an alias.
@@ -294,7 +296,7 @@ const RELEASED_STANDARD: RuleTable = RuleTable {
 };
 
 const STANDARD: RuleTable = RuleTable {
-    bare_decimal: BareDecimal::Fractional(leat_values::decimal::WIDE_SCALE),
+    bare_decimal: BareDecimal::Padded,
     casts: CastRules::Standard,
     is_strict: true,
     widens_constants: true,

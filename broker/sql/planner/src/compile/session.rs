@@ -77,8 +77,6 @@ pub struct DialectRules {
     pub is_in_materialized_view: bool,
     /// A column in scope may be the `TIMESTAMPTZ` of a subquery, so `AT TIME ZONE` needs a cast.
     pub has_zoned_columns: bool,
-    /// In the standard dialect, `AVG` of decimals with at least this precision is a decimal.
-    pub decimal_average_precision: Option<u8>,
 }
 
 impl std::ops::Deref for DialectRules {
@@ -131,6 +129,7 @@ impl DialectRules {
             Type::Decimal(..) if self.is_v1() => Type::Double,
             Type::Decimal(0, _) => match self.bare_decimal {
                 BareDecimal::Double => Type::Double,
+                BareDecimal::Padded => Type::padded_decimal(0, leat_values::decimal::WIDE_SCALE),
                 BareDecimal::Integral => Type::Decimal(10, 0),
                 BareDecimal::Fractional(scale) => Type::Decimal(DIGITS_MAX, scale),
             },
@@ -274,9 +273,6 @@ impl Session {
             now_ms: self.now_ms,
             is_in_materialized_view: false,
             has_zoned_columns: false,
-            decimal_average_precision: self
-                .get(super::aggregate::DECIMAL_AVERAGE_SETTING)
-                .and_then(|it| it.parse().ok()),
         }
     }
 

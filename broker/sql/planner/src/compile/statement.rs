@@ -23,7 +23,6 @@ use sqlparser::tokenizer::Location;
 /// # Errors
 /// Returns an error with its position in the script if the statement is invalid.
 pub fn compile(statement: &Statement, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
-    let session = &super::aggregate::with_average_type(session, &statement.without_explain().kind, catalog);
     run_compiler(statement, || match statement.analyzed_query() {
         Some(query) => analyze(query, catalog, session),
         None => action(&statement.kind, catalog, session),
@@ -36,7 +35,6 @@ pub fn compile(statement: &Statement, catalog: &Catalog, session: &Session) -> R
 /// # Errors
 /// Fails like [`compile`].
 pub fn compile_until_end(statement: &Statement, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
-    let session = &super::aggregate::with_average_type(session, &statement.without_explain().kind, catalog);
     run_compiler(statement, || {
         let mut compiled = match &statement.kind {
             _ if let Some(query) = statement.analyzed_query() => analyze(query, catalog, session)?,

@@ -1,7 +1,7 @@
 //! Conversions that lose nothing silently, for dialects with [`is_strict`](super::RuleTable::is_strict)
 //! and [`has_one_zero`](super::RuleTable::has_one_zero). Other dialects get their values back unchanged.
 
-use super::coerce::{coerce_narrowing, precision_and_scale};
+use super::coerce::{coerce_narrowing, padded_common_type, precision_and_scale};
 use super::rule_table::BareDecimal;
 use super::scope::TypedExpr;
 use super::session::DialectRules;
@@ -64,8 +64,11 @@ pub(super) fn align(values: &mut [TypedExpr], rules: DialectRules) {
     let scale = values.iter().filter_map(digits).map(|(_, scale)| scale).max().unwrap_or(0);
     let is_too_wide = |(precision, own_scale): (u8, u8)| precision - own_scale + scale > DIGITS_MAX;
     if values.iter().filter_map(digits).any(is_too_wide) {
+        let exact = values.iter().map(|value| &value.data_type).filter(|it| precision_and_scale(it).is_some());
+        let to =
+            if rules.has_postgres_types { Type::Decimal(DIGITS_MAX, scale) } else { padded_common_type(exact, scale) };
         for value in values.iter_mut().filter(|value| precision_and_scale(&value.data_type).is_some()) {
-            convert(value, &Type::Decimal(DIGITS_MAX, scale), CastRules::Standard);
+            convert(value, &to, CastRules::Standard);
         }
     }
 }
@@ -97,7 +100,7 @@ fn replace_scalars(own: &Type, other: &Type, replace: fn(&Type, &Type) -> Option
 fn with_both_fractions(a: &Type, b: &Type) -> Option<Type> {
     let ((a_precision, a_scale), (b_precision, b_scale)) = precision_and_scale(a).zip(precision_and_scale(b))?;
     let (whole, scale) = ((a_precision - a_scale).max(b_precision - b_scale), a_scale.max(b_scale));
-    (whole + scale > DIGITS_MAX).then_some(Type::Decimal(DIGITS_MAX, scale))
+    (whole + scale > DIGITS_MAX).then(|| padded_common_type([a, b], scale))
 }
 
 /// Converts the numbers of a value for which `to` has a decimal, so that one that is too large fails.
@@ -128,7 +131,7 @@ pub(super) fn common_type(a: &Type, b: &Type, rules: DialectRules) -> Option<Typ
 
 /// Converts a value to its [`common_type`] with others.
 pub(super) fn coerce(value: TypedExpr, to: &Type, rules: DialectRules, at: Location) -> Result<Expr, Error> {
-    let can_overflow = rules.is_strict && (is_nested(to) || matches!(to, Type::Decimal(DIGITS_MAX, _)));
+    let can_overflow = rules.is_strict && (is_nested(to) || matches!(to, Type::Decimal(DIGITS_MAX.., _)));
     if can_overflow { assign(value, to, at) } else { super::coerce::coerce(value, to, at) }
 }
 
@@ -171,22 +174,13 @@ pub(super) fn argument(function: &str, expr: Expr, data_type: &Type, rules: Dial
 
 /// Gives a call a type that holds each of its results.
 pub(super) fn fit_result(mut call: TypedExpr, types: &[Type], rules: DialectRules) -> TypedExpr {
-    let (true, Expr::Call(function, arguments, _)) = (rules.is_strict, &call.expr) else { return call };
-    let places = match arguments.get(1) {
-        None => Some(0),
-        Some(Expr::Literal(Value::Int(places))) => u8::try_from(*places.max(&0)).ok(),
-        Some(_) => None,
-    };
-    match (function.name(), call.data_type.clone(), places) {
-        // The user did not choose that scale, and would see it as trailing zeros.
-        ("ROUND" | "TRUNC" | "CEIL" | "FLOOR", Type::Decimal(DIGITS_MAX, WIDE_SCALE), Some(places @ ..WIDE_SCALE)) => {
-            convert(&mut call, &Type::Decimal(DIGITS_MAX - WIDE_SCALE + places, places), CastRules::Standard);
-        }
+    let (true, Expr::Call(function, ..)) = (rules.is_strict, &call.expr) else { return call };
+    match (function.name(), call.data_type.clone()) {
         // 9.9 becomes 10.0.
-        ("ROUND" | "CEIL" | "FLOOR", Type::Decimal(precision, scale), _) => {
-            call.data_type = Type::Decimal((precision + 1).min(DIGITS_MAX), scale);
+        ("ROUND" | "CEIL" | "FLOOR", Type::Decimal(precision @ ..DIGITS_MAX, scale)) => {
+            call.data_type = Type::Decimal(precision + 1, scale);
         }
-        ("GENERATE_SERIES", ..) if types.get(1) == Some(&Type::BigInt) => {
+        ("GENERATE_SERIES", _) if types.get(1) == Some(&Type::BigInt) => {
             call.data_type = Type::Array(Box::new(Type::BigInt));
         }
         _ => {}
@@ -201,8 +195,12 @@ pub(super) fn cast_target(value: &TypedExpr, name: &TypeName, rules: DialectRule
         None => precision_and_scale(&value.data_type),
     };
     match (&name.data_type, rules.bare_decimal, digits) {
-        (Type::Decimal(0, _), BareDecimal::Fractional(_), Some((precision, scale))) => Type::Decimal(precision, scale),
-        (Type::Decimal(0, _), BareDecimal::Fractional(_), None) if can_lose_places(value) => {
+        // With its trailing zeros, a result of so many digits would be a JSON string.
+        (Type::Decimal(0, _), BareDecimal::Padded, Some((16.., scale @ 1..))) => Type::padded_decimal(0, scale),
+        (Type::Decimal(0, _), BareDecimal::Fractional(_) | BareDecimal::Padded, Some((precision, scale))) => {
+            Type::Decimal(precision, scale)
+        }
+        (Type::Decimal(0, _), BareDecimal::Fractional(_) | BareDecimal::Padded, None) if can_lose_places(value) => {
             super::notices::add(ROUNDED_NUMERIC);
             rules.resolve_type(name)
         }

@@ -1,5 +1,6 @@
 //! Rewrites of conditions, for which only true counts: false and null are alike.
 
+use leat_values::decimal::DIGITS_MAX;
 use leat_values::expr::function::Returns;
 use leat_values::expr::{Comparison, Expr, NumericType};
 use leat_values::value::{Type, Value};
@@ -38,13 +39,13 @@ fn is_widening(from: &Type, to: &Type) -> bool {
     let (integer_digits, scale) = match from {
         Type::Integer => (10, 0),
         Type::BigInt => (19, 0),
-        Type::Decimal(precision, scale) => (precision.saturating_sub(*scale), *scale),
+        Type::Decimal(precision, scale) => (DIGITS_MAX.min(*precision).saturating_sub(*scale), *scale),
         Type::Date => return matches!(to, Type::Date | Type::Timestamp),
         _ => return from == to,
     };
     match to {
         Type::Decimal(precision, to_scale) => {
-            precision.saturating_sub(*to_scale) >= integer_digits && *to_scale >= scale
+            DIGITS_MAX.min(*precision).saturating_sub(*to_scale) >= integer_digits && *to_scale >= scale
         }
         Type::BigInt => matches!(from, Type::Integer | Type::BigInt),
         Type::Double | Type::String => true,

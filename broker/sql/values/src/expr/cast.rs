@@ -1,7 +1,7 @@
 //! Casts between types.
 
 use super::{EvalError, time};
-use crate::decimal::{DIGITS_MAX, Decimal, WIDE_SCALE};
+use crate::decimal::Decimal;
 use crate::value::{Type, Value};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -175,11 +175,6 @@ impl CastRules {
         match (value, data_type) {
             (Value::Null, _) if is_flink => "NULL".to_owned(),
             (Value::Null, _) => "null".to_owned(),
-            // The trailing zeros of a bare `NUMERIC` are only padding.
-            (Value::Decimal(..), Type::Decimal(DIGITS_MAX, WIDE_SCALE)) if self == CastRules::Standard => {
-                let text = CastRules::Flink.text(value, data_type);
-                if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.').to_owned() } else { text }
-            }
             (Value::Bool(bool), _) if is_flink => bool.to_string().to_uppercase(),
             (Value::Bool(bool), _) => bool.to_string(),
             (Value::Int(ms), Type::Timestamp) => {
@@ -190,7 +185,9 @@ impl CastRules {
             (Value::Int(int), _) => int.to_string(),
             (Value::Double(double), _) if self == CastRules::V1 => serde_json::to_string(double).unwrap_or_default(),
             (Value::Double(double), _) => format_double(*double),
-            (Value::Decimal(..), _) => value.as_decimal().map_or(String::new(), |decimal| decimal.to_string()),
+            (Value::Decimal(..), _) => {
+                value.as_decimal().map_or(String::new(), |it| data_type.without_padding(it).to_string())
+            }
             (Value::String(text), _) => text.to_string(),
             (Value::Bytes(bytes), _) => String::from_utf8_lossy(bytes).into_owned(),
             (Value::Array(values), Type::Array(data_type)) => {

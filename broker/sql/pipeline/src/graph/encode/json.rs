@@ -16,6 +16,8 @@ use crate::plan::TimestampFormat;
 #[derive(Debug)]
 pub(super) enum JsonWriter {
     Scalar,
+    /// With the number of places that are always written.
+    PaddedDecimal(u8),
     /// With the character between the date and the time.
     Timestamp(u8),
     Date,
@@ -47,6 +49,7 @@ impl JsonWriter {
                 JsonWriter::Collection(Box::new(JsonWriter::new(item, timestamps)))
             }
             (Type::Struct(fields), _) => JsonWriter::Struct(JsonWriter::members(fields, timestamps)),
+            _ if let Some(min_scale) = data_type.min_scale() => JsonWriter::PaddedDecimal(min_scale),
             (_, TimestampFormat::Number) => JsonWriter::Scalar,
             (Type::Timestamp, TimestampFormat::Sql) => JsonWriter::Timestamp(b' '),
             (Type::Timestamp, TimestampFormat::Iso) => JsonWriter::Timestamp(b'T'),
@@ -93,6 +96,7 @@ impl JsonWriter {
             (tag::TRUE, _) => out.extend_from_slice(b"true"),
             (tag::INT, _) => self.write_int(reader.int()?, out),
             (tag::DOUBLE, _) => write_double(reader.double()?, out),
+            (tag::DECIMAL, JsonWriter::PaddedDecimal(scale)) => write_decimal(reader.decimal()?.trimmed(*scale), out),
             (tag::DECIMAL, _) => write_decimal(reader.decimal()?, out),
             (tag::STRING, _) => write_string(reader.bytes()?, out),
             (tag::BYTES, _) => write_string(BASE64.encode(reader.bytes()?).as_bytes(), out),

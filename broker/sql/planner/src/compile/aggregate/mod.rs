@@ -1,7 +1,6 @@
 //! `GROUP BY`: aggregates, and expressions over groups. Such expressions are evaluated on a group
 //! row: the group keys, the window start, the window end, then the result of each aggregate call.
 
-mod average;
 mod basic;
 mod call;
 mod finalizer;
@@ -13,7 +12,6 @@ mod statistic;
 mod syntax;
 mod whole_row;
 
-pub(super) use average::{DECIMAL_AVERAGE_SETTING, with_average_type};
 pub(super) use call::aggregate_call;
 pub(super) use grouping_sets::{GroupingSets, is_set_list};
 pub use names::AGGREGATE_FUNCTIONS;

@@ -122,8 +122,13 @@ pub(super) fn coerce_and_infer_type(
             if let Type::Decimal(_, scale) = data_type
                 && (function == Function::Sum || rules.decimal_average_is_decimal) =>
         {
-            let scale = if function == Function::Sum { scale } else { scale.max(6) };
-            (argument, Type::Decimal(DIGITS_MAX, scale))
+            let min_scale = data_type.min_scale().unwrap_or(scale);
+            match function {
+                Function::Sum => (argument, Type::padded_decimal(min_scale, scale)),
+                _ if rules.is_strict && rules.version >= 3 => (argument, Type::Decimal(DIGITS_MAX, min_scale.max(6))),
+                // Only a `Statistic` rounds to fewer places than its argument has.
+                _ => (argument, Type::padded_decimal(min_scale.max(6), scale.max(6))),
+            }
         }
         Function::Sum if data_type == Type::Integer && rules.int_sum_is_int => (argument, Type::Integer),
         Function::Sum => (TypedExpr::new(argument.expr, Type::BigInt), Type::BigInt),

@@ -111,12 +111,6 @@ impl CallCompiler<'_> {
                     vec![("sum".to_owned(), Type::Decimal(DIGITS_MAX, scale)), ("count".to_owned(), Type::BigInt)];
                 return Ok((Statistic::SumAndCount, value, Type::Struct(fields)));
             }
-            // Like every other quotient. The sum stays exact.
-            (Statistic::Avg, Type::Decimal(precision, _), _)
-                if rules.quotient_is_double && rules.decimal_average_precision.is_none_or(|min| *precision < min) =>
-            {
-                Type::Double
-            }
             _ => {
                 let (value, result_type) = coerce_and_infer_type(function, self.name, value, rules, self.at)?;
                 let is_numeric = numeric.is_some() && result_type == Type::Double;

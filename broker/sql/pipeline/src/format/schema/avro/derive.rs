@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 
 use leat_schema::avro::Schema;
+use leat_values::decimal::DIGITS_MAX;
 use leat_values::value::Type;
 use serde_json::{Value, json};
 
@@ -55,12 +56,16 @@ impl Derivation {
             Type::Timestamp => self.temporal("long", "Timestamp", "timestamp-millis"),
             Type::Date => self.temporal("int", "Date", "date"),
             Type::Time => self.temporal("int", "Time", "time-millis"),
-            Type::Decimal(precision, scale) if self.is_ksql => json!({
-                "type": "bytes", "scale": scale, "precision": precision, "connect.version": 1,
-                "connect.parameters": {"scale": scale.to_string(), "connect.decimal.precision": precision.to_string()},
-                "connect.name": "org.apache.kafka.connect.data.Decimal", "logicalType": "decimal",
-            }),
+            Type::Decimal(precision, scale) if self.is_ksql => {
+                let precision = DIGITS_MAX.min(*precision);
+                json!({
+                    "type": "bytes", "scale": scale, "precision": precision, "connect.version": 1,
+                    "connect.parameters": {"scale": scale.to_string(), "connect.decimal.precision": precision.to_string()},
+                    "connect.name": "org.apache.kafka.connect.data.Decimal", "logicalType": "decimal",
+                })
+            }
             Type::Decimal(precision, scale) => {
+                let precision = DIGITS_MAX.min(*precision);
                 json!({"type": "bytes", "logicalType": "decimal", "precision": precision, "scale": scale})
             }
             Type::Array(item) => json!({"type": "array", "items": self.nullable(item, name)?}),

@@ -1,5 +1,6 @@
 //! The JSON Schema of SQL columns.
 
+use leat_values::decimal::DIGITS_MAX;
 use leat_values::value::Type;
 use serde_json::{Map, Value};
 
@@ -54,7 +55,7 @@ fn of_type(data_type: &Type) -> Result<Value, String> {
         Type::Decimal(precision, scale) => {
             let mut schema = connect_typed("number", "bytes", Some(DECIMAL));
             schema["connect.parameters"]["scale"] = scale.to_string().into();
-            schema["connect.parameters"][PRECISION] = precision.to_string().into();
+            schema["connect.parameters"][PRECISION] = DIGITS_MAX.min(*precision).to_string().into();
             schema
         }
         Type::Array(element) => {

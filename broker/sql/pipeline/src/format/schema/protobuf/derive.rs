@@ -2,6 +2,7 @@
 //! messages named `ConnectDefault2` and so on, in the order of their first use.
 
 use leat_schema::protobuf::{Schema, check_identifier};
+use leat_values::decimal::DIGITS_MAX;
 use leat_values::value::Type;
 
 use super::members::in_field;
@@ -68,8 +69,9 @@ impl Derivation {
         let type_name = self.type_name(data_type, text)?;
         let options = match data_type {
             Type::Decimal(precision, scale) => format!(
-                "[(confluent.field_meta) = {{ params: [{{ key: 'precision', value: '{precision}' }}, \
-                 {{ key: 'scale', value: '{scale}' }}] }}]"
+                "[(confluent.field_meta) = {{ params: [{{ key: 'precision', value: '{}' }}, \
+                 {{ key: 'scale', value: '{scale}' }}] }}]",
+                DIGITS_MAX.min(*precision)
             ),
             _ => String::new(),
         };
