@@ -19,10 +19,6 @@ use leat_sql_runtime::{Catalog, CatalogEntry, PipelineState, Pipelines, Reports,
 use super::infer::{INFERRED_SETTING, widening_hint};
 use super::{EventSender, ScriptError, progress, query};
 
-/// The count of a materialized view is not that of its missing rows.
-const REJECTIONS_HINT: &str = "That count includes rows that were corrected since. The header leat.reason has each \
-                               cause, and the view's query, run by itself, reports a row that still fails.";
-
 /// How often a continuous query reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -144,11 +140,9 @@ impl<'a> Upstream<'a> {
         }
         let rejected: u64 = stages.iter().map(rejected_rows).sum();
         if rejected > 0 {
-            let (records, hint) = (counted(rejected, "record"), self.inference_hint(entry).unwrap_or_default());
-            notices.push(format!("Pipeline {name} has rejected {records}{}.{hint}", see(topics.rejected)));
-            if entry.definition().is_some_and(|definition| definition.is_materialized_view) {
-                notices.push(REJECTIONS_HINT.to_owned());
-            }
+            let is_view = entry.definition().is_some_and(|definition| definition.is_materialized_view);
+            let notice = rejections_notice(name, is_view, rejected, &see(topics.rejected));
+            notices.push(notice + self.inference_hint(entry).unwrap_or_default().as_str());
         }
         let is_visible = || self.visible.pipelines().any(|it| it.statement.number == number);
         if !notices.is_empty() && !is_visible() {
@@ -224,6 +218,29 @@ fn rejected_rows(StageReport { status, .. }: &StageReport) -> u64 {
     status.counts.rejected.max(status.node_counts.iter().map(|(_, counts)| counts.rejected).sum())
 }
 
+/// The count never decreases, so for a materialized view it is not that of the missing rows.
+fn rejections_notice(name: &str, is_view: bool, count: u64, see_topic: &str) -> String {
+    if !is_view {
+        return format!("Pipeline {name} has rejected {}{see_topic}.", counted(count, "record"));
+    }
+    format!(
+        "Materialized view {name} has rejected rows in the past{see_topic}. They are missing unless they were \
+         corrected since. Run the view's query by itself to find a row that still fails."
+    )
+}
+
 fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_view_reports_no_count_that_a_correction_would_outdate() {
+        assert_eq!(rejections_notice("p", false, 7, ""), "Pipeline p has rejected 7 records.");
+        let notice = rejections_notice("v", true, 7, "");
+        assert!(!notice.contains('7') && notice.contains("unless they were corrected"), "{notice}");
+    }
 }

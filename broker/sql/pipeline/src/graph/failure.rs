@@ -3,6 +3,7 @@
 use crate::format::DecodeError;
 use crate::stage::{Emission, Target};
 use leat_values::expr::function::SEVERAL_ROWS;
+use leat_values::value::{Type, Value};
 
 /// How many characters of a row or key an error shows.
 const SHOWN_CHARS_MAX: usize = 300;
@@ -87,6 +88,24 @@ fn query_failure(emission: &Emission) -> Option<String> {
         None => (reason.to_owned(), "Use TRY_CAST or NULLIF to get null instead, exclude the row with WHERE"),
     };
     Some(format!("{reason} ({row}). {remedy}, or SET 'on.error' = 'skip' to leave out such rows"))
+}
+
+/// Omits the columns that repeat the name and value of an earlier one, and numbers those that repeat only a name.
+pub(super) fn with_unique_names(columns: &[(String, Type)], values: &[Value]) -> (Vec<(String, Type)>, Vec<Value>) {
+    let (mut unique, mut kept) = (Vec::<(String, Type)>::new(), Vec::new());
+    for (index, ((name, data_type), value)) in columns.iter().zip(values).enumerate() {
+        if columns[..index].iter().zip(values).any(|(column, other)| column.0 == *name && other == value) {
+            continue;
+        }
+        let (mut label, mut number) = (name.clone(), 1);
+        while unique.iter().chain(columns.iter().filter(|_| number > 1)).any(|column| column.0 == label) {
+            number += 1;
+            label = format!("{name}_{number}");
+        }
+        unique.push((label, data_type.clone()));
+        kept.push(value.clone());
+    }
+    (unique, kept)
 }
 
 fn shown(bytes: &[u8]) -> String {

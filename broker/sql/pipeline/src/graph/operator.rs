@@ -175,6 +175,7 @@ pub(crate) struct Setup {
     /// The fields of [`Graph`](super::plan::Graph) with these names.
     pub(crate) is_lowered: bool,
     pub(crate) reconciles_tables: bool,
+    pub(crate) is_batch: bool,
     pub(crate) is_strict: bool,
     /// The rows after a rejected one must not reach the client, where they would count towards `LIMIT`.
     pub(crate) stops_at_rejection: bool,

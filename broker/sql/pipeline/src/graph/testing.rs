@@ -43,6 +43,7 @@ impl Driver {
             deletion_columns: Vec::new(),
             is_lowered: false,
             reconciles_tables: false,
+            is_batch: false,
             is_strict: false,
             stops_at_rejection: false,
             partition: 0,

@@ -20,6 +20,7 @@ mod fields;
 mod filters;
 mod fuse;
 mod joins;
+mod key_errors;
 mod keys;
 mod lower;
 mod migration;
@@ -59,6 +60,8 @@ const BATCH_NODES_MAX: usize = 2 * NODES_MAX;
 pub(crate) struct Options<'a> {
     pub(crate) is_strict: bool,
     pub(crate) is_batch: bool,
+    /// See [`Graph::fails_on_rejection`].
+    pub(crate) fails_on_rejection: bool,
     pub(crate) statistics: &'a Statistics,
     /// The [`Graph::join_order`] of an earlier plan, which takes precedence over the statistics.
     pub(crate) join_order: Option<&'a str>,
@@ -67,9 +70,13 @@ pub(crate) struct Options<'a> {
 /// Like [`optimize`], but also plans the joins. Returns notices about them.
 pub(crate) fn optimize_with(graph: Graph, options: &Options<'_>) -> Result<(Graph, Vec<String>), Error> {
     let (written, Options { is_strict, is_batch, .. }) = (order::sorted(graph), *options);
-    let finish = |graph: Graph, join_order: String| {
+    let finish = |graph: Graph, join_order: String| -> Result<(Graph, Vec<String>), Error> {
         let notices = joins::notices(&graph, options.statistics);
-        to_physical(graph, is_strict, is_batch).map(|graph| (Graph { is_strict, join_order, ..graph }, notices))
+        let graph = simplify(graph, is_strict)?;
+        let deferred = if options.fails_on_rejection { key_errors::defer(&graph) } else { None };
+        let deferred = deferred.and_then(|graph| to_physical(fuse::fuse(prune::prune(graph)), is_batch).ok());
+        let physical = deferred.map_or_else(|| to_physical(graph, is_batch), Ok);
+        physical.map(|graph| (Graph { is_strict, join_order, ..graph }, notices))
     };
     let is_planned = |kind: &NodeKind| matches!(kind, NodeKind::Join(join) if is_strict || matches!(join.mode, JoinMode::Regular(_)));
     if !written.nodes.iter().any(|node| is_planned(&node.kind)) {
@@ -89,14 +96,17 @@ pub(crate) fn optimize_with(graph: Graph, options: &Options<'_>) -> Result<(Grap
 pub fn optimize(graph: Graph) -> Result<Graph, Error> {
     let graph = order::sorted(graph);
     check_size(graph.nodes.len(), NODES_MAX, "operators")?;
-    to_physical(graph, false, false)
+    to_physical(simplify(graph, false)?, false)
 }
 
-fn to_physical(graph: Graph, is_strict: bool, is_batch: bool) -> Result<Graph, Error> {
+fn simplify(graph: Graph, is_strict: bool) -> Result<Graph, Error> {
     check_size(graph.nodes.len(), BATCH_NODES_MAX, "operators")?;
     let graph = filters::push_down(share::share(graph), Pass { is_strict, prepares_joins: false });
     let graph = temporal_filters::push_down(graph);
-    let graph = fuse::fuse(prune::prune(graph));
+    Ok(fuse::fuse(prune::prune(graph)))
+}
+
+fn to_physical(graph: Graph, is_batch: bool) -> Result<Graph, Error> {
     // Fusing can leave a column of a shared node unused.
     let mut graph = fuse::fuse(prune::prune(graph));
     fields::prune(&mut graph);

@@ -15,12 +15,12 @@ use leat_schema::framing::{Frame, KEY_HEADER, VALUE_HEADER};
 use leat_values::value::{Type, Value};
 
 pub(crate) use self::envelope::Change;
-use self::envelope::EnvelopeReader;
+use self::envelope::{EnvelopeReader, Images};
 use self::json::DocumentReader;
 use super::row::{Batch, NULL};
 use crate::PlanError;
 use crate::codec::{arrange, put_double, put_len, put_tagged_int, put_tagged_len, put_value, tag};
-use crate::format::schema::{PayloadReader, Schemas, schema_header};
+use crate::format::schema::{PayloadReader, Schemas, VisibleSchemas, schema_header};
 use crate::format::{self, DecodeError, Decoder, RecordInput};
 use crate::plan::{ColumnOrigin, Encoding, Format, SchemaFormat, Source, TimestampFormat, TombstonePolicy};
 use crate::stage::utf8_headers;
@@ -32,6 +32,8 @@ pub(crate) struct RowDecoder {
     pub(crate) general: Decoder,
     /// For change events, which `general` reads whole.
     envelope: Option<EnvelopeReader>,
+    /// Reads only the keys of change events.
+    event_keys: Option<Box<(Decoder, EnvelopeReader)>>,
     tombstones: TombstonePolicy,
     partition: i32,
     values: Vec<Value>,
@@ -44,10 +46,47 @@ impl RowDecoder {
         partition: i32,
         scalar_json: bool,
     ) -> Result<RowDecoder, PlanError> {
-        let (envelope, records) = source.schemas.envelope.map(|it| EnvelopeReader::new(source, it)).unzip();
+        let (envelope, records) =
+            source.schemas.envelope.map(|it| EnvelopeReader::new(source, it, Images::Both)).unzip();
         let general = Decoder::new(records.as_ref().unwrap_or(source), schemas)?;
         let direct = DirectDecoder::new(source).filter(|_| !scalar_json && envelope.is_none());
-        Ok(RowDecoder { direct, general, envelope, tombstones: source.tombstones, partition, values: Vec::new() })
+        Ok(RowDecoder {
+            direct,
+            general,
+            envelope,
+            event_keys: None,
+            tombstones: source.tombstones,
+            partition,
+            values: Vec::new(),
+        })
+    }
+
+    /// Lets a later change event of a primary key correct an unreadable one. Of the row that an event
+    /// replaces, only the key and the time are then read.
+    pub(crate) fn reconcile_events(&mut self, source: &Source, schemas: &Schemas) -> Result<(), PlanError> {
+        let Some(envelope) = source.schemas.envelope.filter(|_| source.deletion_column().is_some()) else {
+            return Ok(());
+        };
+        let (reader, records) = EnvelopeReader::new(source, envelope, Images::New);
+        (self.envelope, self.general) = (Some(reader), Decoder::new(&records, schemas)?);
+        let (reader, records) = EnvelopeReader::new(source, envelope, Images::Neither);
+        self.event_keys = Some(Box::new((Decoder::new(&records, schemas)?, reader)));
+        Ok(())
+    }
+
+    /// Deletions of the keys of a change event, if they are readable. Needs [`RowDecoder::reconcile_events`].
+    pub(crate) fn decode_change_as_deletions(&mut self, record: &RecordRef<'_>, timestamp: i64) -> Change {
+        let Some((decoder, reader)) = self.event_keys.as_deref_mut() else { return Change::default() };
+        let (key, value, partition, offset) = (record.key, record.value, self.partition, record.offset);
+        let input = RecordInput { key, value, headers: &utf8_headers(record), timestamp, partition, offset };
+        decoder.decode(&input, &mut self.values).and_then(|()| reader.split(&self.values)).unwrap_or_default()
+    }
+
+    pub(crate) fn set_visible_schemas(&mut self, visible: VisibleSchemas) {
+        if let Some((decoder, _)) = self.event_keys.as_deref_mut() {
+            decoder.set_visible_schemas(visible);
+        }
+        self.general.set_visible_schemas(visible);
     }
 
     /// The rows of a record of a source with an envelope.

@@ -64,6 +64,8 @@ pub(super) struct UpsertOrder {
     deletions: Table,
     /// The keys of the deletions by their times; `None` if only the initial contents are ordered.
     expiry: Option<Timers>,
+    /// A batch query forgets no deletion, since any partition may still have an older record.
+    is_batch: bool,
     entries: Entries,
     value: Vec<u8>,
 }
@@ -72,7 +74,13 @@ impl UpsertOrder {
     /// Uses the operator's table with this index, and the next one.
     pub(super) fn new(setup: &Setup, table: u8) -> UpsertOrder {
         let expiry = setup.reconciles_tables.then(|| Timers::new(setup.table(table + 1)));
-        UpsertOrder { deletions: setup.table(table), expiry, entries: Entries::default(), value: Vec::new() }
+        UpsertOrder {
+            deletions: setup.table(table),
+            expiry,
+            is_batch: setup.is_batch,
+            entries: Entries::default(),
+            value: Vec::new(),
+        }
     }
 
     /// Whether the upserts of an input with this progress are ordered.
@@ -170,7 +178,7 @@ impl UpsertOrder {
 
     /// Moves the timer of a key to its new deletion, and forgets some old deletions.
     fn schedule_expiry(&mut self, state: &mut Store, key: &[u8], time: i64) -> Result<(), StageError> {
-        let Some(expiry) = &mut self.expiry else { return Ok(()) };
+        let Some(expiry) = self.expiry.as_mut().filter(|_| !self.is_batch) else { return Ok(()) };
         if state.get(self.deletions.group(key), &[], &mut self.value)? {
             expiry.cancel(state, Version::decode(&mut Reader::new(&self.value))?.time, key)?;
         }

@@ -81,6 +81,7 @@ impl StageConfig {
                 deletion_columns: node.inputs.first().map_or_else(Vec::new, |&it| deletion_columns[it].clone()),
                 is_lowered: graph.is_lowered,
                 reconciles_tables: graph.reconciles_tables,
+                is_batch: graph.is_batch,
                 is_strict: graph.is_strict,
                 stops_at_rejection: graph.fails_on_rejection && graph.stages.len() == 1 && !changing[id],
                 partition: config.partition,

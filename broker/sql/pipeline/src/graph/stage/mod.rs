@@ -442,7 +442,13 @@ fn side_emission(graph: &Graph, node: NodeId, side_row: SideRow) -> Result<Emiss
     let (mut reader, mut value) = (Reader::new(&side_row.row), Vec::new());
     let values: Vec<Value> = columns.iter().map(|_| reader.value()).collect::<Result<_, _>>()?;
     let timestamps = graph.sink().map_or(TimestampFormat::Sql, |sink| sink.output.timestamps);
-    format::encode(columns, &values, Format::Json, timestamps, &mut value);
+    // The side outputs of earlier plans stay as they are.
+    let (columns, values) = if graph.is_batch || graph.is_strict {
+        super::failure::with_unique_names(columns, &values)
+    } else {
+        (columns.to_vec(), values)
+    };
+    format::encode(&columns, &values, Format::Json, timestamps, &mut value);
     let (target, headers) = match side_row.cause {
         Cause::Rejected(reason) => (Target::Rejected, vec![header("leat.reason", reason)]),
         Cause::Late { time, watermark, windows, .. } => {

@@ -123,7 +123,7 @@ impl Outcomes {
             && let Some((index, record)) = records.next()
         {
             if let Some(held) = &self.held {
-                held.supersede(&record, store)?;
+                held.supersede(&record, decoder, store)?;
             }
             while let Some((_, cause)) = reports.next_if(|(record, _)| *record == index) {
                 if let (Some(held), Cause::Rejected(reason)) = (&mut self.held, &cause)

@@ -2,16 +2,19 @@
 //! that a later record of its key supersedes is no row of the table, and is not reported.
 //!
 //! ```text
-//!   key     the record's key
-//!   value   its offset, its timestamp, its row's key, then the reason
+//!   key     a tag, then the key of the row, or that of the record if the former is unreadable
+//!   value   its offset, its timestamp, then the reason
 //! ```
+
+use std::borrow::Cow;
 
 use leat_protocol::records::RecordRef;
 use leat_state::{Entries, Group, Store};
 use leat_values::expr::Expr;
+use leat_values::value::Value;
 
 use super::{GraphStage, Input};
-use crate::codec::{Reader, put_bytes, put_int};
+use crate::codec::{Reader, put_int};
 use crate::graph::decode::RowDecoder;
 use crate::graph::operators::Version;
 use crate::graph::plan::{Graph, JoinMode, NodeId, NodeKind};
@@ -21,6 +24,10 @@ use crate::stage::{Emission, StageError, Target, header};
 
 const RECORDS: Group<'static> = Group { table: u32::MAX - 1, key: &[] };
 
+/// The tags of the keys.
+const ROW_KEY: u8 = 0;
+const RECORD_KEY: u8 = 1;
+
 /// How many records are reported at once.
 const PAGE_LEN: usize = 256;
 
@@ -28,60 +35,106 @@ const PAGE_LEN: usize = 256;
 #[derive(Debug)]
 struct TableOperator {
     node: NodeId,
-    /// Its key among the columns of the scan, and the number of those.
-    key: Vec<usize>,
     scan_arity: usize,
+    /// What turns a row of the scan into one of its input, and its key there.
+    projections: Vec<Vec<Expr>>,
+    key: Vec<usize>,
 }
 
-#[derive(Debug, Default)]
-pub(super) struct RejectedUpserts {
-    has_records: bool,
-    table: Option<TableOperator>,
-    /// The tombstone after a change event supersedes nothing.
-    ignores_tombstones: bool,
-    /// Where reporting continues.
-    next_key: Vec<u8>,
-}
-
-impl RejectedUpserts {
+impl TableOperator {
     /// `None` unless the query needs only the latest record of each key of a scan.
-    pub(super) fn new(graph: &Graph, scan: NodeId, source: &Source) -> Option<RejectedUpserts> {
-        source.deletion_column().filter(|_| graph.is_batch)?;
-        let (scan_arity, has_events) = (graph.nodes[scan].columns.len(), source.schemas.envelope.is_some());
-        // Nodes, with the column of the scan that each of their columns copies.
-        let (mut pending, mut table) = (vec![(scan, Vec::from_iter((0..scan_arity).map(Some)))], None);
-        while let Some((id, origins)) = pending.pop() {
+    fn of(graph: &Graph, scan: NodeId) -> Option<TableOperator> {
+        let scan_arity = graph.nodes[scan].columns.len();
+        let (mut pending, mut table) = (vec![(scan, Vec::<Vec<Expr>>::new())], None);
+        while let Some((id, projections)) = pending.pop() {
             for (node, port) in graph.consumers(id) {
-                let origin = |expr: &Expr| if let Expr::Column(column) = expr { origins[*column] } else { None };
-                let keyed_by = |key: &[usize]| {
-                    let key = key.iter().map(|&column| origins[column]).collect::<Option<Vec<usize>>>()?;
-                    // The key of a change event is in its value.
-                    (!has_events).then_some(TableOperator { node, key, scan_arity })
-                };
+                let mut projections = projections.clone();
                 match &graph.nodes[node].kind {
-                    NodeKind::Calc(calc) => pending.push((node, calc.projection.iter().map(origin).collect())),
-                    NodeKind::Exchange(_) => pending.push((node, origins.clone())),
-                    NodeKind::Normalize(normalize) => table = keyed_by(&normalize.key).or(table),
+                    NodeKind::Calc(calc) => {
+                        projections.push(calc.projection.clone());
+                        pending.push((node, projections));
+                    }
+                    NodeKind::Exchange(_) => pending.push((node, projections)),
+                    NodeKind::Normalize(normalize) => {
+                        table = Some(TableOperator { node, scan_arity, projections, key: normalize.key.clone() });
+                    }
                     NodeKind::Join(join) if port == 1 && matches!(join.mode, JoinMode::Lookup(_)) => {
-                        table = table.or(keyed_by(&join.keys[1]));
+                        table =
+                            table.or(Some(TableOperator { node, scan_arity, projections, key: join.keys[1].clone() }));
                     }
                     _ => return None,
                 }
             }
         }
-        Some(RejectedUpserts { table, ignores_tombstones: has_events, ..RejectedUpserts::default() })
+        table
+    }
+
+    /// The tagged key of a row of the source, whose other columns do not matter.
+    fn key_of(&self, mut row: Vec<Value>) -> Vec<u8> {
+        row.resize(self.scan_arity, Value::Null);
+        for projection in &self.projections {
+            row = projection.iter().map(|expr| expr.eval(&row).map_or(Value::Null, Cow::into_owned)).collect();
+        }
+        let (mut batch, mut key) = (Batch::new(row.len()), Vec::new());
+        row.iter().for_each(|value| batch.push_value(value));
+        batch.pending().key(&self.key, &mut key);
+        tagged(ROW_KEY, &key)
+    }
+}
+
+fn tagged(tag: u8, key: &[u8]) -> Vec<u8> {
+    [&[tag][..], key].concat()
+}
+
+#[derive(Debug)]
+pub(super) struct RejectedUpserts {
+    has_records: bool,
+    table: TableOperator,
+    has_events: bool,
+    /// Where reporting continues.
+    next_key: Vec<u8>,
+}
+
+impl RejectedUpserts {
+    /// `None` if every rejected record of a scan is reported.
+    pub(super) fn new(graph: &Graph, scan: NodeId, source: &Source) -> Option<RejectedUpserts> {
+        source.deletion_column().filter(|_| graph.is_batch)?;
+        let (table, has_events) = (TableOperator::of(graph, scan)?, source.schemas.envelope.is_some());
+        Some(RejectedUpserts { has_records: false, table, has_events, next_key: Vec::new() })
     }
 
     pub(super) fn has_records(&self) -> bool {
         self.has_records
     }
 
-    /// Forgets the earlier record of this one's key.
-    pub(super) fn supersede(&self, record: &RecordRef<'_>, store: &mut Store) -> Result<(), StageError> {
-        match record.key.filter(|_| self.has_records && (record.value.is_some() || !self.ignores_tombstones)) {
-            Some(key) => Ok(store.delete(RECORDS, key)?),
-            None => Ok(()),
+    /// The tagged keys of the rows that a record writes or deletes. The last one is that of its new row.
+    fn row_keys(&self, record: &RecordRef<'_>, decoder: &mut RowDecoder) -> Vec<Vec<u8>> {
+        if self.has_events {
+            let change = decoder.decode_change_as_deletions(record, record.timestamp);
+            return change.deleted.into_iter().chain(change.added).map(|row| self.table.key_of(row)).collect();
         }
+        let mut deletion = Batch::new(self.table.scan_arity);
+        if decoder.decode(&RecordRef { value: None, ..*record }, record.timestamp, &mut deletion).is_err() {
+            return Vec::new();
+        }
+        deletion.push_int(record.timestamp);
+        vec![self.table.key_of((0..self.table.scan_arity).map(|column| deletion.pending().value(column)).collect())]
+    }
+
+    /// Forgets the earlier records of this one's keys.
+    pub(super) fn supersede(
+        &self,
+        record: &RecordRef<'_>,
+        decoder: &mut RowDecoder,
+        store: &mut Store,
+    ) -> Result<(), StageError> {
+        // The tombstone after a change event supersedes nothing.
+        if self.has_records && (record.value.is_some() || !self.has_events) {
+            for key in self.row_keys(record, decoder).into_iter().chain(record.key.map(|it| tagged(RECORD_KEY, it))) {
+                store.delete(RECORDS, &key)?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns false if the record is no upsert, and has to be reported at once.
@@ -92,19 +145,13 @@ impl RejectedUpserts {
         decoder: &mut RowDecoder,
         store: &mut Store,
     ) -> Result<bool, StageError> {
-        let Some(key) = record.key.filter(|_| record.value.is_some()) else { return Ok(false) };
-        let (mut value, mut row_key) = (Vec::new(), Vec::new());
-        if let Some(table) = &self.table {
-            let mut deletion = Batch::new(table.scan_arity);
-            if decoder.decode(&RecordRef { value: None, ..*record }, record.timestamp, &mut deletion).is_ok() {
-                deletion.pending().key(&table.key, &mut row_key);
-            }
-        }
+        let key = self.row_keys(record, decoder).pop().or_else(|| record.key.map(|it| tagged(RECORD_KEY, it)));
+        let Some(key) = key.filter(|_| record.value.is_some()) else { return Ok(false) };
+        let mut value = Vec::new();
         put_int(&mut value, record.offset);
         put_int(&mut value, record.timestamp);
-        put_bytes(&mut value, &row_key);
         value.extend_from_slice(reason.as_bytes());
-        store.put(RECORDS, key, &value)?;
+        store.put(RECORDS, &key, &value)?;
         self.has_records = true;
         Ok(true)
     }
@@ -131,9 +178,9 @@ impl GraphStage {
         for (key, value) in page.iter() {
             held.next_key = [key, &[0]].concat();
             let mut reader = Reader::new(value);
-            let (offset, time, row_key) = (reader.int()?, reader.int()?, reader.bytes()?);
-            if let Some(table) = &held.table
-                && let Some(latest) = latest_upsert(exchanges, table.node, row_key)?
+            let (offset, time) = (reader.int()?, reader.int()?);
+            if let [ROW_KEY, row_key @ ..] = key
+                && let Some(latest) = latest_upsert(exchanges, held.table.node, row_key)?
                 && latest.partition != i64::from(partition)
                 && (latest.time, latest.partition) > (time, i64::from(partition))
             {

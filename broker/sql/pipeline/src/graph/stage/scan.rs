@@ -88,12 +88,16 @@ impl ScanInput {
             NodeKind::Exchange(_) => graph.needs_watermark(vertex.node),
             _ => false,
         });
+        let mut decoder = RowDecoder::new(source, &config.schemas, config.partition, config.scalar_json)?;
+        if graph.reconciles_tables {
+            decoder.reconcile_events(source, &config.schemas)?;
+        }
         Ok(ScanInput {
             graph: graph.clone(),
             node,
             scan: Scan::clone(scan),
             partition: config.partition,
-            decoder: RowDecoder::new(source, &config.schemas, config.partition, config.scalar_json)?,
+            decoder,
             event_time: source.event_time.as_ref().map(Evaluator::new),
             watermark_filter: scan.watermark_filter.as_ref().map(Evaluator::new),
             // A change event says what it deletes; the tombstone after it only serves compaction.
@@ -150,7 +154,7 @@ impl ScanInput {
     }
 
     pub(super) fn set_visible_schemas(&mut self, visible: VisibleSchemas) {
-        self.decoder.general.set_visible_schemas(visible);
+        self.decoder.set_visible_schemas(visible);
         self.awaiting_offset = None;
     }
 
@@ -308,6 +312,9 @@ impl ScanInput {
                     let is_first_scan = self.graph.nodes[self.node].stage == 0;
                     let reason = if is_first_scan { reason } else { format!("{}: {reason}", self.scan.source.name) };
                     self.outcomes.report(index, Cause::Rejected(reason));
+                    let timestamp = self.timestamp(&record);
+                    let deletions = self.decoder.decode_change_as_deletions(&record, timestamp);
+                    push_change(&deletions, self.meta(&record, index, timestamp, watermark), &mut batch)?;
                     if let Some(time) = self.decode_as_deletion(&record, &mut batch) {
                         batch.finish_row(self.meta(&record, index, time, watermark))?;
                     } else if self.graph.fails_on_rejection && record.value.is_some() {

@@ -250,13 +250,14 @@ impl<'a> Binder<'a> {
         let options = Options {
             is_strict: is_strict || (self.is_batch && self.checks_row_counts),
             is_batch: self.is_batch,
+            fails_on_rejection: is_strict && self.is_batch && !session.skips_errors(),
             statistics,
             join_order,
         };
         let graph = if is_strict { optimize::with_canonical_keys(graph) } else { graph };
         let (graph, notices) = optimize::optimize_with(graph, &options)?;
         notices.into_iter().for_each(super::notices::add);
-        Ok(Graph { fails_on_rejection: is_strict && self.is_batch && !session.skips_errors(), ..graph })
+        Ok(Graph { fails_on_rejection: options.fails_on_rejection, ..graph })
     }
 
     /// Completes the graph, whose last node was added, and optimizes it. Returns the notices too.
