@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use leat_pipeline::graph::plan::{Expiry, Graph, JoinKind, JoinMode, NodeId, NodeKind};
+use leat_pipeline::graph::plan::{Expiry, Graph, JoinKind, JoinMode, Node, NodeId, NodeKind};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 
@@ -78,6 +78,9 @@ pub(super) struct JoinGraph {
     pub(super) written_order: Order,
     /// The sets of inputs that the conditions so far connect.
     components: Vec<InputSet>,
+    /// The columns whose computation can fail.
+    fallible: Vec<usize>,
+    is_strict: bool,
 }
 
 impl JoinGraph {
@@ -89,7 +92,8 @@ impl JoinGraph {
             pending.extend(graph.nodes[id].inputs.iter().filter(|_| is_inside(id)));
         }
         // The first input and the columns of each subtree whose consumer is still to come.
-        let (mut joins, mut operands) = (JoinGraph::default(), Vec::<(usize, Vec<usize>)>::new());
+        let (mut joins, mut operands) =
+            (JoinGraph { is_strict, ..JoinGraph::default() }, Vec::<(usize, Vec<usize>)>::new());
         for id in ids.into_iter().rev() {
             let node = &graph.nodes[id];
             let operand = match &node.kind {
@@ -112,7 +116,7 @@ impl JoinGraph {
                     joins.written_order.push([first, second]);
                     (first, row)
                 }
-                _ => (joins.inputs.len(), joins.add_input(id, &node.columns).collect()),
+                _ => (joins.inputs.len(), joins.add_input(id, node).collect()),
             };
             operands.push(operand);
         }
@@ -120,9 +124,12 @@ impl JoinGraph {
         joins
     }
 
-    fn add_input(&mut self, id: NodeId, columns: &[(String, Type)]) -> Range<usize> {
-        let range = self.columns.len()..self.columns.len() + columns.len();
-        self.columns.extend_from_slice(columns);
+    fn add_input(&mut self, id: NodeId, node: &Node) -> Range<usize> {
+        let range = self.columns.len()..self.columns.len() + node.columns.len();
+        self.columns.extend_from_slice(&node.columns);
+        if let NodeKind::Calc(calc) = &node.kind {
+            self.fallible.extend(range.clone().filter(|&column| is_fallible(&calc.projection[column - range.start])));
+        }
         self.definitions.resize(range.end, None);
         self.requirements.resize(range.end, 1 << self.inputs.len());
         self.inputs.push((id, range.clone()));
@@ -155,6 +162,7 @@ impl JoinGraph {
         }
         let requirement = self.requirement_of(&expr);
         self.requirements.push(if requirement == 0 { 1 << input } else { requirement });
+        self.fallible.extend(is_fallible(&expr).then_some(self.columns.len()));
         self.columns.push(column.clone());
         self.definitions.push(Some(expr));
         self.columns.len() - 1
@@ -162,8 +170,13 @@ impl JoinGraph {
 
     fn equate(&mut self, pair: [usize; 2], nulls_match: bool) {
         self.connect(self.requirements[pair[0]] | self.requirements[pair[1]]);
+        // A derived equality could become a filter, and fail for a row that the join removes.
+        let can_fail = |columns: &[usize]| self.is_strict && columns.iter().any(|it| self.fallible.contains(it));
         let overlaps = |class: &mut EquivalenceClass| {
-            class.nulls_match == nulls_match && pair.iter().any(|column| class.columns.contains(column))
+            class.nulls_match == nulls_match
+                && !can_fail(&pair)
+                && !can_fail(&class.columns)
+                && pair.iter().any(|column| class.columns.contains(column))
         };
         let mut columns: Vec<usize> =
             self.classes.extract_if(.., overlaps).flat_map(|it| it.columns).chain(pair).collect();
