@@ -33,7 +33,7 @@ pub enum Type {
     String,
     /// `BYTES`, `VARBINARY`.
     Bytes,
-    /// `TIMESTAMP(p)`, `TIMESTAMP_LTZ(p)`: milliseconds since 1970 in UTC.
+    /// `TIMESTAMP(3)`, `TIMESTAMP_LTZ(3)`: milliseconds since 1970 in UTC.
     Timestamp,
     /// `DATE`: days since 1970.
     Date,
@@ -49,9 +49,51 @@ pub enum Type {
     Struct(Vec<(String, Type)>),
     /// The type of a `NULL` literal, compatible with every type.
     Null,
+    /// `TIMESTAMP(6)`, `TIMESTAMP_LTZ(6)`: microseconds since 1970 in UTC.
+    TimestampMicros,
+    /// `TIME(6)`: microseconds since midnight.
+    TimeMicros,
 }
 
 impl Type {
+    /// Whether it is a timestamp of either precision.
+    pub fn is_timestamp(&self) -> bool {
+        matches!(self, Type::Timestamp | Type::TimestampMicros)
+    }
+
+    /// Whether it is a time of day of either precision.
+    pub fn is_time_of_day(&self) -> bool {
+        matches!(self, Type::Time | Type::TimeMicros)
+    }
+
+    /// Whether its values count microseconds.
+    pub fn is_micros(&self) -> bool {
+        matches!(self, Type::TimestampMicros | Type::TimeMicros)
+    }
+
+    /// The type with milliseconds in place of microseconds, at any depth.
+    pub fn in_millis(&self) -> Type {
+        match self {
+            Type::TimestampMicros => Type::Timestamp,
+            Type::TimeMicros => Type::Time,
+            Type::Array(item) => Type::Array(item.in_millis().into()),
+            Type::Map(key, item) => Type::Map(key.in_millis().into(), item.in_millis().into()),
+            Type::Struct(fields) => {
+                Type::Struct(fields.iter().map(|(name, field)| (name.clone(), field.in_millis())).collect())
+            }
+            other => other.clone(),
+        }
+    }
+
+    /// The counterpart of a time type that has microseconds; any other type itself.
+    pub fn in_micros(&self) -> Type {
+        match self {
+            Type::Timestamp => Type::TimestampMicros,
+            Type::Time => Type::TimeMicros,
+            other => other.clone(),
+        }
+    }
+
     /// Whether it is or contains `DOUBLE`.
     pub fn has_double(&self) -> bool {
         match self {
@@ -299,6 +341,8 @@ impl fmt::Display for Type {
             Type::Timestamp => f.write_str("TIMESTAMP"),
             Type::Date => f.write_str("DATE"),
             Type::Time => f.write_str("TIME"),
+            Type::TimestampMicros => f.write_str("TIMESTAMP(6)"),
+            Type::TimeMicros => f.write_str("TIME(6)"),
             Type::Interval => f.write_str("INTERVAL"),
             Type::Array(data_type) => write!(f, "ARRAY<{data_type}>"),
             Type::Map(key, data_type) => write!(f, "MAP<{key}, {data_type}>"),

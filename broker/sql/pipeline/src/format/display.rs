@@ -26,7 +26,7 @@ pub fn to_json(data_type: &Type, value: &Value) -> Json {
     match (value, data_type) {
         (Value::Null, _) => Json::Null,
         (Value::Bool(bool), _) => Json::Bool(*bool),
-        (Value::Int(int), Type::Timestamp | Type::Date | Type::Time) => {
+        (Value::Int(int), Type::Timestamp | Type::Date | Type::Time | Type::TimestampMicros | Type::TimeMicros) => {
             Json::String(leat_values::expr::format_value(&Value::Int(*int), data_type))
         }
         (Value::Int(int), _) => Json::from(*int),

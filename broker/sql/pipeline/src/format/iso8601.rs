@@ -1,7 +1,7 @@
 //! Parses dates and timestamps in the extended format of ISO 8601, without allocating. Every reader
 //! and the inference of types use it, so they accept the same strings.
 
-use leat_values::expr::time::{DAY_MS, days_from_civil};
+use leat_values::expr::time::{DAY_MS, days_from_civil, join_micros, micros_of_ms};
 
 /// Parses `yyyy-MM-dd[(T| )HH:mm[:ss[.S...]][zone]]` to milliseconds since 1970. Without a zone,
 /// the time is in UTC. Fractions of a millisecond are dropped.
@@ -9,6 +9,12 @@ use leat_values::expr::time::{DAY_MS, days_from_civil};
 pub(crate) fn timestamp(text: &[u8]) -> Option<i64> {
     let (date, rest) = text.split_first_chunk()?;
     time_after(days(date)? * DAY_MS, rest)
+}
+
+/// Like [`timestamp`], in microseconds.
+#[inline]
+pub(crate) fn timestamp_micros(text: &[u8]) -> Option<i64> {
+    join_micros(timestamp(text)?, micros_of_ms(text))
 }
 
 /// Parses like [`timestamp`], but converts a date only if it differs from the previous one.

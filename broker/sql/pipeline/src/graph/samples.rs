@@ -88,6 +88,7 @@ impl Samples {
             Type::Date => Value::Int(self.int() % 4_000_000),
             Type::Timestamp if !self.one_in(4) => Value::Int((self.bits() >> 22).cast_signed()),
             Type::BigInt | Type::Timestamp | Type::Time | Type::Interval => Value::Int(self.int()),
+            Type::TimestampMicros | Type::TimeMicros => Value::Int(self.int()),
             Type::Double => Value::Double(match self.below(4) {
                 0 => self.pick(&[0.0, -0.0, f64::NAN, f64::INFINITY, f64::MIN, 5e-324]),
                 1 => f64::from_bits(self.bits()),

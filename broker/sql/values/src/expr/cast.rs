@@ -50,6 +50,7 @@ impl CastRules {
         match (value, from, to) {
             (_, _, Type::String) => Ok(Value::String(self.text(value, from).into())),
             (Value::String(text), ..) => self.cast_string(text, to),
+            (Value::Int(int), ..) if from.is_micros() || to.is_micros() => self.cast_micros(*int, from, to),
             (Value::Int(days), Type::Date, Type::Timestamp) => Ok(Value::Int(days.saturating_mul(time::DAY_MS))),
             (Value::Int(ms), Type::Timestamp, Type::Date) => Ok(Value::Int(ms.div_euclid(time::DAY_MS))),
             (Value::Int(ms), Type::Timestamp, Type::Time) => Ok(Value::Int(ms.rem_euclid(time::DAY_MS))),
@@ -81,6 +82,18 @@ impl CastRules {
                 to.iter().enumerate().map(field).collect::<Result<_, _>>().map(Value::Struct)
             }
             _ => Ok(value.clone()),
+        }
+    }
+
+    /// Casts from or to a type with microseconds, by way of milliseconds. A `BIGINT` therefore
+    /// counts milliseconds for either precision.
+    fn cast_micros(self, int: i64, from: &Type, to: &Type) -> Result<Value, EvalError> {
+        let (whole, rest) = if from.is_micros() { time::split_micros(int) } else { (int, 0) };
+        match self.cast(&Value::Int(whole), &from.in_millis(), &to.in_millis())? {
+            Value::Int(ms) if to.is_micros() => {
+                time::join_micros(ms, rest).map(Value::Int).ok_or_else(|| out_of_range(&int, to))
+            }
+            value => Ok(value),
         }
     }
 
@@ -149,6 +162,8 @@ impl CastRules {
             Type::Bytes if self.follows_flink() => Ok(Value::Bytes(text.as_bytes().into())),
             Type::Bytes => BASE64.decode(trimmed).map(|bytes| Value::Bytes(bytes.into())).map_err(|_| invalid()),
             Type::Timestamp => time::parse_timestamp(trimmed).map(Value::Int).ok_or_else(invalid),
+            Type::TimestampMicros => time::parse_timestamp_micros(trimmed).map(Value::Int).ok_or_else(invalid),
+            Type::TimeMicros => time::parse_time_micros(trimmed).map(Value::Int).ok_or_else(invalid),
             Type::Date => time::parse_date(trimmed).map(Value::Int).ok_or_else(invalid),
             Type::Time => time::parse_time(trimmed).map(Value::Int).ok_or_else(invalid),
             _ => Err(invalid()),
@@ -180,6 +195,10 @@ impl CastRules {
             (Value::Int(ms), Type::Timestamp) => {
                 time::format_timestamp(*ms, if self == CastRules::Ksql { 'T' } else { ' ' })
             }
+            (Value::Int(micros), Type::TimestampMicros) => {
+                time::format_timestamp_micros(*micros, if self == CastRules::Ksql { 'T' } else { ' ' })
+            }
+            (Value::Int(micros), Type::TimeMicros) => time::format_time_micros(*micros),
             (Value::Int(days), Type::Date) => time::format_date(*days),
             (Value::Int(ms), Type::Time) => self.time_of_day(*ms),
             (Value::Int(int), _) => int.to_string(),
@@ -232,6 +251,7 @@ impl CastRules {
         match (from, to) {
             (a, b) if a == b => true,
             (Null, _) => true,
+            _ if from.is_micros() || to.is_micros() => self.can_cast(&from.in_millis(), &to.in_millis()),
             (Array(from), Array(to)) => self.can_cast(from, to),
             (Map(from_key, from), Map(to_key, to)) => self.can_cast(from_key, to_key) && self.can_cast(from, to),
             (Struct(from), Struct(to)) if self.follows_flink() => {

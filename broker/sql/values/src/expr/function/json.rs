@@ -334,6 +334,8 @@ fn to_json(data_type: &Type, value: &Value) -> String {
         (Value::String(text), _) => quoted(text),
         (Value::Bytes(bytes), _) => quoted(&base64::engine::general_purpose::STANDARD.encode(bytes)),
         (Value::Int(ms), Type::Timestamp) => quoted(&time::format_timestamp(*ms, 'T')),
+        (Value::Int(micros), Type::TimestampMicros) => quoted(&time::format_timestamp_micros(*micros, 'T')),
+        (Value::Int(micros), Type::TimeMicros) => quoted(&time::format_time_micros(*micros)),
         (Value::Int(days), Type::Date) => quoted(&time::format_date(*days)),
         (Value::Int(ms), Type::Time) => quoted(&time::format_time(*ms)[..8]),
         (Value::Array(values), Type::Array(data_type)) => array(values.iter().map(|value| to_json(data_type, value))),

@@ -54,6 +54,8 @@ impl Derivation {
             Type::String | Type::Null => json!("string"),
             Type::Bytes => json!("bytes"),
             Type::Timestamp => self.temporal("long", "Timestamp", "timestamp-millis"),
+            Type::TimestampMicros => json!({"type": "long", "logicalType": "timestamp-micros"}),
+            Type::TimeMicros => json!({"type": "long", "logicalType": "time-micros"}),
             Type::Date => self.temporal("int", "Date", "date"),
             Type::Time => self.temporal("int", "Time", "time-millis"),
             Type::Decimal(precision, scale) if self.is_ksql => {

@@ -49,6 +49,7 @@ fn of_type(data_type: &Type) -> Result<Value, String> {
         Type::BigInt | Type::Interval => connect_typed("integer", "int64", None),
         Type::Double => connect_typed("number", "float64", None),
         Type::Bytes => connect_typed("string", "bytes", None),
+        Type::TimestampMicros | Type::TimeMicros => typed("number"),
         Type::Date => connect_typed("integer", "int32", Some(DATE)),
         Type::Time => connect_typed("integer", "int32", Some(TIME)),
         Type::Timestamp => connect_typed("integer", "int64", Some(TIMESTAMP)),

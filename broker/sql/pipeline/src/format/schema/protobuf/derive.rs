@@ -88,9 +88,11 @@ impl Derivation {
             Type::String | Type::Null => ("string", "String"),
             Type::Bytes => ("bytes", "Bytes"),
             Type::Decimal(..) => return Ok(self.imported("confluent/type/decimal", "confluent.type.Decimal")),
-            Type::Timestamp => return Ok(self.imported("google/protobuf/timestamp", "google.protobuf.Timestamp")),
+            Type::Timestamp | Type::TimestampMicros => {
+                return Ok(self.imported("google/protobuf/timestamp", "google.protobuf.Timestamp"));
+            }
             Type::Date => return Ok(self.imported("google/type/date", "google.type.Date")),
-            Type::Time => return Ok(self.imported("google/type/timeofday", "google.type.TimeOfDay")),
+            Type::Time | Type::TimeMicros => return Ok(self.imported("google/type/timeofday", "google.type.TimeOfDay")),
             Type::Struct(fields) => {
                 let name = self.next_name();
                 *text += &self.message(&name, fields)?;
