@@ -6,7 +6,7 @@ use super::error::FormatError;
 use super::json::Projection;
 use super::scalar::ReadOptions;
 use super::schema::{PayloadReader, Schemas, VisibleSchemas, schema_header};
-use super::{DecodeError, delimited, json, kafka, windowed_key};
+use super::{DecodeError, Warnings, delimited, json, kafka, windowed_key};
 use crate::PlanError;
 use crate::codec::Reader;
 use crate::plan::{ColumnOrigin, Encoding, Format, KeyWindow, PayloadSchema, SchemaFormat, Source, TimestampFormat};
@@ -48,6 +48,7 @@ pub struct Decoder {
     options: ReadOptions,
     visible: VisibleSchemas,
     buffer: FieldBuffer,
+    warnings: Warnings,
 }
 
 /// The binary fields of a record in Avro or Protobuf, and the span of each column.
@@ -86,6 +87,14 @@ impl Decoder {
     /// # Errors
     /// A format cannot represent these columns.
     pub fn new(source: &Source, schemas: &Schemas) -> Result<Decoder, PlanError> {
+        Decoder::with_warnings(source, schemas, &Warnings::default())
+    }
+
+    /// Like [`Decoder::new`], but counts in `warnings`. The caller marks the start of each record there.
+    ///
+    /// # Errors
+    /// A format cannot represent these columns.
+    pub fn with_warnings(source: &Source, schemas: &Schemas, warnings: &Warnings) -> Result<Decoder, PlanError> {
         let mut key =
             KeyOrValueDecoder::new("key", source.key_format, source.unwrapped.key, source.case_insensitive_fields);
         let mut value = KeyOrValueDecoder::new(
@@ -108,14 +117,30 @@ impl Decoder {
             decoder.validate_columns()?;
         }
         if !key.fields.is_empty() {
-            key.add_payload_reader(source, &source.schemas.key, schemas)?;
+            key.add_payload_reader(source, &source.schemas.key, schemas, warnings)?;
         }
-        value.add_payload_reader(source, &source.schemas.value, schemas)?;
+        value.add_payload_reader(source, &source.schemas.value, schemas, warnings)?;
         let options = ReadOptions::new(source);
         let window = source.key_window.map(|window| WindowDecoder::new(source, window));
         let (column_count, visible) = (source.columns.len(), VisibleSchemas::default());
         let buffer = FieldBuffer { bytes: Vec::new(), spans: vec![0..0; column_count] };
-        Ok(Decoder { key, window, value, metadata_columns, column_count, options, visible, buffer })
+        Ok(Decoder {
+            key,
+            window,
+            value,
+            metadata_columns,
+            column_count,
+            options,
+            visible,
+            buffer,
+            warnings: warnings.clone(),
+        })
+    }
+
+    /// What the decoder could not carry exactly.
+    #[inline]
+    pub fn warnings(&self) -> &Warnings {
+        &self.warnings
     }
 
     /// The schemas that records see.
@@ -269,6 +294,7 @@ impl KeyOrValueDecoder {
         source: &Source,
         schema: &PayloadSchema,
         schemas: &Schemas,
+        warnings: &Warnings,
     ) -> Result<(), PlanError> {
         let Some(format) = self.format.schema_format().filter(|_| !self.is_framed_json()) else { return Ok(()) };
         if self.is_unwrapped && self.fields.is_empty() {
@@ -277,7 +303,7 @@ impl KeyOrValueDecoder {
         }
         let columns = self.fields.iter().map(|it| (it.row_index, it.name.clone(), it.data_type.clone())).collect();
         let mapping = format.mapping(self.is_unwrapped, source.case_insensitive_fields);
-        let reader = PayloadReader::new(format, schema, mapping, columns, schemas);
+        let reader = PayloadReader::new(format, schema, mapping, columns, schemas, warnings);
         self.payload = Some(Box::new(reader.map_err(|reason| PlanError::Schema { part: self.label, reason })?));
         Ok(())
     }

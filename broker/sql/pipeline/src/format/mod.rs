@@ -15,6 +15,8 @@ mod push_result;
 mod scalar;
 pub mod schema;
 pub(crate) mod simd;
+mod warning;
+mod warnings;
 mod windowed_key;
 
 pub use decode::{Decoder, Header, RecordInput};
@@ -24,6 +26,8 @@ pub(crate) use json::read_value as read_json_value;
 pub(crate) use kafka::{try_read as read_primitive, write as write_primitive};
 pub use push_result::{object_to_push_json, to_push_json};
 pub(crate) use scalar::ReadOptions;
+pub use warning::{Warning, WarningKind};
+pub use warnings::{WarningCounter, Warnings};
 pub use windowed_key::append_window;
 
 use leat_values::expr::EvalError;

@@ -15,6 +15,7 @@ use super::plan::Limits;
 use super::row::{Batch, Meta};
 use super::side_outputs::SideOutputs;
 use crate::codec::Reader;
+use crate::format::Warnings;
 use crate::format::schema::Schemas;
 use crate::stage::{Emission, StageError};
 use crate::time::MIN_TIMESTAMP;
@@ -183,6 +184,7 @@ pub(crate) struct Setup {
     pub(crate) partition: i32,
     pub(crate) output_partitions: i32,
     pub(crate) schemas: Schemas,
+    pub(crate) warnings: Warnings,
     pub(crate) limits: Limits,
 }
 

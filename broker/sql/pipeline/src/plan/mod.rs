@@ -18,7 +18,7 @@ mod window;
 pub use self::call::{AggregateCall, Function, Percentile, Statistic};
 pub use self::names::StoredNames;
 pub use self::physical::PhysicalPlan;
-pub use self::schema::{Encoding, Envelope, PayloadSchema, RecordSchemas, SchemaFormat};
+pub use self::schema::{Encoding, Envelope, PayloadSchema, ReaderSchema, RecordSchemas, SchemaFormat};
 pub use self::window::{CivilUnit, KeyWindow, KeyWindowKind, Window};
 use crate::time::MIN_TIMESTAMP;
 use leat_values::expr::{CastRules, Expr};

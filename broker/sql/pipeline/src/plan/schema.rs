@@ -14,6 +14,9 @@ pub struct SchemaFormat {
     pub is_framed: bool,
     pub conventions: Conventions,
     pub protobuf_nulls: ProtobufNulls,
+    /// See [`Mapping::resolves`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub resolves: bool,
 }
 
 /// How a payload is encoded.
@@ -35,7 +38,8 @@ impl SchemaFormat {
 
     /// How columns relate to payloads of this format.
     pub fn mapping(self, is_unwrapped: bool, ignores_case: bool) -> Mapping {
-        Mapping { conventions: self.conventions, is_unwrapped, ignores_case, protobuf_nulls: self.protobuf_nulls }
+        let SchemaFormat { conventions, protobuf_nulls, resolves, .. } = self;
+        Mapping { conventions, is_unwrapped, ignores_case, protobuf_nulls, resolves }
     }
 }
 
@@ -65,6 +69,20 @@ pub struct PayloadSchema {
     pub full_name: Option<String>,
     /// Its subject, if that is not the one of the topic.
     pub subject: Option<String>,
+    /// The schema to which framed records are resolved.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reader: Option<ReaderSchema>,
+}
+
+/// The schema whose names, defaults and field numbers the columns of a source refer to.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReaderSchema {
+    /// Its id in the registry.
+    pub id: Option<i32>,
+    /// Its text, unless it has an id.
+    pub text: Option<String>,
+    /// The Protobuf message, or the record of an Avro union, that the columns belong to.
+    pub full_name: Option<String>,
 }
 
 /// The envelope of Debezium, which has a row before and after a change, and the kind of change.

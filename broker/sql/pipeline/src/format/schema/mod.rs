@@ -23,6 +23,8 @@ pub enum Conventions {
     Ksql,
     /// Those of Flink's formats.
     Flink,
+    /// Those of the standard and PostgreSQL dialects and of undeclared topics, which lose nothing.
+    Standard,
 }
 
 /// How columns relate to a payload.
@@ -36,7 +38,13 @@ pub struct Mapping {
     pub ignores_case: bool,
     /// How a Protobuf schema tells a null scalar from its default.
     pub protobuf_nulls: ProtobufNulls,
+    /// Records are resolved by the rules of their format. Plans from before feature level 5 only
+    /// match columns by name.
+    pub resolves: bool,
 }
+
+/// A parsed [`ReaderSchema`](crate::plan::ReaderSchema), and its full name.
+pub type NamedSchema<'a, S> = (&'a S, Option<&'a str>);
 
 /// The values of ksqlDB's `VALUE_PROTOBUF_NULLABLE_REPRESENTATION`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]

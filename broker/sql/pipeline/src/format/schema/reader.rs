@@ -1,6 +1,7 @@
 //! Reads Avro and Protobuf keys or values, with one compiled reader for each writer's schema.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use leat_protocol::records::RecordRef;
 use leat_schema::framing::{Frame, SchemaKey};
@@ -9,6 +10,7 @@ use leat_values::value::Type;
 
 use super::registry::{Schemas, message_indexes, other_type};
 use super::{Mapping, ReadColumn, avro, protobuf};
+use crate::format::Warnings;
 use crate::plan::{Encoding, PayloadSchema, SchemaFormat};
 
 /// The most readers that are cached. Beyond that, the oldest is replaced.
@@ -21,6 +23,10 @@ pub(crate) struct PayloadReader {
     mapping: Mapping,
     /// The slot, name and type of each column.
     columns: Vec<(usize, String, Type)>,
+    /// The reader schema, and the name of its record or message.
+    reader_schema: Option<Arc<Schema>>,
+    full_name: Option<String>,
+    warnings: Warnings,
     /// The only reader of an unframed format.
     unframed: Option<CompiledReader>,
     schemas: Schemas,
@@ -59,11 +65,16 @@ impl PayloadReader {
         mapping: Mapping,
         columns: Vec<(usize, String, Type)>,
         schemas: &Schemas,
+        warnings: &Warnings,
     ) -> Result<PayloadReader, String> {
+        let declared = schema.reader.as_ref();
         let mut reader = PayloadReader {
             format,
             mapping,
             columns,
+            reader_schema: declared.map(|it| schemas.parse(format, it.id, it.text.as_deref())).transpose()?,
+            full_name: declared.and_then(|it| it.full_name.clone()),
+            warnings: warnings.clone(),
             unframed: None,
             schemas: schemas.clone(),
             sequence_max: 0,
@@ -153,13 +164,23 @@ impl PayloadReader {
     fn compile(&self, schema: &Schema) -> Result<CompiledReader, String> {
         let columns: Vec<ReadColumn<'_>> =
             self.columns.iter().map(|(slot, name, data_type)| ReadColumn { slot: *slot, name, data_type }).collect();
+        let (full_name, mapping, warnings) = (self.full_name.as_deref(), self.mapping, &self.warnings);
         Ok(match (schema, self.format.encoding) {
             (Schema::Avro(writer), Encoding::Avro) => {
-                CompiledReader::Avro(Box::new(avro::Reader::new(writer, &columns, self.mapping)?))
+                let reader = match self.reader_schema.as_deref() {
+                    Some(Schema::Avro(reader)) => Some((reader, full_name)),
+                    _ => None,
+                };
+                CompiledReader::Avro(Box::new(avro::Reader::new(writer, reader, &columns, mapping, warnings)?))
             }
-            (Schema::Protobuf(writer), Encoding::Protobuf) => CompiledReader::Protobuf(Box::new(
-                protobuf::Reader::new(writer, &self.indexes, &columns, self.mapping)?,
-            )),
+            (Schema::Protobuf(writer), Encoding::Protobuf) => {
+                let reader = match self.reader_schema.as_deref() {
+                    Some(Schema::Protobuf(reader)) => Some((reader, full_name)),
+                    _ => None,
+                };
+                let compiled = protobuf::Reader::new(writer, &self.indexes, reader, &columns, mapping, warnings)?;
+                CompiledReader::Protobuf(Box::new(compiled))
+            }
             _ => return Err(other_type(schema, self.format)),
         })
     }

@@ -44,7 +44,17 @@ impl Schemas {
 
     /// The schema that a plan names. It was registered before the plan was stored.
     pub(super) fn resolve(&self, format: SchemaFormat, schema: &PayloadSchema) -> Result<Arc<Schema>, String> {
-        let parsed = match (schema.id, &schema.text) {
+        self.parse(format, schema.id, schema.text.as_deref())
+    }
+
+    /// Like [`Schemas::resolve`], for an id or else a text.
+    pub(super) fn parse(
+        &self,
+        format: SchemaFormat,
+        id: Option<i32>,
+        text: Option<&str>,
+    ) -> Result<Arc<Schema>, String> {
+        let parsed = match (id, text) {
             (Some(id), _) => {
                 self.find(SchemaKey::Id(id), u64::MAX).ok_or_else(|| format!("the registry has no schema {id}"))?
             }

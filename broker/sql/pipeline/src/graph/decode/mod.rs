@@ -21,7 +21,7 @@ use super::row::{Batch, NULL};
 use crate::PlanError;
 use crate::codec::{arrange, put_double, put_len, put_tagged_int, put_tagged_len, put_value, tag};
 use crate::format::schema::{PayloadReader, Schemas, VisibleSchemas, schema_header};
-use crate::format::{self, DecodeError, Decoder, RecordInput};
+use crate::format::{self, DecodeError, Decoder, RecordInput, Warnings};
 use crate::plan::{ColumnOrigin, Encoding, Format, SchemaFormat, Source, TimestampFormat, TombstonePolicy};
 use crate::stage::utf8_headers;
 
@@ -45,10 +45,11 @@ impl RowDecoder {
         schemas: &Schemas,
         partition: i32,
         scalar_json: bool,
+        warnings: &Warnings,
     ) -> Result<RowDecoder, PlanError> {
         let (envelope, records) =
             source.schemas.envelope.map(|it| EnvelopeReader::new(source, it, Images::Both)).unzip();
-        let general = Decoder::new(records.as_ref().unwrap_or(source), schemas)?;
+        let general = Decoder::with_warnings(records.as_ref().unwrap_or(source), schemas, warnings)?;
         let direct = DirectDecoder::new(source).filter(|_| !scalar_json && envelope.is_none());
         Ok(RowDecoder {
             direct,
@@ -68,7 +69,8 @@ impl RowDecoder {
             return Ok(());
         };
         let (reader, records) = EnvelopeReader::new(source, envelope, Images::New);
-        (self.envelope, self.general) = (Some(reader), Decoder::new(&records, schemas)?);
+        (self.envelope, self.general) =
+            (Some(reader), Decoder::with_warnings(&records, schemas, self.general.warnings())?);
         let (reader, records) = EnvelopeReader::new(source, envelope, Images::Neither);
         self.event_keys = Some(Box::new((Decoder::new(&records, schemas)?, reader)));
         Ok(())

@@ -171,8 +171,10 @@ fn rows_and_errors_equal_those_of_the_general_decoder() {
     for seed in leat_tests::tier::seeds(6_400) {
         let samples = &mut Samples(seed);
         let source = source(samples);
-        let Ok(mut decoder) = RowDecoder::new(&source, &Schemas::default(), 3, false) else { continue };
-        let mut general = RowDecoder::new(&source, &Schemas::default(), 3, true).unwrap();
+        let Ok(mut decoder) = RowDecoder::new(&source, &Schemas::default(), 3, false, &Warnings::default()) else {
+            continue;
+        };
+        let mut general = RowDecoder::new(&source, &Schemas::default(), 3, true, &Warnings::default()).unwrap();
         assert!(general.direct.is_none());
         for _ in 0..8 {
             let (key, value) = (part(samples, &source, true), part(samples, &source, false));
@@ -198,8 +200,14 @@ fn nested_json_in_any_order_and_case_needs_no_general_decoder() {
     let fields = [("ID", Type::BigInt), ("TAGS", Type::string_keyed_map(Type::String)), ("AT", Type::Timestamp)];
     let bid = Type::Struct(fields.map(|(name, of)| (name.to_owned(), of)).into());
     let source = format::tests::source(Format::Json, TimestampFormat::Sql, &[("BID", bid, ColumnOrigin::Value(0))]);
-    let mut decoder =
-        RowDecoder::new(&Source { case_insensitive_fields: true, ..source }, &Schemas::default(), 0, false).unwrap();
+    let mut decoder = RowDecoder::new(
+        &Source { case_insensitive_fields: true, ..source },
+        &Schemas::default(),
+        0,
+        false,
+        &Warnings::default(),
+    )
+    .unwrap();
     let text = br#"{"x":[{"y":1e5}],"bid":{"at":"1970-01-01 00:00:01.5","z":"\n","tags":{"b":"\u00e9","a":1.10}}}"#;
     let tags = Value::Map([("a".into(), Value::string("1.10")), ("b".into(), Value::string("é"))].into());
     for _ in 0..2 {
@@ -213,6 +221,6 @@ fn nested_json_in_any_order_and_case_needs_no_general_decoder() {
 fn deep_nesting_in_an_unused_field_is_left_to_the_general_decoder() {
     let source = format::tests::source(Format::Json, TimestampFormat::Sql, &[]);
     let text = format!("{{\"x\":{}{}}}", "[".repeat(100_000), "]".repeat(100_000));
-    let mut decoder = RowDecoder::new(&source, &Schemas::default(), 0, false).unwrap();
+    let mut decoder = RowDecoder::new(&source, &Schemas::default(), 0, false, &Warnings::default()).unwrap();
     assert_eq!(with_record(None, Some(text.as_bytes()), |record| decode(&mut decoder, record)), Ok(Vec::new()));
 }

@@ -12,6 +12,7 @@ use super::exchange::Sender;
 use super::{StageConfig, batch_pool};
 use crate::PlanError;
 use crate::codec::{CorruptState, Reader, put_bytes, put_len};
+use crate::format::Warnings;
 use crate::graph::NodeCounts;
 use crate::graph::operator::{Context, Flush, Operator, Progress, Setup, Step};
 use crate::graph::operators;
@@ -61,6 +62,7 @@ pub(super) struct Call {
 #[derive(Debug)]
 pub(super) struct Dataflow {
     pub(super) vertices: Vec<Vertex>,
+    pub(super) warnings: Warnings,
     /// A flush in progress, and the next vertex to get it.
     flush: Option<(Flush, usize)>,
 }
@@ -88,6 +90,7 @@ impl StageConfig {
                 output_partitions: config.output_partitions,
                 schemas: config.schemas.clone(),
                 limits: graph.limits,
+                warnings: Warnings::default(),
             }
         }
     }
@@ -96,7 +99,7 @@ impl StageConfig {
 impl Dataflow {
     pub(super) fn new(config: &StageConfig) -> Result<Dataflow, PlanError> {
         let (graph, mut vertices) = (&config.graph, Vec::<Vertex>::new());
-        let setup_of = config.setups();
+        let (setup_of, warnings) = (config.setups(), Warnings::default());
         for (id, node) in graph.nodes.iter().enumerate() {
             let is_local = node.stage == config.stage;
             match &node.kind {
@@ -113,7 +116,7 @@ impl Dataflow {
                     }
                 }
                 kind if is_local => {
-                    let setup = setup_of(id);
+                    let setup = Setup { warnings: warnings.clone(), ..setup_of(id) };
                     let mut operator = operators::build(kind, &setup)?;
                     if graph.is_batch && setup.is_changing.contains(&true) {
                         operator = Box::new(operators::NetRejections::new(operator, id, &setup));
@@ -124,7 +127,7 @@ impl Dataflow {
                 _ => {}
             }
         }
-        Ok(Dataflow { vertices, flush: None })
+        Ok(Dataflow { vertices, warnings, flush: None })
     }
 
     pub(super) fn use_short_runs(&mut self) {

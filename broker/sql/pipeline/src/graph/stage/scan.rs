@@ -88,7 +88,8 @@ impl ScanInput {
             NodeKind::Exchange(_) => graph.needs_watermark(vertex.node),
             _ => false,
         });
-        let mut decoder = RowDecoder::new(source, &config.schemas, config.partition, config.scalar_json)?;
+        let mut decoder =
+            RowDecoder::new(source, &config.schemas, config.partition, config.scalar_json, &dataflow.warnings)?;
         if graph.reconciles_tables {
             decoder.reconcile_events(source, &config.schemas)?;
         }
@@ -285,6 +286,7 @@ impl ScanInput {
                 break;
             }
             let index = self.outcomes.add();
+            dataflow.warnings.next_record();
             self.unflushed_rows += u64::from(self.has_buffers);
             let counts = &mut dataflow.vertices[VERTEX].counts;
             counts.added_in[0] += 1;

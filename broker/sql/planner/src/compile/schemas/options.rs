@@ -13,7 +13,13 @@ const DEBEZIUM_JSON: &str = "debezium-json";
 const DEBEZIUM_AVRO: &str = "debezium-avro-confluent";
 
 const fn format(conventions: Conventions, encoding: Encoding, is_framed: bool) -> Format {
-    Format::Schema(SchemaFormat { encoding, is_framed, conventions, protobuf_nulls: ProtobufNulls::Default })
+    Format::Schema(SchemaFormat {
+        encoding,
+        is_framed,
+        conventions,
+        protobuf_nulls: ProtobufNulls::Default,
+        resolves: false,
+    })
 }
 
 const KSQL_FORMATS: [(&str, Format); 4] = [
@@ -46,7 +52,8 @@ const CONNECTION_OPTIONS: [&str; 5] = ["url", "basic-auth.", "bearer-auth.", "ss
 
 /// The name of a format with a schema.
 pub fn format_name(format: SchemaFormat) -> &'static str {
-    let format = Format::Schema(SchemaFormat { protobuf_nulls: ProtobufNulls::Default, ..format });
+    let conventions = if format.conventions == Conventions::Flink { Conventions::Flink } else { Conventions::Ksql };
+    let format = self::format(conventions, format.encoding, format.is_framed);
     KSQL_FORMATS.iter().chain(&FLINK_FORMATS).find(|(_, other)| *other == format).map_or("", |(name, _)| name)
 }
 

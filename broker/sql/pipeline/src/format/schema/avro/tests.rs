@@ -10,6 +10,7 @@ use crate::format::schema::{Conventions, Mapping, ProtobufNulls, ReadColumn};
 
 const KSQL: Mapping = Mapping {
     conventions: Conventions::Ksql,
+    resolves: false,
     is_unwrapped: false,
     ignores_case: true,
     protobuf_nulls: ProtobufNulls::Default,
@@ -52,7 +53,9 @@ fn read(schema: &Schema, columns: &[(String, Type)], mapping: Mapping, payload: 
     let columns: Vec<_> =
         columns.iter().zip(0..).map(|((name, data_type), slot)| ReadColumn { slot, name, data_type }).collect();
     let (mut out, mut spans) = (vec![0xff], vec![0..0; columns.len()]);
-    Reader::new(schema, &columns, mapping)?.read(payload, &mut out, &mut spans).map_err(|error| error.to_string())?;
+    Reader::new(schema, None, &columns, mapping, &crate::format::Warnings::default())?
+        .read(payload, &mut out, &mut spans)
+        .map_err(|error| error.to_string())?;
     let value = |bytes: &[u8]| {
         let mut reader = codec::Reader::new(bytes);
         let value = if bytes.is_empty() { Value::Null } else { reader.value().unwrap() };

@@ -7,6 +7,7 @@ use crate::format::schema::{Conventions, Mapping, ProtobufNulls};
 
 const WRAPPED: Mapping = Mapping {
     conventions: Conventions::Ksql,
+    resolves: false,
     is_unwrapped: false,
     ignores_case: true,
     protobuf_nulls: ProtobufNulls::Default,

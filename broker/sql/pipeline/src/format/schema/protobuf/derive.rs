@@ -112,7 +112,9 @@ impl Derivation {
     fn map_entry(&mut self, key: &Type, value: &Type, text: &mut String) -> Result<String, String> {
         match (key, self.mapping.conventions) {
             (Type::String, _) | (Type::Boolean | Type::Integer | Type::BigInt, Conventions::Flink) => {}
-            (_, Conventions::Ksql) => return Err("PROTOBUF format only supports MAP types with STRING keys".to_owned()),
+            (_, Conventions::Ksql | Conventions::Standard) => {
+                return Err("PROTOBUF format only supports MAP types with STRING keys".to_owned());
+            }
             (_, Conventions::Flink) => {
                 return Err(format!("a Protobuf map cannot have keys of {key}: cast them to STRING"));
             }

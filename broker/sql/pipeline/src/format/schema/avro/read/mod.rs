@@ -17,8 +17,8 @@ use self::scalar::Scalar;
 use self::skip::{Skip, Skipper};
 use crate::codec::{self, arrange, put_len, set_count, tag};
 use crate::format::schema::number::put_double;
-use crate::format::schema::{Mapping, ReadColumn};
-use crate::format::simd;
+use crate::format::schema::{Mapping, NamedSchema, ReadColumn};
+use crate::format::{Warnings, simd};
 
 /// The size of an array or a map after decoding. A one-byte item may stand for a long symbol.
 const COLLECTION_BYTES_MAX: usize = 256 << 20;
@@ -37,7 +37,13 @@ impl Reader {
     ///
     /// # Errors
     /// No value of a field can have the type of its column.
-    pub fn new(writer: &Schema, columns: &[ReadColumn<'_>], mapping: Mapping) -> Result<Reader, String> {
+    pub fn new(
+        writer: &Schema,
+        _reader: Option<NamedSchema<'_, Schema>>,
+        columns: &[ReadColumn<'_>],
+        mapping: Mapping,
+        _warnings: &Warnings,
+    ) -> Result<Reader, String> {
         compile::compile(writer, columns, mapping).map_err(|error| error.to_string())
     }
 

@@ -7,8 +7,9 @@ use leat_values::value::Type;
 use super::scalar::ScalarReader;
 use super::{Column, Entry, FieldIndex, FieldReader, MapReader, MessageReader, Reader, Root, Shape, ValueReader};
 use crate::codec::tag;
+use crate::format::Warnings;
 use crate::format::schema::protobuf::members::{self, Member, in_field, mismatch};
-use crate::format::schema::{Conventions, Mapping, ReadColumn};
+use crate::format::schema::{Conventions, Mapping, NamedSchema, ReadColumn};
 
 /// Field numbers below this are looked up in a table.
 const LOW_NUMBERS: u32 = 512;
@@ -18,8 +19,10 @@ impl Reader {
     pub fn new(
         writer: &Schema,
         indexes: &[u32],
+        _reader: Option<NamedSchema<'_, Schema>>,
         columns: &[ReadColumn<'_>],
         mapping: Mapping,
+        _warnings: &Warnings,
     ) -> Result<Reader, String> {
         let message = writer.message(indexes).map_err(|error| error.to_string())?;
         let compiler = Compiler { types: writer.types(), mapping };

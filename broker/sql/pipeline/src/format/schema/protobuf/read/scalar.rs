@@ -95,7 +95,7 @@ fn write_enum(enumeration: &Enum, conventions: Conventions, number: i32, out: &m
     match (enumeration.name(number), conventions) {
         (Some(name), _) => put_string(out, name),
         (None, Conventions::Flink) => put_string(out, "UNRECOGNIZED"),
-        (None, Conventions::Ksql) => {
+        (None, Conventions::Ksql | Conventions::Standard) => {
             let name = enumeration.full_name().rsplit('.').next().unwrap_or_default();
             put_string(out, &format!("UNKNOWN_ENUM_VALUE_{name}_{number}"));
         }

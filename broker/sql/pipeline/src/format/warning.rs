@@ -1,0 +1,76 @@
+//! The kinds of warnings about records, and their texts.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// What was not carried exactly. The names of the variants are stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WarningKind {
+    /// The writer's schema has no field for a column, and the reader's no default.
+    UnmatchedColumn,
+    /// A record is of another type than the source reads. The name is that type's.
+    OtherRecordType,
+    /// A union's branch or an enum's symbol has no counterpart in the column or the reader's schema.
+    UnmatchedValue,
+    /// A time has non-zero digits beyond the precision of its column.
+    DroppedDigits,
+    /// A change event has Debezium's placeholder, and the earlier value is not known.
+    UnavailableValue,
+    /// A change event deletes a row that the table does not have. It has no name.
+    UnmatchedDeletion,
+    /// A null was written as the default of a Protobuf field.
+    NullAsDefault,
+}
+
+/// How often something was not carried exactly.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Warning {
+    pub kind: WarningKind,
+    /// The column, unless the kind says otherwise.
+    pub name: String,
+    pub count: u64,
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Warning { kind, name, count } = self;
+        let records = format!("{count} record{}", if *count == 1 { "" } else { "s" });
+        match kind {
+            WarningKind::UnmatchedColumn => write!(
+                f,
+                "The column '{name}' is null in {records} whose schema has no such field. Check its spelling, or \
+                 give the field an alias or a default."
+            ),
+            WarningKind::OtherRecordType => {
+                write!(f, "The source does not read the record type '{name}', which was found in {records}.")
+            }
+            WarningKind::UnmatchedValue => write!(
+                f,
+                "In {records}, '{name}' has a union branch or an enum symbol that the source does not know. \
+                 Declare the source again with CREATE OR REPLACE."
+            ),
+            WarningKind::DroppedDigits => write!(
+                f,
+                "In {records}, '{name}' has more digits of a second than its type keeps. TIMESTAMP(6) and TIME(6) \
+                 keep microseconds."
+            ),
+            WarningKind::UnavailableValue => write!(
+                f,
+                "In {records}, Debezium left out the unchanged value of '{name}', and no earlier value is known. \
+                 Set REPLICA IDENTITY FULL in PostgreSQL."
+            ),
+            WarningKind::UnmatchedDeletion => write!(
+                f,
+                "In {records}, the row to delete or update is not in the table. Declare a PRIMARY KEY, or set \
+                 REPLICA IDENTITY FULL in PostgreSQL."
+            ),
+            WarningKind::NullAsDefault => write!(
+                f,
+                "In {records}, a null in '{name}' was written as the default of its Protobuf field. \
+                 value_protobuf_nullable_representation='OPTIONAL' keeps nulls."
+            ),
+        }
+    }
+}
