@@ -131,13 +131,21 @@ pub struct Column {
     pub of: String,
 }
 
+#[derive(Debug, Deserialize)]
+struct ColumnMetadata {
+    #[serde(flatten)]
+    column: Column,
+    /// Absent if it is the column's type.
+    logical_type: Option<String>,
+}
+
 /// One line of the response.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum SqlResponseLine {
     Notice(String),
     Done(String),
-    Columns(Vec<Column>),
+    Columns(Vec<ColumnMetadata>),
     Row(Vec<Json>),
     Changelog(IgnoredAny),
     Retract(Vec<Json>),
@@ -186,6 +194,7 @@ pub struct Events<'a> {
     /// Buffers one chunk of the response for a slow reader; the rest stays on the broker.
     chunks: mpsc::Receiver<Lines>,
     failure_kind: Option<FailureKind>,
+    logical_types: Vec<String>,
 }
 
 impl Sql {
@@ -273,7 +282,7 @@ impl Sql {
             drop(lock);
         });
         status_receiver.await.unwrap_or(Err(Error::Closed))?;
-        Ok(Events { session: self, lines: Lines::new(), chunks, failure_kind: None })
+        Ok(Events { session: self, lines: Lines::new(), chunks, failure_kind: None, logical_types: Vec::new() })
     }
 
     /// Runs statements and waits until they are done. Returns their messages; rows are ignored.
@@ -323,6 +332,12 @@ impl Events<'_> {
         self.failure_kind
     }
 
+    /// The SQL types of the latest [`Event::Columns`], as their sources declare them. A column of
+    /// type `DOUBLE` can be a `FLOAT` here, a `STRING` a `UUID`, and a `TIMESTAMP` a `TIMESTAMP(6)`.
+    pub fn logical_types(&self) -> &[String] {
+        &self.logical_types
+    }
+
     /// Returns the next event, or `None` at the end of the response.
     ///
     /// # Errors
@@ -360,7 +375,11 @@ impl Events<'_> {
             let event = match line? {
                 SqlResponseLine::Notice(text) => Event::Notice(text),
                 SqlResponseLine::Done(text) => Event::Done(text),
-                SqlResponseLine::Columns(columns) => Event::Columns(columns),
+                SqlResponseLine::Columns(columns) => {
+                    let logical_type = |it: &ColumnMetadata| it.logical_type.as_ref().unwrap_or(&it.column.of).clone();
+                    self.logical_types = columns.iter().map(logical_type).collect();
+                    Event::Columns(columns.into_iter().map(|it| it.column).collect())
+                }
                 SqlResponseLine::Row(values) => Event::Row(values),
                 SqlResponseLine::Changelog(_) => return Ok(Some(ChangeEvent::Changelog)),
                 SqlResponseLine::Retract(values) => return Ok(Some(ChangeEvent::Retract(values))),

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   value     what a column holds, and its type
+//!   logical   types as declarations, schemas and files have them
 //!   decimal   exact numbers
 //!   expr      typed expressions: casts, functions, lambdas
 //!   guard     interrupts work on a value that is too large
@@ -12,4 +13,5 @@
 pub mod decimal;
 pub mod expr;
 pub mod guard;
+pub mod logical;
 pub mod value;
