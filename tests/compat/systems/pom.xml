@@ -10,6 +10,16 @@
 
   <profiles>
     <profile>
+      <id>avro-converter</id>
+      <dependencies>
+        <dependency>
+          <groupId>io.apicurio</groupId>
+          <artifactId>apicurio-registry-utils-converter</artifactId>
+          <version>2.6.13.Final</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>cassandra</id>
       <dependencies>
         <dependency>

@@ -16,6 +16,10 @@ pub enum WarningKind {
     UnmatchedValue,
     /// A time has non-zero digits beyond the precision of its column.
     DroppedDigits,
+    /// A type has no infinity, no time 24:00 or too few decimal places, so the nearest value was taken.
+    NearestValue,
+    /// A change event has a time as a number, but no schema that gives its unit.
+    AssumedUnit,
     /// A change event has Debezium's placeholder, and the earlier value is not known.
     UnavailableValue,
     /// A change event deletes a row that the table does not have. It has no name.
@@ -55,6 +59,17 @@ impl fmt::Display for Warning {
                 f,
                 "In {records}, '{name}' has more digits of a second than its type keeps. TIMESTAMP(6) and TIME(6) \
                  keep microseconds."
+            ),
+            WarningKind::NearestValue => write!(
+                f,
+                "In {records}, '{name}' has a value that its type lacks, such as infinity or further decimal places, \
+                 and got the nearest one. A STRING column keeps what the record has."
+            ),
+            WarningKind::AssumedUnit => write!(
+                f,
+                "In {records} without a schema, '{name}' is read in the unit of its declared precision, which gives \
+                 a time around 1970. Declare the precision that the database has: (3) for milliseconds, (6) for \
+                 microseconds."
             ),
             WarningKind::UnavailableValue => write!(
                 f,

@@ -2,6 +2,7 @@
 //! readers and writers that convert between payloads and binary fields without building values.
 
 pub mod avro;
+pub(crate) mod connect;
 pub mod json;
 mod number;
 pub mod protobuf;
