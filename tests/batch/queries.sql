@@ -60,7 +60,7 @@ SELECT AVG(temp) FROM (SELECT temp FROM readings ORDER BY temp DESC LIMIT 100);
 SELECT coast, COUNT(*), MAX(temp) FROM readings r JOIN airports a ON r.origin = a.code GROUP BY coast;
 SELECT id, coast FROM readings LEFT JOIN airports ON origin = code;
 SELECT code, origin, COUNT(*) FROM readings FULL JOIN airports ON origin = code GROUP BY code, origin;
-SELECT a.code, b.code FROM airports a, airports b WHERE a.elevation < b.elevation;
+SELECT a.code, b.code FROM airports a, airports b WHERE a.elevation < b.elevation /* notice: has no key */;
 SELECT COUNT(*) FROM readings a JOIN readings b ON a.id = b.id + 1 AND a.temp > b.temp;
 SELECT COUNT(*), COUNT(b.id) FROM readings a LEFT JOIN readings b ON a.time = b.time AND a.id <> b.id;
 SELECT COUNT(*) FROM readings a JOIN readings b ON b.time BETWEEN a.time AND a.time + INTERVAL '5' MINUTE;
@@ -74,7 +74,7 @@ SELECT code FROM airports WHERE code NOT IN (SELECT origin FROM readings WHERE o
 SELECT code FROM airports WHERE code NOT IN (SELECT origin FROM readings);
 SELECT code FROM airports WHERE EXISTS (SELECT 1 FROM readings WHERE origin = code AND temp > 25);
 WITH daily AS (SELECT day, SUM(gusts) AS total FROM readings GROUP BY day)
-SELECT a.day, a.total - b.total FROM daily a JOIN daily b ON a.total > b.total + 900;
+SELECT a.day, a.total - b.total FROM daily a JOIN daily b ON a.total > b.total + 900 /* notice: has no key */;
 SELECT origin FROM readings UNION SELECT code FROM airports ORDER BY 1;
 SELECT origin FROM readings EXCEPT SELECT code FROM airports;
 SELECT origin FROM readings INTERSECT SELECT code FROM airports;

@@ -4,6 +4,7 @@ import datetime
 import decimal
 import json
 import math
+import re
 from collections.abc import Sequence
 from typing import Any
 
@@ -13,10 +14,12 @@ Row = list[Any]
 
 
 def query_rows(broker: Leat, query: str) -> list[Row]:
-    """Runs a query through `leat sql`. A notice, such as one about dropped rows, is an error."""
+    """Runs a query through `leat sql`. A notice, such as one about dropped rows, is an error, unless the
+    query expects it in a comment."""
     done = run_leat("sql", "--http", broker.http, "--output", "json", "-e", query, "-b", broker.bootstrap)
-    if done.stderr:
-        raise CommandError(done.stderr.strip())
+    expected, notices = re.findall(r"/\* notice: (.*?) \*/", query), done.stderr.splitlines()
+    if len(expected) != len(notices) or any(part not in notice for part, notice in zip(expected, notices, strict=True)):
+        raise CommandError(done.stderr.strip() or f"no notice has {expected}")
     return [list(json.loads(line).values()) for line in done.stdout.splitlines()]
 
 
