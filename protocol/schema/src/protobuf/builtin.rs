@@ -87,13 +87,29 @@ const FILES: [(&str, &str); 20] = [
 
 const DECIMAL: &str = "message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }";
 
+/// Replaces the draft that protox has, whose numbers differ from those of the released editions.
+const FEATURE_SET: &str = "message FeatureSet {
+    optional FieldPresence field_presence = 1; enum FieldPresence { EXPLICIT = 1; IMPLICIT = 2; LEGACY_REQUIRED = 3; }
+    optional EnumType enum_type = 2; enum EnumType { OPEN = 1; CLOSED = 2; }
+    optional RepeatedFieldEncoding repeated_field_encoding = 3; enum RepeatedFieldEncoding { PACKED = 1; EXPANDED = 2; }
+    optional Utf8Validation utf8_validation = 4; enum Utf8Validation { VERIFY = 2; NONE = 3; }
+    optional MessageEncoding message_encoding = 5; enum MessageEncoding { LENGTH_PREFIXED = 1; DELIMITED = 2; }
+    optional JsonFormat json_format = 6; enum JsonFormat { ALLOW = 1; LEGACY_BEST_EFFORT = 2; }
+    optional EnforceNamingStyle enforce_naming_style = 7; enum EnforceNamingStyle { STYLE2024 = 1; STYLE_LEGACY = 2; }
+    optional DefaultSymbolVisibility default_symbol_visibility = 8;
+    enum DefaultSymbolVisibility { EXPORT_ALL = 1; EXPORT_TOP_LEVEL = 2; LOCAL_ALL = 3; STRICT = 4; } }";
+
 /// The built-in file with this name.
 pub(super) fn file(name: &str) -> Option<FileProto> {
     // Confluent's Python client has the decimal in a directory that differs from its package.
     let name = if name == "confluent/types/decimal.proto" { "confluent/type/decimal.proto" } else { name };
     let Some((_, body)) = FILES.iter().find(|file| file.0 == name) else {
         let file = GoogleFileResolver::new().open_file(name).ok()?;
-        return FileProto::decode(&file.file_descriptor_proto().encode_to_vec()[..]).ok();
+        let mut file = FileProto::decode(&file.file_descriptor_proto().encode_to_vec()[..]).ok()?;
+        if let Some(features) = file.messages.iter_mut().find(|it| it.name == "FeatureSet") {
+            *features = source::parse(FEATURE_SET).ok()?.messages.pop()?;
+        }
+        return Some(file);
     };
     let package = name.rsplit_once('/')?.0.replace('/', ".");
     source::parse(&format!("syntax = \"proto3\"; package {package}; {body}")).ok()

@@ -34,6 +34,9 @@ pub(super) struct FileProto {
     pub(super) public_imports: Vec<i32>,
     #[prost(string, tag = "12")]
     pub(super) syntax: String,
+    /// Zero unless the syntax is `editions`.
+    #[prost(int32, tag = "14")]
+    pub(super) edition: i32,
 }
 
 #[derive(Clone, prost::Message)]
@@ -58,6 +61,8 @@ pub(super) struct MessageProto {
     pub(super) reserved_ranges: Vec<RangeProto>,
     #[prost(string, repeated, tag = "10")]
     pub(super) reserved_names: Vec<String>,
+    #[prost(int32, tag = "11")]
+    pub(super) visibility: i32,
 }
 
 #[derive(Clone, prost::Message)]
@@ -117,6 +122,8 @@ pub(super) struct EnumProto {
     pub(super) reserved_ranges: Vec<RangeProto>,
     #[prost(string, repeated, tag = "5")]
     pub(super) reserved_names: Vec<String>,
+    #[prost(int32, tag = "6")]
+    pub(super) visibility: i32,
 }
 
 #[derive(Clone, prost::Message)]

@@ -11,6 +11,7 @@ use super::descriptor::{
     EnumProto, FieldProto, FileProto, LABEL_OPTIONAL, LABEL_REPEATED, LABEL_REQUIRED, MessageProto, TYPE_ENUM,
     TYPE_GROUP, TYPE_MESSAGE, camel_case,
 };
+use super::features::Features;
 use super::literal::{Literal, unescape};
 use super::symbols::{Definition, ROOT, Symbols, check_identifier};
 use super::types::{Enum, Field, Kind, Label, Message, SCALARS, Types};
@@ -41,6 +42,7 @@ struct CurrentFile {
     number: usize,
     package_len: usize,
     is_proto3: bool,
+    has_edition: bool,
     missing_import: Option<String>,
 }
 
@@ -77,6 +79,7 @@ impl Linker {
             number: self.current.number + 1,
             package_len: if file.package.is_empty() { 0 } else { file.package.len() + 1 },
             is_proto3: file.is_proto3(),
+            has_edition: file.edition != 0,
             missing_import: file.imports.iter().find(|name| !self.files.contains_key(*name)).cloned(),
         };
         let mut scope = ROOT;
@@ -88,6 +91,10 @@ impl Linker {
         self.define(scope, &mut file.messages, &mut file.extensions)?;
         self.apply_options(scope, &mut file.messages, &mut file.enums, &mut file.extensions)?;
         options::interpret(self, scope, "File", &mut file.options)?;
+        if self.has_edition() {
+            let features = Features::DEFAULT.with_options(&options::list(self, "File", &file.options)?)?;
+            self.apply_features(scope, &mut file.messages, features)?;
+        }
         for service in &mut file.services {
             check_identifier(&service.name)?;
             options::interpret(self, scope, "Service", &mut service.options)?;
@@ -99,6 +106,11 @@ impl Linker {
             }
         }
         Ok(top_level)
+    }
+
+    /// Whether the file that was added last has an edition.
+    pub(super) fn has_edition(&self) -> bool {
+        self.current.has_edition
     }
 
     pub(super) fn extension_numbered(&self, extendee: &Message, number: u32) -> Option<&Field> {
@@ -279,6 +291,26 @@ impl Linker {
         (field.default_bits, field.default_bytes) = (bits, bytes.to_vec());
         if let Literal::Token(token) = Literal::decode(&self.types, field.kind, field.default_value()) {
             *text = token;
+        }
+        Ok(())
+    }
+
+    fn apply_features(&mut self, scope: usize, messages: &mut [MessageProto], of_file: Features) -> Result<(), String> {
+        for proto in messages {
+            let (symbol, index) = self.declared(scope, &proto.name)?;
+            let mut message = self.types.message(index).clone();
+            for (field, proto) in message.fields.iter_mut().zip(&mut proto.fields) {
+                if message.is_map_entry {
+                    // protoc copies the features of a map to its key and value, which text cannot express.
+                    proto.options.clear();
+                    field.label = Label::None;
+                } else if self.types.map_entry(field).is_none() {
+                    of_file.with_options(&options::list(self, "Field", &proto.options)?)?.apply(field);
+                }
+            }
+            message.required_count = message.fields.iter().filter(|it| it.label == Label::Required).count();
+            self.types.messages[index] = Arc::new(message);
+            self.apply_features(symbol, &mut proto.messages, of_file)?;
         }
         Ok(())
     }

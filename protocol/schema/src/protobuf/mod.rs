@@ -1,4 +1,4 @@
-//! Protocol Buffers, in the syntaxes proto2 and proto3.
+//! Protocol Buffers, in the syntaxes proto2 and proto3, and the editions 2023 and 2024.
 //!
 //! ```text
 //!   text or base64 --source--> descriptor --linker--> Types --> compatibility, payload, JSON
@@ -10,6 +10,8 @@
 mod builtin;
 mod compatibility;
 mod descriptor;
+mod editions;
+mod features;
 mod from_json;
 mod linker;
 mod literal;
@@ -41,6 +43,7 @@ use crate::{Import, Incompatibility, InvalidPayload, InvalidSchema};
 pub struct Schema {
     types: Types,
     package: String,
+    edition: Option<&'static str>,
     top_level: TopLevel,
     /// Whether a payload can lack a required field.
     has_required_fields: bool,
@@ -89,8 +92,13 @@ impl Schema {
 
         let (types, descriptor) = (linker.types, file.encode_to_vec());
         let has_required_fields = payload::reaches_required_field(&types, &top_level.messages);
-        let package = file.package;
-        Ok(Schema { types, package, top_level, has_required_fields, canonical_text, normalized_text, descriptor })
+        let (package, edition) = (file.package, editions::name(file.edition));
+        Ok(Schema { types, package, edition, top_level, has_required_fields, canonical_text, normalized_text, descriptor })
+    }
+
+    /// The edition of the file, such as `2023`; `None` for proto2 and proto3.
+    pub fn edition(&self) -> Option<&str> {
+        self.edition
     }
 
     /// The text that the registry stores: without comments, in one layout, with qualified names.

@@ -60,7 +60,14 @@ pub(super) fn list(linker: &Linker, element: &str, options: &[u8]) -> Result<Vec
             list.push((parenthesize(&path.join(".")), value));
         }
     }
-    Ok(list)
+    // Each feature is an option of its own, as files usually have it.
+    let split = |(name, value): (String, Literal)| match value {
+        Literal::Message(features) if name == "features" && linker.has_edition() => {
+            features.into_iter().map(|(name, value)| (format!("features.{}", parenthesize(&name)), value)).collect()
+        }
+        value => vec![(name, value)],
+    };
+    Ok(list.into_iter().flat_map(split).collect())
 }
 
 fn invalid(error: InvalidPayload) -> String {

@@ -13,14 +13,18 @@ use super::descriptor::{
 use super::linker::Linker;
 use super::literal::{block, indent, quote, unescape};
 use super::source::{MAP_ENTRY_OPTIONS, group_names};
+use super::symbols::check_identifier;
 use super::types::SCALARS;
-use super::{options, wire};
+use super::{editions, options, wire};
 
 type Text = Result<String, String>;
 
 pub(super) fn print(linker: &Linker, file: &FileProto) -> Text {
     let printer = Printer { linker, is_proto3: file.is_proto3() };
-    let mut head = format!("syntax = \"{}\";\n", if file.is_proto3() { "proto3" } else { "proto2" });
+    let mut head = match editions::name(file.edition) {
+        Some(edition) => format!("edition = \"{edition}\";\n"),
+        None => format!("syntax = \"{}\";\n", if file.is_proto3() { "proto3" } else { "proto2" }),
+    };
     let mut name = String::new();
     if !file.package.is_empty() {
         head += &format!("package {};\n", file.package);
@@ -97,9 +101,11 @@ impl Printer<'_> {
     fn types(&self, scope: &Scope<'_>, enums: &[EnumProto]) -> Text {
         let mut text = String::new();
         for message in &scope.declared {
+            text += &editions::visibility_prefix(message.visibility);
             text += &format!("message {} {}", message.name, self.message_body(&scope.name, message)?);
         }
         for enumeration in enums {
+            text += &editions::visibility_prefix(enumeration.visibility);
             text += &self.enumeration(enumeration)?;
         }
         Ok(text)
@@ -127,7 +133,7 @@ impl Printer<'_> {
             );
         }
         Ok(body(&[
-            reserved(&message.reserved_ranges, &message.reserved_names, true),
+            self.reserved(&message.reserved_ranges, &message.reserved_names, true),
             self.option_statements("Message", &message.options)?,
             fields,
             oneofs,
@@ -142,6 +148,7 @@ impl Printer<'_> {
             LABEL_REPEATED => "repeated ",
             LABEL_REQUIRED => "required ",
             _ if field.oneof().is_some() || (self.is_proto3 && !field.proto3_optional) => "",
+            _ if self.linker.has_edition() => "",
             _ => "optional ",
         };
         let mut options = self.options("Field", &field.options)?;
@@ -179,7 +186,7 @@ impl Printer<'_> {
     }
 
     fn enumeration(&self, enumeration: &EnumProto) -> Text {
-        let mut lines = reserved(&enumeration.reserved_ranges, &enumeration.reserved_names, false);
+        let mut lines = self.reserved(&enumeration.reserved_ranges, &enumeration.reserved_names, false);
         lines += &self.option_statements("Enum", &enumeration.options)?;
         for value in &enumeration.values {
             let options = brackets(&self.options("EnumValue", &value.options)?);
@@ -205,6 +212,13 @@ impl Printer<'_> {
             service.name,
             body(&[self.option_statements("Service", &service.options)?, methods])
         ))
+    }
+
+    fn reserved(&self, ranges: &[RangeProto], names: &[String], is_in_message: bool) -> String {
+        let is_bare = |name: &str| self.linker.has_edition() && check_identifier(name).is_ok();
+        let names = names.iter().map(|name| if is_bare(name) { name.clone() } else { quote(name.as_bytes()) });
+        let items = ranges.iter().map(|it| range(it, is_in_message)).chain(names);
+        items.map(|item| format!("reserved {item};\n")).collect::<Vec<_>>().concat()
     }
 
     fn options(&self, element: &str, encoded: &[u8]) -> Result<Vec<String>, String> {
@@ -233,11 +247,6 @@ fn brackets(options: &[String]) -> String {
 
 fn type_name(field: &FieldProto) -> &str {
     SCALARS.iter().find(|scalar| scalar.0 == field.type_code).map_or(&field.type_name, |scalar| scalar.2)
-}
-
-fn reserved(ranges: &[RangeProto], names: &[String], is_in_message: bool) -> String {
-    let items = ranges.iter().map(|it| range(it, is_in_message)).chain(names.iter().map(|name| quote(name.as_bytes())));
-    items.map(|item| format!("reserved {item};\n")).collect::<Vec<_>>().concat()
 }
 
 fn range(range: &RangeProto, is_in_message: bool) -> String {

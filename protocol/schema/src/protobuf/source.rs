@@ -11,9 +11,8 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use prost::Message as _;
 
 use super::descriptor::{FieldProto, FileProto, MessageProto, TYPE_GROUP};
+use super::editions;
 use crate::limits::{DEPTH_MAX, SCHEMA_BYTES_MAX};
-
-const NO_EDITIONS: &str = "Protobuf editions are not supported: use syntax = \"proto3\" or \"proto2\"";
 
 /// The options of a message that has only `map_entry = true`.
 pub(super) const MAP_ENTRY_OPTIONS: [u8; 2] = [7 << 3, 1];
@@ -24,8 +23,8 @@ pub(super) fn parse(text: &str) -> Result<FileProto, String> {
     let bytes = STANDARD_NO_PAD.decode(text.trim().trim_end_matches('=')).ok();
     match bytes.map(|bytes| FileProto::decode(&bytes[..])) {
         Some(Ok(file)) => match file.syntax.as_str() {
-            "" | "proto2" | "proto3" => check_groups(&file.messages, &[&file.extensions]).map(|()| file),
-            "editions" => Err(NO_EDITIONS.to_owned()),
+            "" | "proto2" | "proto3" => check_groups(&file.messages, &[&file.extensions]).map(|()| FileProto { edition: 0, ..file }),
+            "editions" => editions::name(file.edition).map(|_| file).ok_or_else(|| editions::UNKNOWN_EDITION.to_owned()),
             other => Err(format!("the syntax \"{other:.40}\" is unknown: use \"proto3\" or \"proto2\"")),
         },
         Some(Err(_)) => Err("it is neither the text of a .proto file nor a base64 FileDescriptorProto".to_owned()),
@@ -35,10 +34,17 @@ pub(super) fn parse(text: &str) -> Result<FileProto, String> {
 
 fn parse_text(text: &str) -> Result<FileProto, String> {
     let text = sanitize(text)?;
-    if text.trim_start().starts_with("edition") {
-        return Err(NO_EDITIONS.to_owned());
+    if !text.trim_start().starts_with("edition") {
+        return parse_sanitized(&text);
     }
-    let parsed = protox::file::File::from_source("", &text).map_err(|error| {
+    let (edition, text) = editions::to_proto2(&text)?;
+    let mut file = parse_sanitized(&text)?;
+    editions::restore_visibility(&mut file.messages, &mut file.enums);
+    Ok(FileProto { syntax: "editions".to_owned(), edition, ..file })
+}
+
+fn parse_sanitized(text: &str) -> Result<FileProto, String> {
+    let parsed = protox::file::File::from_source("", text).map_err(|error| {
         // Only the debug form has the position, as `:LINE:COLUMN: MESSAGE`.
         let debug = format!("{error:?}");
         match debug.splitn(4, ':').collect::<Vec<_>>()[..] {

@@ -225,8 +225,10 @@ fn invalid_schemas_get_errors_that_name_the_cause() {
     let descriptor = |edit: fn(&mut FileProto)| edit_descriptor(&parse(ORDER), edit);
     for (text, expected) in [
         (" ".to_owned(), "empty"),
-        ("/* new */ edition = \"2023\";".to_owned(), "editions are not supported"),
-        (descriptor(|file| file.syntax = "editions".to_owned()), "editions are not supported"),
+        ("/* new */ edition = \"2099\";".to_owned(), "the edition is unknown"),
+        ("edition = '2023'; message M {\n optional int32 a = 1; }".to_owned(), "line 2: editions have no 'optional'"),
+        ("edition = '2023'; option features.field_presence = NO;".to_owned(), "NO is not a value"),
+        (descriptor(|file| file.syntax = "editions".to_owned()), "the edition is unknown"),
         (descriptor(|file| file.messages[0].name = "A {} message B".to_owned()), "not a Protobuf name"),
         (descriptor(|file| file.messages[0].oneofs.clear()), "a oneof is missing"),
         (descriptor(|file| file.messages[0].messages[1].fields.clear()), "must have two fields"),
@@ -409,4 +411,47 @@ fn a_mutated_payload_is_rejected_or_survives_json() {
             prop_assert_eq!(to_json(&schema, &encoded).unwrap(), value);
         }
     });
+}
+
+#[test]
+fn features_of_an_edition_decide_the_encoding() {
+    let schema = parse(
+        r#"edition = "2024"; option features = { message_encoding: DELIMITED };
+        message Row {
+          reserved gone, lost; reserved 20 to max;
+          int32 explicit = 1 [default = 7];
+          int32 implicit = 2 [features.field_presence = IMPLICIT];
+          repeated int32 packed = 3;
+          repeated int32 expanded = 4 [features.repeated_field_encoding = EXPANDED];
+          .Row.Part part = 5;
+          map<int32, Part> parts = 6;
+          oneof choice { string text = 7 [features.utf8_validation = NONE, default = "\";{"]; }
+          export message Part { int32 id = 1 [features.field_presence = LEGACY_REQUIRED]; }
+        }"#,
+    );
+    let text = schema.canonical_text();
+    for part in ["edition = \"2024\";", "reserved lost;", "export message Part", "features.utf8_validation = NONE"] {
+        assert!(text.contains(part), "{text}");
+    }
+    assert_eq!(parse(&schema.serialized()).canonical_text(), text);
+    let cases: [(Value, &[u8]); 5] = [
+        (json!({ "explicit": 0, "implicit": 0 }), &[8, 0]),
+        (json!({ "packed": [1, 2] }), &[26, 2, 1, 2]),
+        (json!({ "expanded": [1, 2] }), &[32, 1, 32, 2]),
+        (json!({ "part": { "id": 1 } }), &[43, 8, 1, 44]),
+        (json!({ "parts": { "1": { "id": 1 } } }), &[50, 6, 8, 1, 18, 2, 8, 1]),
+    ];
+    for (value, expected) in cases {
+        let mut payload = Vec::new();
+        schema.encode(&[0], &value, &mut payload).unwrap();
+        assert_eq!(payload, expected, "{value}");
+    }
+    assert!(schema.validate(&[0], &[43, 44]).is_err());
+}
+
+#[test]
+fn a_file_can_move_from_proto3_to_an_edition() {
+    let old = proto3("message M { int32 a = 1; optional int32 b = 2; map<string, M> c = 3; }");
+    let new = parse("edition = '2023'; message M { int32 a = 1; int32 b = 2; map<string, M> c = 3; }");
+    assert!(new.incompatibilities(&old).is_empty() && old.incompatibilities(&new).is_empty());
 }
