@@ -35,11 +35,15 @@ impl Api {
 
     /// Returns when the header of the response has arrived.
     pub(crate) fn open(&self, method: &str, path: &str, body: &str) -> Response {
+        self.open_bytes(method, path, body.as_bytes())
+    }
+
+    pub(crate) fn open_bytes(&self, method: &str, path: &str, body: &[u8]) -> Response {
         let mut stream = TcpStream::connect(self.address).expect("a connection");
         stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
         let (headers, length) = (&self.headers, body.len());
         let head = format!("{method} {path} HTTP/1.1\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n");
-        stream.write_all(format!("{head}\r\n{body}").as_bytes()).expect("the broker reads");
+        stream.write_all(&[head.as_bytes(), b"\r\n", body].concat()).expect("the broker reads");
         let (mut reader, mut head) = (BufReader::new(stream), String::new());
         while !head.ends_with("\r\n\r\n") {
             assert!(reader.read_line(&mut head).expect("a response") > 0, "{method} {path}: {head}");

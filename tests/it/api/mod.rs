@@ -6,6 +6,7 @@ mod cluster_changes;
 mod docs;
 mod groups;
 mod pipelines;
+mod record_bodies;
 mod record_encoding;
 mod records;
 mod security;

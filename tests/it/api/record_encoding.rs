@@ -26,4 +26,9 @@ fn encoding_is_bounded_and_the_rest_proxy_stores_compact_json() {
     let (_, records) = api.send("GET", "/v1/topics/t/records", "");
     assert_eq!(records.matches(r#""offset""#).count(), 1);
     assert!(records.contains(r#""key":{"b":[1.10,null],"a":"é \" \\"},"#), "{records}");
+
+    let proxy = api.with_header("Content-Type", "application/vnd.kafka.avro.v2+json");
+    let defaults = |count| json!({ "value_schema_id": id, "records": vec![json!({ "value": {} }); count] }).to_string();
+    assert_eq!([1, 200].map(|count| proxy.send("POST", "/topics/t", &defaults(count)).0), [200, 413]);
+    assert!(api.send("GET", "/v1/topics/t/records?decode=true", "").1.contains(&"x".repeat(100_000)));
 }

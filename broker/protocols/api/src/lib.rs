@@ -15,6 +15,7 @@ mod administration;
 mod call;
 mod clients;
 mod cluster;
+mod content_encoding;
 mod error;
 mod groups;
 mod openapi;

@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
 use crate::call::{Call, Request};
+use crate::content_encoding;
 use crate::error::Error;
 
 pub(crate) const JSON: &str = "application/json";
@@ -80,6 +81,7 @@ impl<T: DeserializeOwned + JsonSchema> Input for Json<T> {
     /// The content type is ignored, so that `curl -d` works.
     fn parse(_: &Call, body: Bytes) -> Result<Self, Error> {
         let invalid = |error: &dyn fmt::Display| Error::invalid(format!("invalid request body: {error}"));
+        content_encoding::check_uncompressed(&body)?;
         // serde would also accept an array for a struct.
         if !body.trim_ascii_start().starts_with(b"{") {
             return Err(invalid(&"expected a JSON object"));
@@ -157,7 +159,7 @@ impl Operation {
                     let deserializer = serde_urlencoded::Deserializer::new(form_urlencoded::parse(query.as_bytes()));
                     let parameters = serde_path_to_error::deserialize(deserializer)
                         .map_err(|error| Error::invalid(format!("invalid parameter: {error}")))?;
-                    let input = I::parse(&call, body)?;
+                    let input = I::parse(&call, content_encoding::decode(call.header("content-encoding"), body)?)?;
                     handler(call, parameters, input).await?.into_response()
                 })
             },

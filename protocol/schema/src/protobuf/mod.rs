@@ -93,7 +93,16 @@ impl Schema {
         let (types, descriptor) = (linker.types, file.encode_to_vec());
         let has_required_fields = payload::reaches_required_field(&types, &top_level.messages);
         let (package, edition) = (file.package, editions::name(file.edition));
-        Ok(Schema { types, package, edition, top_level, has_required_fields, canonical_text, normalized_text, descriptor })
+        Ok(Schema {
+            types,
+            package,
+            edition,
+            top_level,
+            has_required_fields,
+            canonical_text,
+            normalized_text,
+            descriptor,
+        })
     }
 
     /// The edition of the file, such as `2023`; `None` for proto2 and proto3.

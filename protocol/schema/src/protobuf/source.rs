@@ -23,8 +23,12 @@ pub(super) fn parse(text: &str) -> Result<FileProto, String> {
     let bytes = STANDARD_NO_PAD.decode(text.trim().trim_end_matches('=')).ok();
     match bytes.map(|bytes| FileProto::decode(&bytes[..])) {
         Some(Ok(file)) => match file.syntax.as_str() {
-            "" | "proto2" | "proto3" => check_groups(&file.messages, &[&file.extensions]).map(|()| FileProto { edition: 0, ..file }),
-            "editions" => editions::name(file.edition).map(|_| file).ok_or_else(|| editions::UNKNOWN_EDITION.to_owned()),
+            "" | "proto2" | "proto3" => {
+                check_groups(&file.messages, &[&file.extensions]).map(|()| FileProto { edition: 0, ..file })
+            }
+            "editions" => {
+                editions::name(file.edition).map(|_| file).ok_or_else(|| editions::UNKNOWN_EDITION.to_owned())
+            }
             other => Err(format!("the syntax \"{other:.40}\" is unknown: use \"proto3\" or \"proto2\"")),
         },
         Some(Err(_)) => Err("it is neither the text of a .proto file nor a base64 FileDescriptorProto".to_owned()),

@@ -57,8 +57,9 @@ impl Admin<'_> {
         }
         let (name, schema) = (subject.clone(), registry.authorize_references(schema)?);
         let (bytes_max, level) = (self.server.config().leat_schemas_bytes_max, self.server.image().level());
-        let plan =
-            move |cache: &SchemaCache, schemas: &Schemas| plan(cache, schemas, &name, &schema, options, bytes_max, level);
+        let plan = move |cache: &SchemaCache, schemas: &Schemas| {
+            plan(cache, schemas, &name, &schema, options, bytes_max, level)
+        };
         let registered = match self.change_schemas(changes, plan).await? {
             (Registration::Existing(existing), _) => Some(existing),
             (Registration::NewVersion(version), Some(Outcome::SchemaId(id))) => {

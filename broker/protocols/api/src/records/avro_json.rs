@@ -6,6 +6,8 @@ use leat_schema::avro::binary::{put_bytes, put_len, put_long};
 use leat_schema::avro::{Kind, NodeId, Schema};
 use serde_json::Value;
 
+use super::delivery::check_encoded_bytes;
+
 /// The JSON parser's nesting limit bounds the recursion.
 pub(super) fn encode(schema: &Schema, id: NodeId, value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
     let kind = &schema[id].kind;
@@ -27,8 +29,15 @@ pub(super) fn encode(schema: &Schema, id: NodeId, value: &Value, out: &mut Vec<u
                 return Err(format!("record {} has no field {name:.100}", record.name.full()));
             }
             record.fields.iter().try_for_each(|field| {
-                let value = members.get(&field.name).ok_or_else(|| format!("field {} is missing", field.name))?;
-                encode(schema, field.node, value, out).map_err(|reason| format!("{}: {reason}", field.name))
+                let encoded = match members.get(&field.name) {
+                    Some(value) => encode(schema, field.node, value, out),
+                    None if field.default.is_none() => return Err(format!("field {} is missing", field.name)),
+                    None => {
+                        check_encoded_bytes(out.len()).map_err(|error| error.message)?;
+                        schema.encode_missing(field, out).map_err(|error| error.to_string())
+                    }
+                };
+                encoded.map_err(|reason| format!("{}: {reason}", field.name))
             })
         }
         (Kind::Array(item), Value::Array(items)) => {

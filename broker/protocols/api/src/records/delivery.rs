@@ -25,6 +25,10 @@ use crate::error::Error;
 /// The records of one request.
 pub(super) const RECORDS_MAX: usize = 10_000;
 
+/// The keys and values of one request, encoded. A schema's defaults can make a record far larger
+/// than its JSON.
+const ENCODED_BYTES_MAX: usize = 16 << 20;
+
 /// The time to write the records of one request.
 const TIMEOUT: Duration = Duration::from_secs(18);
 
@@ -51,6 +55,17 @@ type Queue = VecDeque<(usize, ProducerRecord)>;
 /// timeout, its client would not learn which records were written.
 pub(super) fn deadline(call: &Call) -> Instant {
     (Instant::now() + TIMEOUT).min(call.deadline - RESPONSE_TIME)
+}
+
+pub(super) fn check_encoded_bytes(bytes: usize) -> Result<(), Error> {
+    if bytes > ENCODED_BYTES_MAX {
+        let mib = ENCODED_BYTES_MAX >> 20;
+        return Err(Error::new(
+            413,
+            format!("the encoded records exceed {mib} MiB; none was written, so split the body"),
+        ));
+    }
+    Ok(())
 }
 
 /// Returns a result for each input, in order.

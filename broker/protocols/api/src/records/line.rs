@@ -1,6 +1,9 @@
 //! The JSON form of a record, which is that of `leat consume --json`. Parses it for producing;
 //! `print` writes it.
 
+use std::collections::BTreeMap;
+use std::fmt;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
@@ -8,7 +11,8 @@ use leat_client::{Header, ProducerRecord};
 use leat_schema::Schema;
 use leat_schema::framing::{self, KEY_HEADER, SchemaKey, VALUE_HEADER};
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
@@ -28,9 +32,8 @@ pub(super) struct RecordLine {
     partition: Option<i32>,
     /// Ignored when producing.
     offset: Option<i64>,
-    /// Epoch milliseconds. By default, or if it is -1, the current time.
-    #[schemars(range(min = -1))]
-    timestamp: Option<i64>,
+    /// By default, or if it is -1, the current time.
+    timestamp: Option<RecordTimestamp>,
     /// `create` or `append`. Ignored when producing.
     timestamp_type: Option<String>,
     /// Like `value`, as are the other fields of the key.
@@ -59,7 +62,72 @@ pub(super) struct RecordLine {
     value_message: Option<String>,
     /// Why the value was not decoded. Ignored when producing.
     value_error: Option<String>,
-    headers: Option<Vec<RecordHeader>>,
+    headers: Option<RecordHeaders>,
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "timestamp must be epoch milliseconds, or text such as 2025-01-31T12:00:00Z")]
+enum RecordTimestamp {
+    /// Epoch milliseconds.
+    Millis(#[schemars(range(min = -1))] i64),
+    /// ISO 8601, with an offset. Only for producing.
+    Text(String),
+}
+
+impl RecordTimestamp {
+    fn millis(self) -> Result<Option<i64>, Error> {
+        let millis = match self {
+            RecordTimestamp::Millis(-1) => return Ok(None),
+            RecordTimestamp::Millis(millis) => millis,
+            RecordTimestamp::Text(text) => text.parse().map(jiff::Timestamp::as_millisecond).map_err(|_| {
+                Error::invalid(format!("timestamp {text:.80} is no time with an offset, such as 2025-01-31T12:00:00Z"))
+            })?,
+        };
+        match millis {
+            0.. => Ok(Some(millis)),
+            _ => Err(Error::invalid(format!("timestamp {millis} is negative; a record cannot be older than 1970"))),
+        }
+    }
+}
+
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "headers must be an object of strings, or an array of objects with key and value")]
+enum RecordHeaders {
+    List(Vec<RecordHeader>),
+    /// The values by their keys. Only for producing.
+    #[serde(deserialize_with = "headers_of_object")]
+    #[schemars(with = "BTreeMap<String, Option<String>>")]
+    Object(Vec<RecordHeader>),
+}
+
+impl RecordHeaders {
+    fn into_list(self) -> Vec<RecordHeader> {
+        let (RecordHeaders::List(headers) | RecordHeaders::Object(headers)) = self;
+        headers
+    }
+}
+
+/// Unlike a map, this keeps their order and repeated keys.
+fn headers_of_object<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<RecordHeader>, D::Error> {
+    struct Members;
+
+    impl<'de> Visitor<'de> for Members {
+        type Value = Vec<RecordHeader>;
+
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("an object")
+        }
+
+        fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Self::Value, A::Error> {
+            let mut headers = Vec::new();
+            while let Some((key, value)) = map.next_entry()? {
+                headers.push(RecordHeader { key, value, value_base64: None });
+            }
+            Ok(headers)
+        }
+    }
+
+    deserializer.deserialize_map(Members)
 }
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -84,25 +152,23 @@ struct Field {
     message: Option<String>,
 }
 
-/// The record of a line, without its topic.
+pub(super) fn invalid(reason: &dyn fmt::Display) -> Error {
+    let example = r#"{"key":"a","value":{"b":1}}"#;
+    Error::invalid(format!(
+        "expected a record such as {example} (POST /v1/topics/TOPIC/webhook takes a bare value): {reason}"
+    ))
+}
+
+/// The record of a JSON value, without its topic.
 pub(super) async fn parse(line: &[u8], schemas: &mut Schemas) -> Result<ProducerRecord, Error> {
-    let invalid = |error: &dyn std::fmt::Display| {
-        Error::invalid(format!(r#"a line must be a record such as {{"key":"a","value":{{"b":1}}}}: {error}"#))
-    };
     // serde would also accept an array for a struct.
     if !line.starts_with(b"{") {
         return Err(invalid(&"this is not a JSON object"));
     }
-    let mut deserializer = serde_json::Deserializer::from_slice(line);
-    let line = RecordLine::deserialize(&mut deserializer).map_err(|error| invalid(&error))?;
-    deserializer
-        .end()
-        .map_err(|_| invalid(&"more text follows the record. curl -d removes line breaks: use --data-binary"))?;
-    if let Some(timestamp @ ..-1) = line.timestamp {
-        return Err(Error::invalid(format!("timestamp {timestamp} is negative; use epoch milliseconds")));
-    }
+    let line: RecordLine = serde_json::from_slice(line).map_err(|error| invalid(&error))?;
+    let timestamp = line.timestamp.map(RecordTimestamp::millis).transpose()?.flatten();
     let mut headers = Vec::new();
-    for RecordHeader { key, value, value_base64 } in line.headers.unwrap_or_default() {
+    for RecordHeader { key, value, value_base64 } in line.headers.map(RecordHeaders::into_list).unwrap_or_default() {
         headers.push(Header { key: key.into(), value: text_or_base64("value", value, value_base64)? });
     }
     let key = Field {
@@ -129,7 +195,6 @@ pub(super) async fn parse(line: &[u8], schemas: &mut Schemas) -> Result<Producer
     };
     let key = key.into_bytes(schemas, &mut headers).await?;
     let value = value.into_bytes(schemas, &mut headers).await?;
-    let timestamp = line.timestamp.filter(|timestamp| *timestamp >= 0);
     Ok(ProducerRecord { partition: line.partition, timestamp, key, value, headers, ..ProducerRecord::default() })
 }
 

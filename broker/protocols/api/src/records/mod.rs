@@ -2,8 +2,9 @@
 //! which any broker resumes.
 //!
 //! ```text
-//!   produce ─────► line ──────┐                consume ─► position, cursor
-//!   rest_proxy ──► avro_json ─┴─► delivery        └─► reader, sample ─► print ─► output
+//!   produce ─► sequence, line ─┐               consume ─► position, cursor
+//!   webhook ───────────────────┼─► delivery       └─► reader, sample ─► print ─► output
+//!   rest_proxy ─► avro_json ───┘
 //! ```
 
 mod avro_json;
@@ -20,7 +21,11 @@ mod reader;
 mod rest_proxy;
 mod sample;
 mod schemas;
+mod sequence;
 mod topic;
+mod webhook;
+
+use bytes::Bytes;
 
 pub(crate) use self::topic::sync;
 use crate::operation::Method::{Get, Post};
@@ -28,10 +33,22 @@ use crate::operation::Operation;
 
 const NDJSON: &str = "application/x-ndjson";
 
+fn without_byte_order_mark(body: Bytes) -> Bytes {
+    const MARK: &[u8] = "\u{feff}".as_bytes();
+    if body.starts_with(MARK) { body.slice(MARK.len()..) } else { body }
+}
+
 pub(crate) fn operations() -> Vec<Operation> {
     let records = "/v1/topics/{topic}/records";
     vec![
-        Operation::new(Post, records, "produceRecords", "Produce records, one per line", produce::handle),
+        Operation::new(Post, records, "produceRecords", "Produce records", produce::handle),
+        Operation::new(
+            Post,
+            "/v1/topics/{topic}/webhook",
+            "produceValue",
+            "Produce the body as a record",
+            webhook::handle,
+        ),
         Operation::new(Get, records, "consumeRecords", "Consume records as a stream", consume::handle).streaming(),
         Operation::new(Post, "/v1/groups/{group}/commit", "commitOffsets", "Commit offsets", commit::handle),
         Operation::new(

@@ -59,7 +59,8 @@ pub(super) enum EndReason {
 impl ConsumeEvent {
     /// Parses the whole line, so that a user's own object with a field `event` is not taken for one.
     pub(super) fn parse(line: &[u8]) -> Option<ConsumeEvent> {
-        line.starts_with(br#"{"event":"#).then(|| serde_json::from_slice(line).ok())?
+        let members = line.strip_prefix(b"{")?.trim_ascii_start();
+        members.starts_with(br#""event""#).then(|| serde_json::from_slice(line).ok())?
     }
 
     /// Why the response that has this event lacks records, if it does.

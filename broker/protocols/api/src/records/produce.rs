@@ -1,4 +1,4 @@
-//! `POST /v1/topics/{topic}/records`: a record per line in, a result per line out.
+//! `POST /v1/topics/{topic}/records`: a sequence of records in, a result per line out.
 
 use std::collections::BTreeMap;
 
@@ -16,17 +16,15 @@ use super::delivery::{self, ProduceOutcome, RECORDS_MAX};
 use super::line::{self, RecordLine};
 use super::output::ConsumeEvent;
 use super::schemas::Schemas;
+use super::sequence::{Item, Sequence};
 use super::{NDJSON, topic};
 use crate::call::Call;
+use crate::content_encoding;
 use crate::error::Error;
 use crate::operation::{Body, Input, Output, Response};
 
-/// Parsing yields to other requests after this many lines.
-const LINES_PER_YIELD: usize = 64;
-
-/// The keys and values of one request, encoded. A schema's defaults can make a record far larger
-/// than its line.
-const ENCODED_BYTES_MAX: usize = 16 << 20;
+/// Parsing yields to other requests after this many values.
+const VALUES_PER_YIELD: usize = 64;
 
 /// An error can quote its line, so its length is limited.
 const MESSAGE_CHARS_MAX: usize = 1000;
@@ -41,12 +39,12 @@ pub(super) struct Parameters {
 
 pub(super) struct Lines(Bytes);
 
-/// What became of a line.
+/// What became of a record.
 #[derive(Debug, Serialize, JsonSchema)]
 #[serde(untagged)]
 pub(super) enum ProduceResult {
     Written {
-        /// The number of the line, from 1.
+        /// The line on which the record starts, from 1.
         line: usize,
         partition: i32,
         offset: i64,
@@ -65,13 +63,13 @@ pub(super) async fn handle(call: Call, parameters: Parameters, lines: Lines) -> 
     let (mut schemas, mut numbers, mut records) = (Schemas::new(&call), Vec::new(), Vec::new());
     let mut encoded_bytes = 0;
     let is_compacted = TopicConfig::resolve(&topic.configs, &call.server().config()).cleanup_policy.compact;
-    for (line, number) in lines.0.split(|byte| *byte == b'\n').zip(1..) {
-        if number % LINES_PER_YIELD == 0 {
+    for (Item { line: number, json }, count) in Sequence::new(&lines.0).zip(1..) {
+        if count % VALUES_PER_YIELD == 0 {
             tokio::task::yield_now().await;
         }
-        let line = line.trim_ascii();
+        let line = json.as_ref().map_or("", |json| json).as_bytes();
         let gap = ConsumeEvent::parse(line).map(|event| event.gap());
-        if line.is_empty() || gap == Some(None) {
+        if gap == Some(None) {
             continue;
         }
         if records.len() == RECORDS_MAX {
@@ -81,9 +79,12 @@ pub(super) async fn handle(call: Call, parameters: Parameters, lines: Lines) -> 
         if Instant::now() >= deadline {
             return Err(Error::unavailable("encoding the records has timed out; none was written, so try again"));
         }
-        let record = match gap.flatten() {
-            Some(reason) => Err(Error::invalid(format!("the consume response in this body is incomplete: {reason}"))),
-            None => line::parse(line, &mut schemas).await,
+        let record = match (gap.flatten(), &json) {
+            (_, Err(error)) => Err(line::invalid(error)),
+            (Some(reason), _) => {
+                Err(Error::invalid(format!("the consume response in this body is incomplete: {reason}")))
+            }
+            (None, _) => line::parse(line, &mut schemas).await,
         };
         let record = record.and_then(|record| match is_compacted && record.value.is_none() && !has_value_field(line) {
             true => Err(Error::invalid(
@@ -92,11 +93,7 @@ pub(super) async fn handle(call: Call, parameters: Parameters, lines: Lines) -> 
             false => Ok(record),
         });
         encoded_bytes += record.as_ref().map_or(0, ProducerRecord::payload_len);
-        if encoded_bytes > ENCODED_BYTES_MAX {
-            let mib = ENCODED_BYTES_MAX >> 20;
-            let message = format!("the encoded records exceed {mib} MiB; none was written, so split the body");
-            return Err(Error::new(413, message));
-        }
+        delivery::check_encoded_bytes(encoded_bytes)?;
         records.push(match parameters.keep_partition {
             Some(false) => record.map(|record| ProducerRecord { partition: None, ..record }),
             _ => record,
@@ -119,11 +116,9 @@ fn has_value_field(line: &[u8]) -> bool {
 
 impl Input for Lines {
     /// The content type is ignored, so that `curl --data-binary` works.
-    fn parse(call: &Call, body: Bytes) -> Result<Lines, Error> {
-        if !matches!(call.header("content-encoding"), "" | "identity") {
-            return Err(Error::new(415, "Content-Encoding is not supported; send the body uncompressed"));
-        }
-        let body = body.strip_prefix("\u{feff}".as_bytes()).map_or_else(|| body.clone(), |rest| body.slice_ref(rest));
+    fn parse(_: &Call, body: Bytes) -> Result<Lines, Error> {
+        content_encoding::check_uncompressed(&body)?;
+        let body = super::without_byte_order_mark(body);
         if body.trim_ascii().is_empty() {
             return Err(Error::invalid(r#"the body is empty; send a record per line, such as {"value":"a"}"#));
         }
@@ -135,7 +130,7 @@ impl Input for Lines {
         let schema = json!({ "type": "string", "minLength": 1, "examples": [example] });
         Some(json!({
             "required": true,
-            "description": format!("At most {RECORDS_MAX} records, one per line. Blank lines and the events of a consume response are skipped."),
+            "description": format!("At most {RECORDS_MAX} records, one after the other or in an array. The events of a consume response are skipped."),
             "content": { NDJSON: { "schema": schema, "x-itemSchema": generator.subschema_for::<RecordLine>() } },
         }))
     }

@@ -139,10 +139,12 @@ async fn produce(
     if records.iter().any(|record| record.value.is_some()) {
         values.load_schema(call, name, value_schema_id, value_schema, VALUE_SCHEMA_MISSING).await?;
     }
-    let mut encoded = Vec::new();
+    let (mut encoded, mut encoded_bytes) = (Vec::new(), 0);
     for (index, record) in records.into_iter().enumerate() {
         tokio::task::coop::consume_budget().await;
         let (key, value) = (keys.encode(index, record.key)?, values.encode(index, record.value)?);
+        encoded_bytes += key.iter().chain(&value).map(Bytes::len).sum::<usize>();
+        delivery::check_encoded_bytes(encoded_bytes)?;
         encoded.push(Ok(ProducerRecord {
             partition: partition.or(record.partition),
             key,

@@ -20,6 +20,30 @@ use crate::operation::Json;
 /// The most configs in one request. A topic has fewer.
 pub(super) const CONFIGS_MAX: usize = 100;
 
+/// The value of a config. A number or a boolean stands for its text.
+#[derive(Debug, Deserialize, JsonSchema)]
+#[serde(from = "ConfigScalar")]
+#[schemars(with = "ConfigScalar")]
+pub(super) struct ConfigText(pub(super) String);
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(untagged, expecting = "expected a string, a number or a boolean")]
+enum ConfigScalar {
+    String(String),
+    Number(serde_json::Number),
+    Boolean(bool),
+}
+
+impl From<ConfigScalar> for ConfigText {
+    fn from(scalar: ConfigScalar) -> ConfigText {
+        ConfigText(match scalar {
+            ConfigScalar::String(text) => text,
+            ConfigScalar::Number(number) => number.to_string(),
+            ConfigScalar::Boolean(boolean) => boolean.to_string(),
+        })
+    }
+}
+
 #[derive(Serialize, JsonSchema)]
 pub(super) struct TopicConfigList {
     /// Sorted by name.
@@ -64,7 +88,7 @@ pub(super) struct TopicConfigChange {
     /// The new values by name. Null resets a config, and those that are not named stay as they
     /// are. Either all changes apply, or none.
     #[schemars(extend("maxProperties" = CONFIGS_MAX))]
-    configs: BTreeMap<String, Option<String>>,
+    configs: BTreeMap<String, Option<ConfigText>>,
     /// Validates the request, but changes nothing.
     #[serde(default)]
     validate_only: bool,
@@ -124,7 +148,7 @@ pub(super) async fn alter(
     run_to_completion(async move {
         let changes = configs.iter().map(|(key, value)| {
             let operation = if value.is_some() { ConfigOperation::Set } else { ConfigOperation::Delete };
-            ConfigChange { key, operation, value: value.as_deref() }
+            ConfigChange { key, operation, value: value.as_ref().map(|it| it.0.as_str()) }
         });
         let resource = ConfigResource { kind: ResourceType::Topic, name: &topic };
         let alterations = [ConfigAlteration { resource, changes: changes.collect() }];

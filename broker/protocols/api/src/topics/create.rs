@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::NAME_PATTERN;
-use super::configs::{CONFIGS_MAX, check_count};
+use super::configs::{CONFIGS_MAX, ConfigText, check_count};
 use crate::administration::{run_to_completion, single};
 use crate::call::Call;
 use crate::error::Error;
@@ -27,7 +27,7 @@ pub(super) struct NewTopic {
     /// Topic configs by name, such as `{"retention.ms": "-1"}`.
     #[serde(default)]
     #[schemars(extend("maxProperties" = CONFIGS_MAX))]
-    configs: BTreeMap<String, String>,
+    configs: BTreeMap<String, ConfigText>,
     /// Validates the request, but creates nothing.
     #[serde(default)]
     validate_only: bool,
@@ -62,7 +62,7 @@ pub(super) async fn create(
             partitions: new.partition_count.unwrap_or(-1),
             replication_factor: new.replication_factor.unwrap_or(-1),
             assignments: Vec::new(),
-            configs: new.configs.iter().map(|(key, value)| (key.as_str(), Some(value.as_str()))).collect(),
+            configs: new.configs.iter().map(|(key, value)| (key.as_str(), Some(value.0.as_str()))).collect(),
             ..Default::default()
         }];
         let options = MutationOptions { validate_only: new.validate_only, permissive_quota: false };

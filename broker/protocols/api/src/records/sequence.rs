@@ -1,0 +1,143 @@
+//! Splits a body into its JSON values, however they are indented.
+//!
+//! A malformed value fails alone, as a line of JSON Lines does. Its inner lines fail with it,
+//! because one of them can look like a record.
+
+use serde_json::Deserializer;
+use serde_json::value::RawValue;
+
+/// A value, or a malformed part of the body.
+#[derive(Debug)]
+pub(super) struct Item<'a> {
+    /// The line on which it starts, from 1.
+    pub(super) line: usize,
+    pub(super) json: serde_json::Result<&'a str>,
+}
+
+/// The values of a body. An array of objects stands for its elements.
+pub(super) struct Sequence<'a> {
+    body: &'a [u8],
+    /// The start of the first line that has not been parsed.
+    position: usize,
+    /// The valid text before `position` that has not been returned.
+    valid: &'a [u8],
+    is_in_array: bool,
+    /// A position, and the number of its line.
+    counted: (usize, usize),
+    /// How far brackets that never closed were followed. That text is not followed again, which
+    /// would take quadratic time.
+    followed: usize,
+}
+
+impl<'a> Sequence<'a> {
+    pub(super) fn new(body: &'a [u8]) -> Sequence<'a> {
+        Sequence { body, position: 0, valid: &[], is_in_array: false, counted: (0, 1), followed: 0 }
+    }
+
+    fn item(&mut self, start: usize, json: serde_json::Result<&'a str>) -> Item<'a> {
+        let (from, line) = self.counted;
+        self.counted = (start, line + self.body[from..start].iter().filter(|byte| **byte == b'\n').count());
+        Item { line: self.counted.1, json }
+    }
+
+    fn next_valid(&mut self) -> Option<Item<'a>> {
+        loop {
+            self.valid = self.valid.trim_ascii_start();
+            match self.valid.split_first()? {
+                (b'[', rest) if !self.is_in_array && rest.trim_ascii_start().starts_with(b"{") => {
+                    (self.valid, self.is_in_array) = (rest, true);
+                }
+                (b']', rest) => (self.valid, self.is_in_array) = (rest, false),
+                (b',', rest) => self.valid = rest,
+                _ => break,
+            }
+        }
+        let start = self.position - self.valid.len();
+        let json = values(self.valid).next()?;
+        self.valid = json.as_ref().map_or(&[], |json| &self.valid[json.len()..]);
+        Some(self.item(start, json))
+    }
+
+    /// The lines that are not blank from `start` on, each with the position of its end.
+    fn lines(&self, start: usize) -> impl Iterator<Item = (&'a [u8], usize)> + use<'a> {
+        let lines = self.body[start..].split_inclusive(|byte| *byte == b'\n').scan(start, |end, line| {
+            *end += line.len();
+            Some((line, *end))
+        });
+        lines.filter(|(line, _)| !line.trim_ascii().is_empty())
+    }
+
+    /// The end of the line that closes the brackets of `first`. If none does, the end of the last
+    /// line before another record.
+    fn end_of_value(&mut self, first: &[u8], first_end: usize) -> usize {
+        let starts_record = |line: &[u8]| line.trim_ascii_start().starts_with(b"{") && indent(line) <= indent(first);
+        let (mut depth, mut previous, mut end) = (depth_change(first), first, first_end);
+        for (line, line_end) in self.lines(first_end) {
+            let expects_value = matches!(previous.trim_ascii_end().last(), Some(b':' | b'[' | b','));
+            if depth <= 0 || (starts_record(line) && (!expects_value || first_end < self.followed)) {
+                break;
+            }
+            (depth, previous, end) = (depth + depth_change(line), line, line_end);
+        }
+        let is_truncated_line = depth > 0
+            && starts_record(first)
+            && self.lines(first_end).next().is_some_and(|(line, _)| starts_record(line));
+        if is_truncated_line {
+            self.followed = self.followed.max(end);
+            return first_end;
+        }
+        end
+    }
+}
+
+impl<'a> Iterator for Sequence<'a> {
+    type Item = Item<'a>;
+
+    fn next(&mut self) -> Option<Item<'a>> {
+        if let Some(item) = self.next_valid() {
+            return Some(item);
+        }
+        let (first, first_end) = self.lines(self.position).next()?;
+        let start = first_end - first.len();
+        self.position = first_end;
+        if let Ok(json) = serde_json::from_slice::<&RawValue>(first.trim_ascii())
+            && !json.get().starts_with('[')
+        {
+            return Some(self.item(start, Ok(json.get())));
+        }
+        self.position = self.end_of_value(first, first_end);
+        let text = &self.body[start..self.position];
+        let Some(error) = values(text).find_map(Result::err) else {
+            self.valid = text;
+            return self.next_valid();
+        };
+        let inner = self
+            .lines(self.position)
+            .take_while(|(line, _)| indent(line) > indent(first) || matches!(line.trim_ascii(), b"}" | b"]"));
+        self.position = inner.last().map_or(self.position, |(_, end)| end);
+        Some(self.item(start, Err(error)))
+    }
+}
+
+fn values(text: &[u8]) -> impl Iterator<Item = serde_json::Result<&str>> {
+    Deserializer::from_slice(text).into_iter::<&RawValue>().map(|value| value.map(RawValue::get))
+}
+
+fn indent(line: &[u8]) -> usize {
+    line.len() - line.trim_ascii_start().len()
+}
+
+/// The brackets that a line opens, less those that it closes. No string continues on the next line.
+fn depth_change(line: &[u8]) -> isize {
+    let (mut change, mut is_in_string, mut bytes) = (0, false, line.iter());
+    while let Some(byte) = bytes.next() {
+        match (byte, is_in_string) {
+            (b'"', _) => is_in_string = !is_in_string,
+            (b'\\', true) => _ = bytes.next(),
+            (b'{' | b'[', false) => change += 1,
+            (b'}' | b']', false) => change -= 1,
+            _ => {}
+        }
+    }
+    change
+}
