@@ -156,6 +156,11 @@ postgresql *ARGS:
     cargo test --workspace --no-run --quiet
     {{ tools }} postgresql "$@"
 
+# Compare SQL over random chains of compatible schemas with the formats' reference decoders
+[group('compatibility')]
+evolution *ARGS: build
+    {{ tools }} evolution "$@"
+
 # Compare random query graphs with DuckDB, in memory; `just graphs --seed 7 --shrink` reduces a failure
 [group('compatibility')]
 graphs *ARGS:

@@ -22,6 +22,7 @@ SUBCOMMANDS = {
     "isolation": ("isolation.launcher", "run ordinary and careless SQL on five small brokers, with faults"),
     "queries": ("queries.launcher", "compare batch queries over loaded files with DuckDB's"),
     "postgresql": ("postgresql.launcher", "compare random expressions in the postgresql dialect with PostgreSQL's"),
+    "evolution": ("evolution.launcher", "compare SQL over chains of compatible schemas with reference decoders"),
     "engines": ("engines.runner", "compare SQL results with those of Flink SQL and Kafka Streams"),
     "expressions": ("engines.expressions", "evaluate the SQL expression cases with Flink SQL"),
     "python-page": ("python_page", "run the code of docs/python.md"),

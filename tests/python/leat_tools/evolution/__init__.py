@@ -1,0 +1,1 @@
+"""Compares SQL over random chains of compatible schemas with the reference decoders of their formats."""
