@@ -158,7 +158,7 @@ postgresql *ARGS:
 
 # Compare SQL over random chains of compatible schemas with the formats' reference decoders
 [group('compatibility')]
-evolution *ARGS: build
+evolution *ARGS: _release
     {{ tools }} evolution "$@"
 
 # Compare random query graphs with DuckDB, in memory; `just graphs --seed 7 --shrink` reduces a failure

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use leat_pipeline::format::Decoder;
-use leat_pipeline::format::schema::{Registry, Schemas, VisibleSchemas};
+use leat_pipeline::format::schema::{Registry, Schemas, VersionLink, VisibleSchemas};
 use leat_planner::compile::{self, Candidate, Catalog, ColumnInference, Compiled, RegisteredSchema, Session, Subjects};
 use leat_planner::optimize::{SourceStatistics, needs_statistics};
 use leat_planner::sql::{self, Statement};
@@ -26,6 +26,7 @@ struct Contents {
     schemas: Vec<(RegisteredSchema, String)>,
     /// The id of each subject's latest version.
     latest: BTreeMap<String, i32>,
+    links: BTreeMap<i32, VersionLink>,
 }
 
 impl MemoryRegistry {
@@ -47,6 +48,11 @@ impl Registry for MemoryRegistry {
         let contents = self.contents();
         let mut visible = contents.schemas.iter().take(usize::try_from(sequence_max).unwrap_or(usize::MAX));
         visible.find(|(schema, _)| key == SchemaKey::Id(schema.id)).map(|(schema, _)| Ok(schema.schema.clone()))
+    }
+
+    fn link(&self, key: SchemaKey, _sequence_max: u64) -> Option<VersionLink> {
+        let SchemaKey::Id(id) = key else { return None };
+        self.contents().links.get(&id).copied()
     }
 }
 
@@ -87,12 +93,13 @@ impl Harness {
         id: Option<i32>,
     ) -> Result<i32, String> {
         let schema = Arc::new(Schema::parse(schema_type, text, imports).map_err(|error| error.0)?);
-        let Contents { schemas, latest } = &mut *self.registry.contents();
+        let Contents { schemas, latest, links } = &mut *self.registry.contents();
         let is_free = |id: &i32| schemas.iter().all(|(schema, _)| schema.id != *id);
         let existing = schemas.iter().find(|(_, other)| other == text).map(|(schema, _)| schema.id);
         let id = id.or(existing).or_else(|| (1..i32::MAX).find(is_free)).ok_or("no id is free")?;
         if is_free(&id) {
             schemas.push((RegisteredSchema { id, schema }, text.to_owned()));
+            links.insert(id, VersionLink { sequence: schemas.len() as u64, previous_id: latest.get(subject).copied() });
         }
         latest.insert(subject.to_owned(), id);
         Ok(id)

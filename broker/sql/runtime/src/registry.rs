@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use leat_metadata::ApiError;
 use leat_node::server::Server;
-use leat_pipeline::format::schema::{Registry, Schemas};
+use leat_pipeline::format::schema::{Registry, Schemas, VersionLink};
 use leat_schema::framing::SchemaKey;
 use leat_schema::{InvalidSchema, Schema};
 
@@ -24,6 +24,22 @@ impl Registry for ImageRegistry {
         let image = self.0.image();
         let stored = leat_node::schemas::find(image.schemas(), key, sequence_max)?;
         Some(self.0.schemas.parsed(image.schemas(), stored))
+    }
+
+    fn link(&self, key: SchemaKey, sequence_max: u64) -> Option<VersionLink> {
+        let image = self.0.image();
+        let schemas = image.schemas();
+        let id = match key {
+            SchemaKey::Id(id) => id,
+            SchemaKey::Guid(guid) => {
+                schemas.by_guid(guid, sequence_max).or_else(|| schemas.by_guid(guid, u64::MAX))?.id
+            }
+        };
+        // The tombstone comes first, since an import that brings a schema back gives it another link.
+        match schemas.erased_by_id(id) {
+            Some(erased) => Some(VersionLink { sequence: erased.sequence, previous_id: erased.previous_id }),
+            None => schemas.by_id(id).map(|it| VersionLink { sequence: it.sequence, previous_id: it.previous_id }),
+        }
     }
 }
 
@@ -70,6 +86,10 @@ impl Registry for PipelineRegistry {
             }
             imported
         })
+    }
+
+    fn link(&self, key: SchemaKey, sequence_max: u64) -> Option<VersionLink> {
+        self.registry.link(key, sequence_max)
     }
 }
 

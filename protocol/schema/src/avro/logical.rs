@@ -100,7 +100,7 @@ impl LogicalType {
     }
 
     /// A date or a time in ISO 8601; `None` beyond the year 9999, or the end of the day.
-    pub(super) fn format_time(self, value: i64) -> Option<String> {
+    pub fn format_time(self, value: i64) -> Option<String> {
         let nanos = i128::from(value) * self.unit_nanos()?;
         let seconds = i64::try_from(nanos / 1_000_000_000).ok()?;
         let time = EPOCH.checked_add(SignedDuration::new(seconds, (nanos % 1_000_000_000) as i32)).ok()?;

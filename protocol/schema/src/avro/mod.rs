@@ -81,6 +81,16 @@ impl Schema {
         self.root
     }
 
+    /// All types, including imported ones.
+    pub fn nodes(&self) -> &[Node] {
+        &self.nodes
+    }
+
+    /// One type as a schema of its own. Fails like [`Schema::resolved_text`].
+    pub fn subschema(&self, id: NodeId) -> Result<Schema, InvalidSchema> {
+        parse::parse(&print::print(self, id, print::Form::Resolved), &[])
+    }
+
     /// Whether the schema is a bytes, with or without a logical type. Confluent's serializers then
     /// write the bytes without their length. That does not apply to a bytes in a union.
     pub fn is_raw_bytes(&self) -> bool {

@@ -133,9 +133,33 @@ impl Name {
     pub fn namespace(&self) -> &str {
         split_name(&self.full).0
     }
+
+    /// Earlier full names.
+    pub fn aliases(&self) -> &[String] {
+        &self.aliases
+    }
+}
+
+impl Field {
+    /// An attribute that is not reserved.
+    pub fn property(&self, name: &str) -> Option<&Value> {
+        self.properties.get(name)
+    }
+}
+
+impl Enum {
+    /// The symbol that this enum reads for a writer's: the same one, or else its default.
+    pub fn resolve<'a>(&'a self, symbol: &'a str) -> Option<&'a str> {
+        if self.positions.contains_key(symbol) { Some(symbol) } else { self.default.as_deref() }
+    }
 }
 
 impl Record {
+    /// The index of the field with exactly this name.
+    pub fn position(&self, name: &str) -> Option<usize> {
+        self.positions.get(name).copied()
+    }
+
     /// The field with exactly this name.
     pub fn field(&self, name: &str) -> Option<&Field> {
         self.positions.get(name).map(|&position| &self.fields[position])

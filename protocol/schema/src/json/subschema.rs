@@ -105,6 +105,26 @@ impl<'a> Subschema<'a> {
         self.node().title.as_deref()
     }
 
+    /// Its `format`.
+    pub fn format(self) -> Option<&'a str> {
+        [self.declared, self.id].into_iter().find_map(|id| self.schema.nodes[id].format.as_deref())
+    }
+
+    /// The JSON of its `default`, unless that has more than 4 KiB.
+    pub fn default_json(self) -> Option<&'a str> {
+        [self.declared, self.id].into_iter().find_map(|id| self.schema.nodes[id].default.as_deref())
+    }
+
+    /// Whether both are the same keywords of the same schema.
+    pub fn is_same(self, other: Subschema<'_>) -> bool {
+        self.identity() == other.identity()
+    }
+
+    /// The schemas of an object's `patternProperties`.
+    pub fn pattern_properties(self) -> Vec<Subschema<'a>> {
+        self.node().object.iter().flat_map(|object| &object.patterns).map(|&(_, id)| self.at(id)).collect()
+    }
+
     /// The string or number of a keyword that starts with `connect.`, or of the member that `path`
     /// names in it.
     pub fn connect_annotation(self, keyword: &str, path: &[&str]) -> Option<&'a str> {

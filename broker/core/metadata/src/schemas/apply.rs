@@ -68,10 +68,10 @@ impl Image {
     }
 
     pub(crate) fn register_schema(&mut self, record: &SchemaRegistered) -> Result<Outcome, RecordError> {
-        let next_statement_number = self.next_statement_number;
+        let (next_statement_number, links_versions) = (self.next_statement_number, self.level() >= INTEGRITY_LEVEL);
         self.change_schemas(|schemas| {
             schemas.erase(&record.erased_ids, next_statement_number)?;
-            schemas.register(record)
+            schemas.register(record, links_versions)
         })
     }
 
@@ -90,7 +90,7 @@ impl Image {
 }
 
 impl Schemas {
-    fn register(&mut self, record: &SchemaRegistered) -> Result<Outcome, RecordError> {
+    fn register(&mut self, record: &SchemaRegistered, links_versions: bool) -> Result<Outcome, RecordError> {
         let SchemaRegistered { version, definition, .. } = record;
         let mut subject = self.unchanged_subject(&record.subject, record.revision)?;
         let guid = definition.guid[..].try_into().map_err(|_| RecordError::Invalid("its GUID is not 16 bytes"))?;
@@ -124,6 +124,7 @@ impl Schemas {
                 sequence: self.sequence() + 1,
                 definition: definition.clone(),
                 last_subject: String::new(),
+                previous_id: subject.latest().filter(|it| links_versions && it.version < *version).map(|it| it.id),
             });
         }
         self.remove_versions(&mut subject, &superseded);

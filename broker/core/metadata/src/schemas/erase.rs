@@ -28,6 +28,9 @@ pub struct ErasedSchema {
     /// The pipelines with lower numbers may have decoded records with it.
     #[prost(uint64, tag = "4")]
     pub next_statement_number: u64,
+    /// See [`StoredSchema::previous_id`].
+    #[prost(int32, optional, tag = "5")]
+    pub previous_id: Option<i32>,
 }
 
 impl Image {
@@ -98,7 +101,13 @@ impl Schemas {
             let (guid, sequence) = (schema.guid(), schema.sequence);
             self.guids.remove(&(guid, sequence, id));
             self.total_bytes -= charged_bytes(&schema.definition);
-            self.insert_tombstone(ErasedSchema { id, sequence, guid: guid.to_vec(), next_statement_number });
+            self.insert_tombstone(ErasedSchema {
+                id,
+                sequence,
+                guid: guid.to_vec(),
+                next_statement_number,
+                previous_id: schema.previous_id,
+            });
         }
         // It is not recorded which subject was charged for a schema, so each is charged for at most
         // the schemas that it still has.

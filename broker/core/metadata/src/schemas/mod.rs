@@ -52,6 +52,10 @@ pub struct StoredSchema {
     /// The subject from which it was last hard-deleted. Set from level 5 on.
     #[prost(string, tag = "4")]
     last_subject: String,
+    /// The id of the version before it, in the subject that first had it. Set from level 5 on.
+    /// Unlike the versions of a subject it never changes, so a pipeline's results may depend on it.
+    #[prost(int32, optional, tag = "5")]
+    pub previous_id: Option<i32>,
 }
 
 /// One version of a subject.

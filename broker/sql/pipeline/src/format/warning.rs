@@ -10,6 +10,10 @@ use serde::{Deserialize, Serialize};
 pub enum WarningKind {
     /// The writer's schema has no field for a column, and the reader's no default.
     UnmatchedColumn,
+    /// A later schema than the reader's has no field for a column, which has the reader's default.
+    RemovedField,
+    /// A double was rounded, because its field is a float.
+    RoundedToFloat,
     /// A record is of another type than the source reads. The name is that type's.
     OtherRecordType,
     /// A union's branch or an enum's symbol has no counterpart in the column or the reader's schema.
@@ -46,6 +50,16 @@ impl fmt::Display for Warning {
                 f,
                 "The column '{name}' is null in {records} whose schema has no such field. Check its spelling, or \
                  give the field an alias or a default."
+            ),
+            WarningKind::RemovedField => write!(
+                f,
+                "The column '{name}' has its default in {records} whose schema no longer has this field. If the \
+                 field was renamed, give it an alias."
+            ),
+            WarningKind::RoundedToFloat => write!(
+                f,
+                "In {records}, '{name}' was rounded to fit a float in the schema. Declare it as DOUBLE to keep all \
+                 digits."
             ),
             WarningKind::OtherRecordType => {
                 write!(f, "The source does not read the record type '{name}', which was found in {records}.")

@@ -14,7 +14,7 @@ use leat_values::value::Type;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use self::reader::{PayloadReader, schema_header};
-pub use self::registry::{Registry, Schemas, VisibleSchemas, message_indexes};
+pub use self::registry::{Lineage, Registry, Schemas, VersionLink, VisibleSchemas, message_indexes};
 pub use self::writer::PayloadWriter;
 
 /// Whose conventions relate SQL types to the types of a schema.

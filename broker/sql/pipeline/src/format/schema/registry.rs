@@ -21,7 +21,28 @@ pub trait Registry: Debug + Send + Sync {
 
     /// A schema among those up to a sequence number.
     fn find(&self, key: SchemaKey, sequence_max: u64) -> Option<Result<Arc<Schema>, InvalidSchema>>;
+
+    /// The place of such a schema among the versions of its subject.
+    fn link(&self, key: SchemaKey, sequence_max: u64) -> Option<VersionLink>;
 }
+
+/// Links a schema to the version that it has followed. It never changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct VersionLink {
+    pub sequence: u64,
+    pub previous_id: Option<i32>,
+}
+
+/// How a writer's schema is related to the reader's.
+#[derive(Debug, Clone, Default)]
+pub struct Lineage {
+    pub is_writer_newer: bool,
+    /// The versions between the two, from the writer's to the reader's.
+    pub between: Vec<Arc<Schema>>,
+}
+
+/// The most versions that are followed between a writer's schema and the reader's.
+const LINEAGE_VERSIONS_MAX: usize = 256;
 
 /// A handle of a [`Registry`]. The default has no schemas.
 #[derive(Debug, Clone, Default)]
@@ -40,6 +61,30 @@ impl Schemas {
     /// See [`Registry::find`].
     pub fn find(&self, key: SchemaKey, sequence_max: u64) -> Option<Result<Arc<Schema>, InvalidSchema>> {
         self.0.as_ref()?.find(key, sequence_max)
+    }
+
+    /// `None` unless both schemas are registered.
+    pub(super) fn lineage(&self, writer: SchemaKey, reader_id: i32, sequence_max: u64) -> Option<Lineage> {
+        let registry = self.0.as_ref()?;
+        let (writer, reader) =
+            (registry.link(writer, sequence_max)?, registry.link(SchemaKey::Id(reader_id), u64::MAX)?);
+        let is_writer_newer = writer.sequence > reader.sequence;
+        let (newer, older) = if is_writer_newer { (writer, reader) } else { (reader, writer) };
+        let (mut keys, mut link) = (Vec::new(), newer);
+        while link.sequence > older.sequence
+            && keys.len() <= LINEAGE_VERSIONS_MAX
+            && let Some(key) = link.previous_id.map(SchemaKey::Id)
+            && let Some(previous) = registry.link(key, newer.sequence)
+        {
+            keys.push(key);
+            link = previous;
+        }
+        keys.truncate(if link == older { keys.len().saturating_sub(1) } else { 0 });
+        if !is_writer_newer {
+            keys.reverse();
+        }
+        let between = keys.into_iter().filter_map(|key| registry.find(key, newer.sequence)?.ok()).collect();
+        Some(Lineage { is_writer_newer, between })
     }
 
     /// The schema that a plan names. It was registered before the plan was stored.
