@@ -1,19 +1,34 @@
 //! The schema that Connect's converter makes for columns: fields numbered from 1, and nested
-//! messages named `ConnectDefault2` and so on, in the order of their first use.
+//! messages named `ConnectDefault2` and so on, in the order of their first use. The standard
+//! conventions add the types and names that Connect lacks.
 
-use leat_schema::protobuf::{Schema, check_identifier};
+use std::collections::BTreeSet;
+
+use leat_schema::protobuf::{Message, Schema, check_identifier};
 use leat_values::decimal::DIGITS_MAX;
-use leat_values::value::Type;
+use leat_values::logical::LogicalType;
 
+use super::annotation;
 use super::members::in_field;
 use crate::format::schema::{Conventions, Mapping, ProtobufNulls};
 
 const DEFAULT_NAME: &str = "ConnectDefault";
 
+/// How much of a forbidden name its replacement keeps.
+const REPLACED_CHARS_MAX: usize = 100;
+
+type Parameters = Vec<(&'static str, String)>;
+
+/// Whether the numbers of a message's fields are only the positions of columns, so that another
+/// version can have other numbers for them.
+pub(super) fn is_derived(message: &Message) -> bool {
+    message.full_name.starts_with(DEFAULT_NAME)
+}
+
 /// The canonical text of the schema for these columns.
-pub fn derive(fields: &[(String, Type)], full_name: Option<&str>, mapping: Mapping) -> Result<String, String> {
+pub fn derive(fields: &[(String, LogicalType)], full_name: Option<&str>, mapping: Mapping) -> Result<String, String> {
     let fields = match fields {
-        [(_, Type::Struct(fields))] if mapping.is_unwrapped => fields,
+        [(_, LogicalType::Struct(fields))] if mapping.is_unwrapped => fields,
         _ if mapping.is_unwrapped => {
             return Err("a Protobuf payload is a message, so only a STRUCT can be unwrapped".to_owned());
         }
@@ -46,60 +61,97 @@ impl Derivation {
         format!("{DEFAULT_NAME}{}", self.name_count)
     }
 
-    fn message(&mut self, name: &str, fields: &[(String, Type)]) -> Result<String, String> {
+    fn is_standard(&self) -> bool {
+        self.mapping.conventions == Conventions::Standard
+    }
+
+    fn message(&mut self, name: &str, fields: &[(String, LogicalType)]) -> Result<String, String> {
         let mut text = format!("message {name} {{");
-        for (index, (name, data_type)) in fields.iter().enumerate() {
-            self.field(name, index + 1, data_type, &mut text).map_err(|error| in_field(name, &error))?;
+        let mut taken: BTreeSet<String> = fields.iter().map(|field| folded(&field.0)).collect();
+        for ((column, data_type), number) in fields.iter().zip(1..) {
+            let is_forbidden = check_identifier(column).is_err() || column.starts_with(DEFAULT_NAME);
+            let (name, parameters) = match self.is_standard() && is_forbidden {
+                true => (replacement(column, &mut taken), vec![(annotation::NAME, column.clone())]),
+                false => (column.clone(), Vec::new()),
+            };
+            text += &self.field(&name, number, data_type, parameters).map_err(|error| in_field(column, &error))?;
         }
         Ok(text + "}")
     }
 
-    /// Appends a field, and the message that is its type.
-    fn field(&mut self, name: &str, number: usize, data_type: &Type, text: &mut String) -> Result<(), String> {
+    /// A field, after the message that is its type.
+    fn field(
+        &mut self,
+        name: &str,
+        number: usize,
+        data_type: &LogicalType,
+        mut parameters: Parameters,
+    ) -> Result<String, String> {
         check_identifier(name)?;
-        let (label, data_type) = match data_type {
-            Type::Array(item) if matches!(**item, Type::Array(_) | Type::Map(..)) => {
-                return Err("Protobuf has no lists of lists or maps: put the inner one into a STRUCT".to_owned());
+        let mut text = String::new();
+        let (label, type_name) = match data_type {
+            LogicalType::Array(item) => ("repeated", self.type_name(item, &mut text, &mut parameters)?),
+            LogicalType::Map(key, value) => ("repeated", self.map_entry(key, value, &mut text)?),
+            _ => {
+                let label = if self.mapping.protobuf_nulls == ProtobufNulls::Optional { "optional" } else { "" };
+                (label, self.type_name(data_type, &mut text, &mut parameters)?)
             }
-            Type::Array(item) => ("repeated", &**item),
-            Type::Map(..) => ("repeated", data_type),
-            _ if self.mapping.protobuf_nulls == ProtobufNulls::Optional => ("optional", data_type),
-            _ => ("", data_type),
         };
-        let type_name = self.type_name(data_type, text)?;
-        let options = match data_type {
-            Type::Decimal(precision, scale) => format!(
-                "[(confluent.field_meta) = {{ params: [{{ key: 'precision', value: '{}' }}, \
-                 {{ key: 'scale', value: '{scale}' }}] }}]",
-                DIGITS_MAX.min(*precision)
-            ),
-            _ => String::new(),
-        };
-        *text += &format!("{label} {type_name} {name} = {number} {options};");
-        Ok(())
+        // Connect leaves this import out, and protoc needs it.
+        if self.is_standard() && !parameters.is_empty() {
+            self.import("confluent/meta");
+        }
+        Ok(format!("{text} {label} {type_name} {name} = {number} {};", annotation::options(&parameters)))
     }
 
-    fn type_name(&mut self, data_type: &Type, text: &mut String) -> Result<String, String> {
+    /// The type of one value. Appends its message to `text`.
+    fn type_name(
+        &mut self,
+        data_type: &LogicalType,
+        text: &mut String,
+        parameters: &mut Parameters,
+    ) -> Result<String, String> {
+        use LogicalType as T;
+        if self.is_standard() && needs_annotation(data_type) {
+            parameters.push((annotation::TYPE, data_type.to_string()));
+        }
         let (scalar, wrapper) = match data_type {
-            Type::Boolean => ("bool", "Bool"),
-            Type::Integer => ("int32", "Int32"),
-            Type::BigInt | Type::Interval => ("int64", "Int64"),
-            Type::Double => ("double", "Double"),
-            Type::String | Type::Null => ("string", "String"),
-            Type::Bytes => ("bytes", "Bytes"),
-            Type::Decimal(..) => return Ok(self.imported("confluent/type/decimal", "confluent.type.Decimal")),
-            Type::Timestamp | Type::TimestampMicros => {
+            T::Interval if self.is_standard() => {
+                return Ok(self.imported("google/protobuf/duration", "google.protobuf.Duration"));
+            }
+            T::Boolean => ("bool", "Bool"),
+            T::TinyInt | T::SmallInt | T::Integer | T::UnsignedTinyInt | T::UnsignedSmallInt => ("int32", "Int32"),
+            T::BigInt | T::Interval => ("int64", "Int64"),
+            T::UnsignedInteger => ("uint32", "UInt32"),
+            T::UnsignedBigInt => ("uint64", "UInt64"),
+            T::Float => ("float", "Float"),
+            T::Double => ("double", "Double"),
+            T::String | T::Uuid | T::Json | T::Null => ("string", "String"),
+            T::Bytes | T::Binary(_) => ("bytes", "Bytes"),
+            T::Decimal(precision, scale) => {
+                parameters.push(("precision", DIGITS_MAX.min(*precision).to_string()));
+                parameters.push(("scale", scale.to_string()));
+                return Ok(self.imported("confluent/type/decimal", "confluent.type.Decimal"));
+            }
+            T::Timestamp | T::TimestampMicros | T::LocalTimestamp | T::LocalTimestampMicros => {
                 return Ok(self.imported("google/protobuf/timestamp", "google.protobuf.Timestamp"));
             }
-            Type::Date => return Ok(self.imported("google/type/date", "google.type.Date")),
-            Type::Time | Type::TimeMicros => return Ok(self.imported("google/type/timeofday", "google.type.TimeOfDay")),
-            Type::Struct(fields) => {
+            T::Date => return Ok(self.imported("google/type/date", "google.type.Date")),
+            T::Time | T::TimeMicros => return Ok(self.imported("google/type/timeofday", "google.type.TimeOfDay")),
+            T::Struct(fields) => {
                 let name = self.next_name();
                 *text += &self.message(&name, fields)?;
                 return Ok(name);
             }
-            Type::Map(key, value) => return self.map_entry(key, value, text),
-            Type::Array(_) => return Err("Protobuf has no lists of lists".to_owned()),
+            T::Array(_) | T::Map(..) if self.is_standard() => {
+                let name = self.next_name();
+                let items = self.field("items", 1, data_type, vec![(annotation::WRAPPED, "true".to_owned())])?;
+                *text += &format!("message {name} {{ {items} }}");
+                return Ok(name);
+            }
+            T::Array(_) | T::Map(..) => {
+                return Err("Protobuf has no lists of lists or maps: put the inner one into a STRUCT".to_owned());
+            }
         };
         Ok(match self.mapping.protobuf_nulls {
             ProtobufNulls::Wrapper => {
@@ -109,25 +161,54 @@ impl Derivation {
         })
     }
 
-    fn map_entry(&mut self, key: &Type, value: &Type, text: &mut String) -> Result<String, String> {
-        match (key, self.mapping.conventions) {
-            (Type::String, _) | (Type::Boolean | Type::Integer | Type::BigInt, Conventions::Flink) => {}
-            (_, Conventions::Ksql | Conventions::Standard) => {
-                return Err("PROTOBUF format only supports MAP types with STRING keys".to_owned());
-            }
-            (_, Conventions::Flink) => {
-                return Err(format!("a Protobuf map cannot have keys of {key}: cast them to STRING"));
-            }
-        }
+    fn map_entry(&mut self, key: &LogicalType, value: &LogicalType, text: &mut String) -> Result<String, String> {
+        let is_native = matches!(key, LogicalType::Boolean | LogicalType::Integer | LogicalType::BigInt);
+        let parameters = match self.mapping.conventions {
+            _ if *key == LogicalType::String => Vec::new(),
+            Conventions::Standard => vec![(annotation::TYPE, key.to_string())],
+            Conventions::Flink if is_native => Vec::new(),
+            Conventions::Flink => return Err(format!("a Protobuf map cannot have keys of {key}: cast them to STRING")),
+            Conventions::Ksql => return Err("PROTOBUF format only supports MAP types with STRING keys".to_owned()),
+        };
         let name = self.next_name() + "Entry";
-        *text += &self.message(&name, &[("key".to_owned(), key.clone()), ("value".to_owned(), value.clone())])?;
+        let key = self.field("key", 1, if is_native { key } else { &LogicalType::String }, parameters)?;
+        let value = self.field("value", 2, value, Vec::new()).map_err(|error| in_field("value", &error))?;
+        *text += &format!("message {name} {{ {key} {value} }}");
         Ok(name)
     }
 
-    fn imported(&mut self, file: &'static str, full_name: &str) -> String {
+    fn import(&mut self, file: &'static str) {
         if !self.imports.contains(&file) {
             self.imports.push(file);
         }
+    }
+
+    fn imported(&mut self, file: &'static str, full_name: &str) -> String {
+        self.import(file);
         format!(".{full_name}")
     }
+}
+
+/// Whether another type would be inferred from the Protobuf type of this one.
+fn needs_annotation(data_type: &LogicalType) -> bool {
+    use LogicalType as T;
+    matches!(data_type, T::TinyInt | T::SmallInt | T::UnsignedTinyInt | T::UnsignedSmallInt)
+        || matches!(data_type, T::Uuid | T::Json | T::Binary(_))
+        || matches!(data_type, T::Timestamp | T::LocalTimestamp | T::LocalTimestampMicros | T::Time | T::Interval)
+}
+
+/// Names that are equal in this form can have the same name in JSON, which protoc refuses.
+fn folded(name: &str) -> String {
+    name.replace('_', "").to_ascii_lowercase()
+}
+
+/// A valid name for a column, whose folded form is added to `taken`.
+fn replacement(column: &str, taken: &mut BTreeSet<String>) -> String {
+    let valid = |char: char| if char.is_ascii_alphanumeric() { char } else { '_' };
+    let mut stem: String = column.chars().take(REPLACED_CHARS_MAX).map(valid).collect();
+    if !stem.starts_with(|first: char| first.is_ascii_alphabetic()) || stem.starts_with(DEFAULT_NAME) {
+        stem.insert_str(0, "f_");
+    }
+    let mut names = (1_usize..).map(|number| if number == 1 { stem.clone() } else { format!("{stem}_{number}") });
+    names.find(|name| taken.insert(folded(name))).unwrap_or_default()
 }

@@ -2,12 +2,15 @@
 //! `protobuf` format.
 //!
 //! They differ in two things. ksqlDB reads a oneof as a struct, and Flink as separate fields. An
-//! empty list or map is empty for ksqlDB, and null for Flink.
+//! empty list or map is empty for ksqlDB, and null for Flink. The standard conventions extend those
+//! of ksqlDB by logical types and microseconds.
 
+mod annotation;
 mod derive;
 mod infer;
 mod members;
 mod read;
+mod text;
 mod write;
 
 pub use derive::derive;

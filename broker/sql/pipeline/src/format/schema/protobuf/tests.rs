@@ -1,5 +1,6 @@
 use leat_schema::protobuf::Schema;
 use leat_values::decimal::Decimal;
+use leat_values::logical::{LogicalType, data_types, logical_types};
 use leat_values::value::{Type, Value};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -17,6 +18,8 @@ const KSQL: Mapping = Mapping {
     protobuf_nulls: ProtobufNulls::Default,
 };
 const FLINK: Mapping = Mapping { conventions: Conventions::Flink, ignores_case: false, ..KSQL };
+const STANDARD: Mapping =
+    Mapping { conventions: Conventions::Standard, resolves: true, protobuf_nulls: ProtobufNulls::Optional, ..KSQL };
 
 const ORDER: &str = "message Order { int64 id = 1; repeated sint32 deltas = 2; map<int32, Item> items = 3;
     oneof pay { string card = 4; Item voucher = 5; } optional uint64 big = 6; State state = 700;
@@ -32,8 +35,12 @@ fn fields(fields: &[(&str, Type)]) -> Fields {
     fields.iter().map(|(name, data_type)| ((*name).to_owned(), data_type.clone())).collect()
 }
 
+fn derive(fields: &Fields, full_name: Option<&str>, mapping: Mapping) -> Result<String, String> {
+    super::derive(&logical_types(fields), full_name, mapping)
+}
+
 fn inferred(schema: &Schema, mapping: Mapping) -> Fields {
-    let Type::Struct(fields) = infer(schema, &[0], mapping).unwrap() else { panic!("not a struct") };
+    let Type::Struct(fields) = infer(schema, &[0], mapping).unwrap().data_type() else { panic!("not a struct") };
     fields
 }
 
@@ -127,6 +134,27 @@ fn all_types_round_trip_through_a_derived_schema() {
         assert_eq!(empty[1], if protobuf_nulls == ProtobufNulls::Default { Value::Int(0) } else { Value::Null });
         assert_eq!(empty[8..], [Value::Null, Value::Array([].into()), Value::Map([].into()), Value::Null]);
     }
+}
+
+#[test]
+fn the_standard_conventions_keep_logical_types_and_names() {
+    let list = |value: Value| Value::Array([value].into());
+    let columns = [
+        ("unit price", "FLOAT", Value::Double(19.99)),
+        ("unit_price", "BIGINT UNSIGNED", Decimal::new(u64::MAX.into(), 0).unwrap().into()),
+        ("1 'é'", "TIMESTAMP(6) WITHOUT TIME ZONE", Value::Int(-1)),
+        ("a", "TIMESTAMP", Value::Int(-1)),
+        ("b", "TIME(6)", Value::Int(86_399_999_999)),
+        ("c", "INTERVAL", Value::Int(-1_500)),
+        ("d", "ARRAY<ARRAY<TINYINT UNSIGNED>>", list(list(Value::Int(255)))),
+        ("e", "ARRAY<MAP<SMALLINT, UUID>>", list(Value::Map([("-3".into(), Value::Null)].into()))),
+    ];
+    let (columns, row): (Vec<(String, LogicalType)>, Vec<Value>) =
+        columns.into_iter().map(|(name, text, value)| ((name.to_owned(), text.parse::<LogicalType>().unwrap()), value)).unzip();
+    let schema = Schema::parse(&super::derive(&columns, None, STANDARD).unwrap(), &[]).unwrap();
+    let payload = write(&schema, &data_types(&columns), STANDARD, &row).unwrap();
+    assert_eq!(read(&schema, &data_types(&columns), STANDARD, &payload).unwrap(), row);
+    assert_eq!(infer(&schema, &[0], STANDARD).unwrap(), LogicalType::Struct(columns));
 }
 
 #[test]
@@ -224,7 +252,9 @@ fn inference_is_bounded() {
     let recursive = infer(&proto3("message A { B b = 1; } message B { map<string, A> a = 1; }"), &[0], KSQL);
     assert!(recursive.unwrap_err().starts_with("field b.a: message A contains itself"));
     let doubling: Vec<_> = (0..25).map(|it| format!("message M{it} {{ M{0} a = 1; M{0} b = 2; }}", it + 1)).collect();
-    assert!(infer(&proto3(&(doubling.concat() + "message M25 {}")), &[0], KSQL).unwrap_err().contains("10000 fields"));
+    let doubling = proto3(&(doubling.concat() + "message M25 {}"));
+    assert!(infer(&doubling, &[0], KSQL).unwrap_err().contains("10000 fields"));
+    assert!(infer(&doubling, &[0], STANDARD).unwrap().contains(&|it| *it == LogicalType::Json));
 }
 
 #[test]

@@ -1,20 +1,25 @@
-//! Converts payloads to binary fields, without allocating.
+//! Converts payloads to binary fields, without allocating unless a column is JSON text.
 //!
 //! A message is read in two steps. One pass over its bytes notes where the wanted fields are, which
 //! settles which value is the last and which member of a oneof is set. Then each column is written
 //! from those notes, so the fields of a struct come out in their order.
 
 mod compile;
+mod index;
+mod resolve;
 mod scalar;
 
 use std::ops::Range;
 
 use leat_schema::InvalidPayload;
 use leat_schema::protobuf::wire::{self, WireField};
-use leat_schema::protobuf::{Field, Label, WellKnown};
+use leat_schema::protobuf::WellKnown;
 use leat_values::value::Type;
 
+use self::index::{Entry, FieldIndex};
 use self::scalar::ScalarReader;
+use super::text::JsonText;
+use crate::format::WarningCounter;
 use crate::codec::{self, put_len, tag};
 
 /// The length of one list or map as a binary field. Defaults make it longer than its payload, by a
@@ -73,111 +78,23 @@ impl MessageReader {
     }
 }
 
-/// Where the wanted fields are in the message that was scanned last.
-#[derive(Debug, Default)]
-struct FieldIndex {
-    /// The wanted fields, and all other members of their oneofs, ordered by number.
-    fields: Vec<Field>,
-    /// One for each of `fields`.
-    entries: Vec<Entry>,
-    /// The entry of each low field number; out of range if it has none.
-    by_number: Vec<u32>,
-    /// Whether a number can have an entry without being in `by_number`.
-    has_high_numbers: bool,
-    /// The entry of the member that is set, for each oneof.
-    oneofs: Vec<Option<usize>>,
-}
-
-#[derive(Debug, Clone, Copy, Default)]
-struct Entry {
-    wire_type: u8,
-    is_in_oneof: bool,
-    /// The number of values. The following are valid only if there is one.
-    count: usize,
-    /// From the tag of the first occurrence to the end of the last.
-    start: usize,
-    end: usize,
-    /// The last value: its bits, or the length of its bytes.
-    bits: u64,
-    len: usize,
-}
-
-impl FieldIndex {
-    #[inline]
-    fn scan(&mut self, bytes: &[u8]) -> Result<(), InvalidPayload> {
-        self.entries.iter_mut().for_each(|entry| entry.count = 0);
-        self.oneofs.fill(None);
-        let mut rest = bytes;
-        while !rest.is_empty() {
-            let start = bytes.len() - rest.len();
-            let found = wire::read_field(&mut rest)?;
-            let index = match self.by_number.get(found.number as usize) {
-                Some(&index) => index as usize,
-                None if self.has_high_numbers => self.position(found.number).unwrap_or(usize::MAX),
-                None => continue,
-            };
-            let Some(entry) = self.entries.get(index) else { continue };
-            let is_plain = entry.wire_type == found.wire_type && !entry.is_in_oneof;
-            let count = if is_plain { 1 } else { self.admit(index, found.wire_type, found.bytes)? };
-            let entry = &mut self.entries[index];
-            if entry.count == 0 {
-                entry.start = start;
-            }
-            entry.count += count;
-            (entry.end, entry.bits, entry.len) = (bytes.len() - rest.len(), found.bits, found.bytes.len());
-        }
-        Ok(())
-    }
-
-    fn position(&self, number: u32) -> Option<usize> {
-        self.fields.binary_search_by_key(&number, |field| field.number).ok()
-    }
-
-    /// Handles a member of a oneof, or a packed list. Returns the number of its values.
-    #[inline(never)]
-    fn admit(&mut self, index: usize, wire_type: u8, bytes: &[u8]) -> Result<usize, InvalidPayload> {
-        let field = &self.fields[index];
-        if let Some(earlier) = field.oneof.and_then(|oneof| self.oneofs[oneof].replace(index))
-            && earlier != index
-        {
-            self.entries[earlier].count = 0;
-        }
-        let can_be_packed = wire_type == wire::DELIMITED && field.label == Label::Repeated;
-        // A truncated last value counts, so that reading the list finds it.
-        match field.kind.wire_type() {
-            expected if expected == wire_type => Ok(1),
-            wire::VARINT if can_be_packed => Ok(bytes.split_inclusive(|&byte| byte < 0x80).count()),
-            wire::FIXED32 if can_be_packed => Ok(bytes.len().div_ceil(4)),
-            wire::FIXED64 if can_be_packed => Ok(bytes.len().div_ceil(8)),
-            _ => Err(field.wire_type_mismatch(wire_type).in_field(&field.name)),
-        }
-    }
-
-    fn for_each_value<'a>(
-        &self,
-        index: usize,
-        bytes: &'a [u8],
-        visit: &mut dyn FnMut(WireField<'a>) -> Result<(), InvalidPayload>,
-    ) -> Result<(), InvalidPayload> {
-        let (field, entry) = (&self.fields[index], &self.entries[index]);
-        let mut rest = &bytes[entry.start..entry.end];
-        while !rest.is_empty() {
-            let found = wire::read_field(&mut rest)?;
-            if found.number == field.number {
-                field.for_each_value(found, visit)?;
-            }
-        }
-        Ok(())
-    }
+#[derive(Debug)]
+enum Column {
+    /// The binary field for a column that the writer's schema lacks.
+    Constant(Vec<u8>),
+    Field(FieldReader),
+    Oneof(OneofReader),
+    /// Each record gets a warning.
+    Counted(WarningCounter, Box<Column>),
 }
 
 #[derive(Debug)]
-enum Column {
-    /// The schema has no such field.
-    Missing,
-    Field(FieldReader),
-    /// The index of a oneof, and the fields of its struct.
-    Oneof(usize, Vec<Column>),
+struct OneofReader {
+    /// The fields of its struct.
+    columns: Vec<Column>,
+    /// The entries of its members, and of those that only the writer knows.
+    members: Vec<usize>,
+    unknown: Vec<(usize, WarningCounter)>,
 }
 
 #[derive(Debug)]
@@ -196,6 +113,8 @@ enum Shape {
     Message(ValueReader, Vec<u8>),
     Array(ValueReader),
     Map(Box<MapReader>),
+    /// A list that is one value for the reader: the last scalar, or the merged messages.
+    Last(Box<Shape>, WarningCounter),
 }
 
 impl Column {
@@ -219,12 +138,20 @@ impl Column {
             Column::Field(FieldReader { entry, shape, .. }) => {
                 shape.write(index, *entry, bytes, out).map_err(|error| error.in_field(&index.fields[*entry].name))?;
             }
-            Column::Oneof(oneof, columns) if index.oneofs[*oneof].is_some() => {
+            Column::Oneof(OneofReader { columns, members, .. }) if members.iter().any(|&at| index.entries[at].count > 0) => {
                 out.push(tag::STRUCT);
                 put_len(out, columns.len());
                 columns.iter_mut().try_for_each(|column| column.write(index, bytes, out))?;
             }
-            Column::Oneof(..) | Column::Missing => out.push(tag::NULL),
+            Column::Oneof(oneof) => {
+                oneof.unknown.iter().filter(|it| index.entries[it.0].count > 0).for_each(|it| it.1.raise());
+                out.push(tag::NULL);
+            }
+            Column::Constant(field) => out.extend_from_slice(field),
+            Column::Counted(counter, column) => {
+                counter.raise();
+                column.write_any(index, bytes, out)?;
+            }
         }
         Ok(())
     }
@@ -258,6 +185,18 @@ impl Shape {
                 })
             }
             Shape::Map(map) => map.write(index, at, bytes, out),
+            Shape::Last(shape, counter) => {
+                if entry.count > 1 {
+                    counter.raise();
+                }
+                let Shape::Scalar(scalar) = &**shape else { return shape.write(index, at, bytes, out) };
+                let mut last = WireField::default();
+                index.for_each_value(at, bytes, &mut |item| {
+                    last = item;
+                    Ok(())
+                })?;
+                scalar.write(last.bits, last.bytes, out)
+            }
         }
     }
 }
@@ -308,8 +247,9 @@ enum ValueReader {
     Struct(Box<MessageReader>),
     /// Its only column is the value.
     Wrapper(Box<MessageReader>),
-    /// A timestamp, date, time or decimal.
-    Logical(WellKnown, Type),
+    /// A timestamp, date, time, duration or decimal, with the counter of dropped digits.
+    Logical(WellKnown, Type, WarningCounter),
+    Text(Box<JsonText>),
 }
 
 impl ValueReader {
@@ -322,7 +262,8 @@ impl ValueReader {
                 message.write_columns(bytes, out)
             }
             ValueReader::Wrapper(message) => message.write_columns(bytes, out),
-            ValueReader::Logical(meaning, data_type) => scalar::write_logical(*meaning, data_type, bytes, out),
+            ValueReader::Logical(meaning, data_type, dropped) => scalar::write_logical(*meaning, data_type, dropped, bytes, out),
+ValueReader::Text(text) => text.read(bytes, out),
         }
     }
 }

@@ -7,9 +7,11 @@ use leat_schema::InvalidPayload;
 use leat_schema::protobuf::{Enum, Kind, Types, WellKnown, wire};
 use leat_values::decimal::Decimal;
 use leat_values::expr::{format_double, time};
+use leat_values::logical::widen_float;
 use leat_values::value::Type;
 
 use crate::codec::{put_bytes, put_int, put_value, tag};
+use crate::format::WarningCounter;
 use crate::format::schema::number::put_double;
 use crate::format::schema::{Conventions, Mapping};
 
@@ -20,9 +22,12 @@ pub(super) enum ScalarReader {
     /// The low half of the bits is the value.
     Int32,
     Double,
+    /// In its shortest decimal form.
+    Float,
     String,
     Bytes,
-    Enum(Arc<Enum>, Conventions),
+    /// With the type that was written.
+    Enum(Arc<Enum>, Kind, Conventions),
     Other(Kind, Type),
 }
 
@@ -34,10 +39,11 @@ impl ScalarReader {
             (Kind::Int64 | Kind::Sfixed64, Type::BigInt | Type::Timestamp | Type::Interval) => ScalarReader::Int64,
             (Kind::Int32 | Kind::Sfixed32, Type::BigInt | Type::Integer) => ScalarReader::Int32,
             (Kind::Double, Type::Double) => ScalarReader::Double,
+            (Kind::Float, Type::Double) if mapping.conventions == Conventions::Standard => ScalarReader::Float,
             (Kind::String, Type::String) => ScalarReader::String,
             (Kind::Bytes, Type::Bytes) => ScalarReader::Bytes,
             (Kind::Enum(index), Type::String) => {
-                ScalarReader::Enum(types.enumeration(index).clone(), mapping.conventions)
+                ScalarReader::Enum(types.enumeration(index).clone(), kind, mapping.conventions)
             }
             (Kind::Bool, Type::Boolean | Type::String) | (Kind::Float | Kind::Double, Type::Double | Type::String) => {
                 ScalarReader::Other(kind, data_type.clone())
@@ -46,6 +52,7 @@ impl ScalarReader {
             (_, Type::Timestamp | Type::Date | Type::Time | Type::Decimal(..) | Type::String) if kind.is_integer() => {
                 ScalarReader::Other(kind, data_type.clone())
             }
+            (_, Type::TimestampMicros | Type::TimeMicros) if kind.is_integer() => ScalarReader::Other(kind, data_type.clone()),
             _ => return None,
         })
     }
@@ -56,12 +63,13 @@ impl ScalarReader {
             ScalarReader::Int64 => put_tagged_int(out, bits.cast_signed()),
             ScalarReader::Int32 => put_tagged_int(out, (bits as i32).into()),
             ScalarReader::Double => put_double(out, f64::from_bits(bits)),
+            ScalarReader::Float => put_double(out, widen_float(f32::from_bits(bits as u32))),
             ScalarReader::String if !bytes.is_ascii() && str::from_utf8(bytes).is_err() => {
                 return Err(InvalidPayload::new("the string is not valid UTF-8"));
             }
             ScalarReader::String => put_tagged_bytes(out, tag::STRING, bytes),
             ScalarReader::Bytes => put_tagged_bytes(out, tag::BYTES, bytes),
-            ScalarReader::Enum(enumeration, conventions) => write_enum(enumeration, *conventions, bits as i32, out),
+            ScalarReader::Enum(names, kind, conventions) => write_enum(names, *conventions, kind.decode_integer(bits), out),
             ScalarReader::Other(kind, data_type) => return write_other(*kind, data_type, bits, out),
         }
         Ok(())
@@ -91,8 +99,8 @@ fn unfit(data_type: &Type, found: &dyn Display) -> InvalidPayload {
 
 /// A number without a name gets the one that each engine's Java classes give it.
 #[inline(never)]
-fn write_enum(enumeration: &Enum, conventions: Conventions, number: i32, out: &mut Vec<u8>) {
-    match (enumeration.name(number), conventions) {
+fn write_enum(enumeration: &Enum, conventions: Conventions, number: i128, out: &mut Vec<u8>) {
+    match (i32::try_from(number).ok().and_then(|number| enumeration.name(number)), conventions) {
         (Some(name), _) => put_string(out, name),
         (None, Conventions::Flink) => put_string(out, "UNRECOGNIZED"),
         (None, Conventions::Ksql | Conventions::Standard) => {
@@ -112,6 +120,8 @@ fn write_other(kind: Kind, data_type: &Type, bits: u64, out: &mut Vec<u8>) -> Re
         // The text has the digits of the float, and not those of its nearest double.
         (Kind::Float, _) => put_string(out, &format_double(float.to_string().parse().unwrap_or(float.into()))),
         (Kind::Double, _) => put_string(out, &format_double(f64::from_bits(bits))),
+        // An integer counts milliseconds, whatever the precision of the column.
+        (_, Type::TimestampMicros | Type::TimeMicros) => return write_integer(kind.decode_integer(bits) * 1000, data_type, out),
         _ => return write_integer(kind.decode_integer(bits), data_type, out),
     }
     Ok(())
@@ -126,6 +136,7 @@ fn write_integer(integer: i128, data_type: &Type, out: &mut Vec<u8>) -> Result<(
         Type::Decimal(..) => return write_decimal(integer, 0, data_type, out),
         Type::Integer | Type::Date => i32::try_from(integer).ok().map(i64::from),
         Type::Time => i64::try_from(integer).ok().filter(|ms| (0..time::DAY_MS).contains(ms)),
+        Type::TimeMicros => i64::try_from(integer).ok().filter(|micros| (0..time::DAY_MICROS).contains(micros)),
         _ => i64::try_from(integer).ok(),
     };
     put_tagged_int(out, fitted.ok_or_else(|| unfit(data_type, &integer))?);
@@ -146,10 +157,11 @@ fn write_decimal(unscaled: i128, scale: i32, data_type: &Type, out: &mut Vec<u8>
     Ok(())
 }
 
-/// Converts a `Timestamp`, `Date`, `TimeOfDay` or `Decimal`. Times are truncated to milliseconds.
+/// Converts a `Timestamp`, `Date`, `TimeOfDay`, `Duration` or `Decimal`.
 pub(super) fn write_logical(
     meaning: WellKnown,
     data_type: &Type,
+    dropped_digits: &WarningCounter,
     mut rest: &[u8],
     out: &mut Vec<u8>,
 ) -> Result<(), InvalidPayload> {
@@ -165,9 +177,16 @@ pub(super) fn write_logical(
         }
     }
     let int = |index: usize| i64::from(numbers[index] as i32);
+    let in_units = |seconds: i64, nanos: i64| {
+        let nanos_per_unit: i64 = if data_type.is_micros() { 1000 } else { 1_000_000 };
+        if nanos % nanos_per_unit != 0 {
+            dropped_digits.raise();
+        }
+        i128::from(seconds) * i128::from(1_000_000_000 / nanos_per_unit) + i128::from(nanos / nanos_per_unit)
+    };
     let value = match (meaning, int(0), int(1), int(2), int(3)) {
-        (WellKnown::Timestamp, _, nanos @ 0..1_000_000_000, ..) => {
-            i128::from(numbers[0].cast_signed()) * 1000 + i128::from(nanos / 1_000_000)
+        (WellKnown::Timestamp, _, nanos @ 0..1_000_000_000, ..) | (WellKnown::Duration, _, nanos @ -999_999_999..1_000_000_000, ..) => {
+            in_units(numbers[0].cast_signed(), nanos)
         }
         (WellKnown::Date, year @ 1..=9999, month @ 1..=12, day @ 1..=31, _)
             if time::civil_from_days(time::days_from_civil(year, month, day)).2 == day =>
@@ -175,7 +194,7 @@ pub(super) fn write_logical(
             time::days_from_civil(year, month, day).into()
         }
         (WellKnown::TimeOfDay, hours @ 0..24, minutes @ 0..60, seconds @ 0..60, nanos @ 0..1_000_000_000) => {
-            (((hours * 60 + minutes) * 60 + seconds) * 1000 + nanos / 1_000_000).into()
+            in_units((hours * 60 + minutes) * 60 + seconds, nanos)
         }
         (WellKnown::Decimal, ..) => {
             // Big-endian two's complement.

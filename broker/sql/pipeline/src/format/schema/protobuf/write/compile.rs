@@ -1,11 +1,15 @@
 //! Builds a writer, and rejects columns that a schema has no place for.
 
+use std::cell::OnceCell;
+use std::sync::Arc;
+
 use leat_schema::protobuf::{Field, Kind, Label, Message, Schema, Types, WellKnown};
 use leat_values::decimal::DIGITS_MAX;
 use leat_values::value::Type;
 
 use super::{Content, FieldWriter, MessageWriter, Root, Shape, Source, ValueWriter, Writer};
 use crate::format::schema::protobuf::members::{self, Member, in_field, mismatch};
+use crate::format::schema::protobuf::text::JsonText;
 use crate::format::schema::{Conventions, Mapping};
 
 impl Writer {
@@ -17,7 +21,7 @@ impl Writer {
         mapping: Mapping,
     ) -> Result<Writer, String> {
         let message = schema.message(indexes).map_err(|error| error.to_string())?;
-        let compiler = Compiler { types: schema.types(), mapping };
+        let compiler = Compiler { types: schema.types(), shared_types: OnceCell::new(), mapping };
         Ok(Writer(match fields {
             [(_, data_type)] if mapping.is_unwrapped => {
                 let unfit = || format!("message {} does not match {data_type}", message.full_name);
@@ -30,6 +34,8 @@ impl Writer {
 
 struct Compiler<'a> {
     types: &'a Types,
+    /// A copy for the columns that are JSON text.
+    shared_types: OnceCell<Arc<Types>>,
     mapping: Mapping,
 }
 
@@ -99,7 +105,7 @@ impl Compiler<'_> {
             (Label::Repeated, ..) if *data_type != Type::Null => return Err(mismatch(self.types, field, data_type)),
             _ => (Shape::Single, self.value(field, data_type)?),
         };
-        Ok(FieldWriter { field: field.clone(), shape, value })
+        Ok(FieldWriter { field: field.clone(), shape, value, lost_nulls: None })
     }
 
     fn value(&self, field: &Field, data_type: &Type) -> Result<ValueWriter, String> {
@@ -124,6 +130,7 @@ impl Compiler<'_> {
             | (Kind::String, Type::String)
             | (Kind::Bytes, Type::Bytes)
             | (_, Type::Null) => Some(ValueWriter::Scalar(None)),
+            (kind, Type::TimestampMicros | Type::TimeMicros) => kind.is_integer().then_some(ValueWriter::Millis(None)),
             (kind, Type::Timestamp | Type::Date | Type::Time | Type::Interval | Type::Decimal(_, 0)) => {
                 kind.is_integer().then_some(ValueWriter::Scalar(None))
             }
@@ -134,11 +141,19 @@ impl Compiler<'_> {
 
     /// `None` if a value of this type cannot be that message.
     fn content(&self, message: &Message, data_type: &Type) -> Result<Option<Content>, String> {
-        Ok(Some(match (message.well_known, data_type) {
-            (_, Type::Struct(fields)) => Content::Struct(self.message(message, fields)?, Vec::new()),
-            (_, Type::Null) => Content::Struct(self.message(message, &[])?, Vec::new()),
-            (Some(WellKnown::Wrapper), _) => Content::Wrapper(self.field(&message.fields[0], data_type)?.into()),
-            (Some(meaning), _) if members::is_logical(meaning, data_type) => Content::Logical(meaning),
+        Ok(Some(match (message.well_known, members::wrapped_field(message, self.mapping), data_type) {
+            (.., Type::Struct(fields)) => Content::Struct(self.message(message, fields)?, Vec::new()),
+            (.., Type::Null) => Content::Struct(self.message(message, &[])?, Vec::new()),
+            (Some(_), Some(field), _) | (_, Some(field), Type::Array(_) | Type::Map(..)) => {
+                Content::Wrapper(self.field(field, data_type)?.into())
+            }
+            (Some(meaning), ..) if members::is_logical(meaning, data_type, self.mapping) => {
+                Content::Logical(meaning, data_type.is_micros())
+            }
+            (.., Type::String) if self.mapping.resolves => {
+                let types = self.shared_types.get_or_init(|| Arc::new(self.types.clone()));
+                Content::Text(JsonText::new(types.clone(), message))
+            }
             _ => return Ok(None),
         }))
     }

@@ -12,6 +12,9 @@ use leat_schema::protobuf::wire::{self, OpenField};
 use leat_schema::protobuf::{Enum, Field, Label, WellKnown, missing_required_field};
 
 use self::scalar::Scalar;
+use super::text::JsonText;
+use crate::format::{WarningCounter, WarningKind, Warnings};
+use super::members::path_of;
 use crate::codec::{self, CorruptState, tag};
 
 /// Writes the payloads of one message type.
@@ -25,6 +28,14 @@ enum Root {
 }
 
 impl Writer {
+    /// Counts the nulls and digits that the schema cannot hold.
+    pub fn report_to(&mut self, warnings: &Warnings) {
+        match &mut self.0 {
+            Root::Fields(message) => message.report_to(warnings, ""),
+            Root::Unwrapped(content) => content.report_to(warnings, ""),
+        }
+    }
+
     /// Appends the payload for these binary fields. After an error, `out` may hold a part of it.
     pub fn write(&mut self, fields: &[&[u8]], out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
         let column = |index: usize| fields.get(index).copied().unwrap_or_default();
@@ -72,6 +83,13 @@ struct Source {
 }
 
 impl MessageWriter {
+    fn report_to(&mut self, warnings: &Warnings, parent: &str) {
+        for Source { writer, .. } in &mut self.sources {
+            let path = path_of(parent, &writer.field.name);
+            writer.report_to(warnings, &path);
+        }
+    }
+
     fn write<'a>(&mut self, column: &dyn Fn(usize) -> &'a [u8], out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
         self.oneofs.fill(false);
         for source in &mut self.sources {
@@ -100,6 +118,8 @@ struct FieldWriter {
     field: Field,
     shape: Shape,
     value: ValueWriter,
+    /// Counts the nulls of a field that cannot tell them from its default.
+    lost_nulls: Option<WarningCounter>,
 }
 
 #[derive(Debug)]
@@ -114,12 +134,28 @@ enum Shape {
 #[derive(Debug)]
 enum ValueWriter {
     Scalar(Option<Arc<Enum>>),
+    /// Microseconds in an integer field, which counts milliseconds.
+    Millis(Option<WarningCounter>),
     Message(Content),
 }
 
 impl FieldWriter {
+    fn report_to(&mut self, warnings: &Warnings, path: &str) {
+        let kind =
+            if self.field.label == Label::Repeated { WarningKind::NullAsEmpty } else { WarningKind::NullAsDefault };
+        let loses_nulls = !self.field.has_presence() || self.field.declares_default && self.field.oneof.is_none();
+        self.lost_nulls = loses_nulls.then(|| warnings.counter(kind, path));
+        match (&mut self.shape, &mut self.value) {
+            (Shape::Map(_, item), _) => item.report_to(warnings, path),
+            (_, ValueWriter::Millis(dropped)) => *dropped = Some(warnings.counter(WarningKind::DroppedDigits, path)),
+            (_, ValueWriter::Message(content)) => content.report_to(warnings, path),
+            (_, ValueWriter::Scalar(_)) => {}
+        }
+    }
+
     fn write(&mut self, value: &[u8], out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
         if is_null(value) {
+            self.lost_nulls.iter().for_each(|counter| counter.add(1));
             return if self.field.label == Label::Required { Err(missing_required_field(&self.field)) } else { Ok(()) };
         }
         self.write_present(value, out).map_err(|error| error.in_field(&self.field.name))
@@ -172,6 +208,13 @@ impl ValueWriter {
             ValueWriter::Scalar(enumeration) => {
                 Scalar::read(value).map_err(corrupt)?.write(field, enumeration.as_deref(), out)
             }
+            ValueWriter::Millis(dropped) => match Scalar::read(value).map_err(corrupt)? {
+                Scalar::Int(micros) => {
+                    dropped.iter().for_each(|counter| counter.add((micros % 1000 != 0).into()));
+                    Scalar::Int(micros.div_euclid(1000)).write(field, None, out)
+                }
+                null => null.write(field, None, out),
+            },
             ValueWriter::Message(content) => {
                 let open = OpenField::new(out, field.number, field.kind.wire_type());
                 if !is_null(value) {
@@ -190,13 +233,22 @@ enum Content {
     /// With a buffer for the spans of the struct's fields.
     Struct(MessageWriter, Vec<Range<usize>>),
     Wrapper(Box<FieldWriter>),
-    /// A timestamp, date, time or decimal.
-    Logical(WellKnown),
+    /// A timestamp, date, time, duration or decimal. With `true`, it counts microseconds.
+    Logical(WellKnown, bool),
+    Text(Box<JsonText>),
     /// A decimal whose field declares this precision and scale.
     Decimal(u8, u8),
 }
 
 impl Content {
+    fn report_to(&mut self, warnings: &Warnings, path: &str) {
+        match self {
+            Content::Struct(message, _) => message.report_to(warnings, path),
+            Content::Wrapper(inner) => inner.report_to(warnings, path),
+            Content::Logical(..) | Content::Text(_) | Content::Decimal(..) => {}
+        }
+    }
+
     fn write(&mut self, value: &[u8], out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
         match self {
             Content::Struct(message, spans) => {
@@ -210,9 +262,13 @@ impl Content {
             }
             Content::Wrapper(inner) => inner.write(value, out),
             Content::Decimal(precision, scale) => {
-                Scalar::read(value).map_err(corrupt)?.fit(*precision, *scale)?.write_logical(WellKnown::Decimal, out)
+                Scalar::read(value).map_err(corrupt)?.fit(*precision, *scale)?.write_logical(WellKnown::Decimal, false, out)
             }
-            Content::Logical(meaning) => Scalar::read(value).map_err(corrupt)?.write_logical(*meaning, out),
+            Content::Logical(meaning, is_micros) => Scalar::read(value).map_err(corrupt)?.write_logical(*meaning, *is_micros, out),
+            Content::Text(message) => match Scalar::read(value).map_err(corrupt)? {
+                Scalar::Bytes(text) => message.write(text, out),
+                _ => Err(corrupt(CorruptState("a value does not have the type of its column"))),
+            },
         }
     }
 }

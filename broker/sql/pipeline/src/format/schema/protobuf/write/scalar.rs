@@ -86,8 +86,8 @@ impl<'a> Scalar<'a> {
         fit_exactly(decimal, precision, scale).map(Scalar::Decimal).ok_or_else(unfit)
     }
 
-    /// Appends the fields of a `Timestamp`, `Date`, `TimeOfDay` or `Decimal`.
-    pub(super) fn write_logical(self, meaning: WellKnown, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
+    /// Appends the fields of a `Timestamp`, `Date`, `TimeOfDay`, `Duration` or `Decimal`.
+    pub(super) fn write_logical(self, meaning: WellKnown, is_micros: bool, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
         let int = match self {
             Scalar::Int(int) => int as i64,
             Scalar::Decimal(decimal) => {
@@ -96,18 +96,17 @@ impl<'a> Scalar<'a> {
             }
             _ => return Err(InvalidPayload::new(format!("expected a {meaning:?}, found {self:?}"))),
         };
-        // Protobuf's libraries reject times outside of the years 1 to 9999.
-        let numbers = match (meaning, int) {
-            (WellKnown::Timestamp, ms @ -62_135_596_800_000..253_402_300_800_000) => {
-                [ms.div_euclid(1000), ms.rem_euclid(1000) * 1_000_000, 0, 0]
-            }
-            (WellKnown::Date, days @ -719_162..2_932_897) => {
-                let (year, month, day) = time::civil_from_days(days);
+        let units: i64 = if is_micros { 1_000_000 } else { 1000 };
+        let (seconds, nanos) = (int.div_euclid(units), int.rem_euclid(units) * (1_000_000_000 / units));
+        // Protobuf's libraries reject times outside of the years 1 to 9999, and longer durations.
+        let numbers = match (meaning, seconds) {
+            (WellKnown::Timestamp, -62_135_596_800..253_402_300_800) => [seconds, nanos, 0, 0],
+            (WellKnown::Date, _) if (-719_162..2_932_897).contains(&int) => {
+                let (year, month, day) = time::civil_from_days(int);
                 [year, month, day, 0]
             }
-            (WellKnown::TimeOfDay, ms @ 0..time::DAY_MS) => {
-                [ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60, ms % 1000 * 1_000_000]
-            }
+            (WellKnown::TimeOfDay, 0..86_400) => [seconds / 3600, seconds / 60 % 60, seconds % 60, nanos],
+            (WellKnown::Duration, -315_576_000_000..=315_576_000_000) => [int / 1000, int % 1000 * 1_000_000, 0, 0],
             _ => return Err(InvalidPayload::new(format!("{int} is out of the range of a Protobuf {meaning:?}"))),
         };
         (1..).zip(numbers).for_each(|(number, value)| wire::put_nonzero(out, number, value));
