@@ -156,7 +156,7 @@ impl Comparison<'_> {
                 }
                 ("FIELD_NAMED_TYPE_CHANGED", NEW_NUMBER)
             }
-            (None, None) if encoding(reader.kind) != encoding(writer.kind) => ("FIELD_SCALAR_KIND_CHANGED", NEW_NUMBER),
+            (None, None) if !reader.kind.can_read(writer.kind) => ("FIELD_SCALAR_KIND_CHANGED", NEW_NUMBER),
             (None, None) if has_labels && reader.label != writer.label && reader.kind.is_packable() => {
                 ("FIELD_NUMERIC_LABEL_CHANGED", "keep the label, or give the field a new number")
             }
@@ -168,18 +168,6 @@ impl Comparison<'_> {
             path,
             format!("field {number} is {read} for the reader, and {written} for the writer: {remedy}"),
         );
-    }
-}
-
-/// One type for all scalars that can replace each other on the wire.
-fn encoding(kind: Kind) -> Kind {
-    match kind {
-        Kind::Int32 | Kind::Uint32 | Kind::Uint64 | Kind::Bool | Kind::Enum(_) => Kind::Int64,
-        Kind::Sint32 => Kind::Sint64,
-        Kind::Sfixed32 => Kind::Fixed32,
-        Kind::Sfixed64 => Kind::Fixed64,
-        Kind::String => Kind::Bytes,
-        other => other,
     }
 }
 

@@ -266,6 +266,8 @@ impl Linker {
             is_packed: self.current.is_proto3 && label == Label::Repeated && kind.is_packable(),
             precision: None,
             scale: None,
+            declares_default: proto.default_value.is_some(),
+            parameters: Vec::new(),
             default_bits: 0,
             default_bytes: Vec::new(),
         };
@@ -377,10 +379,10 @@ fn apply_field_option(field: &mut Field, name: &str, value: &Literal) {
             field.is_packed = value.as_str() == Some("true");
         }
         ("(confluent.field_meta)", Some(Literal::List(parameters))) => {
-            let number = |key| {
-                let entry = parameters.iter().rfind(|it| it.get("key").and_then(Literal::as_str) == Some(key))?;
-                entry.get("value")?.as_str()?.parse().ok()
-            };
+            let text = |entry: &Literal, name: &str| Some(entry.get(name)?.as_str()?.to_owned());
+            let pair = |entry: &Literal| Some((text(entry, "key")?, text(entry, "value").unwrap_or_default()));
+            field.parameters = parameters.iter().filter_map(pair).collect();
+            let number = |key: &str| field.parameter(key)?.parse::<u32>().ok();
             (field.precision, field.scale) = (number("precision"), number("scale"));
         }
         _ => {}

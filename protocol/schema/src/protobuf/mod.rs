@@ -19,6 +19,7 @@ mod normalize;
 mod options;
 mod payload;
 mod printer;
+mod resolution;
 mod source;
 mod symbols;
 mod to_json;

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::wire::{self, WireField};
+use super::{from_json, to_json};
 use crate::InvalidPayload;
+use crate::limits::BROKER_JSON_BYTES_MAX;
 
 /// All types that a schema can name. A [`Kind`] refers to them by index.
 #[derive(Debug, Clone, Default)]
@@ -30,7 +32,23 @@ impl Types {
         field.kind.message().map(|index| self.message(index))
     }
 
-    pub(super) fn message_named(&self, full_name: &str) -> Option<&Message> {
+    /// Appends the payload of a message as JSON, within [a broker's limit](BROKER_JSON_BYTES_MAX).
+    pub fn write_json(&self, full_name: &str, payload: &[u8], out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
+        to_json::write(self, self.known_message(full_name)?, payload, out, BROKER_JSON_BYTES_MAX + 2 * payload.len())
+    }
+
+    /// Appends the payload of a message for a JSON value.
+    pub fn encode(&self, full_name: &str, value: &serde_json::Value, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
+        from_json::encode(self, self.known_message(full_name)?, value, out)
+    }
+
+    fn known_message(&self, full_name: &str) -> Result<&Message, InvalidPayload> {
+        let unknown = || InvalidPayload::new(format!("the schema has no message {full_name}"));
+        self.message_named(full_name).ok_or_else(unknown)
+    }
+
+    /// The message with this full name.
+    pub fn message_named(&self, full_name: &str) -> Option<&Message> {
         self.messages_by_name.get(full_name).map(|&index| self.message(index))
     }
 
@@ -78,7 +96,8 @@ impl Message {
         self.fields_by_name.get(name).map(|&index| &self.fields[index])
     }
 
-    pub(super) fn field_numbered(&self, number: u32) -> Option<&Field> {
+    /// The field with this number.
+    pub fn field_numbered(&self, number: u32) -> Option<&Field> {
         self.fields_by_number.get(&number).map(|&index| &self.fields[index])
     }
 }
@@ -129,6 +148,9 @@ pub struct Field {
     pub precision: Option<u32>,
     /// The `scale` that `confluent.field_meta` gives a decimal.
     pub scale: Option<u32>,
+    /// Whether it has the option `default`.
+    pub declares_default: bool,
+    pub(super) parameters: Vec<(String, String)>,
     pub(super) default_bits: u64,
     pub(super) default_bytes: Vec<u8>,
 }
@@ -148,6 +170,11 @@ pub enum Label {
 }
 
 impl Field {
+    /// One of the `params` of the option `confluent.field_meta`.
+    pub fn parameter(&self, key: &str) -> Option<&str> {
+        self.parameters.iter().rfind(|parameter| parameter.0 == key).map(|parameter| parameter.1.as_str())
+    }
+
     /// Whether a missing value differs from the default.
     #[inline]
     pub fn has_presence(&self) -> bool {

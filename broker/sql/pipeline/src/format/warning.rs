@@ -30,6 +30,14 @@ pub enum WarningKind {
     UnmatchedDeletion,
     /// A null was written as the default of a Protobuf field.
     NullAsDefault,
+    /// A null array or map was written as an empty one.
+    NullAsEmpty,
+    /// The name of a Protobuf field has another number in the writer's schema than in the reader's.
+    RenumberedField,
+    /// A Protobuf field has several values, and the reader's schema has one.
+    RepeatedField,
+    /// A record is read, although it is not of the type that the source names. The name is its type's.
+    UnexpectedRecordType,
 }
 
 /// How often something was not carried exactly.
@@ -94,6 +102,26 @@ impl fmt::Display for Warning {
                 f,
                 "In {records}, the row to delete or update is not in the table. Declare a PRIMARY KEY, or set \
                  REPLICA IDENTITY FULL in PostgreSQL."
+            ),
+            WarningKind::NullAsEmpty => write!(
+                f,
+                "In {records}, a null in '{name}' was written as empty, because Protobuf has no null lists or maps. \
+                 Avro and JSON keep them."
+            ),
+            WarningKind::RenumberedField => write!(
+                f,
+                "In {records}, the name '{name}' has another field number than in the source's schema. As in \
+                 Protobuf, the column has the field with its number, whatever that is named there."
+            ),
+            WarningKind::RepeatedField => write!(
+                f,
+                "In {records}, '{name}' is a repeated field with several values, of which the last counts. Declare \
+                 the column as an ARRAY."
+            ),
+            WarningKind::UnexpectedRecordType => write!(
+                f,
+                "The record type '{name}' was read in {records}, although value_schema_full_name names another, \
+                 which the topic did not have when the source was declared. Filter on ROWTYPE."
             ),
             WarningKind::NullAsDefault => write!(
                 f,

@@ -8,6 +8,7 @@ use leat_values::value::{Type, Value};
 use super::registry::{Schemas, message_indexes, other_type};
 use super::{Mapping, avro, json, protobuf};
 use crate::codec::{Reader, put_value};
+use crate::format::Warnings;
 use crate::format::encode::{write_json, write_json_string};
 use crate::plan::{Encoding, PayloadSchema, SchemaFormat, TimestampFormat};
 
@@ -97,6 +98,13 @@ impl PayloadWriter {
             _ => return Err(other_type(parsed, format)),
         };
         Ok(PayloadWriter { prefix, body })
+    }
+
+    /// Counts what is written, but not exactly.
+    pub fn report_to(&mut self, warnings: &Warnings) {
+        if let BodyWriter::Protobuf(writer) = &mut self.body {
+            writer.report_to(warnings);
+        }
     }
 
     /// Appends the key or value for these binary fields. After an error, `out` may hold a part of it.

@@ -11,6 +11,7 @@ use super::row::{NULL, Row};
 use crate::PlanError;
 use crate::codec::{CorruptState, Reader, tag};
 use crate::format;
+use crate::format::Warnings;
 use crate::format::schema::Schemas;
 use crate::plan::{Field, Format, Output};
 use crate::stage::encoder::{Encoder, UnwritableResult};
@@ -98,6 +99,12 @@ impl RowEncoder {
         };
         let columns = sink_fields.iter().map(|field| field.column).collect();
         Ok(RowEncoder { columns, general, layout, buffer: Vec::new() })
+    }
+
+    /// Counts what is written, but not exactly.
+    pub(crate) fn reporting_to(mut self, warnings: &Warnings) -> RowEncoder {
+        self.general.writer.iter_mut().for_each(|writer| writer.report_to(warnings));
+        self
     }
 
     /// The key or value, which is valid until the next call; `None` is null.

@@ -93,13 +93,14 @@ pub(super) fn holds_key(types: &Types, field: &Field, key: &Type, mapping: Mappi
 
 /// Whether a column of this type can stand for a message with that meaning.
 pub(super) fn is_logical(meaning: WellKnown, data_type: &Type, mapping: Mapping) -> bool {
-    (mapping.resolves && meaning == WellKnown::Duration && *data_type == Type::Interval) || matches!(
-        (meaning, data_type),
-        (WellKnown::Timestamp, Type::Timestamp | Type::TimestampMicros | Type::BigInt)
-            | (WellKnown::Date, Type::Date | Type::Integer | Type::BigInt)
-            | (WellKnown::TimeOfDay, Type::Time | Type::TimeMicros | Type::Integer | Type::BigInt)
-            | (WellKnown::Decimal, Type::Decimal(..))
-    )
+    (mapping.resolves && meaning == WellKnown::Duration && *data_type == Type::Interval)
+        || matches!(
+            (meaning, data_type),
+            (WellKnown::Timestamp, Type::Timestamp | Type::TimestampMicros | Type::BigInt)
+                | (WellKnown::Date, Type::Date | Type::Integer | Type::BigInt)
+                | (WellKnown::TimeOfDay, Type::Time | Type::TimeMicros | Type::Integer | Type::BigInt)
+                | (WellKnown::Decimal, Type::Decimal(..))
+        )
 }
 
 pub(super) fn mismatch(types: &Types, field: &Field, data_type: &Type) -> String {

@@ -149,8 +149,10 @@ fn the_standard_conventions_keep_logical_types_and_names() {
         ("d", "ARRAY<ARRAY<TINYINT UNSIGNED>>", list(list(Value::Int(255)))),
         ("e", "ARRAY<MAP<SMALLINT, UUID>>", list(Value::Map([("-3".into(), Value::Null)].into()))),
     ];
-    let (columns, row): (Vec<(String, LogicalType)>, Vec<Value>) =
-        columns.into_iter().map(|(name, text, value)| ((name.to_owned(), text.parse::<LogicalType>().unwrap()), value)).unzip();
+    let (columns, row): (Vec<(String, LogicalType)>, Vec<Value>) = columns
+        .into_iter()
+        .map(|(name, text, value)| ((name.to_owned(), text.parse::<LogicalType>().unwrap()), value))
+        .unzip();
     let schema = Schema::parse(&super::derive(&columns, None, STANDARD).unwrap(), &[]).unwrap();
     let payload = write(&schema, &data_types(&columns), STANDARD, &row).unwrap();
     assert_eq!(read(&schema, &data_types(&columns), STANDARD, &payload).unwrap(), row);

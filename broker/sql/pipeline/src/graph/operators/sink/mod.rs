@@ -83,7 +83,7 @@ pub(super) fn build(sink: &Sink, setup: &Setup) -> Built {
         SinkKey::None => KeyEncoder::None,
         SinkKey::Raw(column) => KeyEncoder::Raw(*column),
         SinkKey::Fields { fields, unless_null, is_windowed } => KeyEncoder::Fields {
-            encoder: key_encoder(fields)?,
+            encoder: Box::new(key_encoder(fields)?.reporting_to(&setup.warnings)),
             unless_null: *unless_null,
             without_window: is_windowed.then(|| key_encoder(&fields[..fields.len().saturating_sub(2)])).transpose()?,
         },
@@ -92,7 +92,9 @@ pub(super) fn build(sink: &Sink, setup: &Setup) -> Built {
     let records = RecordBuilder {
         key,
         value: match &envelope {
-            None => RowEncoder::for_value(&sink.output, &sink.value, input, &setup.schemas)?,
+            None => {
+                RowEncoder::for_value(&sink.output, &sink.value, input, &setup.schemas)?.reporting_to(&setup.warnings)
+            }
             Some(it) => RowEncoder::for_value(&sink.output, &it.sink_fields(), &it.fields, &setup.schemas)?,
         },
         envelope,

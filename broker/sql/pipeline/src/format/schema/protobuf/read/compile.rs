@@ -210,7 +210,8 @@ impl Compiler<'_> {
         value_type: &Type,
         path: &str,
     ) -> Result<MapReader, String> {
-        let field = |at: usize| Versions { writer: &entry.writer.fields[at], reader: entry.reader.map(|it| &it.fields[at]) };
+        let field =
+            |at: usize| Versions { writer: &entry.writer.fields[at], reader: entry.reader.map(|it| &it.fields[at]) };
         let (key, value) = (field(0).writer, field(1).writer);
         if !members::holds_key(self.writer, key, key_type, self.mapping) {
             return Err(in_field("key", &mismatch(self.writer, key, key_type)));
@@ -277,9 +278,11 @@ impl Compiler<'_> {
                 let wanted = [(field.name.as_str(), data_type)];
                 ValueReader::Wrapper(self.message(Versions::only(message.writer), &wanted, path)?.into())
             }
-            (Some(meaning), ..) if members::is_logical(meaning, data_type, self.mapping) => {
-                ValueReader::Logical(meaning, data_type.clone(), self.warnings.counter(WarningKind::DroppedDigits, path))
-            }
+            (Some(meaning), ..) if members::is_logical(meaning, data_type, self.mapping) => ValueReader::Logical(
+                meaning,
+                data_type.clone(),
+                self.warnings.counter(WarningKind::DroppedDigits, path),
+            ),
             (.., Type::String) if self.mapping.resolves => {
                 let types = self.combined.get_or_init(|| Arc::new(self.reader.extended_by(self.writer)));
                 ValueReader::Text(JsonText::new(types.clone(), message.writer))

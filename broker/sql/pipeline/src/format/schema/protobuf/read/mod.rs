@@ -12,15 +12,15 @@ mod scalar;
 use std::ops::Range;
 
 use leat_schema::InvalidPayload;
-use leat_schema::protobuf::wire::{self, WireField};
 use leat_schema::protobuf::WellKnown;
+use leat_schema::protobuf::wire::{self, WireField};
 use leat_values::value::Type;
 
 use self::index::{Entry, FieldIndex};
 use self::scalar::ScalarReader;
 use super::text::JsonText;
-use crate::format::WarningCounter;
 use crate::codec::{self, put_len, tag};
+use crate::format::WarningCounter;
 
 /// The length of one list or map as a binary field. Defaults make it longer than its payload, by a
 /// factor that the writer's schema controls.
@@ -138,7 +138,9 @@ impl Column {
             Column::Field(FieldReader { entry, shape, .. }) => {
                 shape.write(index, *entry, bytes, out).map_err(|error| error.in_field(&index.fields[*entry].name))?;
             }
-            Column::Oneof(OneofReader { columns, members, .. }) if members.iter().any(|&at| index.entries[at].count > 0) => {
+            Column::Oneof(OneofReader { columns, members, .. })
+                if members.iter().any(|&at| index.entries[at].count > 0) =>
+            {
                 out.push(tag::STRUCT);
                 put_len(out, columns.len());
                 columns.iter_mut().try_for_each(|column| column.write(index, bytes, out))?;
@@ -262,8 +264,10 @@ impl ValueReader {
                 message.write_columns(bytes, out)
             }
             ValueReader::Wrapper(message) => message.write_columns(bytes, out),
-            ValueReader::Logical(meaning, data_type, dropped) => scalar::write_logical(*meaning, data_type, dropped, bytes, out),
-ValueReader::Text(text) => text.read(bytes, out),
+            ValueReader::Logical(meaning, data_type, dropped) => {
+                scalar::write_logical(*meaning, data_type, dropped, bytes, out)
+            }
+            ValueReader::Text(text) => text.read(bytes, out),
         }
     }
 }

@@ -52,7 +52,9 @@ impl ScalarReader {
             (_, Type::Timestamp | Type::Date | Type::Time | Type::Decimal(..) | Type::String) if kind.is_integer() => {
                 ScalarReader::Other(kind, data_type.clone())
             }
-            (_, Type::TimestampMicros | Type::TimeMicros) if kind.is_integer() => ScalarReader::Other(kind, data_type.clone()),
+            (_, Type::TimestampMicros | Type::TimeMicros) if kind.is_integer() => {
+                ScalarReader::Other(kind, data_type.clone())
+            }
             _ => return None,
         })
     }
@@ -69,7 +71,9 @@ impl ScalarReader {
             }
             ScalarReader::String => put_tagged_bytes(out, tag::STRING, bytes),
             ScalarReader::Bytes => put_tagged_bytes(out, tag::BYTES, bytes),
-            ScalarReader::Enum(names, kind, conventions) => write_enum(names, *conventions, kind.decode_integer(bits), out),
+            ScalarReader::Enum(names, kind, conventions) => {
+                write_enum(names, *conventions, kind.decode_integer(bits), out)
+            }
             ScalarReader::Other(kind, data_type) => return write_other(*kind, data_type, bits, out),
         }
         Ok(())
@@ -121,7 +125,9 @@ fn write_other(kind: Kind, data_type: &Type, bits: u64, out: &mut Vec<u8>) -> Re
         (Kind::Float, _) => put_string(out, &format_double(float.to_string().parse().unwrap_or(float.into()))),
         (Kind::Double, _) => put_string(out, &format_double(f64::from_bits(bits))),
         // An integer counts milliseconds, whatever the precision of the column.
-        (_, Type::TimestampMicros | Type::TimeMicros) => return write_integer(kind.decode_integer(bits) * 1000, data_type, out),
+        (_, Type::TimestampMicros | Type::TimeMicros) => {
+            return write_integer(kind.decode_integer(bits) * 1000, data_type, out);
+        }
         _ => return write_integer(kind.decode_integer(bits), data_type, out),
     }
     Ok(())
@@ -185,7 +191,8 @@ pub(super) fn write_logical(
         i128::from(seconds) * i128::from(1_000_000_000 / nanos_per_unit) + i128::from(nanos / nanos_per_unit)
     };
     let value = match (meaning, int(0), int(1), int(2), int(3)) {
-        (WellKnown::Timestamp, _, nanos @ 0..1_000_000_000, ..) | (WellKnown::Duration, _, nanos @ -999_999_999..1_000_000_000, ..) => {
+        (WellKnown::Timestamp, _, nanos @ 0..1_000_000_000, ..)
+        | (WellKnown::Duration, _, nanos @ -999_999_999..1_000_000_000, ..) => {
             in_units(numbers[0].cast_signed(), nanos)
         }
         (WellKnown::Date, year @ 1..=9999, month @ 1..=12, day @ 1..=31, _)

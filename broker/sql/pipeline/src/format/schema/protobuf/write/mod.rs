@@ -12,10 +12,10 @@ use leat_schema::protobuf::wire::{self, OpenField};
 use leat_schema::protobuf::{Enum, Field, Label, WellKnown, missing_required_field};
 
 use self::scalar::Scalar;
-use super::text::JsonText;
-use crate::format::{WarningCounter, WarningKind, Warnings};
 use super::members::path_of;
+use super::text::JsonText;
 use crate::codec::{self, CorruptState, tag};
+use crate::format::{WarningCounter, WarningKind, Warnings};
 
 /// Writes the payloads of one message type.
 #[derive(Debug)]
@@ -261,10 +261,13 @@ impl Content {
                 message.write(&|index| spans.get(index).map_or(&[][..], |span| &value[span.clone()]), out)
             }
             Content::Wrapper(inner) => inner.write(value, out),
-            Content::Decimal(precision, scale) => {
-                Scalar::read(value).map_err(corrupt)?.fit(*precision, *scale)?.write_logical(WellKnown::Decimal, false, out)
+            Content::Decimal(precision, scale) => Scalar::read(value)
+                .map_err(corrupt)?
+                .fit(*precision, *scale)?
+                .write_logical(WellKnown::Decimal, false, out),
+            Content::Logical(meaning, is_micros) => {
+                Scalar::read(value).map_err(corrupt)?.write_logical(*meaning, *is_micros, out)
             }
-            Content::Logical(meaning, is_micros) => Scalar::read(value).map_err(corrupt)?.write_logical(*meaning, *is_micros, out),
             Content::Text(message) => match Scalar::read(value).map_err(corrupt)? {
                 Scalar::Bytes(text) => message.write(text, out),
                 _ => Err(corrupt(CorruptState("a value does not have the type of its column"))),

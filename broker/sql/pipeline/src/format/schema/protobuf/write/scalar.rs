@@ -87,7 +87,12 @@ impl<'a> Scalar<'a> {
     }
 
     /// Appends the fields of a `Timestamp`, `Date`, `TimeOfDay`, `Duration` or `Decimal`.
-    pub(super) fn write_logical(self, meaning: WellKnown, is_micros: bool, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
+    pub(super) fn write_logical(
+        self,
+        meaning: WellKnown,
+        is_micros: bool,
+        out: &mut Vec<u8>,
+    ) -> Result<(), InvalidPayload> {
         let int = match self {
             Scalar::Int(int) => int as i64,
             Scalar::Decimal(decimal) => {
