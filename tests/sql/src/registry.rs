@@ -26,6 +26,8 @@ struct Contents {
     schemas: Vec<(RegisteredSchema, String)>,
     /// The id of each subject's latest version.
     latest: BTreeMap<String, i32>,
+    /// The subject and the id of every version.
+    versions: Vec<(String, i32)>,
     links: BTreeMap<i32, VersionLink>,
 }
 
@@ -79,6 +81,16 @@ impl Subjects for MemoryRegistry {
     }
 }
 
+impl compile::SubjectVersions for MemoryRegistry {
+    fn ids(&self, subject: &str) -> Vec<i32> {
+        self.contents().versions.iter().filter(|(other, _)| other == subject).map(|(_, id)| *id).collect()
+    }
+
+    fn schema(&self, id: i32) -> Option<Arc<Schema>> {
+        self.get(id).map(|(registered, _)| registered.schema)
+    }
+}
+
 impl Harness {
     /// Makes a schema the latest version of a subject, and returns its id. Without `id`, a new schema
     /// gets the lowest free one.
@@ -93,7 +105,7 @@ impl Harness {
         id: Option<i32>,
     ) -> Result<i32, String> {
         let schema = Arc::new(Schema::parse(schema_type, text, imports).map_err(|error| error.0)?);
-        let Contents { schemas, latest, links } = &mut *self.registry.contents();
+        let Contents { schemas, versions, latest, links } = &mut *self.registry.contents();
         let is_free = |id: &i32| schemas.iter().all(|(schema, _)| schema.id != *id);
         let existing = schemas.iter().find(|(_, other)| other == text).map(|(schema, _)| schema.id);
         let id = id.or(existing).or_else(|| (1..i32::MAX).find(is_free)).ok_or("no id is free")?;
@@ -102,6 +114,7 @@ impl Harness {
             links.insert(id, VersionLink { sequence: schemas.len() as u64, previous_id: latest.get(subject).copied() });
         }
         latest.insert(subject.to_owned(), id);
+        versions.push((subject.to_owned(), id));
         Ok(id)
     }
 
@@ -134,8 +147,16 @@ impl Harness {
             None => statement,
         };
         let compiled = self.compile_with(statement, &session)?;
+        let readers = match &compiled.action {
+            _ if !session.resolves_schemas() => Vec::new(),
+            compile::Action::Define { definition, .. } => {
+                compile::declared_readers(definition, &self.catalog, false, subjects)
+            }
+            action => compile::source_readers(action, &self.catalog, subjects),
+        };
+        readers.iter().for_each(|(name, value)| session.set(name, Some(value)));
         let needs = compile::schema_needs(&compiled.action);
-        if needs.is_empty() {
+        if needs.is_empty() && readers.is_empty() {
             return Ok(compiled);
         }
         for need in needs {

@@ -123,6 +123,7 @@ impl CatalogEntry {
         let statement = &self.statement;
         if let Ok(compiled) = &self.compiled {
             compiled.definition.iter().for_each(|definition| definitions.put(definition.clone()));
+            compiled.precise.iter().for_each(|definition| definitions.put_precise(definition));
             compiled.types.iter().for_each(|(name, data_type)| definitions.put_type(name.clone(), data_type.clone()));
         }
         if statement.topics.is_some() || statement.is_virtual_view() {

@@ -5,7 +5,9 @@ use leat_config::Overrides;
 use leat_metadata::{Statement, StatementText};
 use leat_pipeline::graph::plan::Migration;
 use leat_pipeline::plan::PhysicalPlan;
-use leat_planner::compile::{self, Action, Definition, JOINED_SUFFIX, RULES_SETTING, Session};
+use leat_planner::compile::{
+    self, Action, Definition, ENGINE_SETTING, GRAPH_ENGINE, JOINED_SUFFIX, RULES_SETTING, Session,
+};
 use leat_planner::{optimize, sql};
 
 use super::CatalogError;
@@ -41,6 +43,8 @@ pub fn recompile(text: &str, settings: &Overrides, definitions: &compile::Catalo
 #[derive(Debug, Default)]
 pub(crate) struct CompiledText {
     pub(crate) definition: Option<Definition>,
+    /// What a declaration from before feature level 5 would define now.
+    pub(crate) precise: Option<Definition>,
     /// The single type that `CREATE TYPE` defines.
     pub(crate) types: sql::Types,
     pub(crate) plan: Option<PhysicalPlan>,
@@ -53,6 +57,15 @@ impl CompiledText {
         definitions: &compile::Catalog,
     ) -> Result<Self, CatalogError> {
         let (definition, plan) = match recompile(&source.text, &source.settings, definitions)? {
+            Action::Define { definition, .. } if !source.settings.contains_key(ENGINE_SETTING) => {
+                let mut settings = source.settings.clone();
+                settings.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned());
+                let precise = match recompile(&source.text, &settings, definitions) {
+                    Ok(Action::Define { definition, .. }) => Some(definition),
+                    _ => None,
+                };
+                return Ok(CompiledText { definition: Some(definition), precise, ..CompiledText::default() });
+            }
             Action::Define { definition, .. } | Action::DefineView { definition, .. } => (Some(definition), None),
             // An upstream join pipeline is stored with the same SQL text as the pipeline that reads
             // it.

@@ -27,6 +27,7 @@ mod pull;
 mod query;
 mod read_only;
 mod read_your_writes;
+mod reader_schemas;
 mod readers;
 mod rejections;
 mod replace;
@@ -331,6 +332,12 @@ async fn execute_statements(
             settings::set(&mut settings, &name, value.as_ref());
             out.send(Event::Setting(name, value)).await?;
             continue;
+        }
+        if let Action::Define { definition, already_exists: false, .. } = &action {
+            let readers = reader_schemas::of_declaration(server, out.caller(), &catalog, definition, altered.is_some());
+            statement_settings.extend(boxed(readers).await);
+        } else {
+            reader_schemas::choose(server, &authorized, &mut action, &mut statement_settings);
         }
         let needs = compile::schema_needs(&action);
         if !needs.is_empty() {

@@ -99,7 +99,11 @@ async fn followers(
 ) -> Result<(Catalog, Vec<CatalogEntry>, Vec<String>), Failure> {
     let (server, name) = (&pipelines.server, &old.name);
     let before = pipelines.catalog(&server.image());
-    let after = before.with_change(old.number, Some(new.replacing(old)));
+    // Readers keep their own reader schemas, so those of the replacement affect none of them.
+    let (mut compared, is_reader) = (new.replacing(old), |name: &str| name.starts_with(compile::READER_SETTING_PREFIX));
+    compared.settings.retain(|name, _| !is_reader(name));
+    compared.settings.extend(old.settings.clone().into_iter().filter(|(name, _)| is_reader(name)));
+    let after = before.with_change(old.number, Some(compared));
     if let Some(Err(error)) = after.by_number(old.number).map(CatalogEntry::recompiled_plan) {
         return Err(conflict(format!("{name} would depend on itself, or on a newer statement: {error}")));
     }
@@ -149,6 +153,7 @@ async fn followers(
             }
         }
     }
+    let after = if graphs.is_empty() { after } else { before.with_change(old.number, Some(new.replacing(old))) };
     Ok((after, graphs, notices))
 }
 
@@ -195,7 +200,9 @@ async fn compile_reader(
 ) -> Result<(Overrides, PhysicalPlan), Failure> {
     let (statement, mut settings) = (&reader.statement, reader.statement.settings.clone());
     settings.retain(|name, _| !compile::SCHEMA_ID_SETTINGS.contains(&name.as_str()));
-    let needs = compile::schema_needs(&recompile(&statement.text, &settings, &catalog.definitions)?);
+    let mut action = recompile(&statement.text, &settings, &catalog.definitions)?;
+    super::reader_schemas::choose(&pipelines.server, catalog, &mut action, &mut settings);
+    let needs = compile::schema_needs(&action);
     if !needs.is_empty() {
         let creator =
             statement.creator.as_ref().map_or_else(Caller::internal, |it| Caller::new(&it.principal, it.host));

@@ -207,7 +207,7 @@ pub(super) fn effective_settings(
     let is_marker = |name: &str| {
         [MATERIALIZED_SETTING, ORPHANED_SETTING, VIEW_SETTING, INFERRED_SETTING, ENGINE_SETTING].contains(&name)
             || name == JOIN_ORDER_SETTING
-            || compile::SCHEMA_ID_SETTINGS.contains(&name)
+            || name.starts_with(compile::SCHEMA_SETTING_PREFIX)
     };
     settings.retain(|name, _| !is_variable(name) && !is_marker(name));
     if !matches!(statement.kind, StatementKind::Select(_) | StatementKind::Show(..)) {
@@ -238,7 +238,8 @@ pub(super) fn effective_settings(
     };
     settings.extend(engine.map(|engine| (ENGINE_SETTING.to_owned(), engine)));
     let continued = predecessor(server, catalog, &statement.kind).filter(|old| old.topics.is_some());
-    settings.extend(continued.and_then(|mut old| old.settings.remove_entry(JOIN_ORDER_SETTING)));
+    let is_inherited = |name: &str| [JOIN_ORDER_SETTING, compile::RESOLVES_SETTING].contains(&name);
+    settings.extend(continued.into_iter().flat_map(|old| old.settings).filter(|(name, _)| is_inherited(name)));
     settings
 }
 

@@ -515,7 +515,11 @@ pub struct Output {
 impl Output {
     /// What decides the bytes of a key, besides its fields.
     pub fn key_encoding(&self) -> (Format, bool, Option<i32>) {
-        (self.key_format, self.unwrapped.key, self.schemas.key.id)
+        let mut format = self.key_format;
+        if let Format::Schema(format) = &mut format {
+            format.resolves = false;
+        }
+        (format, self.unwrapped.key, self.schemas.key.id)
     }
 }
 

@@ -3,7 +3,7 @@
 use super::schemas::Part;
 use super::{OPERATORS_COLUMNS, OPERATORS_SUFFIX, View};
 use crate::optimize::Statistics;
-use crate::sql::{Identifier, Types};
+use crate::sql::{Identifier, StatementKind, Types};
 use leat_pipeline::plan::{self, Format, RecordSchemas, StartPosition, TimestampFormat, Unwrapped};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
@@ -307,6 +307,8 @@ pub struct Catalog {
     counts_tables: BTreeMap<String, Definition>,
     /// Names of streams and tables left behind by terminated pipelines.
     orphaned: BTreeSet<String>,
+    /// Sources from before feature level 5, with the microseconds that their statements declare.
+    precise: BTreeMap<String, Definition>,
     types: Types,
     /// Only in the copy that one statement is compiled with.
     statistics: Statistics,
@@ -341,7 +343,39 @@ impl Catalog {
     /// Adds a definition, replacing any with the same name.
     pub fn put(&mut self, definition: Definition) {
         self.orphaned.remove(&definition.name);
+        self.precise.remove(&definition.name);
         self.definitions.insert(definition.name.clone(), definition);
+    }
+
+    /// Takes what an older declaration compiles to from feature level 5. If that only adds microseconds
+    /// to its columns, new statements read it so, while the older ones keep their plans.
+    pub fn put_precise(&mut self, new: &Definition) {
+        let Some(old) = self.get(&new.name).filter(|old| old.columns.len() == new.columns.len()) else { return };
+        let types = || old.columns.iter().zip(&new.columns).map(|(old, new)| (&old.data_type, &new.data_type));
+        if types().any(|(old, new)| old != new) && types().all(|(old, new)| *old == without_micros(new)) {
+            let precise =
+                Definition { columns: new.columns.clone(), event_time: new.event_time.clone(), ..old.clone() };
+            self.precise.insert(new.name.clone(), precise);
+        }
+    }
+
+    /// Whether statements from before feature level 5 drop microseconds that this column declares.
+    pub fn gains_precision(&self, source: &str, column: &str) -> bool {
+        let mut columns = self.precise.get(source).into_iter().flat_map(|it| &it.columns);
+        columns.any(|it| it.name == column && it.data_type != without_micros(&it.data_type))
+    }
+
+    /// The catalog for a new statement, if it names a source of [`Catalog::put_precise`].
+    pub(super) fn with_declared_precision(&self, kind: &StatementKind) -> Option<Catalog> {
+        self.precise.first_key_value()?;
+        let target =
+            if let StatementKind::InsertValues { into, .. } = kind { Some(into) } else { kind.insert_target() };
+        let mut names = kind.source_names().into_iter().chain(target);
+        names.any(|name| self.precise.keys().any(|it| name.matches(it))).then(|| {
+            let mut catalog = self.clone();
+            catalog.definitions.append(&mut catalog.precise);
+            catalog
+        })
     }
 
     /// Adds the virtual tables of a pipeline.
@@ -394,6 +428,7 @@ impl Catalog {
     /// Removes a definition by its exact name.
     pub fn remove(&mut self, name: &str) -> Option<Definition> {
         self.orphaned.remove(name);
+        self.precise.remove(name);
         self.counts_tables.remove(&format!("{name}{COUNTS_SUFFIX}"));
         self.counts_tables.remove(&format!("{name}{OPERATORS_SUFFIX}"));
         self.definitions.remove(name)
@@ -414,5 +449,16 @@ impl Catalog {
     /// All definitions, sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = &Definition> {
         self.definitions.values()
+    }
+}
+
+fn without_micros(data_type: &Type) -> Type {
+    match data_type {
+        Type::Array(item) => Type::Array(without_micros(item).into()),
+        Type::Map(key, value) => Type::Map(without_micros(key).into(), without_micros(value).into()),
+        Type::Struct(fields) => {
+            Type::Struct(fields.iter().map(|(name, it)| (name.clone(), without_micros(it))).collect())
+        }
+        scalar => scalar.in_millis(),
     }
 }

@@ -70,7 +70,9 @@ pub use operators_table::{OPERATORS_COLUMNS, OPERATORS_SUFFIX, operator_rows};
 pub use result_encoder::ResultEncoder;
 pub use rule_table::{BareDecimal, ColumnNames, RuleTable};
 pub use schemas::{
-    Candidate, ColumnInference, RegisteredSchema, SCHEMA_ID_SETTINGS, SchemaNeed, Subjects, format_name, schema_needs,
+    Candidate, ColumnInference, READER_SETTING_PREFIX, RESOLVES_SETTING, RegisteredSchema, SCHEMA_ID_SETTINGS,
+    SCHEMA_SETTING_PREFIX, SchemaNeed, SubjectVersions, Subjects, declared_readers, format_name, schema_needs,
+    source_readers,
 };
 pub use session::{
     AllowedValues, CONVERTED_ENGINE, DIALECT_SETTING, DialectRules, ENGINE_SETTING, GRAPH_ENGINE, JOIN_ORDER_SETTING,

@@ -126,7 +126,7 @@ impl Pull {
             key_window: table.key_window,
             value_format: table.value_format,
             unwrapped: table.unwrapped,
-            schemas: table.schemas_for_readers(),
+            schemas: table.schemas.clone(),
             columns: columns.chain([row_time]).collect(),
             event_time: None,
             out_of_orderness_ms: 0,

@@ -208,7 +208,7 @@ impl Session {
     pub fn from_settings(settings: impl IntoIterator<Item = (String, String)>) -> Session {
         let is_known = |name: &str| {
             [MATERIALIZED_SETTING, JOIN_ORDER_SETTING, ENGINE_SETTING].contains(&name)
-                || super::SCHEMA_ID_SETTINGS.contains(&name)
+                || name.starts_with(super::SCHEMA_SETTING_PREFIX)
                 || allowed_values(name).is_some()
         };
         Session { settings: settings.into_iter().filter(|(name, _)| is_known(name)).collect(), now_ms: None }
@@ -287,7 +287,7 @@ impl Session {
     }
 
     /// See [`ENGINE_SETTING`].
-    pub(super) fn has_graph_engine(&self) -> bool {
+    pub fn has_graph_engine(&self) -> bool {
         self.get(ENGINE_SETTING).is_some_and(|engine| engine != CONVERTED_ENGINE)
     }
 

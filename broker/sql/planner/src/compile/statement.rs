@@ -23,7 +23,7 @@ use sqlparser::tokenizer::Location;
 /// # Errors
 /// Returns an error with its position in the script if the statement is invalid.
 pub fn compile(statement: &Statement, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
-    run_compiler(statement, || match statement.analyzed_query() {
+    run_compiler(statement, catalog, session, |catalog| match statement.analyzed_query() {
         Some(query) => analyze(query, catalog, session),
         None => action(&statement.kind, catalog, session),
     })
@@ -35,7 +35,7 @@ pub fn compile(statement: &Statement, catalog: &Catalog, session: &Session) -> R
 /// # Errors
 /// Fails like [`compile`].
 pub fn compile_until_end(statement: &Statement, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
-    run_compiler(statement, || {
+    run_compiler(statement, catalog, session, |catalog| {
         let mut compiled = match &statement.kind {
             _ if let Some(query) = statement.analyzed_query() => analyze(query, catalog, session)?,
             StatementKind::Select(query) if !query.order_by.is_empty() => select(query, catalog, session, true)?,
@@ -53,8 +53,19 @@ pub fn compile_until_end(statement: &Statement, catalog: &Catalog, session: &Ses
 const CONSTANT_BYTES_MAX: usize = 32 << 20;
 
 /// Limits the constants that `compile` evaluates, and gives its error a position.
-fn run_compiler(statement: &Statement, compile: impl FnOnce() -> Result<Compiled, Error>) -> Result<Compiled, Error> {
-    let compile = || super::notices::collect(compile);
+fn run_compiler(
+    statement: &Statement,
+    catalog: &Catalog,
+    session: &Session,
+    compile: impl FnOnce(&Catalog) -> Result<Compiled, Error>,
+) -> Result<Compiled, Error> {
+    let precise = session.has_graph_engine().then(|| catalog.with_declared_precision(&statement.kind)).flatten();
+    let compile = || -> Result<Compiled, Error> {
+        let mut compiled = super::notices::collect(|| compile(precise.as_ref().unwrap_or(catalog)))?;
+        session.apply_readers(&mut compiled.action, catalog);
+        session.apply_to_target(&mut compiled.action);
+        Ok(compiled)
+    };
     let compiled = leat_values::guard::run_with_limit(CONSTANT_BYTES_MAX, compile)
         .unwrap_or_else(|reason| Err(Error::at(statement.at, format!("the statement is too large: {reason}"))));
     compiled.map_err(|error| {
@@ -380,10 +391,11 @@ fn set_formats(
         options.format(&["value_format", "value.format", "format"], output.value_format, is_flink)?,
     ];
     let mut applied = FormatOptions::default();
+    let format_name = |format: Format| format.schema_format().map(|it| (schemas::format_name(it), it.protobuf_nulls));
     // As in ksqlDB, the name of a Protobuf message is inherited.
     let inherited_name = |format: Format, source_format: Format, name: &Option<String>| {
         let is_protobuf = format.schema_format().is_some_and(|it| it.encoding == Encoding::Protobuf && it.is_framed);
-        name.clone().filter(|_| is_protobuf && format == source_format)
+        name.clone().filter(|_| is_protobuf && format_name(format) == format_name(source_format))
     };
     let has_id = |name| options.find(name).is_some();
     applied.schemas.key.full_name = inherited_name(formats[0], source.key_format, &source.schemas.key.full_name)
@@ -391,6 +403,7 @@ fn set_formats(
     applied.schemas.value.full_name = inherited_name(formats[1], source.value_format, &source.schemas.value.full_name)
         .filter(|_| !has_id("value_schema_id"));
     applied.apply(options, &mut formats, session)?;
+    session.apply_conventions(&mut formats, source.dialect);
     let value_format = ["value.format", "format"].into_iter().find_map(|name| options.find(name));
     if let Some(setting) = value_format.filter(|_| applied.schemas.envelope.is_some()) {
         let error = Error::at(setting.value_location, format!("CREATE ... AS cannot write '{}'", setting.value));

@@ -169,6 +169,8 @@ impl InferredStream {
         let owner = cx.authorizer.owner();
         let mut settings = stream_settings(cx);
         settings.insert(INFERRED_SETTING.to_owned(), "true".to_owned());
+        let (server, caller, empty) = (cx.server(), cx.out.caller(), Catalog::default());
+        settings.extend(crate::reader_schemas::of_declaration(server, caller, &empty, &self.definition, false).await);
         let stored = StoredStatement {
             text: &self.text,
             settings: &settings,

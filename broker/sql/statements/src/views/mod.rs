@@ -157,6 +157,7 @@ async fn create_pipeline(pipelines: &Pipelines, catalog: &Catalog, view: &Statem
     let creator = view.creator.as_ref().map_or_else(Caller::internal, |it| Caller::new(&it.principal, it.host));
     authorize_as(server, &creator, catalog, &action)?;
     let (needs, mut settings) = (schema_needs(&action), view.settings.clone());
+    crate::reader_schemas::choose(server, catalog, &mut action, &mut settings);
     if !needs.is_empty() {
         schemas::register(server, &creator, &needs, &mut settings).await?;
         action = catalog.view_pipeline(&Statement { settings: settings.clone(), ..view.clone() })?;

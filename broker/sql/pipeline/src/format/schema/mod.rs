@@ -3,6 +3,7 @@
 
 pub mod avro;
 pub(crate) mod connect;
+mod fit;
 pub mod json;
 mod number;
 pub mod protobuf;
@@ -13,6 +14,7 @@ mod writer;
 use leat_values::value::Type;
 use serde::{Deserialize, Serialize};
 
+pub use self::fit::Fit;
 pub(crate) use self::reader::{PayloadReader, schema_header};
 pub use self::registry::{Lineage, Registry, Schemas, VersionLink, VisibleSchemas, message_indexes};
 pub use self::writer::PayloadWriter;

@@ -3,21 +3,25 @@
 //! ```text
 //!   options   the names and options of the formats
 //!   columns   the columns of a declaration that has none, from its subjects
+//!   choice    the reader schemas of sources, which `resolution` puts into plans
 //!   needs     the schemas that a compiled statement has to register
 //! ```
 //!
 //! Compiling never consults the registry. Its caller first writes inferred columns into the
 //! statement's text, and the ids of registered schemas into its settings, and stores both.
 
+mod choice;
 mod columns;
 mod needs;
 mod options;
+mod resolution;
 mod unframed;
 
 use std::sync::Arc;
 
 use leat_schema::Schema;
 
+pub use self::choice::{SubjectVersions, declared_readers, source_readers};
 pub use self::columns::ColumnInference;
 pub use self::needs::{Candidate, SchemaNeed, schema_needs};
 pub use self::options::format_name;
@@ -25,6 +29,7 @@ pub(super) use self::options::{
     FormatOptions, KSQL_SCHEMA_OPTIONS, check_rules, is_flink_format_option, named_format, schema_options,
     unused_notice,
 };
+pub use self::resolution::{READER_SETTING_PREFIX, RESOLVES_SETTING, SCHEMA_SETTING_PREFIX};
 pub(super) use self::unframed::{derive_for_declaration, derive_for_output};
 use super::session::Session;
 use crate::sql::Error;

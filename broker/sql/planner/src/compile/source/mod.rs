@@ -76,6 +76,7 @@ pub(super) fn without_columns(
     let mut definition = base_definition(define, &options, dialect, session)?;
     let (mut formats, mut applied) = ([definition.key_format, definition.value_format], FormatOptions::default());
     applied.apply(&options, &mut formats, session)?;
+    session.apply_conventions(&mut formats, dialect);
     ([definition.key_format, definition.value_format], definition.schemas) = (formats, applied.schemas);
     definition.timestamps = applied.timestamps.unwrap_or(definition.timestamps);
     definition.ignore_parse_errors |= applied.ignores_parse_errors;

@@ -1,0 +1,139 @@
+//! Applies a statement's reader schemas, which are among its settings, to what it has compiled to.
+//!
+//! That happens last, so a statement also resolves the sources of the older views that it inlines.
+
+use std::sync::Arc;
+
+use leat_pipeline::format::schema::{Conventions, ProtobufNulls};
+use leat_pipeline::plan::{Body, Encoding, Format, PhysicalPlan, ReaderSchema, RecordSchemas, Source};
+
+use super::Part;
+use crate::compile::Action;
+use crate::compile::catalog::{Catalog, Definition, Dialect};
+use crate::compile::session::Session;
+
+/// Starts the settings about schemas, which only the broker sets. The registry erases no schema
+/// whose id is in one.
+pub const SCHEMA_SETTING_PREFIX: &str = "schema.";
+
+/// Starts the settings with reader schemas.
+pub const READER_SETTING_PREFIX: &str = "schema.reader.";
+
+/// With this setting, `UPGRADE` corrects the formats of an older pipeline, and keeps the rest of its plan.
+pub const RESOLVES_SETTING: &str = "schema.resolves";
+
+/// Stands for the schema whose text is in the declaration, in place of an id.
+pub(super) const DECLARED_TEXT: &str = "text";
+
+/// The setting for a source that the statement reads, or else for the one that it declares.
+pub(super) fn reader_setting(part: Part, source: Option<&str>) -> String {
+    let suffix = source.map_or_else(String::new, |name| format!(".{name}"));
+    format!("{READER_SETTING_PREFIX}{}{suffix}", part.name())
+}
+
+impl Session {
+    /// Whether records are resolved to reader schemas, and not only matched by name.
+    pub fn resolves_schemas(&self) -> bool {
+        self.has_graph_engine() || self.get(RESOLVES_SETTING).is_some()
+    }
+
+    /// Gives the key and value formats that a statement declares or writes the rules of its dialect
+    /// and feature level.
+    pub(in crate::compile) fn apply_conventions(&self, formats: &mut [Format; 2], dialect: Dialect) {
+        for (part, format) in Part::ALL.into_iter().zip(formats) {
+            let Format::Schema(format) = format else { continue };
+            format.resolves = self.has_graph_engine();
+            format.conventions = match format.conventions {
+                Conventions::Flink => continue,
+                _ if format.resolves && dialect.is_standard() => Conventions::Standard,
+                _ => Conventions::Ksql,
+            };
+            // The keys of an upgraded pipeline must keep their bytes.
+            if (format.resolves || (part == Part::Value && self.resolves_schemas()))
+                && dialect.is_standard()
+                && (format.encoding, format.is_framed) == (Encoding::Protobuf, true)
+                && format.protobuf_nulls == ProtobufNulls::Default
+            {
+                format.protobuf_nulls = ProtobufNulls::Optional;
+            }
+        }
+    }
+
+    /// Gives the sources of an action their reader schemas.
+    pub fn apply_readers(&self, action: &mut Action, catalog: &Catalog) {
+        let to_source = |source: &mut Source| {
+            let formats = [&mut source.key_format, &mut source.value_format];
+            self.resolve(catalog.get(&source.name), formats, &mut source.schemas);
+        };
+        match action {
+            Action::Define { definition, .. } => self.store_readers(definition),
+            Action::Create { plan, .. } | Action::Insert { plan, .. } => match plan {
+                PhysicalPlan::Graph(graph) => Arc::make_mut(graph).sources_mut().for_each(to_source),
+                PhysicalPlan::Linear(plan) => {
+                    let plan = Arc::make_mut(plan);
+                    to_source(&mut plan.source);
+                    if let Body::Join(join) = &mut plan.body {
+                        to_source(&mut join.table);
+                    }
+                }
+            },
+            Action::Query(query) => query.graph.sources_mut().for_each(to_source),
+            Action::Pull(pull) => {
+                let table = &mut pull.table;
+                self.resolve(
+                    catalog.get(&table.name),
+                    [&mut table.key_format, &mut table.value_format],
+                    &mut table.schemas,
+                );
+            }
+            Action::AssertRow(assertion) => self.apply_readers(&mut assertion.query, catalog),
+            Action::Explain(compiled) => self.apply_readers(&mut compiled.action, catalog),
+            _ => {}
+        }
+    }
+
+    fn store_readers(&self, definition: &mut Definition) {
+        for (part, format) in Part::ALL.into_iter().zip([definition.key_format, definition.value_format]) {
+            let schema = part.of_mut(&mut definition.schemas);
+            let id = schema.id.or_else(|| self.get(&reader_setting(part, None))?.parse().ok());
+            schema.reader = id.filter(|_| format.is_framed()).map(|_| ReaderSchema { id, ..ReaderSchema::default() });
+        }
+    }
+
+    fn resolve(&self, definition: Option<&Definition>, formats: [&mut Format; 2], schemas: &mut RecordSchemas) {
+        for (part, format) in Part::ALL.into_iter().zip(formats) {
+            let Format::Schema(format) = format else { continue };
+            format.resolves = self.resolves_schemas();
+            part.of_mut(schemas).reader = definition.filter(|_| format.is_framed).and_then(|definition| {
+                let (value, declared) =
+                    (self.get(&reader_setting(part, Some(&definition.name)))?, part.of(&definition.schemas));
+                let (id, text) = match value {
+                    DECLARED_TEXT => (None, Some(declared.text.clone()?)),
+                    id => (Some(id.parse().ok()?), None),
+                };
+                Some(ReaderSchema { id, text, full_name: declared.full_name.clone() })
+            });
+        }
+    }
+
+    /// Like [`Session::apply_readers`], for the target of an `INSERT`, which another release may have declared.
+    pub(in crate::compile) fn apply_to_target(&self, action: &mut Action) {
+        let (formats, schemas) = match action {
+            Action::Insert { plan, .. } => {
+                let output = plan.output_mut();
+                ([&mut output.key_format, &mut output.value_format], &mut output.schemas)
+            }
+            Action::InsertValues { records, .. } => {
+                let target = &mut records.target;
+                ([&mut target.key_format, &mut target.value_format], &mut target.schemas)
+            }
+            _ => return,
+        };
+        (schemas.key.reader, schemas.value.reader) = (None, None);
+        for format in formats {
+            if let Format::Schema(format) = format {
+                format.resolves = self.has_graph_engine();
+            }
+        }
+    }
+}

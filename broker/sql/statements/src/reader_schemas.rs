@@ -1,0 +1,72 @@
+//! Chooses the reader schemas of a statement in the broker's registry, and adds them to its settings.
+
+use std::sync::Arc;
+
+use leat_admin::Caller;
+use leat_config::Overrides;
+use leat_metadata::INTEGRITY_LEVEL;
+use leat_node::server::Server;
+use leat_planner::compile::{self, Action, Definition, READER_SETTING_PREFIX, Session, SubjectVersions, Subjects};
+use leat_schema::Schema;
+use leat_sql_runtime::Catalog;
+
+use super::schemas::CallerSubjects;
+
+/// The subjects in this broker's metadata.
+pub(super) struct ImageVersions<'a> {
+    server: &'a Server,
+    /// A declaration needs only DESCRIBE on its topic, and can name any subject.
+    author: Option<CallerSubjects<'a>>,
+}
+
+impl<'a> ImageVersions<'a> {
+    /// The subjects that the author of a declaration may read; `None` if it needs none.
+    pub(super) async fn for_author(server: &'a Server, caller: &'a Caller, definition: &Definition) -> Option<Self> {
+        if !definition.key_format.is_framed() && !definition.value_format.is_framed() {
+            return None;
+        }
+        Some(ImageVersions { server, author: Some(CallerSubjects::open(server, caller).await.ok()?) })
+    }
+}
+
+impl SubjectVersions for ImageVersions<'_> {
+    fn ids(&self, subject: &str) -> Vec<i32> {
+        let image = self.server.image();
+        let name = match &self.author {
+            Some(author) if author.latest(subject).is_err() => return Vec::new(),
+            Some(_) => image.schemas().resolve_alias(subject),
+            None => subject,
+        };
+        let versions = image.schemas().subject(name).into_iter().flat_map(|it| &it.versions);
+        versions.filter(|it| !it.is_deleted).map(|it| it.id).collect()
+    }
+
+    fn schema(&self, id: i32) -> Option<Arc<Schema>> {
+        let image = self.server.image();
+        self.server.schemas.parsed(image.schemas(), image.schemas().by_id(id)?).ok()
+    }
+}
+
+/// The settings that store the reader schemas of a declaration.
+pub(super) async fn of_declaration(
+    server: &Server,
+    caller: &Caller,
+    catalog: &Catalog,
+    definition: &Definition,
+    is_altered: bool,
+) -> Vec<(String, String)> {
+    if server.image().level() < INTEGRITY_LEVEL {
+        return Vec::new();
+    }
+    let versions = ImageVersions::for_author(server, caller, definition).await;
+    versions.map_or_else(Vec::new, |it| compile::declared_readers(definition, &catalog.definitions, is_altered, &it))
+}
+
+/// Gives the sources of an authorized query or pipeline their current reader schemas.
+pub(super) fn choose(server: &Server, catalog: &Catalog, action: &mut Action, settings: &mut Overrides) {
+    if Session::from_settings(settings.clone()).resolves_schemas() {
+        settings.retain(|name, _| !name.starts_with(READER_SETTING_PREFIX));
+        settings.extend(compile::source_readers(action, &catalog.definitions, &ImageVersions { server, author: None }));
+        Session::from_settings(settings.clone()).apply_readers(action, &catalog.definitions);
+    }
+}
