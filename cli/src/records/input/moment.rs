@@ -64,7 +64,9 @@ impl Moment {
         text.parse::<f64>().ok().filter(|number| number.is_finite())?;
         let format = parser.format.clone().filter(|format| matches!(format, Format::Number(_)));
         let parser = TimeParser { format, zone: parser.zone.clone().or(Some(TimeZone::UTC)) };
-        Timestamp::from_millisecond(parser.read_signed(text).ok()?).ok().map(Moment::utc)
+        let rounded = Timestamp::from_millisecond(parser.read_signed(text).ok()?).ok()?;
+        let exact = parser.unix_nanos(text).and_then(|nanos| Timestamp::from_nanosecond(nanos).ok());
+        Some(Moment::utc(exact.unwrap_or(rounded)))
     }
 
     fn utc(timestamp: Timestamp) -> Moment {
@@ -87,12 +89,8 @@ impl Moment {
         self.has_time && self.offset.is_none() && zone.to_ambiguous_timestamp(self.datetime).is_ambiguous()
     }
 
-    /// Whether `text`, from which this time was read, is more precise than a millisecond.
-    pub(super) fn has_submillis(self, text: &str) -> bool {
-        // A Unix time has 10 digits for its seconds, and is read only to the millisecond.
-        let is_unix_time = text.parse::<f64>().is_ok_and(|number| number >= 1e9) && date::read_digits(text).is_none();
-        let mut finer_digits = text.bytes().filter(u8::is_ascii_digit).skip(13);
-        self.datetime.subsec_nanosecond() % 1_000_000 != 0 || (is_unix_time && finer_digits.any(|digit| digit != b'0'))
+    pub(super) fn subsec_nanos(self) -> i32 {
+        self.datetime.subsec_nanosecond()
     }
 
     /// Milliseconds since 1970. A time without an offset is in UTC, as in SQL.

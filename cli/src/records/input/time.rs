@@ -7,6 +7,7 @@ use jiff::fmt::strtime;
 use jiff::fmt::temporal::DateTimeParser;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
+use leat_values::decimal::{DIGITS_MAX, Decimal};
 
 use crate::terminal::instant::{self, date};
 
@@ -129,6 +130,22 @@ impl TimeParser {
             Some(Format::Order(order)) => self.parse_date(text, Some(*order))?,
         };
         Ok(millis)
+    }
+
+    /// The nanoseconds since 1970, if `text` is a Unix time.
+    pub(super) fn unix_nanos(&self, text: &str) -> Option<i128> {
+        let unit = match self.format {
+            Some(Format::Number(unit)) => unit,
+            _ => infer_unit(text).filter(|_| date::read_digits(text).is_none())?,
+        };
+        let scale = match unit {
+            Unit::Seconds => 9,
+            Unit::Millis => 6,
+            Unit::Micros => 3,
+            Unit::Nanos => 0,
+            Unit::Excel => return None,
+        };
+        Decimal::parse_as(text, DIGITS_MAX, scale).map(|(nanos, _)| nanos.unscaled())
     }
 
     fn parse_date(&self, text: &str, order: Option<date::DayMonthOrder>) -> Result<i64, TimeError> {

@@ -1,6 +1,10 @@
 //! A column, or a field or element inside one: the first pass profiles it, and then picks its type.
 
+mod file_type;
+
 use std::collections::{HashMap, HashSet};
+
+use leat_values::logical::LogicalType;
 
 use crate::terminal::instant::date::DayMonthOrder;
 
@@ -22,14 +26,28 @@ const STRUCT_FIELDS_MAX: usize = 1_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Type {
     Boolean,
-    Bigint { decimal: char },
-    Double { decimal: char },
-    Decimal { decimal: char, digits: Digits },
-    Date { order: DayMonthOrder },
-    Timestamp { order: DayMonthOrder },
+    Bigint {
+        decimal: char,
+    },
+    Double {
+        decimal: char,
+    },
+    Decimal {
+        decimal: char,
+        digits: Digits,
+    },
+    Date {
+        order: DayMonthOrder,
+    },
+    Timestamp {
+        order: DayMonthOrder,
+    },
     Varchar,
     Struct,
     Array,
+    Map,
+    /// Every value has the type that its file declares.
+    FromFile,
 }
 
 #[derive(Debug)]
@@ -41,6 +59,12 @@ pub(super) struct Column {
     pub(super) json_key: Vec<u8>,
     pub(super) declared: Option<DeclaredType>,
     pub(super) data_type: Type,
+    /// The scalar type that the files declare.
+    pub(super) file_type: Option<LogicalType>,
+    /// Why `file_type` is wider than a file declares.
+    widening: Option<String>,
+    /// The type of a map's keys. Its values are the `element`.
+    key_type: LogicalType,
     pub(super) profile: Profile,
     pub(super) fields: Vec<Column>,
     field_indexes: HashMap<String, usize>,
@@ -97,6 +121,9 @@ impl Column {
             json_key,
             declared,
             data_type: Type::Varchar,
+            file_type: None,
+            widening: None,
+            key_type: LogicalType::Null,
             profile: Profile::default(),
             fields: Vec::new(),
             field_indexes: HashMap::new(),
@@ -146,35 +173,51 @@ impl Column {
         if is_null(value, pass.options) || self.declared == Some(DeclaredType::Varchar) {
             return Ok(());
         }
+        if let (Value::Typed(typed), None) = (value, self.declared) {
+            self.observe_typed(typed);
+            return Ok(());
+        }
         self.profile.observe(value, pass.at, &pass.options.time_parser, self.declared);
         match value {
             Value::Object(_) if self.is_map() => {}
             Value::Object(fields) => {
                 for (position, (name, value)) in fields.iter().enumerate() {
-                    let index = self.field_index(position, name).unwrap_or(self.fields.len());
-                    if index == self.fields.len() {
-                        let path =
-                            if self.path.is_empty() { name.to_string() } else { format!("{}.{name}", self.path) };
-                        self.fields.push(Column::child(name, path, pass)?);
-                        self.field_indexes.insert(name.to_string(), index);
-                    }
-                    self.fields[index].observe(value, pass)?;
+                    self.field_mut(position, name, pass)?.observe(value, pass)?;
                     if self.is_map() {
                         break;
                     }
                 }
             }
             Value::Array(elements) => {
-                let mut element = match self.element.take() {
-                    Some(element) => element,
-                    None => Box::new(Column::child("", format!("{}[]", self.path), pass)?),
-                };
+                let element = self.element_mut(pass)?;
                 elements.iter().try_for_each(|value| element.observe(value, pass))?;
-                self.element = Some(element);
+            }
+            Value::Map(entries) => {
+                let element = self.element_mut(pass)?;
+                entries.iter().try_for_each(|(_, value)| element.observe(value, pass))?;
             }
             _ => {}
         }
         Ok(())
+    }
+
+    /// A field, which is created if it is new.
+    fn field_mut(&mut self, position: usize, name: &str, pass: &mut Pass<'_>) -> Result<&mut Column, String> {
+        let index = self.field_index(position, name).unwrap_or(self.fields.len());
+        if index == self.fields.len() {
+            let path = if self.path.is_empty() { name.to_owned() } else { format!("{}.{name}", self.path) };
+            self.fields.push(Column::child(name, path, pass)?);
+            self.field_indexes.insert(name.to_owned(), index);
+        }
+        Ok(&mut self.fields[index])
+    }
+
+    fn element_mut(&mut self, pass: &mut Pass<'_>) -> Result<&mut Column, String> {
+        let element = match self.element.take() {
+            Some(element) => element,
+            None => Box::new(Column::child("", format!("{}[]", self.path), pass)?),
+        };
+        Ok(self.element.insert(element).as_mut())
     }
 
     fn is_map(&self) -> bool {
@@ -183,16 +226,17 @@ impl Column {
 
     /// Whether the column, or the elements inside it, have objects or arrays beside other values.
     fn has_mixed_nesting(&self) -> bool {
-        let Profile { values, objects, arrays, .. } = self.profile;
-        [objects, arrays].iter().any(|count| (1..values).contains(count))
+        let Profile { values, objects, arrays, maps, .. } = self.profile;
+        let values = values + u64::from(self.file_type.as_ref().is_some_and(|scalar| *scalar != LogicalType::Null));
+        [objects, arrays, maps].iter().any(|count| (1..values).contains(count))
             || self.element.as_ref().is_some_and(|element| element.has_mixed_nesting())
     }
 
     /// Picks the types of this column's fields and elements.
     pub(super) fn pick_types(&mut self, locale: Locale, options: &TableOptions, messages: &mut Messages) {
         for column in self.fields.iter_mut().chain(self.element.as_deref_mut()) {
-            column.data_type = column.pick_type(locale, options, messages);
-            if matches!(column.data_type, Type::Struct | Type::Array) {
+            column.settle_type(locale, options, messages);
+            if matches!(column.data_type, Type::Struct | Type::Array | Type::Map) {
                 column.pick_types(locale, options, messages);
             } else {
                 (column.fields, column.element) = (Vec::new(), None);
@@ -232,6 +276,8 @@ impl Column {
             Type::Struct
         } else if profile.arrays > 0 {
             Type::Array
+        } else if profile.maps > 0 {
+            Type::Map
         } else if profile.booleans.fits_all() {
             Type::Boolean
         } else {
@@ -270,8 +316,7 @@ impl Column {
         let (tally, decimal) = (&numbers.tallies[index], DECIMAL_MARKS[index]);
         let digits = match self.declared {
             Some(DeclaredType::Decimal(digits)) => Some(digits),
-            // Whole numbers are exact as a `BIGINT`.
-            _ => self.profile.digits.filter(|_| tally.is_fine_grained),
+            _ => None,
         };
         if let Some((example, digits)) = tally.first_too_long.as_ref().zip(digits) {
             let text = format!("{example} does not fit {digits}: specify more digits with --type, and use no exponent");
@@ -367,10 +412,7 @@ impl Column {
                 "is skipped or repeated by a change of the clocks: it gets the offset from before the change",
             ),
             (&times.first_leap_second, "is a leap second, and becomes the second before it"),
-            (
-                &times.first_submillis,
-                "is more precise than SQL's milliseconds: --type COLUMN=varchar keeps every digit",
-            ),
+            (&times.first_nanos, "is more precise than SQL's microseconds: --type COLUMN=varchar keeps every digit"),
         ] {
             if let Some(example) = example {
                 messages.notes.add(text, &self.path, format!("{example} {text}"));

@@ -1,6 +1,10 @@
 //! The record header `leat.columns`, which shows the type of every column. The broker infers types
 //! from a sample, in which a sparse column may have no value.
 
+use leat_values::logical::LogicalType;
+use leat_values::value::Type as SqlType;
+use serde_json::{Map, Value as Json};
+
 use super::column::{Column, Type};
 use crate::records::record::InputRecord;
 
@@ -20,9 +24,11 @@ const INTERVAL_FACTOR: usize = 32;
 
 /// Adds the header to the first and the last record of a file, and at intervals between them.
 pub(super) struct ColumnsHeader {
-    /// A JSON object in which each column has a value of its type, followed by the member `types` if
-    /// there are decimals; `None` if that is too large.
+    /// A JSON object in which each column has a value of its type, followed by the members `types`
+    /// and `columns` if they say more; `None` if that is too large.
     example: Option<Vec<u8>>,
+    /// The declared types are too large for the header.
+    pub(super) lacks_types: bool,
     bytes_until_next: usize,
 }
 
@@ -30,12 +36,20 @@ impl ColumnsHeader {
     pub(super) fn new(row: &Column) -> Self {
         let mut example = Vec::new();
         write_example(row, false, &mut example);
-        if row.descendants().iter().any(|column| matches!(column.data_type, Type::Decimal { .. })) {
+        if row.logical_type().contains(&|it: &LogicalType| matches!(it, LogicalType::Decimal(..))) {
             example.extend_from_slice(br#","types":"#);
             write_example(row, true, &mut example);
         }
-        let fits = example.len() + OVERHEAD_BYTES <= BYTES_MAX;
-        ColumnsHeader { example: fits.then_some(example), bytes_until_next: 0 }
+        let fits = |members: &Vec<u8>| members.len() + OVERHEAD_BYTES <= BYTES_MAX;
+        let mut declaration = None;
+        if row.needs_declaration() {
+            // The example is for brokers up to 0.3.0, and is the first to go.
+            let complete = [&example[..], columns_member(row, Column::needs_declaration).as_bytes()].concat();
+            let short = format!("{{}}{}", columns_member(row, |_| true)).into_bytes();
+            declaration = [complete, short].into_iter().find(fits);
+        }
+        let lacks_types = row.needs_declaration() && declaration.is_none();
+        ColumnsHeader { example: declaration.or(Some(example).filter(fits)), lacks_types, bytes_until_next: 0 }
     }
 
     /// An upper bound on what the header adds to a record.
@@ -55,19 +69,20 @@ impl ColumnsHeader {
     }
 }
 
+fn columns_member(row: &Column, is_listed: fn(&Column) -> bool) -> String {
+    let listed = row.fields.iter().filter(|column| is_listed(column));
+    let types: Map<String, Json> =
+        listed.map(|it| (it.name.clone(), Json::from(it.logical_type().to_string()))).collect();
+    format!(r#","columns":{}"#, Json::Object(types))
+}
+
 /// With `names_types`, a decimal is the name of its type, and other scalars are null.
 fn write_example(column: &Column, names_types: bool, json: &mut Vec<u8>) {
     let last_token: &str = match column.data_type {
-        Type::Decimal { digits, .. } if names_types => &format!("\"{digits}\""),
-        _ if names_types && !matches!(column.data_type, Type::Struct | Type::Array) => "null",
-        Type::Boolean => "true",
-        Type::Bigint { .. } => "0",
-        Type::Double { .. } | Type::Decimal { .. } => "0.5",
-        Type::Date { .. } => r#""1970-01-01""#,
-        Type::Timestamp { .. } => r#""1970-01-01T00:00:00Z""#,
         // A file that is appended later can still give the column any type.
-        Type::Varchar if column.profile.values == 0 && column.declared.is_none() => "null",
-        Type::Varchar => r#""""#,
+        Type::Varchar if column.profile.values == 0 && column.declared.is_none() && column.file_type.is_none() => {
+            "null"
+        }
         Type::Struct => {
             json.push(b'{');
             for (position, field) in column.fields.iter().enumerate() {
@@ -84,6 +99,17 @@ fn write_example(column: &Column, names_types: bool, json: &mut Vec<u8>) {
             }
             "]"
         }
+        _ => match column.logical_type().data_type() {
+            decimal @ SqlType::Decimal(..) if names_types => &format!("\"{decimal}\""),
+            _ if names_types => "null",
+            SqlType::Boolean => "true",
+            SqlType::Integer | SqlType::BigInt | SqlType::Interval => "0",
+            SqlType::Double | SqlType::Decimal(..) => "0.5",
+            SqlType::Date => r#""1970-01-01""#,
+            SqlType::Timestamp | SqlType::TimestampMicros => r#""1970-01-01T00:00:00Z""#,
+            SqlType::Map(..) => "{}",
+            _ => r#""""#,
+        },
     };
     json.extend_from_slice(last_token.as_bytes());
 }

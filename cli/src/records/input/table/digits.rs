@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use leat_values::logical::LogicalType;
+
 /// The highest precision in SQL.
 const PRECISION_MAX: usize = 38;
 
@@ -27,10 +29,8 @@ impl Digits {
         digits.filter(|_| matches!(name.trim(), "decimal" | "numeric"))
     }
 
-    /// The smallest type that holds the values of both.
-    pub(super) fn union(self, other: Self) -> Option<Self> {
-        let scale = self.scale.max(other.scale);
-        Digits::new(self.whole.max(other.whole) + scale, scale)
+    pub(super) fn logical_type(self) -> LogicalType {
+        LogicalType::Decimal((self.whole + self.scale) as u8, self.scale as u8)
     }
 
     /// Whether a JSON number fits without rounding. One with an exponent does not.

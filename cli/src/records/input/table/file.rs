@@ -11,7 +11,7 @@ use super::delimited::DelimitedRows;
 use super::documents::DocumentRows;
 use super::lines::LineRows;
 use super::parquet::ParquetRows;
-use super::{FileRange, Rows, TableOptions};
+use super::{FileRange, Partition, Rows, TableOptions};
 
 /// The format is picked from this much text.
 const HEAD_BYTES: u64 = 64 * 1024;
@@ -37,6 +37,8 @@ pub(crate) enum TableFormat {
 pub(crate) struct TableFile {
     /// The file's name in messages.
     pub name: String,
+    /// The columns that its directories add.
+    pub partition: Partition,
     contents: FileRange,
     format: TableFormat,
     /// The array of rows, if a JSON document wraps them.
@@ -69,7 +71,7 @@ impl TableFile {
             let input = text::open(Box::new(contents.clone()), options.encoding).map_err(BadInput::for_whole_input)?;
             array = wrapper::find(input, options.rows.as_deref())?;
         }
-        Ok(TableFile { name: name.to_owned(), contents, format, array })
+        Ok(TableFile { name: name.to_owned(), partition: Partition::default(), contents, format, array })
     }
 
     /// The size in bytes.
@@ -81,13 +83,14 @@ impl TableFile {
     pub(super) fn rows(&self, options: &TableOptions, progress: &Progress) -> Result<Box<dyn Rows>, BadInput> {
         let bytes = Box::new(progress.wrap_reader(self.contents.clone()));
         let text = || text::open(bytes, options.encoding).map_err(BadInput::for_whole_input);
-        Ok(match self.format {
+        let rows: Box<dyn Rows> = match self.format {
             TableFormat::Csv => Box::new(DelimitedRows::open(text()?, options, None)?),
             TableFormat::Tsv => Box::new(DelimitedRows::open(text()?, options, Some(b'\t'))?),
             TableFormat::Json => Box::new(DocumentRows::open(text()?, self.array.as_ref())?),
-            TableFormat::Parquet => Box::new(ParquetRows::open(&self.contents, progress)?),
+            TableFormat::Parquet => Box::new(ParquetRows::open(&self.contents, options, progress)?),
             TableFormat::Lines => Box::new(LineRows::open(text()?)?),
-        })
+        };
+        Ok(self.partition.extend(rows))
     }
 }
 

@@ -17,7 +17,9 @@ mod documents;
 mod file;
 mod lines;
 mod notes;
+mod panics;
 mod parquet;
+mod partition;
 mod profile;
 mod range;
 mod schema;
@@ -27,11 +29,13 @@ mod tests;
 mod value;
 
 use encoding_rs::Encoding;
+use leat_values::logical::LogicalType;
 
 use super::time::TimeParser;
 use super::{BadInput, CsvOptions, InputWarning};
 pub(crate) use digits::Digits;
 pub(crate) use file::{TableFile, TableFormat, looks_like_table};
+pub(crate) use partition::Partition;
 pub(crate) use range::FileRange;
 pub(crate) use schema::Schema;
 pub(crate) use survey::Survey;
@@ -77,6 +81,11 @@ pub(crate) enum DeclaredType {
 trait Rows: Send {
     /// The next row and the line where it starts; `None` at the end.
     fn next(&mut self) -> Result<Option<(u64, Fields<'_>)>, BadInput>;
+
+    /// The columns as a struct, if the file declares their types.
+    fn row_type(&self) -> Option<LogicalType> {
+        None
+    }
 
     /// The format and its detected layout.
     fn describe(&self) -> String;

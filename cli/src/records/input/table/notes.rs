@@ -12,17 +12,17 @@ pub(super) struct Notes(Vec<Note>);
 
 #[derive(Debug)]
 struct Note {
-    subject: &'static str,
+    subject: String,
     columns: Vec<String>,
     text: String,
 }
 
 impl Notes {
     /// Adds a note. If there is one about `subject`, its text stands for this column too.
-    pub(super) fn add(&mut self, subject: &'static str, column: &str, text: String) {
+    pub(super) fn add(&mut self, subject: &str, column: &str, text: String) {
         match self.0.iter_mut().find(|note| note.subject == subject) {
             Some(note) => note.columns.push(column.to_owned()),
-            None => self.0.push(Note { subject, columns: vec![column.to_owned()], text }),
+            None => self.0.push(Note { subject: subject.to_owned(), columns: vec![column.to_owned()], text }),
         }
     }
 

@@ -9,8 +9,8 @@ use crate::terminal::instant::date::{self, DayMonthOrder};
 use super::super::moment::{self, Moment};
 use super::super::time::{self, Format, TimeParser};
 use super::super::{number, truncate};
+use super::DeclaredType;
 use super::value::Value;
-use super::{DeclaredType, Digits};
 
 /// A type is no longer tried once it has failed for most of this many values.
 const TRIAL_VALUES: u64 = 200;
@@ -110,7 +110,9 @@ pub(super) struct TimeDetails {
     /// The first time that the clocks of `--time-zone` skip or repeat.
     pub(super) first_ambiguous_local: Option<Example>,
     pub(super) first_leap_second: Option<Example>,
-    pub(super) first_submillis: Option<Example>,
+    /// Whether a time is more precise than a millisecond.
+    pub(super) has_micros: bool,
+    pub(super) first_nanos: Option<Example>,
 }
 
 impl TimeDetails {
@@ -133,8 +135,9 @@ impl TimeDetails {
         if text.contains(":60") {
             remember(&mut self.first_leap_second, text, at);
         }
-        if self.first_submillis.is_none() && moment.has_submillis(text) {
-            remember(&mut self.first_submillis, text, at);
+        self.has_micros |= moment.subsec_nanos() % 1_000_000 != 0;
+        if moment.subsec_nanos() % 1_000 != 0 {
+            remember(&mut self.first_nanos, text, at);
         }
     }
 }
@@ -142,14 +145,15 @@ impl TimeDetails {
 /// What a column holds.
 #[derive(Debug, Default)]
 pub(super) struct Profile {
-    /// The number of values, other than nulls and null markers.
+    /// The number of values, other than nulls, null markers and scalars of a declared type.
     pub(super) values: u64,
     pub(super) objects: u64,
     pub(super) arrays: u64,
+    pub(super) maps: u64,
     pub(super) booleans: Tally,
     pub(super) numbers: Readings,
-    /// The type that holds all values, if their files declare them all as decimals.
-    pub(super) digits: Option<Digits>,
+    /// Whether a number is NaN or infinite.
+    pub(super) has_non_finite: bool,
     pub(super) moments: Readings,
     pub(super) times: TimeDetails,
     /// The number of integers that could be Unix times or dates such as `20130115`.
@@ -164,6 +168,10 @@ pub(super) struct Profile {
 }
 
 impl Profile {
+    pub(super) fn is_empty(&self) -> bool {
+        self.values == 0 && self.first_marker.is_none()
+    }
+
     /// Counts a value that is not null.
     pub(super) fn observe(
         &mut self,
@@ -173,23 +181,20 @@ impl Profile {
         declared: Option<DeclaredType>,
     ) {
         let text = match value {
-            Value::Object(_) => "{...}",
+            Value::Object(_) | Value::Map(_) => "{...}",
             Value::Array(_) => "[...]",
             scalar => scalar.text().unwrap_or_default().trim_ascii(),
         };
         if is_marker(value) {
             return remember(&mut self.first_marker, value.text().unwrap_or(text), at);
         }
-        self.digits = match value {
-            Value::Decimal(_, digits) if self.values == 0 => Some(*digits),
-            Value::Decimal(_, digits) => self.digits.and_then(|known| known.union(*digits)),
-            _ => None,
-        };
+        self.has_non_finite |= matches!(value, Value::Number(number) if !is_finite(number));
         self.values += 1;
         self.objects += u64::from(matches!(value, Value::Object(_)));
         self.arrays += u64::from(matches!(value, Value::Array(_)));
+        self.maps += u64::from(matches!(value, Value::Map(_)));
         self.has_cells |= matches!(value, Value::Cell(_));
-        if !matches!(value, Value::Cell(_) | Value::String(_)) {
+        if !matches!(value, Value::Cell(_) | Value::String(_) | Value::Text(_)) {
             remember(&mut self.first_typed, text, at);
         }
         self.booleans.count(read_boolean(value).is_some(), text, at);
@@ -220,7 +225,7 @@ impl Profile {
             if tally.fits_all() && tally.first_rounded.is_none() && !number::fits_in_f64(number) {
                 remember(&mut tally.first_rounded, text, at);
             }
-            if matches!(declared, Some(DeclaredType::Decimal(digits)) if !digits.holds(number)) {
+            if matches!(declared, Some(DeclaredType::Decimal(digits)) if !(is_finite(number) && digits.holds(number))) {
                 remember(&mut tally.first_too_long, text, at);
             }
             if number != text {
@@ -259,12 +264,16 @@ impl Profile {
 
 /// Whether a value is null in a column of any type other than `VARCHAR`.
 pub(super) fn is_marker(value: &Value<'_>) -> bool {
-    matches!(value, Value::Cell(_) | Value::String(_))
+    matches!(value, Value::Cell(_) | Value::String(_) | Value::Typed(_))
         && value.text().is_some_and(|text| number::is_null_marker(text.trim_ascii()))
 }
 
+pub(super) fn is_finite(number: &str) -> bool {
+    !matches!(number, "NaN" | "Infinity" | "-Infinity")
+}
+
 pub(super) fn is_integer(number: &str) -> bool {
-    !number.bytes().any(|byte| matches!(byte, b'.' | b'e' | b'E'))
+    is_finite(number) && !number.bytes().any(|byte| matches!(byte, b'.' | b'e' | b'E'))
 }
 
 pub(super) fn read_boolean(value: &Value<'_>) -> Option<bool> {
@@ -279,7 +288,11 @@ pub(super) fn read_boolean(value: &Value<'_>) -> Option<bool> {
 /// The value as a JSON number. A JSON string is not one, since the file could have had a number.
 pub(super) fn read_number<'a>(value: &'a Value<'_>, decimal: char) -> Option<Cow<'a, str>> {
     match value {
-        Value::Number(number) | Value::Decimal(number, _) => Some(Cow::Borrowed(number)),
+        Value::Number(number) => Some(Cow::Borrowed(number)),
+        Value::Typed(typed) => match typed.json() {
+            Some(json) => json.parse::<f64>().is_ok().then_some(Cow::Borrowed(json)),
+            None => number::read_in_column(typed.text.trim_ascii(), decimal),
+        },
         Value::Cell(text) => number::read_in_column(text.trim_ascii(), decimal),
         _ => None,
     }
@@ -292,8 +305,7 @@ pub(super) fn read_moment(
     parser: &TimeParser,
     is_time: bool,
 ) -> Option<Moment> {
-    let text =
-        value.text().filter(|_| is_time || !matches!(value, Value::Number(_) | Value::Decimal(..)))?.trim_ascii();
+    let text = value.text().filter(|_| is_time || !matches!(value, Value::Number(_) | Value::Text(_)))?.trim_ascii();
     let by_pattern = match &parser.format {
         Some(Format::Pattern(pattern)) => Moment::read_pattern(text, pattern),
         Some(Format::YearFirst) if time::with_century(text).is_some() => return Moment::read_year_first(text),

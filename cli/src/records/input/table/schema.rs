@@ -24,20 +24,7 @@ pub(crate) struct Schema {
 impl Schema {
     /// The name and the SQL type of each column.
     pub(crate) fn columns(&self) -> impl ExactSizeIterator<Item = (&str, String)> {
-        self.row.fields.iter().map(|column| {
-            let type_name = match column.data_type {
-                Type::Boolean => "BOOLEAN",
-                Type::Bigint { .. } => "BIGINT",
-                Type::Double { .. } => "DOUBLE",
-                Type::Decimal { digits, .. } => &digits.to_string(),
-                Type::Date { .. } => "DATE",
-                Type::Timestamp { .. } => "TIMESTAMP",
-                Type::Varchar => "VARCHAR",
-                Type::Struct => "STRUCT",
-                Type::Array => "ARRAY",
-            };
-            (column.name.as_str(), type_name.to_owned())
-        })
+        self.row.fields.iter().map(|column| (column.name.as_str(), column.type_name()))
     }
 
     /// What is converted, and why a column does not have the type that it seems to have.
@@ -116,7 +103,9 @@ struct Writer<'a> {
 impl Writer<'_> {
     /// Writes a value; `None` if it does not fit the column.
     fn write(&mut self, column: &Column, value: &Value<'_>) -> Option<()> {
-        if column::is_null(value, self.options) || (column.data_type != Type::Varchar && profile::is_marker(value)) {
+        let keeps_type = matches!(value, Value::Typed(_)) && column.declared.is_none();
+        let is_marker = !keeps_type && column.data_type != Type::Varchar && profile::is_marker(value);
+        if is_marker || column::is_null(value, self.options) {
             self.json.extend_from_slice(b"null");
             return Some(());
         }
@@ -125,6 +114,10 @@ impl Writer<'_> {
         }
         match (column.data_type, value) {
             (Type::Varchar, _) => write_json_string(&mut self.json, &value.to_text()),
+            _ if keeps_type => value.write_json(&mut self.json),
+            (Type::Double { .. }, Value::Number(name)) if !profile::is_finite(name) => {
+                write_json_string(&mut self.json, name)
+            }
             (Type::Boolean, _) => {
                 self.json.extend_from_slice(if profile::read_boolean(value)? { b"true" } else { b"false" });
             }
@@ -171,7 +164,17 @@ impl Writer<'_> {
                 }
                 self.json.push(b']');
             }
-            (Type::Struct | Type::Array, _) => return None,
+            (Type::Map, Value::Map(entries)) => {
+                self.json.push(b'{');
+                for (position, (key, value)) in entries.iter().enumerate() {
+                    self.json.extend((position > 0).then_some(b','));
+                    write_json_string(&mut self.json, key);
+                    self.json.push(b':');
+                    self.write(column.element.as_ref()?, value)?;
+                }
+                self.json.push(b'}');
+            }
+            (Type::Struct | Type::Array | Type::Map | Type::FromFile, _) => return None,
         }
         Some(())
     }

@@ -2,12 +2,15 @@
 
 use std::collections::HashSet;
 
+use leat_values::logical::LogicalType;
+
 use crate::terminal::progress::Progress;
 use crate::terminal::table::escape_controls;
 
 use super::super::moment::Moment;
 use super::super::{BadInput, InputWarning, names};
 use super::column::{Column, Locale, Messages, Pass, Totals, Type};
+use super::columns_header::ColumnsHeader;
 use super::profile::{Location, Profile, Readings};
 use super::value::Value;
 use super::{DeclaredType, Schema, TableFile, TableOptions};
@@ -65,6 +68,9 @@ impl Survey {
     pub(crate) fn read(&mut self, file: &TableFile, progress: &Progress) -> Result<FileSummary, BadInput> {
         let mut rows = file.rows(&self.options, progress)?;
         let (mut row_count, known_columns) = (0, self.row.fields.len());
+        if let Some(row_type) = rows.row_type() {
+            self.declare(&row_type, &file.name).map_err(BadInput::for_whole_input)?;
+        }
         while let Some((line, fields)) = rows.next()? {
             let (row, at) = (Value::Object(fields), Location { file: &file.name, line });
             for name in self.options.types.iter().map(|(name, _)| name).chain(&self.options.timestamp) {
@@ -86,6 +92,14 @@ impl Survey {
             warnings.push(InputWarning::note(BadInput::for_whole_input(note)));
         }
         Ok(FileSummary { format: rows.describe(), rows: row_count, warnings })
+    }
+
+    fn declare(&mut self, row_type: &LogicalType, file: &str) -> Result<(), String> {
+        let named = self.options.types.iter().map(|(name, _)| name).chain(&self.options.timestamp);
+        self.exact_names.extend(named.filter(|name| has_path(row_type, name)).cloned());
+        let at = Location { file, line: 0 };
+        let mut pass = Pass { options: &self.options, at, totals: &mut self.totals, exact_names: &self.exact_names };
+        self.row.declare(row_type, &mut pass)
     }
 
     /// Picks the types. The error has a line for each option that is missing or wrong.
@@ -123,7 +137,13 @@ impl Survey {
             return Err(format!("column {path} resembles one that an option names: specify its own --type too"));
         }
         let options = TableOptions { key, timestamp, ..self.options };
-        Ok(Schema { row: self.row, options, notes: messages.notes.into_lines(), value_bytes_max: self.value_bytes_max })
+        let mut notes = messages.notes.into_lines();
+        if ColumnsHeader::new(&self.row).lacks_types {
+            let note = "the names and types of the columns exceed the limit of 64 KiB, so SQL infers the types from \
+                        the values: CREATE STREAM declares them";
+            notes.push(note.to_owned());
+        }
+        Ok(Schema { row: self.row, options, notes, value_bytes_max: self.value_bytes_max })
     }
 
     /// The reading that the unambiguous columns agree on.
@@ -175,4 +195,11 @@ impl Survey {
             }
         }
     }
+}
+
+/// Like [`Value::has_path`].
+fn has_path(parent: &LogicalType, path: &str) -> bool {
+    let LogicalType::Struct(fields) = parent else { return false };
+    let below = |name: &str| path.strip_prefix(name)?.strip_prefix('.');
+    fields.iter().any(|(name, field)| name == path || below(name).is_some_and(|rest| has_path(field, rest)))
 }

@@ -214,7 +214,7 @@ fn values_that_change_have_a_note() {
         ("1,2021-10-31 02:30", "skipped or repeated"),
         ("1,2021-10-30 02:30", "days and hours are in UTC"),
         ("1,2016-12-31T23:59:60Z", "leap second"),
-        ("1,2020-01-01T00:30:00.123999Z", "more precise than SQL's milliseconds"),
+        ("1,2020-01-01T00:30:00.1239991Z", "more precise than SQL's microseconds"),
         ("1,\"\"\n2,3", "\"\" is read as null"),
         ("1,1.5\n2,inf\n3,-inf", "because `inf`"),
         ("1,1\n2,\" x\"", "because ` x`"),

@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 use super::super::write_json_string;
-use super::Digits;
 
 /// Values are processed recursively, so their nesting is limited.
 const DEPTH_MAX: usize = 100;
@@ -17,13 +16,57 @@ pub(super) enum Value<'a> {
     /// Text from a format without types.
     Cell(&'a str),
     Boolean(bool),
-    /// A number in JSON syntax.
+    /// A number in JSON syntax, or `NaN`, `Infinity` or `-Infinity`.
     Number(Cow<'a, str>),
-    /// A number that its file declares a decimal.
-    Decimal(Cow<'a, str>, Digits),
+    /// A string that may stand for a date or for null.
     String(Cow<'a, str>),
+    /// A string that is nothing else, unless `--type` makes it a time.
+    Text(Cow<'a, str>),
+    Typed(Typed),
     Array(Vec<Value<'a>>),
     Object(Fields<'a>),
+    Map(Fields<'a>),
+}
+
+/// A scalar of the type that its file declares for the column.
+#[derive(Debug, PartialEq)]
+pub(super) struct Typed {
+    /// What options match, and what a key or a `VARCHAR` gets.
+    pub(super) text: String,
+    form: JsonForm,
+}
+
+#[derive(Debug, PartialEq)]
+enum JsonForm {
+    Bare,
+    Quoted,
+    Encoded(Box<str>),
+}
+
+impl Typed {
+    /// A number or a boolean.
+    pub(super) fn bare(text: String) -> Self {
+        Typed { text, form: JsonForm::Bare }
+    }
+
+    /// A value that is a string in JSON.
+    pub(super) fn quoted(text: String) -> Self {
+        Typed { text, form: JsonForm::Quoted }
+    }
+
+    /// A value whose JSON is not its text.
+    pub(super) fn encoded(text: String, json: String) -> Self {
+        Typed { text, form: JsonForm::Encoded(json.into()) }
+    }
+
+    /// The JSON, unless that is the text as a string.
+    pub(super) fn json(&self) -> Option<&str> {
+        match &self.form {
+            JsonForm::Bare => Some(&self.text),
+            JsonForm::Quoted => None,
+            JsonForm::Encoded(json) => Some(json),
+        }
+    }
 }
 
 impl<'a> Value<'a> {
@@ -45,10 +88,11 @@ impl<'a> Value<'a> {
     pub(super) fn text(&self) -> Option<&str> {
         match self {
             Value::Cell(text) => Some(text),
-            Value::Number(text) | Value::Decimal(text, _) | Value::String(text) => Some(text),
+            Value::Number(text) | Value::String(text) | Value::Text(text) => Some(text),
+            Value::Typed(typed) => Some(&typed.text),
             Value::Boolean(true) => Some("true"),
             Value::Boolean(false) => Some("false"),
-            Value::Null | Value::Array(_) | Value::Object(_) => None,
+            Value::Null | Value::Array(_) | Value::Object(_) | Value::Map(_) => None,
         }
     }
 
@@ -66,16 +110,22 @@ impl<'a> Value<'a> {
         // An escape in a string within a string takes 7 bytes, and a converted date under 48.
         48 + match self {
             Value::Array(elements) => elements.iter().map(Value::bytes_max).sum(),
-            Value::Object(fields) => fields.iter().map(|(name, value)| 7 * name.len() + value.bytes_max()).sum(),
+            Value::Object(fields) | Value::Map(fields) => {
+                fields.iter().map(|(name, value)| 7 * name.len() + value.bytes_max()).sum()
+            }
             scalar => 7 * scalar.text().map_or(0, str::len),
         }
     }
 
-    fn write_json(&self, into: &mut Vec<u8>) {
+    pub(super) fn write_json(&self, into: &mut Vec<u8>) {
         match self {
             Value::Cell(text) => write_json_string(into, text),
-            Value::String(text) => write_json_string(into, text),
-            Value::Null | Value::Boolean(_) | Value::Number(_) | Value::Decimal(..) => {
+            Value::String(text) | Value::Text(text) => write_json_string(into, text),
+            Value::Typed(typed) => match typed.json() {
+                Some(json) => into.extend_from_slice(json.as_bytes()),
+                None => write_json_string(into, &typed.text),
+            },
+            Value::Null | Value::Boolean(_) | Value::Number(_) => {
                 into.extend_from_slice(self.text().unwrap_or("null").as_bytes());
             }
             Value::Array(elements) => {
@@ -86,7 +136,7 @@ impl<'a> Value<'a> {
                 }
                 into.push(b']');
             }
-            Value::Object(fields) => {
+            Value::Object(fields) | Value::Map(fields) => {
                 into.push(b'{');
                 for (index, (name, value)) in fields.iter().enumerate() {
                     into.extend((index > 0).then_some(b','));

@@ -2,166 +2,140 @@
 
 use std::borrow::Cow;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Buf;
 use jiff::SignedDuration;
 use jiff::civil::{DateTime, date};
+use leat_values::logical::LogicalType;
 
-use super::super::Digits;
-use super::super::value::Value;
-use super::ParquetError::{self, Limit};
-use super::encoding::Stored;
-use super::footer::{Leaf, PhysicalType};
-use super::thrift::Thrift;
+use super::super::value::{Typed, Value};
+use super::cursor::Stored;
+use super::leaf::{Leaf, MILLI_NANOS};
+use super::loss::Loss;
 
-const DECIMAL_SCALE_MAX: usize = 100;
+const DECIMAL_SCALE_MAX: usize = 160;
 const DECIMAL_BYTES_MAX: usize = 64;
 const UNIX_EPOCH: DateTime = date(1970, 1, 1).at(0, 0, 0, 0);
 const UNIX_EPOCH_JULIAN_DAY: i128 = 2_440_588;
 const DAY_NANOS: i128 = 86_400_000_000_000;
 
-#[derive(Clone, Copy, Debug)]
-pub(super) enum LogicalType {
-    /// Signed integers, strings, and what has no annotation.
-    Plain,
-    Unsigned,
-    Decimal {
-        precision: usize,
-        scale: usize,
-    },
-    Date,
-    Time {
-        unit_nanos: i128,
-    },
-    Timestamp {
-        unit_nanos: i128,
-        is_utc: bool,
-    },
-    Uuid,
-    Float16,
-    Interval,
-}
+/// A value, and how it differs from the stored one.
+type Conversion = (Value<'static>, Option<Loss>);
 
-/// How a value was changed, because JSON or SQL cannot represent it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Loss {
-    NotFinite,
-    OutOfRange,
-    Binary,
-}
+const OUT_OF_RANGE: Conversion = (Value::Null, Some(Loss::OutOfRange));
 
-impl Loss {
-    pub(super) fn note(self) -> &'static str {
-        match self {
-            Loss::NotFinite => "NaN and infinities become null, because JSON has no such numbers",
-            Loss::OutOfRange => {
-                "dates beyond the year 9999, times outside of a day and decimals above 64 bytes become null"
-            }
-            Loss::Binary => "bytes that are not UTF-8 are written with escapes such as \\xff",
+pub(super) fn convert(leaf: &Leaf, stored: Stored<'_>) -> Conversion {
+    let conversion = match (stored, leaf.scale) {
+        (Stored::Integer(value), Some(scale)) => decimal(leaf, &value.to_be_bytes(), scale),
+        (Stored::Bytes(bytes), Some(scale)) => decimal(leaf, bytes, scale),
+        (Stored::Integer(value), None) => from_integer(leaf, value),
+        (Stored::Bytes(bytes), None) => from_bytes(leaf, bytes),
+        (Stored::Boolean(boolean), _) => exact(Typed::bare(boolean.to_string())),
+        (Stored::Float(value), _) => float(value),
+        (Stored::Double(value), _) => float(value),
+        (Stored::Int96(value), _) => {
+            let &[low, high, julian_day] = value.data() else { return OUT_OF_RANGE };
+            let nanos = (i128::from(high.cast_signed()) << 32) + i128::from(low);
+            instant(leaf, (i128::from(julian_day.cast_signed()) - UNIX_EPOCH_JULIAN_DAY) * DAY_NANOS + nanos)
         }
-    }
-}
-
-impl LogicalType {
-    /// The type of a schema element: its logical type, or else the converted type of older files.
-    pub(super) fn of(element: &Thrift<'_>) -> Result<Self, ParquetError> {
-        let unit_nanos = |time: &Thrift<'_>| match time.field(2).and_then(Thrift::member) {
-            Some((1, _)) => 1_000_000,
-            Some((2, _)) => 1_000,
-            _ => 1,
-        };
-        let decimal = |precision: Result<usize, _>, scale: Result<usize, _>| match scale.unwrap_or(0) {
-            scale @ ..=DECIMAL_SCALE_MAX => Ok(LogicalType::Decimal { precision: precision.unwrap_or(0), scale }),
-            _ => Err(Limit("100 for the scale of a decimal")),
-        };
-        Ok(match (element.field(10).and_then(Thrift::member), element.integer(6)) {
-            (Some((5, logical)), _) => decimal(logical.count(2), logical.count(1))?,
-            (Some((7, time)), _) => LogicalType::Time { unit_nanos: unit_nanos(time) },
-            (Some((8, time)), _) => {
-                LogicalType::Timestamp { unit_nanos: unit_nanos(time), is_utc: time.integer(1) == Some(1) }
-            }
-            (Some((10, integer)), _) if integer.integer(2) == Some(0) => LogicalType::Unsigned,
-            (Some((14, _)), _) => LogicalType::Uuid,
-            (Some((15, _)), _) => LogicalType::Float16,
-            (_, Some(5)) => decimal(element.count(8), element.count(7))?,
-            (Some((6, _)), _) | (_, Some(6)) => LogicalType::Date,
-            (_, Some(7)) => LogicalType::Time { unit_nanos: 1_000_000 },
-            (_, Some(8)) => LogicalType::Time { unit_nanos: 1_000 },
-            (_, Some(9)) => LogicalType::Timestamp { unit_nanos: 1_000_000, is_utc: true },
-            (_, Some(10)) => LogicalType::Timestamp { unit_nanos: 1_000, is_utc: true },
-            (_, Some(11..=14)) => LogicalType::Unsigned,
-            (_, Some(21)) => LogicalType::Interval,
-            _ => LogicalType::Plain,
-        })
-    }
-}
-
-/// Converts a value of `leaf`. The error has what stands in for a value that cannot be kept.
-pub(super) fn convert(leaf: &Leaf, stored: Stored) -> Result<Value<'static>, (Loss, Value<'static>)> {
-    let number = |text: String| Value::Number(Cow::Owned(text));
-    let string = |text: String| Value::String(Cow::Owned(text));
-    let out_of_range = || (Loss::OutOfRange, Value::Null);
-    let datetime = |nanos: i128| {
-        let duration = SignedDuration::try_from_nanos_i128(nanos).ok_or_else(out_of_range)?;
-        UNIX_EPOCH.checked_add(duration).map_err(|_| out_of_range())
     };
-    // `Debug` writes the shortest digits that identify the number, with a fraction or an exponent.
-    let float =
-        |is_finite: bool, text: String| if is_finite { Ok(number(text)) } else { Err((Loss::NotFinite, Value::Null)) };
-    Ok(match (stored, leaf.logical) {
-        (Stored::Boolean(boolean), _) => Value::Boolean(boolean),
-        (Stored::Float(value), _) => float(value.is_finite(), format!("{value:?}"))?,
-        (Stored::Double(value), _) => float(value.is_finite(), format!("{value:?}"))?,
-        (Stored::Integer(value), LogicalType::Unsigned) => {
-            let mask = if leaf.physical == PhysicalType::Int32 { u32::MAX.into() } else { u64::MAX };
-            number((value.cast_unsigned() & mask).to_string())
-        }
-        (Stored::Integer(value), LogicalType::Decimal { precision, scale }) => {
-            decimal(&value.to_be_bytes(), precision, scale)
-        }
-        (Stored::Integer(days), LogicalType::Date) => {
-            string(datetime(i128::from(days) * DAY_NANOS)?.date().to_string())
-        }
-        (Stored::Integer(time), LogicalType::Time { unit_nanos }) => match i128::from(time) * unit_nanos {
-            nanos @ 0..DAY_NANOS => string(datetime(nanos)?.time().to_string()),
-            DAY_NANOS => string("24:00:00".to_owned()),
-            _ => return Err(out_of_range()),
-        },
-        (Stored::Integer(time), LogicalType::Timestamp { unit_nanos, is_utc }) => {
-            string(format!("{}{}", datetime(i128::from(time) * unit_nanos)?, if is_utc { "Z" } else { "" }))
-        }
-        (Stored::Integer(value), _) => number(value.to_string()),
-        (Stored::Bytes(mut bytes), _) if leaf.physical == PhysicalType::Int96 && bytes.len() == 12 => {
-            let (nanos, julian_day) = (i128::from(bytes.get_i64_le()), i128::from(bytes.get_i32_le()));
-            string(datetime((julian_day - UNIX_EPOCH_JULIAN_DAY) * DAY_NANOS + nanos)?.to_string())
-        }
-        (Stored::Bytes(bytes), LogicalType::Decimal { .. }) if bytes.len() > DECIMAL_BYTES_MAX => {
-            return Err(out_of_range());
-        }
-        (Stored::Bytes(bytes), LogicalType::Decimal { precision, scale }) => decimal(&bytes, precision, scale),
-        (Stored::Bytes(mut bytes), LogicalType::Uuid) if bytes.len() == 16 => {
-            let hex = format!("{:032x}", bytes.get_u128());
-            string([&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-"))
-        }
-        (Stored::Bytes(mut bytes), LogicalType::Float16) if bytes.len() == 2 => {
-            let value = float16(bytes.get_u16_le());
-            float(value.is_finite(), format!("{value:?}"))?
-        }
-        (Stored::Bytes(mut bytes), LogicalType::Interval) if bytes.len() == 12 => {
-            let (months, days, millis) = (bytes.get_u32_le(), bytes.get_u32_le(), bytes.get_u32_le());
-            string(format!("P{months}M{days}DT{}.{:03}S", millis / 1000, millis % 1000))
-        }
-        (Stored::Bytes(bytes), _) => match std::str::from_utf8(&bytes) {
-            Ok(text) => string(text.to_owned()),
-            Err(_) => return Err((Loss::Binary, string(bytes.escape_ascii().to_string()))),
-        },
+    match conversion {
+        (Value::Typed(typed), loss) if leaf.is_parsed => (Value::String(Cow::Owned(typed.text)), loss),
+        other => other,
+    }
+}
+
+fn exact(typed: Typed) -> Conversion {
+    (Value::Typed(typed), None)
+}
+
+/// A value that makes its column a `VARCHAR`.
+fn misfit(text: String, loss: Loss) -> Conversion {
+    (Value::Text(Cow::Owned(text)), Some(loss))
+}
+
+/// `Debug` writes the shortest digits that identify the number, with a fraction or an exponent.
+fn float(value: impl std::fmt::Debug) -> Conversion {
+    let text = format!("{value:?}");
+    exact(match text.as_str() {
+        "NaN" | "inf" | "-inf" => Typed::quoted(text.replace("inf", "Infinity")),
+        _ => Typed::bare(text),
     })
 }
 
-fn decimal(bytes: &[u8], precision: usize, scale: usize) -> Value<'static> {
+fn from_integer(leaf: &Leaf, value: i64) -> Conversion {
+    let nanos = i128::from(value) * leaf.unit_nanos;
+    match leaf.logical {
+        LogicalType::UnsignedInteger => exact(Typed::bare((value as u32).to_string())),
+        LogicalType::UnsignedBigInt => exact(Typed::bare(value.cast_unsigned().to_string())),
+        LogicalType::Date => instant(leaf, i128::from(value) * DAY_NANOS),
+        LogicalType::Time | LogicalType::TimeMicros => match nanos {
+            0..DAY_NANOS => instant(leaf, nanos),
+            DAY_NANOS => misfit("24:00:00".to_owned(), Loss::Misfit),
+            _ => OUT_OF_RANGE,
+        },
+        LogicalType::Interval => match i64::try_from(nanos / MILLI_NANOS) {
+            Ok(millis) if nanos % MILLI_NANOS == 0 => exact(Typed::bare(millis.to_string())),
+            _ => exact(Typed::bare(decimal_text(&nanos.to_be_bytes(), 6))),
+        },
+        _ => match leaf.logical.integer_range() {
+            Some((min, max)) if (min..=max).contains(&i128::from(value)) => exact(Typed::bare(value.to_string())),
+            None if leaf.logical.data_type().is_timestamp() => instant(leaf, nanos),
+            _ => misfit(value.to_string(), Loss::Misfit),
+        },
+    }
+}
+
+/// A date, a time or a timestamp, from the nanoseconds since 1970.
+fn instant(leaf: &Leaf, nanos: i128) -> Conversion {
+    let datetime = SignedDuration::try_from_nanos_i128(nanos).and_then(|since| UNIX_EPOCH.checked_add(since).ok());
+    let Some(datetime) = datetime else { return OUT_OF_RANGE };
+    let text = match leaf.logical {
+        LogicalType::Date => datetime.date().to_string(),
+        LogicalType::Time | LogicalType::TimeMicros => datetime.time().to_string(),
+        LogicalType::Timestamp | LogicalType::TimestampMicros => format!("{datetime}Z"),
+        _ => datetime.to_string(),
+    };
+    if datetime.year() < 0 {
+        return misfit(text, Loss::Misfit);
+    }
+    (Value::Typed(Typed::quoted(text)), (nanos % 1_000 != 0).then_some(Loss::Nanoseconds))
+}
+
+fn from_bytes(leaf: &Leaf, mut bytes: &[u8]) -> Conversion {
+    match (&leaf.logical, bytes.len()) {
+        (LogicalType::Uuid, 16) => {
+            let hex = format!("{:032x}", bytes.get_u128());
+            exact(Typed::quoted([&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")))
+        }
+        (LogicalType::Float, 2) => float(float16(bytes.get_u16_le())),
+        (LogicalType::Interval, 12) => {
+            let (months, days, millis) = (bytes.get_u32_le(), bytes.get_u32_le(), bytes.get_u32_le());
+            let text = format!("P{months}M{days}DT{}.{:03}S", millis / 1000, millis % 1000);
+            let total = u64::from(days) * 86_400_000 + u64::from(millis);
+            if months == 0 { exact(Typed::encoded(text, total.to_string())) } else { misfit(text, Loss::Months) }
+        }
+        (logical, _) => {
+            let valid = str::from_utf8(bytes).ok();
+            let text = valid.map_or_else(|| bytes.escape_ascii().to_string(), str::to_owned);
+            if matches!(logical, LogicalType::Bytes | LogicalType::Binary(_)) {
+                return exact(Typed::encoded(text, format!("\"{}\"", BASE64.encode(bytes))));
+            }
+            (Value::Typed(Typed::quoted(text)), valid.is_none().then_some(Loss::InvalidText))
+        }
+    }
+}
+
+fn decimal(leaf: &Leaf, bytes: &[u8], scale: usize) -> Conversion {
+    if bytes.len() > DECIMAL_BYTES_MAX || scale > DECIMAL_SCALE_MAX {
+        return OUT_OF_RANGE;
+    }
     let text = decimal_text(bytes, scale);
-    match Digits::new(precision, scale).filter(|digits| digits.holds(&text)) {
-        Some(digits) => Value::Decimal(Cow::Owned(text), digits),
-        None => Value::Number(Cow::Owned(text)),
+    let digits = text.trim_start_matches(['-', '0']).bytes().filter(u8::is_ascii_digit).count();
+    match leaf.logical {
+        LogicalType::Decimal(precision, _) if digits > usize::from(precision) => misfit(text, Loss::Misfit),
+        _ => exact(Typed::bare(text)),
     }
 }
 
@@ -195,6 +169,7 @@ fn float16(bits: u16) -> f32 {
     let fraction = f32::from(bits & 0x3ff);
     let magnitude = match i32::from(bits >> 10 & 0x1f) {
         0 => fraction * 2_f32.powi(-24),
+        0x1f if fraction == 0.0 => f32::INFINITY,
         0x1f => f32::NAN,
         exponent => (fraction + 1024.0) * 2_f32.powi(exponent - 25),
     };

@@ -1,36 +1,44 @@
-//! Reads the rows of a Parquet file, by assembling them from the levels of its columns.
+//! Reads the rows of a Parquet file with the `parquet` crate.
 //!
 //! ```text
-//! footer (thrift) ─► pages (compression, encoding) ─► logical ─► rows
+//! footer ─► fields, leaf: the SQL types
+//! limits ─► cursor: the crate decodes a row of each column ─► logical ─► rows, and notes of `loss`
 //! ```
 //!
-//! The `parquet` crate is not used, because its row reader panics on some malformed files and
-//! allocates by the sizes in page headers. Nothing here does either.
+//! Rows are assembled from the crate's column readers. Its Arrow reader drops the months of an
+//! interval, wraps INT96 times after the year 2262, and cannot bound the memory of a batch.
 
-mod compression;
-mod dictionary;
-mod encoding;
+mod cursor;
+mod fields;
 mod footer;
+mod leaf;
+mod limits;
 mod logical;
-mod pages;
+mod loss;
 #[cfg(test)]
 mod tests;
-mod thrift;
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::HashSet;
+
+use leat_values::logical::LogicalType;
+use parquet::errors::ParquetError as CrateError;
+use parquet::file::metadata::ParquetMetaData;
 
 use crate::terminal::progress::Progress;
 
-use self::footer::{Field, Footer, Shape};
-use self::logical::Loss;
-use self::pages::{Budget, ChunkCursor};
+use self::cursor::{Cursor, Stored};
+use self::fields::{Field, Shape};
+use self::limits::{Budget, CheckedPages};
+use self::loss::{Loss, Losses};
 use super::super::{BadInput, InputWarning, RECORD_BYTES_MAX};
 use super::value::{Fields, Value};
-use super::{FileRange, Rows};
+use super::{FileRange, Rows, TableOptions, panics};
 
 /// What a value counts towards the size limit of a row, in addition to its text.
 const VALUE_BYTES: usize = 16;
+const ROW_VALUES_MAX: usize = RECORD_BYTES_MAX / VALUE_BYTES;
+const ROW_LIMIT: &str = "100 MiB for a row";
 
 #[derive(Debug, thiserror::Error)]
 enum ParquetError {
@@ -40,56 +48,95 @@ enum ParquetError {
     Unsupported(&'static str),
     #[error("the Parquet file exceeds the limit of {0}")]
     Limit(&'static str),
+    #[error("the Parquet file is corrupt: {0}")]
+    Decoding(String),
     #[error(transparent)]
     Io(#[from] std::io::Error),
 }
 
+impl From<CrateError> for ParquetError {
+    fn from(error: CrateError) -> Self {
+        match error {
+            CrateError::External(cause) => match cause.downcast::<ParquetError>() {
+                Ok(own) => *own,
+                Err(other) => ParquetError::Decoding(other.to_string()),
+            },
+            CrateError::General(reason) | CrateError::EOF(reason) => ParquetError::Decoding(reason),
+            other => ParquetError::Decoding(other.to_string()),
+        }
+    }
+}
+
+/// Runs code that calls the crate, which panics on some damaged files.
+fn guarded<T>(decode: impl FnOnce() -> Result<T, ParquetError>) -> Result<T, BadInput> {
+    let result = panics::catch(decode).unwrap_or(Err(ParquetError::Corrupt("its values cannot be decoded")));
+    result.map_err(BadInput::for_whole_input)
+}
+
 /// The rows of a Parquet file. Their numbers stand in for line numbers.
 pub(super) struct ParquetRows {
-    footer: Footer,
+    file: FileRange,
+    metadata: ParquetMetaData,
+    fields: Vec<Field>,
     progress: Progress,
     next_row_group: usize,
     /// The unread rows of the current row group.
-    rows_remaining: usize,
+    rows_remaining: u64,
     assembler: Assembler,
 }
 
 /// The cursors of the current row group.
 #[derive(Default)]
 struct Assembler {
-    cursors: Vec<ChunkCursor>,
+    cursors: Vec<Cursor>,
     row_number: u64,
     /// A few bytes of the file can encode a list of any length.
     row_bytes: usize,
-    /// The first row and column with each kind of loss.
-    losses: BTreeMap<Loss, (u64, String)>,
+    losses: Losses,
 }
 
 impl ParquetRows {
-    pub(super) fn open(file: &FileRange, progress: &Progress) -> Result<Self, BadInput> {
-        let footer = Footer::read(file).map_err(BadInput::for_whole_input)?;
-        let assembler = Assembler::default();
-        Ok(ParquetRows { footer, progress: progress.clone(), next_row_group: 0, rows_remaining: 0, assembler })
+    pub(super) fn open(file: &FileRange, options: &TableOptions, progress: &Progress) -> Result<Self, BadInput> {
+        let (metadata, mut assembler) = (guarded(|| footer::read(file))?, Assembler::default());
+        let fields = guarded(|| fields::read(metadata.file_metadata(), options, &mut assembler.losses))?;
+        let (file, progress) = (file.clone(), progress.clone());
+        Ok(ParquetRows { file, metadata, fields, progress, next_row_group: 0, rows_remaining: 0, assembler })
+    }
+
+    /// Decodes the next row of each column; `false` at the end.
+    fn advance(&mut self) -> Result<bool, ParquetError> {
+        let assembler = &mut self.assembler;
+        while self.rows_remaining == 0 {
+            if assembler.decode_row()? > 0 {
+                return Err(ParquetError::Corrupt("a column has more values than there are rows"));
+            }
+            assembler.cursors.clear();
+            let Some(group) = self.metadata.row_groups().get(self.next_row_group) else { return Ok(false) };
+            let budget = Budget::default();
+            for chunk in group.columns() {
+                let pages = CheckedPages::new(&self.file, chunk, budget.clone(), self.progress.clone())?;
+                assembler.cursors.push(Cursor::new(chunk.column_descr_ptr(), pages));
+            }
+            (self.rows_remaining, self.next_row_group) = (group.num_rows().cast_unsigned(), self.next_row_group + 1);
+        }
+        self.rows_remaining -= 1;
+        (assembler.row_number, assembler.row_bytes) = (assembler.row_number + 1, 0);
+        assembler.decode_row().map(|_| true)
     }
 }
 
 impl Rows for ParquetRows {
     fn next(&mut self) -> Result<Option<(u64, Fields<'_>)>, BadInput> {
-        let assembler = &mut self.assembler;
-        while self.rows_remaining == 0 {
-            assembler.check_end().map_err(BadInput::for_whole_input)?;
-            let Some(group) = self.footer.row_groups.get(self.next_row_group) else { return Ok(None) };
-            let chunks = self.footer.leaves.iter().zip(&group.chunks);
-            let budget = Budget::default();
-            assembler.cursors = chunks
-                .map(|(leaf, chunk)| ChunkCursor::new(*leaf, chunk.clone(), budget.clone(), self.progress.clone()))
-                .collect();
-            (self.rows_remaining, self.next_row_group) = (group.row_count, self.next_row_group + 1);
+        if !guarded(|| self.advance())? {
+            return Ok(None);
         }
-        self.rows_remaining -= 1;
-        (assembler.row_number, assembler.row_bytes) = (assembler.row_number + 1, 0);
-        let row = assembler.read_fields(&self.footer.fields).map_err(BadInput::for_whole_input)?;
+        let (assembler, fields) = (&mut self.assembler, self.fields.as_slice());
+        let row = guarded(|| assembler.read_fields(fields, None))?;
         Ok(Some((assembler.row_number, row)))
+    }
+
+    fn row_type(&self) -> Option<LogicalType> {
+        Some(fields::struct_type(&self.fields))
     }
 
     fn describe(&self) -> String {
@@ -97,61 +144,69 @@ impl Rows for ParquetRows {
     }
 
     fn warnings(&self) -> Vec<InputWarning> {
-        let losses = self.assembler.losses.iter();
-        losses
-            .map(|(loss, (row, column))| InputWarning::note(BadInput::new(*row, loss.note()).column(column)))
-            .collect()
+        self.assembler.losses.warnings()
     }
 }
 
 impl Assembler {
-    fn check_end(&mut self) -> Result<(), ParquetError> {
-        self.cursors.iter_mut().try_for_each(|cursor| match cursor.peek()? {
-            Some(_) => Err(ParquetError::Corrupt("a column has more values than there are rows")),
-            None => Ok(()),
+    /// Returns the number of values and nulls.
+    fn decode_row(&mut self) -> Result<usize, ParquetError> {
+        self.cursors.iter_mut().try_fold(0_usize, |total, cursor| match total + cursor.next_row()? {
+            total @ ..=ROW_VALUES_MAX => Ok(total),
+            _ => Err(ParquetError::Limit(ROW_LIMIT)),
         })
     }
 
-    fn read_fields<'a>(&mut self, fields: &'a [Field]) -> Result<Fields<'a>, ParquetError> {
+    /// `column` is the column of the row that contains `fields`.
+    fn read_fields<'a>(&mut self, fields: &'a [Field], column: Option<&str>) -> Result<Fields<'a>, ParquetError> {
         let mut values = Vec::with_capacity(fields.len());
         for field in fields {
-            values.push((Cow::Borrowed(field.name.as_str()), self.read_field(field)?));
+            values.push((Cow::Borrowed(field.name.as_str()), self.read_field(field, column.unwrap_or(&field.name))?));
         }
         Ok(values)
     }
 
-    fn read_field<'a>(&mut self, field: &'a Field) -> Result<Value<'a>, ParquetError> {
+    fn read_field<'a>(&mut self, field: &'a Field, column: &str) -> Result<Value<'a>, ParquetError> {
         let first_leaf = field.leaves.start;
         self.count_bytes(VALUE_BYTES + field.name.len())?;
-        if self.cursors[first_leaf].peek()?.is_none_or(|next| next.definition < field.levels.definition) {
+        if self.cursors[first_leaf].peek().is_none_or(|next| next.definition < field.levels.definition) {
             // Each leaf below an absent field has one entry for it.
             self.cursors[field.leaves.clone()].iter_mut().try_for_each(|cursor| cursor.read().map(drop))?;
             return Ok(if field.is_repeated { Value::Array(Vec::new()) } else { Value::Null });
         }
         if !field.is_repeated {
-            return self.read_present(field);
+            return self.read_present(field, column);
         }
-        let mut elements = vec![self.read_present(field)?];
-        while self.cursors[first_leaf].peek()?.is_some_and(|next| next.repetition == field.levels.repetition) {
+        let mut elements = vec![self.read_present(field, column)?];
+        while self.cursors[first_leaf].peek().is_some_and(|next| next.repetition == field.levels.repetition) {
             self.count_bytes(VALUE_BYTES)?;
-            elements.push(self.read_present(field)?);
+            elements.push(self.read_present(field, column)?);
         }
         Ok(Value::Array(elements))
     }
 
     /// Reads one occurrence of a field.
-    fn read_present<'a>(&mut self, field: &'a Field) -> Result<Value<'a>, ParquetError> {
+    fn read_present<'a>(&mut self, field: &'a Field, column: &str) -> Result<Value<'a>, ParquetError> {
         match &field.shape {
-            Shape::Struct(fields) => self.read_fields(fields).map(Value::Object),
-            Shape::Wrapper(inner) => self.read_field(inner),
-            Shape::Map(entries) => Ok(to_object(self.read_field(entries)?)),
-            Shape::Leaf => {
-                let cursor = &mut self.cursors[field.leaves.start];
-                let stored = cursor.read()?.ok_or(ParquetError::Corrupt("the levels of a value are inconsistent"))?;
-                let value = logical::convert(&cursor.leaf, stored).unwrap_or_else(|(loss, substitute)| {
-                    self.losses.entry(loss).or_insert_with(|| (self.row_number, field.name.clone()));
-                    substitute
-                });
+            Shape::Struct(fields) => self.read_fields(fields, Some(column)).map(Value::Object),
+            Shape::Wrapper(inner) => self.read_field(inner, column),
+            Shape::Map(entries) => {
+                let entries = to_entries(self.read_field(entries, column)?);
+                if entries.iter().map(|(key, _)| key).collect::<HashSet<_>>().len() < entries.len() {
+                    self.losses.add(Loss::RepeatedKey, self.row_number, column);
+                }
+                Ok(Value::Map(entries))
+            }
+            Shape::Leaf(leaf) => {
+                let stored = self.cursors[field.leaves.start].read()?;
+                let stored = stored.ok_or(ParquetError::Corrupt("the levels of a value are inconsistent"))?;
+                if matches!(stored, Stored::Bytes(bytes) if bytes.len() > RECORD_BYTES_MAX) {
+                    return Err(ParquetError::Limit(ROW_LIMIT));
+                }
+                let (value, loss) = logical::convert(leaf, stored);
+                if let Some(loss) = loss {
+                    self.losses.add(loss, self.row_number, column);
+                }
                 self.count_bytes(value.text().map_or(0, str::len))?;
                 Ok(value)
             }
@@ -160,17 +215,17 @@ impl Assembler {
 
     fn count_bytes(&mut self, bytes: usize) -> Result<(), ParquetError> {
         self.row_bytes += bytes;
-        if self.row_bytes > RECORD_BYTES_MAX { Err(ParquetError::Limit("100 MiB for a row")) } else { Ok(()) }
+        if self.row_bytes > RECORD_BYTES_MAX { Err(ParquetError::Limit(ROW_LIMIT)) } else { Ok(()) }
     }
 }
 
-/// Converts the entries of a map, each with a key and a value, to an object.
-fn to_object(entries: Value<'_>) -> Value<'_> {
-    let Value::Array(entries) = entries else { return entries };
-    let fields = entries.into_iter().filter_map(|entry| {
+/// Converts a list of structs, each with a key and a value, to the entries of a map.
+fn to_entries(list: Value<'_>) -> Fields<'_> {
+    let Value::Array(list) = list else { return Vec::new() };
+    let entries = list.into_iter().filter_map(|entry| {
         let Value::Object(entry) = entry else { return None };
         let [(_, key), (_, value)] = <[_; 2]>::try_from(entry).ok()?;
         Some((Cow::Owned(key.to_text().into_owned()), value))
     });
-    Value::Object(fields.collect())
+    entries.collect()
 }

@@ -1,10 +1,5 @@
-use bytes::Bytes;
-
 use super::super::TableOptions;
 use super::super::tests::try_load;
-use super::dictionary::Dictionary;
-use super::footer::PhysicalType;
-use super::pages::Budget;
 
 /// Written by `fixtures/make.py`.
 const DICTIONARY: &[u8] = include_bytes!("../../../../../fixtures/dictionary.parquet");
@@ -22,15 +17,16 @@ fn every_encoding_yields_the_same_rows() {
             r#""at":null,"tags":[],"place":null,"map":{}}"#
         ),
         concat!(
-            r#"{"id":2147483647,"count":0,"name":null,"ok":false,"rain":null,"price":null,"day":null,"#,
+            r#"{"id":2147483647,"count":0,"name":null,"ok":false,"rain":"NaN","price":null,"day":null,"#,
             r#""at":"2013-01-15T13:00:00.25","tags":null,"place":{"x":null,"names":null},"map":null}"#
         ),
     ];
     for file in [DICTIONARY, DELTAS] {
         let loaded = try_load("FILE", file, TableOptions::default()).unwrap();
         assert_eq!(loaded.records, expected);
-        assert!(loaded.columns.contains("price DECIMAL("), "{loaded:?}");
-        assert!(loaded.notes.contains("line 3, column rain: NaN and infinities become null"), "{loaded:?}");
+        let columns = "id INTEGER, count INTEGER UNSIGNED, name VARCHAR, ok BOOLEAN, rain DOUBLE, price DECIMAL(20, 2), \
+                       day DATE, at TIMESTAMP(6) WITHOUT TIME ZONE, tags ARRAY, place STRUCT, map MAP";
+        assert_eq!((loaded.columns.as_str(), loaded.notes.as_str()), (columns, "Parquet"));
     }
 }
 
@@ -42,7 +38,7 @@ fn a_truncated_file_and_a_damaged_page_are_reported() {
     let count = damaged.windows(4).position(|bytes| bytes == [0xff; 4]).unwrap();
     damaged[count] = 0;
     let error = try_load("FILE", &damaged, TableOptions::default()).unwrap_err();
-    assert!(error.contains("does not match its checksum"), "{error}");
+    assert!(error.contains("checksum mismatch"), "{error}");
 }
 
 #[test]
@@ -61,14 +57,22 @@ fn field(kind: u8, id: u8, value: &[u8]) -> Vec<u8> {
     [&[kind, id * 2], value].concat()
 }
 
-fn integer(id: u8, value: u64) -> Vec<u8> {
-    let (mut bytes, mut rest) = (Vec::new(), value * 2);
+fn varint(mut rest: u64) -> Vec<u8> {
+    let mut bytes = Vec::new();
     while rest >= 0x80 {
         bytes.push(rest.to_le_bytes()[0] | 0x80);
         rest >>= 7;
     }
     bytes.push(rest.to_le_bytes()[0]);
-    field(6, id, &bytes)
+    bytes
+}
+
+fn int(id: u8, value: u64) -> Vec<u8> {
+    field(5, id, &varint(value * 2))
+}
+
+fn long(id: u8, value: u64) -> Vec<u8> {
+    field(6, id, &varint(value * 2))
 }
 
 fn record(fields: &[Vec<u8>]) -> Vec<u8> {
@@ -76,52 +80,81 @@ fn record(fields: &[Vec<u8>]) -> Vec<u8> {
 }
 
 fn list(id: u8, records: &[Vec<u8>]) -> Vec<u8> {
-    field(9, id, &[vec![u8::try_from(records.len()).unwrap() << 4 | 12], records.concat()].concat())
+    field(9, id, &[vec![0xfc], varint(records.len() as u64), records.concat()].concat())
 }
 
-/// A file with one required column and one plain page. `types` are its physical and its converted
-/// type, and `counts` are those of the footer, the row group and the page.
-fn file(types: [u64; 2], counts: [u64; 3], values: &[u8]) -> Vec<u8> {
-    let size = values.len() as u64;
-    let page = field(12, 5, &record(&[integer(1, counts[2]), integer(2, 0)]));
-    let header = record(&[integer(2, size), integer(3, size), page]);
-    let leaf =
-        record(&[integer(1, types[0]), integer(2, 12), integer(3, 0), field(8, 4, b"\x01v"), integer(6, types[1])]);
-    let chunk = record(&[field(12, 3, &record(&[integer(5, counts[1]), integer(9, 4)]))]);
-    let group = record(&[list(1, &[chunk]), integer(3, counts[1])]);
-    let footer = record(&[list(2, &[record(&[integer(5, 1)]), leaf]), integer(3, counts[0]), list(4, &[group])]);
-    [b"PAR1", &header[..], values, &footer, &u32::try_from(footer.len()).unwrap().to_le_bytes(), b"PAR1"].concat()
+/// A file with one column and one page. The numbers are those of `parquet.thrift`.
+#[derive(Default)]
+struct File {
+    /// The physical and the converted type.
+    types: [u64; 2],
+    /// Those of the footer, the row group and the page.
+    counts: [u64; 3],
+    repetition: u64,
+    enclosing_groups: usize,
+    encoding: u64,
+    codec: u64,
+    declared_size: Option<u64>,
+    body: Vec<u8>,
 }
 
-#[test]
-fn counts_that_disagree_or_are_excessive_are_rejected() {
-    let load = |counts| try_load("a.parquet", &file([1, 17], counts, &[0; 12]), TableOptions::default());
-    assert_eq!(load([3, 3, 3]).unwrap().records.len(), 3);
-    for (counts, reason) in [
-        ([3, 2, 2], "that the footer declares"),
-        ([2, 2, 3], "more values than its column"),
-        ([1 << 60; 3], "100,000 values for each"),
-    ] {
-        assert!(load(counts).unwrap_err().contains(reason), "{counts:?}");
+impl File {
+    fn of(types: [u64; 2], body: &[u8]) -> File {
+        File { types, counts: [1; 3], body: body.to_vec(), ..File::default() }
+    }
+
+    fn load(&self) -> Result<Vec<String>, String> {
+        let (types, counts, size) = (self.types, self.counts, self.body.len() as u64);
+        let page = field(12, 5, &record(&[int(1, counts[2]), int(2, self.encoding), int(3, 3), int(4, 3)]));
+        let header = record(&[int(1, 0), int(2, self.declared_size.unwrap_or(size)), int(3, size), page]);
+        let name = || field(8, 4, b"\x01v");
+        let mut schema = vec![record(&[int(3, 0), name(), int(5, 1)]); self.enclosing_groups + 1];
+        schema.push(record(&[int(1, types[0]), int(2, 12), int(3, self.repetition), name(), int(6, types[1])]));
+        let format = [int(1, types[0]), field(9, 2, &[0x15, 0]), int(4, self.codec)].concat();
+        let column = record(&[format, long(5, counts[1]), long(6, size), long(7, size), long(9, 4)]);
+        let chunk = record(&[long(2, 0), field(12, 3, &column)]);
+        let group = record(&[list(1, &[chunk]), long(2, size), long(3, counts[1])]);
+        let footer = record(&[int(1, 1), list(2, &schema), long(3, counts[0]), list(4, &[group])]);
+        let length = u32::try_from(footer.len()).unwrap().to_le_bytes();
+        let bytes = [b"PAR1", &header[..], &self.body, &footer, &length, b"PAR1"].concat();
+        try_load("a.parquet", &bytes, TableOptions::default()).map(|loaded| loaded.records)
     }
 }
 
 #[test]
-fn the_end_of_a_day_and_intervals_keep_their_meaning() {
-    let load = |types, values: &[u8]| try_load("a.parquet", &file(types, [1; 3], values), TableOptions::default());
-    assert_eq!(load([1, 7], &86_400_000_u32.to_le_bytes()).unwrap().records, [r#"{"v":"24:00:00"}"#]);
-    let interval = [1_u32, 2, 3_500].map(u32::to_le_bytes).concat();
-    assert_eq!(load([7, 21], &interval).unwrap().records, [r#"{"v":"P1M2DT3.500S"}"#]);
+fn sizes_that_disagree_or_are_excessive_are_rejected() {
+    let integers = || File { counts: [3; 3], ..File::of([1, 17], &[0; 12]) };
+    assert_eq!(integers().load().unwrap().len(), 3);
+    let mut gzip = Vec::new();
+    let mut encoder = flate2::read::GzEncoder::new(&[0_u8; 9_000][..], flate2::Compression::fast());
+    std::io::copy(&mut encoder, &mut gzip).unwrap();
+    let long_run = [vec![5, 0, 0, 0], varint(16_000_000), vec![1]].concat();
+    let many_lengths = [varint(128), varint(4), varint(1 << 40), vec![0]].concat();
+    for (file, reason) in [
+        (File { counts: [3, 2, 2], ..integers() }, "that the footer declares"),
+        (File { counts: [2, 2, 3], ..integers() }, "more values than its column"),
+        (File { counts: [1 << 60; 3], ..integers() }, "100,000 values for each"),
+        (File { enclosing_groups: 50_000, ..integers() }, "64 levels"),
+        (File { codec: 1, declared_size: Some(1 << 30), ..integers() }, "256 MiB for a page"),
+        (File { codec: 2, declared_size: Some(12), body: gzip, ..integers() }, "larger than its header"),
+        (File { repetition: 2, counts: [8_000_000; 3], body: long_run.repeat(2), ..integers() }, "for a row"),
+        (File { encoding: 6, ..File::of([6, 0], &many_lengths) }, "lengths"),
+    ] {
+        let error = file.load().unwrap_err();
+        assert!(error.contains(reason), "{reason}: {error}");
+    }
 }
 
 #[test]
-fn dictionaries_and_pages_have_bounded_memory() {
-    let dictionary = |physical, count| Dictionary::new(physical, Bytes::from_static(&[0; 8]), count);
-    assert!(dictionary(PhysicalType::Int32, 2).is_ok());
-    assert!(dictionary(PhysicalType::Int32, 3).is_err() && dictionary(PhysicalType::Boolean, 64).is_err());
-    let (budget, mut first, mut second) = (Budget::default(), 0, 0);
-    budget.resize(&mut first, 600 << 20).unwrap();
-    assert!(budget.resize(&mut second, 600 << 20).is_err());
-    budget.resize(&mut first, 0).unwrap();
-    budget.resize(&mut second, 600 << 20).unwrap();
+fn values_keep_their_meaning() {
+    let interval = |months: u32| [months, 2, 3_500].map(u32::to_le_bytes).concat();
+    for (file, value) in [
+        (File::of([1, 7], &86_400_000_u32.to_le_bytes()), r#""24:00:00""#),
+        (File::of([7, 21], &interval(1)), r#""P1M2DT3.500S""#),
+        (File::of([7, 21], &interval(0)), "172803500"),
+        (File::of([2, 14], &[0xff; 8]), "18446744073709551615"),
+        (File::of([6, 0], b"\x06\0\0\x001/2/03"), r#""1/2/03""#),
+    ] {
+        assert_eq!(file.load().unwrap(), [format!(r#"{{"v":{value}}}"#)]);
+    }
 }

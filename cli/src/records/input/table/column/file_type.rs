@@ -1,0 +1,201 @@
+//! The types that files declare for their columns. Such a type is never guessed from the values. It
+//! changes only if the user overrules it, or if it has to hold the values of another file too.
+
+use leat_values::decimal::DIGITS_MAX;
+use leat_values::logical::LogicalType;
+
+use super::super::value::Typed;
+use super::super::{DeclaredType, TableOptions};
+use super::{Column, Locale, Messages, Pass, Type};
+
+/// Holds the milliseconds of any duration.
+const FRACTIONAL_MILLIS: LogicalType = LogicalType::Decimal(28, 6);
+
+impl Column {
+    /// Adds the type that a file declares, and creates the columns within it.
+    pub(in super::super) fn declare(&mut self, file_type: &LogicalType, pass: &mut Pass<'_>) -> Result<(), String> {
+        if self.declared == Some(DeclaredType::Varchar) {
+            return Ok(());
+        }
+        match file_type {
+            LogicalType::Struct(fields) => {
+                self.profile.objects += 1;
+                for (position, (name, field)) in fields.iter().enumerate() {
+                    self.field_mut(position, name, pass)?.declare(field, pass)?;
+                }
+            }
+            LogicalType::Array(element) => {
+                self.profile.arrays += 1;
+                self.element_mut(pass)?.declare(element, pass)?;
+            }
+            LogicalType::Map(key, value) => {
+                self.profile.maps += 1;
+                self.key_type = common_type(&self.key_type, key);
+                self.element_mut(pass)?.declare(value, pass)?;
+            }
+            scalar => {
+                self.widen(scalar, &format!("{} has", pass.at.file));
+                return Ok(());
+            }
+        }
+        // A nested type counts like a value, so that it holds even if the column is always null.
+        self.profile.values += 1;
+        Ok(())
+    }
+
+    pub(super) fn observe_typed(&mut self, value: &Typed) {
+        if self.file_type == Some(LogicalType::Interval) && value.json().is_some_and(|millis| millis.contains('.')) {
+            self.file_type = Some(FRACTIONAL_MILLIS);
+            self.widening = Some("an INTERVAL holds only whole milliseconds: the numbers are milliseconds".to_owned());
+        }
+    }
+
+    /// `subject` says where `other` occurs.
+    fn widen(&mut self, other: &LogicalType, subject: &str) {
+        let known = self.file_type.take().unwrap_or(LogicalType::Null);
+        if known != *other && known != LogicalType::Null && *other != LogicalType::Null {
+            let reason = || format!("it is declared as {}, but {subject} {}", type_name(&known), type_name(other));
+            self.widening.get_or_insert_with(reason);
+        }
+        self.file_type = Some(common_type(&known, other));
+    }
+
+    /// Picks how values without a type are read, and settles the declared type.
+    pub(super) fn settle_type(&mut self, locale: Locale, options: &TableOptions, messages: &mut Messages) {
+        if self.file_type.take_if(|known| *known == LogicalType::Null).is_some() && self.profile.is_empty() {
+            messages.notes.add("no type", &self.path, "VARCHAR, because there is no type and no value".to_owned());
+        }
+        if self.file_type.is_none() || self.declared.is_some() || self.has_mixed_nesting() {
+            self.data_type = self.pick_type(locale, options, messages);
+            let is_timestamp = matches!(self.data_type, Type::Timestamp { .. });
+            let kept = self.file_type.take().filter(|known| is_timestamp && known.data_type().is_timestamp());
+            self.file_type = kept.map(|known| common_type(&known, &self.detected_type_beside(&known)));
+            return;
+        }
+        self.data_type = Type::FromFile;
+        if let Some(known) = self.file_type.clone().filter(|it| self.profile.values > 0 && *it != LogicalType::String) {
+            self.data_type = self.pick_type(locale, options, messages);
+            let detected = self.detected_type_beside(&known);
+            if common_type(&known, &detected) != known {
+                self.widen(&detected, "some values are");
+            }
+        }
+        if self.file_type == Some(LogicalType::String) {
+            self.data_type = Type::Varchar;
+        }
+        if let Some(reason) = &self.widening {
+            let rounds = self.file_type == Some(LogicalType::Double);
+            let limit = if rounds { ". SQL rounds numbers with more than 15 digits" } else { "" };
+            let text = format!("{}, because {reason}{limit}", self.type_name());
+            messages.notes.add(&text.clone(), &self.path, text);
+        }
+    }
+
+    /// Text does not say whether its times are instants, so they are what `known` is.
+    fn detected_type_beside(&self, known: &LogicalType) -> LogicalType {
+        match (self.detected_type(), is_local(known)) {
+            (LogicalType::Timestamp, true) => LogicalType::LocalTimestamp,
+            (LogicalType::TimestampMicros, true) => LogicalType::LocalTimestampMicros,
+            (detected, _) => detected,
+        }
+    }
+
+    fn detected_type(&self) -> LogicalType {
+        let element = || Box::new(self.element.as_deref().map_or(LogicalType::String, Column::logical_type));
+        match self.data_type {
+            Type::Boolean => LogicalType::Boolean,
+            Type::Bigint { .. } => LogicalType::BigInt,
+            Type::Double { .. } => LogicalType::Double,
+            Type::Decimal { digits, .. } => digits.logical_type(),
+            Type::Date { .. } => LogicalType::Date,
+            Type::Timestamp { .. } if self.profile.times.has_micros => LogicalType::TimestampMicros,
+            Type::Timestamp { .. } => LogicalType::Timestamp,
+            Type::Varchar | Type::FromFile => LogicalType::String,
+            Type::Struct if self.fields.is_empty() => LogicalType::string_keyed_map(LogicalType::String),
+            Type::Struct => {
+                LogicalType::Struct(self.fields.iter().map(|it| (it.name.clone(), it.logical_type())).collect())
+            }
+            Type::Array => LogicalType::Array(element()),
+            Type::Map => LogicalType::Map(Box::new(self.key_type.clone()), element()),
+        }
+    }
+
+    /// The type in SQL, once it is picked.
+    pub(in super::super) fn logical_type(&self) -> LogicalType {
+        self.file_type.clone().unwrap_or_else(|| self.detected_type())
+    }
+
+    /// The name of the type, without the types within it.
+    pub(in super::super) fn type_name(&self) -> String {
+        match self.data_type {
+            Type::Struct => "STRUCT".to_owned(),
+            Type::Array => "ARRAY".to_owned(),
+            Type::Map => "MAP".to_owned(),
+            _ => type_name(&self.logical_type()),
+        }
+    }
+
+    /// Whether SQL could infer another type from the values.
+    pub(in super::super) fn needs_declaration(&self) -> bool {
+        self.file_type.is_some()
+            || match self.data_type {
+                Type::Map => true,
+                Type::Double { .. } => self.profile.has_non_finite,
+                Type::Timestamp { .. } => self.profile.times.has_micros,
+                _ => self.fields.iter().chain(self.element.as_deref()).any(Column::needs_declaration),
+            }
+    }
+}
+
+fn type_name(scalar: &LogicalType) -> String {
+    if *scalar == LogicalType::String { "VARCHAR".to_owned() } else { scalar.to_string() }
+}
+
+fn is_local(scalar: &LogicalType) -> bool {
+    matches!(scalar, LogicalType::LocalTimestamp | LogicalType::LocalTimestampMicros | LogicalType::Date)
+}
+
+/// The narrowest scalar type for the values of both.
+fn common_type(left: &LogicalType, right: &LogicalType) -> LogicalType {
+    use LogicalType as L;
+    let both = |predicate: fn(&L) -> bool| predicate(left) && predicate(right);
+    match (left, right) {
+        _ if left == right => left.clone(),
+        (L::Null, other) | (other, L::Null) => other.clone(),
+        (L::Interval, other) | (other, L::Interval) if *other == FRACTIONAL_MILLIS => FRACTIONAL_MILLIS,
+        _ if both(|it| digits(it).is_some()) => common_exact_type(left, right).unwrap_or(L::String),
+        _ if both(|it| digits(it).is_some() || matches!(it, L::Float | L::Double)) => L::Double,
+        _ if both(|it| matches!(it, L::Bytes | L::Binary(_))) => L::Bytes,
+        _ if both(|it| it.data_type().is_time_of_day()) => L::TimeMicros,
+        _ if both(|it| it.data_type().is_timestamp() || *it == L::Date) => {
+            match (both(is_local), both(|it| !it.data_type().is_micros())) {
+                (true, true) => L::LocalTimestamp,
+                (true, false) => L::LocalTimestampMicros,
+                (false, true) => L::Timestamp,
+                (false, false) => L::TimestampMicros,
+            }
+        }
+        _ => L::String,
+    }
+}
+
+fn common_exact_type(left: &LogicalType, right: &LogicalType) -> Option<LogicalType> {
+    let holds = |wide: &LogicalType, narrow: &LogicalType| {
+        let ranges = wide.integer_range().zip(narrow.integer_range());
+        ranges.is_some_and(|(wide, narrow)| wide.0 <= narrow.0 && narrow.1 <= wide.1)
+    };
+    let integers = [left.clone(), right.clone(), LogicalType::SmallInt, LogicalType::Integer, LogicalType::BigInt];
+    integers.into_iter().find(|wide| holds(wide, left) && holds(wide, right)).or_else(|| {
+        let (left, right) = (digits(left)?, digits(right)?);
+        let (whole, scale) = (left.0.max(right.0), left.1.max(right.1));
+        (whole + scale <= DIGITS_MAX).then_some(LogicalType::Decimal(whole + scale, scale))
+    })
+}
+
+/// The digits of an exact number before and after the point.
+fn digits(scalar: &LogicalType) -> Option<(u8, u8)> {
+    match scalar {
+        LogicalType::Decimal(precision, scale) => Some((precision.saturating_sub(*scale), *scale)),
+        _ => scalar.integer_range().map(|(_, max)| (max.ilog10() as u8 + 1, 0)),
+    }
+}

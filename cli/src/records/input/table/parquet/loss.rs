@@ -1,0 +1,68 @@
+//! Notes on the types and values of a file that SQL cannot hold as they are.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::super::super::{BadInput, InputWarning, names};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Loss {
+    ArrowSchema,
+    RepeatedName,
+    Opaque,
+    Unannotated,
+    KeyType,
+    LongDecimal,
+    Nanoseconds,
+    Months,
+    Misfit,
+    OutOfRange,
+    InvalidText,
+    RepeatedKey,
+}
+
+impl Loss {
+    fn note(self) -> &'static str {
+        match self {
+            Loss::ArrowSchema => "its Arrow schema cannot be read, so any durations are integers without a unit",
+            Loss::RepeatedName => "renamed, because the name is repeated",
+            Loss::Opaque => "SQL has no such type, so the values are loaded in their binary encoding",
+            Loss::Unannotated => "BYTES are base64 in the records: if they are text, specify --type COLUMN=varchar",
+            Loss::KeyType => "the keys of the map become strings",
+            Loss::LongDecimal => {
+                "VARCHAR, because a DECIMAL has at most 38 digits: --type 'COLUMN=decimal(38,9)' converts values that fit"
+            }
+            Loss::Nanoseconds => {
+                "the records keep the nanoseconds, but SQL reads microseconds: --type COLUMN=varchar keeps every digit"
+            }
+            Loss::Months => "an INTERVAL holds no months, so the values become text in ISO 8601",
+            Loss::Misfit => "a value is outside the range of its type in SQL",
+            Loss::OutOfRange => {
+                "dates beyond the year 9999, times outside of a day and decimals above 64 bytes become null"
+            }
+            Loss::InvalidText => "bytes that are not UTF-8 are written with escapes such as \\xff",
+            Loss::RepeatedKey => "a map repeats a key, of which SQL reads the last value",
+        }
+    }
+}
+
+/// The first row and the columns of each kind of loss. Row 0 is the schema.
+#[derive(Debug, Default)]
+pub(super) struct Losses(BTreeMap<Loss, (u64, BTreeSet<String>)>);
+
+impl Losses {
+    pub(super) fn add(&mut self, loss: Loss, row: u64, column: &str) {
+        let (_, columns) = self.0.entry(loss).or_insert((row, BTreeSet::new()));
+        if !column.is_empty() && !columns.contains(column) {
+            columns.insert(column.to_owned());
+        }
+    }
+
+    pub(super) fn warnings(&self) -> Vec<InputWarning> {
+        let warnings = self.0.iter().map(|(loss, (row, columns))| {
+            let columns: Vec<String> = columns.iter().cloned().collect();
+            let column = (!columns.is_empty()).then(|| names::list(&columns, 8));
+            InputWarning::note(BadInput { column, ..BadInput::new(*row, loss.note()) })
+        });
+        warnings.collect()
+    }
+}

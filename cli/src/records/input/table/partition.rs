@@ -1,0 +1,111 @@
+//! Hive-style partitions: a directory named `day=2024-03-01` is a column of the files below it.
+
+use std::borrow::Cow;
+use std::path::Path;
+
+use leat_values::logical::LogicalType;
+
+use super::super::{BadInput, InputWarning, moment};
+use super::Rows;
+use super::value::{Fields, Value};
+
+/// How Hive, Spark and pyarrow name the partition of nulls, and how DuckDB does.
+const NULLS: [&str; 2] = ["__HIVE_DEFAULT_PARTITION__", "NULL"];
+
+/// The names and values in the directories of a file.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Partition(Vec<(String, String)>);
+
+impl Partition {
+    /// Of two directories with the same column name, the inner one counts.
+    pub(crate) fn of_file(path: &Path) -> Self {
+        let mut directories = Vec::new();
+        for directory in path.parent().into_iter().flatten() {
+            match directory == ".." {
+                true => _ = directories.pop(),
+                false => directories.push(directory.to_string_lossy()),
+            }
+        }
+        let mut columns: Vec<(String, String)> = Vec::new();
+        for (name, value) in directories.iter().filter_map(|it| it.split_once('=')).filter(|it| !it.0.is_empty()) {
+            let name = unescape(name);
+            columns.retain(|(other, _)| *other != name);
+            columns.push((name, unescape(value)));
+        }
+        Partition(columns)
+    }
+
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(name, _)| name.as_str())
+    }
+
+    /// Appends the columns to each row that lacks them.
+    pub(super) fn extend(&self, rows: Box<dyn Rows>) -> Box<dyn Rows> {
+        if self.0.is_empty() { rows } else { Box::new(PartitionRows { rows, partition: self.clone(), conflict: None }) }
+    }
+}
+
+struct PartitionRows {
+    rows: Box<dyn Rows>,
+    partition: Partition,
+    /// The first value of the file that differs from its directory's.
+    conflict: Option<BadInput>,
+}
+
+impl Rows for PartitionRows {
+    fn next(&mut self) -> Result<Option<(u64, Fields<'_>)>, BadInput> {
+        let Some((line, mut fields)) = self.rows.next()? else { return Ok(None) };
+        for (name, text) in &self.partition.0 {
+            let value = read_value(text);
+            match fields.iter().position(|(other, _)| other.eq_ignore_ascii_case(name)) {
+                None => fields.push((Cow::Borrowed(name.as_str()), value)),
+                Some(index) if self.conflict.is_none() && fields[index].1.text() != value.text() => {
+                    let reason = format!("the value in the file is loaded, and not its directory's `{text}`");
+                    self.conflict = Some(BadInput::new(line, reason).column(name));
+                }
+                Some(_) => {}
+            }
+        }
+        Ok(Some((line, fields)))
+    }
+
+    fn row_type(&self) -> Option<LogicalType> {
+        self.rows.row_type()
+    }
+
+    fn describe(&self) -> String {
+        self.rows.describe()
+    }
+
+    fn delimiter(&self) -> Option<u8> {
+        self.rows.delimiter()
+    }
+
+    fn warnings(&self) -> Vec<InputWarning> {
+        let mut warnings = self.rows.warnings();
+        warnings.extend(self.conflict.clone().map(InputWarning::note));
+        warnings
+    }
+}
+
+/// Programs write these values, so only their canonical forms are anything but strings.
+fn read_value(text: &str) -> Value<'_> {
+    match text {
+        _ if NULLS.contains(&text) => Value::Null,
+        "true" | "false" => Value::Cell(text),
+        _ if moment::is_iso(text) || (text.parse::<i64>().is_ok() && !text.starts_with('+')) => Value::Cell(text),
+        _ => Value::Text(Cow::Borrowed(text)),
+    }
+}
+
+/// Decodes escapes such as `%2F`, unless the result is not UTF-8.
+fn unescape(text: &str) -> String {
+    let (mut bytes, mut index) = (Vec::new(), 0);
+    while let Some(&byte) = text.as_bytes().get(index) {
+        let digits = text.get(index + 1..index + 3).filter(|digits| byte == b'%' && !digits.starts_with('+'));
+        let escaped = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
+        bytes.push(escaped.unwrap_or(byte));
+        index += if escaped.is_some() { 3 } else { 1 };
+    }
+    String::from_utf8(bytes).unwrap_or_else(|_| text.to_owned())
+}
