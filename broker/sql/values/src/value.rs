@@ -53,6 +53,8 @@ pub enum Type {
     TimestampMicros,
     /// `TIME(6)`: microseconds since midnight.
     TimeMicros,
+    /// `INTERVAL(6)`: microseconds.
+    IntervalMicros,
 }
 
 impl Type {
@@ -66,9 +68,14 @@ impl Type {
         matches!(self, Type::Time | Type::TimeMicros)
     }
 
+    /// Whether it is an interval of either precision.
+    pub fn is_interval(&self) -> bool {
+        matches!(self, Type::Interval | Type::IntervalMicros)
+    }
+
     /// Whether its values count microseconds.
     pub fn is_micros(&self) -> bool {
-        matches!(self, Type::TimestampMicros | Type::TimeMicros)
+        matches!(self, Type::TimestampMicros | Type::TimeMicros | Type::IntervalMicros)
     }
 
     /// The type with milliseconds in place of microseconds, at any depth.
@@ -76,6 +83,7 @@ impl Type {
         match self {
             Type::TimestampMicros => Type::Timestamp,
             Type::TimeMicros => Type::Time,
+Type::IntervalMicros => Type::Interval,
             Type::Array(item) => Type::Array(item.in_millis().into()),
             Type::Map(key, item) => Type::Map(key.in_millis().into(), item.in_millis().into()),
             Type::Struct(fields) => {
@@ -90,6 +98,7 @@ impl Type {
         match self {
             Type::Timestamp => Type::TimestampMicros,
             Type::Time => Type::TimeMicros,
+Type::Interval => Type::IntervalMicros,
             other => other.clone(),
         }
     }
@@ -343,6 +352,7 @@ impl fmt::Display for Type {
             Type::Time => f.write_str("TIME"),
             Type::TimestampMicros => f.write_str("TIMESTAMP(6)"),
             Type::TimeMicros => f.write_str("TIME(6)"),
+Type::IntervalMicros => f.write_str("INTERVAL(6)"),
             Type::Interval => f.write_str("INTERVAL"),
             Type::Array(data_type) => write!(f, "ARRAY<{data_type}>"),
             Type::Map(key, data_type) => write!(f, "MAP<{key}, {data_type}>"),

@@ -73,7 +73,7 @@ impl Statistic {
                 let divisor = count as f64 * 10_i128.pow(sum.scale().into()) as f64;
                 return Some(Value::Double(sum.unscaled() as f64 / divisor));
             }
-            (_, Type::Interval) => sum.divided(Decimal::from_int(count), 0)?.unscaled(),
+            (_, Type::Interval | Type::IntervalMicros) => sum.divided(Decimal::from_int(count), 0)?.unscaled(),
             _ => sum.unscaled() / i128::from(count),
         };
         let fits = *result_type != Type::Integer || i32::try_from(int).is_ok();

@@ -113,7 +113,8 @@ impl Decoder {
                 origin => metadata_columns.push((row_index, origin.clone(), column.data_type.clone())),
             }
         }
-        for decoder in [&key, &value] {
+        for decoder in [&mut key, &mut value] {
+decoder.fields.count_in(warnings);
             decoder.validate_columns()?;
         }
         if !key.fields.is_empty() {

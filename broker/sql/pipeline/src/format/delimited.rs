@@ -31,7 +31,9 @@ pub(super) fn read(
             missing_count -= 1;
             if !part.is_empty() {
                 row[field.row_index] = match scalar::from_str(&part, &field.data_type, options) {
-                    Some(value) => value,
+                    Some(value) => {
+super::micros::count_dropped_digits(&part, &field.data_type, field.dropped_digits.as_ref());
+value }
                     None if options.null_on_error => Value::Null,
                     None => {
                         return Err(FormatError::FieldType {

@@ -29,6 +29,8 @@ pub fn to_json(data_type: &Type, value: &Value) -> Json {
         (Value::Int(int), Type::Timestamp | Type::Date | Type::Time | Type::TimestampMicros | Type::TimeMicros) => {
             Json::String(leat_values::expr::format_value(&Value::Int(*int), data_type))
         }
+        (Value::Int(micros), Type::IntervalMicros) if micros % 1_000 == 0 => Json::from(micros / 1_000),
+        (Value::Int(micros), Type::IntervalMicros) => decimal(super::micros::to_number(*micros), data_type),
         (Value::Int(int), _) => Json::from(*int),
         (Value::Double(double), _) => serde_json::Number::from_f64(*double)
             .map_or_else(|| Json::String(leat_values::expr::format_double(*double)), Json::Number),

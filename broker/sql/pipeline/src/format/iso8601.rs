@@ -1,7 +1,7 @@
 //! Parses dates and timestamps in the extended format of ISO 8601, without allocating. Every reader
 //! and the inference of types use it, so they accept the same strings.
 
-use leat_values::expr::time::{DAY_MS, days_from_civil, join_micros, micros_of_ms};
+use leat_values::expr::time::{DAY_MS, days_from_civil, fraction_digits, join_micros, micros_of_ms};
 
 /// Parses `yyyy-MM-dd[(T| )HH:mm[:ss[.S...]][zone]]` to milliseconds since 1970. Without a zone,
 /// the time is in UTC. Fractions of a millisecond are dropped.
@@ -15,6 +15,13 @@ pub(crate) fn timestamp(text: &[u8]) -> Option<i64> {
 #[inline]
 pub(crate) fn timestamp_micros(text: &[u8]) -> Option<i64> {
     join_micros(timestamp(text)?, micros_of_ms(text))
+}
+
+/// Whether a valid timestamp needs a precision above `digits`.
+#[inline(always)]
+pub(crate) fn has_more_digits(text: &[u8], digits: usize) -> bool {
+    const FRACTION_START: usize = "yyyy-MM-ddTHH:mm:ss.".len();
+    text.get(FRACTION_START + digits).is_some_and(u8::is_ascii_digit) && fraction_digits(text) > digits
 }
 
 /// Parses like [`timestamp`], but converts a date only if it differs from the previous one.

@@ -2,6 +2,7 @@
 
 use super::error::FormatError;
 use super::scalar::{self, ReadOptions};
+use super::{WarningCounter, WarningKind, Warnings, micros};
 use leat_values::decimal::Decimal;
 use leat_values::expr::CastRules;
 use leat_values::value::{Type, Value};
@@ -28,6 +29,7 @@ pub(super) struct ProjectedField {
     pub(super) row_index: usize,
     /// The field's index among the columns of the key or value.
     pub(super) index: usize,
+    pub(super) dropped_digits: Option<WarningCounter>,
 }
 
 impl Projection {
@@ -36,7 +38,14 @@ impl Projection {
     }
 
     pub(super) fn add(&mut self, name: &str, data_type: &Type, row_index: usize, index: usize) {
-        self.fields.push(ProjectedField { name: name.to_owned(), data_type: data_type.clone(), row_index, index });
+        self.fields.push(ProjectedField { name: name.to_owned(), data_type: data_type.clone(), row_index, index, dropped_digits: None });
+    }
+
+    /// Counts the warnings of the fields that have been added.
+    pub(super) fn count_in(&mut self, warnings: &Warnings) {
+        for field in &mut self.fields {
+            field.dropped_digits = Some(warnings.counter(WarningKind::DroppedDigits, &field.name));
+        }
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &ProjectedField> {
@@ -103,8 +112,8 @@ fn read_document<T>(
 }
 
 /// Reads a document as one value; `None` if it is invalid.
-pub(crate) fn read_value(bytes: &[u8], data_type: &Type, options: ReadOptions, ignore_case: bool) -> Option<Value> {
-    try_read_value(bytes, data_type, options, ignore_case).ok()
+pub(crate) fn read_value(bytes: &[u8], data_type: &Type, options: ReadOptions, ignore_case: bool, dropped_digits: Option<&WarningCounter>) -> Option<Value> {
+    try_read_value(bytes, data_type, options, ignore_case, dropped_digits).ok()
 }
 
 fn try_read_value(
@@ -112,9 +121,9 @@ fn try_read_value(
     data_type: &Type,
     options: ReadOptions,
     ignore_case: bool,
-) -> Result<Value, FormatError> {
+ dropped_digits: Option<&WarningCounter>) -> Result<Value, FormatError> {
     read_document(bytes, options, |json, numbers| {
-        ValueSeed { data_type, options, numbers, ignore_case }.deserialize(json)
+        ValueSeed { data_type, options, numbers, ignore_case, dropped_digits }.deserialize(json)
     })
 }
 
@@ -158,7 +167,7 @@ fn read_single_value(
     options: ReadOptions,
     row: &mut [Value],
 ) -> Result<(), FormatError> {
-    row[field.row_index] = try_read_value(bytes, &field.data_type, options, fields.ignore_case)?;
+    row[field.row_index] = try_read_value(bytes, &field.data_type, options, fields.ignore_case, field.dropped_digits.as_ref())?;
     Ok(())
 }
 
@@ -229,7 +238,8 @@ impl<'de> Visitor<'de> for RowSeed<'_> {
             };
             let field = &self.fields.fields[index];
             let (options, numbers, ignore_case) = (self.options, self.numbers, self.fields.ignore_case);
-            let seed = ValueSeed { data_type: &field.data_type, options, numbers, ignore_case };
+let dropped_digits = field.dropped_digits.as_ref();
+            let seed = ValueSeed { data_type: &field.data_type, options, numbers, ignore_case, dropped_digits };
             self.row[field.row_index] = map
                 .next_value_seed(seed)
                 .map_err(|error| de::Error::custom(format_args!("field '{}': {error}", field.name)))?;
@@ -268,11 +278,18 @@ struct ValueSeed<'a> {
     options: ReadOptions,
     numbers: Numbers<'a>,
     ignore_case: bool,
+dropped_digits: Option<&'a WarningCounter>,
 }
 
 impl<'a> ValueSeed<'a> {
     fn with_type(&self, data_type: &'a Type) -> ValueSeed<'a> {
         ValueSeed { data_type, ..*self }
+    }
+
+    fn parse_text(&self, text: &str) -> Option<Value> {
+        let value = scalar::from_str(text, self.data_type, self.options)?;
+        micros::count_dropped_digits(text, self.data_type, self.dropped_digits);
+        Some(value)
     }
 
     /// Parses a decimal from a JSON number or string.
@@ -289,6 +306,14 @@ impl<'a> ValueSeed<'a> {
         if let Type::Decimal(..) = self.data_type {
             // Parse the raw text, because a double would lose digits.
             return self.parse_decimal(<&RawValue>::deserialize(deserializer)?.get());
+        }
+        if self.data_type.is_micros() {
+            let json = <&RawValue>::deserialize(deserializer)?.get();
+            if !json.starts_with(|char: char| char == '-' || char.is_ascii_digit()) {
+                return serde_json::Deserializer::from_str(json).deserialize_any(self).map_err(de::Error::custom);
+            }
+            let number = || format!("the number {}", leat_values::expr::shorten(json));
+            return self.parse_text(json).ok_or_else(|| self.type_error(&number()));
         }
         if let (Numbers::Text, Type::String | Type::BigInt) = (self.numbers, self.data_type) {
             let json = <&RawValue>::deserialize(deserializer)?.get();
@@ -308,7 +333,7 @@ impl<'a> ValueSeed<'a> {
         if *self.data_type == Type::String {
             return Ok(name);
         }
-        let value = scalar::from_str(&name, self.data_type, self.options);
+        let value = self.parse_text(&name);
         let value =
             value.ok_or_else(|| self.type_error(&format!("the key '{}'", leat_values::expr::shorten(&name))))?;
         Ok(leat_values::expr::format_value(&value, self.data_type).into())
@@ -383,7 +408,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
         if *self.data_type == Type::String {
             return Ok(Value::string(text));
         }
-        let value = scalar::from_str(text, self.data_type, self.options);
+        let value = self.parse_text(text);
         value.ok_or_else(|| self.type_error(&format!("the text '{}'", leat_values::expr::shorten(text))))
     }
 

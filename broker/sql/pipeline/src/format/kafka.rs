@@ -8,7 +8,7 @@ use leat_values::value::{Type, Value};
 /// Whether there is a serializer for a type.
 pub(super) fn is_supported(data_type: &Type) -> bool {
     use Type::{BigInt, Boolean, Bytes, Decimal, Double, Integer, String};
-    matches!(data_type, Integer | BigInt | Double | Decimal(..) | String | Bytes | Boolean)
+    matches!(data_type, Integer | BigInt | Double | Decimal(..) | String | Bytes | Boolean) || data_type.is_micros()
 }
 
 pub(super) fn read(bytes: &[u8], fields: &Projection, row: &mut [Value]) -> Result<(), FormatError> {
@@ -34,6 +34,9 @@ pub(super) fn read_primitive(bytes: &[u8], data_type: &Type) -> Result<Value, Fo
         Type::Decimal(precision, scale) => {
             decimal(bytes, *precision, *scale).ok_or_else(|| length_error(bytes, data_type))?
         }
+        Type::TimestampMicros | Type::TimeMicros | Type::IntervalMicros => {
+            Value::Int(micros(bytes, data_type).ok_or_else(|| length_error(bytes, data_type))?)
+        }
         Type::Boolean => match bytes {
             [0] => Value::Bool(false),
             [1] => Value::Bool(true),
@@ -58,6 +61,12 @@ fn decimal(bytes: &[u8], precision: u8, scale: u8) -> Option<Value> {
     Some(Decimal::from_double(double, precision, scale).map_or(Value::Null, Value::from))
 }
 
+/// Reads a time from a string, as Leat writes it, or from a long that counts milliseconds.
+fn micros(bytes: &[u8], data_type: &Type) -> Option<i64> {
+    let text = std::str::from_utf8(bytes).ok().and_then(|text| super::micros::parse(text, data_type, false));
+    text.or_else(|| leat_values::expr::time::join_micros(i64::from_be_bytes(bytes.try_into().ok()?), 0))
+}
+
 fn length_error(bytes: &[u8], data_type: &Type) -> FormatError {
     FormatError::Length { of: data_type.clone(), length: bytes.len() }
 }
@@ -65,12 +74,12 @@ fn length_error(bytes: &[u8], data_type: &Type) -> FormatError {
 /// Writes one value, and nothing for null.
 pub(crate) fn write(value: &Value, data_type: &Type, out: &mut Vec<u8>) {
     match (value, data_type) {
+        (Value::Decimal(..), _) | (Value::Int(_), Type::TimestampMicros | Type::TimeMicros | Type::IntervalMicros) => {
+            out.extend_from_slice(leat_values::expr::format_value(value, data_type).as_bytes());
+        }
         (Value::Int(int), Type::Integer) => out.extend_from_slice(&(*int as i32).to_be_bytes()),
         (Value::Int(int), _) => out.extend_from_slice(&int.to_be_bytes()),
         (Value::Double(double), _) => out.extend_from_slice(&double.to_be_bytes()),
-        (Value::Decimal(..), _) => {
-            out.extend_from_slice(leat_values::expr::format_value(value, data_type).as_bytes());
-        }
         (Value::Bool(bool), _) => out.push(u8::from(*bool)),
         (Value::String(text), _) => out.extend_from_slice(text.as_bytes()),
         (Value::Bytes(bytes), _) => out.extend_from_slice(bytes),

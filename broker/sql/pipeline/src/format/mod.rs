@@ -11,6 +11,7 @@ pub mod infer;
 pub(crate) mod iso8601;
 mod json;
 mod kafka;
+pub(crate) mod micros;
 mod push_result;
 mod scalar;
 pub mod schema;

@@ -1,6 +1,6 @@
 //! Reads and writes scalar values in JSON and DELIMITED.
 
-use super::iso8601;
+use super::{iso8601, micros};
 use crate::plan::{Source, TimestampFormat};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -40,6 +40,9 @@ pub(super) fn from_int(int: i64, data_type: &Type, options: ReadOptions) -> Opti
         Type::Timestamp | Type::Date | Type::Time => {
             (options.timestamps == TimestampFormat::Number).then_some(Value::Int(int))
         }
+        Type::TimestampMicros | Type::TimeMicros | Type::IntervalMicros => {
+            time::join_micros(from_int(int, &data_type.in_millis(), options)?.as_int()?, 0).map(Value::Int)
+        }
         Type::Decimal(..) => decimal(&int.to_string(), data_type, options),
         _ => None,
     }
@@ -67,6 +70,9 @@ pub(super) fn from_str(text: &str, data_type: &Type, options: ReadOptions) -> Op
             let double =
                 trimmed.parse().ok().filter(|double: &f64| double.is_finite() || options.casts != CastRules::V1);
             double.map(Value::Double)
+        }
+        Type::TimestampMicros | Type::TimeMicros | Type::IntervalMicros => {
+            micros::parse(trimmed, data_type, options.timestamps == TimestampFormat::Number).map(Value::Int)
         }
         Type::Decimal(..) => decimal(trimmed, data_type, options),
         Type::Boolean if trimmed.eq_ignore_ascii_case("true") => Some(Value::Bool(true)),
@@ -111,6 +117,13 @@ fn parse_flink_timestamp(text: &str, timestamps: TimestampFormat) -> Option<i64>
 /// Writes a value that is neither null nor nested. Strings are not quoted.
 pub(super) fn write(value: &Value, data_type: &Type, timestamps: TimestampFormat, out: &mut Vec<u8>) {
     let text = match (value, data_type) {
+        (Value::Int(int), _) if data_type.is_micros() && !is_json_string(data_type, timestamps) => {
+            return drop(write!(out, "{}", micros::to_number(*int)));
+        }
+        (Value::Int(int), Type::TimestampMicros) => {
+            time::format_timestamp_micros(*int, if timestamps == TimestampFormat::Iso { 'T' } else { ' ' })
+        }
+        (Value::Int(int), Type::TimeMicros) => time::format_time_micros(*int),
         (Value::Int(ms), Type::Timestamp) if timestamps == TimestampFormat::Iso => time::format_timestamp(*ms, 'T'),
         (Value::Int(ms), Type::Timestamp) if timestamps == TimestampFormat::Sql => time::format_timestamp(*ms, ' '),
         (Value::Int(days), Type::Date) if timestamps != TimestampFormat::Number => time::format_date(*days),
@@ -135,7 +148,7 @@ pub(super) fn write(value: &Value, data_type: &Type, timestamps: TimestampFormat
 pub(super) fn is_json_string(data_type: &Type, timestamps: TimestampFormat) -> bool {
     match data_type {
         Type::String | Type::Bytes => true,
-        Type::Timestamp | Type::Date | Type::Time => timestamps != TimestampFormat::Number,
+        Type::Timestamp | Type::Date | Type::Time | Type::TimestampMicros | Type::TimeMicros => timestamps != TimestampFormat::Number,
         _ => false,
     }
 }

@@ -63,7 +63,7 @@ impl Samples {
     pub(crate) fn data_type(&mut self, depth: usize) -> Type {
         use Type::{BigInt, Boolean, Bytes, Date, Decimal, Double, Integer, String, Time, Timestamp};
         match self.below(if depth == 0 { 4 } else { 8 }) {
-            0 => self.pick(&[Decimal(6, 2), Decimal(23, 0), Decimal(38, 20), Bytes, Date, Time]),
+            0 => self.pick(&[Decimal(6, 2), Decimal(23, 0), Decimal(38, 20), Bytes, Date, Time, Type::TimestampMicros, Type::TimeMicros]),
             1..=3 => self.pick(&[Boolean, Integer, BigInt, Double, String, String, Timestamp]),
             4 => Type::Array(self.data_type(depth - 1).into()),
             5 => Type::Map(self.pick(&[String, String, Integer]).into(), self.data_type(depth - 1).into()),
@@ -88,7 +88,7 @@ impl Samples {
             Type::Date => Value::Int(self.int() % 4_000_000),
             Type::Timestamp if !self.one_in(4) => Value::Int((self.bits() >> 22).cast_signed()),
             Type::BigInt | Type::Timestamp | Type::Time | Type::Interval => Value::Int(self.int()),
-            Type::TimestampMicros | Type::TimeMicros => Value::Int(self.int()),
+            Type::TimestampMicros | Type::TimeMicros | Type::IntervalMicros => Value::Int(self.int()),
             Type::Double => Value::Double(match self.below(4) {
                 0 => self.pick(&[0.0, -0.0, f64::NAN, f64::INFINITY, f64::MIN, 5e-324]),
                 1 => f64::from_bits(self.bits()),

@@ -99,6 +99,11 @@ impl DialectRules {
         self.version == 1
     }
 
+    /// Whether a precision over 3 keeps microseconds.
+    pub(super) fn has_micros(self) -> bool {
+        self.has_graph_engine && self.version >= 3
+    }
+
     /// The type of `window_start` and `window_end`.
     pub(super) fn window_bound_type(self) -> Type {
         if self.has_ksql_window_bounds { Type::BigInt } else { Type::Timestamp }
@@ -116,16 +121,20 @@ impl DialectRules {
                 "Warning: within an array, a map or a struct, TINYINT and SMALLINT have the range of INT.",
             );
         }
-        let resolved = self.resolve_nested_type(&name.data_type, &name.quoted_fields);
+        let resolved = self.resolve_nested_type(&name.data_type, name);
         if self.has_graph_engine && matches!((&name.data_type, &resolved), (Type::Decimal(0, _), Type::Decimal(_, 0))) {
             super::conventions::warn("DECIMAL or NUMERIC without a scale has no fraction", "write DECIMAL(p, s)");
         }
         resolved
     }
 
-    fn resolve_nested_type(self, data_type: &Type, quoted_fields: &[String]) -> Type {
-        let resolve = |data_type: &Type| Box::new(self.resolve_nested_type(data_type, quoted_fields));
+    fn resolve_nested_type(self, data_type: &Type, written: &TypeName) -> Type {
+        let resolve = |data_type: &Type| Box::new(self.resolve_nested_type(data_type, written));
         match data_type {
+            _ if data_type.is_micros() && !self.has_micros() => data_type.in_millis(),
+            Type::Timestamp | Type::Time if self.has_postgres_times && !written.has_millis_precision => {
+                data_type.in_micros()
+            }
             Type::Decimal(..) if self.is_v1() => Type::Double,
             Type::Decimal(0, _) => match self.bare_decimal {
                 BareDecimal::Double => Type::Double,
@@ -140,14 +149,14 @@ impl DialectRules {
             Type::Array(data_type) => Type::Array(resolve(data_type)),
             Type::Map(key, data_type) => Type::Map(resolve(key), resolve(data_type)),
             Type::Struct(fields) => {
-                let normalize = |name: &String| match self.uppercase_fields && !quoted_fields.contains(name) {
+                let normalize = |name: &String| match self.uppercase_fields && !written.quoted_fields.contains(name) {
                     true => name.to_uppercase(),
                     false => name.clone(),
                 };
                 Type::Struct(
                     fields
                         .iter()
-                        .map(|(name, data_type)| (normalize(name), self.resolve_nested_type(data_type, quoted_fields)))
+                        .map(|(name, data_type)| (normalize(name), self.resolve_nested_type(data_type, written)))
                         .collect(),
                 )
             }

@@ -26,6 +26,8 @@ pub struct TypeName {
     pub integer_bits: Option<u8>,
     /// It has one of those within an array, a map or a struct.
     pub has_nested_small_integer: bool,
+    /// It is or contains a time with a precision of at most 3.
+    pub has_millis_precision: bool,
 }
 
 const TYPE_NAMES: [&str; 32] = [
@@ -102,10 +104,10 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<TypeName, Error> {
     let integer_bits = small_integers.into_iter().find(|(name, _)| is_word(cursor.peek(), name)).map(|(_, bits)| bits);
     let mut spelling = Spelling::default();
     let data_type = parse_nested(cursor, 0, &mut spelling)?;
-    let precision = size.filter(|_| data_type == Type::Timestamp);
-    let Spelling { quoted_fields, has_float, has_nested_small_integer } = spelling;
+    let precision = size.filter(|_| data_type.is_timestamp());
+    let Spelling { quoted_fields, has_float, has_nested_small_integer, has_millis_precision } = spelling;
     let integer_bits = integer_bits.filter(|_| data_type == Type::Integer);
-    Ok(TypeName { data_type, integer_bits, quoted_fields, length, precision, has_float, has_nested_small_integer })
+    Ok(TypeName { data_type, integer_bits, quoted_fields, length, precision, has_float, has_nested_small_integer, has_millis_precision })
 }
 
 /// What a [`Type`] does not keep of its text, at any depth.
@@ -114,6 +116,7 @@ struct Spelling {
     quoted_fields: Vec<String>,
     has_float: bool,
     has_nested_small_integer: bool,
+    has_millis_precision: bool,
 }
 
 fn parse_nested(cursor: &mut Cursor<'_>, depth: usize, spelling: &mut Spelling) -> Result<Type, Error> {
@@ -143,12 +146,12 @@ fn parse_nested(cursor: &mut Cursor<'_>, depth: usize, spelling: &mut Spelling) 
         "VARCHAR" | "STRING" | "CHAR" | "TEXT" => skip_size(cursor, Type::String)?,
         "BYTES" | "VARBINARY" | "BINARY" => skip_size(cursor, Type::Bytes)?,
         "TIMESTAMP" | "TIMESTAMP_LTZ" | "DATETIME" => {
-            let data_type = skip_size(cursor, Type::Timestamp)?;
+            let data_type = parse_precision(cursor, Type::Timestamp, spelling)?;
             let _ = cursor.consume(&["WITH", "LOCAL", "TIME", "ZONE"]) || cursor.consume(&["WITHOUT", "TIME", "ZONE"]);
             data_type
         }
         "DATE" => Type::Date,
-        "TIME" => skip_size(cursor, Type::Time)?,
+        "TIME" => parse_precision(cursor, Type::Time, spelling)?,
         "ARRAY" => {
             cursor.expect_token(&Token::Lt)?;
             let data_type = parse_nested(cursor, depth + 1, spelling)?;
@@ -163,7 +166,7 @@ fn parse_nested(cursor: &mut Cursor<'_>, depth: usize, spelling: &mut Spelling) 
             }
             // Earlier releases allow a named type to have this name.
             if other == "INTERVAL" {
-                return Ok(Type::Interval);
+                return parse_precision(cursor, Type::Interval, spelling);
             }
             let error = Error::at(at, format!("there is no type '{other}'")).suggest(other, TYPE_NAMES);
             return Err(error.expected("a type"));
@@ -182,6 +185,16 @@ fn parse_decimal(cursor: &mut Cursor<'_>) -> Result<Type, Error> {
         if cursor.consume_token(&Token::Comma) { clamp_digits(cursor.expect_integer("a scale")?, 0) } else { 0 };
     cursor.expect_token(&Token::RParen)?;
     Ok(Type::Decimal(precision, scale.min(DIGITS_MAX)))
+}
+
+/// Parses the optional `(p)` after a time type, which has microseconds if that is over 3.
+fn parse_precision(cursor: &mut Cursor<'_>, data_type: Type, spelling: &mut Spelling) -> Result<Type, Error> {
+    let digits: Option<u64> = match (cursor.peek(), cursor.peek_at(1)) {
+        (Token::LParen, Token::Number(digits, _)) => digits.parse().ok(),
+        _ => None,
+    };
+    spelling.has_millis_precision |= matches!(digits, Some(..=3));
+    skip_size(cursor, if digits > Some(3) { data_type.in_micros() } else { data_type })
 }
 
 /// Consumes and ignores `(p)` or `(p, s)` after a type.

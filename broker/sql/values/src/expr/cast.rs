@@ -201,6 +201,9 @@ impl CastRules {
             (Value::Int(micros), Type::TimeMicros) => time::format_time_micros(*micros),
             (Value::Int(days), Type::Date) => time::format_date(*days),
             (Value::Int(ms), Type::Time) => self.time_of_day(*ms),
+            (Value::Int(micros), Type::IntervalMicros) => {
+                Decimal::new((*micros).into(), 3).map_or(String::new(), |ms| ms.trimmed(0).to_string())
+            }
             (Value::Int(int), _) => int.to_string(),
             (Value::Double(double), _) if self == CastRules::V1 => serde_json::to_string(double).unwrap_or_default(),
             (Value::Double(double), _) => format_double(*double),

@@ -12,7 +12,7 @@ use crate::expr::shorten;
 const DEPTH_MAX: usize = 64;
 
 /// The first name of a type is displayed.
-const NAMES: [(&str, LogicalType); 30] = [
+const NAMES: [(&str, LogicalType); 31] = [
     ("BOOLEAN", LogicalType::Boolean),
     ("TINYINT", LogicalType::TinyInt),
     ("SMALLINT", LogicalType::SmallInt),
@@ -42,6 +42,7 @@ const NAMES: [(&str, LogicalType); 30] = [
     ("TIME", LogicalType::Time),
     ("TIME(6)", LogicalType::TimeMicros),
     ("INTERVAL", LogicalType::Interval),
+("INTERVAL(6)", LogicalType::IntervalMicros),
     ("NULL", LogicalType::Null),
 ];
 

@@ -35,6 +35,8 @@ const ARRAY: u16 = 1 << 8;
 const OBJECT: u16 = 1 << 9;
 /// A header declares a decimal.
 const DECIMAL: u16 = 1 << 10;
+/// A timestamp that needs more than milliseconds.
+const TIMESTAMP_MICROS: u16 = 1 << 11;
 
 /// The most digits that numbers have before and after the point.
 #[derive(Debug, Default, Clone, Copy)]
@@ -157,6 +159,7 @@ impl Shape {
                 Type::string_keyed_map(values.data_type())
             }
             _ if has_only(DATE | TIMESTAMP) => Type::Timestamp,
+_ if has_only(DATE | TIMESTAMP | TIMESTAMP_MICROS) => Type::TimestampMicros,
             _ if has_only(INTEGER | INEXACT_AS_DOUBLE) => Type::BigInt,
             _ if has_only(INTEGER | LONG_INTEGER | INEXACT_AS_DOUBLE) => Type::Decimal(DIGITS_MAX, 0),
             _ if is_decimal && has_only(INTEGER | LONG_INTEGER | INEXACT_AS_DOUBLE | FRACTION | DECIMAL) => {
@@ -174,7 +177,7 @@ fn string_kind(json: &str) -> u16 {
     }
     match serde_json::from_str(json) {
         Ok(JsonString(text)) if iso8601::timestamp(text.as_bytes()).is_some() => {
-            if text.contains(':') {
+if iso8601::has_more_digits(text.as_bytes(), 3) { TIMESTAMP_MICROS } else             if text.contains(':') {
                 TIMESTAMP
             } else {
                 DATE

@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 
+use leat_values::expr::time;
 use leat_values::value::{Type, Value};
 
 use super::scanner::{Scanner, plain_string, skip_plain, whole_number};
@@ -13,7 +14,7 @@ use crate::codec::{
     Reader, arrange, put_bytes, put_first, put_len, put_tagged_int, put_tagged_len, put_value, set_count, tag,
 };
 use crate::format::iso8601::TimestampParser;
-use crate::format::{self, ReadOptions, iso8601, simd};
+use crate::format::{self, ReadOptions, WarningCounter, WarningKind, Warnings, iso8601, simd};
 use crate::plan::{ColumnOrigin, Source, TimestampFormat};
 
 /// The number of members of an object whose names are remembered.
@@ -41,14 +42,15 @@ enum Wrapping {
 
 impl DocumentReader {
     /// A reader for these columns of the source.
-    pub(super) fn new(source: &Source, columns: &[usize], is_key: bool, is_unwrapped: bool) -> DocumentReader {
+    pub(super) fn new(source: &Source, columns: &[usize], is_key: bool, is_unwrapped: bool, warnings: &Warnings) -> DocumentReader {
         let columns = columns.iter().map(|&index| (index, &source.columns[index]));
         let wrapping = match columns.clone().map(|(_, it)| (&it.data_type, &it.origin)).collect::<Vec<_>>()[..] {
             [(Type::Struct(_) | Type::Map(..), _)] if is_unwrapped => Wrapping::Never,
             [(_, ColumnOrigin::Key(0) | ColumnOrigin::Value(0))] if is_key || is_unwrapped => Wrapping::Optional,
             _ => Wrapping::Always,
         };
-        let object = ObjectReader::new(source, columns.map(|(slot, column)| (slot, &column.name, &column.data_type)));
+        let fields = columns.map(|(slot, column)| (slot, &column.name, &column.data_type));
+        let object = ObjectReader::new(source, fields, &|name| warnings.counter(WarningKind::DroppedDigits, name));
         DocumentReader { object, wrapping, unescaped: Vec::new() }
     }
 
@@ -99,11 +101,11 @@ struct Prediction {
 }
 
 impl ObjectReader {
-    fn new<'a>(source: &Source, fields: impl Iterator<Item = (usize, &'a String, &'a Type)>) -> ObjectReader {
+    fn new<'a>(source: &Source, fields: impl Iterator<Item = (usize, &'a String, &'a Type)>, dropped_digits: &dyn Fn(&str) -> WarningCounter) -> ObjectReader {
         let field = |(slot, name, data_type): (usize, &String, &Type)| FieldReader {
             name: name.clone(),
             slot,
-            value: ValueReader::new(source, data_type),
+            value: ValueReader::new(source, data_type, dropped_digits(name)),
         };
         let (fields, ignore_case) = (fields.map(field).collect(), source.case_insensitive_fields);
         ObjectReader { fields, ignore_case, predictions: Vec::new() }
@@ -225,6 +227,7 @@ struct ValueReader {
     data_type: Type,
     options: ReadOptions,
     ignore_case: bool,
+dropped_digits: WarningCounter,
 }
 
 /// The form in which a type usually occurs. The ranges are buffers for the spans of the items.
@@ -239,6 +242,8 @@ enum Form {
     String,
     /// A string in ISO 8601 or, with `true`, also a number.
     Timestamp(bool, TimestampParser),
+    /// A string in ISO 8601.
+    TimestampMicros(TimestampParser),
     /// Like `Timestamp`.
     Date(bool),
     Array(Box<ValueReader>),
@@ -249,10 +254,11 @@ enum Form {
 }
 
 impl ValueReader {
-    fn new(source: &Source, data_type: &Type) -> ValueReader {
+    fn new(source: &Source, data_type: &Type, dropped_digits: WarningCounter) -> ValueReader {
         let has_numbers = source.timestamps == TimestampFormat::Number;
         let form = match (data_type, source.timestamps) {
             (Type::Timestamp, _) if source.lossless_json => Form::Timestamp(has_numbers, TimestampParser::new()),
+(Type::TimestampMicros, _) => Form::TimestampMicros(TimestampParser::new()),
             (Type::Date, _) if source.lossless_json => Form::Date(has_numbers),
             (Type::Boolean, _) => Form::Boolean,
             (Type::Integer, _) => Form::Int32,
@@ -260,18 +266,18 @@ impl ValueReader {
             (Type::Double, _) => Form::Double,
             (Type::Decimal(precision, scale), _) => Form::Decimal(*precision, *scale),
             (Type::String, _) => Form::String,
-            (Type::Array(item), _) => Form::Array(Box::new(ValueReader::new(source, item))),
+            (Type::Array(item), _) => Form::Array(Box::new(ValueReader::new(source, item, dropped_digits.clone()))),
             (Type::Map(key, item), _) if **key == Type::String => {
-                Form::Map(Box::new(ValueReader::new(source, item)), Vec::new())
+                Form::Map(Box::new(ValueReader::new(source, item, dropped_digits.clone())), Vec::new())
             }
             (Type::Struct(fields), _) => {
                 let slots = fields.iter().enumerate().map(|(slot, (name, data_type))| (slot, name, data_type));
-                Form::Struct(ObjectReader::new(source, slots), vec![0..0; fields.len()])
+                Form::Struct(ObjectReader::new(source, slots, &|_| dropped_digits.clone()), vec![0..0; fields.len()])
             }
             _ => Form::Other,
         };
         let (options, ignore_case) = (ReadOptions::new(source), source.case_insensitive_fields);
-        ValueReader { form, data_type: data_type.clone(), options, ignore_case }
+        ValueReader { form, data_type: data_type.clone(), options, ignore_case, dropped_digits }
     }
 
     #[inline(always)]
@@ -307,7 +313,19 @@ impl ValueReader {
             Form::Int32 => whole_number(simd::int(text)?).filter(|(int, _)| i32::try_from(*int).is_ok())?,
             Form::Timestamp(_, parser) => {
                 let (string, rest) = plain_string(text)?;
-                (parser.parse(string)?, rest)
+                let ms = parser.parse(string)?;
+                if iso8601::has_more_digits(string, 3) {
+                    self.dropped_digits.raise();
+                }
+                (ms, rest)
+            }
+            Form::TimestampMicros(parser) => {
+                let (string, rest) = plain_string(text)?;
+                let micros = time::join_micros(parser.parse(string)?, time::micros_of_ms(string))?;
+                if iso8601::has_more_digits(string, 6) {
+                    self.dropped_digits.raise();
+                }
+                (micros, rest)
             }
             Form::Double => {
                 let (double, rest) = whole_number(simd::double(text)?)?;
@@ -336,7 +354,8 @@ impl ValueReader {
             (Form::Boolean, b'f') => scanner.literal(b"false").map(|()| out.push(tag::FALSE)),
             (Form::Int32, _) => scanner.int32().map(|int| put_tagged_int(out, int)),
             (Form::Timestamp(..), b'"') => {
-                scanner.string().and_then(iso8601::timestamp).map(|ms| put_tagged_int(out, ms))
+                let string = scanner.string().filter(|string| !iso8601::has_more_digits(string, 3));
+string.and_then(iso8601::timestamp).map(|ms| put_tagged_int(out, ms))
             }
             (Form::Date(_), b'"') => scanner.string().and_then(iso8601::date).map(|days| put_tagged_int(out, days)),
             (Form::Int64 | Form::Timestamp(true, _) | Form::Date(true), _) => {
@@ -368,7 +387,7 @@ impl ValueReader {
         scanner.skip()?;
         put_value(
             out,
-            &format::read_json_value(scanner.since(start), &self.data_type, self.options, self.ignore_case)?,
+            &format::read_json_value(scanner.since(start), &self.data_type, self.options, self.ignore_case, Some(&self.dropped_digits))?,
         );
         Some(())
     }

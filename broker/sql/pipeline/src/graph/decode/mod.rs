@@ -50,7 +50,7 @@ impl RowDecoder {
         let (envelope, records) =
             source.schemas.envelope.map(|it| EnvelopeReader::new(source, it, Images::Both)).unzip();
         let general = Decoder::with_warnings(records.as_ref().unwrap_or(source), schemas, warnings)?;
-        let direct = DirectDecoder::new(source).filter(|_| !scalar_json && envelope.is_none());
+        let direct = DirectDecoder::new(source, warnings).filter(|_| !scalar_json && envelope.is_none());
         Ok(RowDecoder {
             direct,
             general,
@@ -205,7 +205,7 @@ impl PartReader {
 
 impl DirectDecoder {
     /// `None` if a format needs the general decoder.
-    fn new(source: &Source) -> Option<DirectDecoder> {
+    fn new(source: &Source, warnings: &Warnings) -> Option<DirectDecoder> {
         if source.key_window.is_some() {
             return None;
         }
@@ -222,10 +222,10 @@ impl DirectDecoder {
             Format::Json | Format::Schema(_) if is_unwrapped && columns.is_empty() => Some(PartReader::Ignored),
             Format::Schema(SchemaFormat { encoding: Encoding::Json, .. }) => {
                 let source = Source { timestamps: TimestampFormat::Number, ..source.clone() };
-                Some(PartReader::FramedJson(DocumentReader::new(&source, columns, is_key, is_unwrapped)))
+                Some(PartReader::FramedJson(DocumentReader::new(&source, columns, is_key, is_unwrapped, warnings)))
             }
             Format::Schema(_) => Some(PartReader::Payload),
-            Format::Json => Some(PartReader::Json(DocumentReader::new(source, columns, is_key, is_unwrapped))),
+            Format::Json => Some(PartReader::Json(DocumentReader::new(source, columns, is_key, is_unwrapped, warnings))),
             Format::Kafka => {
                 Some(PartReader::Kafka(columns.iter().map(|&at| (at, source.columns[at].data_type.clone())).collect()))
             }

@@ -9,7 +9,7 @@ use leat_values::expr::{format_double, time};
 use leat_values::value::Type;
 
 use crate::codec::{CorruptState, Reader, SHORT_BYTES_MAX, put_first, tag};
-use crate::format::simd;
+use crate::format::{micros, simd};
 use crate::plan::TimestampFormat;
 
 /// What JSON needs to know about a type. The encoding tells the rest.
@@ -22,6 +22,10 @@ pub(super) enum JsonWriter {
     Timestamp(u8),
     Date,
     Time,
+    /// Microseconds as text, with the writer of their milliseconds.
+    MicrosText(Box<JsonWriter>),
+    /// Microseconds as a number of milliseconds.
+    MicrosNumber,
     /// An array or a map, with the writer of its items.
     Collection(Box<JsonWriter>),
     /// See [`JsonWriter::members`].
@@ -50,6 +54,10 @@ impl JsonWriter {
             }
             (Type::Struct(fields), _) => JsonWriter::Struct(JsonWriter::members(fields, timestamps)),
             _ if let Some(min_scale) = data_type.min_scale() => JsonWriter::PaddedDecimal(min_scale),
+            _ if data_type.is_micros() => match JsonWriter::new(&data_type.in_millis(), timestamps) {
+                JsonWriter::Scalar => JsonWriter::MicrosNumber,
+                text => JsonWriter::MicrosText(Box::new(text)),
+            },
             (_, TimestampFormat::Number) => JsonWriter::Scalar,
             (Type::Timestamp, TimestampFormat::Sql) => JsonWriter::Timestamp(b' '),
             (Type::Timestamp, TimestampFormat::Iso) => JsonWriter::Timestamp(b'T'),
@@ -148,6 +156,15 @@ impl JsonWriter {
                 out.push(b'"');
                 write_time(int, out);
             }
+            JsonWriter::MicrosText(millis) => {
+                let (ms, rest) = time::split_micros(int);
+                let [[_, f4], [f5, f6]] = [rest / 100, rest].map(two_digits);
+                millis.write_int(ms, out);
+                // The further digits precede the closing quote.
+                out.pop();
+                out.extend_from_slice(&[f4, f5, f6]);
+            }
+            JsonWriter::MicrosNumber => return write_decimal(micros::to_number(int), out),
             _ => return write_int(int, out),
         }
         out.push(b'"');

@@ -1,6 +1,7 @@
 //! Timestamps and times of day in microseconds: their text, and conversions to other units.
 
 use super::{DAY_MS, format_time, format_timestamp, parse_time, parse_timestamp};
+use crate::decimal::Decimal;
 
 /// Microseconds per millisecond.
 pub const MICROS_PER_MS: i64 = 1_000;
@@ -18,6 +19,16 @@ pub fn split_micros(micros: i64) -> (i64, i64) {
 #[inline]
 pub fn join_micros(ms: i64, micros: i64) -> Option<i64> {
     ms.checked_mul(MICROS_PER_MS)?.checked_add(micros)
+}
+
+/// Converts a number whose unit is the `digits`-th digit of a second, and rounds it down.
+pub fn decimal_to_micros(number: Decimal, digits: u32) -> Option<i64> {
+    let digits = digits.checked_add(number.scale().into())?;
+    let micros = match digits.checked_sub(6) {
+        Some(finer) => number.unscaled().div_euclid(10_i128.checked_pow(finer)?),
+        None => number.unscaled().checked_mul(10_i128.pow(6 - digits))?,
+    };
+    micros.try_into().ok()
 }
 
 /// Formats the time of day as `HH:mm:ss.SSSSSS`.

@@ -49,7 +49,7 @@ impl Derivation {
         Ok(match data_type {
             Type::Boolean => json!("boolean"),
             Type::Integer => json!("int"),
-            Type::BigInt | Type::Interval => json!("long"),
+            Type::BigInt | Type::Interval | Type::IntervalMicros => json!("long"),
             Type::Double => json!("double"),
             Type::String | Type::Null => json!("string"),
             Type::Bytes => json!("bytes"),

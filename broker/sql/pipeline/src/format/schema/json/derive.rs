@@ -46,7 +46,7 @@ fn of_type(data_type: &Type) -> Result<Value, String> {
         Type::Boolean => typed("boolean"),
         Type::String => typed("string"),
         Type::Integer => connect_typed("integer", "int32", None),
-        Type::BigInt | Type::Interval => connect_typed("integer", "int64", None),
+        Type::BigInt | Type::Interval | Type::IntervalMicros => connect_typed("integer", "int64", None),
         Type::Double => connect_typed("number", "float64", None),
         Type::Bytes => connect_typed("string", "bytes", None),
         Type::TimestampMicros | Type::TimeMicros => typed("number"),
