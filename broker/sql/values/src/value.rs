@@ -83,7 +83,7 @@ impl Type {
         match self {
             Type::TimestampMicros => Type::Timestamp,
             Type::TimeMicros => Type::Time,
-Type::IntervalMicros => Type::Interval,
+            Type::IntervalMicros => Type::Interval,
             Type::Array(item) => Type::Array(item.in_millis().into()),
             Type::Map(key, item) => Type::Map(key.in_millis().into(), item.in_millis().into()),
             Type::Struct(fields) => {
@@ -98,7 +98,7 @@ Type::IntervalMicros => Type::Interval,
         match self {
             Type::Timestamp => Type::TimestampMicros,
             Type::Time => Type::TimeMicros,
-Type::Interval => Type::IntervalMicros,
+            Type::Interval => Type::IntervalMicros,
             other => other.clone(),
         }
     }
@@ -352,7 +352,7 @@ impl fmt::Display for Type {
             Type::Time => f.write_str("TIME"),
             Type::TimestampMicros => f.write_str("TIMESTAMP(6)"),
             Type::TimeMicros => f.write_str("TIME(6)"),
-Type::IntervalMicros => f.write_str("INTERVAL(6)"),
+            Type::IntervalMicros => f.write_str("INTERVAL(6)"),
             Type::Interval => f.write_str("INTERVAL"),
             Type::Array(data_type) => write!(f, "ARRAY<{data_type}>"),
             Type::Map(key, data_type) => write!(f, "MAP<{key}, {data_type}>"),

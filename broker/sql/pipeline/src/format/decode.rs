@@ -114,7 +114,7 @@ impl Decoder {
             }
         }
         for decoder in [&mut key, &mut value] {
-decoder.fields.count_in(warnings);
+            decoder.fields.count_in(warnings);
             decoder.validate_columns()?;
         }
         if !key.fields.is_empty() {

@@ -32,8 +32,9 @@ pub(super) fn read(
             if !part.is_empty() {
                 row[field.row_index] = match scalar::from_str(&part, &field.data_type, options) {
                     Some(value) => {
-super::micros::count_dropped_digits(&part, &field.data_type, field.dropped_digits.as_ref());
-value }
+                        super::micros::count_dropped_digits(&part, &field.data_type, field.dropped_digits.as_ref());
+                        value
+                    }
                     None if options.null_on_error => Value::Null,
                     None => {
                         return Err(FormatError::FieldType {

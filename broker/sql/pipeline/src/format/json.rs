@@ -38,7 +38,13 @@ impl Projection {
     }
 
     pub(super) fn add(&mut self, name: &str, data_type: &Type, row_index: usize, index: usize) {
-        self.fields.push(ProjectedField { name: name.to_owned(), data_type: data_type.clone(), row_index, index, dropped_digits: None });
+        self.fields.push(ProjectedField {
+            name: name.to_owned(),
+            data_type: data_type.clone(),
+            row_index,
+            index,
+            dropped_digits: None,
+        });
     }
 
     /// Counts the warnings of the fields that have been added.
@@ -112,7 +118,13 @@ fn read_document<T>(
 }
 
 /// Reads a document as one value; `None` if it is invalid.
-pub(crate) fn read_value(bytes: &[u8], data_type: &Type, options: ReadOptions, ignore_case: bool, dropped_digits: Option<&WarningCounter>) -> Option<Value> {
+pub(crate) fn read_value(
+    bytes: &[u8],
+    data_type: &Type,
+    options: ReadOptions,
+    ignore_case: bool,
+    dropped_digits: Option<&WarningCounter>,
+) -> Option<Value> {
     try_read_value(bytes, data_type, options, ignore_case, dropped_digits).ok()
 }
 
@@ -121,7 +133,8 @@ fn try_read_value(
     data_type: &Type,
     options: ReadOptions,
     ignore_case: bool,
- dropped_digits: Option<&WarningCounter>) -> Result<Value, FormatError> {
+    dropped_digits: Option<&WarningCounter>,
+) -> Result<Value, FormatError> {
     read_document(bytes, options, |json, numbers| {
         ValueSeed { data_type, options, numbers, ignore_case, dropped_digits }.deserialize(json)
     })
@@ -167,7 +180,8 @@ fn read_single_value(
     options: ReadOptions,
     row: &mut [Value],
 ) -> Result<(), FormatError> {
-    row[field.row_index] = try_read_value(bytes, &field.data_type, options, fields.ignore_case, field.dropped_digits.as_ref())?;
+    row[field.row_index] =
+        try_read_value(bytes, &field.data_type, options, fields.ignore_case, field.dropped_digits.as_ref())?;
     Ok(())
 }
 
@@ -238,7 +252,7 @@ impl<'de> Visitor<'de> for RowSeed<'_> {
             };
             let field = &self.fields.fields[index];
             let (options, numbers, ignore_case) = (self.options, self.numbers, self.fields.ignore_case);
-let dropped_digits = field.dropped_digits.as_ref();
+            let dropped_digits = field.dropped_digits.as_ref();
             let seed = ValueSeed { data_type: &field.data_type, options, numbers, ignore_case, dropped_digits };
             self.row[field.row_index] = map
                 .next_value_seed(seed)
@@ -278,7 +292,7 @@ struct ValueSeed<'a> {
     options: ReadOptions,
     numbers: Numbers<'a>,
     ignore_case: bool,
-dropped_digits: Option<&'a WarningCounter>,
+    dropped_digits: Option<&'a WarningCounter>,
 }
 
 impl<'a> ValueSeed<'a> {

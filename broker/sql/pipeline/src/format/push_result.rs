@@ -38,7 +38,9 @@ fn convert(json: &RawValue, data_type: &Type) -> Json {
     let text = json.get();
     let converted = match data_type {
         _ if text == "null" => None,
-        _ if data_type.is_micros() && text.parse::<f64>().is_ok_and(|it| it.to_string() != text) => Some(Json::String(text.to_owned())),
+        _ if data_type.is_micros() && text.parse::<f64>().is_ok_and(|it| it.to_string() != text) => {
+            Some(Json::String(text.to_owned()))
+        }
         Type::Decimal(..) if loses_digits(text) => Some(Json::String(text.to_owned())),
         Type::Array(element) => {
             let elements = serde_json::from_str::<Vec<&RawValue>>(text).ok();

@@ -148,7 +148,9 @@ pub(super) fn write(value: &Value, data_type: &Type, timestamps: TimestampFormat
 pub(super) fn is_json_string(data_type: &Type, timestamps: TimestampFormat) -> bool {
     match data_type {
         Type::String | Type::Bytes => true,
-        Type::Timestamp | Type::Date | Type::Time | Type::TimestampMicros | Type::TimeMicros => timestamps != TimestampFormat::Number,
+        Type::Timestamp | Type::Date | Type::Time | Type::TimestampMicros | Type::TimeMicros => {
+            timestamps != TimestampFormat::Number
+        }
         _ => false,
     }
 }

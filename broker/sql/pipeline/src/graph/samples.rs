@@ -63,7 +63,16 @@ impl Samples {
     pub(crate) fn data_type(&mut self, depth: usize) -> Type {
         use Type::{BigInt, Boolean, Bytes, Date, Decimal, Double, Integer, String, Time, Timestamp};
         match self.below(if depth == 0 { 4 } else { 8 }) {
-            0 => self.pick(&[Decimal(6, 2), Decimal(23, 0), Decimal(38, 20), Bytes, Date, Time, Type::TimestampMicros, Type::TimeMicros]),
+            0 => self.pick(&[
+                Decimal(6, 2),
+                Decimal(23, 0),
+                Decimal(38, 20),
+                Bytes,
+                Date,
+                Time,
+                Type::TimestampMicros,
+                Type::TimeMicros,
+            ]),
             1..=3 => self.pick(&[Boolean, Integer, BigInt, Double, String, String, Timestamp]),
             4 => Type::Array(self.data_type(depth - 1).into()),
             5 => Type::Map(self.pick(&[String, String, Integer]).into(), self.data_type(depth - 1).into()),

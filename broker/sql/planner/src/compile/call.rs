@@ -219,7 +219,7 @@ fn call(call: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Resu
             _ => compile_expr(argument, resolver)?,
         });
     }
-    function(&name, resolver.rules(), arguments, at)
+    function(&name, rules, arguments, at).map(|result| time::keep_parsed_micros(result, rules))
 }
 
 /// Compiles `left || right`.
@@ -252,12 +252,18 @@ pub(super) fn function(
     arguments: Vec<TypedExpr>,
     at: Location,
 ) -> Result<TypedExpr, Error> {
+    if let Some(call) = time::call_overload(name, &arguments, rules, at)? {
+        return Ok(call);
+    }
     if let Some(call) = postgresql::function(name, &arguments, rules, at)? {
         return Ok(call);
     }
     let mut overloads = function::find(name, preferred_dialect(name, rules, &arguments));
     // Brokers of earlier releases compile the stored statements of their versions too.
     overloads.retain(|_| rules.version >= 3 || !["DATE", "DAY"].contains(&name));
+    if name == "LOG" && arguments.len() == 2 && rules.has_ksql_corrections() {
+        overloads = vec![&function::ksql::LOG];
+    }
     let mut mismatch = None;
     for &function in &overloads {
         let function = if rules.version >= 3 { function.corrected() } else { function };

@@ -43,6 +43,7 @@ pub(super) fn common_type(a: &Type, b: &Type) -> Option<Type> {
         (Type::Integer | Type::BigInt, Type::Integer | Type::BigInt) => Type::BigInt,
         (Type::Double, exact) | (exact, Type::Double) if precision_and_scale(exact).is_some() => Type::Double,
         (Type::Timestamp, Type::Date) | (Type::Date, Type::Timestamp) => Type::Timestamp,
+        _ if a.is_micros() || b.is_micros() => common_type(&a.in_millis(), &b.in_millis())?.in_micros(),
         (Type::Array(a), Type::Array(b)) => Type::Array(Box::new(common_type(a, b)?)),
         (Type::Map(a_key, a), Type::Map(b_key, b)) => {
             Type::Map(Box::new(common_type(a_key, b_key)?), Box::new(common_type(a, b)?))
@@ -88,7 +89,8 @@ fn common_type_with_string(text: &TypedExpr, other: &Type) -> Option<Type> {
         return None;
     }
     match (string_literal(text), other) {
-        (_, Type::Timestamp | Type::Date | Type::Time) | (None, Type::Double) => Some(other.clone()),
+        (_, Type::Timestamp | Type::Date | Type::Time | Type::TimestampMicros | Type::TimeMicros)
+        | (None, Type::Double) => Some(other.clone()),
         // A timestamp literal compared with epoch milliseconds, as in
         // `WINDOWSTART >= '2026-01-31T00:00:00'`.
         (Some(text), Type::BigInt) if timestamp_literal(text).is_some() => Some(Type::BigInt),
@@ -159,6 +161,7 @@ fn can_coerce(from: &Type, to: &Type) -> bool {
     match (from, to) {
         (from, to) if from == to => true,
         (Type::Null, _) | (Type::Integer, Type::BigInt) | (Type::Date, Type::Timestamp) => true,
+        _ if to.is_micros() => can_coerce(from, &to.in_millis()),
         (Type::Double, Type::Decimal(..)) => true,
         (exact, Type::Double | Type::Decimal(..)) => precision_and_scale(exact).is_some(),
         (Type::Array(from), Type::Array(to)) => can_coerce(from, to),
@@ -191,6 +194,9 @@ pub(super) fn coerce(typed: TypedExpr, to: &Type, at: Location) -> Result<Expr, 
         }
         (from, to, Expr::Literal(value)) if *from == Type::String || can_coerce(from, to) => {
             let converted = cast(value, from, to).map_err(|error| Error::at(at, error.0))?;
+            if let Value::String(text) = value {
+                super::time::note_dropped_digits(text, to);
+            }
             if converted.is_null() && !value.is_null() {
                 return Err(Error::at(
                     at,
@@ -220,10 +226,17 @@ pub(super) fn coerce_narrowing(typed: TypedExpr, to: &Type, at: Location) -> Res
     coerce(TypedExpr::new(expr, narrow), to, at)
 }
 
-/// `from`, with an INTEGER for each BIGINT where `to` has one.
+/// `from`, with an INTEGER for each BIGINT where `to` has one, and likewise with milliseconds for
+/// microseconds, which gets a notice.
 fn narrowed(from: &Type, to: &Type) -> Type {
     match (from, to) {
         (Type::BigInt, Type::Integer) => Type::Integer,
+        _ if from.is_micros() && from.in_millis() == *to => {
+            super::notices::add(format!(
+                "Warning: a {to} column has milliseconds, so it drops the microseconds of a {from}."
+            ));
+            to.clone()
+        }
         (Type::Array(from), Type::Array(to)) => Type::Array(narrowed(from, to).into()),
         (Type::Map(key, from), Type::Map(to_key, to)) => {
             Type::Map(narrowed(key, to_key).into(), narrowed(from, to).into())

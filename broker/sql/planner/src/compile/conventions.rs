@@ -85,7 +85,7 @@ pub(super) fn check_cast(value: &TypedExpr, to: &Type, rules: DialectRules) {
             note("a cast to an integer truncates a fraction", "apply ROUND or TRUNC to the number first");
         }
         (Type::Boolean, Type::String) => note("a boolean becomes 'TRUE' or 'FALSE' as text", "apply LOWER"),
-        (Type::Timestamp, Type::String) => {
+        (Type::Timestamp | Type::TimestampMicros, Type::String) => {
             note("a timestamp always has its milliseconds as text", "FORMAT_TIMESTAMP takes a pattern");
         }
         (Type::Double, Type::String) if text(value, rules).is_none_or(|text| text.contains('E')) => {

@@ -376,6 +376,11 @@ pub(super) fn resolve_alias<'a>(expr: &ast::Expr, scope: &Scope, items: &[Item<'
 
 /// Checks that a window's `DESCRIPTOR` names the event time.
 fn check_descriptor(query: &Query, definition: &Definition, scope: &Scope) -> Result<(), Error> {
+    let is_session =
+        query.window.as_ref().is_some_and(|it| matches!(it.shape, leat_pipeline::plan::Window::Session { .. }));
+    if is_session && definition.micros_event_time().is_some() {
+        super::time::note_session_precision();
+    }
     let Some(WindowClause { descriptor: Some(descriptor), qualifier, .. }) = &query.window else { return Ok(()) };
     if let Some(qualifier) = qualifier.as_ref().filter(|qualifier| !scope.is_qualifier(qualifier)) {
         return Err(Error::at(qualifier.at, format!("'{}' matches no source in FROM", qualifier.text)));

@@ -119,6 +119,12 @@ pub(super) fn eval_constant(expr: &ast::Expr, target_type: &Type, rules: Dialect
     let original_text = format_value(&original, &typed.data_type);
     let expr = match super::strict::coerce(typed.clone(), target_type, rules, at) {
         Ok(expr) => expr,
+        Err(_)
+            if typed.data_type != typed.data_type.in_millis()
+                && let Ok(expr) = super::coerce::coerce_narrowing(typed.clone(), target_type, at) =>
+        {
+            expr
+        }
         Err(_) if rules.casts.can_cast(&typed.data_type, target_type) && typed.data_type != Type::String => {
             cast_with(rules.casts, typed, target_type, false, at)?.expr
         }

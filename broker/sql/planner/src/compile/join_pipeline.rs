@@ -89,7 +89,8 @@ fn combined_row(stream: &Definition, table: &Definition) -> Definition {
             name = format!("{}_{name}", table.name);
         }
         // The joined row's record has the stream's event time as its timestamp.
-        let computed = (stream.time_column == Some(index)).then_some(Expr::Column(rowtime_column));
+        let computed = (stream.time_column == Some(index) && !column.data_type.is_micros())
+            .then_some(Expr::Column(rowtime_column));
         columns.push(DefinitionColumn {
             name,
             data_type: column.data_type.clone(),

@@ -86,10 +86,14 @@ pub(super) fn call(
         }
         let parameters = lambda.parameters.iter().cloned().zip(types.iter().cloned()).collect();
         let map_key_parameter = has_non_string_keys.then(|| types.len().saturating_sub(2));
-        compile_expr(
+        let mut body = compile_expr(
             lambda.body,
             &mut LambdaResolver { outer: &mut *resolver, parameters, map_key_parameter, captures: &mut captures },
-        )
+        )?;
+        if resolver.rules().has_ksql_corrections() {
+            fail_on_null_arithmetic(&mut body.expr);
+        }
+        Ok(body)
     };
     let (op, result) = match (name, &lambdas[..], state, &collection.data_type) {
         ("TRANSFORM", [mapper], None, Type::Array(_)) => {
@@ -138,6 +142,21 @@ pub(super) fn call(
         _ => return Err(invalid_arguments()),
     };
     Ok(TypedExpr::new(Expr::Lambda(Box::new(Lambda { op, collection: collection.expr, captures })), result))
+}
+
+/// In ksqlDB, arithmetic on null fails the whole call that takes the lambda, which is then null.
+/// Returns whether the expression has arithmetic.
+fn fail_on_null_arithmetic(expr: &mut Expr) -> bool {
+    let mut has_arithmetic = matches!(expr, Expr::Arithmetic(..) | Expr::Negate(..));
+    expr.for_each_child_mut(&mut |child| has_arithmetic |= fail_on_null_arithmetic(child));
+    *expr = match std::mem::replace(expr, Expr::Literal(Value::Null)) {
+        Expr::OrNull(operand) if has_arithmetic => *operand,
+        number @ (Expr::Arithmetic(..) | Expr::Negate(..)) => {
+            Expr::Call(&function::ksql::CHECK_ARITHMETIC, vec![number], None)
+        }
+        other => other,
+    };
+    has_arithmetic
 }
 
 /// Resolves names inside a lambda: first its parameters, then the enclosing scope, whose values are

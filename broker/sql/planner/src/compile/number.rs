@@ -69,7 +69,7 @@ pub(super) fn numeric_type(data_type: &Type, rules: DialectRules) -> Option<Nume
         Type::Integer if rules.is_v1() || rules.is_strict => NumericType::Integer,
         Type::Integer => NumericType::Int32,
         Type::BigInt if !rules.is_v1() && !rules.is_strict => NumericType::Int64,
-        Type::BigInt | Type::Interval | Type::Timestamp => NumericType::BigInt,
+        Type::BigInt | Type::Interval | Type::IntervalMicros | Type::Timestamp => NumericType::BigInt,
         Type::Decimal(precision, scale) if rules.is_strict => NumericType::CheckedDecimal(*precision, *scale),
         Type::Decimal(precision, scale) => NumericType::Decimal(*precision, *scale),
         Type::Double => NumericType::Double,
@@ -79,7 +79,8 @@ pub(super) fn numeric_type(data_type: &Type, rules: DialectRules) -> Option<Nume
 
 /// Whether a type supports arithmetic.
 pub(super) fn is_number(data_type: &Type) -> bool {
-    matches!(data_type, Type::Double | Type::Interval | Type::Timestamp) || precision_and_scale(data_type).is_some()
+    matches!(data_type, Type::Double | Type::Interval | Type::IntervalMicros | Type::Timestamp)
+        || precision_and_scale(data_type).is_some()
 }
 
 /// Compiles `-x` for a number. A literal is negated at compile time.

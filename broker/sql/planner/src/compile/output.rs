@@ -72,7 +72,8 @@ pub(super) fn key_format_in_ksql(source_format: Format, key: &[Field], windowed:
 
 /// The format of a result key that differs from the source's key.
 pub(super) fn key_format_of(source: &Definition, key: &[Field]) -> Format {
-    let is_single_primitive = matches!(key, [field] if field.data_type != Type::Timestamp);
+    let is_single_primitive =
+        matches!(key, [field] if field.data_type != Type::Timestamp && !field.data_type.is_micros());
     match source.key_format {
         Format::Kafka | Format::None if is_single_primitive => Format::Kafka,
         _ => Format::Json,

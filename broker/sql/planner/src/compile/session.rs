@@ -104,6 +104,11 @@ impl DialectRules {
         self.has_graph_engine && self.version >= 3
     }
 
+    /// Whether the functions of [`leat_values::expr::function::ksql`] apply.
+    pub(super) fn has_ksql_corrections(self) -> bool {
+        self.dialect == Dialect::Ksql && self.has_graph_engine && self.version >= 3
+    }
+
     /// The type of `window_start` and `window_end`.
     pub(super) fn window_bound_type(self) -> Type {
         if self.has_ksql_window_bounds { Type::BigInt } else { Type::Timestamp }

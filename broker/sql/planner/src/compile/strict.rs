@@ -139,7 +139,9 @@ pub(super) fn coerce(value: TypedExpr, to: &Type, rules: DialectRules, at: Locat
 /// must be one.
 pub(super) fn align_compared(values: &mut [TypedExpr], rules: DialectRules) {
     let target = |other: &TypedExpr| match other.data_type {
-        Type::Double | Type::Timestamp | Type::Date | Type::Time => Some(other.data_type.clone()),
+        Type::Double | Type::Timestamp | Type::Date | Type::Time | Type::TimestampMicros | Type::TimeMicros => {
+            Some(other.data_type.clone())
+        }
         // A lookup needs the type of its key.
         Type::Integer | Type::BigInt if !other.expr.is_constant() => Some(other.data_type.clone()),
         Type::Integer | Type::BigInt | Type::Decimal(..) => Some(WIDE_DECIMAL),

@@ -25,14 +25,15 @@ pub(super) fn add_interval(
     let (ast::Expr::Interval(interval), BinaryOperator::Plus | BinaryOperator::Minus) = (interval_expr, op) else {
         return Ok(None);
     };
-    let (function_name, unit, count) = match (&operand.data_type, interval_months(interval), interval_ms(interval)) {
-        _ if rules.is_v1() || rules.has_postgres_times => return Ok(None),
-        (Type::Timestamp, Some(months), _) => ("TIMESTAMPADD", "MONTH", months),
-        (Type::Date, Some(months), _) => ("DATEADD", "MONTH", months),
-        (Type::Date, _, Some(ms)) if ms % DAY_MS == 0 => ("DATEADD", "DAY", ms / DAY_MS),
-        (Type::Time, _, Some(ms)) => ("TIMEADD", "MILLISECOND", ms),
-        _ => return Ok(None),
-    };
+    let (function_name, unit, count) =
+        match (&operand.data_type.in_millis(), interval_months(interval), interval_ms(interval)) {
+            _ if rules.is_v1() || rules.has_postgres_times => return Ok(None),
+            (Type::Timestamp, Some(months), _) => ("TIMESTAMPADD", "MONTH", months),
+            (Type::Date, Some(months), _) => ("DATEADD", "MONTH", months),
+            (Type::Date, _, Some(ms)) if ms % DAY_MS == 0 => ("DATEADD", "DAY", ms / DAY_MS),
+            (Type::Time, _, Some(ms)) => ("TIMEADD", "MILLISECOND", ms),
+            _ => return Ok(None),
+        };
     let count = if *op == BinaryOperator::Minus { -count } else { count };
     let count = TypedExpr::new(Expr::Literal(Value::Int(count)), Type::BigInt);
     function(function_name, rules, vec![value(unit), count, operand.clone()], at).map(Some)
@@ -46,23 +47,20 @@ pub(super) fn truncate(
     at: Location,
 ) -> Result<TypedExpr, Error> {
     // Division rounds toward zero, so times before 1970 are moved past it.
-    const SHIFT_MS: i64 = 10_i64.pow(18);
-    if precision >= 3 {
+    const SHIFT: i64 = 10_i64.pow(18);
+    let digits = if timestamp.data_type.is_micros() { 6 } else { 3 };
+    if precision >= digits {
         return Ok(timestamp);
     }
     // A quotient in the standard dialect is a double.
     let rules = if rules.is_strict { DialectRules { dialect: super::Dialect::Flink, ..rules } } else { rules };
-    let unit_ms = 10_i64.pow(3 - precision);
-    let steps = [
-        (Operator::Add, SHIFT_MS),
-        (Operator::Divide, unit_ms),
-        (Operator::Multiply, unit_ms),
-        (Operator::Subtract, SHIFT_MS),
-    ];
+    let unit = 10_i64.pow(digits - precision);
+    let steps =
+        [(Operator::Add, SHIFT), (Operator::Divide, unit), (Operator::Multiply, unit), (Operator::Subtract, SHIFT)];
     let ms = steps.into_iter().try_fold(TypedExpr::new(timestamp.expr, Type::BigInt), |ms, (op, operand)| {
         arithmetic(op, ms, TypedExpr::new(Expr::Literal(Value::Int(operand)), Type::BigInt), rules, at)
     })?;
-    Ok(TypedExpr::new(ms.expr, Type::Timestamp))
+    Ok(TypedExpr::new(ms.expr, timestamp.data_type))
 }
 
 /// Compiles `OVERLAPS`: whether two periods intersect. Each has a start, and an end or a length.
@@ -81,8 +79,15 @@ pub(super) fn overlaps(left: &ast::Expr, right: &ast::Expr, resolver: &mut dyn R
         let end = match add_interval(&BinaryOperator::Plus, &start, end, rules, at)? {
             Some(end) => end,
             None => match compile_expr(end, resolver)? {
-                length if length.data_type == Type::Interval => {
-                    arithmetic(Operator::Add, start.clone(), length, rules, at)?
+                length if length.data_type.is_interval() => {
+                    let has_micros = start.data_type.is_micros() || length.data_type.is_micros();
+                    match has_micros
+                        .then(|| super::time::operator(&BinaryOperator::Plus, &start, &length, rules, at))
+                        .transpose()?
+                    {
+                        Some(Some(end)) => end,
+                        _ => arithmetic(Operator::Add, start.clone(), length, rules, at)?,
+                    }
                 }
                 end => end,
             },
@@ -90,11 +95,17 @@ pub(super) fn overlaps(left: &ast::Expr, right: &ast::Expr, resolver: &mut dyn R
         // The endpoints may be in either order.
         let [earliest, latest] =
             ["LEAST", "GREATEST"].map(|name| function(name, rules, vec![start.clone(), end.clone()], at));
-        Ok((earliest?.expr, latest?.expr))
+        Ok((earliest?, latest?))
     };
     let with_usage = |error: Error| error.expected("(begin, end) OVERLAPS (begin, end)");
     let ((earliest, latest), (other_earliest, other_latest)) =
         (compile_period(left).map_err(with_usage)?, compile_period(right).map_err(with_usage)?);
+    let mut bounds = vec![earliest, latest, other_earliest, other_latest];
+    if bounds.iter().any(|bound| bound.data_type.is_micros()) {
+        let (exprs, common) = super::coerce::unify(bounds, at)?;
+        bounds = exprs.into_iter().map(|expr| TypedExpr::new(expr, common.clone())).collect();
+    }
+    let [earliest, latest, other_earliest, other_latest] = [0, 1, 2, 3].map(|index: usize| bounds[index].expr.clone());
     let less_or_equal = |from: Expr, to: Expr| Expr::Compare(Comparison::LtEq, from.into(), to.into());
     let overlap = Expr::And(less_or_equal(earliest, other_latest).into(), less_or_equal(other_earliest, latest).into());
     Ok(TypedExpr::new(overlap, Type::Boolean))

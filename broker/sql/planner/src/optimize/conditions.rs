@@ -40,6 +40,7 @@ fn is_widening(from: &Type, to: &Type) -> bool {
         Type::Integer => (10, 0),
         Type::BigInt => (19, 0),
         Type::Decimal(precision, scale) => (DIGITS_MAX.min(*precision).saturating_sub(*scale), *scale),
+        Type::TimestampMicros => return matches!(to, Type::Date | Type::Timestamp | Type::TimestampMicros),
         Type::Date => return matches!(to, Type::Date | Type::Timestamp),
         _ => return from == to,
     };

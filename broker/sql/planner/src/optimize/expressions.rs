@@ -131,7 +131,7 @@ pub(super) fn map_references(kind: &mut NodeKind, map: &dyn Fn(usize, usize) -> 
             aggregate.calls.iter_mut().for_each(call);
         }
         NodeKind::Over(over) => {
-            over.keys.iter_mut().chain([&mut over.time]).for_each(left);
+            over.keys.iter_mut().chain([&mut over.time]).chain(&mut over.micros_time).for_each(left);
             over.frames.iter_mut().flat_map(|frame| &mut frame.calls).for_each(call);
             over.lags.iter_mut().map(|lag| &mut lag.argument).for_each(expr);
         }
@@ -148,7 +148,11 @@ pub(super) fn map_references(kind: &mut NodeKind, map: &dyn Fn(usize, usize) -> 
                 JoinMode::Regular(_) => (None, None, None),
                 JoinMode::Interval(interval) => (Some(&mut interval.times), None, None),
                 JoinMode::Lookup(lookup) => (None, lookup.deleted.as_mut(), lookup.wait.as_mut()),
-                JoinMode::Temporal(it) => (Some(&mut it.times), it.deleted.as_mut(), it.wait.as_mut()),
+                JoinMode::Temporal(it) => {
+                    it.micros_times[0].iter_mut().for_each(left);
+                    it.micros_times[1].iter_mut().for_each(right);
+                    (Some(&mut it.times), it.deleted.as_mut(), it.wait.as_mut())
+                }
             };
             if let Some([left_time, right_time]) = times {
                 left(left_time);

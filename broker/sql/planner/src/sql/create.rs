@@ -117,7 +117,7 @@ pub(super) fn column(cursor: &mut Cursor<'_>) -> Result<ColumnDef, Error> {
     if cursor.consume(&["AS"]) {
         let expr = expression(cursor.take_list_item(), cursor.location())?;
         let data_type = types::TypeName {
-has_millis_precision: false,
+            has_millis_precision: false,
             data_type: leat_values::value::Type::Null,
             quoted_fields: Vec::new(),
             length: None,

@@ -107,7 +107,16 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<TypeName, Error> {
     let precision = size.filter(|_| data_type.is_timestamp());
     let Spelling { quoted_fields, has_float, has_nested_small_integer, has_millis_precision } = spelling;
     let integer_bits = integer_bits.filter(|_| data_type == Type::Integer);
-    Ok(TypeName { data_type, integer_bits, quoted_fields, length, precision, has_float, has_nested_small_integer, has_millis_precision })
+    Ok(TypeName {
+        data_type,
+        integer_bits,
+        quoted_fields,
+        length,
+        precision,
+        has_float,
+        has_nested_small_integer,
+        has_millis_precision,
+    })
 }
 
 /// What a [`Type`] does not keep of its text, at any depth.

@@ -42,7 +42,7 @@ const NAMES: [(&str, LogicalType); 31] = [
     ("TIME", LogicalType::Time),
     ("TIME(6)", LogicalType::TimeMicros),
     ("INTERVAL", LogicalType::Interval),
-("INTERVAL(6)", LogicalType::IntervalMicros),
+    ("INTERVAL(6)", LogicalType::IntervalMicros),
     ("NULL", LogicalType::Null),
 ];
 

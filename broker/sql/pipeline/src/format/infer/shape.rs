@@ -159,7 +159,7 @@ impl Shape {
                 Type::string_keyed_map(values.data_type())
             }
             _ if has_only(DATE | TIMESTAMP) => Type::Timestamp,
-_ if has_only(DATE | TIMESTAMP | TIMESTAMP_MICROS) => Type::TimestampMicros,
+            _ if has_only(DATE | TIMESTAMP | TIMESTAMP_MICROS) => Type::TimestampMicros,
             _ if has_only(INTEGER | INEXACT_AS_DOUBLE) => Type::BigInt,
             _ if has_only(INTEGER | LONG_INTEGER | INEXACT_AS_DOUBLE) => Type::Decimal(DIGITS_MAX, 0),
             _ if is_decimal && has_only(INTEGER | LONG_INTEGER | INEXACT_AS_DOUBLE | FRACTION | DECIMAL) => {
@@ -177,7 +177,9 @@ fn string_kind(json: &str) -> u16 {
     }
     match serde_json::from_str(json) {
         Ok(JsonString(text)) if iso8601::timestamp(text.as_bytes()).is_some() => {
-if iso8601::has_more_digits(text.as_bytes(), 3) { TIMESTAMP_MICROS } else             if text.contains(':') {
+            if iso8601::has_more_digits(text.as_bytes(), 3) {
+                TIMESTAMP_MICROS
+            } else if text.contains(':') {
                 TIMESTAMP
             } else {
                 DATE

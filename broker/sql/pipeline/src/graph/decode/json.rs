@@ -42,7 +42,13 @@ enum Wrapping {
 
 impl DocumentReader {
     /// A reader for these columns of the source.
-    pub(super) fn new(source: &Source, columns: &[usize], is_key: bool, is_unwrapped: bool, warnings: &Warnings) -> DocumentReader {
+    pub(super) fn new(
+        source: &Source,
+        columns: &[usize],
+        is_key: bool,
+        is_unwrapped: bool,
+        warnings: &Warnings,
+    ) -> DocumentReader {
         let columns = columns.iter().map(|&index| (index, &source.columns[index]));
         let wrapping = match columns.clone().map(|(_, it)| (&it.data_type, &it.origin)).collect::<Vec<_>>()[..] {
             [(Type::Struct(_) | Type::Map(..), _)] if is_unwrapped => Wrapping::Never,
@@ -101,7 +107,11 @@ struct Prediction {
 }
 
 impl ObjectReader {
-    fn new<'a>(source: &Source, fields: impl Iterator<Item = (usize, &'a String, &'a Type)>, dropped_digits: &dyn Fn(&str) -> WarningCounter) -> ObjectReader {
+    fn new<'a>(
+        source: &Source,
+        fields: impl Iterator<Item = (usize, &'a String, &'a Type)>,
+        dropped_digits: &dyn Fn(&str) -> WarningCounter,
+    ) -> ObjectReader {
         let field = |(slot, name, data_type): (usize, &String, &Type)| FieldReader {
             name: name.clone(),
             slot,
@@ -227,7 +237,7 @@ struct ValueReader {
     data_type: Type,
     options: ReadOptions,
     ignore_case: bool,
-dropped_digits: WarningCounter,
+    dropped_digits: WarningCounter,
 }
 
 /// The form in which a type usually occurs. The ranges are buffers for the spans of the items.
@@ -258,7 +268,7 @@ impl ValueReader {
         let has_numbers = source.timestamps == TimestampFormat::Number;
         let form = match (data_type, source.timestamps) {
             (Type::Timestamp, _) if source.lossless_json => Form::Timestamp(has_numbers, TimestampParser::new()),
-(Type::TimestampMicros, _) => Form::TimestampMicros(TimestampParser::new()),
+            (Type::TimestampMicros, _) => Form::TimestampMicros(TimestampParser::new()),
             (Type::Date, _) if source.lossless_json => Form::Date(has_numbers),
             (Type::Boolean, _) => Form::Boolean,
             (Type::Integer, _) => Form::Int32,
@@ -355,7 +365,7 @@ impl ValueReader {
             (Form::Int32, _) => scanner.int32().map(|int| put_tagged_int(out, int)),
             (Form::Timestamp(..), b'"') => {
                 let string = scanner.string().filter(|string| !iso8601::has_more_digits(string, 3));
-string.and_then(iso8601::timestamp).map(|ms| put_tagged_int(out, ms))
+                string.and_then(iso8601::timestamp).map(|ms| put_tagged_int(out, ms))
             }
             (Form::Date(_), b'"') => scanner.string().and_then(iso8601::date).map(|days| put_tagged_int(out, days)),
             (Form::Int64 | Form::Timestamp(true, _) | Form::Date(true), _) => {
@@ -387,7 +397,13 @@ string.and_then(iso8601::timestamp).map(|ms| put_tagged_int(out, ms))
         scanner.skip()?;
         put_value(
             out,
-            &format::read_json_value(scanner.since(start), &self.data_type, self.options, self.ignore_case, Some(&self.dropped_digits))?,
+            &format::read_json_value(
+                scanner.since(start),
+                &self.data_type,
+                self.options,
+                self.ignore_case,
+                Some(&self.dropped_digits),
+            )?,
         );
         Some(())
     }

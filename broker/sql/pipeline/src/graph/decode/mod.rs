@@ -225,7 +225,9 @@ impl DirectDecoder {
                 Some(PartReader::FramedJson(DocumentReader::new(&source, columns, is_key, is_unwrapped, warnings)))
             }
             Format::Schema(_) => Some(PartReader::Payload),
-            Format::Json => Some(PartReader::Json(DocumentReader::new(source, columns, is_key, is_unwrapped, warnings))),
+            Format::Json => {
+                Some(PartReader::Json(DocumentReader::new(source, columns, is_key, is_unwrapped, warnings)))
+            }
             Format::Kafka => {
                 Some(PartReader::Kafka(columns.iter().map(|&at| (at, source.columns[at].data_type.clone())).collect()))
             }

@@ -80,6 +80,9 @@ pub struct AggregateWindow {
 pub struct Over {
     pub keys: Vec<usize>,
     pub time: usize,
+    /// The `TIMESTAMP(6)` whose millisecond `time` is. It orders the rows and bounds `RANGE` frames.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub micros_time: Option<usize>,
     pub grace_ms: i64,
     /// Their arguments and filters are expressions over the input.
     pub frames: Vec<Frame>,
@@ -88,4 +91,11 @@ pub struct Over {
     /// gets the session's start and end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub session_gap_ms: Option<i64>,
+}
+
+impl Over {
+    /// The unit of the times in the operator's state.
+    pub(crate) fn units_per_ms(&self) -> i64 {
+        if self.micros_time.is_some() { leat_values::expr::time::MICROS_PER_MS } else { 1 }
+    }
 }

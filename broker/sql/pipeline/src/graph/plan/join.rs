@@ -150,6 +150,10 @@ pub struct Wait {
 pub struct Temporal {
     /// The event-time column of each side.
     pub times: [usize; 2],
+    /// For each side, the `TIMESTAMP(6)` whose millisecond its event time is. With either, versions
+    /// are told apart by microseconds.
+    #[serde(default, skip_serializing_if = "has_no_columns")]
+    pub micros_times: [Option<usize>; 2],
     /// A right BOOLEAN column that is true for a version that deletes its key.
     pub deleted: Option<usize>,
     /// The table declares a watermark.
@@ -158,4 +162,15 @@ pub struct Temporal {
     pub wait: Option<Wait>,
     /// How far behind the watermark superseded versions are kept.
     pub retention_ms: i64,
+}
+
+fn has_no_columns(columns: &[Option<usize>; 2]) -> bool {
+    *columns == [None; 2]
+}
+
+impl Temporal {
+    /// The unit of the times of versions.
+    pub(crate) fn units_per_ms(&self) -> i64 {
+        if has_no_columns(&self.micros_times) { 1 } else { leat_values::expr::time::MICROS_PER_MS }
+    }
 }

@@ -227,6 +227,7 @@ fn interpolated_type(data_type: &Type) -> Option<Type> {
     match data_type {
         Type::Date => Some(Type::Timestamp),
         Type::Double | Type::Timestamp | Type::Time | Type::Interval => Some(data_type.clone()),
+        _ if data_type.is_micros() => Some(data_type.clone()),
         Type::Null => Some(Type::Double),
         other => precision_and_scale(other).map(|_| Type::Double),
     }

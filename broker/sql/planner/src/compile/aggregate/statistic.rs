@@ -36,7 +36,7 @@ impl CallCompiler<'_> {
             _ => false,
         };
         self.syntax.is_distinct
-            || data_type == Some(&Type::Interval)
+            || data_type.is_some_and(Type::is_interval)
             || (rules.is_strict && rules.version >= 3 && !is_right)
     }
 
@@ -60,7 +60,7 @@ impl CallCompiler<'_> {
         let message = format!("the result of {} is out of range", self.name);
         self.finalizer.0.push(Step::CheckRange(match result_type {
             Type::Integer | Type::BigInt => format!("{message} for {result_type}: cast its argument to DECIMAL(38, 0)"),
-            Type::Double | Type::Interval => format!("{message} for {result_type}"),
+            Type::Double | Type::Interval | Type::IntervalMicros => format!("{message} for {result_type}"),
             _ => format!("{message} for DECIMAL: cast its argument to DOUBLE"),
         }));
         if statistic == Statistic::SumAndCount {
@@ -98,7 +98,7 @@ impl CallCompiler<'_> {
                 Type::BigInt => Type::BigInt,
                 _ => return Err(self.undefined_for(&value).expected("an integer")),
             },
-            (Statistic::Sum | Statistic::Avg, Type::Interval, _) => Type::Interval,
+            (Statistic::Sum | Statistic::Avg, Type::Interval | Type::IntervalMicros, _) => value.data_type.clone(),
             (Statistic::Sum, Type::BigInt, Some(_)) => Type::Decimal(DIGITS_MAX, 0),
             _ if self.exact_variance(statistic).is_some() => {
                 let fields =

@@ -189,7 +189,9 @@ fn bind<'a>(
 impl Binder<'_> {
     /// Whether `ORDER BY` names only a time attribute, by which a stream can be sorted.
     fn has_time_order(&self, Selection { relation, order_by, .. }: &Selection) -> bool {
-        let is_time = |column| relation.time.event.contains(&column) || relation.time.processing.contains(&column);
+        let is_time = |column| {
+            relation.time.event.contains(&relation.time.in_millis(column)) || relation.time.processing.contains(&column)
+        };
         matches!(order_by[..], [key] if !key.is_descending && is_time(key.column)) && self.is_append_only(relation)
     }
 
@@ -254,7 +256,8 @@ impl Binder<'_> {
         let orders_rows = |kind: &NodeKind| matches!(kind, NodeKind::Aggregate(_) | NodeKind::Over(_));
         let is_ordered = self.graph.nodes.iter().any(|node| orders_rows(&node.kind));
         let time_column = match &output.time {
-            Some(time) => column_of(time).filter(|&column| Some(column) == selection.time_field()),
+            Some(time) => column_of(crate::compile::time::micros_operand(time).unwrap_or(time))
+                .filter(|&column| Some(column) == selection.time_field()),
             None => selection.time_field(),
         };
         let definition = Definition {

@@ -171,8 +171,15 @@ impl Binder<'_> {
                 Error::at(location_of(&first.expr), "an unbounded result can only be ordered by its event time");
             return Err(error.expected("ORDER BY with LIMIT, or by the event time alone, ascending"));
         };
-        let over =
-            Over { keys: Vec::new(), time, grace_ms: 0, frames: Vec::new(), lags: Vec::new(), session_gap_ms: None };
+        let over = Over {
+            keys: Vec::new(),
+            time,
+            micros_time: relation.time.micros_of(time),
+            grace_ms: 0,
+            frames: Vec::new(),
+            lags: Vec::new(),
+            session_gap_ms: None,
+        };
         let columns = self.columns(relation.node).to_vec();
         let node = self.add(NodeKind::Over(Box::new(over)), vec![relation.node], columns)?;
         Ok(Selection::new(relation.ordered_by_time(node, time), fields))

@@ -111,13 +111,14 @@ impl Binder<'_> {
         let order =
             spec.order_by.first().map(|order| compile_expr(&order.expr, &mut RowResolver(&input.scope))).transpose()?;
         let time = order.and_then(|order| self.await_time(&mut input.time, &order.expr));
+        let micros_time = time.and_then(|time| input.time.micros_of(time));
         let items: Vec<Item<'_>> =
             calls.iter().map(|call| Item { name: String::new(), value: ItemValue::Expr(call) }).collect();
         // The caller binds these clauses.
         let mut own = Query { window: None, emit: None, ..query.clone() };
         (own.select.having, own.select.qualify) = (None, None);
         let (plan, result_columns) =
-            compile_over(&own, &input.scope, time.map(Expr::Column).as_slice(), &items, cx.session)?;
+            compile_over(&own, &input.scope, micros_time.or(time).map(Expr::Column).as_slice(), &items, cx.session)?;
         let time = time.ok_or_else(|| Error::at(query.at, "OVER must be ordered by event time, ascending"))?;
         let keys = self.append(&mut input, &plan.keys)?;
 
@@ -135,8 +136,15 @@ impl Binder<'_> {
                 columns[column].1 = value.data_type.clone();
             }
         }
-        let over =
-            Over { keys, time, grace_ms: plan.grace_ms, frames: plan.frames, lags: plan.lags, session_gap_ms: None };
+        let over = Over {
+            keys,
+            time,
+            micros_time,
+            grace_ms: plan.grace_ms,
+            frames: plan.frames,
+            lags: plan.lags,
+            session_gap_ms: None,
+        };
         let node = self.add(NodeKind::Over(Box::new(over)), vec![input.node], columns)?;
         let mut relation = input.ordered_by_time(node, time);
         relation.record = Record::keyed_by(plan.keys);

@@ -32,6 +32,7 @@ pub(super) struct Versions {
     node: NodeId,
     pub(super) key: Vec<usize>,
     pub(super) time: usize,
+    pub(super) micros_time: Option<usize>,
 }
 
 pub(super) fn rank_function(call: &ast::Expr) -> Option<RankFunction> {
@@ -125,8 +126,9 @@ impl Binder<'_> {
                 } else {
                     (Ties::First, RankMode::OnArrival)
                 };
-            } else if key.is_descending && input.time.event.contains(&key.column) {
-                latest_by = Some(key.column);
+            } else if key.is_descending && input.time.is_event_time(&Expr::Column(key.column)) {
+                let time = input.time.in_millis(key.column);
+                latest_by = Some((time, input.time.micros_of(time)));
             }
         }
         if let Some(window) = window.filter(|_| is_append_only) {
@@ -135,7 +137,7 @@ impl Binder<'_> {
         let (key, needs_limit) = (rank.partition.clone(), rank.mode != RankMode::OnArrival && !self.is_batch);
         let (mut relation, column) = self.add_rank(input, rank, keys)?;
         let node = relation.node;
-        let versions = latest_by.map(|time| Versions { node, key, time });
+        let versions = latest_by.map(|(time, micros_time)| Versions { node, key, time, micros_time });
         relation.open_rank = Some(OpenRank { node, column, versions });
         self.unlimited_ranks.extend(needs_limit.then_some((node, at)));
         Ok(relation)

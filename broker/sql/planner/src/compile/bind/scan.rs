@@ -27,6 +27,9 @@ const DELETED: usize = RAW_KEY + 3;
 const SCAN_TIME: usize = RAW_KEY + 4;
 /// The event time that the definition declares.
 const DECLARED_TIME: usize = RAW_KEY + 5;
+/// Only if that event time has microseconds: its exact value, and its millisecond.
+const MICROS_TIME: usize = DECLARED_TIME + 1;
+const MICROS_TIME_MS: usize = DECLARED_TIME + 2;
 
 /// A `Scan` node, and the `Calc` after it that gives each column a fixed position.
 #[derive(Debug)]
@@ -106,10 +109,19 @@ impl ScanSite {
         let scan_time = Expr::Column(source.columns.len());
         source.event_time = over_scan(&self.source.event_time);
         let declared_time = over_scan(&self.definition.event_time).filter(|_| source.event_time.is_none());
+        let micros_time = over_scan(&self.definition.micros_event_time());
         projection.extend([scan_time.clone(), declared_time.unwrap_or(scan_time)]);
         let time_column = ("event_time".to_owned(), Type::BigInt);
-        let declared_column = self.definition.time_column.map(|column| columns[column].clone());
+        let declared_column =
+            self.definition.time_column.map(|column| (columns[column].0.clone(), columns[column].1.in_millis()));
         columns.extend([time_column.clone(), declared_column.unwrap_or(time_column.clone())]);
+        if let Some(time) = micros_time {
+            let exact = TypedExpr::new(time, Type::TimestampMicros);
+            for TypedExpr { expr, data_type } in [exact.clone(), crate::compile::time::to_millis(exact)] {
+                projection.push(expr);
+                columns.push((time_column.0.clone(), data_type));
+            }
+        }
         let read = source.columns.iter().map(|column| (column.name.clone(), column.data_type.clone()));
         let scan_columns = read.chain([time_column]).collect();
         let scan = NodeKind::Scan(Box::new(Scan { source, rejects_future: false, watermark_filter: None }));
@@ -287,11 +299,17 @@ fn relation(site: &ScanSite, scan: usize, is_upserts: bool, cx: Context<'_>) -> 
     };
     // A computed event time is evaluated once, by the scan.
     let event_time = definition.event_time.as_ref().and_then(column_of).unwrap_or(first + DECLARED_TIME);
+    let micros_time = definition.micros_event_time();
+    let micros_column = micros_time.as_ref().map(|time| column_of(time).unwrap_or(first + MICROS_TIME));
     let mut columns: Vec<(String, TypedExpr)> = Vec::new();
     Scope::new(definition, None, cx.session).for_each_value(&mut |name, value| {
         let is_rowtime = columns.len() == first + RECORD_TIME && definition.has_event_rowtime();
         let is_event_time = is_rowtime || Some(&value.expr) == definition.event_time.as_ref();
-        let expr = if is_event_time { Expr::Column(event_time) } else { value.expr.clone() };
+        let expr = match micros_column {
+            _ if is_event_time => Expr::Column(event_time),
+            Some(column) if Some(&value.expr) == micros_time.as_ref() => Expr::Column(column),
+            _ => value.expr.clone(),
+        };
         columns.push((name.to_owned(), TypedExpr::new(expr, value.data_type.clone())));
     });
     let mut hidden = columns.split_off(first);
@@ -299,7 +317,10 @@ fn relation(site: &ScanSite, scan: usize, is_upserts: bool, cx: Context<'_>) -> 
     // A deletion has no columns, but the scan gives it a time.
     let mut time = Time::of_row(if site.reads_tombstones { first + SCAN_TIME } else { event_time });
     time.event.push(event_time);
-    time.event.extend(definition.time_column.and_then(|column| column_of(&columns[column].1.expr)));
+    match micros_column {
+        Some(column) => time.add_micros(column, first + MICROS_TIME_MS),
+        None => time.event.extend(definition.time_column.and_then(|column| column_of(&columns[column].1.expr))),
+    }
     let declared = definition.proctime_columns.iter().copied().filter(|column| *column != event_time);
     time.processing = std::iter::once(first + RECORD_TIME).chain(declared).collect();
     time.unused_scans = vec![scan];

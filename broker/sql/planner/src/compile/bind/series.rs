@@ -56,7 +56,8 @@ impl Series {
             Some(step @ ast::Expr::Interval(_)) => compile(step).ok(),
             Some(step) => Some(compile(step)?),
         };
-        let is_time = |bound: &TypedExpr| matches!(bound.data_type, Type::Date | Type::Timestamp | Type::String);
+        let is_time =
+            |bound: &TypedExpr| matches!(bound.data_type.in_millis(), Type::Date | Type::Timestamp | Type::String);
         let data_type = match &step {
             _ if arguments.len() == 3 && (is_time(&start) || is_time(&stop)) => Some(Type::Timestamp),
             Some(step) => {
@@ -64,7 +65,13 @@ impl Series {
             }
             None => None,
         };
+        let has_micros =
+            [&start, &stop].into_iter().chain(&step).any(|it| crate::compile::time::has_micros(it, scope.rules));
         let (data_type, step) = match data_type.ok_or_else(invalid)? {
+            Type::Timestamp if has_micros => (
+                Type::TimestampMicros,
+                step.filter(|step| step.data_type.is_interval()).map(crate::compile::time::to_micros),
+            ),
             Type::Timestamp => (Type::Timestamp, step.filter(|step| step.data_type == Type::Interval)),
             integer @ (Type::Integer | Type::BigInt) => (integer, step),
             fraction @ (Type::Decimal(..) | Type::Double) => (fraction, None),

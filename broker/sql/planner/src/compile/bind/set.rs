@@ -8,7 +8,7 @@ use super::{Binder, Context};
 use crate::compile::postgresql;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::strict;
-use crate::compile::time::is_temporal;
+use crate::compile::time::{is_temporal, to_millis};
 use crate::sql::walk::item_expr;
 use crate::sql::{Error, Query, SetOperation, SetOperator};
 use leat_pipeline::graph::plan::{JoinKind, NodeKind, Rank, RankFunction, RankMode};
@@ -111,7 +111,11 @@ fn common_time(operands: &[(Relation, Vec<Field>)]) -> Time {
     Time {
         row: None,
         is_delayed: operands.iter().any(|(operand, _)| operand.time.is_delayed),
-        event: positions(Time::is_event_time),
+        event: positions(|time, expr| match expr {
+            Expr::Cast { operand, from: Type::Timestamp, to: Type::TimestampMicros, .. } => time.is_event_time(operand),
+            _ => time.is_event_time(expr),
+        }),
+        micros: Vec::new(),
         processing: positions(Time::is_processing_time),
         unused_scans: operands.iter().filter(|_| can_switch).flat_map(|(it, _)| it.time.unused_scans.clone()).collect(),
         // The caller appends the time of each window.
@@ -187,6 +191,11 @@ impl Binder<'_> {
         time.event.extend(time.row);
         time.processing.splice(..0, has_record_time.then_some(columns.len() - 1));
         let mut union = Relation::new(self.add(NodeKind::Union, inputs, columns)?, Scope::empty(rules), scan);
+        let has_micros = |column: &mut usize| names.get(*column).is_some_and(|it| it.data_type.is_micros());
+        for column in time.event.extract_if(.., has_micros).collect::<Vec<_>>() {
+            let ms = to_millis(TypedExpr::new(Expr::Column(column), Type::TimestampMicros));
+            time.add_micros(column, self.append_one(&mut union, "time", ms.expr, ms.data_type)?);
+        }
         for window in &mut time.windows {
             let last_ms = crate::compile::aggregate::minus_ms(Expr::Column(window.end), 1);
             window.time = self.append_one(&mut union, "window_time", last_ms, names[window.end].data_type.clone())?;

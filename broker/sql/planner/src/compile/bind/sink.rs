@@ -119,6 +119,13 @@ impl Binder<'_> {
             data_type: Type::Boolean,
             expr: Expr::Case(vec![(all_null, NULL)], boolean(true).into()),
         });
+        let micros_time = time_field.and_then(|field| key.iter().chain(&value).nth(field));
+        let micros_time_ms = match micros_time {
+            Some(Field { data_type: Type::TimestampMicros, expr: Expr::Column(column), .. }) => {
+                Some(time.in_millis(*column))
+            }
+            _ => None,
+        };
         // A value that is in the key too is carried once.
         let mut all: Vec<Field> = Vec::new();
         let mut add = |field: Option<Field>| {
@@ -142,7 +149,10 @@ impl Binder<'_> {
         };
         // The time of a change is its row's time, unless the row has several or was held back.
         let is_explicit = !is_changing && deleted.is_none() && (time.is_delayed || !time.windows.is_empty());
-        let time_field = time_field.map(|field| sink_fields[field].column);
+        let time_field = match micros_time_ms {
+            Some(ms) if is_explicit => add(column(Some(ms))),
+            _ => time_field.map(|field| sink_fields[field].column),
+        };
         let timestamp = if is_explicit { time_field.or_else(|| add(column(time.row))) } else { None };
         let mut result_time = output.time.take();
         result_time.iter_mut().for_each(|time| time.map_columns(&|field| sink_fields[field].column));

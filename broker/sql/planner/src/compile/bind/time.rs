@@ -19,7 +19,11 @@ pub(super) struct Time {
     pub(super) row: Option<usize>,
     /// An operator has held rows back, so the time of their change may be behind the watermark.
     pub(super) is_delayed: bool,
+    /// All of these count milliseconds.
     pub(super) event: Vec<usize>,
+    /// Columns with microseconds, each with the column of its millisecond. One is an event time for as
+    /// long as the other is in `event`.
+    pub(super) micros: Vec<(usize, usize)>,
     /// The columns of `PROCTIME()`.
     pub(super) processing: Vec<usize>,
     /// The scans whose watermark no operator uses yet, so that it can still follow processing time.
@@ -52,8 +56,23 @@ impl Time {
         self.windows.iter().copied().find(|window| has(window.start) && has(window.end))
     }
 
+    pub(super) fn add_micros(&mut self, column: usize, millisecond: usize) {
+        self.micros.push((column, millisecond));
+        self.event.push(millisecond);
+    }
+
+    /// The column with the millisecond of a time attribute.
+    pub(super) fn in_millis(&self, column: usize) -> usize {
+        self.micros.iter().find(|(micros, _)| *micros == column).map_or(column, |(_, ms)| *ms)
+    }
+
+    /// The column with microseconds whose millisecond is in this one.
+    pub(super) fn micros_of(&self, column: usize) -> Option<usize> {
+        self.micros.iter().find(|(_, ms)| *ms == column).map(|(micros, _)| *micros)
+    }
+
     pub(super) fn is_event_time(&self, expr: &Expr) -> bool {
-        column_of(expr).is_some_and(|column| self.event.contains(&column))
+        column_of(expr).is_some_and(|column| self.event.contains(&self.in_millis(column)))
     }
 
     pub(super) fn is_processing_time(&self, expr: &Expr) -> bool {
@@ -66,7 +85,7 @@ impl Binder<'_> {
     /// a processing time, the scans below switch their watermark to it. `None` if the expression is
     /// no time attribute.
     pub(super) fn await_time(&mut self, time: &mut Time, expr: &Expr) -> Option<usize> {
-        let column = column_of(expr)?;
+        let column = time.in_millis(column_of(expr)?);
         let scans = std::mem::take(&mut time.unused_scans);
         if time.event.contains(&column) {
             return Some(column);
@@ -98,13 +117,16 @@ impl Binder<'_> {
             Some(table) => return Err(Error::at(table.at, format!("'{}' matches no source in FROM", table.text))),
             None => input.scope.column(descriptor)?,
         };
+        if column.data_type.is_micros() && matches!(clause.shape, Window::Session { .. }) {
+            crate::compile::time::note_session_precision();
+        }
         if let Some(time) = self.await_time(&mut input.time, &column.expr) {
             return Ok(time);
         }
         if self.has_batch_results() {
             let time = match column.data_type {
                 Type::BigInt => column.expr,
-                _ => coerce(column, &Type::Timestamp, descriptor.at)?,
+                _ => coerce(crate::compile::time::to_millis(column), &Type::Timestamp, descriptor.at)?,
             };
             return self.append_one(input, &descriptor.text, time, Type::Timestamp);
         }

@@ -32,15 +32,17 @@ fn offset_error(offset: &ast::Expr) -> Error {
 fn shift(key_type: &Type, offset: &ast::Expr, adds: bool, scope: &Scope) -> Result<(Expr, Expr, Type), Error> {
     let (at, constants) = (location_of(offset), Scope::empty(scope.rules));
     let amount = compile_expr(offset, &mut RowResolver(&constants)).ok();
+    let amount = if key_type.is_micros() { amount.map(crate::compile::time::to_micros) } else { amount };
     match (key_type, amount.as_ref().map(|it| (&it.data_type, &it.expr))) {
         // Neither an INT nor a TIME may wrap around, and a BIGINT can be a time in milliseconds.
         (Type::Integer | Type::BigInt, Some((Type::Integer | Type::BigInt, amount)))
-        | (Type::BigInt | Type::Time | Type::Timestamp | Type::Interval, Some((Type::Interval, amount))) => {
+        | (Type::BigInt | Type::Time | Type::Timestamp | Type::Interval, Some((Type::Interval, amount)))
+        | (Type::TimeMicros | Type::TimestampMicros | Type::IntervalMicros, Some((Type::IntervalMicros, amount))) => {
             let amount =
                 evaluate(amount, &[], at)?.as_int().filter(|it| *it >= 0).ok_or_else(|| offset_error(offset))?;
             return Ok((Expr::Column(0), saturating_shift(amount, adds), key_type.clone()));
         }
-        (Type::Date | Type::Timestamp, _)
+        (Type::Date | Type::Timestamp | Type::TimestampMicros, _)
         | (Type::Integer | Type::BigInt | Type::Decimal(..) | Type::Double, Some(_)) => {}
         (_, None) => return Err(offset_error(offset)),
         _ => {

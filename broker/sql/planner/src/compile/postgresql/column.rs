@@ -100,7 +100,7 @@ pub(in crate::compile) fn note_interval(field: &Field, rules: DialectRules) {
         _ => false,
     };
     let scalar = if let Type::Array(element) = &field.data_type { &**element } else { &field.data_type };
-    if rules.has_postgres_times && *scalar == Type::Interval && !is_justified {
+    if rules.has_postgres_times && scalar.is_interval() && !is_justified {
         note("an interval is always shown as by JUSTIFY_HOURS, so 36 hours are 1 day 12:00:00");
     }
 }

@@ -50,7 +50,7 @@ pub(super) fn add_columns(
                 "offset" => ColumnOrigin::RowOffset,
                 "headers" => ColumnOrigin::Headers,
                 other if definition.is_changelog() && other.starts_with("value.") => {
-                    envelope_metadata(other, &data_type, column.name.at)?
+                    envelope_metadata(other, &data_type.in_millis(), column.name.at)?
                 }
                 other => {
                     let error = Error::at(column.name.at, format!("there is no metadata '{other}'"));
@@ -63,6 +63,9 @@ pub(super) fn add_columns(
             // A placeholder origin that is never read: the column's expression is used instead.
             sql::ColumnOrigin::Computed(_) => ColumnOrigin::Value(usize::MAX),
         };
+        // The timestamps of records and of change events have milliseconds.
+        let is_metadata = matches!(column.origin, sql::ColumnOrigin::Metadata(_));
+        let data_type = if is_metadata { data_type.in_millis() } else { data_type };
         let data_type = if is_proctime(column) { Type::Timestamp } else { data_type };
         definition.columns.push(DefinitionColumn { name, data_type, origin, computed: None });
     }

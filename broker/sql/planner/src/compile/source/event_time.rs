@@ -5,6 +5,7 @@ use super::options::Options;
 use crate::compile::catalog::{Definition, Dialect};
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::{DialectRules, Session};
+use crate::compile::time::to_millis;
 use crate::compile::typer::{RowResolver, compile_expr};
 use crate::sql::{self, Define, Error, Setting};
 use leat_pipeline::plan::Field;
@@ -42,7 +43,7 @@ fn to_timestamp_expr(
         (Some(format), Type::String) => {
             crate::compile::call::parse_time(time.expr, &format.value, rules, format.value_location)
         }
-        (None, Type::BigInt | Type::Timestamp) => Ok(time.expr),
+        (None, Type::BigInt | Type::Timestamp | Type::TimestampMicros) => Ok(to_millis(time).expr),
         (_, data_type) => {
             let error = Error::at(setting.value_location, format!("'{}' is a {data_type}", setting.value));
             Err(error.expected("a BIGINT or TIMESTAMP, or a VARCHAR with timestamp_format"))
@@ -59,7 +60,7 @@ pub(super) fn set_event_time(
     if let Some((column, expr)) = &define.watermark {
         let scope = Scope::new(definition, None, session);
         let time = scope.column(column)?;
-        if !matches!(time.data_type, Type::Timestamp | Type::BigInt) {
+        if !matches!(time.data_type, Type::Timestamp | Type::TimestampMicros | Type::BigInt) {
             return Err(
                 Error::at(column.at, format!("'{}' is a {}", column.text, time.data_type)).expected("a TIMESTAMP(3)")
             );
@@ -78,7 +79,7 @@ pub(super) fn set_event_time(
                 .expected(format!("{0} or {0} - INTERVAL '5' SECOND", column.text)));
         };
         definition.time_column = definition.columns.iter().position(|other| column.matches(&other.name));
-        (definition.event_time, definition.out_of_orderness_ms) = (Some(time.expr), out_of_orderness_ms);
+        (definition.event_time, definition.out_of_orderness_ms) = (Some(to_millis(time).expr), out_of_orderness_ms);
     }
     if definition.append_time {
         definition.time_column = define.columns.iter().position(is_proctime);
@@ -86,7 +87,7 @@ pub(super) fn set_event_time(
     if let Some(setting) = options.find("timestamp") {
         let name = sql::Identifier { text: setting.value.clone(), quoted: false, at: setting.value_location };
         let mut time = Scope::new(definition, None, session).column(&name)?;
-        if definition.dialect.is_standard() && time.data_type == Type::Timestamp {
+        if definition.dialect.is_standard() && time.data_type.is_timestamp() {
             let index_of = |matches: &dyn Fn(&str) -> bool| definition.columns.iter().position(|it| matches(&it.name));
             definition.time_column = index_of(&|other| other == name.text).or(index_of(&|other| name.matches(other)));
         }
@@ -97,4 +98,14 @@ pub(super) fn set_event_time(
             Some(to_timestamp_expr(options, setting, time, session.declared_rules(definition.dialect))?);
     }
     Ok(())
+}
+
+impl Definition {
+    /// The `TIMESTAMP(6)` whose millisecond is the event time.
+    pub(in crate::compile) fn micros_event_time(&self) -> Option<Expr> {
+        match &self.event_time {
+            Some(time) => crate::compile::time::micros_operand(time).cloned(),
+            None => self.time_column.filter(|&it| self.columns[it].data_type.is_micros()).map(Expr::Column),
+        }
+    }
 }

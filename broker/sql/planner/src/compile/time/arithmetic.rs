@@ -2,6 +2,7 @@
 
 use super::cast::convert;
 use super::interval::{Parts, parts, scaled};
+use super::precision::{has_micros, time_of_day, to_millis, with_micros_of};
 use super::{call, checked, folded, int, is_temporal};
 use crate::compile::coerce::coerce;
 use crate::compile::number::or_null;
@@ -25,15 +26,16 @@ pub(in crate::compile) fn add_months(
     let is_additive = matches!(op, BinaryOperator::Plus | BinaryOperator::Minus);
     if !rules.has_graph_engine
         || !is_additive
-        || !matches!(time.data_type, Timestamp | Date)
+        || !matches!(time.data_type.in_millis(), Timestamp | Date)
         || !super::interval::has_months(interval)
     {
         return Ok(None);
     }
     let op = if *op == BinaryOperator::Plus { Add } else { Subtract };
     let Parts { months, ms } = parts(interval, resolver)?;
-    let shifted = call("ADD_MONTHS", [coerce(time.clone(), &Timestamp, at)?, checked(op, int(0), months)]);
+    let shifted = call("ADD_MONTHS", [coerce(to_millis(time.clone()), &Timestamp, at)?, checked(op, int(0), months)]);
     let sum = TypedExpr::new(if ms == int(0) { shifted } else { checked(op, shifted, ms) }, Timestamp);
+    let sum = with_micros_of(time, sum);
     Ok(Some(if rules.errors_are_null { or_null(sum) } else { sum }))
 }
 
@@ -55,7 +57,11 @@ pub(in crate::compile) fn operator(
         BinaryOperator::Divide => Divide,
         _ => return Ok(None),
     };
-    let rank = |it: &TypedExpr| [Interval, Time, Date, Timestamp].iter().position(|other| *other == it.data_type);
+    // The rules below name the types with milliseconds, and hold for either precision.
+    let is_micros = has_micros(left, rules) || has_micros(right, rules);
+    let precise = |data_type: Type| if is_micros { data_type.in_micros() } else { data_type };
+    let rank =
+        |it: &TypedExpr| [Interval, Time, Date, Timestamp].iter().position(|other| *other == it.data_type.in_millis());
     let (left, right) = match (op, &left.data_type, &right.data_type) {
         (Add | Subtract, Timestamp | BigInt | Interval, Interval)
         | (Add, Interval, Timestamp)
@@ -66,8 +72,8 @@ pub(in crate::compile) fn operator(
         (Add | Multiply, ..) if rank(left) < rank(right) => (right, left),
         _ => (left, right),
     };
-    let to = |operand: &TypedExpr, data_type: Type| convert(operand.clone(), &data_type, rules, at);
-    let (expr, data_type) = match (op, &left.data_type, &right.data_type) {
+    let to = |operand: &TypedExpr, data_type: Type| convert(operand.clone(), &precise(data_type), rules, at);
+    let (expr, data_type) = match (op, &left.data_type.in_millis(), &right.data_type.in_millis()) {
         (Add | Subtract, Date, Integer | BigInt | Null) => {
             (call("ADD_DAYS", [to(left, Date)?, checked(op, int(0), right.expr.clone())]), Date)
         }
@@ -79,29 +85,31 @@ pub(in crate::compile) fn operator(
             // Not folded, since `require_justified` looks for this call.
             return Ok(Some(TypedExpr::new(
                 if rules.has_postgres_times { call("JUSTIFY_HOURS", [difference]) } else { difference },
-                Interval,
+                precise(Interval),
             )));
         }
-        (Add | Subtract, Date, Interval) | (Add, Date, Time) => {
-            (checked(op, to(left, Timestamp)?, right.expr.clone()), Timestamp)
+        (Add | Subtract, Timestamp | Date, Interval) | (Add, Date, Time) => {
+            (checked(op, to(left, Timestamp)?, to(right, right.data_type.clone())?), Timestamp)
         }
         (Subtract, Time, Time) => (checked(op, to(left, Time)?, to(right, Time)?), Interval),
         (Add | Subtract, Time, Interval) => {
-            (call("TIME_OF_DAY", [checked(op, to(left, Time)?, to(right, Interval)?)]), Time)
+            (time_of_day(checked(op, to(left, Time)?, to(right, Interval)?), &precise(Time)), Time)
         }
-        (Add | Subtract, Timestamp | Interval, Type::String) => {
-            (checked(op, left.expr.clone(), to(right, Interval)?), left.data_type.clone())
+        (Add | Subtract, Timestamp | Interval, Type::String | Interval | Null) => {
+            (checked(op, to(left, left.data_type.clone())?, to(right, Interval)?), left.data_type.clone())
         }
-        (Multiply, Interval, _) => (scaled(left.expr.clone(), right.clone(), at)?, Interval),
+        (Subtract, Null, Timestamp | Interval) => (left.expr.clone(), right.data_type.clone()),
+        (Multiply, Interval, _) => (scaled(to(left, Interval)?, right.clone(), at)?, Interval),
         (Divide, Interval, divisor) if !is_temporal(divisor) => {
-            (call("DIVIDE_INTERVAL", [left.expr.clone(), to(right, Type::Double)?]), Interval)
+            (call("DIVIDE_INTERVAL", [to(left, Interval)?, to(right, Type::Double)?]), Interval)
         }
-        (_, left, right) => {
+        _ => {
+            let (left, right) = (&left.data_type, &right.data_type);
             return Err(Error::at(at, format!("arithmetic is not defined for {left} and {right}")).expected(
                 "time + n * INTERVAL '1' SECOND, time - time, date + days, or EXTRACT(EPOCH FROM x) for seconds",
             ));
         }
     };
-    let result = TypedExpr::new(folded(expr), data_type);
+    let result = TypedExpr::new(folded(expr), precise(data_type));
     Ok(Some(if rules.errors_are_null { or_null(result) } else { result }))
 }

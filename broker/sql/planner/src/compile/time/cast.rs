@@ -1,15 +1,21 @@
 //! Casts, typed literals and implicit conversions of dates, times and intervals.
 
 use super::field::require_justified;
+use super::precision::{
+    call_for, has_micros, is_finer_than_millis, note_dropped_digits, time_of_day, to_micros, to_millis,
+    written_precision,
+};
 use super::zone::{is_zone_unknown, is_zoned, is_zoned_type};
 use super::{call, evaluated, folded, int, interval, is_temporal, text};
-use crate::compile::coerce::coerce;
+use crate::compile::coerce::{cast_with, coerce};
 use crate::compile::notices;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::location_of;
 use crate::sql::Error;
 use crate::sql::walk::contains;
+use leat_values::expr::function::ksql::COMPLETE_DATE;
+use leat_values::expr::time::MICROS_PER_MS;
 use leat_values::expr::{Expr, Lambda, LambdaOp};
 use leat_values::value::{Type, Value};
 use sqlparser::ast;
@@ -39,16 +45,17 @@ fn check_type_name(name: &ast::DataType, rules: DialectRules, at: Location) -> R
 pub(super) fn from_text(operand: Expr, to: &Type, applies_offset: bool) -> Expr {
     let name = match to {
         Type::Date => "TEXT_TO_DATE",
-        Type::Time => "TEXT_TO_TIME",
+        Type::Time | Type::TimeMicros => "TEXT_TO_TIME",
+        Type::IntervalMicros => "TEXT_TO_INTERVAL_MICROS",
         Type::Interval => "TEXT_TO_INTERVAL",
         _ if applies_offset => "TEXT_TO_TIMESTAMP",
         _ => "TEXT_TO_LOCAL_TIMESTAMP",
     };
-    if let (Expr::Literal(Value::String(text)), Type::Timestamp | Type::Time) = (&operand, to)
-        && let Some((_, fraction)) = text.rsplit_once('.')
-        && fraction.bytes().take_while(u8::is_ascii_digit).skip(3).any(|digit| digit != b'0')
-    {
-        notices::add("Warning: a time has milliseconds, so the further digits of a literal are dropped.");
+    if let Expr::Literal(Value::String(text)) = &operand {
+        note_dropped_digits(text, to);
+    }
+    if matches!(to, Type::TimestampMicros | Type::TimeMicros) {
+        return call("WITH_MICROS", [call(name, [operand.clone()]), call("MICROS_OF_TEXT", [operand])]);
     }
     call(name, [operand])
 }
@@ -69,7 +76,7 @@ pub(in crate::compile) fn convert(
             }
             Ok(parsed)
         }
-        (Type::Integer | Type::BigInt | Type::Double, _) if *to == Type::Timestamp => {
+        (Type::Integer | Type::BigInt | Type::Double, _) if to.is_timestamp() => {
             Err(Error::at(at, "this is a number, not a time").expected(NUMBER_REMEDY))
         }
         _ => coerce(operand, to, at),
@@ -86,19 +93,22 @@ pub(in crate::compile) fn typed_literal(
     if !rules.has_graph_engine || !is_temporal(data_type) {
         return Ok(None);
     }
-    let value = text(&literal.value.value.clone().into_string().unwrap_or_default());
-    let parsed = from_text(value, data_type, !rules.has_postgres_times || is_zoned_type(&literal.data_type));
-    let parsed = evaluated(&with_precision(parsed, data_type, &literal.data_type, rules), literal.value.span.start)?;
-    Ok(Some(TypedExpr::new(parsed, data_type.clone())))
+    let value = literal.value.value.clone().into_string().unwrap_or_default();
+    let is_micros = rules.has_micros() && (data_type.is_micros() || is_finer_than_millis(&value));
+    let to = if is_micros { data_type.in_micros() } else { data_type.in_millis() };
+    let parsed = from_text(text(&value), &to, !rules.has_postgres_times || is_zoned_type(&literal.data_type));
+    let parsed = evaluated(&with_precision(parsed, &to, &literal.data_type, rules), literal.value.span.start)?;
+    let time = TypedExpr::new(parsed, to);
+    Ok(Some(if matches!(written_precision(&literal.data_type), Some(..=3)) { to_millis(time) } else { time }))
 }
 
 /// Rounds to the precision of `TIMESTAMP(p)` or `TIME(p)`, as PostgreSQL does.
 fn with_precision(time: Expr, to: &Type, name: &ast::DataType, rules: DialectRules) -> Expr {
-    let precision = name.to_string().split(['(', ')']).nth(1).and_then(|digits| digits.trim().parse::<u32>().ok());
-    let rounds = rules.has_postgres_times || (rules.is_strict && *to == Type::Timestamp);
-    let Some(precision) = precision.filter(|digits| *digits < 3 && rounds) else { return time };
-    let origin = if *to == Type::Timestamp { POSTGRES_EPOCH_MS } else { 0 };
-    call("ROUND_TIME", [time, int(10_i64.pow(3 - precision)), int(origin)])
+    let rounds = rules.has_postgres_times || (rules.is_strict && to.is_timestamp());
+    let (digits, units_per_ms) = if to.is_micros() { (6, MICROS_PER_MS) } else { (3, 1) };
+    let Some(precision) = written_precision(name).filter(|it| *it < digits && rounds) else { return time };
+    let origin = if to.is_timestamp() { POSTGRES_EPOCH_MS * units_per_ms } else { 0 };
+    call_for(to, "ROUND_TIME", [time, int(10_i64.pow(digits - precision)), int(origin)])
 }
 
 /// Performs the temporal part of a cast of `source`, and returns what the general cast then gets.
@@ -112,38 +122,45 @@ pub(in crate::compile) fn cast(
 ) -> Result<TypedExpr, Error> {
     let (at, is_postgres) = (location_of(source), rules.has_postgres_times);
     check_type_name(name, rules, at)?;
+    // Digits are rounded before they are dropped.
+    let (finer, is_rounded_text) =
+        (to.in_micros(), is_postgres && operand.data_type == Type::String && written_precision(name).is_some());
+    if finer != *to && (operand.data_type.is_micros() || is_rounded_text) {
+        let rounded = cast(source, operand, name, &finer, is_lenient, rules)?;
+        return cast_with(rules.casts, rounded, &finer, is_lenient, at).map(to_millis);
+    }
+    let operand = if to.is_micros() { to_micros(operand) } else { operand };
+    let from = &operand.data_type.clone();
     // The other dialects keep their nulls, but need not fail for `'2000-1-1'`.
     let is_required_literal = !is_lenient && matches!(operand.expr, Expr::Literal(_));
-    let expr = match (&operand.data_type, to) {
+    let expr = match (&from.in_millis(), &to.in_millis()) {
         _ if !rules.has_graph_engine => return Ok(operand),
         (Type::String, Type::Interval) if interval::has_months(source) => return Err(interval::months_error(at)),
-        (Type::String, _) if *to == Type::Interval || (is_temporal(to) && (rules.is_strict || is_required_literal)) => {
-            if is_postgres && matches!(to, Type::Timestamp | Type::Time) && !matches!(operand.expr, Expr::Literal(_)) {
-                crate::compile::postgresql::note(
-                    "a time has milliseconds, so any further digits of a text are dropped",
-                );
-            }
+        (Type::String, Type::Date | Type::Timestamp) if rules.has_ksql_corrections() => {
+            return Ok(TypedExpr::new(folded(Expr::Call(&COMPLETE_DATE, vec![operand.expr], None)), Type::String));
+        }
+        (Type::String, _) if to.is_interval() || (is_temporal(to) && (rules.is_strict || is_required_literal)) => {
             let parse =
                 |text: Expr| with_precision(from_text(text, to, !is_postgres || is_zoned_type(name)), to, name, rules);
             if is_lenient { crate::compile::lambda::try_convert(operand.expr, parse) } else { parse(operand.expr) }
         }
         (Type::Interval, Type::String) => {
             require_justified(source, &operand.expr, rules)?;
-            call("INTERVAL_TO_TEXT", [operand.expr])
+            call_for(from, "INTERVAL_TO_TEXT", [operand.expr])
         }
         (Type::Time, Type::Interval) => operand.expr,
-        (Type::Interval, Type::Time) => with_precision(call("TIME_OF_DAY", [operand.expr]), to, name, rules),
-        (Type::Time, Type::String) if is_postgres => call("TIME_TO_TEXT", [operand.expr]),
+        (Type::Interval, Type::Time) => with_precision(time_of_day(operand.expr, from), to, name, rules),
+        (Type::Time, Type::String) if is_postgres => call_for(from, "TIME_TO_TEXT", [operand.expr]),
         (Type::Timestamp, Type::String) if is_postgres => {
             if is_zone_unknown(source, rules) {
                 let error = Error::at(at, "the text of this time depends on whether its subquery gave it a zone");
                 return Err(error.expected("x::TIMESTAMP::TEXT or x::TIMESTAMPTZ::TEXT"));
             }
             let offset = text(if is_zoned(source, &operand, rules) { "+00" } else { "" });
-            call("TIMESTAMP_TO_TEXT", [operand.expr, offset])
+            call_for(from, "TIMESTAMP_TO_TEXT", [operand.expr, offset])
         }
         (Type::Timestamp | Type::Time, Type::Time) if is_postgres => {
-            with_precision(call("TIME_OF_DAY", [operand.expr]), to, name, rules)
+            with_precision(time_of_day(operand.expr, from), to, name, rules)
         }
         (Type::Timestamp, Type::Timestamp) if rules.is_strict => with_precision(operand.expr, to, name, rules),
         (Type::BigInt, Type::Timestamp) => {
@@ -179,7 +196,7 @@ fn is_column(expr: &ast::Expr, names: &[&str]) -> bool {
 
 /// In `NOW() - ROWTIME`, the record time is a timestamp.
 pub(in crate::compile) fn align_difference(operands: [(&ast::Expr, &mut TypedExpr); 2], rules: DialectRules) {
-    let has_time = rules.has_graph_engine && operands.iter().any(|(_, it)| it.data_type == Type::Timestamp);
+    let has_time = rules.has_graph_engine && operands.iter().any(|(_, it)| it.data_type.is_timestamp());
     for (source, operand) in operands {
         if has_time && operand.data_type == Type::BigInt && is_record_time(source) {
             operand.data_type = Type::Timestamp;
@@ -188,15 +205,17 @@ pub(in crate::compile) fn align_difference(operands: [(&ast::Expr, &mut TypedExp
 }
 
 /// Next to both a date and a timestamp, a string keeps its time of day.
-fn widest<'a>(first: Type, mut all: impl Iterator<Item = &'a Type>) -> Type {
-    if first == Type::Date && all.any(|it| *it == Type::Timestamp) { Type::Timestamp } else { first }
+fn widest<'a>(first: Type, mut all: impl Iterator<Item = &'a TypedExpr> + Clone, rules: DialectRules) -> Type {
+    let has_time = first == Type::Date && all.clone().any(|it| it.data_type.is_timestamp());
+    let widest = if has_time { Type::Timestamp } else { first };
+    if all.any(|it| has_micros(it, rules)) { widest.in_micros() } else { widest }
 }
 
 /// Parses the string literals among the alternatives of a `CASE` or `COALESCE` that starts with a time.
 pub(in crate::compile) fn align_literals(values: &mut [TypedExpr], rules: DialectRules) {
     let first = values.first().map(|it| it.data_type.clone());
     let Some(to) = first.filter(|it| rules.has_graph_engine && is_temporal(it)) else { return };
-    let to = widest(to, values.iter().map(|it| &it.data_type));
+    let to = widest(to, values.iter(), rules);
     for value in values.iter_mut().filter(|it| it.data_type == Type::String) {
         if let Ok(expr) = convert(value.clone(), &to, rules, Location::new(0, 0)) {
             *value = TypedExpr::new(expr, to.clone());
@@ -207,8 +226,8 @@ pub(in crate::compile) fn align_literals(values: &mut [TypedExpr], rules: Dialec
 /// The text of an interval, which the general casts lack. Other values stay as they are.
 pub(in crate::compile) fn interval_as_text(value: TypedExpr, rules: DialectRules) -> TypedExpr {
     match value.data_type {
-        Type::Interval if rules.has_graph_engine => {
-            TypedExpr::new(call("INTERVAL_TO_TEXT", [value.expr]), Type::String)
+        Type::Interval | Type::IntervalMicros if rules.has_graph_engine => {
+            TypedExpr::new(call_for(&value.data_type, "INTERVAL_TO_TEXT", [value.expr]), Type::String)
         }
         _ => value,
     }
@@ -218,8 +237,8 @@ pub(in crate::compile) fn interval_as_text(value: TypedExpr, rules: DialectRules
 pub(in crate::compile) fn displayed(expr: Expr, data_type: &Type, rules: DialectRules) -> Expr {
     match data_type {
         _ if !rules.has_postgres_times => expr,
-        Type::Interval => call("INTERVAL_TO_TEXT", [expr]),
-        Type::Array(element) if **element == Type::Interval => {
+        Type::Interval | Type::IntervalMicros => call_for(data_type, "INTERVAL_TO_TEXT", [expr]),
+        Type::Array(element) if element.is_interval() => {
             let op = LambdaOp::Transform(displayed(Expr::Column(0), element, rules));
             Expr::Lambda(Box::new(Lambda { op, collection: expr, captures: Vec::new() }))
         }
@@ -250,14 +269,14 @@ pub(in crate::compile) fn align_operands<'a>(
 ) -> Result<(), Error> {
     let operands: Vec<_> = operands.into_iter().filter(|_| rules.has_graph_engine).collect();
     let temporal = operands.iter().map(|(_, it)| &it.data_type).find(|it| is_temporal(it)).cloned();
-    let temporal = temporal.map(|first| widest(first, operands.iter().map(|(_, it)| &it.data_type)));
+    let temporal = temporal.map(|first| widest(first, operands.iter().map(|(_, it)| &**it), rules));
     let is_time_literal = |expr: &Expr| matches!(expr, Expr::Literal(Value::String(text)) if text.get(..10).and_then(leat_values::expr::time::parse_date).is_some());
     let has_time_literal = operands.iter().any(|(_, it)| is_time_literal(&it.expr));
     for (source, operand) in operands {
         let at = location_of(source);
         match (&operand.data_type, &temporal) {
             (Type::String, Some(to))
-                if rules.is_strict || *to == Type::Interval || matches!(operand.expr, Expr::Literal(_)) =>
+                if rules.is_strict || to.is_interval() || matches!(operand.expr, Expr::Literal(_)) =>
             {
                 let expr = match operand.expr {
                     Expr::Literal(_) => convert(operand.clone(), to, rules, at)?,
@@ -266,10 +285,13 @@ pub(in crate::compile) fn align_operands<'a>(
                 };
                 *operand = TypedExpr::new(expr, to.clone());
             }
-            (Type::BigInt, Some(Type::Timestamp | Type::Date)) if is_record_time(source) => {
+            (Type::BigInt, Some(Type::Timestamp | Type::TimestampMicros | Type::Date)) if is_record_time(source) => {
                 operand.data_type = Type::Timestamp
             }
-            (from @ (Type::Integer | Type::BigInt | Type::Double), Some(to @ (Type::Timestamp | Type::Date))) => {
+            (
+                from @ (Type::Integer | Type::BigInt | Type::Double),
+                Some(to @ (Type::Timestamp | Type::TimestampMicros | Type::Date)),
+            ) => {
                 let is_date = operand.expr.is_constant() && source.to_string().matches(" - ").count() == 2;
                 let remedy = if is_date { "single quotes around a date, as in '2000-01-31'" } else { NUMBER_REMEDY };
                 return Err(Error::at(at, format!("{from} and {to} can't be compared")).expected(remedy));

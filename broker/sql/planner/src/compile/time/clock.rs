@@ -121,6 +121,9 @@ fn motion(expr: &Expr) -> Option<Motion> {
         (Expr::OrNull(_) | Expr::Cast { from: Type::Date | Type::Timestamp, to: Type::Timestamp, .. }, _) => {
             Some(inner)
         }
+        (Expr::Cast { from, to, .. }, _) if to.is_micros() && (*from == Type::Date || from.in_micros() == *to) => {
+            inner.mapped()
+        }
         (Expr::Cast { to: Type::Date, .. }, _) => inner.truncated_to_days(),
         (
             Expr::Cast { to: Type::Timestamp | Type::BigInt | Type::Double | Type::Decimal(..), .. } | Expr::Negate(..),
@@ -157,6 +160,7 @@ fn motion_of_call(name: &str, operands: &[&Expr], inner: Motion, position: usize
         ("FLOOR" | "CEIL" | "YEAR" | "ROUND_TIME" | "JUSTIFY_HOURS" | "TO_TIMESTAMP_LTZ" | "FROM_SECONDS", 0) => {
             inner.mapped()
         }
+        ("EPOCH_US" | "EPOCH_NS" | "FROM_EPOCH" | "MICROS_TO_DECIMAL" | "ROUND_TIME_MICROS", 0) => inner.mapped(),
         ("ORDINAL" | "EPOCH" | "EPOCH_MS" | "EXACT_SECONDS" | "UNIX_MILLIS" | "UNIX_TIMESTAMP" | "UNIX_DATE", 0) => {
             inner.mapped()
         }

@@ -2,14 +2,15 @@
 
 use super::cast::convert;
 use super::interval::{self, Parts};
+use super::precision::{time_of_day, to_millis};
 use super::{call, checked, converted, int, text};
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::{Resolver, compile_expr, location_of};
 use crate::sql::Error;
 use leat_values::expr::function::is_time_field;
-use leat_values::expr::time::{DAY_MS, Unit, calendar_field};
-use leat_values::expr::{Expr, Operator};
+use leat_values::expr::time::{DAY_MS, MICROS_PER_MS, Unit, calendar_field, is_microsecond};
+use leat_values::expr::{Expr, NumericType, Operator};
 use leat_values::value::Type;
 use sqlparser::ast;
 
@@ -29,7 +30,7 @@ fn canonical_name(name: &str) -> String {
         "dayofyear" => "doy",
         "dayofmonth" => "day",
         "weekofyear" => "week",
-        "microseconds" => "microsecond",
+        other if is_microsecond(other) => "microsecond",
         other => Unit::parse(other).map_or(other, |unit| unit.name()),
     };
     canonical.to_owned()
@@ -92,6 +93,27 @@ fn of_interval(name: &str, Parts { months, ms }: Parts) -> Option<Expr> {
     })
 }
 
+/// A field that includes the microseconds of its operand.
+fn with_micros(name: &str, operand: TypedExpr, syntax: Syntax, rules: DialectRules) -> TypedExpr {
+    let within_minute = |micros| checked(Operator::Modulo, micros, int(60_000 * MICROS_PER_MS));
+    let micros = match operand.data_type {
+        _ if name == "epoch" => operand.expr,
+        Type::IntervalMicros => within_minute(operand.expr),
+        _ => within_minute(time_of_day(operand.expr, &operand.data_type)),
+    };
+    let scale: u8 = match name {
+        "microsecond" if !rules.has_postgres_times => return TypedExpr::new(micros, Type::BigInt),
+        "microsecond" => 0,
+        "millisecond" => 3,
+        _ => 6,
+    };
+    if rules.has_postgres_times && syntax == Syntax::Extract {
+        return TypedExpr::new(call("MICROS_TO_DECIMAL", [micros, int(scale.into())]), Type::Decimal(22, scale));
+    }
+    let unit = int(10_i64.pow(scale.into()));
+    TypedExpr::new(Expr::Arithmetic(Operator::Divide, NumericType::Double, micros.into(), unit.into()), Type::Double)
+}
+
 pub(super) fn extract(
     written: &str,
     source: &ast::Expr,
@@ -120,13 +142,27 @@ pub(super) fn extract(
     } else {
         let operand = compile_expr(source, resolver)?;
         let is_released = syntax == Syntax::Extract && !rules.has_postgres_times && is_time_field(&name);
+        let is_interval = operand.data_type.is_interval();
+        let shows_micros = match field {
+            "epoch" => is_interval || !is_released,
+            "millisecond" => rules.has_postgres_times,
+            other => other == "microsecond",
+        };
+        if operand.data_type.is_micros() && shows_micros {
+            return Ok(with_micros(&name, operand, syntax, rules));
+        }
+        let operand = if is_interval { operand } else { to_millis(operand) };
         match operand.data_type {
             Type::Interval if field == "epoch" => operand.expr,
-            Type::Interval => {
+            Type::Interval | Type::IntervalMicros => {
                 require_justified(source, &operand.expr, rules)?;
                 note_justified(field, source, &operand.expr, rules);
                 let months = checked(Operator::Multiply, operand.expr.clone(), int(0));
-                of_interval(field, Parts { months, ms: operand.expr }).ok_or_else(|| undefined(&Type::Interval))?
+                let ms = match operand.data_type {
+                    Type::IntervalMicros => checked(Operator::Divide, operand.expr, int(MICROS_PER_MS)),
+                    _ => operand.expr,
+                };
+                of_interval(field, Parts { months, ms }).ok_or_else(|| undefined(&Type::Interval))?
             }
             _ if is_released => {
                 note_convention(&name, &operand, rules);

@@ -3,15 +3,16 @@
 use super::cast::{convert, from_text, is_record_time, note_milliseconds};
 use super::field::{Syntax, extract, require_justified};
 use super::interval::{self, Parts};
+use super::precision::{has_micros, to_micros, to_millis};
 use super::zone::at_time_zone;
-use super::{call, constant_text, converted, folded, int, parse, text};
+use super::{call, constant_text, converted, folded, int, micros, parse, text};
 use crate::compile::call::{arguments, function};
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::{Resolver, compile_expr, constant_string, location_of};
 use crate::sql::Error;
 use leat_values::expr::function::time_overload;
-use leat_values::expr::time::{DAY_MS, Template, Unit, civil_from_days, days_from_civil};
+use leat_values::expr::time::{DAY_MS, MICROS_PER_MS, Template, Unit, civil_from_days, days_from_civil};
 use leat_values::expr::{Expr, Operator};
 use leat_values::value::Type::{self, BigInt, Date, Double, Integer, Interval, Time, Timestamp};
 use leat_values::value::Value;
@@ -50,6 +51,11 @@ pub(super) struct Call<'a> {
 impl Call<'_> {
     pub(super) fn argument(&self, index: usize, data_type: Type) -> Result<Expr, Error> {
         convert(self.arguments[index].clone(), &data_type, self.rules, self.at)
+    }
+
+    /// The millisecond of a timestamp, for a function that rounds it down anyway.
+    fn millisecond(&self, index: usize) -> Result<Expr, Error> {
+        convert(to_millis(self.arguments[index].clone()), &Timestamp, self.rules, self.at)
     }
 
     /// Compiles the call with the overloads of the dialect.
@@ -113,7 +119,7 @@ pub(in crate::compile) fn compile_call(
 
 fn named(name: &str, sources: &[&ast::Expr], at: Location, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
     let mut call = Call { name, arguments: Vec::new(), rules: resolver.rules(), at };
-    let mut width = None;
+    let (mut width, mut width_micros) = (None, None);
     let remaining = match (name, sources) {
         ("AGE", _) => return Err(interval::months_error(at)),
         ("DATE_ADD" | "DATE_SUB", [time, amount]) => {
@@ -136,7 +142,8 @@ fn named(name: &str, sources: &[&ast::Expr], at: Location, resolver: &mut dyn Re
             &sources[1..]
         }
         ("TIME_BUCKET", [first, _] | [first, _, _]) | ("DATE_BIN", [first, _, _]) => {
-            width = Some(interval::parts(first, resolver)?);
+            width_micros = interval::literal_micros(first);
+            width = width_micros.is_none().then(|| interval::parts(first, resolver)).transpose()?;
             &sources[1..]
         }
         _ => sources,
@@ -144,7 +151,7 @@ fn named(name: &str, sources: &[&ast::Expr], at: Location, resolver: &mut dyn Re
     for source in remaining {
         let mut argument = compile_expr(source, resolver)?;
         match name {
-            "DATE_TRUNC" if argument.data_type == Interval => require_justified(source, &argument.expr, call.rules)?,
+            "DATE_TRUNC" if argument.data_type.is_interval() => require_justified(source, &argument.expr, call.rules)?,
             _ if argument.data_type != BigInt => {}
             "DATE_FORMAT" | "FORMAT_DATE" | "FORMAT_TIMESTAMP" => note_milliseconds(source, call.rules)?,
             "TIME_BUCKET" | "DATE_BIN" | "DATE_TRUNC" | "DATE_DIFF" | "DATEDIFF" | "DATE" | "STRFTIME" | "TO_CHAR"
@@ -156,9 +163,14 @@ fn named(name: &str, sources: &[&ast::Expr], at: Location, resolver: &mut dyn Re
         }
         call.arguments.push(argument);
     }
-    match width {
-        Some(width) => bucket(&call, width),
-        None => by_types(&call),
+    let has_micro_origin = call.arguments.get(1).is_some_and(|origin| has_micros(origin, call.rules));
+    match (width, width_micros) {
+        (_, Some(micros)) => bucket_micros(&call, int(micros)),
+        (Some(width), _) if has_micro_origin && width.months == int(0) => {
+            bucket_micros(&call, to_micros(TypedExpr::new(width.ms, Interval)).expr)
+        }
+        (Some(width), _) => bucket(&call, width),
+        (None, None) => by_types(&call),
     }
 }
 
@@ -174,15 +186,21 @@ fn unit_name(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<String, Er
 
 fn by_types(it: &Call<'_>) -> Result<TypedExpr, Error> {
     let types: Vec<Type> = it.arguments.iter().map(|argument| argument.data_type.clone()).collect();
-    let (name, raw) = (it.name, |index: usize| it.arguments[index].expr.clone());
-    let (time, whole) = (|index| it.argument(index, Timestamp), |index| it.argument(index, BigInt));
+    if let Some(result) = micros::call_by_types(it, &types)? {
+        return Ok(result);
+    }
+    let types: Vec<Type> = types.iter().map(Type::in_millis).collect();
+    let (name, raw) = (it.name, |index: usize| to_millis(it.arguments[index].clone()).expr);
+    let (time, whole) = (|index| it.millisecond(index), |index| it.argument(index, BigInt));
     let (expr, data_type) = match (name, &types[..]) {
         ("DATE_TRUNC", [_, Interval]) if it.rules.has_postgres_times => {
             let Unit::Millis(unit @ ..=DAY_MS) = it.unit()? else {
                 return Err(Error::at(it.at, "an interval can be truncated to at most a day"));
             };
-            let whole_units =
-                super::checked(Operator::Multiply, super::checked(Operator::Divide, raw(1), int(unit)), int(unit));
+            let length = &it.arguments[1];
+            let divisor = if length.data_type.is_micros() { unit * MICROS_PER_MS } else { unit };
+            let count = super::checked(Operator::Divide, length.expr.clone(), int(divisor));
+            let whole_units = super::checked(Operator::Multiply, count, int(unit));
             return Ok(TypedExpr::new(call("JUSTIFY_HOURS", [whole_units]), Interval));
         }
         ("DATE_TRUNC", [_, _]) => return truncate(it),
@@ -216,10 +234,11 @@ fn by_types(it: &Call<'_>) -> Result<TypedExpr, Error> {
         ("TO_CHAR", [Time, _]) if is_time_pattern(&raw(1)) => (call(name, [raw(0), raw(1)]), Type::String),
         _ => return parse::parse(it),
     };
-    Ok(TypedExpr::new(folded(expr), data_type))
+    let result = TypedExpr::new(folded(expr), data_type);
+    if name.starts_with("MAKE_TIME") { micros::with_micros_of_seconds(it, result) } else { Ok(result) }
 }
 
-fn is_time_pattern(pattern: &Expr) -> bool {
+pub(super) fn is_time_pattern(pattern: &Expr) -> bool {
     constant_text(pattern).is_some_and(|pattern| Template::postgres(&pattern).is_ok_and(|it| it.is_time_of_day()))
 }
 
@@ -234,7 +253,7 @@ fn truncate(it: &Call<'_>) -> Result<TypedExpr, Error> {
     let time = match it.arguments[1].data_type {
         Date if it.rules.has_postgres_times => call("DATE_TO_ZONED", [it.argument(1, Date)?]),
         Type::String | Integer | BigInt | Double if !it.arguments[1].expr.is_constant() => return it.resolve(),
-        _ => it.argument(1, Timestamp)?,
+        _ => it.millisecond(1)?,
     };
     match it.unit()? {
         Unit::Months(months) if months > 12 => {
@@ -255,8 +274,7 @@ fn truncate(it: &Call<'_>) -> Result<TypedExpr, Error> {
 /// `TIME_BUCKET` and `DATE_BIN`. Their arguments after the width are the time, and an origin or offset.
 fn bucket(it: &Call<'_>, Parts { months, ms }: Parts) -> Result<TypedExpr, Error> {
     let has_months = months != int(0);
-    // 3 January 2000 was a Monday.
-    let default_origin = int(start_of_year(2000) + if has_months { 0 } else { 2 * DAY_MS });
+    let default_origin = int(default_origin_ms(has_months));
     let origin = match it.arguments.get(1) {
         None => default_origin,
         Some(offset) if offset.data_type == Interval => {
@@ -274,9 +292,28 @@ fn bucket(it: &Call<'_>, Parts { months, ms }: Parts) -> Result<TypedExpr, Error
     if matches!(width, Expr::Literal(Value::Int(..=0))) {
         return Err(Error::at(it.at, "the width of a bucket must be positive"));
     }
-    let start = call(name, [width, it.argument(0, Timestamp)?, origin]);
+    let start = call(name, [width, it.millisecond(0)?, origin]);
     let is_date = it.name == "TIME_BUCKET"
         && it.arguments[0].data_type == Date
         && it.arguments.iter().all(|it| it.data_type != Timestamp);
     Ok(if is_date { converted(start, Timestamp, Date) } else { TypedExpr::new(start, Timestamp) })
+}
+
+fn default_origin_ms(has_months: bool) -> i64 {
+    // 3 January 2000 was a Monday.
+    start_of_year(2000) + if has_months { 0 } else { 2 * DAY_MS }
+}
+
+/// Like [`bucket`], for buckets that start within a millisecond.
+fn bucket_micros(it: &Call<'_>, width: Expr) -> Result<TypedExpr, Error> {
+    let default_origin = int(default_origin_ms(false) * MICROS_PER_MS);
+    let origin = match it.arguments.get(1) {
+        None => default_origin,
+        Some(offset) if offset.data_type.is_interval() => {
+            super::checked(Operator::Add, default_origin, to_micros(offset.clone()).expr)
+        }
+        Some(_) => it.argument(1, Type::TimestampMicros)?,
+    };
+    let start = call("TIME_BUCKET_MICROS", [width, it.argument(0, Type::TimestampMicros)?, origin]);
+    Ok(TypedExpr::new(start, Type::TimestampMicros))
 }

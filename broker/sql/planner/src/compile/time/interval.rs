@@ -2,6 +2,7 @@
 //! while an expression is compiled: in an addition to a time, a bucket's width or an `EXTRACT`.
 
 use super::cast::{convert, is_interval_type};
+use super::precision::to_millis_for;
 use super::{call, checked, folded, int};
 use crate::compile::call::arguments;
 use crate::compile::coerce::coerce;
@@ -11,7 +12,7 @@ use crate::compile::typer::{Resolver, compile_expr, location_of, when};
 use crate::optimize::expressions::size_of;
 use crate::sql::walk::{contains, function_name};
 use crate::sql::{Error, interval_ms, to_identifier};
-use leat_values::expr::time::{DAY_MS, Interval, Unit};
+use leat_values::expr::time::{DAY_MS, Interval, Unit, is_microsecond};
 use leat_values::expr::{Comparison, Expr, Operator};
 use leat_values::value::{Type, Value};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
@@ -59,6 +60,11 @@ pub(super) fn literal(expr: &ast::Expr) -> Option<Interval> {
     let fields: Vec<String> = numbers.iter().zip(units).map(|(number, unit)| format!("{number} {unit}")).collect();
     let is_complete = fields.len() == numbers.len() && fields.last()?.ends_with(&last.to_string().to_lowercase());
     Interval::parse(&(fields.join(" ") + sign)).filter(|_| is_complete)
+}
+
+/// The length of a literal without months, if it needs microseconds.
+pub(super) fn literal_micros(expr: &ast::Expr) -> Option<i64> {
+    literal(expr).filter(|it| it.months == 0 && it.micros != 0)?.fixed_micros()
 }
 
 /// Whether an expression is an interval with months.
@@ -115,7 +121,10 @@ pub(in crate::compile) fn compare_with_months(
 /// Whether an expression is a part of a time expression that has no value of its own.
 pub(in crate::compile) fn is_unit_or_months(expr: &ast::Expr, scope: &Scope) -> bool {
     match expr {
-        ast::Expr::Identifier(word) => Unit::parse(&word.value).is_some() && scope.find(&to_identifier(word)).is_none(),
+        ast::Expr::Identifier(word) => {
+            (Unit::parse(&word.value).is_some() || is_microsecond(&word.value))
+                && scope.find(&to_identifier(word)).is_none()
+        }
         _ => has_months(expr),
     }
 }
@@ -124,7 +133,8 @@ pub(in crate::compile) fn is_unit_or_months(expr: &ast::Expr, scope: &Scope) -> 
 pub(super) fn parts(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Parts, Error> {
     let (at, rules) = (location_of(expr), resolver.rules());
     if !has_months(expr) {
-        return Ok(Parts { months: int(0), ms: convert(compile_expr(expr, resolver)?, &Type::Interval, rules, at)? });
+        let length = to_millis_for("a computed width, or an interval next to months,", compile_expr(expr, resolver)?);
+        return Ok(Parts { months: int(0), ms: convert(length, &Type::Interval, rules, at)? });
     }
     check_postgres_form(expr, rules)?;
     let times = |parts: Parts, factor: Expr| {
@@ -201,14 +211,16 @@ fn age(function: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> R
         );
     };
     let rules = resolver.rules();
-    let mut time = |expr: &ast::Expr| convert(compile_expr(expr, resolver)?, &Type::Timestamp, rules, at);
+    let mut time =
+        |expr: &ast::Expr| convert(to_millis_for("AGE", compile_expr(expr, resolver)?), &Type::Timestamp, rules, at);
     let times = [time(end)?, time(start)?];
     Ok(Parts { months: call("AGE_MONTHS", times.clone()), ms: call("AGE_REMAINDER", times) })
 }
 
 fn invalid(at: Location) -> Error {
-    Error::at(at, "invalid interval")
-        .expected("INTERVAL '5' SECOND or INTERVAL '1 day 2 hours', in whole months and milliseconds")
+    Error::at(at, "invalid interval").expected(
+        "INTERVAL '5' SECOND or INTERVAL '1 day 2 hours', in whole microseconds, or whole months and milliseconds",
+    )
 }
 
 pub(super) fn months_error(at: Location) -> Error {
@@ -228,6 +240,11 @@ pub(in crate::compile) fn interval_value(
         (Some(ms), ..) => int(ms),
         _ if !rules.has_graph_engine => return Err(invalid(at)),
         _ if has_months(expr) => return Err(months_error(at)),
+        _ if let Some(micros) = literal_micros(expr) => return Ok(TypedExpr::new(int(micros), Type::IntervalMicros)),
+        (_, None, None) if interval.leading_field.as_ref().is_some_and(|unit| is_microsecond(&unit.to_string())) => {
+            let micros = scaled(int(1), compile_expr(&interval.value, resolver)?, at)?;
+            return Ok(TypedExpr::new(micros, Type::IntervalMicros));
+        }
         (_, None, Some(Unit::Millis(unit))) if interval.last_field.is_none() => {
             scaled(int(unit), compile_expr(&interval.value, resolver)?, at)?
         }

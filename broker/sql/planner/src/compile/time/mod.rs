@@ -11,8 +11,10 @@ mod function;
 mod interval;
 mod java_pattern;
 mod make_interval;
+mod micros;
 mod overlaps;
 mod parse;
+mod precision;
 mod zone;
 
 pub(super) use arithmetic::{add_months, operator};
@@ -23,8 +25,12 @@ pub(super) use clock::{CLOCK_USAGE, clock_comparisons, current_time, is_clock_ca
 pub(super) use function::compile_call;
 pub(super) use interval::{compare_with_months, interval_value, is_month_interval, is_unit_or_months};
 pub(super) use java_pattern::check_patterns;
+pub(super) use micros::{call_overload, keep_parsed_micros};
 pub(super) use overlaps::overlaps;
 pub(super) use parse::tolerate_mismatch;
+pub(super) use precision::{
+    cast_target, has_micros, micros_operand, note_dropped_digits, note_session_precision, to_micros, to_millis,
+};
 pub(super) use zone::{reads_zoned_time, selects_zoned_time, truncates_date};
 
 use super::scope::TypedExpr;
@@ -35,7 +41,7 @@ use leat_values::value::{Type, Value};
 use sqlparser::tokenizer::Location;
 
 pub(super) fn is_temporal(data_type: &Type) -> bool {
-    matches!(data_type, Type::Timestamp | Type::Date | Type::Time | Type::Interval)
+    matches!(data_type, Type::Timestamp | Type::Date | Type::Time | Type::Interval) || data_type.is_micros()
 }
 
 fn call<const N: usize>(name: &str, arguments: [Expr; N]) -> Expr {

@@ -3,13 +3,16 @@
 
 use super::cast::from_text;
 use super::function::Call;
-use super::{call, converted};
+use super::micros::{keep_parsed_micros, note_nanoseconds};
+use super::precision::{call_for, has_micros, narrowest};
+use super::{call, constant_text, converted};
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::sql::Error;
 use crate::sql::walk::function_name;
 use leat_values::expr::Expr;
 use leat_values::expr::function::{Semantics, time_overload};
+use leat_values::expr::time::Template;
 use leat_values::value::Type;
 use sqlparser::ast;
 
@@ -22,19 +25,28 @@ pub(super) fn parse(it: &Call<'_>) -> Result<TypedExpr, Error> {
     let has_text = it.arguments.first().is_some_and(|first| first.data_type == Type::String);
     let result = if it.name == "TO_DATE" { Type::Date } else { Type::Timestamp };
     match (it.name, it.arguments.len()) {
-        ("STRPTIME", 2) => Ok(TypedExpr::new(call(it.name, [text()?, it.pattern(1, true, true)?]), result)),
+        ("STRPTIME", 2) => with_template(it, it.name),
         ("TO_DATE" | "TO_TIMESTAMP", 2) if rules.has_postgres_times => {
-            Ok(converted(call("FROM_CHAR", [text()?, it.pattern(1, false, true)?]), Type::Timestamp, result))
+            let time = with_template(it, "FROM_CHAR")?;
+            Ok(if result == Type::Date { converted(time.expr, time.data_type, result) } else { time })
         }
         ("TO_DATE" | "TO_TIMESTAMP", _) if rules.has_postgres_times => {
             let error = Error::at(it.at, format!("invalid arguments for {}", it.name));
             Err(error.expected(format!("{}(text, 'YYYY-MM-DD')", it.name)))
         }
-        _ if !rules.is_strict || !has_text => it.resolve(),
+        _ if !rules.is_strict || !has_text => Ok(keep_parsed_micros(it.resolve()?, rules)),
         ("TO_DATE", 1) => Ok(TypedExpr::new(call("LEADING_DATE", [text()?]), result)),
-        ("TO_TIMESTAMP", 1) => Ok(TypedExpr::new(from_text(text()?, &result, true), result)),
+        ("TO_TIMESTAMP", 1) => {
+            let result = if has_micros(&it.arguments[0], rules) { Type::TimestampMicros } else { result };
+            if !it.arguments[0].expr.is_constant() {
+                crate::compile::notices::add(
+                    "TO_TIMESTAMP(text) keeps only milliseconds: CAST(text AS TIMESTAMP(6)) keeps microseconds.",
+                );
+            }
+            Ok(TypedExpr::new(from_text(text()?, &result, true), result))
+        }
         ("DATE_FORMAT", 2) => {
-            let time = TypedExpr::new(from_text(text()?, &result, true), result);
+            let time = TypedExpr::new(from_text(text()?, &Type::TimestampMicros, true), Type::TimestampMicros);
             Call { name: it.name, arguments: vec![time, it.arguments[1].clone()], rules, at: it.at }.resolve()
         }
         _ => {
@@ -45,9 +57,22 @@ pub(super) fn parse(it: &Call<'_>) -> Result<TypedExpr, Error> {
             {
                 *function = strict;
             }
-            Ok(resolved)
+            Ok(keep_parsed_micros(resolved, rules))
         }
     }
+}
+
+/// Parses with a pattern of `strftime` or PostgreSQL, in the precision that the pattern can have.
+fn with_template(it: &Call<'_>, name: &str) -> Result<TypedExpr, Error> {
+    let is_strftime = name == "STRPTIME";
+    let (text, pattern) = (it.argument(0, Type::String)?, it.pattern(1, is_strftime, true)?);
+    let digits = constant_text(&pattern).map_or(6, |pattern| {
+        let template = if is_strftime { Template::strftime(&pattern) } else { Template::postgres(&pattern) };
+        template.map_or(0, |template| template.fraction_digits())
+    });
+    note_nanoseconds(digits > 6);
+    let to = if digits > 3 { Type::TimestampMicros } else { Type::Timestamp };
+    Ok(narrowest(TypedExpr::new(call_for(&to, name, [text, pattern]), to)))
 }
 
 /// For the operand of `IS NULL`, and one that `COALESCE` has an alternative for. Released statements

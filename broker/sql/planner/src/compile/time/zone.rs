@@ -2,6 +2,7 @@
 //! `TIMESTAMPTZ`. There is only one type here, so the expression as written decides.
 
 use super::cast::convert;
+use super::precision::{to_millis, with_micros_of};
 use super::{call, evaluated, folded, int};
 use crate::compile::notices;
 use crate::compile::scope::TypedExpr;
@@ -162,7 +163,10 @@ pub(super) fn at_time_zone(
             "AT TIME ZONE takes a column as a local time in that zone, and converts it to UTC. For the other direction, write x::TIMESTAMPTZ AT TIME ZONE.",
         );
     }
-    let time = convert(time, &Type::Timestamp, rules, at)?;
+    let ms = convert(to_millis(time.clone()), &Type::Timestamp, rules, at)?;
     let name = if has_zone(source) { "UTC_TO_LOCAL" } else { "LOCAL_TO_UTC" };
-    Ok(TypedExpr::new(if is_utc { time } else { folded(call(name, [time, zone])) }, Type::Timestamp))
+    if is_utc && time.data_type.is_micros() {
+        return Ok(time);
+    }
+    Ok(with_micros_of(&time, TypedExpr::new(if is_utc { ms } else { folded(call(name, [ms, zone])) }, Type::Timestamp)))
 }

@@ -103,6 +103,7 @@ fn compile_compound(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Typ
             let type_name = parse_type_name(&data_type.to_string(), location_of(inner))?;
             let operand = compile_expr(inner, resolver)?;
             let target_type = strict::cast_target(&operand, &type_name, rules);
+            let target_type = time::cast_target(&operand, data_type, target_type, rules);
             conventions::check_cast(&operand, &target_type, rules);
             // In ksqlDB a CAST that fails returns null.
             let lenient = rules.errors_are_null || !matches!(kind, ast::CastKind::Cast | ast::CastKind::DoubleColon);

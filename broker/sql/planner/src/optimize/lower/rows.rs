@@ -67,7 +67,10 @@ pub(super) fn over(plan: &Plan, over: &plan::Over) -> Graph {
     let types = frames.iter().flat_map(|frame| &frame.calls).map(|call| call.result_type.clone());
     columns.extend(types.chain(lags.iter().map(|_| Type::Null)).map(|data_type| ("result".to_owned(), data_type)));
     chain.row = (0..time).chain(first_result..columns.len()).map(Expr::Column).collect();
-    chain.push(NodeKind::Over(Box::new(Over { keys, time, grace_ms, frames, lags, session_gap_ms: None })), columns);
+    chain.push(
+        NodeKind::Over(Box::new(Over { keys, time, micros_time: None, grace_ms, frames, lags, session_gap_ms: None })),
+        columns,
+    );
     chain.write_rows(plan, over.qualify.as_ref(), false)
 }
 
@@ -102,7 +105,14 @@ pub(super) fn join(plan: &Plan, join: &plan::Join) -> Graph {
         keys: [keys.clone(), keys],
         condition: None,
         mode: join.version_retention_ms.map_or(JoinMode::Lookup(Lookup { deleted, wait }), |retention_ms| {
-            JoinMode::Temporal(Temporal { times, deleted, waits_for_table: false, wait, retention_ms })
+            JoinMode::Temporal(Temporal {
+                times,
+                micros_times: [None; 2],
+                deleted,
+                waits_for_table: false,
+                wait,
+                retention_ms,
+            })
         }),
         right_name: join.table.name.clone(),
     }));

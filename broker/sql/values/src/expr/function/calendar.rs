@@ -98,7 +98,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     internal(&["JUSTIFY_HOURS"], &[Any], |v| Ok(Value::Int(int(v, 0)))),
     internal(&["MULTIPLY_INTERVAL"], &[Any, Double], |v| interval(int(v, 0) as f64 * double_arg(v, 1))),
     internal(&["DIVIDE_INTERVAL"], &[Any, Double], |v| match double_arg(v, 1) {
-        0.0 => Err(EvalError::new(format!("{} is divided by zero", time::format_interval(int(v, 0))))),
+        0.0 => Err(EvalError::new("an interval is divided by zero")),
         divisor => interval(int(v, 0) as f64 / divisor),
     }),
     internal(&["ROUND_TIME"], &[Any, Integer, Any], |v| {
@@ -158,7 +158,7 @@ fn interval(ms: f64) -> EvalResult {
     rounded(ms).map(Value::Int).ok_or_else(|| EvalError::new("the interval is out of range"))
 }
 
-fn bucket(width: i64, value: i64, origin: i64) -> Result<i64, EvalError> {
+pub(super) fn bucket(width: i64, value: i64, origin: i64) -> Result<i64, EvalError> {
     if width <= 0 {
         return Err(EvalError::new("the width of a bucket must be positive"));
     }

@@ -203,7 +203,7 @@ fn truncate(values: Arguments<'_, '_>) -> Result<Value, EvalError> {
     round_to_digits(values, f64::trunc, Rounding::Down)
 }
 
-fn log(values: Arguments<'_, '_>) -> Result<Value, EvalError> {
+pub(super) fn log(values: Arguments<'_, '_>) -> Result<Value, EvalError> {
     if values.len() == 1 {
         return double_result(libm::log(double_arg(values, 0)));
     }

@@ -12,9 +12,11 @@ mod dialect_math;
 pub mod duckdb;
 mod hash;
 mod json;
+pub mod ksql;
 mod map;
 mod mask;
 mod math;
+mod micros;
 pub mod postgresql;
 mod printf;
 mod resolution;
@@ -289,6 +291,7 @@ pub(super) fn storable() -> impl Iterator<Item = &'static Function> {
         .chain(v3::FUNCTIONS)
         .chain(time_overloads())
         .chain(strict::overloads())
+        .chain([&ksql::LOG, &ksql::COMPLETE_DATE, &ksql::CHECK_ARITHMETIC])
         .chain([&LIKE, &CUBE, &JSON_ITEMS, &NO_JSON, &CHECK_RESULT, &CHECK_SIZE, &SINGLE_ROW, &DESCENDING])
 }
 
@@ -307,7 +310,7 @@ pub fn all() -> impl Iterator<Item = &'static Function> {
 }
 
 fn time_overloads() -> impl Iterator<Item = &'static Function> {
-    calendar::FUNCTIONS.iter().chain(time_text::FUNCTIONS)
+    calendar::FUNCTIONS.iter().chain(time_text::FUNCTIONS).chain(micros::FUNCTIONS)
 }
 
 /// The only overload of a name with [`Semantics::Time`]. [`find`] does not return these, because the

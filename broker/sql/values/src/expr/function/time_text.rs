@@ -85,11 +85,11 @@ pub(super) static FUNCTIONS: &[Function] = &[
     }),
 ];
 
-const TRY_FUNCTIONS: &str = "TRY_TO_DATE or TRY_TO_TIMESTAMP";
+pub(super) const TRY_FUNCTIONS: &str = "TRY_TO_DATE or TRY_TO_TIMESTAMP";
 
 type Parser = fn(&TimeFormat, Arguments<'_, '_>) -> EvalResult;
 
-const fn with_pattern(names: &'static [&'static str], parse: Parser) -> Function {
+pub(super) const fn with_pattern(names: &'static [&'static str], parse: Parser) -> Function {
     let eval = Eval::Time(1, parse);
     Function {
         semantics: Semantics::Time,
@@ -102,7 +102,7 @@ fn strftime(values: Arguments<'_, '_>, pattern: &str) -> EvalResult {
     string_result(Some(Template::strftime(pattern)?.write(int(values, 0))?))
 }
 
-fn parse(values: Arguments<'_, '_>, type_name: &str, read: fn(&str) -> Option<i64>) -> EvalResult {
+pub(super) fn parse(values: Arguments<'_, '_>, type_name: &str, read: fn(&str) -> Option<i64>) -> EvalResult {
     read(str_arg(values, 0)).map(Value::Int).ok_or_else(|| invalid(values, type_name))
 }
 
@@ -110,7 +110,7 @@ fn invalid(values: Arguments<'_, '_>, type_name: &str) -> EvalError {
     EvalError::new(format!("'{}' is not a valid {type_name}", shorten(str_arg(values, 0))))
 }
 
-fn mismatch(values: Arguments<'_, '_>, remedy: &str) -> EvalError {
+pub(super) fn mismatch(values: Arguments<'_, '_>, remedy: &str) -> EvalError {
     if values.len() == 1 {
         return invalid(values, "TIMESTAMP");
     }
@@ -119,7 +119,7 @@ fn mismatch(values: Arguments<'_, '_>, remedy: &str) -> EvalError {
 }
 
 /// Runs a parser of the Flink dialect, which has placeholders for failures.
-fn strictly(parse: Parser, format: &TimeFormat, values: Arguments<'_, '_>) -> EvalResult {
+pub(super) fn strictly(parse: Parser, format: &TimeFormat, values: Arguments<'_, '_>) -> EvalResult {
     let is_time = |value: &Value| value.as_int().is_some_and(|int| int != i64::MIN);
     let mut result = parse(format, values)?;
     if !is_time(&result) {

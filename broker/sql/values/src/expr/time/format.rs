@@ -132,13 +132,29 @@ impl Format {
     pub fn write(&self, ms: i64) -> Result<String, EvalError> {
         let time = Timestamp::from_millisecond(ms)
             .map_err(|_| EvalError::new(format!("{ms} is not within the years -9999 to 9999")))?;
+        Ok(self.write_instant(time))
+    }
+
+    /// Like [`Format::write`], for microseconds.
+    pub(in crate::expr) fn write_micros(&self, micros: i64) -> Result<String, EvalError> {
+        let time = Timestamp::from_microsecond(micros)
+            .map_err(|_| EvalError::new("the time is not within the years -9999 to 9999"))?;
+        Ok(self.write_instant(time))
+    }
+
+    /// The most digits of a second that the pattern has.
+    pub fn fraction_digits(&self) -> usize {
+        fraction_digits(&self.items)
+    }
+
+    fn write_instant(&self, time: Timestamp) -> String {
         let offset = self.zone.to_offset_info(time);
         let seconds = i64::from(offset.offset().seconds());
         let name = Some(offset.abbreviation()).filter(|name| !self.is_v1 && name.starts_with(char::is_alphabetic));
         // Most results are exactly as long as their pattern.
         let mut out = String::with_capacity(self.pattern.len());
         write_items(&mut out, &self.items, offset.offset().to_datetime(time), seconds, name);
-        Ok(out)
+        out
     }
 
     /// [`Format::write`] has one result for all times between two multiples of this interval.
@@ -152,8 +168,20 @@ impl Format {
     /// # Errors
     /// Fails if the string does not match the pattern, or if there is no such time.
     pub fn read(&self, text: &str) -> Result<i64, EvalError> {
-        let invalid = || EvalError::new(format!("'{}' does not match '{}'", crate::expr::shorten(text), self.pattern));
-        self.read_start(text).filter(|(_, rest)| rest.is_empty()).map(|(ms, _)| ms).ok_or_else(invalid)
+        self.read_start(text).filter(|(_, rest)| rest.is_empty()).map(|(ms, _)| ms).ok_or_else(|| self.mismatch(text))
+    }
+
+    /// Like [`Format::read`], in microseconds.
+    pub(in crate::expr) fn read_micros(&self, text: &str) -> Result<i64, EvalError> {
+        let mut parts = ParsedFields::default();
+        let is_complete = read_items(&mut parts, &self.items, text) == Some("");
+        let micros = std::mem::take(&mut parts.nanos) / 1_000;
+        let ms = parts.to_epoch_ms(&self.zone).filter(|_| is_complete);
+        ms.and_then(|ms| super::join_micros(ms, micros)).ok_or_else(|| self.mismatch(text))
+    }
+
+    fn mismatch(&self, text: &str) -> EvalError {
+        EvalError::new(format!("'{}' does not match '{}'", crate::expr::shorten(text), self.pattern))
     }
 
     /// Like [`Format::read`], but ignores what follows the last field, as Java's `SimpleDateFormat`
@@ -238,6 +266,16 @@ fn parse_quoted(characters: &mut Characters<'_>) -> Result<String, EvalError> {
             None => return Err(EvalError::new("a quote of the time pattern is not closed")),
         }
     }
+}
+
+fn fraction_digits(items: &[Item]) -> usize {
+    let digits = |item: &Item| match item {
+        Item::Field('S', count) => *count,
+        Item::Field('n', _) => 9,
+        Item::Optional(items) => fraction_digits(items),
+        _ => 0,
+    };
+    items.iter().map(digits).max().unwrap_or(0)
 }
 
 /// The shortest unit among the fields, up to a day.

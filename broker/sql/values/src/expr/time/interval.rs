@@ -1,6 +1,6 @@
 //! Intervals as strings, in PostgreSQL's notation.
 
-use super::{DAY_MS, Unit};
+use super::{DAY_MICROS, DAY_MS, MICROS_PER_MS, Unit};
 
 /// An interval as it is written. A value of the type `INTERVAL` has no months.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -8,6 +8,8 @@ pub struct Interval {
     pub months: i64,
     pub days: i64,
     pub ms: i64,
+    /// Less than a millisecond in either direction.
+    pub micros: i64,
 }
 
 impl Interval {
@@ -21,8 +23,13 @@ impl Interval {
         }
         let text = text.strip_prefix('@').unwrap_or(text);
         let Some(text) = text.strip_suffix(" ago") else { return Interval::parse_quantities(text) };
-        let Interval { months, days, ms } = Interval::parse_quantities(text)?;
-        Some(Interval { months: months.checked_neg()?, days: days.checked_neg()?, ms: ms.checked_neg()? })
+        let Interval { months, days, ms, micros } = Interval::parse_quantities(text)?;
+        Some(Interval {
+            months: months.checked_neg()?,
+            days: days.checked_neg()?,
+            ms: ms.checked_neg()?,
+            micros: -micros,
+        })
     }
 
     fn parse_quantities(text: &str) -> Option<Interval> {
@@ -31,9 +38,10 @@ impl Interval {
             let (number, after) = split_while(rest, |char| char.is_ascii_digit() || "+-.:".contains(char));
             let (unit, after) = split_while(after, |char| char.is_ascii_alphabetic());
             match unit {
-                "" if number.contains(':') => interval.ms = interval.ms.checked_add(parse_clock(number)?)?,
+                "" if number.contains(':') => interval.add_micros(parse_clock(number)?)?,
                 "" if after.is_empty() => interval.add(number, Unit::Millis(1_000))?,
                 "" if after.contains(':') => interval.add(number, Unit::Millis(DAY_MS))?,
+                unit if super::is_microsecond(unit) => interval.add_micros(exact_product(number, 1)?)?,
                 unit => interval.add(number, Unit::parse(unit)?)?,
             }
             rest = after.strip_prefix(',').unwrap_or(after).trim_start();
@@ -45,19 +53,34 @@ impl Interval {
 
     fn add(&mut self, number: &str, unit: Unit) -> Option<()> {
         match unit {
-            Unit::Months(months) => self.months = self.months.checked_add(exact_product(number, months)?)?,
+            Unit::Months(months) => {
+                self.months = self.months.checked_add(exact_product(number, months)?.try_into().ok()?)?
+            }
             Unit::Millis(unit_ms) => {
-                let ms = exact_product(number, unit_ms)?;
-                let days = if unit_ms >= DAY_MS { ms / DAY_MS } else { 0 };
-                (self.days, self.ms) = (self.days.checked_add(days)?, self.ms.checked_add(ms - days * DAY_MS)?);
+                let (micros, day) = (exact_product(number, unit_ms * MICROS_PER_MS)?, i128::from(DAY_MICROS));
+                let days = if unit_ms >= DAY_MS { micros / day } else { 0 };
+                self.days = self.days.checked_add(days.try_into().ok()?)?;
+                self.add_micros(micros - days * day)?;
             }
         }
         Some(())
     }
 
-    /// The length without the months; `None` on overflow.
+    fn add_micros(&mut self, micros: i128) -> Option<()> {
+        let unit = i128::from(MICROS_PER_MS);
+        let total = micros.checked_add(i128::from(self.ms) * unit + i128::from(self.micros))?;
+        (self.ms, self.micros) = ((total / unit).try_into().ok()?, (total % unit) as i64);
+        Some(())
+    }
+
+    /// The length without the months; `None` on overflow, or if it needs microseconds.
     pub fn fixed_ms(self) -> Option<i64> {
-        self.days.checked_mul(DAY_MS)?.checked_add(self.ms)
+        self.days.checked_mul(DAY_MS)?.checked_add(self.ms).filter(|_| self.micros == 0)
+    }
+
+    /// The length without the months; `None` on overflow.
+    pub fn fixed_micros(self) -> Option<i64> {
+        super::join_micros(Interval { micros: 0, ..self }.fixed_ms()?, self.micros)
     }
 }
 
@@ -67,27 +90,36 @@ fn split_while(text: &str, belongs: impl Fn(char) -> bool) -> (&str, &str) {
 }
 
 /// A decimal number times a factor, if that is an integer.
-fn exact_product(number: &str, factor: i64) -> Option<i64> {
+fn exact_product(number: &str, factor: i64) -> Option<i128> {
     let number = crate::decimal::Decimal::parse(number)?;
     let product = number.unscaled().checked_mul(factor.into())?;
     let divisor = 10_i128.checked_pow(number.scale().into())?;
-    i64::try_from(product / divisor).ok().filter(|_| product % divisor == 0)
+    (product % divisor == 0).then_some(product / divisor)
 }
 
-/// Parses `[-]H:MM[:SS[.S]]`, with any number of hours.
-fn parse_clock(text: &str) -> Option<i64> {
+/// Parses `[-]H:MM[:SS[.S]]` to microseconds, with any number of hours.
+fn parse_clock(text: &str) -> Option<i128> {
     let (hours, rest) = text.strip_prefix('-').unwrap_or(text).split_once(':')?;
     let (minutes, seconds) = rest.split_once(':').unwrap_or((rest, "0"));
-    let within_hour = super::checked_time(0, minutes.parse().ok()?, exact_product(seconds, 1_000)?)?;
-    let ms = i64::from(hours.parse::<u32>().ok()?) * 3_600_000 + within_hour;
-    Some(if text.starts_with('-') { -ms } else { ms })
+    let (ms, micros) = super::split_micros(exact_product(seconds, 1_000_000)?.try_into().ok()?);
+    let ms = i64::from(hours.parse::<u32>().ok()?) * 3_600_000 + super::checked_time(0, minutes.parse().ok()?, ms)?;
+    let micros = i128::from(ms) * i128::from(MICROS_PER_MS) + i128::from(micros);
+    Some(if text.starts_with('-') { -micros } else { micros })
 }
 
 /// Formats milliseconds like `3 days 04:05:06.5`.
 pub fn format_interval(ms: i64) -> String {
-    let (days, time) = (ms / DAY_MS, ms % DAY_MS);
+    format_days_and_micros(ms / DAY_MS, ms % DAY_MS * MICROS_PER_MS)
+}
+
+/// Like [`format_interval`], for microseconds.
+pub fn format_interval_micros(micros: i64) -> String {
+    format_days_and_micros(micros / DAY_MICROS, micros % DAY_MICROS)
+}
+
+fn format_days_and_micros(days: i64, time: i64) -> String {
     let (sign, plural) = (if time < 0 { "-" } else { "" }, if days == 1 { "" } else { "s" });
-    let clock = super::format_time(time.abs());
+    let clock = super::format_time_micros(time.abs());
     let clock = super::trim_fraction(&clock);
     match (days, time) {
         (0, _) => format!("{sign}{clock}"),

@@ -43,6 +43,11 @@ impl Unit {
     }
 }
 
+/// Whether a name is that of the only unit that is shorter than any [`Unit`].
+pub fn is_microsecond(name: &str) -> bool {
+    ["microsecond", "microseconds", "us", "usec", "usecs"].iter().any(|it| it.eq_ignore_ascii_case(name))
+}
+
 /// Checks the result of a computation, which is `None` after an overflow.
 pub(in crate::expr) fn within_calendar(ms: Option<i64>) -> Result<i64, EvalError> {
     ms.filter(|ms| CALENDAR_MS.contains(ms)).ok_or_else(|| EvalError::new("the time is not within the years 1 to 9999"))

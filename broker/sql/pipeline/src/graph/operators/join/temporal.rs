@@ -105,6 +105,22 @@ impl Joiner {
         input.row.int(self.plan.times[input.port]).unwrap_or(input.meta.time)
     }
 
+    /// The time of a row in the unit of versions, if it has microseconds.
+    fn micros_time(&self, input: Input<'_>) -> Option<i64> {
+        let micros = input.row.int(self.plan.micros_times[input.port]?)?;
+        (micros.div_euclid(self.plan.units_per_ms()) == self.time(input)).then_some(micros)
+    }
+
+    fn version_time(&self, input: Input<'_>) -> i64 {
+        self.micros_time(input).unwrap_or_else(|| self.time(input).saturating_mul(self.plan.units_per_ms()))
+    }
+
+    /// The time of the current key's version at a time.
+    fn version_at(&mut self, time: i64, state: &mut Store) -> Result<Option<i64>, StageError> {
+        state.scan(self.versions.group(&self.key.bytes), &version_key(time), 1, &mut self.found)?;
+        Ok(self.found.get(0).map(|(key, _)| split_time(key)).transpose()?.map(|(time, _)| !time))
+    }
+
     fn timeout_ms(&self) -> i64 {
         self.plan.wait.map_or(0, |wait| wait.timeout_ms)
     }
@@ -120,13 +136,21 @@ impl Joiner {
 
     /// The earliest time whose version is kept. It is never later than a row that still waits.
     fn retained_from(&self, inputs: &[Progress]) -> i64 {
-        self.progress(inputs).delayed(self.plan.retention_ms.max(self.timeout_ms())).watermark
+        self.progress(inputs)
+            .delayed(self.plan.retention_ms.max(self.timeout_ms()))
+            .watermark
+            .saturating_mul(self.plan.units_per_ms())
     }
 
     fn join(&mut self, input: Input<'_>, cx: &mut Context<'_>) -> Result<(), StageError> {
         let could_match = self.key.set(input);
         if could_match {
-            cx.state.scan(self.versions.group(&self.key.bytes), &version_key(self.time(input)), 1, &mut self.found)?;
+            cx.state.scan(
+                self.versions.group(&self.key.bytes),
+                &version_key(self.version_time(input)),
+                1,
+                &mut self.found,
+            )?;
             if let Some((_, [ROW, version @ ..])) = self.found.get(0)
                 && self.output.test_pair(input, (version, 1), cx)?
             {
@@ -140,15 +164,18 @@ impl Joiner {
 
     /// Of two versions with the same time, the one that arrives last wins.
     fn add_version(&mut self, input: Input<'_>, cx: &mut Context<'_>) -> Result<(), StageError> {
-        let (time, weight) = (self.time(input), input.meta.weight.max(0).unsigned_abs());
+        let (mut time, weight) = (self.version_time(input), input.meta.weight.max(0).unsigned_abs());
         if weight == 0 || !self.key.set(input) {
             cx.counts.filtered[1] += weight;
             return Ok(());
         }
-        let from = version_key(time.max(self.retained_from(cx.inputs)));
+        if self.plan.micros_times[1].is_some() && self.micros_time(input).is_none() {
+            // A deletion has only the millisecond of its record, and follows the versions within it.
+            let end = time.saturating_add(self.plan.units_per_ms() - 1);
+            time = time.max(self.version_at(end, cx.state)?.unwrap_or(time));
+        }
+        let current = self.version_at(time.max(self.retained_from(cx.inputs)), cx.state)?;
         let group = self.versions.group(&self.key.bytes);
-        cx.state.scan(group, &from, 1, &mut self.found)?;
-        let current = self.found.get(0).map(|(key, _)| split_time(key)).transpose()?.map(|(time, _)| !time);
         // A version that ended before the retained time is not stored.
         let is_new = current < Some(time);
         cx.counts.kept[1] += u64::from(is_new);

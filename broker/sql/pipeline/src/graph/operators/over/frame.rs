@@ -164,8 +164,8 @@ impl Frame {
         let mut start = stacks.start;
         match self.bound {
             FrameBound::Rows(preceding) => start = number.saturating_sub(preceding.map_or(0, u64::from)),
-            FrameBound::Range(preceding_ms) => {
-                while start < number && past.get(start)?.0 < row.time.saturating_sub(preceding_ms.unwrap_or(0)) {
+            FrameBound::Range(preceding) => {
+                while start < number && past.get(start)?.0 < row.time.saturating_sub(preceding.unwrap_or(0)) {
                     start += 1;
                 }
             }

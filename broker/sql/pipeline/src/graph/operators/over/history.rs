@@ -1,5 +1,7 @@
 //! What `OVER` remembers of each key: how many rows it has had, the state of each frame, and the
 //! [rows](super::past_rows) that later ones can reach. One key's history is loaded at a time.
+//!
+//! Times and durations have the unit of [`Over::units_per_ms`].
 
 use leat_state::{Entries, Store};
 
@@ -43,7 +45,7 @@ pub(crate) struct Histories {
     /// Whether any result needs earlier rows themselves.
     keeps_rows: bool,
     /// How long a history is needed after its newest row; `None` if forever.
-    lookback_ms: Option<i64>,
+    lookback: Option<i64>,
     table: Table,
     /// One timer for each key, at or before the time at which its history expires.
     expiry: Timers,
@@ -57,28 +59,32 @@ pub(crate) struct Histories {
     newest_time: i64,
 }
 
-fn lookback_ms(plan: &Over) -> Option<i64> {
-    let mut lookback_ms = plan.lags.is_empty().then_some(0)?;
+fn lookback(plan: &Over) -> Option<i64> {
+    let mut lookback = plan.lags.is_empty().then_some(0)?;
     for frame in &plan.frames {
         match frame.bound {
-            FrameBound::Range(Some(ms)) => lookback_ms = lookback_ms.max(ms),
+            FrameBound::Range(Some(ms)) => lookback = lookback.max(ms),
             FrameBound::Rows(Some(0)) => {}
             FrameBound::Rows(_) | FrameBound::Range(None) => return None,
         }
     }
-    Some(lookback_ms)
+    Some(lookback.saturating_mul(plan.units_per_ms()))
 }
 
 impl Histories {
     pub(crate) fn new(plan: &Over, setup: &Setup) -> Result<Histories, PlanError> {
         let (mut frames, mut call_count) = (Vec::new(), 0);
         for frame in &plan.frames {
+            let bound = match frame.bound {
+                FrameBound::Range(Some(ms)) => FrameBound::Range(Some(ms.saturating_mul(plan.units_per_ms()))),
+                bound => bound,
+            };
             // A call that has to read the whole frame must not make its neighbours do the same.
             for calls in frame.calls.chunk_by(|a, b| Accumulator::is_small(a) == Accumulator::is_small(b)) {
                 if calls.iter().any(|call| call.retracts) {
                     return Err(PlanError::Invalid("OVER has a changing input"));
                 }
-                frames.push(Frame::new(frame.bound, calls, call_count, setup.table(1))?);
+                frames.push(Frame::new(bound, calls, call_count, setup.table(1))?);
                 call_count += calls.len();
             }
         }
@@ -86,7 +92,7 @@ impl Histories {
             keeps_rows: !plan.lags.is_empty() || frames.iter().any(|frame| frame.start().is_some()),
             frames,
             lags: (plan.lags.clone(), call_count),
-            lookback_ms: lookback_ms(plan),
+            lookback: lookback(plan),
             table: setup.table(2),
             expiry: Timers::new(setup.table(3)),
             due: Entries::default(),
@@ -141,8 +147,8 @@ impl Histories {
         self.load(state, row.key)?;
         let number = self.added;
         (self.added, self.newest_time) = (number + 1, row.time);
-        if let (0, Some(lookback_ms)) = (number, self.lookback_ms) {
-            self.expiry.set(state, row.time.saturating_add(lookback_ms), row.key, &[])?;
+        if let (0, Some(lookback)) = (number, self.lookback) {
+            self.expiry.set(state, row.time.saturating_add(lookback), row.key, &[])?;
         }
         let mut past = self.location.open(state);
         if self.keeps_rows {
@@ -186,13 +192,13 @@ impl Histories {
     /// Deletes a part of a history that no row from `time` on can reach, and returns how many rows
     /// that was; `None` if there is no such history.
     pub(super) fn expire_next(&mut self, state: &mut Store, time: i64) -> Result<Option<usize>, StageError> {
-        let Some(lookback_ms) = self.lookback_ms else { return Ok(None) };
+        let Some(lookback) = self.lookback else { return Ok(None) };
         let mut due = std::mem::take(&mut self.due);
         self.expiry.take_due(state, time, 1, &mut due)?;
         let Some((timer, _)) = due.get(0) else { return Ok(None) };
         let (_, key) = split_time(timer)?;
         self.load(state, key)?;
-        let (expires_at, first) = (self.newest_time.saturating_add(lookback_ms), self.first);
+        let (expires_at, first) = (self.newest_time.saturating_add(lookback), self.first);
         if expires_at < time || time == i64::MAX {
             self.first = self.added.min(first + DELETED_ROWS_MAX);
             let mut past = self.location.open(state);
@@ -217,8 +223,8 @@ impl Histories {
         self.load(state, key)?;
         let end = history.first + history.rows.len() as u64;
         (self.first, self.emitted, self.added, self.newest_time) = (history.first, end, end, history.newest_time);
-        if let Some(lookback_ms) = self.lookback_ms {
-            self.expiry.set(state, self.newest_time.saturating_add(lookback_ms), key, &[])?;
+        if let Some(lookback) = self.lookback {
+            self.expiry.set(state, self.newest_time.saturating_add(lookback), key, &[])?;
         }
         let mut past = self.location.open(state);
         for (number, (time, arguments)) in (self.first..).zip(&history.rows) {

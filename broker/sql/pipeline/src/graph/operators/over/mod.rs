@@ -34,6 +34,8 @@ const WORK_MAX: usize = 4096;
 struct OverOperator {
     keys: Vec<usize>,
     time: usize,
+    micros_time: Option<usize>,
+    units_per_ms: i64,
     grace_ms: i64,
     /// Those of each frame's calls, then those of the `LAG` calls.
     arguments: Arguments,
@@ -56,6 +58,8 @@ pub(super) fn build(plan: &Over, setup: &Setup) -> Built {
     Ok(Box::new(OverOperator {
         keys: plan.keys.clone(),
         time: plan.time,
+        micros_time: plan.micros_time,
+        units_per_ms: plan.units_per_ms(),
         grace_ms: plan.grace_ms,
         arguments: Arguments::new(&calls),
         emitted_until: MIN_TIMESTAMP,
@@ -84,11 +88,12 @@ fn as_call(lag: &Lag) -> AggregateCall {
 impl OverOperator {
     /// Adds or emits the next row before `until`. Returns false if there is none.
     fn step(&mut self, until: i64, cx: &mut Context<'_>) -> Result<bool, StageError> {
-        let Some(row) = self.emitting.peek(cx.state, self.emitted_until, until)? else { return Ok(false) };
+        let [start, until] = [self.emitted_until, until].map(|ms| ms.saturating_mul(self.units_per_ms));
+        let Some(row) = self.emitting.peek(cx.state, start, until)? else { return Ok(false) };
         match &mut self.adding {
             None => self.histories.add(cx.state, &row)?,
             Some(adding) => {
-                if let Some(peer) = adding.peek(cx.state, self.emitted_until, until)?.filter(|it| it.time == row.time) {
+                if let Some(peer) = adding.peek(cx.state, start, until)?.filter(|it| it.time == row.time) {
                     self.histories.add(cx.state, &peer)?;
                     adding.advance();
                     return Ok(true);
@@ -99,7 +104,7 @@ impl OverOperator {
         self.histories.put_results(cx.state, &row, &mut self.scratch)?;
         cx.out.push_encoded(row.fields)?;
         cx.out.push_encoded(&self.scratch)?;
-        cx.out.finish_row(Meta::with_arrival(1, row.time, row.arrival))?;
+        cx.out.finish_row(Meta::with_arrival(1, row.time.div_euclid(self.units_per_ms), row.arrival))?;
         cx.counts.kept[0] = cx.counts.kept[0].saturating_sub(1);
         cx.counts.freed[0] += 1;
         self.emitting.remove(cx.state)?;
@@ -118,6 +123,8 @@ impl Operator for OverOperator {
                     cx.counts.late[0] += meta.weight.unsigned_abs();
                     cx.side.late(port, row, meta, time, cx.watermark());
                 } else {
+                    let micros = self.micros_time.and_then(|column| row.int(column));
+                    let time = micros.unwrap_or(time.saturating_mul(self.units_per_ms));
                     row.key(&self.keys, &mut self.scratch);
                     while self.next.1 < meta.weight {
                         if work == WORK_MAX {
@@ -148,7 +155,9 @@ impl Operator for OverOperator {
                     self.adding.iter_mut().chain([&mut self.emitting]).for_each(Cursor::reset);
                     self.emitted_until = until;
                 }
-            } else if let Some(deleted) = self.histories.expire_next(cx.state, self.emitted_until)? {
+            } else if let Some(deleted) =
+                self.histories.expire_next(cx.state, self.emitted_until.saturating_mul(self.units_per_ms))?
+            {
                 work += 1 + deleted;
             } else {
                 return Ok(Step::Done);

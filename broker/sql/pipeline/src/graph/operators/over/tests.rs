@@ -47,6 +47,7 @@ fn random_plan(random: &mut Random) -> Over {
     let mut plan = Over {
         keys: vec![KEY],
         time: TIME,
+        micros_time: None,
         grace_ms: random.pick(&[0, 4]),
         frames: Vec::new(),
         lags: Vec::new(),
@@ -122,7 +123,15 @@ fn results_match_brute_force() {
 
 fn one_frame(bound: FrameBound) -> Driver {
     let frames = vec![Frame { bound, calls: vec![call(Function::Count, None), call(Function::Min, Some(INT))] }];
-    driver(&Over { keys: vec![KEY], time: TIME, grace_ms: 0, frames, lags: Vec::new(), session_gap_ms: None })
+    driver(&Over {
+        keys: vec![KEY],
+        time: TIME,
+        micros_time: None,
+        grace_ms: 0,
+        frames,
+        lags: Vec::new(),
+        session_gap_ms: None,
+    })
 }
 
 #[test]

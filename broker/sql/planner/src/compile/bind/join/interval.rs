@@ -3,7 +3,9 @@
 
 use super::condition::{Condition, Equality, RIGHT};
 use crate::compile::bind::time::Time;
+use leat_values::expr::time::MICROS_PER_MS;
 use leat_values::expr::{Comparison, Expr, Operator};
+use leat_values::value::Type;
 
 /// `lower_ms <= right time - left time <= upper_ms`.
 #[derive(Debug, Clone, Copy)]
@@ -19,29 +21,36 @@ pub(super) struct Bounds {
 struct Term {
     side: usize,
     column: usize,
-    offset_ms: i64,
+    /// In microseconds if `is_micros`, or else in milliseconds.
+    offset: i64,
+    is_micros: bool,
     /// Its scans follow another time so far.
     needs_switch: bool,
 }
 
 fn term(expr: &Expr, times: [&Time; 2]) -> Option<Term> {
     let constant = |expr: &Expr| if expr.is_constant() { expr.eval(&[]).ok()?.as_int() } else { None };
-    let plus = |term: Term, ms: i64| Some(Term { offset_ms: term.offset_ms.checked_add(ms)?, ..term });
+    let plus = |term: Term, amount: i64| Some(Term { offset: term.offset.checked_add(amount)?, ..term });
     match expr {
         Expr::Column(column) => {
             let (side, column) = column.checked_sub(RIGHT).map_or((0, *column), |column| (1, column));
             let time = times[side];
-            let term = Term { side, column, offset_ms: 0, needs_switch: false };
+            let (is_micros, column) = (time.in_millis(column) != column, time.in_millis(column));
+            let term = Term { side, column, offset: 0, is_micros, needs_switch: false };
             match time.windows.iter().find(|window| window.end == column) {
-                Some(window) => Some(Term { column: window.time, offset_ms: 1, ..term }),
+                Some(window) => Some(Term { column: window.time, offset: 1, ..term }),
                 None if time.event.contains(&column) => Some(term),
                 None => (time.processing.contains(&column) && !time.unused_scans.is_empty())
                     .then_some(Term { needs_switch: true, ..term }),
             }
         }
+        Expr::Cast { operand, from: Type::Timestamp, to: Type::TimestampMicros, .. } => {
+            let term = term(operand, times)?;
+            Some(Term { offset: term.offset.checked_mul(MICROS_PER_MS)?, is_micros: true, ..term })
+        }
         Expr::OrNull(inner) => term(inner, times),
         Expr::Arithmetic(Operator::Add, _, left, right) => match constant(left) {
-            Some(ms) => plus(term(right, times)?, ms),
+            Some(amount) => plus(term(right, times)?, amount),
             None => plus(term(left, times)?, constant(right)?),
         },
         Expr::Arithmetic(Operator::Subtract, _, left, right) => {
@@ -51,15 +60,17 @@ fn term(expr: &Expr, times: [&Time; 2]) -> Option<Term> {
     }
 }
 
-/// The bound of `smaller + gap_ms <= larger`; the other bound is infinite.
-fn bound(smaller: &Expr, larger: &Expr, gap_ms: i64, times: [&Time; 2]) -> Option<Bounds> {
+/// The bound of `smaller + gap <= larger`; the other bound is infinite.
+fn bound(smaller: &Expr, larger: &Expr, gap: i64, times: [&Time; 2]) -> Option<Bounds> {
     let (smaller, larger) = (term(smaller, times)?, term(larger, times)?);
     // Processing time is only comparable with processing time.
     let is_processing_time = |term: Term| times[term.side].processing.contains(&term.column);
     if (smaller.needs_switch || larger.needs_switch) && !(is_processing_time(smaller) && is_processing_time(larger)) {
         return None;
     }
-    let min_distance_ms = smaller.offset_ms.checked_add(gap_ms)?.checked_sub(larger.offset_ms)?;
+    let min_distance = smaller.offset.checked_add(gap)?.checked_sub(larger.offset)?;
+    // The bounds only limit the rows that are kept. The condition itself compares the microseconds.
+    let min_distance_ms = if smaller.is_micros { min_distance.div_euclid(MICROS_PER_MS) } else { min_distance };
     match (smaller.side, larger.side) {
         (0, 1) => {
             Some(Bounds { times: [smaller.column, larger.column], lower_ms: min_distance_ms, upper_ms: i64::MAX })
@@ -90,8 +101,8 @@ pub(super) fn find_bounds(condition: &Condition, times: [&Time; 2]) -> Option<Bo
     let equalities = condition.equalities.iter().map(|it| Equality { nulls_match: false, ..it.clone() }.to_expr());
     let equalities: Vec<Expr> = equalities.collect();
     let mut found: Vec<Bounds> = Vec::new();
-    for (smaller, larger, gap_ms) in equalities.iter().chain(&condition.others).flat_map(inequalities) {
-        let Some(bound) = bound(smaller, larger, gap_ms, times) else { continue };
+    for (smaller, larger, gap) in equalities.iter().chain(&condition.others).flat_map(inequalities) {
+        let Some(bound) = bound(smaller, larger, gap, times) else { continue };
         match found.iter_mut().find(|other| other.times == bound.times) {
             Some(other) => {
                 (other.lower_ms, other.upper_ms) =

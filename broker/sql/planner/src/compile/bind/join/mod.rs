@@ -291,6 +291,7 @@ impl Binder<'_> {
                 continue;
             }
             time.event.push(offset + interval.times[side]);
+            time.micros.extend(sides[side].micros.iter().map(|(micros, ms)| (offset + micros, offset + ms)));
             let windows = sides[side].windows.iter().filter(|window| window.time == interval.times[side]);
             time.windows.extend(windows.map(|it| WindowColumns {
                 start: offset + it.start,

@@ -182,8 +182,13 @@ impl Binder<'_> {
         }
         join.condition.limit_to_key(&key);
         self.load_whole(right);
+        let right_micros = match &right.versions {
+            Some(versions) => versions.micros_time,
+            None => right.time.micros.first().map(|(micros, _)| *micros),
+        };
         Ok(JoinMode::Temporal(Temporal {
             times: [left_time, right_time],
+            micros_times: [left.time.micros_of(left_time), right_micros],
             deleted: right.deleted,
             waits_for_table: self.scans[right.scan].declares_watermark(),
             wait,

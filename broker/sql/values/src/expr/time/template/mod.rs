@@ -4,7 +4,7 @@ mod read;
 mod syntax;
 
 use super::format::{MONTHS, WEEKDAYS};
-use super::{DAY_MS, calendar_field, within_calendar};
+use super::{DAY_MS, MICROS_PER_MS, calendar_field, split_micros, within_calendar};
 use crate::expr::EvalError;
 
 /// A parsed pattern.
@@ -89,7 +89,8 @@ impl Case {
 }
 
 impl Field {
-    fn of(self, ms: i64, width: usize) -> i64 {
+    fn of(self, micros: i64, width: usize) -> i64 {
+        let (ms, _) = split_micros(micros);
         let field = |name: &str| calendar_field(name, ms).unwrap_or(0);
         match self {
             Field::Calendar(name) => field(name),
@@ -99,13 +100,19 @@ impl Field {
             Field::Weekday => field("dow") + 1,
             Field::Hour12 => (field("hour") + 11) % 12 + 1,
             Field::SecondOfDay => ms.rem_euclid(DAY_MS) / 1_000,
-            Field::Fraction => ms.rem_euclid(1_000) * 10_i64.pow(width as u32) / 1_000,
+            Field::Fraction => micros.rem_euclid(1_000_000) * 10_i64.pow(width as u32) / 1_000_000,
             Field::JulianDay => ms.div_euclid(DAY_MS) + 2_440_588,
         }
     }
 }
 
 impl Template<'_> {
+    /// The most digits of a second that the pattern has.
+    pub fn fraction_digits(&self) -> usize {
+        let digits = |item: &Item| if let Item::Number(Field::Fraction, width, _) = item { *width } else { 0 };
+        self.items.iter().map(digits).max().unwrap_or(0)
+    }
+
     /// Whether the pattern has only fields of the time of day.
     pub fn is_time_of_day(&self) -> bool {
         self.items.iter().all(|item| match item {
@@ -118,13 +125,17 @@ impl Template<'_> {
     }
 
     pub(in crate::expr) fn write(&self, ms: i64) -> Result<String, EvalError> {
-        let ms = within_calendar(Some(ms))?;
+        self.write_micros(within_calendar(Some(ms))? * MICROS_PER_MS)
+    }
+
+    pub(in crate::expr) fn write_micros(&self, micros: i64) -> Result<String, EvalError> {
+        within_calendar(Some(split_micros(micros).0))?;
         let (mut out, mut number) = (String::new(), 0);
         for item in &self.items {
             match *item {
                 Item::Text(char) => out.push(char),
                 Item::Number(field, width, padding) => {
-                    number = field.of(ms, width);
+                    number = field.of(micros, width);
                     let digits = number.to_string();
                     out.extend(padding.into_iter().cycle().take(width.saturating_sub(digits.len())));
                     out.push_str(&digits);
@@ -132,9 +143,9 @@ impl Template<'_> {
                 Item::Ordinal(case) => out.push_str(&case.apply(ordinal_suffix(number))),
                 Item::Name(names, length, case) => {
                     let index = match names {
-                        Names::Months => Field::Calendar("month").of(ms, 0) - 1,
-                        Names::Weekdays => Field::Calendar("isodow").of(ms, 0) - 1,
-                        Names::Meridiems => Field::Calendar("hour").of(ms, 0) / 12,
+                        Names::Months => Field::Calendar("month").of(micros, 0) - 1,
+                        Names::Weekdays => Field::Calendar("isodow").of(micros, 0) - 1,
+                        Names::Meridiems => Field::Calendar("hour").of(micros, 0) / 12,
                     };
                     let name = case.apply(names.all(length).nth(index as usize).unwrap_or_default());
                     out.push_str(&if length == Length::Padded { format!("{name:9}") } else { name });

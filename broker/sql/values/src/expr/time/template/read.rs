@@ -1,7 +1,7 @@
 //! Parses a string with a [`Template`]. Fields that contradict each other are an error.
 
 use super::{Field, Item, Names, Template};
-use crate::expr::time::{DAY_MS, checked_date, checked_time, civil_from_days, parse_offset};
+use crate::expr::time::{DAY_MS, checked_date, checked_time, civil_from_days, join_micros, parse_offset, split_micros};
 use crate::expr::{EvalError, shorten};
 
 #[derive(Debug, Default)]
@@ -16,7 +16,7 @@ struct Fields {
     meridiem: Option<i64>,
     minute: Option<i64>,
     second: Option<i64>,
-    ms: Option<i64>,
+    micros: Option<i64>,
     offset_seconds: Option<i64>,
 }
 
@@ -31,7 +31,7 @@ impl Fields {
             Item::Number(Field::Calendar("hour") | Field::Hour12, ..) => &mut self.hour,
             Item::Number(Field::Calendar("minute"), ..) => &mut self.minute,
             Item::Number(Field::Calendar("second"), ..) => &mut self.second,
-            Item::Number(Field::Fraction, ..) => &mut self.ms,
+            Item::Number(Field::Fraction, ..) => &mut self.micros,
             Item::Name(Names::Weekdays, ..) => &mut self.weekday,
             Item::Name(Names::Meridiems, ..) => &mut self.meridiem,
             Item::Offset => &mut self.offset_seconds,
@@ -39,7 +39,7 @@ impl Fields {
         })
     }
 
-    fn to_epoch_ms(&self, has_12_hours: bool) -> Option<i64> {
+    fn to_epoch_micros(&self, has_12_hours: bool) -> Option<i64> {
         let year = self.year.unwrap_or(1900);
         let days = match self.day_of_year {
             Some(day) => checked_date(year, 1, 1)? + day - 1,
@@ -53,9 +53,9 @@ impl Fields {
             true => self.hour.filter(|hour| (1..=12).contains(hour))? % 12 + 12 * (self.meridiem.unwrap_or(1) - 1),
             false => self.hour.unwrap_or(0),
         };
-        let ms = self.second.unwrap_or(0) * 1_000 + self.ms.unwrap_or(0);
+        let ms = self.second.unwrap_or(0) * 1_000;
         let time = checked_time(hour, self.minute.unwrap_or(0), ms)?;
-        Some(days * DAY_MS + time - self.offset_seconds.unwrap_or(0) * 1_000)
+        join_micros(days * DAY_MS + time - self.offset_seconds.unwrap_or(0) * 1_000, self.micros.unwrap_or(0))
     }
 }
 
@@ -87,10 +87,14 @@ impl Template<'_> {
     }
 
     pub(in crate::expr) fn read(&self, text: &str) -> Result<Option<i64>, EvalError> {
+        Ok(self.read_micros(text)?.map(|micros| split_micros(micros).0))
+    }
+
+    pub(in crate::expr) fn read_micros(&self, text: &str) -> Result<Option<i64>, EvalError> {
         self.check_readable()?;
         let has_12_hours =
             self.is_postgres && self.items.iter().any(|it| matches!(it, Item::Number(Field::Hour12, ..)));
-        Ok(self.read_fields(text).and_then(|fields| fields.to_epoch_ms(has_12_hours && fields.hour.is_some())))
+        Ok(self.read_fields(text).and_then(|fields| fields.to_epoch_micros(has_12_hours && fields.hour.is_some())))
     }
 
     fn read_fields(&self, text: &str) -> Option<Fields> {
@@ -146,7 +150,7 @@ impl Template<'_> {
         let number: i64 = text[..len].parse().ok()?;
         let first_year = if self.is_postgres { 1970 } else { 1969 };
         let value = match field {
-            Field::Fraction => number * 1_000 / 10_i64.pow(len as u32),
+            Field::Fraction => number * 1_000_000 / 10_i64.pow(len as u32),
             Field::LastDigits(_) => first_year + (number - first_year).rem_euclid(100),
             _ => number,
         };

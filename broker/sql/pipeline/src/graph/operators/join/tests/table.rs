@@ -81,7 +81,8 @@ fn a_lookup_sees_the_loaded_table_as_of_its_arrival_or_waits_for_a_match() {
 fn a_temporal_join_sees_the_version_at_the_time_of_the_row() {
     for_seeds(320, |random| {
         let (wait, waits_for_table, retention_ms) = (random_wait(random), random.one_in(2), 2 + random.below(8));
-        let temporal = Temporal { times: [2, 2], deleted: Some(1), waits_for_table, wait, retention_ms };
+        let temporal =
+            Temporal { times: [2, 2], micros_times: [None; 2], deleted: Some(1), waits_for_table, wait, retention_ms };
         let mut plan = random_plan(random, &STREAM_KINDS[..2], JoinMode::Temporal(temporal));
         let has_deletions = plan.condition.is_none();
         plan.mode = JoinMode::Temporal(Temporal { deleted: has_deletions.then_some(1), ..temporal });
@@ -131,7 +132,14 @@ fn a_temporal_join_sees_the_version_at_the_time_of_the_row() {
 
 #[test]
 fn a_row_behind_the_retention_finds_no_superseded_version() {
-    let temporal = Temporal { times: [2, 2], deleted: None, waits_for_table: false, wait: None, retention_ms: 30 };
+    let temporal = Temporal {
+        times: [2, 2],
+        micros_times: [None; 2],
+        deleted: None,
+        waits_for_table: false,
+        wait: None,
+        retention_ms: 30,
+    };
     let mut run = start(&plan(JoinKind::Inner, JoinMode::Temporal(temporal)), [false; 2]);
     [50, 10, 70].into_iter().for_each(|time| drop(run.row(1, ints([1, 0, time]), 1, time)));
     run.progress(1, i64::MIN, true);
