@@ -112,9 +112,10 @@ fn holds(known: &str, loaded: &str) -> bool {
     known == loaded
         || matches!(
             (known, loaded),
-            ("STRING", "VARCHAR")
-                | ("INT" | "INTEGER" | "DOUBLE" | "DECIMAL", "BIGINT")
-                | ("DECIMAL", "DOUBLE")
+            ("STRING", "VARCHAR" | "UUID" | "JSON")
+                | ("BYTES", "BINARY")
+                | ("INT" | "INTEGER" | "BIGINT" | "DOUBLE" | "DECIMAL", "BIGINT" | "INTEGER" | "SMALLINT" | "TINYINT")
+                | ("DECIMAL" | "DOUBLE", "DOUBLE" | "FLOAT")
                 | ("TIMESTAMP", "DATE")
                 | ("MAP", "STRUCT")
         )

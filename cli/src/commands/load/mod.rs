@@ -4,10 +4,11 @@
 //! temporary file for that.
 
 mod catalog;
+mod paths;
 mod report;
 mod topic;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -19,7 +20,9 @@ use tokio::sync::Notify;
 use self::topic::Target;
 use super::produce;
 use crate::logging;
-use crate::records::input::table::{DeclaredType, Digits, Schema, Survey, TableFile, TableFormat, TableOptions};
+use crate::records::input::table::{
+    DeclaredType, Digits, Partition, Schema, Survey, TableFile, TableFormat, TableOptions,
+};
 use crate::records::input::time::{self, TimeParser};
 use crate::records::input::{self, BadInput, CsvOptions, RECORD_BYTES_MAX, text};
 use crate::records::produce::Destination;
@@ -32,7 +35,6 @@ use crate::terminal::output::{Out, format_count, format_thousands};
 use crate::terminal::progress::Progress;
 use crate::terminal::report;
 use crate::terminal::signals::Signals;
-use crate::terminal::table::escape_controls;
 
 const HELP: &str = "\
 Each row becomes a JSON object. The format, the delimiter, the header and the
@@ -46,6 +48,7 @@ without a time limit. A topic that has records needs --append or --replace.
 Examples:
   leat load weather weather.csv
   leat load trips january.parquet february.parquet
+  leat load orders lake/orders/
   leat load sales sales.csv --replace --encoding windows-1252 --time-format dmy
   leat load visits visits.tsv --columns at,page,ms --quote none
   leat load quakes quakes.geojson --type properties.time=timestamp";
@@ -60,7 +63,7 @@ pub(crate) struct Args {
     /// The topic to load into. It is created if it does not exist
     topic: String,
 
-    /// The files to read; standard input if omitted or -
+    /// The files or directories to read; standard input if omitted or -
     files: Vec<PathBuf>,
 
     /// Add the rows to the topic's records
@@ -90,6 +93,10 @@ pub(crate) struct Args {
     /// The format [default: detected from the content and the name]
     #[arg(short, long, visible_alias = "format", value_name = "FORMAT")]
     input: Option<TableFormat>,
+
+    /// Do not load directory names such as day=2024-03-01 as columns
+    #[arg(long)]
+    no_path_columns: bool,
 
     /// The encoding of non-Unicode input, such as windows-1252
     #[arg(long, value_name = "NAME", value_parser = text::encoding)]
@@ -172,7 +179,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
     logging::start("warn", logging::Format::Text)?;
     let inputs = match args.files.as_slice() {
         [] => vec![Input::open(None)?],
-        paths => paths.iter().map(|path| Input::open(Some(path))).collect::<Result<_>>()?,
+        arguments => paths::expand(arguments)?.iter().map(|path| Input::open(Some(path))).collect::<Result<_>>()?,
     };
     if inputs.iter().any(Input::is_interactive) {
         return Err(Error::Usage(format!("no file to load: `leat load {} FILE` loads one", args.topic)));
@@ -273,6 +280,7 @@ impl Args {
         let options = self.options();
         let mut survey = Survey::new(options.clone());
         let (mut files, mut row_count) = (Vec::new(), 0);
+        let mut file_report = report::FileReport::default();
         for mut input in inputs {
             let contents = match input.contents() {
                 Some(contents) => contents,
@@ -281,19 +289,20 @@ impl Args {
                     input.spool(temporary, !self.quiet)?
                 }
             };
-            let file = TableFile::open(&input.name, contents, &options).map_err(|bad| rejected(&input.name, &bad))?;
+            let mut file =
+                TableFile::open(&input.name, contents, &options).map_err(|bad| rejected(&input.name, &bad))?;
+            if !self.no_path_columns {
+                file.partition = Partition::of_file(Path::new(&input.name));
+            }
             let progress = self.progress(&file);
             let summary = survey.read(&file, &progress);
             progress.clear();
             let summary = summary.map_err(|bad| rejected(&input.name, &bad))?;
-            if !self.quiet {
-                let line = format!("{}: {}, {}", input.name, summary.format, format_count(summary.rows, "row"));
-                report!("{}", escape_controls(&line));
-            }
-            summary.warnings.iter().for_each(|warning| input.warn(warning));
+            file_report.add(&file, &summary, self.quiet).iter().for_each(|line| report!("{line}"));
             row_count += summary.rows;
             files.push((input, file));
         }
+        file_report.finish(self.quiet).iter().for_each(|line| report!("{line}"));
         if row_count == 0 {
             return Err(Error::Failed("the input is empty: it has no rows; nothing was loaded".to_owned()));
         }

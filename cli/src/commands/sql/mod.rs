@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 use crate::logging;
 use crate::records::input::text;
-use crate::records::render::{RenderOptions, execute_and_render};
+use crate::records::render::{OutputFormat, ParquetOutput, RenderOptions, execute_and_render};
 use crate::session::{self, Connection};
 use crate::sql_address;
 use crate::terminal::error::{Error, Result};
@@ -40,6 +40,7 @@ Examples:
   leat sql \"SELECT origin, COUNT(*) AS n FROM weather GROUP BY origin\"
   leat sql -e \"SELECT COUNT(*) AS n FROM weather EMIT CHANGES\"
   leat sql --output csv -e \"SELECT * FROM weather LIMIT 9\"
+  leat sql -o parquet --output-file weather.parquet \"SELECT * FROM weather\"
   leat sql --file views.sql
   echo 'SELECT 1 + 1;' | leat sql --output json")]
 pub(crate) struct Args {
@@ -62,6 +63,10 @@ pub(crate) struct Args {
     #[command(flatten)]
     render_options: RenderOptions,
 
+    /// Write Parquet to this file, which is replaced only if the statements succeed
+    #[arg(long, value_name = "FILE")]
+    output_file: Option<PathBuf>,
+
     /// Set a property of the session, as the statement SET does. Can be repeated
     #[arg(long = "set", value_name = "NAME=VALUE", value_parser = session::key_value)]
     settings: Vec<(String, String)>,
@@ -76,6 +81,10 @@ pub(crate) struct Args {
 
 pub(crate) fn run(mut args: Args) -> Result<()> {
     args.execute.extend(args.statements.take());
+    let is_parquet = args.render_options.output == OutputFormat::Parquet;
+    if args.output_file.is_some() && !is_parquet {
+        return Err(Error::Usage("--output-file needs --output parquet: redirect other formats with >".to_owned()));
+    }
     logging::start("warn", logging::Format::Text)?;
     session::block_on(async {
         let mut sql = sql_address::open(&args.connection, args.http.as_deref(), "SQL").await?.until_end(args.until_end);
@@ -90,12 +99,22 @@ pub(crate) fn run(mut args: Args) -> Result<()> {
                 text.map_err(|error| Error::file(file.display(), &error))?
             }
             (None, false) => args.execute.join(";\n"),
+            (None, true) if is_parquet && std::io::stdin().is_terminal() => {
+                return Err(Error::Usage("the shell cannot write Parquet: specify a query".to_owned()));
+            }
             (None, true) if std::io::stdin().is_terminal() => {
                 return shell::run(sql, args.render_options).await;
             }
             (None, true) => text::read(Box::new(std::io::stdin()), STATEMENTS_BYTES_MAX)
                 .map_err(|error| Error::file("standard input", &error))?,
         };
-        execute_and_render(&mut sql, &text, args.render_options, &mut Signals::catch()?).await
+        let mut signals = Signals::catch()?;
+        if is_parquet {
+            let is_live = !args.until_end && scan::is_first_query_live(&text);
+            return ParquetOutput::open(args.output_file.as_deref())?
+                .write(&mut sql, &text, is_live, &mut signals)
+                .await;
+        }
+        execute_and_render(&mut sql, &text, args.render_options, &mut signals).await
     })
 }

@@ -59,6 +59,19 @@ pub(super) fn tokens(sql: &str) -> Vec<Token<'_>> {
     tokens
 }
 
+/// Whether the first query among the statements has an `EMIT` clause.
+pub(super) fn is_first_query_live(sql: &str) -> bool {
+    let mut tokens = tokens(sql);
+    tokens.retain(|token| token.kind == Kind::Word || token.is_semicolon());
+    let is_any = |token: &Token<'_>, keywords: &[&str]| keywords.iter().any(|keyword| token.is_keyword(keyword));
+    let mut statements = tokens.split(Token::is_semicolon);
+    let query = statements.find(|words| words.first().is_some_and(|it| is_any(it, &["SELECT", "WITH", "FROM"])));
+    query
+        .unwrap_or_default()
+        .windows(2)
+        .any(|pair| pair[0].is_keyword("EMIT") && is_any(&pair[1], &["CHANGES", "FINAL"]))
+}
+
 /// What the lines that were typed so far amount to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Input {

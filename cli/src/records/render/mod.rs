@@ -1,10 +1,11 @@
-//! Renders SQL events as a table, JSON or CSV.
+//! Renders SQL events as a table, JSON, CSV or Parquet.
 //!
 //! On a terminal, the table of a query that can retract rows is updated in place. Elsewhere, a table
 //! and CSV get a first column with `+` or `-`. In JSON, a retracted row is `{"retract": ROW}`.
 
 mod csv;
 mod live;
+mod parquet;
 mod table;
 
 use std::io::{IsTerminal, Write};
@@ -15,6 +16,7 @@ use serde_json::{Map, Value as Json, json};
 
 use self::csv::CsvWriter;
 use self::live::LiveTable;
+pub(crate) use self::parquet::ParquetOutput;
 use self::table::TableWriter;
 use crate::terminal::error::{Error, Result};
 use crate::terminal::frame::Frame;
@@ -48,13 +50,15 @@ pub(crate) enum OutputFormat {
     Json,
     /// Comma-separated values under a header
     Csv,
+    /// Apache Parquet with the types of the columns, for a file or a pipe
+    Parquet,
 }
 
 /// How results are rendered.
 #[derive(Debug, Clone, Copy, Default, clap::Args)]
 pub(crate) struct RenderOptions {
     /// The output format
-    #[arg(short, long, value_name = "FORMAT", default_value = "table")]
+    #[arg(short, long, alias = "format", value_name = "FORMAT", default_value = "table")]
     pub output: OutputFormat,
 
     /// In CSV, do not put ' before cells that a spreadsheet would run as a formula
@@ -116,20 +120,30 @@ fn rewind_line() -> Result<()> {
     out.flush()
 }
 
-async fn render_events(sql: &mut Sql, text: &str, renderer: &mut Renderer) -> Result<()> {
-    let mut events = sql.run(text).await.map_err(|error| match error {
+fn connection_error(error: leat_client::Error) -> Error {
+    match error {
         leat_client::Error::Connection { address, reason } => Error::Unavailable(format!(
             "no broker accepts SQL at {address}: {reason}. A broker prints its HTTP address after http="
         )),
         error => error.into(),
-    })?;
+    }
+}
+
+fn statement_error(error: leat_client::Error) -> Error {
+    match error {
+        leat_client::Error::Invalid(text) => Error::Failed(text),
+        error => error.into(),
+    }
+}
+
+async fn render_events(sql: &mut Sql, text: &str, renderer: &mut Renderer) -> Result<()> {
+    let mut events = sql.run(text).await.map_err(connection_error)?;
     loop {
         // Rows that arrive together are rendered together, so that their columns line up.
         match tokio::time::timeout(RENDER_LINGER, events.next_change()).await {
             Ok(Ok(Some(event))) => renderer.push(event)?,
             Ok(Ok(None)) => return Ok(()),
-            Ok(Err(leat_client::Error::Invalid(text))) => return Err(Error::Failed(text)),
-            Ok(Err(error)) => return Err(error.into()),
+            Ok(Err(error)) => return Err(statement_error(error)),
             Err(_) => renderer.flush()?,
         }
     }
@@ -200,6 +214,7 @@ impl Renderer {
                 Writer::Table(TableWriter::new(&header, table_options, output == OutputFormat::Vertical))
             }
             OutputFormat::Json => Writer::Json,
+            OutputFormat::Parquet => unreachable!("`ParquetOutput` writes Parquet"),
             OutputFormat::Csv => Writer::Csv {
                 csv: CsvWriter::new(raw_cells, null.unwrap_or_default()),
                 header: Some(header.into_iter().map(Json::from).collect()),

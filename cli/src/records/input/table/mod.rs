@@ -38,7 +38,7 @@ pub(crate) use file::{TableFile, TableFormat, looks_like_table};
 pub(crate) use partition::Partition;
 pub(crate) use range::FileRange;
 pub(crate) use schema::Schema;
-pub(crate) use survey::Survey;
+pub(crate) use survey::{FileSummary, Survey};
 use value::Fields;
 
 /// What the user has specified about the files. Everything else is detected.
