@@ -136,7 +136,10 @@ pub(super) fn extract(
         interval::parts(source, resolver)?;
         int(if field == "day" { literal.days } else { literal.ms / 3_600_000 })
     } else if interval::has_months(source) {
-        let parts = interval::parts(source, resolver)?;
+        let parts = match field {
+            "millisecond" | "microsecond" => interval::parts(source, resolver)?,
+            _ => crate::compile::notices::without(interval::AGE_NOTICE, || interval::parts(source, resolver))?,
+        };
         require_justified(source, &parts.ms, rules)?;
         of_interval(field, parts).ok_or_else(|| interval::months_error(at))?
     } else {

@@ -2,7 +2,7 @@
 //! while an expression is compiled: in an addition to a time, a bucket's width or an `EXTRACT`.
 
 use super::cast::{convert, is_interval_type};
-use super::precision::to_millis_for;
+use super::precision::{end_in_millis, has_micros, to_millis, to_millis_for};
 use super::{call, checked, folded, int};
 use crate::compile::call::arguments;
 use crate::compile::coerce::coerce;
@@ -20,6 +20,8 @@ use sqlparser::tokenizer::Location;
 
 /// Both parts of an interval repeat their operands, so nesting could double the size at each level.
 const OPERANDS_MAX: usize = 10_000;
+
+pub(super) const AGE_NOTICE: &str = "Warning: AGE has only milliseconds: subtract the times for microseconds.";
 
 /// An interval that can have months.
 pub(super) struct Parts {
@@ -205,6 +207,17 @@ fn whole_number(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Expr, E
 }
 
 fn age(function: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Result<Parts, Error> {
+    let times = age_operands(function, at, resolver)?;
+    if times[0].data_type.is_micros() {
+        crate::compile::notices::add(AGE_NOTICE);
+    }
+    let [end, start] = times;
+    let times = [end_in_millis(&start, end), to_millis(start).expr];
+    Ok(Parts { months: call("AGE_MONTHS", times.clone()), ms: call("AGE_REMAINDER", times) })
+}
+
+/// The end and the start, in their common type.
+fn age_operands(function: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Result<[TypedExpr; 2], Error> {
     let [end, start] = arguments(function, at)?[..] else {
         return Err(
             Error::at(at, "invalid arguments for AGE").expected("AGE(end, start), such as AGE(CURRENT_DATE, born)")

@@ -2,7 +2,7 @@
 
 use super::cast::convert;
 use super::function::{Call, is_time_pattern};
-use super::precision::{has_micros, narrowest, time_of_day, to_micros, to_millis, with_micros_of};
+use super::precision::{end_in_millis, has_micros, narrowest, time_of_day, to_micros, to_millis, with_micros_of};
 use super::{call, checked, constant_text, folded, int, is_temporal};
 use crate::compile::call::function;
 use crate::compile::notices;
@@ -70,10 +70,9 @@ pub(in crate::compile) fn call_overload(
         }
         ("TIMESTAMPDIFF", [unit, from, to]) => {
             // Only whole units count, so the distance is truncated instead of its ends.
-            let start = to_millis(TypedExpr::new(micros(from)?, TimestampMicros));
-            let distance = checked(Divide, checked(Subtract, micros(to)?, micros(from)?), int(MICROS_PER_MS));
-            let end = TypedExpr::new(checked(Add, start.expr.clone(), distance), Type::Timestamp);
-            in_millis(&[unit.clone(), start, end])?
+            let start = TypedExpr::new(micros(from)?, TimestampMicros);
+            let end = end_in_millis(&start, TypedExpr::new(micros(to)?, TimestampMicros));
+            in_millis(&[unit.clone(), start, TypedExpr::new(end, Type::Timestamp)])?
         }
         ("CEIL", [time, unit]) => {
             let later = checked(Add, time.expr.clone(), int(MICROS_PER_MS - 1));
