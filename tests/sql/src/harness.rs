@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use leat_metadata::PipelineTopicIds;
-use leat_pipeline::format::to_json;
 use leat_pipeline::operator::{Backend, Pipeline};
 use leat_pipeline::plan::PhysicalPlan;
 use leat_planner::compile::{
@@ -200,8 +199,7 @@ impl Harness {
                 }
             }
             Action::Row { columns, values } => {
-                let row =
-                    columns.iter().zip(&values).map(|((_, data_type), value)| to_json(data_type, value)).collect();
+                let row = columns.iter().zip(&values).map(|((_, column), value)| column.to_json(value, None)).collect();
                 return Ok(StatementResult::Rows {
                     columns: columns.into_iter().map(|(name, _)| name).collect(),
                     rows: vec![row],

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use leat_pipeline::format::{Decoder, RecordInput, object_to_push_json, to_json};
+use leat_pipeline::format::{Decoder, RecordInput, object_to_push_json};
 use leat_pipeline::graph::FatalRows;
 use leat_pipeline::plan::{Field, Plan};
 use leat_planner::compile::{Action, OPERATORS_SUFFIX, Pull, ResultColumn, ResultPosition};
@@ -128,6 +128,6 @@ impl Harness {
 }
 
 fn project(pull: &Pull, row: &[Value]) -> Result<Vec<Json>, String> {
-    let cell = |field: &Field| field.expr.eval(row).map(|value| to_json(&field.data_type, &value)).map_err(|it| it.0);
-    pull.columns.iter().map(cell).collect()
+    let value = |field: &Field| field.expr.eval(row).map(std::borrow::Cow::into_owned).map_err(|it| it.0);
+    Ok(pull.encoder().to_json(&pull.columns.iter().map(value).collect::<Result<Vec<_>, _>>()?))
 }

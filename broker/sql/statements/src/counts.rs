@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use leat_metadata::ErrorKind;
-use leat_pipeline::format::to_json;
 use leat_pipeline::operator::Stage;
 use leat_planner::compile::{COUNTS_SUFFIX, Definition, OPERATORS_SUFFIX, Pull, operator_rows};
 use leat_sql_runtime::scheduler::Priority;
@@ -35,8 +34,7 @@ pub(super) async fn run(
             format!("{pipeline} does not run as an operator graph; its counts are in {pipeline}{COUNTS_SUFFIX}.");
         out.send(Event::Notice(message)).await?;
     }
-    let columns = query.columns.iter().map(|field| (field.name.clone(), field.data_type.to_string())).collect();
-    out.send(Event::Columns(columns)).await?;
+    out.send(Event::Columns(query.encoder().columns)).await?;
     let tasks = show::task_reports(pipelines, entry, out).await?;
     let rows = tasks.iter().flat_map(|task| match graph {
         Some(graph) => operator_rows(graph, &task.stage, task.partition, &task.report.status.node_counts),
@@ -65,8 +63,7 @@ fn evaluate(query: &Pull, row: &[Value]) -> Result<Option<Event>, Failure> {
     }
     let values =
         guard::collect(query.columns.iter().map(|field| field.expr.eval(row).map(std::borrow::Cow::into_owned)))?;
-    let cells = query.columns.iter().zip(values.iter()).map(|(field, value)| to_json(&field.data_type, value));
-    Ok(Some(Event::Row(cells.collect())))
+    Ok(Some(Event::Row(query.encoder().to_json(&values))))
 }
 
 /// The row for one stage and partition, with its values in the order of

@@ -5,7 +5,9 @@ use leat_config::Overrides;
 use leat_metadata::record::{StatementDropped, StatementStored};
 use leat_metadata::{ErrorKind, Kind, Record, SQL_SEMANTICS_V2_LEVEL, Statement};
 use leat_node::server::Server;
-use leat_planner::compile::{JOINED_SUFFIX, MATERIALIZED_SETTING, RULES_SETTING};
+use leat_planner::compile::{
+    ENGINE_SETTING, GRAPH_ENGINE, JOINED_SUFFIX, MATERIALIZED_SETTING, RULES_SETTING, Session, TYPE_ORIGIN_SETTING,
+};
 use leat_protocol::{Str, Uuid};
 use leat_sql_catalog::rules_version;
 use leat_sql_catalog::topics::topics_to_delete;
@@ -190,7 +192,12 @@ fn successor(server: &Server, terminated: &CatalogEntry) -> Option<StatementStor
 fn over_its_topic(server: &Server, entry: &CatalogEntry) -> Option<StatementStored> {
     // Keeps the rules version with which the topic's records were written.
     let rules = (RULES_SETTING.to_owned(), rules_version(&entry.statement.settings).to_string());
-    Some(orphan(server, &entry.statement, &entry.definition()?.to_sql()?, Overrides::from_iter([rules])))
+    let (definition, mut settings) = (entry.definition()?, Overrides::from_iter([rules]));
+    if Session::from_settings(entry.statement.settings.clone()).has_graph_engine() {
+        settings.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned());
+        settings.insert(TYPE_ORIGIN_SETTING.to_owned(), definition.type_origin.name().to_owned());
+    }
+    Some(orphan(server, &entry.statement, &definition.to_sql()?, settings))
 }
 
 /// A definition under a statement's name, which a new statement may replace.

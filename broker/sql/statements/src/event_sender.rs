@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use leat_admin::{Caller, Meter};
 use leat_metadata::quota::QuotaType;
+use leat_values::logical::LogicalType;
 use serde_json::Value as Json;
 use tokio::sync::mpsc;
 
@@ -90,7 +91,7 @@ impl EventSender {
         column_names: &[&str],
         rows: impl IntoIterator<Item = Vec<Json>>,
     ) -> Result<(), ScriptError> {
-        let columns = column_names.iter().map(|name| ((*name).to_owned(), "STRING".to_owned())).collect();
+        let columns = column_names.iter().map(|name| ((*name).to_owned(), LogicalType::String.into())).collect();
         self.send(Event::Columns(columns)).await?;
         for row in rows {
             self.send_unmetered(Event::Row(row)).await?;

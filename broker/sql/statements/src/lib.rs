@@ -57,7 +57,6 @@ use futures_util::stream::{self, BoxStream};
 use leat_admin::Meter;
 use leat_admin::authentication::Session;
 use leat_config::Overrides;
-use leat_pipeline::format::to_json;
 use leat_pipeline::graph::plan::SortKey;
 use leat_planner::compile::{self, Action, Compiled, RULES_SETTING};
 use leat_planner::sql::{self, Show};
@@ -121,7 +120,7 @@ pub enum Event {
     /// Reports that a statement has completed.
     Done(String),
     /// Columns of the rows that follow: names and types.
-    Columns(Vec<(String, String)>),
+    Columns(Vec<(String, compile::ResultType)>),
     Row(Vec<Json>),
     /// Follows the columns of a query that can retract rows.
     Changelog,
@@ -147,9 +146,14 @@ impl Event {
             Event::Notice(text) => json!({ "notice": text }),
             Event::Done(text) => json!({ "done": text }),
             Event::Columns(columns) => {
-                let columns: Vec<Json> =
-                    columns.iter().map(|(name, data_type)| json!({ "name": name, "type": data_type })).collect();
-                json!({ "columns": columns })
+                let column = |(name, result_type): &(String, compile::ResultType)| {
+                    let (released, logical) = (result_type.released_name(), result_type.logical_type.to_string());
+                    match logical == released {
+                        true => json!({ "name": name, "type": released }),
+                        false => json!({ "name": name, "type": released, "logical_type": logical }),
+                    }
+                };
+                json!({ "columns": columns.iter().map(column).collect::<Vec<_>>() })
             }
             Event::Row(values) => json!({ "row": values }),
             Event::Changelog => json!({ "changelog": true }),
@@ -407,9 +411,8 @@ async fn execute(
             boxed(running_queries::run(pipelines, authorizer, stored, action, until_end, out)).await
         }
         Action::Row { columns, values } => {
-            let row = columns.iter().zip(&values).map(|((_, data_type), value)| to_json(data_type, value)).collect();
-            let columns = columns.into_iter().map(|(name, data_type)| (name, data_type.to_string()));
-            out.send(Event::Columns(columns.collect())).await?;
+            let row = columns.iter().zip(&values).map(|((_, column), value)| column.to_json(value, None)).collect();
+            out.send(Event::Columns(columns)).await?;
             out.send(Event::Row(row)).await
         }
         Action::DefineType { name, data_type, already_exists } => {

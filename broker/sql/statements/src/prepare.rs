@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use leat_config::Overrides;
-use leat_planner::compile::{Compiled, JOIN_ORDER_SETTING};
+use leat_planner::compile::{Compiled, JOIN_ORDER_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin};
 use leat_planner::optimize::needs_statistics;
 use leat_planner::sql::Statement;
 use leat_sql_runtime::Catalog;
@@ -82,6 +82,14 @@ async fn compile(
     let mut settings = cx.settings.clone();
     if let Some(graph) = compiled.action.graph().filter(|graph| !graph.join_order.is_empty()) {
         settings.insert(JOIN_ORDER_SETTING.to_owned(), graph.join_order.clone());
+    }
+    if let leat_planner::compile::Action::Define { definition, .. } = &mut compiled.action
+        && with_columns.is_some()
+        && definition.dialect.is_standard()
+        && definition.has_schemas()
+    {
+        definition.type_origin = TypeOrigin::Schema;
+        settings.insert(TYPE_ORIGIN_SETTING.to_owned(), TypeOrigin::Schema.name().to_owned());
     }
     Ok(PreparedStatement {
         compiled,

@@ -11,6 +11,7 @@ use leat_pipeline::plan::StartPosition;
 use leat_planner::sql::Print;
 use leat_protocol::records::Record;
 use leat_schema::framing::{Frame, KEY_HEADER, VALUE_HEADER};
+use leat_values::logical::LogicalType;
 use leat_values::value::{Type, Value};
 use serde_json::{Value as Json, json};
 
@@ -25,8 +26,13 @@ use leat_sql_runtime::scheduler::Priority;
 /// How often to look for added partitions while there are no records.
 const IDLE_INTERVAL: Duration = Duration::from_millis(200);
 
-const COLUMNS: [(&str, &str); 5] =
-    [("rowtime", "TIMESTAMP"), ("partition", "INTEGER"), ("offset", "BIGINT"), ("key", "STRING"), ("value", "STRING")];
+const COLUMNS: [(&str, LogicalType); 5] = [
+    ("rowtime", LogicalType::Timestamp),
+    ("partition", LogicalType::Integer),
+    ("offset", LogicalType::BigInt),
+    ("key", LogicalType::String),
+    ("value", LogicalType::String),
+];
 
 /// Prints a topic's records as they arrive. With `until_end`, stops at the current end of the
 /// topic.
@@ -34,9 +40,7 @@ pub(super) async fn run(cx: Context<'_>, print: &Print, until_end: bool) -> Resu
     let mut cursors = Cursors::new(cx.pipelines, cx.account.clone());
     let start = if print.from_beginning { StartPosition::Earliest } else { StartPosition::Latest };
     cursors.open(require(&cx.pipelines.server.image(), &print.topic)?, &start, &ScanRange::ALL, until_end).await?;
-    cx.out
-        .send(Event::Columns(COLUMNS.map(|(name, data_type)| (name.to_owned(), data_type.to_owned())).to_vec()))
-        .await?;
+    cx.out.send(Event::Columns(COLUMNS.map(|(name, data_type)| (name.to_owned(), data_type.into())).to_vec())).await?;
     let mut records_seen = 0;
     while !(until_end && cursors.all().iter().all(Cursor::has_reached_end)) {
         let mut is_idle = cursors.open_added_partition().is_none();

@@ -152,6 +152,9 @@ pub(super) async fn register(
     }
     for (need, setting) in needs.iter().filter_map(|need| Some((need, need.setting()?))) {
         if let Some(id) = subjects.register(need, &mut notices).await? {
+            // The caller's view is older than the registration.
+            let stored = leat_node::schemas::find(server.image().schemas(), SchemaKey::Id(id), u64::MAX).cloned();
+            notices.extend(stored.and_then(|stored| need.loss_notice(&subjects.parse(&stored).ok()?.schema)));
             settings.insert(setting.to_owned(), id.to_string());
         }
     }

@@ -88,7 +88,9 @@ fn check_level(
     action: &compile::Action,
 ) -> Result<(), Failure> {
     let session = Session::from_settings(settings.clone());
+    // Below that level, only queries and the streams that they infer have the graph engine.
     if server.image().level() < INTEGRITY_LEVEL
+        && !session.has_graph_engine()
         && let Some(feature) = compile::level_4::newer_feature(statement, action, &catalog.definitions, &session)
     {
         return require_feature_level(server, INTEGRITY_LEVEL, &feature);
@@ -206,7 +208,7 @@ pub(super) fn effective_settings(
     // Only the broker marks statements.
     let is_marker = |name: &str| {
         [MATERIALIZED_SETTING, ORPHANED_SETTING, VIEW_SETTING, INFERRED_SETTING, ENGINE_SETTING].contains(&name)
-            || name == JOIN_ORDER_SETTING
+            || [JOIN_ORDER_SETTING, compile::TYPE_ORIGIN_SETTING].contains(&name)
             || name.starts_with(compile::SCHEMA_SETTING_PREFIX)
     };
     settings.retain(|name, _| !is_variable(name) && !is_marker(name));
@@ -256,6 +258,10 @@ fn engine(server: &Server, catalog: &Catalog, kind: &StatementKind, session: &Ov
     match kind {
         StatementKind::Select(_) | StatementKind::AssertRow(_) | StatementKind::InsertValues { .. } => {
             Some(GRAPH_ENGINE.to_owned())
+        }
+        // The columns of an undeclared topic are those that a pipeline would get.
+        StatementKind::Describe { .. } | StatementKind::ShowCreate { .. } => {
+            (server.image().level() >= INTEGRITY_LEVEL).then(|| GRAPH_ENGINE.to_owned())
         }
         // A replacement keeps the types that its readers know.
         StatementKind::Define(define) if dialect_option(define).is_some_and(Dialect::is_standard) => {

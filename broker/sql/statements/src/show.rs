@@ -366,7 +366,7 @@ fn column_row(definition: &Definition, column: &DefinitionColumn, window: Option
         Some(window) if matches!(column.origin, ColumnOrigin::Key(_)) => format!("{origin}, window type {window}"),
         _ => origin,
     };
-    vec![json!(column.name), json!(column.data_type.to_string()), json!(origin)]
+    vec![json!(column.name), json!(column.logical_type.to_string()), json!(origin)]
 }
 
 /// Sends the progress of each stage of a pipeline.

@@ -63,6 +63,7 @@ pub(super) fn join_and_count() -> Graph {
         headers: None,
         is_final: None,
         timestamp: None,
+        column_types: None,
         forwards_watermark: false,
     };
     graph.push(Node::new(NodeKind::Sink(Box::new(sink)), vec![counted], Vec::new()));

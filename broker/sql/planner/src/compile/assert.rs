@@ -4,7 +4,7 @@ use super::catalog::{Catalog, Definition, SourceKind};
 use super::insert::{eval_constant, resolve_source};
 use super::session::Session;
 use super::typer::location_of;
-use super::{Action, Compiled, ResultEncoder};
+use super::{Action, Compiled};
 use crate::sql::{self, AssertRow, Error, Identifier, StatementKind};
 use leat_pipeline::format::{to_json, to_push_json};
 use leat_pipeline::plan::{ColumnOrigin, StartPosition};
@@ -74,7 +74,7 @@ pub(super) fn row(assert: &AssertRow, catalog: &Catalog, session: &Session) -> R
         let constant = leat_values::expr::Expr::Literal(eval_constant(value, &data_type, rules)?);
         let shown = super::time::displayed(constant, &data_type, rules);
         let expected = shown.eval(&[]).map_err(|error| Error::at(location_of(value), error.0))?;
-        expected_row.push(to_result_json(&query, &data_type, &expected));
+        expected_row.push(to_result_json(&query, at, &data_type, &expected));
     }
     let timeout_ms = assert.timeout_ms;
     let (data_type, expect_absent) = (definition.name.clone(), assert.expect_absent);
@@ -115,13 +115,11 @@ fn quoted(name: &str) -> String {
 }
 
 /// Converts a value to the JSON that the query would return for it.
-fn to_result_json(query: &Action, data_type: &Type, value: &Value) -> Json {
+fn to_result_json(query: &Action, column: usize, data_type: &Type, value: &Value) -> Json {
     match query {
         Action::Push { plan, .. } => to_push_json(data_type, value, plan.output.timestamps),
-        Action::Query(query) => {
-            let encoder = ResultEncoder { columns: vec![(String::new(), data_type.clone())], ..query.encoder() };
-            encoder.to_json(std::slice::from_ref(value)).pop().unwrap_or_default()
-        }
+        Action::Query(query) => query.result_types[column].to_json(value, query.timestamps),
+        Action::Pull(pull) => pull.result_types[column].to_json(value, None),
         _ => to_json(data_type, value),
     }
 }

@@ -6,6 +6,7 @@ use crate::optimize::Statistics;
 use crate::sql::{Identifier, StatementKind, Types};
 use leat_pipeline::plan::{self, Format, RecordSchemas, StartPosition, TimestampFormat, Unwrapped};
 use leat_values::expr::Expr;
+use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -146,6 +147,8 @@ pub struct Definition {
     pub watermark_from_writer: bool,
     /// `history='unordered'`: no record that exists when a reader starts is late.
     pub unordered_history: bool,
+    /// Where the types of its columns come from.
+    pub type_origin: super::TypeOrigin,
     /// What its declaration demands of values beyond their types.
     pub constraints: Vec<super::Constraint>,
     /// The query of a view. Statements of rules version 3 inline it instead of reading the topic.
@@ -186,6 +189,7 @@ impl Definition {
             proctime_columns: Vec::new(),
             watermark_from_writer: false,
             unordered_history: false,
+            type_origin: super::TypeOrigin::Statement,
             constraints: Vec::new(),
             view: None,
         }
@@ -276,6 +280,15 @@ impl Definition {
         (0..self.columns.len()).filter(|&index| is_in_value(&self.columns[index])).collect()
     }
 
+    /// Like [`Definition::payload_fields`], with logical types unless they are in an envelope.
+    pub(super) fn logical_fields(&self, part: Part) -> Vec<(String, LogicalType)> {
+        if part == Part::Value && self.is_changelog() {
+            return leat_values::logical::logical_types(&self.payload_fields(part));
+        }
+        let columns = self.payload_columns(part).into_iter().map(|index| &self.columns[index]);
+        columns.map(|column| (column.name.clone(), column.logical_type.clone())).collect()
+    }
+
     /// The fields of a key, without its window, or of a value.
     pub(super) fn payload_fields(&self, part: Part) -> Vec<(String, Type)> {
         let columns = self.payload_columns(part).into_iter().map(|index| &self.columns[index]);
@@ -291,11 +304,20 @@ pub struct DefinitionColumn {
     pub name: String,
     /// Its type.
     pub data_type: Type,
+    /// The type that it is declared with or inherits, which is computed as `data_type`.
+    pub logical_type: LogicalType,
     /// The part of the record that the column comes from.
     pub origin: plan::ColumnOrigin,
     /// The expression of a computed column (`name AS expression`), which is used instead of
     /// `origin`.
     pub computed: Option<Expr>,
+}
+
+impl DefinitionColumn {
+    /// A column that is read from the record.
+    pub(super) fn new(name: String, logical_type: LogicalType, origin: plan::ColumnOrigin) -> DefinitionColumn {
+        DefinitionColumn { name, data_type: logical_type.data_type(), logical_type, origin, computed: None }
+    }
 }
 
 /// All streams and tables, by name.
@@ -385,11 +407,10 @@ impl Catalog {
     }
 
     fn put_virtual_table(&mut self, name: String, columns: &[&str]) {
-        let column = |(index, name): (usize, &&str)| DefinitionColumn {
-            name: (*name).to_owned(),
-            data_type: if ["stage", "operator"].contains(name) { Type::String } else { Type::BigInt },
-            origin: plan::ColumnOrigin::Value(index),
-            computed: None,
+        let column = |(index, name): (usize, &&str)| {
+            let logical_type =
+                if ["stage", "operator"].contains(name) { LogicalType::String } else { LogicalType::BigInt };
+            DefinitionColumn::new((*name).to_owned(), logical_type, plan::ColumnOrigin::Value(index))
         };
         let definition = Definition::virtual_table(name, columns.iter().enumerate().map(column).collect());
         self.counts_tables.insert(definition.name.clone(), definition);
@@ -437,6 +458,10 @@ impl Catalog {
     /// Looks up a definition by its exact name.
     pub fn get(&self, name: &str) -> Option<&Definition> {
         self.definitions.get(name)
+    }
+
+    pub(super) fn get_mut(&mut self, name: &str) -> Option<&mut Definition> {
+        self.definitions.get_mut(name)
     }
 
     /// Resolves an identifier to a definition: an exact match, or else a case-insensitive one if

@@ -1,23 +1,24 @@
-//! `NOT NULL`, and the ranges of `TINYINT` and `SMALLINT` columns.
+//! `NOT NULL`, and the values that a logical type such as `SMALLINT` allows.
 
 use super::catalog::Definition;
 use super::notices;
 use super::session::DialectRules;
-use crate::sql::{Define, Error, TypeName};
+use crate::sql::{Define, Error};
 use leat_pipeline::plan::Field;
 use leat_values::expr::Expr;
-use leat_values::expr::function::{CHECK_NOT_NULL, CHECK_RANGE};
+use leat_values::expr::function::CHECK_NOT_NULL;
+use leat_values::logical::LogicalType;
 use leat_values::value::Value;
 use sqlparser::tokenizer::Location;
 
-const REMEDY: &str = "dialect='postgresql' enforces NOT NULL, TINYINT and SMALLINT.";
+const REMEDY: &str = "dialect='postgresql' enforces NOT NULL and types such as SMALLINT.";
 
 /// What the declaration of a column demands beyond its type.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Constraint {
     pub(super) column: usize,
-    /// The size of an integer; `None` stands for `NOT NULL`.
-    integer_bits: Option<u8>,
+    /// If not, the constraint is its logical type.
+    is_not_null: bool,
     /// If not, a violation only gets a warning.
     is_enforced: bool,
 }
@@ -25,29 +26,35 @@ pub struct Constraint {
 impl Constraint {
     /// A condition that is true or fails.
     fn check(&self, value: Expr, definition: &Definition) -> Expr {
-        let Some(bits) = self.integer_bits else {
-            let name = Expr::Literal(Value::string(&definition.columns[self.column].name));
-            return Expr::Call(&CHECK_NOT_NULL, vec![value, name], None);
-        };
-        let checked = Expr::Call(&CHECK_RANGE, vec![value.clone(), Expr::Literal(Value::Int(bits.into()))], None);
-        Expr::Not(Expr::Distinct(checked.into(), value.into()).into())
+        let column = &definition.columns[self.column];
+        if self.is_not_null {
+            return Expr::Call(&CHECK_NOT_NULL, vec![value, Expr::Literal(Value::string(&column.name))], None);
+        }
+        let checked = super::logical::conform(value.clone(), column.logical_type.clone());
+        Expr::Not(Expr::Distinct(Expr::IsNull(checked.into()).into(), Expr::IsNull(value.into()).into()).into())
     }
 }
 
 /// The constraints of a declaration. Warns if its dialect does not enforce them.
-pub(super) fn declared(define: &Define, rules: DialectRules) -> Vec<Constraint> {
+pub(super) fn declared(define: &Define, definition: &Definition, rules: DialectRules) -> Vec<Constraint> {
     let (mut constraints, is_enforced) = (Vec::new(), rules.enforces_constraints);
     for (column, declaration) in define.columns.iter().enumerate().filter(|_| rules.is_strict) {
-        let TypeName { integer_bits, has_float, length, .. } = declaration.data_type;
-        if rules.has_postgres_types && (integer_bits.is_some() || has_float || length.is_some()) {
+        let name = &declaration.data_type;
+        let is_narrow =
+            |it: &LogicalType| matches!(it, LogicalType::TinyInt | LogicalType::SmallInt | LogicalType::Float);
+        if rules.has_postgres_types && (name.logical_type.contains(&is_narrow) || name.length.is_some()) {
             super::postgresql::note(
                 "a declared column computes as INTEGER if it is SMALLINT, as DOUBLE PRECISION if it is REAL, and as TEXT of any length if it is CHAR(n) or VARCHAR(n)",
             );
         }
-        constraints.extend(declaration.is_not_null.then_some(Constraint { column, integer_bits: None, is_enforced }));
-        constraints.extend(integer_bits.is_some().then_some(Constraint { column, integer_bits, is_enforced }));
+        constraints.extend(declaration.is_not_null.then_some(Constraint { column, is_not_null: true, is_enforced }));
+        constraints.extend(name.logical_type.is_checked().then_some(Constraint {
+            column,
+            is_not_null: false,
+            is_enforced,
+        }));
     }
-    if !is_enforced && !constraints.is_empty() {
+    if !is_enforced && !constraints.is_empty() && definition.type_origin == super::TypeOrigin::Statement {
         let mut names: Vec<&str> = constraints.iter().map(|it| define.columns[it.column].name.text.as_str()).collect();
         names.dedup();
         notices::add(format!("Warning: the constraints of '{}' are not enforced. {REMEDY}", names.join("', '")));

@@ -7,7 +7,8 @@ use leat_values::expr::Expr;
 
 use super::fields::selected;
 use super::grouped::has_too_many_windows;
-use super::{Action, GraphQuery};
+use super::logical::lineage::Lineage;
+use super::{Action, Catalog, GraphQuery};
 use crate::optimize::{encode, lower, lower_query};
 
 const LINEAR_NOTICE: &str = "To write what its rules version always has, this pipeline runs on the linear engine, and \
@@ -34,7 +35,7 @@ impl GraphQuery {
 }
 
 /// Replaces the linear plan of an action by its graph.
-pub(super) fn prefer_graph(action: &mut Action, notices: &mut Vec<String>) {
+pub(super) fn prefer_graph(action: &mut Action, catalog: &Catalog, notices: &mut Vec<String>) {
     match action {
         Action::Create { plan, .. } | Action::Insert { plan, .. } => {
             let Some(linear) = plan.linear() else { return };
@@ -48,9 +49,11 @@ pub(super) fn prefer_graph(action: &mut Action, notices: &mut Vec<String>) {
             let fields = selected(plan.body.fields(), columns);
             let graph = lower_query(plan, upstream_join.as_deref(), columns, &fields);
             let is_bounded = graph.sources().next().is_some_and(|source| source.bounded);
+            let lineage = catalog.get(&plan.source.name).map(|it| Lineage::of_plan(plan, it)).unwrap_or_default();
             *action = Action::Query(Box::new(GraphQuery {
                 fatal_rows: super::FatalRows::None,
                 graph,
+                result_types: fields.iter().map(|field| lineage.type_of(field).into()).collect(),
                 columns: fields.into_iter().map(|field| (field.name, field.data_type)).collect(),
                 limit: *limit,
                 is_bounded,
@@ -60,7 +63,7 @@ pub(super) fn prefer_graph(action: &mut Action, notices: &mut Vec<String>) {
                 timestamps: Some(plan.output.timestamps),
             }));
         }
-        Action::AssertRow(assertion) => prefer_graph(&mut assertion.query, notices),
+        Action::AssertRow(assertion) => prefer_graph(&mut assertion.query, catalog, notices),
         _ => {}
     }
 }

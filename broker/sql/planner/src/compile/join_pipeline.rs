@@ -94,6 +94,7 @@ fn combined_row(stream: &Definition, table: &Definition) -> Definition {
         columns.push(DefinitionColumn {
             name,
             data_type: column.data_type.clone(),
+            logical_type: column.logical_type.clone(),
             origin: ColumnOrigin::Value(index),
             computed,
         });

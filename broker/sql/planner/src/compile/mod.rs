@@ -25,6 +25,7 @@ mod json;
 mod ksql_defaults;
 mod lambda;
 pub mod level_4;
+mod logical;
 mod named_window;
 mod nested;
 mod notices;
@@ -37,6 +38,7 @@ mod pull;
 mod quantifier;
 mod query;
 mod result_encoder;
+mod result_type;
 mod row_comparison;
 mod rule_table;
 mod schemas;
@@ -66,8 +68,10 @@ pub use constraint::Constraint;
 pub use insert::NewRecords;
 pub use leat_pipeline::graph::FatalRows;
 pub use leat_pipeline::plan::JOINED_SUFFIX;
+pub use logical::{TYPE_ORIGIN_SETTING, TypeOrigin};
 pub use operators_table::{OPERATORS_COLUMNS, OPERATORS_SUFFIX, operator_rows};
 pub use result_encoder::ResultEncoder;
+pub use result_type::ResultType;
 pub use rule_table::{BareDecimal, ColumnNames, RuleTable};
 pub use schemas::{
     Candidate, ColumnInference, READER_SETTING_PREFIX, RESOLVES_SETTING, RegisteredSchema, SCHEMA_ID_SETTINGS,
@@ -174,7 +178,7 @@ pub enum Action {
     /// `SELECT expr, ...` without a source: one row.
     Row {
         /// The name and type of each column.
-        columns: Vec<(String, Type)>,
+        columns: Vec<(String, ResultType)>,
         /// Their values.
         values: Vec<Value>,
     },
@@ -291,6 +295,8 @@ pub struct GraphQuery {
     pub graph: Graph,
     /// The result columns: the first columns of the `Collect` node. Columns to sort by may follow.
     pub columns: Vec<(String, Type)>,
+    /// Their types for the client.
+    pub result_types: Vec<ResultType>,
     /// Maximum number of rows, after which the query ends.
     pub limit: Option<u64>,
     /// The query reads to the current end of its sources, and returns the final rows.
@@ -355,6 +361,8 @@ pub struct Pull {
     pub filter: Option<Expr>,
     /// The result columns.
     pub columns: Vec<Field>,
+    /// Their types for the client.
+    pub result_types: Vec<ResultType>,
     /// Maximum number of rows.
     pub limit: Option<u64>,
     /// The rules by which records are read.

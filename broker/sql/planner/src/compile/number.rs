@@ -61,7 +61,7 @@ pub(super) fn typed_string(literal: &ast::TypedString, rules: DialectRules) -> R
     let value = literal.value.value.clone().into_string().unwrap_or_default();
     let data_type = super::strict::cast_target(&super::call::value(&value), &type_name, rules);
     let value = cast(&Value::string(&value), &Type::String, &data_type).map_err(|error| Error::at(at, error.0))?;
-    Ok(TypedExpr::new(Expr::Literal(value), data_type))
+    Ok(super::logical::cast(TypedExpr::new(Expr::Literal(value), data_type), &type_name, false, rules))
 }
 
 pub(super) fn numeric_type(data_type: &Type, rules: DialectRules) -> Option<NumericType> {

@@ -107,12 +107,7 @@ pub(super) fn output_definition(planned: &PlannedQuery, dialect: Dialect, replic
 
 /// The definition of an output's columns and formats, without anything about time.
 pub(super) fn topic_definition(output: &Output, (key, value): (&[Field], &[Field]), dialect: Dialect) -> Definition {
-    let column = |field: &Field, origin| DefinitionColumn {
-        name: field.name.clone(),
-        data_type: field.data_type.clone(),
-        origin,
-        computed: None,
-    };
+    let column = |field: &Field, origin| DefinitionColumn::new(field.name.clone(), (&field.data_type).into(), origin);
     let keys = key.iter().enumerate().map(|(index, field)| column(field, ColumnOrigin::Key(index)));
     let values = value.iter().enumerate().map(|(index, field)| column(field, ColumnOrigin::Value(index)));
     Definition {
@@ -146,6 +141,7 @@ pub(super) fn topic_definition(output: &Output, (key, value): (&[Field], &[Field
         proctime_columns: Vec::new(),
         watermark_from_writer: false,
         unordered_history: false,
+        type_origin: super::TypeOrigin::Statement,
         constraints: Vec::new(),
         view: None,
     }

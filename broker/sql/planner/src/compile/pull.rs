@@ -1,6 +1,7 @@
 //! Pull queries: a `SELECT` that reads a table's state.
 
 use super::catalog::{Catalog, Definition};
+use super::logical::lineage::Lineage;
 use super::query::{ItemValue, check_supported, items, scope_of, source_of};
 use super::scope::{Scope, TypedExpr};
 use super::session::{DialectRules, Session};
@@ -60,13 +61,14 @@ pub(super) fn pull(query: &Query, catalog: &Catalog, session: &Session) -> Resul
     let scope = scope_of(query, table, session)?;
     let mut resolver = TableResolver(RowResolver(&scope), &scope);
     let filter = query.select.selection.as_ref().map(|filter| condition(filter, &mut resolver)).transpose()?;
-    let mut columns = Vec::new();
+    let (lineage, mut columns, mut result_types) = (Lineage::of_definition(table), Vec::new(), Vec::new());
     for item in items(query, &scope, session)? {
         let typed = match &item.value {
             ItemValue::Expr(expr) => compile_expr(expr, &mut resolver)?,
             ItemValue::Column(_, typed) => typed.clone(),
         };
         let mut field = Field { name: item.name, data_type: typed.data_type, expr: typed.expr };
+        result_types.push(lineage.type_of(&field).into());
         super::postgresql::note_interval(&field, scope.rules);
         field.expr = super::postgresql::displayed(super::time::displayed(field.expr, &field.data_type, scope.rules));
         columns.push(field);
@@ -89,6 +91,7 @@ pub(super) fn pull(query: &Query, catalog: &Catalog, session: &Session) -> Resul
         start_before: None,
         filter: super::bind::and_all(filter.iter().cloned().chain(table.row_checks()).collect()),
         columns,
+        result_types,
         limit: query.limit,
         rules: session.declared_rules(table.dialect),
         min_offsets: query.min_offsets.clone(),

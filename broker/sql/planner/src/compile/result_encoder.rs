@@ -1,18 +1,17 @@
-//! How the rows of a graph query are shown to its client.
+//! How the rows of a query are shown to its client.
 
-use leat_pipeline::format::{to_json, to_push_json};
 use leat_pipeline::graph::plan::{Node, NodeKind, SortKey};
 use leat_pipeline::plan::TimestampFormat;
-use leat_values::value::{Type, Value};
+use leat_values::value::Value;
 use serde_json::Value as Json;
 
-use super::GraphQuery;
+use super::{GraphQuery, Pull, ResultType};
 
 /// Converts the rows of a query to JSON.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResultEncoder {
     /// The name and type of each result column.
-    pub columns: Vec<(String, Type)>,
+    pub columns: Vec<(String, ResultType)>,
     /// `None` if values are shown as in a pull query.
     pub(super) timestamps: Option<TimestampFormat>,
 }
@@ -31,17 +30,22 @@ impl GraphQuery {
 
     /// How the rows are converted to JSON.
     pub fn encoder(&self) -> ResultEncoder {
-        ResultEncoder { columns: self.columns.clone(), timestamps: self.timestamps }
+        let names = self.columns.iter().map(|(name, _)| name.clone());
+        ResultEncoder { columns: names.zip(self.result_types.clone()).collect(), timestamps: self.timestamps }
+    }
+}
+
+impl Pull {
+    /// How the rows are converted to JSON.
+    pub fn encoder(&self) -> ResultEncoder {
+        let names = self.columns.iter().map(|field| field.name.clone());
+        ResultEncoder { columns: names.zip(self.result_types.clone()).collect(), timestamps: None }
     }
 }
 
 impl ResultEncoder {
     /// Converts the result columns of a row, and leaves out the columns to sort by.
     pub fn to_json(&self, row: &[Value]) -> Vec<Json> {
-        let cell = |((_, data_type), value): (&(String, Type), &Value)| match self.timestamps {
-            Some(timestamps) => to_push_json(data_type, value, timestamps),
-            None => to_json(data_type, value),
-        };
-        self.columns.iter().zip(row).map(cell).collect()
+        self.columns.iter().zip(row).map(|((_, column), value)| column.to_json(value, self.timestamps)).collect()
     }
 }

@@ -121,11 +121,6 @@ impl DialectRules {
 
     /// Resolves a type as written to the type that these rules give it.
     pub(super) fn resolve_type(self, name: &TypeName) -> Type {
-        if self.is_strict && name.has_nested_small_integer {
-            super::notices::add(
-                "Warning: within an array, a map or a struct, TINYINT and SMALLINT have the range of INT.",
-            );
-        }
         let resolved = self.resolve_nested_type(&name.data_type, name);
         if self.has_graph_engine && matches!((&name.data_type, &resolved), (Type::Decimal(0, _), Type::Decimal(_, 0))) {
             super::conventions::warn("DECIMAL or NUMERIC without a scale has no fraction", "write DECIMAL(p, s)");
@@ -221,7 +216,7 @@ impl Session {
     /// Restores the settings that were stored with a statement; unknown ones are ignored.
     pub fn from_settings(settings: impl IntoIterator<Item = (String, String)>) -> Session {
         let is_known = |name: &str| {
-            [MATERIALIZED_SETTING, JOIN_ORDER_SETTING, ENGINE_SETTING].contains(&name)
+            [MATERIALIZED_SETTING, JOIN_ORDER_SETTING, ENGINE_SETTING, super::TYPE_ORIGIN_SETTING].contains(&name)
                 || name.starts_with(super::SCHEMA_SETTING_PREFIX)
                 || allowed_values(name).is_some()
         };

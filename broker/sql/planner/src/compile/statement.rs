@@ -3,6 +3,7 @@
 use super::catalog::{Catalog, Definition, Dialect, SourceKind};
 use super::insert::resolve_source;
 use super::join_pipeline::connect;
+use super::logical::{self, lineage::Lineage};
 use super::output::output_definition;
 use super::query::{self, PlannedQuery};
 use super::schemas::{self, FormatOptions};
@@ -57,11 +58,13 @@ fn run_compiler(
     statement: &Statement,
     catalog: &Catalog,
     session: &Session,
-    compile: impl FnOnce(&Catalog) -> Result<Compiled, Error>,
+    compile: impl Fn(&Catalog) -> Result<Compiled, Error>,
 ) -> Result<Compiled, Error> {
     let precise = session.has_graph_engine().then(|| catalog.with_declared_precision(&statement.kind)).flatten();
     let compile = || -> Result<Compiled, Error> {
-        let mut compiled = super::notices::collect(|| compile(precise.as_ref().unwrap_or(catalog)))?;
+        let with_notices = |catalog: &Catalog| super::notices::collect(|| compile(catalog));
+        let mut compiled =
+            logical::released::with_fallback(statement, precise.as_ref().unwrap_or(catalog), with_notices)?;
         session.apply_readers(&mut compiled.action, catalog);
         session.apply_to_target(&mut compiled.action);
         Ok(compiled)
@@ -81,7 +84,10 @@ fn run_compiler(
 fn action(kind: &StatementKind, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
     let mut compiled = compile_kind(kind, catalog, session)?;
     if session.lowers_linear_plans() {
-        super::engine::prefer_graph(&mut compiled.action, &mut compiled.notices);
+        super::engine::prefer_graph(&mut compiled.action, catalog, &mut compiled.notices);
+    }
+    if session.has_graph_engine() {
+        logical::output::finish(&mut compiled.action, catalog)?;
     }
     Ok(compiled)
 }
@@ -262,8 +268,9 @@ pub(super) fn create_linear(create: &CreateAs, catalog: &Catalog, session: &Sess
         .map(|(upstream_join, intermediate)| Box::new((upstream_join.plan, intermediate)));
     let retention_ms = Options(&create.settings).number("retention_ms")?;
     let watermark_from_writer = session.has_graphs() && planned.plan.output.time.is_none();
-    let definition =
+    let mut definition =
         Definition { retention_ms, watermark_from_writer, ..output_definition(&planned, source.dialect, replicas) };
+    definition.inherit_types(planned.plan.body.fields(), &Lineage::of_plan(&planned.plan, source), &[source], session);
     let has_start_position = create.query.start.is_some();
     let plan = planned.plan.into();
     let action = Action::Create { plan, definition, already_exists, replaces, has_start_position, upstream_join };

@@ -7,7 +7,7 @@ use super::scope::TypedExpr;
 use super::session::DialectRules;
 use crate::sql::{Error, TypeName};
 use leat_values::decimal::{DIGITS_MAX, Decimal, WIDE_SCALE};
-use leat_values::expr::function::{CANONICAL, CHECK_RANGE, ORDINAL};
+use leat_values::expr::function::{CANONICAL, ORDINAL};
 use leat_values::expr::{CastRules, Expr};
 use leat_values::value::{Type, Value};
 use sqlparser::tokenizer::Location;
@@ -222,16 +222,6 @@ pub(super) fn canonicalize_key(key: &mut [leat_pipeline::plan::Field], rules: Di
     for field in key {
         field.expr = canonical(field.expr.clone(), &field.data_type, rules);
     }
-}
-
-/// Checks the range of `TINYINT` and `SMALLINT`, whose values are `INT`s.
-pub(super) fn check_range(value: TypedExpr, name: &TypeName, lenient: bool) -> TypedExpr {
-    let Some(bits) = name.integer_bits else { return value };
-    let check = |int: Expr| Expr::Call(&CHECK_RANGE, vec![int, Expr::Literal(Value::Int(bits.into()))], None);
-    TypedExpr::new(
-        if lenient { super::lambda::try_convert(value.expr, check) } else { check(value.expr) },
-        value.data_type,
-    )
 }
 
 /// Like [`coerce_narrowing`], but a number that is too large for a `DECIMAL` column fails.

@@ -597,7 +597,7 @@ fn value_in(dialect: Dialect, expr: &str) -> Result<String, Error> {
     let mut session = Session::latest();
     session.set("dialect", Some(dialect.name()));
     match super::compile(&statement, &Catalog::new(), &session)?.action {
-        Action::Row { columns, values } => Ok(format_value(&values[0], &columns[0].1)),
+        Action::Row { columns, values } => Ok(format_value(&values[0], &columns[0].1.logical_type.data_type())),
         other => panic!("{other:?}"),
     }
 }

@@ -41,12 +41,14 @@ impl Definition {
                 _ => return None,
             };
             columns.push(match self.dialect {
+                // There, a time without a precision has microseconds.
+                Dialect::Postgres => format!("{name} {:#.3}{key_suffix}", column.logical_type),
                 // Inferred structs have fields of any name.
-                Dialect::Standard | Dialect::Postgres => {
-                    format!("{}{key_suffix}", column_text(&column.name, &column.data_type))
+                Dialect::Standard => {
+                    format!("{}{key_suffix}", column_text(&column.name, &column.logical_type))
                 }
-                _ if self.has_schemas() => format!("{}{key_suffix}", column_text(&column.name, &column.data_type)),
-                Dialect::Ksql | Dialect::Flink => format!("{name} {}{key_suffix}", column.data_type),
+                _ if self.has_schemas() => format!("{}{key_suffix}", column_text(&column.name, &column.logical_type)),
+                Dialect::Ksql | Dialect::Flink => format!("{name} {}{key_suffix}", column.logical_type),
             });
         }
         if is_flink && is_table {

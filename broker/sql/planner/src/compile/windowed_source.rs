@@ -42,7 +42,7 @@ pub(super) fn add_window(options: &Options<'_>, definition: &mut Definition, ses
             return Err(error.expected("no declaration of it"));
         }
         let origin = ColumnOrigin::Key(key_columns + index);
-        let column = DefinitionColumn { name: name.to_owned(), data_type: Type::BigInt, origin, computed: None };
+        let column = DefinitionColumn::new(name.to_owned(), Type::BigInt.into(), origin);
         definition.columns.insert(position + index, column);
     }
     (definition.windowed, definition.key_window) =

@@ -116,16 +116,7 @@ pub(super) fn column(cursor: &mut Cursor<'_>) -> Result<ColumnDef, Error> {
     let name = cursor.expect_identifier("a column's name")?;
     if cursor.consume(&["AS"]) {
         let expr = expression(cursor.take_list_item(), cursor.location())?;
-        let data_type = types::TypeName {
-            has_millis_precision: false,
-            data_type: leat_values::value::Type::Null,
-            quoted_fields: Vec::new(),
-            length: None,
-            precision: None,
-            has_float: false,
-            integer_bits: None,
-            has_nested_small_integer: false,
-        };
+        let data_type = types::TypeName::NULL;
         return Ok(ColumnDef { name, data_type, origin: ColumnOrigin::Computed(Box::new(expr)), is_not_null: false });
     }
     let data_type = types::parse(cursor)?;

@@ -43,6 +43,7 @@ pub use flat::JoinClause;
 pub(crate) use frame_exclusion::take_exclusion;
 pub(crate) use from::{SERIES_FUNCTION, cross_join};
 pub use hint::{Hint, HintKind};
+pub use names::has_word;
 pub use query::{
     AsOf, CommonTable, FromClause, Join, NamedShapes, Query, SetOperation, SetOperator, TableKind, TableReference,
     WindowClause, Within,

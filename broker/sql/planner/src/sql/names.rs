@@ -108,3 +108,10 @@ impl<'a> NameCollector<'a> {
         }
     }
 }
+
+/// Whether a text in lower case has a word, in any case.
+pub fn has_word(text: &str, word: &str) -> bool {
+    let (word, is_in_word) = (word.to_lowercase(), |char: char| char.is_alphanumeric() || char == '_');
+    text.match_indices(&word)
+        .any(|(at, _)| !text[..at].ends_with(is_in_word) && !text[at + word.len()..].starts_with(is_in_word))
+}

@@ -4,7 +4,7 @@ use sqlparser::tokenizer::{Location, Token, Tokenizer};
 
 use super::cursor::is_word;
 use super::{Define, Error, ObjectKind};
-use leat_values::value::Type;
+use leat_values::logical::LogicalType;
 
 impl Define {
     /// The text of this statement with other columns, each written as in a column list, and with
@@ -74,18 +74,6 @@ pub fn quote_identifier(name: &str) -> String {
 }
 
 /// A column or a field of a struct, with all names quoted.
-pub fn column_text(name: &str, data_type: &Type) -> String {
-    format!("{} {}", quote_identifier(name), type_text(data_type))
-}
-
-fn type_text(data_type: &Type) -> String {
-    match data_type {
-        Type::Array(element) => format!("ARRAY<{}>", type_text(element)),
-        Type::Map(key, value) => format!("MAP<{key}, {}>", type_text(value)),
-        Type::Struct(fields) => {
-            let fields: Vec<String> = fields.iter().map(|(name, data_type)| column_text(name, data_type)).collect();
-            format!("STRUCT<{}>", fields.join(", "))
-        }
-        scalar => scalar.to_string(),
-    }
+pub fn column_text(name: &str, logical_type: &LogicalType) -> String {
+    format!("{} {logical_type:#}", quote_identifier(name))
 }

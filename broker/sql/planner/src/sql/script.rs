@@ -208,7 +208,7 @@ fn parse_statement(cursor: &mut Cursor<'_>, script: &Arc<str>, lines: &LineIndex
             let if_not_exists = cursor.consume(&["IF", "NOT", "EXISTS"]);
             let name = cursor.expect_identifier("the type's name")?;
             cursor.expect_word("AS")?;
-            StatementKind::CreateType { name, data_type: types::parse(cursor)?.data_type, if_not_exists }
+            StatementKind::CreateType { name, data_type: types::parse_named(cursor)?, if_not_exists }
         }
         "CREATE" => create::parse(cursor)?,
         "ALTER" => alter::parse(cursor, script, lines)?,

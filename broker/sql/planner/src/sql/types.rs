@@ -3,6 +3,7 @@
 use super::Error;
 use super::cursor::{Cursor, is_word};
 use leat_values::decimal::DIGITS_MAX;
+use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 use sqlparser::tokenizer::{Location, Token, Tokenizer};
 
@@ -13,6 +14,8 @@ const DEPTH_MAX: usize = 16;
 #[derive(Debug, Clone, PartialEq)]
 pub struct TypeName {
     /// The type, with its fields' names as written.
+    pub logical_type: LogicalType,
+    /// The type that it is computed as.
     pub data_type: Type,
     /// Names of the fields that were quoted.
     pub quoted_fields: Vec<String>,
@@ -20,17 +23,26 @@ pub struct TypeName {
     pub length: Option<(i64, bool)>,
     /// The digits after the second in `TIMESTAMP(p)`.
     pub precision: Option<u32>,
-    /// It is or contains `FLOAT`, which is read as `DOUBLE`.
-    pub has_float: bool,
-    /// The size of `TINYINT` or `SMALLINT`, which are read as `INT`.
-    pub integer_bits: Option<u8>,
-    /// It has one of those within an array, a map or a struct.
-    pub has_nested_small_integer: bool,
+    /// It has `UNSIGNED`, `UUID`, `JSON` or a time zone, which earlier releases cannot parse.
+    pub needs_level_5: bool,
     /// It is or contains a time with a precision of at most 3.
     pub has_millis_precision: bool,
 }
 
-const TYPE_NAMES: [&str; 32] = [
+impl TypeName {
+    /// The type of a computed column, until that is compiled.
+    pub(super) const NULL: TypeName = TypeName {
+        logical_type: LogicalType::Null,
+        data_type: Type::Null,
+        quoted_fields: Vec::new(),
+        length: None,
+        precision: None,
+        needs_level_5: false,
+        has_millis_precision: false,
+    };
+}
+
+const TYPE_NAMES: [&str; 34] = [
     "BOOLEAN",
     "INT",
     "INTEGER",
@@ -63,11 +75,13 @@ const TYPE_NAMES: [&str; 32] = [
     "INT8",
     "FLOAT8",
     "BOOL",
+    "UUID",
+    "JSON",
 ];
 
 /// Parses a type from the string that `sqlparser` prints for it.
 pub(crate) fn parse_type_name(text: &str, at: Location) -> Result<TypeName, Error> {
-    // These names are only for expressions, since earlier releases must read stored declarations.
+    // The casts of times check the feature level of these names themselves.
     let upper = text.trim().to_ascii_uppercase();
     let unzoned =
         upper.starts_with("TIMESTAMP").then(|| upper.replace("TIMESTAMPTZ", "TIMESTAMP").replace("WITH TIME ZONE", ""));
@@ -100,83 +114,83 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<TypeName, Error> {
         (Token::LParen, Token::Number(size, _)) => size.parse().ok(),
         _ => None,
     };
-    let small_integers = [("TINYINT", 8), ("SMALLINT", 16), ("INT2", 16)];
-    let integer_bits = small_integers.into_iter().find(|(name, _)| is_word(cursor.peek(), name)).map(|(_, bits)| bits);
-    let mut spelling = Spelling::default();
-    let data_type = parse_nested(cursor, 0, &mut spelling)?;
-    let precision = size.filter(|_| data_type.is_timestamp());
-    let Spelling { quoted_fields, has_float, has_nested_small_integer, has_millis_precision } = spelling;
-    let integer_bits = integer_bits.filter(|_| data_type == Type::Integer);
-    Ok(TypeName {
-        data_type,
-        integer_bits,
-        quoted_fields,
-        length,
-        precision,
-        has_float,
-        has_nested_small_integer,
-        has_millis_precision,
-    })
+    let mut name = TypeName::NULL;
+    let logical_type = parse_nested(cursor, 0, &mut name)?;
+    let data_type = logical_type.data_type();
+    Ok(TypeName { precision: size.filter(|_| data_type.is_timestamp()), logical_type, data_type, length, ..name })
 }
 
-/// What a [`Type`] does not keep of its text, at any depth.
-#[derive(Default)]
-struct Spelling {
-    quoted_fields: Vec<String>,
-    has_float: bool,
-    has_nested_small_integer: bool,
-    has_millis_precision: bool,
+/// Parses the type of `CREATE TYPE`, which is stored as the type that it is computed as.
+pub(super) fn parse_named(cursor: &mut Cursor<'_>) -> Result<Type, Error> {
+    let (at, name) = (cursor.location(), parse(cursor)?);
+    if name.needs_level_5 {
+        let error = Error::at(at, "a named type cannot have UNSIGNED, UUID, JSON or WITH TIME ZONE");
+        return Err(error.expected("this type in the declaration of the column"));
+    }
+    Ok(name.data_type)
 }
 
-fn parse_nested(cursor: &mut Cursor<'_>, depth: usize, spelling: &mut Spelling) -> Result<Type, Error> {
+fn parse_nested(cursor: &mut Cursor<'_>, depth: usize, spelling: &mut TypeName) -> Result<LogicalType, Error> {
     if depth > DEPTH_MAX {
         return Err(Error::at(cursor.location(), format!("types are nested more than {DEPTH_MAX} deep")));
     }
     let at = cursor.location();
     let name = cursor.expect_identifier("a type")?;
+    let mut integer = |signed: LogicalType, unsigned: LogicalType| {
+        let is_unsigned = cursor.consume(&["UNSIGNED"]);
+        spelling.needs_level_5 |= is_unsigned;
+        if is_unsigned { unsigned } else { signed }
+    };
     Ok(match name.text.to_ascii_uppercase().as_str() {
-        "BOOLEAN" | "BOOL" => Type::Boolean,
-        "INT" | "INTEGER" | "INT4" => Type::Integer,
-        "TINYINT" | "SMALLINT" => {
-            spelling.has_nested_small_integer |= depth > 0;
-            Type::Integer
-        }
-        "BIGINT" | "INT8" => Type::BigInt,
+        "BOOLEAN" | "BOOL" => LogicalType::Boolean,
+        "TINYINT" => integer(LogicalType::TinyInt, LogicalType::UnsignedTinyInt),
+        "SMALLINT" => integer(LogicalType::SmallInt, LogicalType::UnsignedSmallInt),
+        "INT" | "INTEGER" | "INT4" => integer(LogicalType::Integer, LogicalType::UnsignedInteger),
+        "BIGINT" | "INT8" => integer(LogicalType::BigInt, LogicalType::UnsignedBigInt),
         "DOUBLE" => {
             cursor.consume(&["PRECISION"]);
-            Type::Double
+            LogicalType::Double
         }
-        "FLOAT" | "REAL" => {
-            spelling.has_float = true;
-            Type::Double
-        }
-        "FLOAT8" => Type::Double,
+        "FLOAT" | "REAL" => LogicalType::Float,
+        "FLOAT8" => LogicalType::Double,
         "DECIMAL" | "NUMERIC" | "DEC" => parse_decimal(cursor)?,
-        "VARCHAR" | "STRING" | "CHAR" | "TEXT" => skip_size(cursor, Type::String)?,
-        "BYTES" | "VARBINARY" | "BINARY" => skip_size(cursor, Type::Bytes)?,
-        "TIMESTAMP" | "TIMESTAMP_LTZ" | "DATETIME" => {
-            let data_type = parse_precision(cursor, Type::Timestamp, spelling)?;
-            let _ = cursor.consume(&["WITH", "LOCAL", "TIME", "ZONE"]) || cursor.consume(&["WITHOUT", "TIME", "ZONE"]);
-            data_type
+        "VARCHAR" | "STRING" | "CHAR" | "TEXT" => skip_size(cursor, LogicalType::String)?,
+        "BYTES" | "VARBINARY" => skip_size(cursor, LogicalType::Bytes)?,
+        "BINARY" => {
+            let length = peek_size(cursor).and_then(|length| u32::try_from(length).ok());
+            skip_size(cursor, length.map_or(LogicalType::Bytes, LogicalType::Binary))?
         }
-        "DATE" => Type::Date,
+        "TIMESTAMP" | "TIMESTAMP_LTZ" | "DATETIME" => {
+            let instant = parse_precision(cursor, Type::Timestamp, spelling)?;
+            if cursor.consume(&["WITHOUT", "TIME", "ZONE"]) {
+                return Ok(LogicalType::LocalTimestamp.refine(&instant.data_type()));
+            }
+            spelling.needs_level_5 |=
+                !cursor.consume(&["WITH", "LOCAL", "TIME", "ZONE"]) && cursor.consume(&["WITH", "TIME", "ZONE"]);
+            instant
+        }
+        "DATE" => LogicalType::Date,
         "TIME" => parse_precision(cursor, Type::Time, spelling)?,
         "ARRAY" => {
             cursor.expect_token(&Token::Lt)?;
             let data_type = parse_nested(cursor, depth + 1, spelling)?;
             expect_closing_angle(cursor)?;
-            Type::Array(Box::new(data_type))
+            LogicalType::Array(Box::new(data_type))
         }
         "MAP" => parse_map(cursor, depth, spelling)?,
         "STRUCT" | "ROW" => fields(cursor, depth, spelling)?,
+        other if let Some(data_type) = cursor.find_named_type(other) => data_type.into(),
+        // Earlier releases allow a named type to have one of these names.
+        "INTERVAL" => parse_precision(cursor, Type::Interval, spelling)?,
+        newer @ ("UUID" | "JSON" | "TIMESTAMPTZ") => {
+            spelling.needs_level_5 = true;
+            match newer {
+                "UUID" => LogicalType::Uuid,
+                "JSON" => LogicalType::Json,
+                _ => parse_precision(cursor, Type::Timestamp, spelling)?,
+            }
+        }
         other => {
-            if let Some(data_type) = cursor.find_named_type(other) {
-                return Ok(data_type);
-            }
-            // Earlier releases allow a named type to have this name.
-            if other == "INTERVAL" {
-                return parse_precision(cursor, Type::Interval, spelling);
-            }
             let error = Error::at(at, format!("there is no type '{other}'")).suggest(other, TYPE_NAMES);
             return Err(error.expected("a type"));
         }
@@ -184,33 +198,39 @@ fn parse_nested(cursor: &mut Cursor<'_>, depth: usize, spelling: &mut Spelling) 
 }
 
 /// Parses what follows `DECIMAL`: nothing, `(p)` or `(p, s)`.
-fn parse_decimal(cursor: &mut Cursor<'_>) -> Result<Type, Error> {
+fn parse_decimal(cursor: &mut Cursor<'_>) -> Result<LogicalType, Error> {
     let clamp_digits = |number: i64, min: u8| u8::try_from(number).unwrap_or(u8::MAX).clamp(min, 2 * DIGITS_MAX);
     if !cursor.consume_token(&Token::LParen) {
-        return Ok(Type::Decimal(0, 0));
+        return Ok(LogicalType::Decimal(0, 0));
     }
     let precision = clamp_digits(cursor.expect_integer("a precision")?, 1);
     let scale =
         if cursor.consume_token(&Token::Comma) { clamp_digits(cursor.expect_integer("a scale")?, 0) } else { 0 };
     cursor.expect_token(&Token::RParen)?;
-    Ok(Type::Decimal(precision, scale.min(DIGITS_MAX)))
+    Ok(LogicalType::Decimal(precision, scale.min(DIGITS_MAX)))
 }
 
 /// Parses the optional `(p)` after a time type, which has microseconds if that is over 3.
-fn parse_precision(cursor: &mut Cursor<'_>, data_type: Type, spelling: &mut Spelling) -> Result<Type, Error> {
-    let digits: Option<u64> = match (cursor.peek(), cursor.peek_at(1)) {
+fn parse_precision(cursor: &mut Cursor<'_>, data_type: Type, spelling: &mut TypeName) -> Result<LogicalType, Error> {
+    let digits = peek_size(cursor);
+    spelling.has_millis_precision |= matches!(digits, Some(..=3));
+    skip_size(cursor, LogicalType::from(if digits > Some(3) { data_type.in_micros() } else { data_type }))
+}
+
+/// The number in the parentheses that are next.
+fn peek_size(cursor: &Cursor<'_>) -> Option<u64> {
+    match (cursor.peek(), cursor.peek_at(1)) {
         (Token::LParen, Token::Number(digits, _)) => digits.parse().ok(),
         _ => None,
-    };
-    spelling.has_millis_precision |= matches!(digits, Some(..=3));
-    skip_size(cursor, if digits > Some(3) { data_type.in_micros() } else { data_type })
+    }
 }
 
 /// Consumes and ignores `(p)` or `(p, s)` after a type.
-fn skip_size(cursor: &mut Cursor<'_>, data_type: Type) -> Result<Type, Error> {
+fn skip_size(cursor: &mut Cursor<'_>, data_type: LogicalType) -> Result<LogicalType, Error> {
     if cursor.consume_token(&Token::LParen) {
         // ksqlDB accepts `VARCHAR(STRING)`, which its early versions printed.
-        let is_unlimited = cursor.consume(&["MAX"]) || (data_type == Type::String && cursor.consume(&["STRING"]));
+        let is_unlimited =
+            cursor.consume(&["MAX"]) || (data_type == LogicalType::String && cursor.consume(&["STRING"]));
         if !is_unlimited {
             cursor.expect_integer("a precision")?;
         }
@@ -226,20 +246,20 @@ fn expect_closing_angle(cursor: &mut Cursor<'_>) -> Result<(), Error> {
     if cursor.consume_closing_angle() { Ok(()) } else { Err(cursor.unexpected("'>'")) }
 }
 
-fn parse_map(cursor: &mut Cursor<'_>, depth: usize, spelling: &mut Spelling) -> Result<Type, Error> {
+fn parse_map(cursor: &mut Cursor<'_>, depth: usize, spelling: &mut TypeName) -> Result<LogicalType, Error> {
     cursor.expect_token(&Token::Lt)?;
     let at = cursor.location();
     let key = parse_nested(cursor, depth + 1, spelling)?;
-    if matches!(key, Type::Array(_) | Type::Map(..) | Type::Struct(_) | Type::Bytes) {
+    if matches!(key.data_type(), Type::Array(_) | Type::Map(..) | Type::Struct(_) | Type::Bytes) {
         return Err(Error::at(at, format!("a {key} can't be the key of a MAP")).expected("STRING, INT or the like"));
     }
     cursor.expect_token(&Token::Comma)?;
     let value_type = parse_nested(cursor, depth + 1, spelling)?;
     expect_closing_angle(cursor)?;
-    Ok(Type::Map(Box::new(key), Box::new(value_type)))
+    Ok(LogicalType::Map(Box::new(key), Box::new(value_type)))
 }
 
-fn fields(cursor: &mut Cursor<'_>, depth: usize, spelling: &mut Spelling) -> Result<Type, Error> {
+fn fields(cursor: &mut Cursor<'_>, depth: usize, spelling: &mut TypeName) -> Result<LogicalType, Error> {
     let in_parentheses = cursor.consume_token(&Token::LParen);
     if !in_parentheses {
         cursor.expect_token(&Token::Lt)?;
@@ -260,5 +280,5 @@ fn fields(cursor: &mut Cursor<'_>, depth: usize, spelling: &mut Spelling) -> Res
     } else {
         expect_closing_angle(cursor)?
     }
-    Ok(Type::Struct(fields))
+    Ok(LogicalType::Struct(fields))
 }

@@ -6,6 +6,7 @@ use leat_pipeline::plan::Format;
 use leat_planner::compile::{Action, Definition, Dialect, SourceKind};
 use leat_planner::sql::{self, COLUMNS_MAX, Define, Statement, StatementKind};
 use leat_sql_runtime::Catalog;
+use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 
 use super::Context;
@@ -44,6 +45,7 @@ impl Declaration {
         source: &Definition,
         schema: &Schema,
         finds_event_time: bool,
+        has_level_5: bool,
     ) -> Result<Option<Declaration>, Failure> {
         let option = |name: &str| define.settings.iter().find(|it| it.name == name).map(|it| it.value.as_str());
         let has_format = ["value_format", "value.format", "format"].into_iter().any(|name| option(name).is_some());
@@ -52,27 +54,33 @@ impl Declaration {
             (ValueSchema::Objects(fields), Format::Json)
                 if option("wrap_single_value").is_none() || fields.len() > 1 =>
             {
-                fields.clone()
+                let typed = |(name, guessed): &(String, Type)| match schema.profile.declared_type(name) {
+                    Some(declared) if has_level_5 => (name.clone(), declared),
+                    Some(declared) => (name.clone(), declared.map_scalars(&level_4_type)),
+                    None => (name.clone(), guessed.into()),
+                };
+                fields.iter().map(typed).collect::<Vec<_>>()
             }
             (ValueSchema::Text | ValueSchema::Empty, Format::Json)
                 if !has_format && source.dialect != Dialect::Flink =>
             {
                 options.push(("value_format", "KAFKA"));
-                vec![(VALUE_COLUMN.to_owned(), Type::String)]
+                vec![(VALUE_COLUMN.to_owned(), LogicalType::String)]
             }
-            (_, Format::Kafka) => vec![(VALUE_COLUMN.to_owned(), schema.primitive_value.clone())],
+            (_, Format::Kafka) => vec![(VALUE_COLUMN.to_owned(), LogicalType::from(&schema.primitive_value))],
             _ => return Ok(None),
         };
         // A pattern parses a string.
         let parsed_column = option("timestamp").filter(|_| option("timestamp_format").is_some());
         for (name, data_type) in &mut fields {
             if parsed_column.is_some_and(|column| column.eq_ignore_ascii_case(name)) {
-                *data_type = Type::String;
+                *data_type = LogicalType::String;
             }
         }
         let mut columns: Vec<String> = key_column(source, schema, &fields).into_iter().collect();
         let (declared, omitted) = fields.split_at(push_columns(&fields, &mut columns));
-        let first_of = |wanted: Type| declared.iter().find(|(_, data_type)| data_type.in_millis() == wanted);
+        let first_of =
+            |wanted: Type| declared.iter().find(|(_, data_type)| data_type.data_type().in_millis() == wanted);
         let event_time = first_of(Type::Timestamp).or_else(|| first_of(Type::Date)).filter(|_| finds_event_time);
         options.extend(event_time.map(|(name, _)| ("timestamp", name.as_str())));
         let notice = omitted.first().map(|(name, _)| {
@@ -92,12 +100,21 @@ impl Declaration {
     }
 }
 
+/// The type with which brokers of feature level 4 read the values of a scalar type.
+fn level_4_type(scalar: &LogicalType) -> LogicalType {
+    match scalar {
+        LogicalType::Interval => LogicalType::BigInt,
+        LogicalType::IntervalMicros => LogicalType::Decimal(19, 3),
+        other => other.data_type().into(),
+    }
+}
+
 /// Parses a generated statement.
 pub(super) fn parse(text: &str) -> Result<Statement, Failure> {
     sql::parse(text)?.pop().ok_or_else(|| Failure::new(ErrorKind::Internal, "the inferred statement is empty"))
 }
 
-pub(super) fn key_column(source: &Definition, schema: &Schema, fields: &[(String, Type)]) -> Option<String> {
+pub(super) fn key_column(source: &Definition, schema: &Schema, fields: &[(String, LogicalType)]) -> Option<String> {
     let data_type = match (source.key_format, source.dialect) {
         // Flink's options name the key columns, and a window hides the type of the key before it.
         (_, Dialect::Flink) => None,
@@ -112,11 +129,11 @@ pub(super) fn key_column(source: &Definition, schema: &Schema, fields: &[(String
         name.push('_');
     }
     let role = if source.kind == SourceKind::Table { "PRIMARY KEY" } else { "KEY" };
-    Some(format!("{} {role}", column_text(&name, data_type)))
+    Some(format!("{} {role}", column_text(&name, &data_type.into())))
 }
 
 /// Appends the leading fields that fit the limits, and returns their number.
-fn push_columns(fields: &[(String, Type)], columns: &mut Vec<String>) -> usize {
+fn push_columns(fields: &[(String, LogicalType)], columns: &mut Vec<String>) -> usize {
     let mut bytes = 0;
     for (index, (name, data_type)) in fields.iter().enumerate() {
         let column = column_text(name, data_type);
@@ -129,9 +146,9 @@ fn push_columns(fields: &[(String, Type)], columns: &mut Vec<String>) -> usize {
     fields.len()
 }
 
-fn column_text(name: &str, data_type: &Type) -> String {
+fn column_text(name: &str, data_type: &LogicalType) -> String {
     let text = sql::column_text(name, data_type);
-    if text.len() <= COLUMN_BYTES_MAX { text } else { sql::column_text(name, &Type::String) }
+    if text.len() <= COLUMN_BYTES_MAX { text } else { sql::column_text(name, &LogicalType::String) }
 }
 
 /// Infers the columns of a `CREATE STREAM` or `CREATE TABLE` that has none, and returns the statement
@@ -163,19 +180,21 @@ pub(crate) async fn add_columns(
             Some(missing) => format!("they cannot be inferred, because {missing}"),
             None => format!("there are no readable records in topic {topic} to infer them from"),
         },
-        Some(InferredSchema { schema, notices }) => match Declaration::new(define, &source, &schema, false)? {
-            None => format!("they cannot be inferred from the format of the values in topic {topic}"),
-            Some(Declaration { statement, notice }) => {
-                let has_dialect = define.settings.iter().any(|setting| setting.name == "dialect");
-                let hint = if source.dialect == Dialect::Ksql && !has_dialect { DIALECT_HINT } else { "" };
-                let origin =
-                    format!("The columns of {name} are inferred from {} of topic {topic}.{hint}", schema.extent);
-                for notice in [origin].into_iter().chain(notice).chain(notices) {
-                    cx.out.send(Event::Notice(notice)).await?;
+        Some(InferredSchema { schema, notices }) => {
+            match Declaration::new(define, &source, &schema, false, cx.has_level_5())? {
+                None => format!("they cannot be inferred from the format of the values in topic {topic}"),
+                Some(Declaration { statement, notice }) => {
+                    let has_dialect = define.settings.iter().any(|setting| setting.name == "dialect");
+                    let hint = if source.dialect == Dialect::Ksql && !has_dialect { DIALECT_HINT } else { "" };
+                    let origin =
+                        format!("The columns of {name} are inferred from {} of topic {topic}.{hint}", schema.extent);
+                    for notice in [origin].into_iter().chain(notice).chain(notices) {
+                        cx.out.send(Event::Notice(notice)).await?;
+                    }
+                    return Ok(Some(statement));
                 }
-                return Ok(Some(statement));
             }
-        },
+        }
     };
     let notice = format!("{name} has no columns: {reason}. List them in parentheses after the name.");
     cx.out.send(Event::Notice(notice)).await.map(|()| None)

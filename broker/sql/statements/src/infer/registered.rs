@@ -33,13 +33,14 @@ pub(super) async fn declare(cx: Context<'_>, topic: &str, sample: &Schema) -> Re
         declared => declared?,
     };
     let StatementKind::Define(define) = &statement.kind else { return Ok(None) };
-    let fields: Vec<_> = source.columns.iter().map(|column| (column.name.clone(), column.data_type.clone())).collect();
+    let fields: Vec<_> =
+        source.columns.iter().map(|column| (column.name.clone(), column.logical_type.clone())).collect();
     let declared = source.columns.iter().map(|column| {
         let role = if matches!(column.origin, ColumnOrigin::Key(_)) { " KEY" } else { "" };
-        format!("{}{role}", sql::column_text(&column.name, &column.data_type))
+        format!("{}{role}", sql::column_text(&column.name, &column.logical_type))
     });
     let columns: Vec<String> = key_column(&source, sample, &fields).into_iter().chain(declared).collect();
-    let first_of = |wanted: Type| fields.iter().find(|(_, data_type)| data_type.in_millis() == wanted);
+    let first_of = |wanted: Type| fields.iter().find(|(_, data_type)| data_type.data_type().in_millis() == wanted);
     let event_time = first_of(Type::Timestamp).or_else(|| first_of(Type::Date));
     let options = Vec::from_iter(event_time.map(|(name, _)| ("timestamp", name.as_str())));
     declaration::parse(&define.text_with(&columns, &options)).map(Some)

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use leat_config::Overrides;
 use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, SQL_SEMANTICS_V3_LEVEL};
 use leat_pipeline::format::infer::ValueSchema;
-use leat_planner::compile::{Action, Definition, RULES_SETTING};
+use leat_planner::compile::{Action, Definition, RULES_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin};
 use leat_planner::sql::{self, Identifier, Statement, StatementKind};
 use leat_sql_catalog::CatalogError;
 use leat_sql_runtime::Catalog;
@@ -136,14 +136,16 @@ impl InferredStream {
             && let Some(statement) = registered::declare(cx, topic, &schema).await?
         {
             // More records would show no more columns.
-            let (definition, extent) = (compile(cx, &statement)?, Extent { is_whole: true, ..schema.extent });
+            let (definition, extent) =
+                (with_origin(cx, &statement, TypeOrigin::Schema)?, Extent { is_whole: true, ..schema.extent });
             return Ok(Some(InferredStream { text: statement.text, definition, extent, notices }));
         }
         let name = sql::quote_identifier(topic);
         let bare =
             declaration::parse(&format!("CREATE STREAM {name} WITH (kafka_topic='{topic}', dialect='standard')"))?;
         let StatementKind::Define(define) = &bare.kind else { return Ok(None) };
-        let Some(Declaration { statement, notice }) = Declaration::new(define, &compile(cx, &bare)?, &schema, true)?
+        let Some(Declaration { statement, notice }) =
+            Declaration::new(define, &compile(cx, &bare)?, &schema, true, cx.has_level_5())?
         else {
             let message = format!(
                 "the values of topic {topic} are neither JSON objects nor text, so no columns can be inferred: \
@@ -155,8 +157,9 @@ impl InferredStream {
         let empty_notice =
             || format!("Topic {topic} has no records to infer columns from, so its only column is '{VALUE_COLUMN}'.");
         notices.extend(notice.or_else(|| is_empty.then(empty_notice)));
+        let origin = if schema.profile.has_declared_types() { TypeOrigin::Header } else { TypeOrigin::Statement };
         Ok(Some(InferredStream {
-            definition: compile(cx, &statement)?,
+            definition: with_origin(cx, &statement, origin)?,
             text: statement.text,
             extent: schema.extent,
             notices,
@@ -169,6 +172,7 @@ impl InferredStream {
         let owner = cx.authorizer.owner();
         let mut settings = stream_settings(cx);
         settings.insert(INFERRED_SETTING.to_owned(), "true".to_owned());
+        settings.insert(TYPE_ORIGIN_SETTING.to_owned(), self.definition.type_origin.name().to_owned());
         let (server, caller, empty) = (cx.server(), cx.out.caller(), Catalog::default());
         settings.extend(crate::reader_schemas::of_declaration(server, caller, &empty, &self.definition, false).await);
         let stored = StoredStatement {
@@ -215,6 +219,10 @@ fn stream_settings(cx: Context<'_>) -> Overrides {
         settings.entry("history".to_owned()).or_insert_with(|| "unordered".to_owned());
     }
     settings
+}
+
+fn with_origin(cx: Context<'_>, statement: &Statement, type_origin: TypeOrigin) -> Result<Definition, Failure> {
+    compile(cx, statement).map(|definition| Definition { type_origin, ..definition })
 }
 
 pub(super) fn compile(cx: Context<'_>, statement: &Statement) -> Result<Definition, Failure> {

@@ -2,7 +2,7 @@
 //! remains a guess.
 
 use leat_pipeline::format::infer::ValueSchema;
-use leat_planner::sql::{self, Statement, StatementKind};
+use leat_planner::sql::{self, Statement, StatementKind, has_word};
 use leat_values::expr::shorten;
 
 use super::Context;
@@ -115,10 +115,4 @@ fn has_wildcard(text: &str) -> bool {
     let precedes_wildcard =
         |before: &str| ["select", "distinct", "all", ",", ".", "->", "*/"].iter().any(|end| before.ends_with(end));
     text.match_indices('*').any(|(at, _)| precedes_wildcard(text[..at].trim_end()))
-}
-
-fn has_word(text: &str, word: &str) -> bool {
-    let (word, is_in_word) = (word.to_lowercase(), |char: char| char.is_alphanumeric() || char == '_');
-    text.match_indices(&word)
-        .any(|(at, _)| !text[..at].ends_with(is_in_word) && !text[at + word.len()..].starts_with(is_in_word))
 }

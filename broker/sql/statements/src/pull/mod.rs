@@ -26,7 +26,7 @@ pub(super) async fn run(cx: Context<'_>, pull: &Pull) -> Result<(), ScriptError>
     let (topic, all) = (require(&image, &pull.table.topic)?, key_range(cx, pull));
     let new_rows = |range: KeyRange| TableRows::new(pipelines, pull, topic.partitions.len(), range);
     let first_rows = Box::new(new_rows(KeyRange { keys_max: first_keys(pull), ..all.clone() })?);
-    let (mut scan, format) = (TableScan::open(pipelines, topic).await?, RowFormat::Table(pull.columns.clone()));
+    let (mut scan, format) = (TableScan::open(pipelines, topic).await?, RowFormat::Table(pull.encoder()));
     out.send(Event::Columns(format.columns())).await?;
     let results = Results::new(format, pull.limit, None, true, pull.fatal_rows);
     let mut worker = Worker::new(cx, first_rows, results);

@@ -5,12 +5,18 @@ use std::time::Duration;
 use leat_pipeline::graph::plan::NodeId;
 use leat_pipeline::graph::{GraphStage, LocalGraph};
 use leat_planner::optimize;
+use leat_values::logical::LogicalType;
 use serde_json::{Value as Json, json};
 
 use crate::Event;
 
-const COLUMNS: [(&str, &str); 5] =
-    [("step", "STRING"), ("rows_in", "BIGINT"), ("rows_out", "BIGINT"), ("time_ms", "DOUBLE"), ("what", "STRING")];
+const COLUMNS: [(&str, LogicalType); 5] = [
+    ("step", LogicalType::String),
+    ("rows_in", LogicalType::BigInt),
+    ("rows_out", LogicalType::BigInt),
+    ("time_ms", LogicalType::Double),
+    ("what", LogicalType::String),
+];
 
 /// The time that each node has run.
 pub(super) struct Profile(Vec<Duration>);
@@ -43,7 +49,7 @@ impl Profile {
             measurements.push([Json::Null, Json::Null, ms(nodes.clone().map(|id| self.0[id]).sum())]);
             measurements.extend(nodes.map(|id| [json!(rows[id][0]), json!(rows[id][1]), ms(self.0[id])]));
         }
-        let columns = COLUMNS.map(|(name, data_type)| (name.to_owned(), data_type.to_owned()));
+        let columns = COLUMNS.map(|(name, data_type)| (name.to_owned(), data_type.into()));
         let mut events = vec![Event::Columns(columns.into())];
         for ((step, what), [rows_in, rows_out, time]) in optimize::explain(graph).into_iter().zip(measurements) {
             events.push(Event::Row(vec![json!(step), rows_in, rows_out, time, json!(what)]));

@@ -3,12 +3,10 @@
 use std::collections::VecDeque;
 
 use leat_metadata::ErrorKind;
-use leat_pipeline::format::to_json;
 use leat_pipeline::graph::{FatalRows, decode_result};
 use leat_pipeline::operator::emission_bytes;
-use leat_pipeline::plan::Field;
 use leat_pipeline::stage::{Emission, Target};
-use leat_planner::compile::ResultEncoder;
+use leat_planner::compile::{ResultEncoder, ResultType};
 use serde_json::Value as Json;
 
 use super::dropped::DroppedRows;
@@ -20,20 +18,17 @@ pub(crate) enum RowFormat {
     /// Weighted rows, from a graph.
     Changes { encoder: ResultEncoder, shows_retractions: bool },
     /// The rows of a pull query.
-    Table(Vec<Field>),
+    Table(ResultEncoder),
     /// Those of `EXPLAIN ANALYZE`, which only count towards `LIMIT`.
     Discarded,
 }
 
 impl RowFormat {
     /// The name and type of each column.
-    pub(crate) fn columns(&self) -> Vec<(String, String)> {
+    pub(crate) fn columns(&self) -> Vec<(String, ResultType)> {
         match self {
             RowFormat::Discarded => Vec::new(),
-            RowFormat::Table(fields) => fields.iter().map(|it| (it.name.clone(), it.data_type.to_string())).collect(),
-            RowFormat::Changes { encoder, .. } => {
-                encoder.columns.iter().map(|(name, data_type)| (name.clone(), data_type.to_string())).collect()
-            }
+            RowFormat::Table(encoder) | RowFormat::Changes { encoder, .. } => encoder.columns.clone(),
         }
     }
 
@@ -50,10 +45,7 @@ impl RowFormat {
                 let (weight, values) = decode()?;
                 (weight > 0 || (weight < 0 && *shows_retractions)).then(|| (weight, encoder.to_json(&values)))
             }
-            RowFormat::Table(fields) => Some((
-                1,
-                fields.iter().zip(decode()?.1).map(|(field, value)| to_json(&field.data_type, &value)).collect(),
-            )),
+            RowFormat::Table(encoder) => Some((1, encoder.to_json(&decode()?.1))),
         })
     }
 }

@@ -1,6 +1,7 @@
 //! Types as declarations, schemas and files have them. The engine computes with the few [`Type`]s; a
 //! [`LogicalType`] also has the width, sign or meaning that a copy of a column has to keep.
 
+mod conform;
 mod text;
 
 use serde::{Deserialize, Serialize};
@@ -10,7 +11,7 @@ use crate::value::Type;
 /// The type of a column outside the engine. A variant with the name of a [`Type`] is that type.
 ///
 /// It displays and parses as SQL. `{:#}` quotes the names of all fields, and not only those that
-/// need it. Stored plans contain the names of the variants.
+/// need it; `{:.3}` spells out a precision of 3. Stored plans contain the names of the variants.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum LogicalType {
     Boolean,
@@ -89,6 +90,24 @@ impl LogicalType {
     /// Whether it says no more than its [`LogicalType::data_type`].
     pub fn is_plain(&self) -> bool {
         *self == Self::from(self.data_type())
+    }
+
+    /// `data_type`, with each part of this type that is computed as the part in its place. Fields
+    /// correspond by position.
+    pub fn refine(&self, data_type: &Type) -> LogicalType {
+        match (self, data_type) {
+            (Self::Array(own), Type::Array(item)) => Self::Array(Box::new(own.refine(item))),
+            (Self::Map(own_key, own), Type::Map(key, value)) => {
+                Self::Map(Box::new(own_key.refine(key)), Box::new(own.refine(value)))
+            }
+            (Self::Struct(own), Type::Struct(fields)) if own.len() == fields.len() => {
+                Self::Struct(own.iter().zip(fields).map(|(own, it)| (it.0.clone(), own.1.refine(&it.1))).collect())
+            }
+            (Self::LocalTimestampMicros, Type::Timestamp) => Self::LocalTimestamp,
+            (Self::LocalTimestamp, Type::TimestampMicros) => Self::LocalTimestampMicros,
+            _ if self.data_type() == *data_type => self.clone(),
+            _ => data_type.into(),
+        }
     }
 
     /// A map type with string keys.

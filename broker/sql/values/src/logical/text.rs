@@ -68,6 +68,10 @@ impl fmt::Display for LogicalType {
                     fmt::Display::fmt(field, f)?;
                 }
             }
+            Self::Timestamp | Self::LocalTimestamp | Self::Time if f.precision().is_some() => {
+                let zone = if *self == Self::LocalTimestamp { " WITHOUT TIME ZONE" } else { "" };
+                return write!(f, "{}(3){zone}", self.data_type());
+            }
             scalar => return f.write_str(NAMES.iter().find(|row| row.1 == *scalar).map_or("", |row| row.0)),
         }
         f.write_str(">")
@@ -116,7 +120,7 @@ impl<'a> Parser<'a> {
             _ => {
                 let (name, rest) = start.split_at(start.find([',', '>']).unwrap_or(start.len()));
                 self.rest = rest;
-                let name = name.split_whitespace().collect::<Vec<_>>().join(" ");
+                let name = name.split_whitespace().collect::<Vec<_>>().join(" ").replace("(3)", "");
                 return NAMES.iter().find(|row| row.0.eq_ignore_ascii_case(&name)).map(|row| row.1.clone());
             }
         };

@@ -1,13 +1,18 @@
 //! Infers the types of keys and values from a sample. The readers accept every sampled value of a
 //! column as the type that is inferred for it, without losing digits.
 
+mod declared;
 mod shape;
 
+use std::collections::BTreeMap;
+
+use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use self::shape::{Fields, Shape};
+use self::declared::{common_type, declarable};
+use self::shape::{Fields, JsonString, Members, Shape};
 
 /// The record header in which a producer describes the columns of all its records.
 pub const COLUMNS_HEADER: &str = "leat.columns";
@@ -21,10 +26,21 @@ struct ColumnsHeader<'a> {
     value_bytes: usize,
     /// An object in which each column has a value of its type.
     #[serde(borrow)]
-    example: &'a RawValue,
+    example: Option<&'a RawValue>,
     /// Like `example`, with the name of each type that no value shows.
     #[serde(default)]
     types: serde_json::Value,
+    /// The SQL type of each column that has a declared one. Release 0.3.0 reads only the other members.
+    #[serde(borrow)]
+    columns: Option<&'a RawValue>,
+}
+
+/// The member `columns` of a [`COLUMNS_HEADER`]; `None` if it is too large.
+pub fn describe_columns(columns: &[(String, LogicalType)]) -> Option<String> {
+    const OTHER_MEMBERS_BYTES: usize = 64;
+    let members = columns.iter().map(|(name, logical_type)| (name.clone(), logical_type.to_string()));
+    let text = members.collect::<serde_json::Value>().to_string();
+    (text.len() + OTHER_MEMBERS_BYTES <= COLUMNS_HEADER_BYTES_MAX).then_some(text)
 }
 
 /// What the values of a topic are.
@@ -44,6 +60,10 @@ pub enum ValueSchema {
 #[derive(Debug, Default)]
 pub struct ValueProfile {
     fields: Fields,
+    /// The types that headers declare, widened to hold the values.
+    declared: BTreeMap<String, LogicalType>,
+    /// The examples of the headers that do not declare a column.
+    undeclared: Fields,
     value_count: usize,
     object_count: usize,
     text_count: usize,
@@ -60,21 +80,64 @@ impl ValueProfile {
         self.object_count += usize::from(member_count.is_some());
         self.text_count += usize::from(member_count.is_some() || is_text(value));
         self.member_count += member_count.unwrap_or(0);
+        if !self.declared.is_empty()
+            && let Ok(Members(members)) = serde_json::from_slice(value)
+        {
+            for (JsonString(name), value) in members {
+                if let Some(logical_type) = self.declared.get_mut(&*name) {
+                    declared::observe(logical_type, value);
+                }
+            }
+        }
     }
 
     /// Adds the [`COLUMNS_HEADER`] of a record, unless it is invalid. Its example counts like a
     /// value, and its types are widened to hold the sampled values.
     pub fn observe_header(&mut self, header: &[u8], value: &[u8]) {
-        let Ok(ColumnsHeader { value_bytes, example, types }) = serde_json::from_slice(header) else { return };
+        let Ok(ColumnsHeader { value_bytes, example, types, columns }) = serde_json::from_slice(header) else { return };
         if value_bytes == value.len() {
             let mut described = Fields::default();
-            described.observe(example.get().as_bytes(), 0);
+            described.observe(example.map_or("", RawValue::get).as_bytes(), 0);
             described.declare(&types);
-            self.fields.merge(&described);
+            let columns = columns.and_then(|it| serde_json::from_str::<Members<'_>>(it.get()).ok());
+            self.add_columns(&described, columns.unwrap_or(Members(Vec::new())));
         }
         if self.value_count == 0 {
             self.described_field_count = self.fields.len();
         }
+    }
+
+    fn add_columns(&mut self, described: &Fields, Members(columns): Members<'_>) {
+        let mut names = Vec::new();
+        for (JsonString(name), text) in columns {
+            // A later release may have more types.
+            let text = serde_json::from_str::<String>(text.get()).unwrap_or_default();
+            let Ok(logical_type) = text.parse::<LogicalType>() else { continue };
+            let earlier_values = self.fields.get(&name).filter(|_| self.value_count > 0);
+            let entry = self.declared.entry(name.to_string());
+            let known = entry.or_insert_with(|| earlier_values.map_or(LogicalType::Null, Shape::logical_type));
+            *known = common_type(known, &logical_type);
+            names.push(name.into_owned());
+        }
+        self.fields.merge(described);
+        for (position, name) in names.iter().enumerate() {
+            self.fields.shape_of(name, position);
+        }
+        names.sort_unstable();
+        for (position, (name, shape)) in described.iter().filter(|it| names.binary_search(&it.0).is_err()).enumerate() {
+            self.undeclared.shape_of(name, position).merge(shape);
+        }
+    }
+
+    /// The type that headers declare for a column, which takes the place of the one in its schema.
+    pub fn declared_type(&self, name: &str) -> Option<LogicalType> {
+        let (declared, other) = (self.declared.get(name)?, self.undeclared.get(name));
+        Some(declarable(common_type(declared, &other.map_or(LogicalType::Null, Shape::logical_type)), 0))
+    }
+
+    /// Whether a header declares the type of some column.
+    pub fn has_declared_types(&self) -> bool {
+        !self.declared.is_empty()
     }
 
     /// The schema of the values.
@@ -94,7 +157,9 @@ impl ValueProfile {
     /// The fields, at any depth, whose type is a guess: they were always null or empty.
     pub fn untyped_fields(&self) -> Vec<&str> {
         let mut names = Vec::new();
-        self.fields.push_untyped(&mut names);
+        for (name, shape) in self.fields.iter().filter(|(name, _)| !self.declared.contains_key(name)) {
+            shape.push_untyped(name, &mut names);
+        }
         names
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use leat_values::decimal::DIGITS_MAX;
+use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
@@ -18,7 +19,7 @@ use crate::format::iso8601;
 const DEPTH_MAX: usize = 12;
 
 /// An object with more distinct keys is a map.
-const STRUCT_FIELDS_MAX: usize = 200;
+pub(super) const STRUCT_FIELDS_MAX: usize = 200;
 
 /// The kinds of values, as bits.
 const BOOLEAN: u16 = 1;
@@ -106,7 +107,7 @@ impl Shape {
         Some(())
     }
 
-    fn merge(&mut self, other: &Shape) {
+    pub(super) fn merge(&mut self, other: &Shape) {
         self.kinds |= other.kinds;
         if let Some(element) = &other.element {
             self.element.get_or_insert_default().merge(element);
@@ -130,7 +131,7 @@ impl Shape {
     }
 
     /// Appends `name` if no value shows this type, or else the names of such fields within it.
-    fn push_untyped<'a>(&'a self, name: &'a str, names: &mut Vec<&'a str>) {
+    pub(super) fn push_untyped<'a>(&'a self, name: &'a str, names: &mut Vec<&'a str>) {
         match (self.kinds, &self.element, self.fields.len()) {
             (0, ..) | (OBJECT, _, 0) => names.push(name),
             (ARRAY, Some(element), _) => element.push_untyped(name, names),
@@ -141,6 +142,18 @@ impl Shape {
 
     fn size(&self) -> usize {
         1 + self.element.as_deref().map_or(0, Shape::size) + self.fields.size()
+    }
+
+    /// Like [`Shape::data_type`], with `Null` where no value shows a type.
+    pub(super) fn logical_type(&self) -> LogicalType {
+        match (self.kinds, &self.element) {
+            (0, _) => LogicalType::Null,
+            (ARRAY, Some(element)) => LogicalType::Array(Box::new(element.logical_type())),
+            (OBJECT, _) if self.fields.len() <= STRUCT_FIELDS_MAX => {
+                LogicalType::Struct(self.fields.iter().map(|(name, it)| (name.clone(), it.logical_type())).collect())
+            }
+            _ => self.data_type().into(),
+        }
     }
 
     pub(super) fn data_type(&self) -> Type {
@@ -238,7 +251,7 @@ impl Fields {
     }
 
     /// Most objects have their members in the same order, so `position` usually saves the lookup.
-    fn shape_of(&mut self, name: &str, position: usize) -> &mut Shape {
+    pub(super) fn shape_of(&mut self, name: &str, position: usize) -> &mut Shape {
         let is_predicted = self.shapes.get(position).is_some_and(|(other, _)| other == name);
         let index = if is_predicted { Some(position) } else { self.indexes.get(name).copied() };
         let index = index.unwrap_or_else(|| {
@@ -247,6 +260,14 @@ impl Fields {
             self.shapes.len() - 1
         });
         &mut self.shapes[index].1
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &(String, Shape)> {
+        self.shapes.iter()
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&Shape> {
+        self.indexes.get(name).map(|&index| &self.shapes[index].1)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -270,10 +291,10 @@ impl Fields {
 
 /// A string that is copied only if it has escapes.
 #[derive(Deserialize)]
-struct JsonString<'a>(#[serde(borrow)] Cow<'a, str>);
+pub(super) struct JsonString<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);
 
 /// The members of one object, in order.
-struct Members<'a>(Vec<(JsonString<'a>, &'a RawValue)>);
+pub(super) struct Members<'a>(pub(super) Vec<(JsonString<'a>, &'a RawValue)>);
 
 impl<'de> Deserialize<'de> for Members<'de> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

@@ -89,3 +89,36 @@ fn a_declared_decimal_is_widened_to_hold_other_records() {
         assert_eq!(profile.schema(), ValueSchema::Objects(vec![("a".to_owned(), Type::Array(Box::new(expected)))]));
     }
 }
+
+#[test]
+fn a_declared_type_changes_only_for_what_contradicts_it() {
+    for (declared, value, expected) in [
+        ("STRING", r#""2025-01-15""#, "STRING"),
+        ("UUID", "null", "UUID"),
+        ("UUID", r#""x""#, "STRING"),
+        ("FLOAT", r#""-Infinity""#, "FLOAT"),
+        ("FLOAT", "19.99", "FLOAT"),
+        ("FLOAT", "0.123456789012", "DOUBLE"),
+        ("DOUBLE", "9007199254740993", "STRING"),
+        ("TINYINT", "300", "BIGINT"),
+        ("BINARY(2)", r#""AAAA""#, "BYTES"),
+        ("DECIMAL(5, 2)", "1234.125", "DECIMAL(7, 3)"),
+        ("TIMESTAMP", r#""2025-01-15T00:00:00.000001Z""#, "TIMESTAMP(6)"),
+        ("MAP<INTEGER, ARRAY<BYTES>>", r#"{"1":[]}"#, "MAP<INTEGER, ARRAY<BYTES>>"),
+        ("MAP<BYTES, STRUCT<>>", "{}", "MAP<STRING, JSON>"),
+        ("STRUCT<b FLOAT>", r#"{"c":true}"#, "STRUCT<b FLOAT, c BOOLEAN>"),
+        ("ARRAY<DATE>", "1", "STRING"),
+        ("TINYINT; TINYINT UNSIGNED", "1", "SMALLINT"),
+        ("BIGINT; BIGINT UNSIGNED", "1", "DECIMAL(20, 0)"),
+        ("NULL; TIME; TIME(6); GEOMETRY", "null", "TIME(6)"),
+        ("DATE; BOOLEAN", "null", "STRING"),
+    ] {
+        let mut profile = ValueProfile::default();
+        for name in declared.split("; ") {
+            profile.observe_header(format!(r#"{{"value_bytes":0,"columns":{{"a":"{name}"}}}}"#).as_bytes(), b"");
+        }
+        profile.observe(format!(r#"{{"a":{value}}}"#).as_bytes());
+        assert_eq!(profile.declared_type("a").unwrap().to_string(), expected, "{declared} with {value}");
+        assert!(profile.is_described() && profile.untyped_fields().is_empty());
+    }
+}

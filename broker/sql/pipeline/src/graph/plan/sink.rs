@@ -26,6 +26,9 @@ pub struct Sink {
     pub timestamp: Option<usize>,
     /// The timestamps follow the watermark, so pipelines that read the topic can inherit it.
     pub forwards_watermark: bool,
+    /// The member `columns` of the header `leat.columns`, if some records get that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub column_types: Option<String>,
 }
 
 /// The key of a sink's records.

@@ -87,6 +87,8 @@ pub(in crate::compile) fn client_query(
     let mut all = fields.selected();
     all.iter().for_each(|field| postgresql::note_interval(field, relation.scope.rules));
     let columns = all.iter().map(|field| (field.name.clone(), field.data_type.clone())).collect();
+    let lineage = binder.lineage(relation.node);
+    let result_types = all.iter().map(|field| lineage.type_of(field).into()).collect();
     let result_key = |key: &SortKey| {
         Some(SortKey { column: all.iter().position(|field| postgresql::is_column(&field.expr, key.column))?, ..*key })
     };
@@ -129,6 +131,7 @@ pub(in crate::compile) fn client_query(
     let query = GraphQuery {
         graph,
         columns,
+        result_types,
         limit,
         is_bounded,
         shows_retractions,

@@ -260,7 +260,7 @@ impl Binder<'_> {
                 .filter(|&column| Some(column) == selection.time_field()),
             None => selection.time_field(),
         };
-        let definition = Definition {
+        let mut definition = Definition {
             replicas,
             retention_ms: Options(&create.settings).number("retention_ms")?,
             event_time: output.time.clone().filter(|_| self.is_shuffled()),
@@ -273,6 +273,7 @@ impl Binder<'_> {
             watermark_from_writer: relation.time.row.is_some() && output.time.is_none(),
             ..topic_definition(&output, all, source.dialect)
         };
+        definition.inherit_types(all, &self.lineage(relation.node), &self.sources(), self.session);
         Ok((output, definition))
     }
 }

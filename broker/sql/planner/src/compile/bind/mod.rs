@@ -59,6 +59,7 @@ pub(super) use subquery::is_subquery;
 use self::scan::ScanSite;
 use self::subquery::{Attempts, Enclosing};
 use super::catalog::{Catalog, Definition, SourceKind};
+use super::logical::lineage::Lineage;
 use super::session::Session;
 use crate::optimize::{self, Options};
 use crate::sql::{CommonTable, Error, Query};
@@ -217,6 +218,14 @@ impl<'a> Binder<'a> {
 
     fn columns(&self, node: NodeId) -> &[(String, Type)] {
         &self.graph.nodes[node].columns
+    }
+
+    fn sources(&self) -> Vec<&Definition> {
+        self.scans.iter().map(|site| &site.definition).collect()
+    }
+
+    fn lineage(&self, node: NodeId) -> Lineage {
+        Lineage::of_node(&self.graph, node, &self.sources())
     }
 
     fn width(&self, node: NodeId) -> usize {

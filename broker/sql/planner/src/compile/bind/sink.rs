@@ -163,6 +163,7 @@ impl Binder<'_> {
             headers: add(column(record.headers)),
             is_final: add(column(record.is_final)),
             timestamp,
+            column_types: None,
             forwards_watermark: time.row.is_some() && result_time.is_none(),
             output,
         };

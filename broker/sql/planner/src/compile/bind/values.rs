@@ -126,9 +126,10 @@ impl Binder<'_> {
         for (index, field) in selection.fields.selected().into_iter().enumerate() {
             let at = query.select.projection.get(index).and_then(item_expr).map_or(query.at, location_of);
             postgresql::note_interval(&field, selection.relation.scope.rules);
+            let logical_type = self.lineage(selection.relation.node).type_of(&field);
             let expr = crate::compile::time::displayed(field.expr, &field.data_type, selection.relation.scope.rules);
             values.push(evaluate(&postgresql::displayed(expr), &[], at)?);
-            columns.push((field.name, field.data_type));
+            columns.push((field.name, logical_type.into()));
         }
         Ok(Some(Action::Row { columns, values }))
     }

@@ -7,7 +7,7 @@
 use super::{Action, Catalog, DIALECT_SETTING, Dialect, MATERIALIZED_SETTING, Session, bind, compile};
 use crate::optimize::lower;
 use crate::sql::walk::{find_all, function_name};
-use crate::sql::{ColumnOrigin, Query, Statement, StatementKind, parse_type};
+use crate::sql::{ColumnOrigin, Query, Statement, StatementKind, parse_type_name};
 use leat_pipeline::plan::{Emit, PhysicalPlan, Plan, StoredNames};
 use leat_values::value::Type;
 use sqlparser::ast::{BinaryOperator as Operator, Expr, UnaryOperator};
@@ -39,6 +39,11 @@ pub fn newer_feature(statement: &Statement, action: &Action, catalog: &Catalog, 
         }
         (StatementKind::Define(define), _) if define.columns.iter().any(|it| has_interval(&it.data_type.data_type)) => {
             return Some("The type INTERVAL".to_owned());
+        }
+        (StatementKind::Define(define), _)
+            if let Some(column) = define.columns.iter().find(|it| it.data_type.needs_level_5) =>
+        {
+            return Some(format!("The type of column '{}'", column.name.text));
         }
         (_, Action::DefineType { data_type, .. }) if has_interval(data_type) => {
             return Some("The type INTERVAL".to_owned());
@@ -126,6 +131,11 @@ fn has_interval(data_type: &Type) -> bool {
     }
 }
 
+fn is_known_type(data_type: &sqlparser::ast::DataType) -> bool {
+    let name = parse_type_name(&data_type.to_string(), sqlparser::tokenizer::Location::new(0, 0));
+    !name.is_ok_and(|name| name.needs_level_5 || has_interval(&name.data_type))
+}
+
 #[rustfmt::skip]
 fn is_known_syntax(expr: &Expr) -> bool {
     match expr {
@@ -133,7 +143,8 @@ fn is_known_syntax(expr: &Expr) -> bool {
             let name = call.name.to_string();
             FUNCTIONS.split_whitespace().any(|known| known.eq_ignore_ascii_case(&name))
         }
-        Expr::Cast { data_type, .. } => !parse_type(&data_type.to_string()).is_ok_and(|it| has_interval(&it)),
+        Expr::Cast { data_type, .. } => is_known_type(data_type),
+        Expr::TypedString(literal) => is_known_type(&literal.data_type),
         Expr::UnaryOp { op, .. } => matches!(op, UnaryOperator::Not | UnaryOperator::Plus | UnaryOperator::Minus),
         Expr::BinaryOp { op, .. } => matches!(
             op,
@@ -142,7 +153,7 @@ fn is_known_syntax(expr: &Expr) -> bool {
                 | Operator::Eq | Operator::NotEq | Operator::Lt | Operator::LtEq | Operator::Gt | Operator::GtEq
         ),
         Expr::Identifier(_) | Expr::CompoundIdentifier(_) | Expr::CompoundFieldAccess { .. } | Expr::Nested(_)
-        | Expr::Value(_) | Expr::TypedString(_) | Expr::Interval(_) | Expr::Array(_) | Expr::Tuple(_)
+        | Expr::Value(_) | Expr::Interval(_) | Expr::Array(_) | Expr::Tuple(_)
         | Expr::Case { .. } | Expr::Between { .. } | Expr::InList { .. } | Expr::IsJson { .. }
         | Expr::IsNull(_) | Expr::IsNotNull(_) | Expr::IsUnknown(_) | Expr::IsNotUnknown(_)
         | Expr::IsTrue(_) | Expr::IsNotTrue(_) | Expr::IsFalse(_) | Expr::IsNotFalse(_)

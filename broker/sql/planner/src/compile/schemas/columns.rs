@@ -8,7 +8,7 @@ use crate::sql::{self, ColumnOrigin, Error, Statement, StatementKind, column_tex
 use leat_pipeline::format::schema::Conventions;
 use leat_pipeline::plan::{Encoding, SchemaFormat};
 use leat_schema::Schema;
-use leat_values::value::Type;
+use leat_values::logical::LogicalType;
 
 /// The most messages of a file that are searched for one that contains the first.
 const MESSAGES_MAX: u32 = 1_000;
@@ -84,9 +84,9 @@ impl<'a> ColumnInference<'a> {
             let mut omitted = Vec::new();
             let fields = infer(format, &registered.schema, schema.full_name.as_deref())
                 .map(|data_type| match data_type {
-                    Type::Struct(mut fields) => {
+                    LogicalType::Struct(mut fields) => {
                         self.keep_unit_of_event_time(format, &registered.schema, &mut fields);
-                        Type::Struct(declarable_fields(fields, format.encoding, &mut omitted))
+                        LogicalType::Struct(declarable_fields(fields, format.encoding, &mut omitted))
                     }
                     other => other,
                 })
@@ -121,12 +121,12 @@ impl<'a> ColumnInference<'a> {
         let options = Options(&self.define.settings);
         let Some(column) = options.get("timestamp").filter(|_| format.encoding == Encoding::Avro) else { return };
         let as_in_flink = infer(SchemaFormat { conventions: Conventions::Flink, ..format }, schema, None);
-        let Ok(Type::Struct(as_in_flink)) = as_in_flink else { return };
+        let Ok(LogicalType::Struct(as_in_flink)) = as_in_flink else { return };
         for (name, data_type) in
             fields.iter_mut().filter(|(name, _)| name.eq_ignore_ascii_case(column.trim_matches('`')))
         {
-            if as_in_flink.iter().any(|field| field.0 == *name && field.1 == Type::Timestamp) {
-                *data_type = Type::Timestamp;
+            if as_in_flink.iter().any(|field| field.0 == *name && field.1 == LogicalType::Timestamp) {
+                *data_type = LogicalType::Timestamp;
             }
         }
     }
@@ -136,7 +136,7 @@ impl<'a> ColumnInference<'a> {
         &self,
         part: Part,
         format: SchemaFormat,
-        data_type: Type,
+        data_type: LogicalType,
         options: &mut Vec<(&str, &str)>,
     ) -> Result<Fields, String> {
         // As in ksqlDB, the names of a schema that is given by its id keep their case.
@@ -144,13 +144,13 @@ impl<'a> ColumnInference<'a> {
         let data_type = if uppercases { to_uppercase(&data_type) } else { data_type };
         let is_protobuf = format.encoding == Encoding::Protobuf;
         let fields = match data_type {
-            Type::Struct(fields) if self.definition.schemas.envelope.is_some() => {
+            LogicalType::Struct(fields) if self.definition.schemas.envelope.is_some() => {
                 match fields.into_iter().find(|(name, _)| name.eq_ignore_ascii_case("after")) {
-                    Some((_, Type::Struct(fields))) => fields,
+                    Some((_, LogicalType::Struct(fields))) => fields,
                     _ => return Err("it has no record 'after', so it is no envelope of Debezium".to_owned()),
                 }
             }
-            Type::Struct(fields) if is_protobuf || part == Part::Value && !self.is_unwrapped => fields,
+            LogicalType::Struct(fields) if is_protobuf || part == Part::Value && !self.is_unwrapped => fields,
             _ if format.conventions == Conventions::Flink => return Err("it is not a record".to_owned()),
             data_type if part == Part::Key => vec![("ROWKEY".to_owned(), data_type)],
             data_type => {
@@ -195,13 +195,13 @@ fn declarable_fields(fields: Fields, encoding: Encoding, omitted: &mut Vec<Strin
 }
 
 /// A struct needs a field. In JSON, an object without properties can have any, so it is a map.
-fn declarable(data_type: Type, encoding: Encoding, omitted: &mut Vec<String>) -> Option<Type> {
+fn declarable(data_type: LogicalType, encoding: Encoding, omitted: &mut Vec<String>) -> Option<LogicalType> {
     Some(match data_type {
-        Type::Array(item) => Type::Array(declarable(*item, encoding, omitted)?.into()),
-        Type::Map(key, value) => Type::Map(key, declarable(*value, encoding, omitted)?.into()),
-        Type::Struct(fields) => match declarable_fields(fields, encoding, omitted) {
-            fields if !fields.is_empty() => Type::Struct(fields),
-            _ if encoding == Encoding::Json => Type::string_keyed_map(Type::String),
+        LogicalType::Array(item) => LogicalType::Array(declarable(*item, encoding, omitted)?.into()),
+        LogicalType::Map(key, value) => LogicalType::Map(key, declarable(*value, encoding, omitted)?.into()),
+        LogicalType::Struct(fields) => match declarable_fields(fields, encoding, omitted) {
+            fields if !fields.is_empty() => LogicalType::Struct(fields),
+            _ if encoding == Encoding::Json => LogicalType::string_keyed_map(LogicalType::String),
             _ => return None,
         },
         scalar => scalar,

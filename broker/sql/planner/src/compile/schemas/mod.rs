@@ -12,6 +12,7 @@
 
 mod choice;
 mod columns;
+mod losses;
 mod needs;
 mod options;
 mod resolution;
@@ -30,18 +31,18 @@ pub(super) use self::options::{
     unused_notice,
 };
 pub use self::resolution::{READER_SETTING_PREFIX, RESOLVES_SETTING, SCHEMA_SETTING_PREFIX};
-pub(super) use self::unframed::{derive_for_declaration, derive_for_output};
+pub(super) use self::unframed::{derive_for_declaration, derive_for_output, derive_with_logical_types};
 use super::session::Session;
 use crate::sql::Error;
 use leat_pipeline::plan::{Encoding, Format, PayloadSchema, RecordSchemas, SchemaFormat};
-use leat_values::value::Type;
+use leat_values::logical::{LogicalType, data_types, logical_types};
 
 /// The settings that are stored with a statement for the ids of its key's and its value's schema.
 /// `SET` does not accept them.
 pub const SCHEMA_ID_SETTINGS: [&str; 2] = ["schema.key.id", "schema.value.id"];
 
 /// The names and types of a key's or value's fields.
-type Fields = Vec<(String, Type)>;
+type Fields = Vec<(String, LogicalType)>;
 
 /// The schema registry, as far as the author of a statement may see it.
 pub trait Subjects {
@@ -118,7 +119,7 @@ pub(super) fn for_readers(schemas: &RecordSchemas, formats: [Format; 2]) -> Reco
     schemas
 }
 
-/// The schema that ksqlDB or Flink derives from these fields.
+/// The schema for these fields. Those of ksqlDB and Flink have no logical types.
 fn derive(
     format: SchemaFormat,
     fields: &Fields,
@@ -131,11 +132,13 @@ fn derive(
         Encoding::Protobuf => protobuf::derive,
         Encoding::Json => json::derive,
     };
-    derive(fields, full_name, format.mapping(is_unwrapped, false))
+    let plain = (format.conventions != leat_pipeline::format::schema::Conventions::Standard)
+        .then(|| logical_types(&data_types(fields)));
+    derive(plain.as_ref().unwrap_or(fields), full_name, format.mapping(is_unwrapped, false))
 }
 
 /// The type of the whole payload that a schema describes.
-fn infer(format: SchemaFormat, schema: &Schema, full_name: Option<&str>) -> Result<Type, String> {
+fn infer(format: SchemaFormat, schema: &Schema, full_name: Option<&str>) -> Result<LogicalType, String> {
     use leat_pipeline::format::schema::{avro, json, message_indexes, protobuf};
     let mapping = format.mapping(false, false);
     match (schema, format.encoding) {
@@ -149,12 +152,12 @@ fn infer(format: SchemaFormat, schema: &Schema, full_name: Option<&str>) -> Resu
 }
 
 /// Names in upper case, at any depth.
-fn to_uppercase(data_type: &Type) -> Type {
+fn to_uppercase(data_type: &LogicalType) -> LogicalType {
     match data_type {
-        Type::Array(item) => Type::Array(to_uppercase(item).into()),
-        Type::Map(key, value) => Type::Map(key.clone(), to_uppercase(value).into()),
-        Type::Struct(fields) => {
-            Type::Struct(fields.iter().map(|(name, it)| (name.to_uppercase(), to_uppercase(it))).collect())
+        LogicalType::Array(item) => LogicalType::Array(to_uppercase(item).into()),
+        LogicalType::Map(key, value) => LogicalType::Map(key.clone(), to_uppercase(value).into()),
+        LogicalType::Struct(fields) => {
+            LogicalType::Struct(fields.iter().map(|(name, it)| (name.to_uppercase(), to_uppercase(it))).collect())
         }
         scalar => scalar.clone(),
     }

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use leat_schema::{Schema, SchemaType};
 use sqlparser::tokenizer::Location;
 
-use super::{Fields, Part, RegisteredSchema, SCHEMA_ID_SETTINGS, Subjects, derive, infer, to_uppercase};
+use super::losses::{correspond, difference, is_stored_as};
+use super::{Fields, Part, RegisteredSchema, SCHEMA_ID_SETTINGS, Subjects, derive, infer};
 use crate::compile::Action;
 use crate::compile::catalog::{Definition, Dialect};
 use crate::sql::Error;
 use leat_pipeline::format::schema::{Conventions, PayloadWriter, message_indexes};
 use leat_pipeline::graph::plan::{NodeKind, SinkField, SinkKey};
 use leat_pipeline::plan::{Encoding, Envelope, Field, PayloadSchema, PhysicalPlan, SchemaFormat};
-use leat_values::value::Type;
+use leat_values::logical::{LogicalType, data_types, logical_types};
 
 /// A key or value whose schema has to be in the registry.
 #[derive(Debug, Clone)]
@@ -62,14 +63,18 @@ pub fn schema_needs(action: &Action) -> Vec<SchemaNeed> {
                 format: formats[part as usize].schema_format()?,
                 schema: part.of(&definition.schemas).clone(),
                 name: definition.name.clone(),
-                fields: definition.payload_fields(part),
+                fields: definition.logical_fields(part),
                 is_unwrapped: [unwrapped.key, unwrapped.value][part as usize],
             })
         };
         Part::ALL.into_iter().filter_map(need).collect::<Vec<_>>()
     };
     let mut needs = match action {
-        Action::Create { plan, already_exists: false, .. } => of_plan(plan, Purpose::Create),
+        Action::Create { plan, definition, already_exists: false, .. } => {
+            let with_logical_types =
+                |need: SchemaNeed| SchemaNeed { fields: definition.logical_fields(need.part), ..need };
+            of_plan(plan, Purpose::Create).into_iter().map(with_logical_types).collect()
+        }
         Action::Insert { plan, .. } => of_plan(plan, Purpose::Insert),
         Action::InsertValues { records, .. } => of_definition(&records.target, Purpose::Insert),
         Action::Define { definition, already_exists: false, .. } => match definition.dialect {
@@ -106,14 +111,14 @@ fn of_plan(plan: &PhysicalPlan, purpose: Purpose) -> Vec<SchemaNeed> {
             schema: part.of(&output.schemas).clone(),
             name: output.name.clone(),
             is_unwrapped: is_unwrapped && fields.len() == 1,
-            fields,
+            fields: logical_types(&fields),
         })
     });
     needs.collect()
 }
 
 /// The fields of the keys and of the values that a plan writes.
-fn written_fields(plan: &PhysicalPlan) -> [Fields; 2] {
+fn written_fields(plan: &PhysicalPlan) -> [Vec<(String, leat_values::value::Type)>; 2] {
     let graph = match plan {
         PhysicalPlan::Graph(graph) => graph,
         PhysicalPlan::Linear(plan) => {
@@ -177,11 +182,29 @@ impl SchemaNeed {
         })
     }
 
+    /// The warning about the columns that a schema does not hold as they are.
+    pub fn loss_notice(&self, schema: &Schema) -> Option<String> {
+        let stored = match infer(self.format, schema, self.schema.full_name.as_deref()).ok()? {
+            LogicalType::Struct(fields) if !self.is_unwrapped => fields,
+            whole => vec![(self.fields.first()?.0.clone(), whole)],
+        };
+        let keeps_types = self.format.conventions == Conventions::Standard && self.purpose == Purpose::Create;
+        let differences = self.fields.iter().enumerate().filter_map(|(position, column)| {
+            let by_name = stored
+                .iter()
+                .find(|it| it.0 == column.0)
+                .or_else(|| stored.iter().find(|it| it.0.eq_ignore_ascii_case(&column.0)));
+            difference(column, by_name.or(stored.get(position).filter(|_| self.schema.id.is_none()))?, keeps_types)
+        });
+        let list = Some(differences.collect::<Vec<_>>().join("; ")).filter(|list| !list.is_empty())?;
+        Some(format!("Warning: the schema of {} cannot hold every column as it is: {list}.", self.subject))
+    }
+
     /// The fields of a Protobuf value are numbered in their order, so new ones follow those of `latest`.
     fn numbered_like(&self, latest: &Schema, notices: &mut Vec<String>) -> SchemaNeed {
         let mut need = self.clone();
         if (self.part, self.format.encoding) == (Part::Value, Encoding::Protobuf)
-            && let Ok(Type::Struct(old)) = infer(self.format, latest, self.schema.full_name.as_deref())
+            && let Ok(LogicalType::Struct(old)) = infer(self.format, latest, self.schema.full_name.as_deref())
         {
             let position = |name: &str| old.iter().position(|field| field.0.eq_ignore_ascii_case(name));
             if self.fields.iter().filter_map(|field| position(&field.0)).count() == old.len() {
@@ -236,16 +259,15 @@ impl SchemaNeed {
     }
 
     fn check(&self, schema: &Arc<Schema>) -> Result<(), String> {
-        PayloadWriter::check(self.format, &self.schema, schema, &self.fields, self.is_unwrapped)
+        PayloadWriter::check(self.format, &self.schema, schema, &data_types(&self.fields), self.is_unwrapped)
     }
 
     fn has_same_columns(&self, schema: &Schema) -> bool {
         let own = match &self.fields[..] {
             [(_, data_type)] if self.is_unwrapped => data_type.clone(),
-            _ => Type::Struct(self.fields.clone()),
+            _ => LogicalType::Struct(self.fields.clone()),
         };
-        infer(self.format, schema, self.schema.full_name.as_deref())
-            .is_ok_and(|it| to_uppercase(&it) == to_uppercase(&own))
+        infer(self.format, schema, self.schema.full_name.as_deref()).is_ok_and(|it| correspond(&own, &it, is_stored_as))
     }
 
     fn error(&self, schema: &str, reason: &str) -> Error {

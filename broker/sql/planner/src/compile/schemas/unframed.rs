@@ -8,12 +8,12 @@ use super::{Fields, Part, derive};
 use crate::compile::catalog::Definition;
 use crate::sql::{self, Define, Error};
 use leat_pipeline::plan::{Encoding, Field, Format, Output, PayloadSchema};
-use leat_values::value::Type;
+use leat_values::logical::LogicalType;
 
 /// Derives the schemas of a declared stream or table.
 pub(in crate::compile) fn derive_for_declaration(define: &Define, definition: &mut Definition) -> Result<(), Error> {
     for (part, format) in Part::ALL.into_iter().zip([definition.key_format, definition.value_format]) {
-        let (fields, at) = (definition.payload_fields(part), define.name.at);
+        let (fields, at) = (definition.logical_fields(part), define.name.at);
         let schema = part.of_mut(&mut definition.schemas);
         derive_text(part, format, &fields, schema, at)?;
         let is_avro = format.schema_format().is_some_and(|it| it.encoding == Encoding::Avro && !it.is_framed);
@@ -31,8 +31,21 @@ pub(in crate::compile) fn derive_for_output(
     at: Location,
 ) -> Result<(), Error> {
     for (part, format, fields) in [(Part::Key, output.key_format, key), (Part::Value, output.value_format, value)] {
-        let fields = fields.iter().map(|field| (field.name.clone(), field.data_type.clone())).collect();
+        let fields = fields.iter().map(|field| (field.name.clone(), LogicalType::from(&field.data_type))).collect();
         derive_text(part, format, &fields, part.of_mut(&mut output.schemas), at)?;
+    }
+    Ok(())
+}
+
+/// Derives the schemas of a pipeline's output again, once its columns have their logical types.
+pub(in crate::compile) fn derive_with_logical_types(
+    output: &mut Output,
+    definition: &mut Definition,
+) -> Result<(), Error> {
+    for (part, format) in Part::ALL.into_iter().zip([output.key_format, output.value_format]) {
+        let (fields, schema) = (definition.logical_fields(part), part.of_mut(&mut output.schemas));
+        derive_text(part, format, &fields, schema, Location::new(0, 0))?;
+        part.of_mut(&mut definition.schemas).text.clone_from(&schema.text);
     }
     Ok(())
 }
@@ -48,7 +61,11 @@ fn derive_text(
     if part == Part::Value || !fields.is_empty() {
         // In the name of a Java class, `$` separates a nested class.
         let full_name = schema.full_name.as_ref().map(|name| name.replace('$', "."));
-        let text = derive(format, fields, full_name.as_deref(), false);
+        // The types that earlier releases had must keep their bytes.
+        let released =
+            |it: &LogicalType| if *it == LogicalType::UnsignedBigInt { it.clone() } else { it.data_type().into() };
+        let fields: Fields = fields.iter().map(|(name, it)| (name.clone(), it.map_scalars(&released))).collect();
+        let text = derive(format, &fields, full_name.as_deref(), false);
         let error = |reason| Error::at(at, format!("the columns of the {} have no schema: {reason}", part.name()));
         schema.text = Some(text.map_err(error)?);
     }
@@ -67,13 +84,14 @@ fn with_declared_types(text: &str, fields: &Fields, define: &Define) -> Result<S
         if declared.precision.is_some_and(|digits| digits > 3) {
             return Err(Error::at(at, "the format avro has timestamps in milliseconds").expected("TIMESTAMP(3)"));
         }
-        if declared.has_float && declared.data_type != Type::Double {
+        let is_float = |it: &LogicalType| *it == LogicalType::Float;
+        if declared.logical_type.contains(&is_float) && !is_float(&declared.logical_type) {
             let error = Error::at(at, "FLOAT within another type is not supported in the format avro");
             return Err(error.expected("the format avro-confluent"));
         }
         let Some(Json::Array(branches)) = field.get_mut("type") else { continue };
         let Some(branch) = branches.iter_mut().find(|branch| **branch != "null") else { continue };
-        if declared.has_float {
+        if is_float(&declared.logical_type) {
             *branch = "float".into();
         }
         let is_primary_key = column.origin == sql::ColumnOrigin::Key

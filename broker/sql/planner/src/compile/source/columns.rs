@@ -2,6 +2,7 @@
 
 use super::options::Options;
 use crate::compile::catalog::{Definition, DefinitionColumn, Dialect, SourceKind};
+use crate::compile::logical::{self, lineage::Lineage};
 use crate::compile::scope::Scope;
 use crate::compile::session::Session;
 use crate::compile::typer::{RowResolver, compile_expr};
@@ -67,7 +68,8 @@ pub(super) fn add_columns(
         let is_metadata = matches!(column.origin, sql::ColumnOrigin::Metadata(_));
         let data_type = if is_metadata { data_type.in_millis() } else { data_type };
         let data_type = if is_proctime(column) { Type::Timestamp } else { data_type };
-        definition.columns.push(DefinitionColumn { name, data_type, origin, computed: None });
+        let logical_type = logical::declared(&column.data_type, &data_type, rules);
+        definition.columns.push(DefinitionColumn::new(name, logical_type, origin));
     }
     if rules.version >= 3 {
         // Flink writes a key's fields in the order of `PRIMARY KEY` or `key.fields`.
@@ -84,6 +86,8 @@ pub(super) fn add_columns(
             && !is_proctime(column)
         {
             let typed = compile_expr(expr, &mut RowResolver(&Scope::new(definition, None, session)))?;
+            definition.columns[index].logical_type =
+                Lineage::of_definition(definition).expr(&typed.expr).refine(&typed.data_type);
             definition.columns[index].data_type = typed.data_type;
             definition.columns[index].computed = Some(typed.expr);
         }

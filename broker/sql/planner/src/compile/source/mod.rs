@@ -34,7 +34,7 @@ pub(super) fn define(define: &Define, session: &Session) -> Result<(Definition, 
     let (mut definition, settings, mut notices) = without_columns(define, session)?;
     let (options, dialect) = (Options(&settings), definition.dialect);
     add_columns(define, &options, &mut definition, session)?;
-    definition.constraints = super::constraint::declared(define, session.declared_rules(dialect));
+    definition.constraints = super::constraint::declared(define, &definition, session.declared_rules(dialect));
     if session.declared_rules(dialect).has_ksql_records || dialect.is_standard() {
         let count = |predicate: fn(&ColumnOrigin) -> bool| {
             definition.columns.iter().filter(|column| predicate(&column.origin)).count()
@@ -207,6 +207,7 @@ fn base_definition(
         unordered_history: options
             .find("history")
             .map_or(Ok(session.get("history") == Some("unordered")), is_unordered)?,
+        type_origin: super::TypeOrigin::of(session),
         constraints: Vec::new(),
         view: None,
     })

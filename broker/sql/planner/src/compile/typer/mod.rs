@@ -109,9 +109,9 @@ fn compile_compound(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Typ
             let lenient = rules.errors_are_null || !matches!(kind, ast::CastKind::Cast | ast::CastKind::DoubleColon);
             let operand = time::cast(inner, operand, data_type, &target_type, lenient, rules)?;
             let cast = cast_with(rules.casts, operand, &target_type, lenient, location_of(inner))?;
-            let cast = if rules.is_strict { strict::check_range(cast, &type_name, lenient) } else { cast };
+            let with_logical_type = |cast| super::logical::cast(cast, &type_name, lenient, rules);
             if let Some(precision) = type_name.precision.filter(|_| rules.casts_apply_length && rules.version >= 3) {
-                return super::temporal::truncate(cast, precision, rules, location_of(inner));
+                return super::temporal::truncate(cast, precision, rules, location_of(inner)).map(with_logical_type);
             }
             match type_name.length.filter(|_| rules.casts_apply_length) {
                 // Flink truncates a string to the type's length, and pads a CHAR with spaces.
@@ -124,7 +124,7 @@ fn compile_compound(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Typ
                         location_of(inner),
                     )
                 }
-                None => Ok(cast),
+                None => Ok(with_logical_type(cast)),
             }
         }
         ast::Expr::Array(array) if resolver.rules().has_postgres_types => {

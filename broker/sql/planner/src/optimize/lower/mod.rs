@@ -140,6 +140,7 @@ fn sink(plan: &Plan) -> (Sink, Vec<Field>) {
         headers: None,
         is_final: None,
         timestamp,
+        column_types: None,
         forwards_watermark: plan.body.output_watermark(0).is_some(),
     };
     (sink, fields)

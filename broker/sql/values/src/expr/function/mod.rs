@@ -37,11 +37,12 @@ pub use json::{ITEMS as JSON_ITEMS, NONE as NO_JSON};
 pub use resolution::Resolution;
 pub use search::LIKE;
 pub use signature::{Parameter, Returns};
-pub use strict::{CANONICAL, CHECK_NOT_NULL, CHECK_RANGE, ORDINAL};
+pub use strict::{CANONICAL, CHECK_NOT_NULL, CONFORM, ORDINAL};
 pub use temporal::is_field as is_time_field;
 
 use super::{EvalError, Expr, JsonPath, Pattern, TimeFormat};
 use crate::guard;
+use crate::logical::LogicalType;
 use crate::value::{Type, Value};
 use std::borrow::Cow;
 
@@ -138,6 +139,8 @@ pub enum CallContext {
     Finite,
     /// A result that is null or not finite is an error, unless an argument is so too.
     Defined,
+    /// The result has to be of this type; see [`LogicalType::conform`].
+    Logical(LogicalType),
 }
 
 impl std::fmt::Debug for Function {
@@ -254,6 +257,7 @@ impl Function {
                 value => Ok(value),
             },
             (Eval::Plain(eval), Some(CallContext::Defined)) => self.check_defined(eval(values)?, values),
+            (Eval::Plain(eval), Some(CallContext::Logical(logical_type))) => logical_type.conform(&eval(values)?),
             (Eval::Plain(eval), _) => eval(values),
             (Eval::Regex(_, eval), Some(CallContext::Regex(regex))) => eval(regex, values),
             (Eval::Regex(at, eval), _) => eval(&*Pattern::cached(str_arg(values, at))?, values),

@@ -65,8 +65,8 @@ pub static CANONICAL: Function = strict(&["CANONICAL"], &[Any], Returns::First, 
 /// [`operations::ordinal`] of a double.
 pub static ORDINAL: Function = strict(&["ORDINAL"], &[Parameter::Double], Returns::BigInt, Eval::Plain(ordinal));
 
-/// Returns an integer, or fails if it has more bits than the second argument.
-pub static CHECK_RANGE: Function = strict(&["CHECK_RANGE"], &[Integer; 2], Returns::First, Eval::Plain(check_range));
+/// Returns its argument, as a value of the type in its [`CallContext::Logical`].
+pub static CONFORM: Function = strict(&["CONFORM"], &[Any], Returns::First, Eval::Plain(|v| Ok(Value::clone(&v[0]))));
 
 /// Returns true, or fails for a null in the column that the second argument names.
 pub static CHECK_NOT_NULL: Function = Function {
@@ -75,7 +75,7 @@ pub static CHECK_NOT_NULL: Function = Function {
 };
 
 pub(super) fn overloads() -> impl Iterator<Item = &'static Function> {
-    REPLACEMENTS.iter().chain([&CANONICAL, &ORDINAL, &CHECK_RANGE, &CHECK_NOT_NULL])
+    REPLACEMENTS.iter().chain([&CANONICAL, &ORDINAL, &CONFORM, &CHECK_NOT_NULL])
 }
 
 impl Function {
@@ -284,15 +284,6 @@ fn canonical(value: &Value) -> Value {
 
 fn ordinal(values: Arguments<'_, '_>) -> EvalResult {
     Ok(values[0].as_double().map(operations::ordinal).map_or(Value::Null, Value::Int))
-}
-
-fn check_range(values: Arguments<'_, '_>) -> EvalResult {
-    let int = int_arg(values, 0).unwrap_or(0);
-    let (fits, name) = match int_arg(values, 1) {
-        Some(8) => (i8::try_from(int).is_ok(), "TINYINT"),
-        _ => (i16::try_from(int).is_ok(), "SMALLINT"),
-    };
-    if fits { Ok(Value::Int(int)) } else { Err(EvalError::new(format!("{int} is out of range for {name}"))) }
 }
 
 fn check_not_null(values: Arguments<'_, '_>) -> EvalResult {

@@ -69,6 +69,7 @@ enum StoredContext {
     Types(Vec<Type>),
     Finite,
     Defined,
+    Logical(crate::logical::LogicalType),
 }
 
 // These two only forward, so that the conversion is not compiled again for each data format.
@@ -243,6 +244,7 @@ impl StoredContext {
             CallContext::Types(types) => StoredContext::Types(types.clone()),
             CallContext::Finite => StoredContext::Finite,
             CallContext::Defined => StoredContext::Defined,
+            CallContext::Logical(it) => StoredContext::Logical(it.clone()),
         }
     }
 
@@ -254,6 +256,7 @@ impl StoredContext {
             StoredContext::Types(types) => CallContext::Types(types),
             StoredContext::Finite => CallContext::Finite,
             StoredContext::Defined => CallContext::Defined,
+            StoredContext::Logical(it) => CallContext::Logical(it),
         })
     }
 }

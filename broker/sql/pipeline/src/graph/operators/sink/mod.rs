@@ -1,6 +1,7 @@
 //! Turns rows into records of the output topic.
 
 mod changes;
+mod columns_header;
 mod deletions;
 mod envelope;
 
@@ -9,6 +10,7 @@ use leat_protocol::Str;
 use leat_protocol::records::Header;
 
 use self::changes::ChangeBuffer;
+use self::columns_header::ColumnsHeader;
 use self::deletions::Deletions;
 use self::envelope::EnvelopeBuilder;
 use super::Built;
@@ -45,6 +47,7 @@ struct RecordBuilder {
     envelope: Option<EnvelopeBuilder>,
     deleted: Option<usize>,
     headers: Option<usize>,
+    columns_header: Option<ColumnsHeader>,
     is_final: Option<usize>,
     timestamp: Option<usize>,
     /// A tombstone has no value, so it takes its timestamp only from a key column.
@@ -100,6 +103,7 @@ pub(super) fn build(sink: &Sink, setup: &Setup) -> Built {
         envelope,
         deleted: sink.deleted,
         headers: sink.headers,
+        columns_header: sink.column_types.clone().map(ColumnsHeader::new),
         is_final: sink.is_final,
         timestamp: sink.timestamp,
         is_timestamp_in_key: sink.timestamp.is_some_and(|column| key_columns.contains(&column)),
@@ -146,6 +150,7 @@ impl Operator for SinkOperator {
 
     fn on_flush(&mut self, _flush: Flush, cx: &mut Context<'_>) -> StepResult {
         self.emit_changes(true, cx)?;
+        self.records.columns_header.iter_mut().for_each(ColumnsHeader::reset);
         let deleted = self.deletions.take(cx.state)?;
         for (row, meta) in deleted.iter() {
             emit(self.records.retraction(row, meta.time), row, meta, cx)?;
@@ -246,6 +251,9 @@ impl RecordBuilder {
         }
         if self.is_final.is_some_and(|column| row.is_true(column)) {
             record.headers.push(header(FINAL_HEADER, 1));
+        }
+        if let Some(header) = &mut self.columns_header {
+            header.add_if_due(&mut record, self.bytes_max);
         }
         if batch_bytes(&record) > self.bytes_max {
             return Err(EncodeError::Unwritable(UnwritableResult(format!(

@@ -22,6 +22,7 @@ fn sink() -> Sink {
         headers: None,
         is_final: None,
         timestamp: None,
+        column_types: None,
         forwards_watermark: false,
     }
 }

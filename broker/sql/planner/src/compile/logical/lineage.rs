@@ -1,0 +1,216 @@
+//! Follows logical types through a plan. A value keeps its type as long as it is only moved, compared or
+//! chosen; whatever is computed from it has a plain type.
+
+use leat_pipeline::graph::plan::{Graph, Node, NodeId, NodeKind, WindowFunction};
+use leat_pipeline::plan::{AggregateCall, Body, Field, Function, Plan, Source};
+use leat_values::expr::function::Returns;
+use leat_values::expr::{CallContext, Expr, LambdaOp};
+use leat_values::logical::LogicalType;
+use leat_values::value::Value;
+
+use crate::compile::catalog::Definition;
+
+/// The functions whose result consists of values of their first argument.
+const SELECTING_FUNCTIONS: &str = "CANONICAL CHECK_SIZE NULLIF ARRAY_DISTINCT ARRAY_EXCEPT ARRAY_INTERSECT \
+                                   ARRAY_REMOVE ARRAY_REVERSE ARRAY_SLICE ARRAY_SORT SLICE";
+
+/// Those whose result consists of values of any argument.
+const MERGING_FUNCTIONS: &str = "GREATEST LEAST ARRAY_CONCAT ARRAY_UNION MAP_UNION";
+
+/// What is known about a value: the input of [`LogicalType::refine`]. `Null` stands for a value that is
+/// always null.
+type Hint = LogicalType;
+
+/// The hint that refines no type.
+const PLAIN: Hint = LogicalType::Boolean;
+
+/// The hints for the columns of a row.
+#[derive(Debug, Clone, Default)]
+pub(in crate::compile) struct Lineage(Vec<Hint>);
+
+impl Lineage {
+    /// For the columns of a stream or table.
+    pub(in crate::compile) fn of_definition(definition: &Definition) -> Lineage {
+        Lineage(definition.columns.iter().map(|column| column.logical_type.clone()).collect())
+    }
+
+    /// For the row that a linear plan computes its key and value from.
+    pub(in crate::compile) fn of_plan(plan: &Plan, source: &Definition) -> Lineage {
+        let row = Lineage::of_source(&plan.source, &[source]);
+        match &plan.body {
+            Body::Project { .. } => row,
+            Body::Aggregate(aggregate) => {
+                Lineage(row.group(aggregate.keys.iter().map(|key| row.expr(&key.expr)), &aggregate.calls))
+            }
+            Body::Join(_) | Body::Over(_) => Lineage::default(),
+        }
+    }
+
+    /// For the output of a node of a logical graph.
+    pub(in crate::compile) fn of_node(graph: &Graph, node: NodeId, sources: &[&Definition]) -> Lineage {
+        let (mut known, mut pending) = (vec![None::<Lineage>; graph.nodes.len()], vec![node]);
+        while let Some(&id) = pending.last() {
+            let inputs = &graph.nodes[id].inputs;
+            if let Some(&input) = inputs.iter().find(|&&input| known[input].is_none()) {
+                pending.push(input);
+                continue;
+            }
+            let inputs: Vec<&Lineage> = inputs.iter().filter_map(|&input| known[input].as_ref()).collect();
+            let mut hints = output_hints(&graph.nodes[id], &inputs, sources);
+            hints.resize(graph.nodes[id].columns.len(), PLAIN);
+            known[id] = Some(Lineage(hints));
+            pending.pop();
+        }
+        known.swap_remove(node).unwrap_or_default()
+    }
+
+    /// The logical type of a field over the row.
+    pub(in crate::compile) fn type_of(&self, field: &Field) -> LogicalType {
+        self.expr(&field.expr).refine(&field.data_type)
+    }
+
+    fn of_source(source: &Source, definitions: &[&Definition]) -> Lineage {
+        let definition = definitions.iter().find(|it| it.name == source.name);
+        let declared = definition.into_iter().flat_map(|it| &it.columns);
+        let refined: Vec<_> = declared.filter(|it| !it.logical_type.is_plain()).collect();
+        let hints = source.columns.iter().map(|column| {
+            let declared = refined.iter().find(|it| it.origin == column.origin && it.name == column.name);
+            declared.map_or(PLAIN, |it| it.logical_type.clone())
+        });
+        Lineage(hints.collect())
+    }
+
+    fn column(&self, column: usize) -> Hint {
+        self.0.get(column).cloned().unwrap_or(PLAIN)
+    }
+
+    pub(in crate::compile) fn expr(&self, expr: &Expr) -> Hint {
+        match expr {
+            Expr::Column(column) => self.column(*column),
+            Expr::Literal(Value::Null) => Hint::Null,
+            Expr::OrNull(operand) => self.expr(operand),
+            Expr::Case(branches, otherwise) => self.any_of(branches.iter().map(|it| &it.1).chain([&**otherwise])),
+            Expr::Coalesce(values) => self.any_of(values),
+            Expr::Field(operand, index) => match self.expr(operand) {
+                Hint::Struct(mut fields) if *index < fields.len() => fields.swap_remove(*index).1,
+                _ => PLAIN,
+            },
+            Expr::Element(operand, _) | Expr::Entry(operand, _) => element(self.expr(operand)),
+            Expr::Array(values) => array(self.any_of(values)),
+            Expr::Map(entries) => Hint::Map(PLAIN.into(), self.any_of(entries.iter().skip(1).step_by(2)).into()),
+            Expr::Struct(values) => structure(values.iter().map(|value| self.expr(value))),
+            Expr::Lambda(lambda) => match &lambda.op {
+                LambdaOp::Filter(_) => self.expr(&lambda.collection),
+                LambdaOp::Transform(body) => array(Lineage(vec![element(self.expr(&lambda.collection))]).expr(body)),
+                _ => PLAIN,
+            },
+            Expr::Call(function, arguments, context) => match context.as_deref() {
+                Some(CallContext::Logical(logical_type)) => logical_type.clone(),
+                _ => self.call(function, arguments),
+            },
+            _ => PLAIN,
+        }
+    }
+
+    fn any_of<'a>(&self, values: impl IntoIterator<Item = &'a Expr>) -> Hint {
+        values.into_iter().map(|value| self.expr(value)).fold(Hint::Null, merge)
+    }
+
+    fn call(&self, function: &leat_values::expr::Function, arguments: &[Expr]) -> Hint {
+        let is_among = |names: &str| names.split(' ').any(|name| name == function.name());
+        if is_among(MERGING_FUNCTIONS) {
+            return self.any_of(arguments);
+        }
+        match (&function.result, arguments.first().map_or(PLAIN, |first| self.expr(first))) {
+            (_, first) if is_among(SELECTING_FUNCTIONS) => first,
+            (Returns::Element, Hint::Array(item)) if is_among("ARRAY_MIN ARRAY_MAX ELEMENT") => *item,
+            (Returns::MapKeys, Hint::Map(item, _)) | (Returns::MapValues, Hint::Map(_, item)) => Hint::Array(item),
+            (Returns::Entries(..), Hint::Map(key, value)) => array(structure([*key, *value])),
+            _ => PLAIN,
+        }
+    }
+
+    /// The group row: the keys, the window's bounds, and the results of the calls.
+    fn group(&self, keys: impl Iterator<Item = Hint>, calls: &[AggregateCall]) -> Vec<Hint> {
+        keys.chain([PLAIN, PLAIN]).chain(calls.iter().map(|call| self.aggregate(call))).collect()
+    }
+
+    fn aggregate(&self, call: &AggregateCall) -> Hint {
+        call.argument.as_ref().map_or(PLAIN, |argument| aggregated(call.function, self.expr(argument)))
+    }
+}
+
+/// The hints for the leading columns of a node.
+fn output_hints(node: &Node, inputs: &[&Lineage], sources: &[&Definition]) -> Vec<Hint> {
+    if let NodeKind::Scan(scan) = &node.kind {
+        return Lineage::of_source(&scan.source, sources).0;
+    }
+    let Some(&input) = inputs.first() else { return Vec::new() };
+    let passed = input.0.iter().cloned();
+    match &node.kind {
+        NodeKind::Calc(calc) => calc.projection.iter().map(|expr| input.expr(expr)).collect(),
+        NodeKind::Unnest(unnest) => passed.chain(unnest.arrays.iter().map(|&it| element(input.column(it)))).collect(),
+        NodeKind::Union | NodeKind::Exchange(_) => {
+            let merged = |column| inputs.iter().map(|input| input.column(column)).fold(Hint::Null, merge);
+            (0..node.columns.len()).map(merged).collect()
+        }
+        NodeKind::Aggregate(it) => input.group(it.keys.iter().map(|&key| input.column(key)), &it.calls),
+        NodeKind::Join(_) => inputs.iter().flat_map(|input| input.0.iter().cloned()).collect(),
+        NodeKind::Over(over) => {
+            let calls = over.frames.iter().flat_map(|frame| &frame.calls).map(|call| input.aggregate(call));
+            let lags =
+                over.lags.iter().map(|lag| if lag.default.is_null() { input.expr(&lag.argument) } else { PLAIN });
+            passed.chain(calls).chain(lags).collect()
+        }
+        NodeKind::Analytic(analytic) => {
+            let calls = analytic.calls.iter().map(|call| {
+                let argument = |index: usize| call.arguments.get(index).map_or(Hint::Null, |&it| input.column(it));
+                match &call.function {
+                    WindowFunction::Lag | WindowFunction::Lead => merge(argument(0), argument(2)),
+                    WindowFunction::NthValue => argument(0),
+                    WindowFunction::Aggregate(aggregate) => aggregated(aggregate.function, argument(0)),
+                    _ => PLAIN,
+                }
+            });
+            passed.chain(calls).collect()
+        }
+        _ => passed.collect(),
+    }
+}
+
+fn aggregated(function: Function, argument: Hint) -> Hint {
+    use Function::{Attr, Earliest, Latest, Max, Min, Mode, Set, SortedList, TopK, TopKDistinct};
+    match (function, argument) {
+        (Min | Max | Attr | Mode { .. } | Earliest { count: None, .. } | Latest { count: None, .. }, value) => value,
+        (Earliest { .. } | Latest { .. } | Set { .. } | TopK { .. } | TopKDistinct { .. }, value) => array(value),
+        (SortedList { .. }, Hint::Struct(mut fields)) => fields.pop().map_or(PLAIN, |(_, value)| array(value)),
+        _ => PLAIN,
+    }
+}
+
+/// The hint for a value that is either of two.
+fn merge(a: Hint, b: Hint) -> Hint {
+    match (a, b) {
+        (Hint::Null, other) | (other, Hint::Null) => other,
+        (Hint::Array(a), Hint::Array(b)) => array(merge(*a, *b)),
+        (Hint::Map(a_key, a), Hint::Map(b_key, b)) => Hint::Map(merge(*a_key, *b_key).into(), merge(*a, *b).into()),
+        (Hint::Struct(a), Hint::Struct(b)) => structure(a.into_iter().zip(b).map(|(a, b)| merge(a.1, b.1))),
+        (a, b) if a == b => a,
+        _ => PLAIN,
+    }
+}
+
+fn array(item: Hint) -> Hint {
+    Hint::Array(Box::new(item))
+}
+
+fn structure(fields: impl IntoIterator<Item = Hint>) -> Hint {
+    Hint::Struct(fields.into_iter().map(|field| (String::new(), field)).collect())
+}
+
+fn element(collection: Hint) -> Hint {
+    match collection {
+        Hint::Array(item) | Hint::Map(_, item) => *item,
+        _ => PLAIN,
+    }
+}

@@ -1,0 +1,82 @@
+//! Logical types in statements. Expressions are typed without them, so they change no computation.
+//!
+//! ```text
+//!   lineage    follows them from the sources to the results
+//!   output     what a pipeline's records say about them
+//!   released   compiles the statements that need the types that release 0.3.0 inferred
+//! ```
+
+pub(super) mod lineage;
+pub(super) mod output;
+pub(super) mod released;
+
+use leat_values::expr::function::CONFORM;
+use leat_values::expr::{CallContext, Expr};
+use leat_values::logical::LogicalType;
+use leat_values::value::Type;
+
+use super::scope::TypedExpr;
+use super::session::{DialectRules, Session};
+use crate::sql::TypeName;
+
+/// The setting that the broker stores with a declaration whose columns it has inferred, with the name of
+/// a [`TypeOrigin`]. `SET` does not accept it.
+pub const TYPE_ORIGIN_SETTING: &str = "inferred.types";
+
+/// Where the types of a stream's columns come from. The output of a pipeline inherits it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TypeOrigin {
+    /// The text of a statement, or sampled values.
+    Statement,
+    /// The header `leat.columns`.
+    Header,
+    /// A registered schema.
+    Schema,
+}
+
+impl TypeOrigin {
+    /// The value of [`TYPE_ORIGIN_SETTING`].
+    pub fn name(self) -> &'static str {
+        ["statement", "header", "schema"][self as usize]
+    }
+
+    pub(super) fn of(session: &Session) -> TypeOrigin {
+        let is_named = |origin: &TypeOrigin| session.get(TYPE_ORIGIN_SETTING) == Some(origin.name());
+        [TypeOrigin::Header, TypeOrigin::Schema].into_iter().find(is_named).unwrap_or(TypeOrigin::Statement)
+    }
+}
+
+/// The logical type for a name that these rules have resolved to `data_type`.
+pub(super) fn declared(name: &TypeName, data_type: &Type, rules: DialectRules) -> LogicalType {
+    if !rules.has_graph_engine && !name.needs_level_5 {
+        return data_type.into();
+    }
+    // PostgreSQL's `FLOAT` has 64 bits.
+    name.logical_type.refine(data_type).map_scalars(&|scalar| match scalar {
+        LogicalType::Float if rules.has_postgres_types => LogicalType::Double,
+        other => other.clone(),
+    })
+}
+
+/// Gives the result of a cast the logical type that the cast names.
+pub(super) fn cast(value: TypedExpr, name: &TypeName, lenient: bool, rules: DialectRules) -> TypedExpr {
+    // A cast neither pads nor truncates bytes.
+    let target = declared(name, &value.data_type, rules).map_scalars(&|scalar| match scalar {
+        LogicalType::Binary(_) => LogicalType::Bytes,
+        other => other.clone(),
+    });
+    let applies = name.needs_level_5 || (rules.is_strict && !rules.has_postgres_types);
+    if !applies || target.is_plain() {
+        return value;
+    }
+    let expr = match lenient && target.is_checked() {
+        true => super::lambda::try_convert(value.expr, |operand| conform(operand, target)),
+        false => conform(value.expr, target),
+    };
+    TypedExpr::new(expr, value.data_type)
+}
+
+/// A call of [`LogicalType::conform`].
+pub(super) fn conform(value: Expr, logical_type: LogicalType) -> Expr {
+    Expr::Call(&CONFORM, vec![value], Some(Box::new(CallContext::Logical(logical_type))))
+}

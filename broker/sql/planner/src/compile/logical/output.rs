@@ -1,0 +1,97 @@
+//! Gives the output of a pipeline the logical types of its columns, and reports what its formats lose.
+
+use std::sync::Arc;
+
+use leat_pipeline::format::infer::describe_columns;
+use leat_pipeline::format::schema::ProtobufNulls;
+use leat_pipeline::graph::plan::NodeKind;
+use leat_pipeline::plan::{Encoding, Field, Format, PhysicalPlan};
+use leat_values::logical::LogicalType;
+
+use super::TypeOrigin;
+use super::lineage::Lineage;
+use crate::compile::catalog::{Catalog, Definition};
+use crate::compile::schemas::{Part, derive_with_logical_types};
+use crate::compile::session::Session;
+use crate::compile::{Action, notices};
+use crate::sql::Error;
+
+impl Definition {
+    /// Completes the definition of an output whose columns are these fields.
+    pub(in crate::compile) fn inherit_types(
+        &mut self,
+        (key, value): (&[Field], &[Field]),
+        lineage: &Lineage,
+        sources: &[&Definition],
+        session: &Session,
+    ) {
+        if session.has_graph_engine() {
+            for (column, field) in self.columns.iter_mut().zip(key.iter().chain(value)) {
+                column.logical_type = lineage.type_of(field);
+            }
+            self.type_origin = sources.iter().map(|source| source.type_origin).max().unwrap_or(TypeOrigin::Statement);
+        }
+    }
+}
+
+/// Completes the action of a statement from feature level 5.
+pub(in crate::compile) fn finish(action: &mut Action, catalog: &Catalog) -> Result<(), Error> {
+    match action {
+        Action::Create { plan, definition, .. } => {
+            derive_with_logical_types(plan.output_mut(), definition)?;
+            describe_records(plan, definition);
+            report_losses(definition);
+        }
+        Action::Insert { into, .. } => catalog.get(into).into_iter().for_each(report_losses),
+        _ => {}
+    }
+    Ok(())
+}
+
+/// JSON has no schema, so a header has the types, unless they were only guessed from JSON.
+fn describe_records(plan: &mut PhysicalPlan, output: &Definition) {
+    use LogicalType::{Array, BigInt, Boolean, Date, Double, Integer, Null, String, Struct, Timestamp};
+    let fields = output.logical_fields(Part::Value);
+    let needs_name = |it: &LogicalType| {
+        !matches!(it, Boolean | Integer | BigInt | Double | String | Date | Timestamp | Null | Array(_) | Struct(_))
+    };
+    if output.dialect.is_standard()
+        && output.value_format == Format::Json
+        && (output.type_origin != TypeOrigin::Statement || fields.iter().any(|(_, it)| it.contains(&needs_name)))
+        && let PhysicalPlan::Graph(graph) = plan
+        && let Some(NodeKind::Sink(sink)) = Arc::make_mut(graph).nodes.last_mut().map(|node| &mut node.kind)
+    {
+        sink.column_types = describe_columns(&fields);
+    }
+}
+
+/// What a registered schema loses is known only when the registry has chosen it.
+fn report_losses(output: &Definition) {
+    let is_collection = |it: &LogicalType| matches!(it, LogicalType::Array(_) | LogicalType::Map(..));
+    let is_nested = |it: &LogicalType| is_collection(it) || matches!(it, LogicalType::Struct(_));
+    let fields = output.logical_fields(Part::Value);
+    let report = |is_affected: &dyn Fn(&LogicalType) -> bool, loss: &str, remedy: &str| {
+        let affected = fields.iter().filter(|(_, it)| it.contains(&is_affected));
+        let names: Vec<&str> = affected.map(|(name, _)| name.as_str()).collect();
+        if !names.is_empty() {
+            notices::add(format!("Warning: {loss} in '{}'. {remedy}.", names.join("', '")));
+        }
+    };
+    match output.value_format {
+        Format::Schema(format) if format.encoding == Encoding::Protobuf => {
+            if format.protobuf_nulls == ProtobufNulls::Default {
+                let has_default = |it: &LogicalType| {
+                    use leat_values::value::Type::{BigInt, Boolean, Bytes, Double, Integer, String};
+                    matches!(it.data_type(), Boolean | Integer | BigInt | Double | String | Bytes)
+                };
+                let remedy = "The format PROTOBUF keeps it with value_protobuf_nullable_representation='OPTIONAL'";
+                report(&has_default, "Protobuf writes NULL as 0, false or an empty string", remedy);
+            }
+            report(&is_collection, "Protobuf writes a NULL array or map as an empty one", "AVRO and JSON keep it");
+        }
+        Format::Kafka | Format::Delimited { .. } => {
+            report(&is_nested, "this format cannot hold the arrays, maps or structs", "Use JSON or AVRO");
+        }
+        _ => {}
+    }
+}

@@ -1,0 +1,91 @@
+//! The type of a result column, as its client sees it.
+
+use leat_pipeline::format::{to_json, to_push_json};
+use leat_pipeline::plan::TimestampFormat;
+use leat_values::logical::LogicalType;
+use leat_values::value::{Type, Value};
+use serde_json::Value as Json;
+
+/// The types of a result column, and how its values become JSON.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ResultType {
+    /// The member `logical_type` of the column's metadata.
+    pub logical_type: LogicalType,
+    data_type: Type,
+    /// Has an integer or a double in place of each decimal that is shown as one; `None` if none is.
+    json_type: Option<Type>,
+}
+
+impl From<LogicalType> for ResultType {
+    fn from(logical_type: LogicalType) -> ResultType {
+        let signed = logical_type.map_scalars(&|scalar| match scalar {
+            LogicalType::UnsignedBigInt => LogicalType::BigInt,
+            other => other.clone(),
+        });
+        let json_type = (signed != logical_type).then(|| signed.data_type());
+        ResultType { data_type: logical_type.data_type(), logical_type, json_type }
+    }
+}
+
+impl ResultType {
+    /// The member `type` of the column's metadata, which has only the values of release 0.3.0.
+    pub fn released_name(&self) -> String {
+        self.json_type.as_ref().unwrap_or(&self.data_type).in_millis().to_string()
+    }
+
+    /// Shows decimals as the integers or doubles that `released` has in their place.
+    pub(super) fn show_as(&mut self, released: &Type) {
+        let shown = with_numbers_of(self.json_type.as_ref().unwrap_or(&self.data_type), released);
+        self.json_type = Some(shown).filter(|shown| *shown != self.data_type);
+    }
+
+    /// Converts a value: with `timestamps` as in a record, and otherwise as in a pull query.
+    pub fn to_json(&self, value: &Value, timestamps: Option<TimestampFormat>) -> Json {
+        let mut json = match timestamps {
+            Some(timestamps) => to_push_json(&self.data_type, value, timestamps),
+            None => to_json(&self.data_type, value),
+        };
+        if let Some(json_type) = &self.json_type {
+            replace_decimals(&mut json, value, json_type);
+        }
+        json
+    }
+}
+
+fn with_numbers_of(own: &Type, other: &Type) -> Type {
+    match (own, other) {
+        (Type::Decimal(_, 0), Type::BigInt) | (Type::Decimal(..), Type::Double) => other.clone(),
+        (Type::Array(own), Type::Array(other)) => Type::Array(with_numbers_of(own, other).into()),
+        (Type::Map(key, own), Type::Map(_, other)) => Type::Map(key.clone(), with_numbers_of(own, other).into()),
+        (Type::Struct(own), Type::Struct(other)) if own.len() == other.len() => {
+            let fields = own.iter().zip(other).map(|(own, other)| (own.0.clone(), with_numbers_of(&own.1, &other.1)));
+            Type::Struct(fields.collect())
+        }
+        _ => own.clone(),
+    }
+}
+
+fn replace_decimals(json: &mut Json, value: &Value, json_type: &Type) {
+    let replace = |json: Option<&mut Json>, value: &Value, json_type: &Type| {
+        json.into_iter().for_each(|json| replace_decimals(json, value, json_type));
+    };
+    match (value, json_type) {
+        (Value::Decimal(..), Type::Double) => *json = Json::from(value.as_double()),
+        (Value::Decimal(..), Type::BigInt) => {
+            // Beyond 64 bits, a sum stays a string.
+            if let Some(number) = value.as_decimal().and_then(|it| serde_json::Number::from_i128(it.truncated())) {
+                *json = Json::Number(number);
+            }
+        }
+        (Value::Array(values), Type::Array(item)) => {
+            values.iter().enumerate().for_each(|(index, value)| replace(json.get_mut(index), value, item));
+        }
+        (Value::Map(entries), Type::Map(_, item)) => {
+            entries.iter().for_each(|(key, value)| replace(json.get_mut(&**key), value, item));
+        }
+        (Value::Struct(values), Type::Struct(fields)) => {
+            fields.iter().zip(values).for_each(|((name, field), value)| replace(json.get_mut(name), value, field));
+        }
+        _ => {}
+    }
+}
