@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::sync::Arc;
 
+use leat_pipeline::format::Warning;
 use leat_pipeline::graph::plan::StageKind;
 use leat_pipeline::graph::{FatalRows, LocalConfig, LocalGraph, RunOutcome, ScanInput, decode_result, side_header};
 use leat_pipeline::operator::Control;
@@ -87,6 +88,7 @@ impl Harness {
                 }
             }
         }
+        self.notices.extend(Warning::texts(&Warning::sum(stages.stages().iter().flat_map(|stage| stage.warnings()))));
         Ok(emissions)
     }
 }

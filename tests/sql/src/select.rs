@@ -116,6 +116,7 @@ impl Harness {
             let mut reject = |reason: &str| {
                 rejections.push(pull.rejection(input.key.unwrap_or_default(), input.partition, reason));
             };
+            decoder.warnings().next_record();
             match pull.read(&mut decoder, &input).map(|row| row.map(|row| project(pull, &row))) {
                 Ok(Some(Err(reason))) if pull.skips_errors || pull.fatal_rows == FatalRows::All => reject(&reason),
                 Ok(row) => rows.extend(row.transpose()?),
@@ -123,6 +124,7 @@ impl Harness {
             }
         }
         self.report_dropped(&rejections.iter().collect::<Vec<_>>(), pull.fatal_rows)?;
+        self.notices.extend(leat_pipeline::format::Warning::texts(&decoder.warnings().counts()));
         Ok(rows)
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use leat_pipeline::PlanError;
 use leat_pipeline::codec::CorruptState;
+use leat_pipeline::format::Warnings;
 use leat_pipeline::format::schema::VisibleSchemas;
 use leat_pipeline::operator::{Role, Stage, StageState};
 use leat_pipeline::plan::Plan;
@@ -86,7 +87,12 @@ impl LinearStage for SourceStage {
 
 impl LinearSource for SourceStage {
     fn record(&mut self, record: &RecordRef<'_>, out: &mut Vec<Emission>) -> Result<(), StageError> {
+        self.warnings().next_record();
         SourceStage::record(self, record, out)
+    }
+
+    fn warnings(&self) -> &Warnings {
+        self.decoder.warnings()
     }
 
     fn tick(&mut self, elapsed_ms: i64, wall_ms: i64, out: &mut Vec<Emission>) -> Result<(), StageError> {

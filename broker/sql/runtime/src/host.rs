@@ -51,6 +51,8 @@ pub struct Pipelines {
     /// Each statement that migrates a pipeline holds this for reading.
     pub migrations: tokio::sync::RwLock<()>,
     pub metadata_sync: MetadataSync,
+    /// By the numbers of their pipelines.
+    pub upgrade_checks: Mutex<std::collections::BTreeMap<u64, crate::UpgradeCheck>>,
     pub(crate) holds: Arc<RetentionHolds>,
     /// The catalog that was compiled last, and the image that it came from.
     catalog: Mutex<Option<(Arc<Image>, Arc<Catalog>)>>,
@@ -78,6 +80,7 @@ impl Pipelines {
             backend,
             server,
             status_board: Arc::default(),
+            upgrade_checks: Mutex::default(),
             queries: Queries::default(),
         })
     }

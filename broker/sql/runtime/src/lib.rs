@@ -59,7 +59,7 @@ pub use self::records::{handle_request as handle_records_request, read as record
 pub use self::registry::latest_schema_sequence;
 pub use self::reports::{Reports, StageReport, handle_request as handle_stages_request};
 pub use self::sample::PartitionSample;
-pub use self::status::StageStatus;
+pub use self::status::{StageStatus, UpgradeCheck};
 pub use self::task::faults::has_fault;
 
 use leat_node::server::Server;

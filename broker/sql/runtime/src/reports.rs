@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use leat_metadata::{INTEGRITY_LEVEL, Statement};
+use leat_pipeline::format::Warning;
 use leat_pipeline::graph::NodeCounts;
 use leat_pipeline::graph::plan::NodeId;
 use leat_pipeline::operator::{OperatorId, Stage};
@@ -210,6 +211,7 @@ fn to_wire(report: &StageReport, has_unstored_counts: bool) -> ReportedStage {
         // Below feature level 4 no stage has nodes or an output watermark, and nothing new is sent.
         delivered_watermark: (!status.node_counts.is_empty() || status.output_watermark.is_some())
             .then_some(status.delivered_watermark),
+        warnings: status.warnings.iter().map(Warning::encode).collect(),
         records_by_writer: status.records_by_writer.clone(),
     }
 }
@@ -251,6 +253,7 @@ fn from_wire(reported: &ReportedStage) -> Option<StageReport> {
         node_counts: reported.nodes.iter().map(node_from_wire).collect::<Option<_>>()?,
         output_watermark: reported.output_watermark,
         generation: reported.generation,
+        warnings: reported.warnings.iter().filter_map(|it| Warning::decode(it)).collect(),
         records_by_writer: reported.records_by_writer.clone(),
         delivered_watermark: reported.delivered_watermark.unwrap_or(reported.watermark),
         ..StageStatus::default()

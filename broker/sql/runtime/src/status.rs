@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use leat_pipeline::format::Warning;
 use leat_pipeline::graph::NodeCounts;
 use leat_pipeline::graph::plan::NodeId;
 use leat_pipeline::operator::{OperatorId, Senders, Stage};
@@ -34,6 +35,7 @@ pub struct StageStatus {
     pub lacks_counts: bool,
     /// The counts of a graph's nodes in this stage.
     pub node_counts: Vec<(NodeId, NodeCounts)>,
+    pub warnings: Vec<Warning>,
     /// If the stage forwards a watermark: all its results with earlier times are acknowledged.
     pub output_watermark: Option<i64>,
     /// The size of the state, and how much of it is on disk.
@@ -53,6 +55,16 @@ pub struct StageStatus {
     pub(crate) long_steps: u64,
     /// See [`InputCounts`](crate::supervisor::InputCounts).
     pub(crate) records_by_writer: BTreeMap<u64, u64>,
+}
+
+/// What a sample has shown about a pipeline that `UPGRADE` would change.
+#[derive(Debug, Clone)]
+pub struct UpgradeCheck {
+    /// The generation of the pipeline, and the records that it had read.
+    pub basis: (usize, u64),
+    /// Until then it is used even if there are more records.
+    pub expires_at: Instant,
+    pub faults: Vec<String>,
 }
 
 /// The status of all stages.
@@ -86,6 +98,7 @@ impl Default for StageStatus {
             open_windows: 0,
             lacks_counts: false,
             node_counts: Vec::new(),
+            warnings: Vec::new(),
             output_watermark: None,
             state_bytes: 0,
             spilled_bytes: 0,

@@ -48,6 +48,7 @@ mod upgrade;
 mod upstream;
 mod values;
 mod views;
+mod warnings;
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -71,6 +72,7 @@ use self::prepare::{PreparedStatement, prepare};
 use self::stored::StoredStatement;
 use self::upstream::Upstream;
 pub use self::views::start as start_views;
+pub use self::warnings::pipeline_warnings;
 use leat_metadata::{ErrorKind, VIEW_SETTING};
 use leat_sql_runtime::{Catalog, Pipelines};
 

@@ -334,6 +334,17 @@ pub(super) async fn describe(
         let rows: Vec<Vec<Json>> = columns.map(|column| column_row(definition, column, window)).collect();
         out.send_table(&["column", "type", "from"], rows).await?;
     }
+    // Several pipelines can insert into one stream.
+    let is_writer = |entry: &&CatalogEntry| {
+        entry.statement.name == name || entry.plan.as_ref().is_some_and(|plan| plan.output().name == name)
+    };
+    for entry in catalog.pipelines().filter(is_writer) {
+        let reports = match pipelines.server.peers.is_clustered() && !extended {
+            true => Reports::cached(pipelines, entry.statement.number).await,
+            false => Reports::collect(pipelines, Some(entry.statement.number)).await.into(),
+        };
+        out.send_notices(super::warnings::notices(pipelines, entry, &reports).await).await?;
+    }
     match catalog.pipelines().find(|entry| entry.statement.name == name) {
         Some(entry) if extended => {
             let rules = rules_version(&entry.statement.settings);

@@ -30,6 +30,7 @@ pub(super) const TIE_WARNING: &str = "a key has different records with the same 
 
 /// For a client that may read the results, but not see the pipeline.
 const HIDDEN_NOTICE: &str = "A pipeline upstream has late or rejected rows, or does not run: ask its owner.";
+const HIDDEN_WARNING: &str = "Warning: a pipeline upstream could not carry some values exactly: ask its owner.";
 
 /// Whether a script comes from a `WindowedTable` of leat-client, which takes any notice for a timeout
 /// and has `record_counts` instead. Released versions can be recognized only by their text.
@@ -147,6 +148,10 @@ impl<'a> Upstream<'a> {
         let is_visible = || self.visible.pipelines().any(|it| it.statement.number == number);
         if !notices.is_empty() && !is_visible() {
             return vec![HIDDEN_NOTICE.to_owned()];
+        }
+        notices.extend(super::warnings::notices(self.pipelines, entry, &reports).await);
+        if !notices.is_empty() && !is_visible() {
+            return vec![HIDDEN_WARNING.to_owned()];
         }
         let subject = || if is_visible() { format!("pipeline {name}") } else { "a pipeline upstream".to_owned() };
         let nodes = || stages.iter().flat_map(|report| &report.status.node_counts);

@@ -30,6 +30,8 @@ export default function render({ root, params, signal, setTitle }) {
   const refresh = () => view.refresh();
   const header = h("div", null, pageHeader({ title: params.name, breadcrumbs: BREADCRUMBS }));
   const [notices, totals, statement] = [h("div", { class: "stack" }), h("div"), h("div")];
+  const warnings = h("ul");
+  const warningCard = card({ title: "Warnings" }, warnings);
   const parts = [outcomeBar(), operatorGraph(signal), watermarkView(), taskTable(), savepointList(refresh)];
   const rate = new Rate();
   // Static parts are rebuilt only when they change, so that selected text stays and no alert is announced twice.
@@ -49,7 +51,12 @@ export default function render({ root, params, signal, setTitle }) {
       }
       shown = version;
       replace(totals, totalsOf(pipeline, rate.add(pipeline.timestamp, pipeline.outcomes?.rows, basisOf(pipeline))));
-      return [notices.hasChildNodes() && notices, totals, parts.map((part) => part.update(pipeline)), statement];
+      if (warnings.textContent !== pipeline.warnings.join("")) {
+        const items = pipeline.warnings.map((text) => h("li", null, text));
+        replace(warnings, items);
+      }
+      const problems = [notices.hasChildNodes() && notices, warnings.hasChildNodes() && warningCard];
+      return [problems, totals, parts.map((part) => part.update(pipeline)), statement];
     },
   });
   root.append(header, view.element);

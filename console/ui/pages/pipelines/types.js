@@ -78,6 +78,7 @@
  * @property {string | null} output_name
  * @property {string | null} late_topic
  * @property {string | null} rejected_topic
+ * @property {string[]} warnings
  * @property {Graph} graph
  * @property {Stage[]} stages
  * @property {EventTime | null} event_time

@@ -276,6 +276,9 @@ pub struct ReportedStage {
     /// The counters and the watermark are unknown. From feature level 5.
     #[prost(bool, tag = "40")]
     pub lacks_counts: bool,
+    /// The encoded warnings about records. Earlier releases skip them.
+    #[prost(bytes = "vec", repeated, tag = "41")]
+    pub warnings: Vec<Vec<u8>>,
 }
 
 /// The counters of one node of a graph, in the order in which the graph defines them.

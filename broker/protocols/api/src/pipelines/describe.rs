@@ -38,6 +38,8 @@ pub(super) struct PipelineDescription {
     output_name: Option<String>,
     late_topic: Option<String>,
     rejected_topic: Option<String>,
+    /// The values that its formats could not carry exactly, and what `UPGRADE` would correct.
+    warnings: Vec<String>,
     /// Empty if the pipeline is invalid.
     graph: OperatorGraph,
     /// Each stage follows those that send to it.
@@ -112,6 +114,7 @@ pub(super) async fn get(call: Call, path: PipelinePath, (): ()) -> Result<Json<P
     let entry = find(&catalog, &path.name)?;
     let (server, statement, timestamp) = (call.server(), &entry.statement, now_ms());
     let reports = Reports::collect(&call.services.pipelines, Some(statement.number)).await;
+    let warnings = leat_sql::pipeline_warnings(&call.services.pipelines, entry, &reports).await;
     let image = server.image();
     let (stages, activity) = (tasks::stages(entry, &image, &reports.stages), Activity::of(server, statement.number));
     let (plan, generation) = (entry.plan.as_ref(), statement.previous_generations.len());
@@ -123,6 +126,7 @@ pub(super) async fn get(call: Call, path: PipelinePath, (): ()) -> Result<Json<P
         sql: statement.text.clone(),
         rules_version: rules_version(&statement.settings),
         generation,
+        warnings,
         created_at: statement.created_ms,
         owner: statement.creator.as_ref().map(|creator| creator.principal.clone()),
         can_alter: with_auth_context(&call, |auth| auth.is_admin() || authorize_change(auth, None, statement).is_ok()),

@@ -48,7 +48,7 @@ pub struct SourceStage {
     partitioner: GroupPartitioner,
     /// Changes are flushed once this many rows are unflushed.
     flush_threshold_rows: u64,
-    decoder: Decoder,
+    pub(crate) decoder: Decoder,
     /// Set if an expression of the current record has failed and yielded null.
     failures: SuppressedFailures,
     encoders: Option<(Option<Encoder>, Encoder)>,

@@ -1,5 +1,6 @@
 //! The kinds of warnings about records, and their texts.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -47,6 +48,43 @@ pub struct Warning {
     /// The column, unless the kind says otherwise.
     pub name: String,
     pub count: u64,
+}
+
+/// The most warnings that are listed at once.
+const LISTED_MAX: usize = 10;
+
+impl Warning {
+    /// Adds up the counts of several stages or partitions.
+    pub fn sum(all: impl IntoIterator<Item = Warning>) -> Vec<Warning> {
+        let mut sums = BTreeMap::<_, u64>::new();
+        for Warning { kind, name, count } in all {
+            let sum = sums.entry((kind, name)).or_default();
+            *sum = sum.saturating_add(count);
+        }
+        sums.into_iter().map(|((kind, name), count)| Warning { kind, name, count }).collect()
+    }
+
+    /// The texts of the first warnings of each kind, of a [`Warning::sum`].
+    pub fn texts(all: &[Warning]) -> Vec<String> {
+        let of_kind = |warnings: &[Warning]| {
+            let mut texts = Vec::from_iter(warnings.iter().take(LISTED_MAX).map(Warning::to_string));
+            if let Some(last) = texts.last_mut().filter(|_| warnings.len() > LISTED_MAX) {
+                *last += &format!(" The same applies to {} more.", warnings.len() - LISTED_MAX);
+            }
+            texts
+        };
+        all.chunk_by(|left, right| left.kind == right.kind).flat_map(of_kind).collect()
+    }
+
+    /// The form in snapshots and between brokers: a JSON object.
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    /// `None` for a kind of a later release.
+    pub fn decode(bytes: &[u8]) -> Option<Warning> {
+        serde_json::from_slice(bytes).ok()
+    }
 }
 
 impl fmt::Display for Warning {

@@ -58,6 +58,11 @@ impl Warnings {
         self.record.store(self.record.load(Relaxed) + 1, Relaxed);
     }
 
+    /// Continues from earlier counts.
+    pub fn add(&self, counts: &[Warning]) {
+        counts.iter().for_each(|it| self.counter(it.kind, &it.name).add(it.count));
+    }
+
     /// The counts above zero, by kind and name.
     pub fn counts(&self) -> Vec<Warning> {
         let counters = self.counters.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,6 +1,7 @@
 //! The progress and the counts of an operator, whatever its kind of stage.
 
 use super::{Operator, StageState};
+use crate::format::Warning;
 use crate::graph::NodeCounts;
 use crate::graph::plan::NodeId;
 use crate::stage::{MergeCounts, SourceCounts};
@@ -49,6 +50,15 @@ impl Operator {
             StageState::Source(_) => 0,
             StageState::Merge(stage) => stage.open_windows(),
             StageState::Graph(stage) => stage.open_windows(),
+        }
+    }
+
+    /// What its formats could not carry exactly.
+    pub fn warnings(&self) -> Vec<Warning> {
+        match &self.stage {
+            StageState::Source(stage) => stage.warnings().counts(),
+            StageState::Merge(_) => Vec::new(),
+            StageState::Graph(stage) => stage.warnings(),
         }
     }
 

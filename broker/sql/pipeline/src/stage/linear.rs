@@ -10,6 +10,7 @@ use leat_protocol::records::RecordRef;
 use super::{Barrier, Emission, MergeCounts, SourceCounts, StageError, TickDemand};
 use crate::PlanError;
 use crate::codec::CorruptState;
+use crate::format::Warnings;
 use crate::format::schema::VisibleSchemas;
 use crate::operator::{Role, StageState};
 use crate::plan::Plan;
@@ -47,6 +48,7 @@ pub trait LinearSource: LinearStage {
     /// The latest wall-clock time in the partition's log.
     fn wall_ms(&self) -> i64;
     fn counts(&self) -> SourceCounts;
+    fn warnings(&self) -> &Warnings;
     /// Whether a record must wait for [`LinearSource::set_visible_schemas`].
     fn awaits_schemas(&self, record: &RecordRef<'_>) -> bool;
     fn visible_schemas(&self) -> VisibleSchemas;

@@ -52,6 +52,7 @@ impl Task {
             counts: operator.source_counts(),
             merge_counts: operator.merge_counts(),
             open_windows: operator.open_windows(),
+            warnings: operator.warnings(),
             node_counts: operator.node_counts(),
             ..StageStatus::default()
         })

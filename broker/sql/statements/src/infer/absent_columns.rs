@@ -177,7 +177,7 @@ fn element_type(data_type: &Type) -> &Type {
     if let Type::Array(element) = data_type { element_type(element) } else { data_type }
 }
 
-pub(super) fn list(items: impl ExactSizeIterator<Item = String>) -> String {
+pub(crate) fn list(items: impl ExactSizeIterator<Item = String>) -> String {
     let omitted_count = items.len().saturating_sub(LISTED_NAMES_MAX);
     let listed = items.take(LISTED_NAMES_MAX).collect::<Vec<_>>().join(", ");
     if omitted_count == 0 { listed } else { format!("{listed} and {omitted_count} more") }

@@ -3,6 +3,7 @@
 mod rows;
 mod version;
 
+use leat_pipeline::format::Warnings;
 use leat_pipeline::plan::ColumnOrigin;
 use leat_planner::compile::Pull;
 use leat_sql_runtime::query::{KeyRange, TableScan};
@@ -24,7 +25,8 @@ pub(super) async fn run(cx: Context<'_>, pull: &Pull) -> Result<(), ScriptError>
     read_your_writes::wait_for_offsets(pipelines, pull).await?;
     let image = pipelines.server.image();
     let (topic, all) = (require(&image, &pull.table.topic)?, key_range(cx, pull));
-    let new_rows = |range: KeyRange| TableRows::new(pipelines, pull, topic.partitions.len(), range);
+    let warnings = Warnings::default();
+    let new_rows = |range: KeyRange| TableRows::new(pipelines, pull, topic.partitions.len(), range, &warnings);
     let first_rows = Box::new(new_rows(KeyRange { keys_max: first_keys(pull), ..all.clone() })?);
     let (mut scan, format) = (TableScan::open(pipelines, topic).await?, RowFormat::Table(pull.encoder()));
     out.send(Event::Columns(format.columns())).await?;

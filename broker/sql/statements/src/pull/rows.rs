@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use leat_pipeline::format::schema::VisibleSchemas;
-use leat_pipeline::format::{Decoder, RecordInput};
+use leat_pipeline::format::{Decoder, RecordInput, Warning, Warnings};
 use leat_pipeline::stage::{Emission, StageError};
 use leat_planner::compile::Pull;
 use leat_sql_runtime::Pipelines;
@@ -67,8 +67,9 @@ impl TableRows {
         pull: &Pull,
         partition_count: usize,
         range: KeyRange,
+        warnings: &Warnings,
     ) -> Result<TableRows, Failure> {
-        let mut decoder = Decoder::new(&pull.source(), &pipelines.schemas)?;
+        let mut decoder = Decoder::with_warnings(&pull.source(), &pipelines.schemas, warnings)?;
         decoder.set_visible_schemas(known_schemas(&pipelines.schemas));
         Ok(TableRows {
             pull: pull.clone(),
@@ -119,6 +120,7 @@ impl TableRows {
             self.page.push_front(record);
             return Ok(Step::AwaitsSchemas);
         }
+        self.decoder.warnings().next_record();
         let key = version::entry_key(&self.pull.table, &mut self.decoder, &input);
         self.store.put(VERSIONS, &key, &version::entry_value(&self.pull, &mut self.decoder, &input))?;
         Ok(Step::Paused)
@@ -210,6 +212,10 @@ impl Steps for TableRows {
             }
             Phase::Done => Ok(Step::Idle),
         }
+    }
+
+    fn warnings(&self) -> Vec<Warning> {
+        self.decoder.warnings().counts()
     }
 
     fn has_ties(&self) -> bool {

@@ -1,7 +1,9 @@
-//! Counts the rows that a query drops as late or rejected, and explains them to its client.
+//! Counts the rows that a query drops as late or rejected, and explains them and its warnings to its
+//! client.
 
 use std::time::{Duration, Instant};
 
+use leat_pipeline::format::Warning;
 use leat_pipeline::graph::side_header;
 use leat_pipeline::stage::Emission;
 
@@ -22,6 +24,7 @@ pub(super) struct DroppedRows {
     rejections: Rejections,
     /// The late and rejected rows at the last update, and its time.
     reported: (u64, u64),
+    reported_warnings: Vec<Warning>,
     reported_at: Option<Instant>,
     /// The source is in the Flink dialect, and its watermark allows this much disorder.
     watermark_delay_ms: Option<i64>,
@@ -40,6 +43,10 @@ fn duration_above(ms: i64) -> (u64, &'static str) {
     let ms = ms.max(0).unsigned_abs();
     let (unit, unit_ms) = UNITS.into_iter().find(|(_, unit_ms)| ms >= *unit_ms).unwrap_or(UNITS[3]);
     (ms / unit_ms + 1, unit)
+}
+
+fn warning_notices(warnings: &[Warning]) -> Vec<String> {
+    Warning::texts(warnings).iter().map(|text| format!("Warning: {text}")).collect()
 }
 
 impl DroppedRows {
@@ -65,7 +72,7 @@ impl DroppedRows {
     }
 
     /// The notices of a continuous query about the rows after the first of each kind.
-    pub(super) fn update(&mut self) -> Vec<String> {
+    pub(super) fn update(&mut self, warnings: impl FnOnce() -> Vec<Warning>) -> Vec<String> {
         let mut notices = Vec::new();
         if self.reported_at.is_some_and(|at| at.elapsed() < UPDATE_INTERVAL) {
             return notices;
@@ -77,6 +84,13 @@ impl DroppedRows {
         if self.rejections.count() > rejected.max(1) {
             notices.extend(self.rejections.notice());
         }
+        // A warning is repeated whenever its count has another digit.
+        let previous = std::mem::replace(&mut self.reported_warnings, warnings());
+        let is_news = |new: &&Warning| {
+            let found = previous.binary_search_by(|old| (old.kind, &old.name).cmp(&(new.kind, &new.name)));
+            !found.is_ok_and(|at| previous[at].count.checked_ilog10() == new.count.checked_ilog10())
+        };
+        notices.extend(warning_notices(&Vec::from_iter(self.reported_warnings.iter().filter(is_news).cloned())));
         self.reported_at = (!notices.is_empty()).then(Instant::now);
         notices
     }
@@ -96,8 +110,8 @@ impl DroppedRows {
     }
 
     /// The notices at the end of a query.
-    pub(super) fn summary(&self) -> Vec<String> {
-        let mut notices = Vec::new();
+    pub(super) fn summary(&self, warnings: &[Warning]) -> Vec<String> {
+        let mut notices = warning_notices(warnings);
         if self.late_count > 0 {
             notices.extend([format!("{} rows were late for a window.", self.late_count), self.remedy("them")]);
         }

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use leat_metadata::ErrorKind;
 use leat_node::clock::now_ms;
+use leat_pipeline::format::Warning;
 use leat_pipeline::graph::plan::{Graph, Limits, NodeId, NodeKind, Phase};
 use leat_pipeline::graph::{GraphStage, LocalConfig, LocalGraph, RunOutcome};
 use leat_pipeline::plan::Source;
@@ -144,6 +145,10 @@ impl Steps for GraphStages {
             }
             _ => Ok(()),
         }
+    }
+
+    fn warnings(&self) -> Vec<Warning> {
+        Warning::sum(self.graph.stages().iter().flat_map(GraphStage::warnings))
     }
 
     fn has_ties(&self) -> bool {

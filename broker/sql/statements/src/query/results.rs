@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use leat_metadata::ErrorKind;
+use leat_pipeline::format::Warning;
 use leat_pipeline::graph::{FatalRows, decode_result};
 use leat_pipeline::operator::emission_bytes;
 use leat_pipeline::stage::{Emission, Target};
@@ -147,12 +148,12 @@ impl Results {
     }
 
     /// The periodic notices of a continuous query.
-    pub(super) fn updates(&mut self) -> Vec<String> {
-        if self.is_bounded { Vec::new() } else { self.dropped.update() }
+    pub(super) fn updates(&mut self, warnings: impl FnOnce() -> Vec<Warning>) -> Vec<String> {
+        if self.is_bounded { Vec::new() } else { self.dropped.update(warnings) }
     }
 
     /// The notices at the end of the query.
-    pub(super) fn summary(&self) -> Vec<String> {
-        self.dropped.summary()
+    pub(super) fn summary(&self, warnings: &[Warning]) -> Vec<String> {
+        self.dropped.summary(warnings)
     }
 }

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use leat_metadata::ErrorKind;
+use leat_pipeline::format::Warning;
 use leat_pipeline::stage::Emission;
 use leat_sql_runtime::account::Reservation;
 use leat_sql_runtime::latest_schema_sequence;
@@ -40,6 +41,9 @@ pub(crate) trait Steps: Send + 'static {
 
     /// Whether a key has had different rows with the same timestamp in several partitions.
     fn has_ties(&self) -> bool;
+
+    /// What the formats could not carry exactly.
+    fn warnings(&self) -> Vec<Warning>;
 }
 
 /// What moves to a thread of the scheduler for each slice.
@@ -128,12 +132,15 @@ impl<'a, S: Steps + ?Sized> Worker<'a, S> {
             self.has_reported_ties = true;
             out.send_updates(vec![format!("Warning: {TIE_WARNING}")]).await?;
         }
-        out.send_updates(self.job().results.updates()).await
+        let Job { stages, results, .. } = self.job();
+        let updates = results.updates(|| stages.warnings());
+        out.send_updates(updates).await
     }
 
     /// Sends the notices about dropped rows.
     pub(crate) async fn finish(mut self) -> Result<(), ScriptError> {
-        let notices = self.job().results.summary();
+        let warnings = if self.cx.out.accepts_status_notices { self.stages().warnings() } else { Vec::new() };
+        let notices = self.job().results.summary(&warnings);
         self.cx.out.send_notices(notices).await
     }
 }

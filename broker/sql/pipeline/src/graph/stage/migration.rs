@@ -102,7 +102,7 @@ impl StageMigration {
         // The counts of past rows go to one new partition, so that their sums stay.
         let inherits_counts = partition % self.partitions.1 == self.config.partition;
         let mut reader = GraphStage::new(self.config.clone(), Store::new(self.backend.clone()))?;
-        reader.restore_with(&header, &mut |index, counts, saved| {
+        let warnings = reader.restore_with(&header, &mut |index, counts, saved| {
             let vertex = &mut self.vertices[index];
             if inherits_counts {
                 counts.kept = [0; 2];
@@ -116,6 +116,9 @@ impl StageMigration {
             vertex.rewrite(counts, saved);
             Ok(())
         })?;
+        if inherits_counts {
+            self.stage.dataflow.warnings.add(&warnings);
+        }
         let key_suffix = if self.old_partitions().count() > 1 { partition.to_be_bytes().to_vec() } else { Vec::new() };
         self.current = Some(OldPartition { key_suffix, export: store.export(None)?, store, sets: Vec::new() });
         self.header = header;

@@ -27,9 +27,10 @@ pub(crate) use self::migration::StageMigration;
 use self::receiver::{Fed, Receiver, WAITING_RECORDS};
 use self::scan::ScanInput;
 pub(crate) use self::upgrade::StageUpgrade;
-use super::plan::{Graph, NodeId, StageId, StageKind};
+use super::plan::{Graph, Limits, NodeId, StageId, StageKind};
 use super::side_outputs::{Cause, OUTPUT_PORT, PAIR_PORT, SideOutputs, SideRow};
-use crate::codec::{CorruptState, Reader};
+use crate::codec::{CorruptState, Reader, put_bytes};
+use crate::format::Warning;
 use crate::format::schema::{Schemas, VisibleSchemas};
 use crate::operator::{batch_bytes, emission_bytes, read_records};
 use crate::plan::{Format, TimestampFormat};
@@ -401,8 +402,12 @@ impl GraphStage {
             Input::Exchange(receiver) => receiver.save(is_savepoint, &mut out),
         }
         self.dataflow.save(&mut self.store, &mut out)?;
-        if self.visible_schemas() != VisibleSchemas::default() {
+        // Earlier releases must be able to restore the plans that they can run.
+        let is_from_level_5 = self.graph.reconciles_tables || self.graph.limits != Limits::default();
+        let warnings = if is_from_level_5 { self.warnings() } else { Vec::new() };
+        if self.visible_schemas() != VisibleSchemas::default() || !warnings.is_empty() {
             self.visible_schemas().encode(&mut out);
+            warnings.iter().for_each(|warning| put_bytes(&mut out, &warning.encode()));
         }
         Ok(out)
     }
@@ -410,10 +415,13 @@ impl GraphStage {
     /// Restores a header, on a new stage with the imported store. The graph may be a compatible
     /// successor of the one that was saved.
     pub fn restore(&mut self, header: &[u8]) -> Result<(), StageError> {
-        self.restore_with(header, &mut |_, _, _| Ok(()))
+        let warnings = self.restore_with(header, &mut |_, _, _| Ok(()))?;
+        self.dataflow.warnings.add(&warnings);
+        Ok(())
     }
 
-    fn restore_with(&mut self, header: &[u8], rewrite: &mut Rewrite<'_>) -> Result<(), StageError> {
+    /// Returns the saved warnings, which only one partition may inherit.
+    fn restore_with(&mut self, header: &[u8], rewrite: &mut Rewrite<'_>) -> Result<Vec<Warning>, StageError> {
         let mut reader = Reader::new(header);
         match &mut self.input {
             Input::Scan(scan) => scan.restore(&mut reader)?,
@@ -423,7 +431,11 @@ impl GraphStage {
         if !reader.is_empty() {
             self.set_visible_schemas(VisibleSchemas::decode(&mut reader)?);
         }
-        Ok(reader.expect_end()?)
+        let mut warnings = Vec::new();
+        while !reader.is_empty() {
+            warnings.extend(Warning::decode(reader.bytes()?));
+        }
+        Ok(warnings)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The counts that a stage reports about its rows.
 
 use super::{GraphStage, Input};
+use crate::format::Warning;
 use crate::graph::NodeCounts;
 use crate::graph::plan::{NodeId, NodeKind, Phase};
 use crate::stage::{MergeCounts, SourceCounts};
@@ -20,6 +21,11 @@ impl GraphStage {
             }
         }
         nodes
+    }
+
+    /// What its formats could not carry exactly.
+    pub fn warnings(&self) -> Vec<Warning> {
+        self.dataflow.warnings.counts()
     }
 
     /// Whether any node has counted [`NodeCounts::ties`].

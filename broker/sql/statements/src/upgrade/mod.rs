@@ -1,5 +1,11 @@
 //! `UPGRADE name`: moves a pipeline from SQL rules version 1 to version 2, and from the linear engine
-//! to a graph. It never moves one to version 3, which would write other records.
+//! to a graph. It never moves one to version 3, which would write other records. It also corrects
+//! the formats of a pipeline of version 3.
+
+mod faults;
+mod formats;
+
+pub(crate) use self::faults::recent_faults;
 
 use leat_config::Overrides;
 use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, SQL_SEMANTICS_V2_LEVEL, Statement};
@@ -35,6 +41,9 @@ pub(super) async fn run(
     }
     if rules >= TARGET_RULES_VERSION {
         let is_converted = boxed(convert(pipelines, name, out)).await?;
+        if let Some(outcome) = boxed(formats::run(pipelines, name, out)).await? {
+            return out.send(Event::Done(outcome)).await;
+        }
         let suffix = if is_converted { ", and now runs as a graph" } else { " already" };
         return out.send(Event::Done(format!("{name} follows the rules of version {rules}{suffix}."))).await;
     }
@@ -102,7 +111,7 @@ async fn convert(pipelines: &Pipelines, name: &str, out: &EventSender) -> Result
     out.send_notices(Vec::from_iter(notice)).await.map(|()| true)
 }
 
-/// Recreates a pipeline from EARLIEST, with other settings.
+/// Recreates a pipeline from EARLIEST, with other settings and the current engine.
 async fn recompute(
     pipelines: &Pipelines,
     catalog: &Catalog,
@@ -110,10 +119,20 @@ async fn recompute(
     mut settings: Overrides,
     out: &EventSender,
 ) -> Result<(), ScriptError> {
+    settings::mark_new_pipeline(&pipelines.server, &mut settings);
+    let mut action = recompile(&entry.statement.text, &settings, &catalog.definitions)?;
+    super::reader_schemas::choose(&pipelines.server, catalog, &mut action, &mut settings);
+    restart_from_earliest(pipelines, catalog, entry, settings, out).await
+}
+
+async fn restart_from_earliest(
+    pipelines: &Pipelines,
+    catalog: &Catalog,
+    entry: &CatalogEntry,
+    settings: Overrides,
+    out: &EventSender,
+) -> Result<(), ScriptError> {
     let (server, statement) = (&pipelines.server, &entry.statement);
-    if server.image().level() >= INTEGRITY_LEVEL {
-        settings.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned());
-    }
     let text = sql::with_start_from(&statement.text, "EARLIEST")?;
     let stored = StoredStatement { text: &text, settings: &settings, ..StoredStatement::of(server, statement) };
     let pipeline = NewPipeline::check(server, catalog, &stored, compile(catalog, &statement.name, &text, &settings)?);

@@ -1,0 +1,27 @@
+//! The warnings of a pipeline, for `DESCRIBE`, for queries of its results, and for the HTTP API.
+
+use leat_pipeline::format::Warning;
+use leat_sql_runtime::{CatalogEntry, Pipelines, Reports};
+
+use super::{boxed, upgrade};
+
+/// What a pipeline's formats could not carry exactly, and what `UPGRADE` would correct.
+pub async fn pipeline_warnings(pipelines: &Pipelines, entry: &CatalogEntry, reports: &Reports) -> Vec<String> {
+    let (name, stages) = (&entry.statement.name, reports.stages_of(entry.statement.number));
+    let mut texts = Warning::texts(&Warning::sum(stages.iter().flat_map(|it| it.status.warnings.iter().cloned())));
+    let faults = boxed(upgrade::recent_faults(pipelines, entry, stages)).await;
+    if !faults.is_empty() {
+        let name = leat_planner::sql::quote_identifier(name);
+        texts.push(format!(
+            "It keeps the plan that it was created with, which {}. Run UPGRADE {name}.",
+            faults.join(", and ")
+        ));
+    }
+    texts
+}
+
+/// [`pipeline_warnings`] as notices.
+pub(super) async fn notices(pipelines: &Pipelines, entry: &CatalogEntry, reports: &Reports) -> Vec<String> {
+    let texts = pipeline_warnings(pipelines, entry, reports).await;
+    texts.iter().map(|text| format!("Warning: pipeline {}: {text}", entry.statement.name)).collect()
+}
