@@ -28,6 +28,8 @@ mod test_broker;
 
 pub use broker::Broker;
 pub use leat_config::Config;
+#[doc(hidden)]
+pub use leat_http::import;
 pub use leat_maintenance::recovery::{Survived, Survivor};
 pub use leat_net::fetch_session;
 pub use leat_node::error::Error;

@@ -7,6 +7,7 @@
 //!           │  position, partitions   --from and --until, and the offsets that they resolve to
 //!           │  secure       --secure: certificates, an administrator, files for clients
 //!           │  records/     input formats, and the loops that produce, consume and render
+//!           │  subprocess   child processes that parse a file within limits
 //!           │  demo/        the data and the workload of `leat demo`
 //!           │  terminal/    errors, exit codes, tables, progress bars
 //!           └─ cluster/     local brokers, as separate processes
@@ -36,6 +37,7 @@ mod retried;
 mod secure;
 mod session;
 mod sql_address;
+mod subprocess;
 mod terminal;
 
 use std::process::ExitCode;
@@ -45,6 +47,10 @@ use crate::terminal::report;
 
 /// Parses the command line, runs the command, and returns the exit code.
 pub fn main() -> ExitCode {
+    if let Some(exit_code) = subprocess::run_if_requested() {
+        return exit_code;
+    }
+    leat_broker::import::set_command(|| subprocess::command(subprocess::IMPORT));
     commands::completions::complete_if_requested();
     match args::Cli::parse_command().run() {
         Ok(()) => ExitCode::SUCCESS,

@@ -6,6 +6,7 @@
 
 pub(crate) mod consume;
 pub(crate) mod decode;
+pub(crate) mod import;
 pub(crate) mod input;
 pub(crate) mod produce;
 mod record;

@@ -46,6 +46,11 @@ impl Progress {
         self.0.inc(bytes);
     }
 
+    /// The bytes that were counted so far.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.0.position()
+    }
+
     /// Shows the number of records beside the bar.
     pub(crate) fn set_record_count(&self, count: u64) {
         if !self.0.is_hidden() {

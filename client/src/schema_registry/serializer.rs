@@ -287,6 +287,12 @@ impl SchemaSerializer {
         self.value_of_text(field, "1").is_number()
     }
 
+    /// A warning if `number` looks like a spreadsheet's serial date, and this top-level field is an
+    /// Avro date or timestamp, which counts from 1970 instead.
+    pub fn serial_date_warning(&self, field: &str, number: i64) -> Option<String> {
+        self.schema.serial_date_warning(field, number)
+    }
+
     fn prefix(&self) -> &[u8] {
         if self.id_in_header { &[] } else { &self.identifier }
     }

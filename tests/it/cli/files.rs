@@ -85,7 +85,7 @@ fn nothing_is_sent_from_a_broken_file() {
         ),
         ("t\n2026-11-03 08:15\n", timed, "has no time zone: specify --time-zone UTC"),
         ("{\"a\":1}\n{\"a\":\n", &["--input", "json"], "line 2, column 5: not JSON"),
-        ("PK\x03\x04 and more", &[], "an Excel workbook or a zip archive: save the sheet as CSV"),
+        ("PK\x03\x04 and more", &[], "an Excel workbook or a zip archive: `leat load` reads a workbook"),
     ] {
         let error = import.produce(text.as_bytes(), args).failed(1);
         assert!(error.contains(expected_reason) && error.contains("nothing was produced"), "{error}");

@@ -9,6 +9,7 @@ use leat_metadata::acl::{Operation, Resource};
 use leat_node::server::Server;
 use tokio::time::Instant;
 
+use crate::operation::Upload;
 use crate::services::Services;
 use crate::session::{SessionId, TokenIssuer};
 
@@ -28,6 +29,8 @@ pub struct Request {
     /// The headers that are text, with names in lowercase. Credentials are not among them.
     pub headers: Vec<(String, String)>,
     pub body: Bytes,
+    /// Instead of `body`, if the operation takes an upload.
+    pub upload: Option<Upload>,
     /// When the server gives up on the handler, and responds with 503.
     pub deadline: Instant,
 }

@@ -18,6 +18,7 @@ mod cluster;
 mod content_encoding;
 mod error;
 mod groups;
+pub mod import;
 mod openapi;
 mod operation;
 mod pipelines;
@@ -31,7 +32,7 @@ mod topics;
 
 pub use self::call::Request;
 pub use self::error::Error;
-pub use self::operation::{Body, Method, Operation, Response};
+pub use self::operation::{Body, Method, Operation, Response, Upload};
 pub use self::session::{SessionId, SessionToken, TokenIssuer};
 pub use self::sql::SqlRequest;
 

@@ -44,6 +44,9 @@ pub enum Body {
 
 /// The body of a request.
 pub(crate) trait Input: Sized {
+    /// Set if the handler reads the body as it arrives, instead of having it parsed.
+    const FROM_UPLOAD: Option<fn(Upload) -> Self> = None;
+
     fn parse(call: &Call, body: Bytes) -> Result<Self, Error>;
 
     /// OpenAPI's `requestBody`, if there is one.
@@ -56,6 +59,39 @@ pub(crate) trait Output {
 
     /// OpenAPI's `responses`, without the errors.
     fn describe(generator: &mut SchemaGenerator) -> Value;
+}
+
+/// A body that is read as it arrives. `None` marks its end. The channel is closed if the request
+/// fails or its client disconnects before the response.
+#[derive(Debug)]
+pub struct Upload(pub mpsc::Receiver<Option<Bytes>>);
+
+impl Upload {
+    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        self.0.recv().await.ok_or_else(|| Error::invalid("the upload was abandoned"))
+    }
+
+    /// Completes when nobody waits for the response any more.
+    pub(crate) async fn abandoned(&mut self) -> Error {
+        loop {
+            if let Err(error) = self.next().await {
+                return error;
+            }
+        }
+    }
+}
+
+impl Input for Upload {
+    const FROM_UPLOAD: Option<fn(Upload) -> Self> = Some(std::convert::identity);
+
+    fn parse(_: &Call, _: Bytes) -> Result<Self, Error> {
+        Err(Error::new(500, "the server has not passed the body as an upload"))
+    }
+
+    fn describe(_: &mut SchemaGenerator) -> Option<Value> {
+        let schema = json!({ "type": "string", "format": "binary" });
+        Some(json!({ "required": true, "content": { "application/octet-stream": { "schema": schema } } }))
+    }
 }
 
 /// A body in JSON.
@@ -127,6 +163,8 @@ pub struct Operation {
     pub path: &'static str,
     /// Whether the response can be a stream without an end. Such requests have a limit of their own.
     pub is_stream: bool,
+    /// Whether the body is passed as an [`Upload`].
+    pub is_upload: bool,
     pub(crate) id: &'static str,
     pub(crate) summary: &'static str,
     pub(crate) tag: &'static str,
@@ -152,14 +190,28 @@ impl Operation {
         F: Future<Output = Result<O, Error>> + 'static,
     {
         let handler: Handler = Arc::new(
-            move |Request { services, session, session_id, token_issuer, path, query, headers, body, deadline }| {
+            move |Request {
+                      services,
+                      session,
+                      session_id,
+                      token_issuer,
+                      path,
+                      query,
+                      headers,
+                      body,
+                      upload,
+                      deadline,
+                  }| {
                 Box::pin(async move {
                     let call = Call { services, session, session_id, token_issuer, headers, deadline };
                     let query = join_parameters(&path, &query);
                     let deserializer = serde_urlencoded::Deserializer::new(form_urlencoded::parse(query.as_bytes()));
                     let parameters = serde_path_to_error::deserialize(deserializer)
                         .map_err(|error| Error::invalid(format!("invalid parameter: {error}")))?;
-                    let input = I::parse(&call, content_encoding::decode(call.header("content-encoding"), body)?)?;
+                    let input = match I::FROM_UPLOAD.zip(upload) {
+                        Some((from_upload, upload)) => from_upload(upload),
+                        None => I::parse(&call, content_encoding::decode(call.header("content-encoding"), body)?)?,
+                    };
                     handler(call, parameters, input).await?.into_response()
                 })
             },
@@ -168,6 +220,7 @@ impl Operation {
             method,
             path,
             is_stream: false,
+            is_upload: I::FROM_UPLOAD.is_some(),
             id,
             summary,
             tag: "",

@@ -10,6 +10,7 @@ use leat_node::coordinators::Coordinators;
 use leat_node::peers::PeerCall;
 use leat_node::server::Server;
 use leat_sql_runtime::Pipelines;
+use tokio::sync::Semaphore;
 
 use crate::cluster::history::{self, History};
 
@@ -21,6 +22,7 @@ pub struct Services {
     pub coordinators: Arc<Coordinators>,
     pub pipelines: Arc<Pipelines>,
     pub(crate) history: Arc<History>,
+    pub(crate) import_permits: Arc<Semaphore>,
 }
 
 impl Services {
@@ -31,6 +33,7 @@ impl Services {
             coordinators: Coordinators::new(server.clone()),
             pipelines: Pipelines::new(server.clone()),
             history: Arc::new(History::new()),
+            import_permits: Arc::new(Semaphore::new(crate::records::IMPORTS_MAX)),
             server,
         }
     }

@@ -38,7 +38,7 @@ pub(crate) async fn handle(
     deadline: Instant,
     request: ApiRequest,
 ) -> ApiResult {
-    let ApiRequest { services, session, mut parts, body } = request;
+    let ApiRequest { services, session, mut parts, body, upload } = request;
     let path = RawPathParams::from_request_parts(&mut parts, &()).await;
     let path = path.map_err(|rejection| ApiError::new(StatusCode::BAD_REQUEST, rejection.body_text()))?;
     let path = path.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
@@ -50,7 +50,7 @@ pub(crate) async fn handle(
     let token_issuer = login_credentials(&services.server, &parts.headers)
         .map(|credentials| Arc::new(Issuer::new(token_key, credentials.clone())) as Arc<dyn TokenIssuer>);
     let request =
-        leat_api::Request { services, session, session_id, token_issuer, path, query, headers, body, deadline };
+        leat_api::Request { services, session, session_id, token_issuer, path, query, headers, body, upload, deadline };
     let result = operation.call(request).await;
     let leat_api::Response { status, content_type, body } =
         result.map_err(|error| ApiError::with_code(error.code, error.message))?;

@@ -9,11 +9,12 @@ use axum::body::{Body, Bytes, HttpBody};
 use http_body_util::BodyExt as _;
 use hyper::StatusCode;
 use hyper::body::{Frame, SizeHint};
+use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::activity::Activity;
 use crate::error::ApiError;
-use crate::limits::{BODY_BYTES_MAX, BODY_TIMEOUT};
+use crate::limits::{BODY_BYTES_MAX, BODY_TIMEOUT, UPLOAD_BYTES_MAX};
 
 /// The size of the pieces in which a response is handed to the connection.
 const CHUNK_BYTES_MAX: usize = 64 << 10;
@@ -43,6 +44,34 @@ pub(crate) async fn read(body: &mut Body) -> Result<Bytes, ApiError> {
     };
     let timed_out = |_| Err(ApiError::new(StatusCode::REQUEST_TIMEOUT, "timed out reading the request body"));
     timeout(BODY_TIMEOUT, read).await.unwrap_or_else(timed_out)
+}
+
+/// Passes a request's body to its handler piece by piece, and takes `body` at its end.
+pub(crate) async fn forward(body: &mut Option<Body>, pieces: &mpsc::Sender<Option<Bytes>>) -> Result<(), ApiError> {
+    let mut length: u64 = 0;
+    while let Some(unread) = body {
+        if length.saturating_add(unread.size_hint().lower()) > UPLOAD_BYTES_MAX {
+            let message = format!("the file is larger than {} GiB; use `leat load`", UPLOAD_BYTES_MAX >> 30);
+            return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
+        }
+        let frame = timeout(BODY_TIMEOUT, unread.frame()).await;
+        let frame = frame.map_err(|_| ApiError::new(StatusCode::REQUEST_TIMEOUT, "timed out reading the file"))?;
+        let Some(frame) = frame else { break };
+        let frame =
+            frame.map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, format!("cannot read the file: {error}")))?;
+        let piece = frame.into_data().unwrap_or_default();
+        length += piece.len() as u64;
+        if pieces.send(Some(piece)).await.is_err() {
+            // The handler's response has the reason.
+            return Ok(());
+        }
+    }
+    if length == 0 {
+        return Err(ApiError::new(StatusCode::BAD_REQUEST, "the file is empty"));
+    }
+    *body = None;
+    let _ = pieces.send(None).await;
+    Ok(())
 }
 
 /// The body of a response. When it is dropped, its connection becomes idle.

@@ -15,9 +15,9 @@ use hyper::StatusCode;
 use hyper::header::{ACCEPT, ALLOW, CONNECTION, HeaderValue, RETRY_AFTER};
 use leat_admin::authentication::{PasswordCache, Session};
 use leat_admin::{Meter, access_control};
-use leat_api::Operation;
+use leat_api::{Operation, Upload};
 use leat_node::server::Server;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use crate::authentication::authenticate;
@@ -93,6 +93,8 @@ pub(crate) struct ApiRequest {
     pub(crate) session: Session,
     pub(crate) parts: Parts,
     pub(crate) body: Bytes,
+    /// Instead of `body`, if the operation takes an upload.
+    pub(crate) upload: Option<Upload>,
 }
 
 pub(crate) type ApiResult = Result<Response, ApiError>;
@@ -134,7 +136,7 @@ impl axum::handler::Handler<(), Arc<Context>> for Endpoint {
             let (parts, body) = request.into_parts();
             let json_content_type = self.json_content_type(&parts);
             let mut body = Some(body).filter(|body| !body.is_end_stream());
-            let deadline = Instant::now() + REQUEST_TIMEOUT;
+            let deadline = Instant::now() + if self.is_upload() { limits::UPLOAD_TIMEOUT } else { REQUEST_TIMEOUT };
             let result = timeout_at(deadline, self.respond(&context, parts, &mut body, deadline)).await;
             let result = result.unwrap_or_else(|_| Err(unavailable("the request has timed out; try again")));
             let mut response = result.unwrap_or_else(|error| match json_content_type {
@@ -165,6 +167,10 @@ impl Endpoint {
                 (accepts_json && !accept.contains("text/")).then_some(CONTENT_TYPE_JSON)
             }
         }
+    }
+
+    fn is_upload(&self) -> bool {
+        matches!(self, Endpoint::Api(operation) if operation.is_upload)
     }
 
     fn sensitivity(&self) -> Sensitivity {
@@ -242,10 +248,13 @@ impl Endpoint {
         }
         let bytes = match script {
             Some(script) => script,
+            None if self.is_upload() => Bytes::new(),
             None => self.read_body(body).await?,
         };
 
-        let request = ApiRequest { services: context.services.clone(), session, parts, body: bytes };
+        let (pieces, upload) = self.is_upload().then(|| mpsc::channel(limits::UPLOAD_PIECES_MAX)).unzip();
+        let request =
+            ApiRequest { services: context.services.clone(), session, parts, body: bytes, upload: upload.map(Upload) };
         let response_permits = own_permits.map(|_| context.large_response_permits.clone());
         let (reply, result) = oneshot::channel();
         let job = move || -> LocalBoxFuture<'static, ()> {
@@ -255,6 +264,13 @@ impl Endpoint {
             })
         };
         worker.spawn(permit, Box::new(job));
+        if let Some(pieces) = &pieces {
+            tokio::select! {
+                biased;
+                forwarded = body::forward(body, pieces) => forwarded?,
+                () = pieces.closed() => {}
+            }
+        }
         let failed =
             |_| Err(ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "the request has failed; see the broker's log"));
         let (response, response_permit) = result.await.unwrap_or_else(failed)?;

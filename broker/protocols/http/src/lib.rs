@@ -56,7 +56,7 @@ use self::https::Https;
 use self::listener::Connections;
 use self::services::Services;
 use self::startup::Startup;
-pub use leat_api::services;
+pub use leat_api::{import, services};
 
 /// How often to check whether the certificate has changed.
 const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -12,6 +12,15 @@ pub(crate) const HEADER_BYTES_MAX: usize = 16 << 10;
 /// A larger request body is rejected. A script or a schema of 1 MiB fits, escaped as JSON.
 pub(crate) const BODY_BYTES_MAX: usize = 4 << 20;
 
+/// A larger file to import is rejected. Each of its pieces must arrive within [`BODY_TIMEOUT`].
+pub(crate) const UPLOAD_BYTES_MAX: u64 = 1 << 30;
+
+/// [`REQUEST_TIMEOUT`] for a request with such a file.
+pub(crate) const UPLOAD_TIMEOUT: Duration = Duration::from_secs(1800);
+
+/// The pieces of such a file that wait for its handler.
+pub(crate) const UPLOAD_PIECES_MAX: usize = 16;
+
 /// The time for a TLS handshake, and for a request header. Then the connection is closed.
 pub(crate) const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 

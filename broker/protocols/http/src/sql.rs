@@ -34,7 +34,7 @@ enum BodyError {
 }
 
 pub(super) fn handle(
-    ApiRequest { services, session, parts, body }: ApiRequest,
+    ApiRequest { services, session, parts, body, .. }: ApiRequest,
     permits: Arc<Semaphore>,
     activity: Arc<Activity>,
 ) -> ApiResult {

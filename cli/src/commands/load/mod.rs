@@ -21,7 +21,7 @@ use self::topic::Target;
 use super::produce;
 use crate::logging;
 use crate::records::input::table::{
-    DeclaredType, Digits, Partition, Schema, Survey, TableFile, TableFormat, TableOptions,
+    DeclaredType, Digits, Orient, Partition, Schema, Survey, TableFile, TableFormat, TableOptions,
 };
 use crate::records::input::time::{self, TimeParser};
 use crate::records::input::{self, BadInput, CsvOptions, RECORD_BYTES_MAX, text};
@@ -50,13 +50,14 @@ Examples:
   leat load trips january.parquet february.parquet
   leat load orders lake/orders/
   leat load sales sales.csv --replace --encoding windows-1252 --time-format dmy
+  leat load budget budget.xlsx --sheet 2024
   leat load visits visits.tsv --columns at,page,ms --quote none
   leat load quakes quakes.geojson --type properties.time=timestamp";
 
 /// What a batch takes in addition to the value of its only record, rounded up.
 const BATCH_OVERHEAD_BYTES: usize = 128;
 
-/// Load CSV, TSV, JSON or Parquet files into a topic, ready for SQL
+/// Load CSV, TSV, JSON, Parquet or Excel files into a topic, ready for SQL
 #[derive(Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
@@ -106,6 +107,18 @@ pub(crate) struct Args {
     #[arg(long, value_name = "PATH")]
     rows: Option<String>,
 
+    /// How one object holds a table, in the terms of pandas (json)
+    #[arg(long, value_name = "LAYOUT")]
+    orient: Option<Orient>,
+
+    /// The name of the sheet, or its position from 1 (xlsx) [default: the first with cells]
+    #[arg(long, value_name = "NAME")]
+    sheet: Option<String>,
+
+    /// Repeat the value of a merged cell in each of its rows (xlsx)
+    #[arg(long)]
+    fill_merged: bool,
+
     /// The first line is a header, even if it looks like a row (csv)
     #[arg(long, conflicts_with = "no_header")]
     header: bool,
@@ -113,12 +126,12 @@ pub(crate) struct Args {
     #[command(flatten)]
     csv: CsvOptions,
 
-    /// Skip and count rows with the wrong number of cells, and truncated lines of a log (csv)
+    /// Skip and count rows with the wrong number of cells, truncated lines, and invalid JSON
     #[arg(long)]
     skip_bad_rows: bool,
 
     /// The decimal mark, . or , (csv); the other one separates thousands
-    #[arg(long, value_name = "MARK", value_parser = produce::decimal)]
+    #[arg(long, value_name = "MARK", value_parser = input::csv::options::decimal)]
     decimal: Option<char>,
 
     /// Load every cell unchanged, as a string (csv)
@@ -261,6 +274,10 @@ impl Args {
             header: self.header,
             skips_bad_rows: self.skip_bad_rows,
             rows: self.rows.clone(),
+            orient: self.orient,
+            sheet: self.sheet.clone(),
+            fills_merged: self.fill_merged,
+            is_confined: false,
             decimal: self.decimal,
             all_strings: self.strings,
             nulls: self.null.clone(),

@@ -36,7 +36,7 @@ impl FileReport {
             let line = format!("{}: {}, {}", file.name, summary.format, format_count(summary.rows, "row"));
             lines.push(escape_controls(&line).into_owned());
         }
-        for note in summary.warnings.iter().map(|warning| &warning.detail) {
+        for note in summary.warnings.iter().chain(&summary.skipped.warning()).map(|warning| &warning.detail) {
             let count = self.note_counts.entry((note.column.clone(), note.reason.clone())).or_default();
             *count += 1;
             lines.extend((*count <= LISTED_FILES_MAX).then(|| format!("note: {}", note.describe(&file.name))));

@@ -123,7 +123,7 @@ pub(crate) struct Args {
     csv: CsvOptions,
 
     /// The decimal mark, . or , (csv); the other one separates thousands
-    #[arg(long, value_name = "MARK", value_parser = decimal)]
+    #[arg(long, value_name = "MARK", value_parser = input::csv::options::decimal)]
     decimal: Option<char>,
 
     /// Treat every cell as a string (csv)
@@ -174,14 +174,6 @@ pub(crate) struct Args {
 
     #[command(flatten)]
     registry: RegistryOptions,
-}
-
-pub(super) fn decimal(text: &str) -> Result<char, String> {
-    match text {
-        "." => Ok('.'),
-        "," => Ok(','),
-        _ => Err("must be . or ,".into()),
-    }
 }
 
 pub(crate) fn run(args: Args) -> Result<()> {

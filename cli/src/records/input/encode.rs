@@ -1,10 +1,12 @@
 //! Encodes keys and values with a registered schema, for `leat produce --subject`.
 
+use std::sync::{Arc, OnceLock};
+
 use leat_client::RecordField;
 use leat_client::schema_registry::{PayloadError, SchemaSerializer, SchemaType};
 use serde_json::{Map, Value};
 
-use super::number;
+use super::{BadInput, InputWarning, number};
 use crate::records::record::{InputRecord, IsDecoded};
 
 /// The schemas of the keys and the values. A field without one is sent as it is.
@@ -15,6 +17,12 @@ pub(crate) struct Encoders {
 }
 
 impl Encoders {
+    /// Warnings about the values encoded so far.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = InputWarning> {
+        let warnings = self.key.iter().chain(&self.value).filter_map(|encoder| encoder.serial_date.get());
+        warnings.map(|warning| InputWarning::note(BadInput::for_whole_input(warning)))
+    }
+
     /// Encodes the key and value of a line.
     pub(super) fn encode_line(&self, record: &mut InputRecord, is_decoded: IsDecoded) -> Result<(), String> {
         for (field, encoder, bytes, is_decoded, option) in [
@@ -42,11 +50,21 @@ impl Encoders {
 pub(crate) struct Encoder {
     serializer: SchemaSerializer,
     field: RecordField,
+    /// The warning about the first number that looks like a spreadsheet's date.
+    serial_date: Arc<OnceLock<String>>,
 }
 
 impl Encoder {
     pub(crate) fn new(serializer: SchemaSerializer, field: RecordField) -> Self {
-        Encoder { serializer, field }
+        Encoder { serializer, field, serial_date: Arc::default() }
+    }
+
+    fn encode(&self, value: &Value) -> Result<Vec<u8>, PayloadError> {
+        let mut fields = value.as_object().filter(|_| self.serial_date.get().is_none()).into_iter().flatten();
+        if let Some(warning) = fields.find_map(|(name, it)| self.serializer.serial_date_warning(name, it.as_i64()?)) {
+            self.serial_date.get_or_init(|| warning);
+        }
+        self.serializer.encode(value)
     }
 
     /// Encodes a JSON document.
@@ -60,7 +78,7 @@ impl Encoder {
         let encoded = match self.serializer.schema_type() {
             // The document itself is sent, so that its numbers keep all their digits.
             SchemaType::Json => self.serializer.frame(json.trim_ascii()),
-            _ => self.serializer.encode(&value),
+            _ => self.encode(&value),
         };
         encoded.map_err(|error| self.mismatch(&error))
     }
@@ -93,7 +111,7 @@ impl Encoder {
         let scalar = number::read_in_column(cell, decimal.unwrap_or('.')).filter(|_| decimal.is_some());
         self.document(scalar.as_deref().unwrap_or(cell).as_bytes()).or_else(|_| {
             let row = Map::from_iter([(name.to_owned(), self.value_of_cell(name, cell, decimal))]);
-            let wrapped = self.serializer.encode(&Value::Object(row));
+            let wrapped = self.encode(&Value::Object(row));
             wrapped.map_err(|other| self.either_mismatch(&as_string, name, &self.mismatch(&other)))
         })
     }
@@ -117,7 +135,7 @@ impl Encoder {
             if let Value::Object(fields) = &mut row {
                 fields.retain(|name, value| !(value.is_null() && optional.contains(name)));
             }
-            match self.serializer.encode(&row) {
+            match self.encode(&row) {
                 Err(error) if row.get(error.path()).is_some_and(Value::is_null) => optional.push(error.path().into()),
                 result => return result.map_err(|error| self.mismatch(&error)),
             }

@@ -14,7 +14,7 @@
 //! This module does not talk to a broker. Memory is bounded by the longest record. It reads no
 //! further than the next record needs, so that interactive input is produced line by line.
 
-mod csv;
+pub(crate) mod csv;
 pub(crate) mod encode;
 mod head;
 mod json;
@@ -23,6 +23,7 @@ mod moment;
 mod names;
 mod number;
 mod plain;
+mod skipped;
 pub(crate) mod table;
 pub(crate) mod text;
 pub(crate) mod time;
@@ -36,6 +37,7 @@ use crate::records::record::InputRecord;
 use crate::terminal::table::escape_controls;
 pub(crate) use csv::options::CsvOptions;
 use encode::Encoders;
+pub(crate) use skipped::SkippedRows;
 use time::TimeParser;
 
 /// The largest record that fits in a request: `socket.request.max.bytes` minus the framing
@@ -157,6 +159,11 @@ pub(crate) trait Source: Send {
 
     /// Warnings about the input read so far.
     fn warnings(&self) -> Vec<InputWarning>;
+
+    /// The bad rows that were left out so far.
+    fn skipped(&self) -> SkippedRows {
+        SkippedRows::default()
+    }
 }
 
 /// Opens `input` according to `options`.

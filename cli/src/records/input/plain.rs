@@ -88,7 +88,13 @@ impl Source for LineRecordSource {
 
     fn warnings(&self) -> Vec<InputWarning> {
         let is_empty = self.is_empty.then(|| BadInput::for_whole_input("the input is empty"));
-        self.first_non_utf8.iter().cloned().chain(is_empty).map(InputWarning::note).collect()
+        self.first_non_utf8
+            .iter()
+            .cloned()
+            .chain(is_empty)
+            .map(InputWarning::note)
+            .chain(self.options.encoders.warnings())
+            .collect()
     }
 }
 

@@ -15,8 +15,8 @@ const MAGIC_PEEK_BYTES: usize = 16;
 
 /// Unsupported formats: magic number, description, and how to convert them.
 const UNSUPPORTED_FORMATS: [(&[u8], &str, &str); 9] = [
-    (b"PK\x03\x04", "an Excel workbook or a zip archive", "save the sheet as CSV, or unpack the archive"),
-    (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", "an old Excel workbook", "save the sheet as CSV"),
+    (b"PK\x03\x04", "an Excel workbook or a zip archive", "`leat load` reads a workbook; unpack an archive"),
+    (b"\xd0\xcf\x11\xe0\xa1\xb1\x1a\xe1", "an old Excel workbook", "`leat load` reads it"),
     (b"\xfd7zXZ\0", "compressed with xz", "unpack it with `xz -dc`"),
     (b"BZh91AY&SY", "compressed with bzip2", "unpack it with `bzip2 -dc`"),
     (b"\x04\x22\x4d\x18", "compressed with lz4", "unpack it with `lz4 -dc`"),
@@ -300,7 +300,7 @@ mod tests {
     fn unsupported_formats_are_reported_with_a_remedy() {
         let cut = gzip(&TEXT.as_bytes().repeat(100));
         for (bytes, reason) in [
-            (b"PK\x03\x04\x14\0\x06\0".to_vec(), "an Excel workbook or a zip archive: save the sheet as CSV"),
+            (b"PK\x03\x04\x14\0\x06\0".to_vec(), "an Excel workbook or a zip archive: `leat load` reads"),
             (b"\xfd7zXZ\0\0\x04".to_vec(), "compressed with xz: unpack it"),
             (b"\xff\xfe\0\0a\0\0\0".to_vec(), "in UTF-32"),
             (cut[..cut.len() / 2].to_vec(), "the gzip data is corrupt or truncated"),

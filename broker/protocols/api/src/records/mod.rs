@@ -12,6 +12,7 @@ mod commit;
 mod consume;
 mod cursor;
 mod delivery;
+mod import;
 mod line;
 mod output;
 mod position;
@@ -27,6 +28,7 @@ mod webhook;
 
 use bytes::Bytes;
 
+pub(crate) use self::import::IMPORTS_MAX;
 pub(crate) use self::topic::sync;
 use crate::operation::Method::{Get, Post};
 use crate::operation::Operation;
@@ -49,6 +51,7 @@ pub(crate) fn operations() -> Vec<Operation> {
             "Produce the body as a record",
             webhook::handle,
         ),
+        Operation::new(Post, "/v1/topics/{topic}/import", "importFile", "Import a file", import::handle).streaming(),
         Operation::new(Get, records, "consumeRecords", "Consume records as a stream", consume::handle).streaming(),
         Operation::new(Post, "/v1/groups/{group}/commit", "commitOffsets", "Commit offsets", commit::handle),
         Operation::new(

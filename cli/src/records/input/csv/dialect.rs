@@ -1,10 +1,11 @@
 //! Detects a table's delimiter and header line from its first rows.
 
+use super::super::number;
 use super::cells::{CsvRowReader, Row};
 use super::options::CsvOptions;
 
 /// Candidate delimiters, in order of preference.
-const DELIMITERS: [u8; 4] = *b",;\t|";
+pub(super) const DELIMITERS: [u8; 4] = *b",;\t|";
 /// The header is searched for within this many rows, after at most so many comments.
 const HEADER_SEARCH_ROWS_MAX: usize = 50;
 const COMMENT_ROWS_MAX: usize = 1000;
@@ -19,20 +20,25 @@ pub(super) struct Dialect {
     pub(super) header_line: u64,
 }
 
-/// Detects the dialect from the start of a table; `None` if more input is needed. The delimiter of
-/// `options` is tried first.
+/// Detects the dialect from the start of a table; `None` if more input is needed. If `options` has
+/// a delimiter, no other is tried.
 pub(super) fn detect(head: &[u8], is_final_prefix: bool, options: &CsvOptions) -> Option<Dialect> {
     // Excel accepts a `sep=` line above the header.
     let declared = head.strip_prefix(b"sep=").and_then(|rest| rest.first().copied());
-    let preferred = options.csv_delimiter.or(declared);
-    let others = DELIMITERS.into_iter().filter(|&candidate| Some(candidate) != preferred);
+    let preferred = options.csv_delimiter.or(declared).or(options.likely_delimiter);
+    let mut candidates = DELIMITERS;
+    candidates.rotate_left(usize::from(options.has_decimal_comma));
+    let others = candidates.into_iter().filter(|&it| options.csv_delimiter.is_none() && Some(it) != preferred);
     let mut best = None;
     let (mut ragged_fallback, mut single_column_fallback, mut needs_more_input) = (None, None, false);
     for delimiter in preferred.into_iter().chain(others) {
         let rows = first_rows(head, is_final_prefix, delimiter, options);
+        if options.has_decimal_comma && delimiter == b',' && preferred != Some(b',') && rows.iter().all(is_one_number) {
+            continue;
+        }
         let header_index = match options.skip_lines {
             Some(_) => (is_final_prefix || rows.len() > 1).then_some(0),
-            None => count_title_rows(&rows, is_final_prefix),
+            None => count_title_rows(&rows, is_final_prefix, options),
         };
         let Some(header_index) = header_index else {
             needs_more_input = true;
@@ -84,14 +90,19 @@ pub(super) fn first_rows(head: &[u8], is_final_prefix: bool, delimiter: u8, opti
     rows
 }
 
+/// Whether a row that was split at its commas is a number with a decimal comma.
+fn is_one_number(row: &Row) -> bool {
+    !row.is_quoted(0) && number::read_in_column(&row.cells().collect::<Vec<_>>().join(","), ',').is_some()
+}
+
 fn is_comment(row: &Row) -> bool {
     row.cell(0).starts_with('#')
 }
 
 /// The number of title and comment rows above the header; `None` if more rows are needed.
-fn count_title_rows(rows: &[Row], is_final_prefix: bool) -> Option<usize> {
+fn count_title_rows(rows: &[Row], is_final_prefix: bool, options: &CsvOptions) -> Option<usize> {
     let mut count = 0;
-    while is_title(&rows[count.min(rows.len())..], is_final_prefix)? {
+    while is_title(&rows[count.min(rows.len())..], is_final_prefix, options)? {
         count += 1;
     }
     Some(count)
@@ -99,9 +110,15 @@ fn count_title_rows(rows: &[Row], is_final_prefix: bool) -> Option<usize> {
 
 /// Whether the first of these rows is a title or comment above the table; `None` if more rows are
 /// needed.
-fn is_title(rows: &[Row], is_final_prefix: bool) -> Option<bool> {
+fn is_title(rows: &[Row], is_final_prefix: bool, options: &CsvOptions) -> Option<bool> {
     let [row, later @ ..] = rows else { return is_final_prefix.then_some(false) };
     let Some(next) = later.first() else { return is_final_prefix.then_some(false) };
+    // A line that fits the table is what the user has said that the first line is.
+    let fits = (row.len() > 1 && row.len() == next.len()) || (options.pad_rows && row.len() < next.len());
+    let is_declared = options.starts_with_row() || (options.has_header && row.non_empty_count() > 1);
+    if is_declared && fits && !is_comment(row) && next.line == row.line + row.line_breaks + 1 {
+        return Some(false);
+    }
     let looks_like_header =
         |row: &Row| row.cells().all(|cell| !cell.starts_with(|char: char| char.is_ascii_digit() || char == '-'));
     if row.non_empty_count() > 1 {
@@ -162,8 +179,8 @@ mod tests {
         ] {
             assert_eq!(detected(head, None), (separator, 1), "{head}");
         }
-        assert_eq!(detected("a,b;c\n1,2;3\n", Some(b';')), (';', 1), "an explicit separator is preferred");
-        assert_eq!(detected("a,b\n1,2\n", Some(b';')), (',', 1), "unless it splits nothing");
+        assert_eq!(detected("a,b;c\n1,2;3\n", Some(b';')), (';', 1), "an explicit separator is used");
+        assert_eq!(detected("a,b\n1,2\n", Some(b';')), (';', 1), "even if it splits nothing");
     }
 
     #[test]

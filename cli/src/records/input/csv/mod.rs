@@ -10,7 +10,7 @@ pub(super) mod cells;
 mod columns;
 mod dialect;
 mod header;
-pub(super) mod options;
+pub(crate) mod options;
 pub(super) mod table;
 
 use std::collections::HashSet;
@@ -21,7 +21,7 @@ use self::columns::Column;
 use self::table::{CsvTable, HeaderDefault};
 use super::number::CellValue;
 use super::text::TextReader;
-use super::{BadInput, InputWarning, Options, Source, names, write_json_string};
+use super::{BadInput, InputWarning, Options, SkippedRows, Source, names, write_json_string};
 use crate::records::record::InputRecord;
 
 /// The rows of a CSV file.
@@ -38,7 +38,8 @@ pub(super) struct CsvRecordSource {
 }
 
 impl CsvRecordSource {
-    pub(super) fn open(input: TextReader, options: Options) -> Result<Self, BadInput> {
+    pub(super) fn open(input: TextReader, mut options: Options) -> Result<Self, BadInput> {
+        options.csv.has_decimal_comma = options.decimal == Some(',');
         let table = CsvTable::open(input, &options.csv, HeaderDefault::Present)?
             .ok_or_else(|| BadInput::for_whole_input("the input is empty: expected a header line, then rows"))?;
         let mut seen = HashSet::new();
@@ -158,7 +159,12 @@ impl Source for CsvRecordSource {
         let mut warnings = self.table.warnings();
         let has_decimal_commas = self.columns.iter().any(Column::has_only_decimal_commas);
         warnings.extend(self.columns.iter().filter_map(|column| column.warning(has_decimal_commas)));
+        warnings.extend(self.options.encoders.warnings());
         warnings
+    }
+
+    fn skipped(&self) -> SkippedRows {
+        self.table.skipped()
     }
 }
 

@@ -27,6 +27,18 @@ pub(crate) struct CsvOptions {
     #[arg(long)]
     pub pad_rows: bool,
 
+    /// The delimiter that detection tries first, such as that of the file's extension.
+    #[arg(skip)]
+    pub likely_delimiter: Option<u8>,
+
+    /// The user has made the comma the decimal mark, so it is the last delimiter to try.
+    #[arg(skip)]
+    pub has_decimal_comma: bool,
+
+    /// The user has said that there is a header.
+    #[arg(skip)]
+    pub has_header: bool,
+
     /// The space in `[15/Jan/2013:08:00:00 -0500]` does not end a cell.
     #[arg(skip)]
     pub joins_log_times: bool,
@@ -54,12 +66,17 @@ impl CsvOptions {
         options.into_iter().find_map(|(is_set, name)| is_set.then_some(name))
     }
 
+    /// Whether the user has said that there is no header.
+    pub(super) fn starts_with_row(&self) -> bool {
+        !self.has_header && (self.no_header || !self.columns.is_empty())
+    }
+
     pub(super) fn quote(&self) -> Option<u8> {
         self.quote.map_or(Some(b'"'), |quote| quote.0)
     }
 }
 
-fn delimiter(text: &str) -> Result<u8, String> {
+pub(crate) fn delimiter(text: &str) -> Result<u8, String> {
     match text.as_bytes() {
         b"\\t" => Ok(b'\t'),
         [byte] if byte.is_ascii() && !matches!(byte, b'"' | b'\n' | b'\r') => Ok(*byte),
@@ -67,10 +84,18 @@ fn delimiter(text: &str) -> Result<u8, String> {
     }
 }
 
-fn quote(text: &str) -> Result<Quote, String> {
+pub(crate) fn quote(text: &str) -> Result<Quote, String> {
     match text.as_bytes() {
         b"none" | b"" => Ok(Quote(None)),
         [byte] if byte.is_ascii_punctuation() => Ok(Quote(Some(*byte))),
         _ => Err("must be one punctuation character, or none".into()),
+    }
+}
+
+pub(crate) fn decimal(text: &str) -> Result<char, String> {
+    match text {
+        "." => Ok('.'),
+        "," => Ok(','),
+        _ => Err("must be . or ,".into()),
     }
 }

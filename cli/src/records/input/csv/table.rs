@@ -5,19 +5,20 @@ use std::io::BufRead;
 use crate::terminal::output::format_count;
 
 use super::super::text::TextReader;
-use super::super::{BadInput, InputWarning, head, names};
+use super::super::{BadInput, InputWarning, SkippedRows, head, names};
 use super::cells::{CsvRowReader, Row};
 use super::dialect::{self, Dialect};
 use super::header::{self, FirstLine};
 use super::options::CsvOptions;
+
+/// How many rows, such as footnotes, can follow a row of totals.
+const FOOTER_ROWS_MAX: u64 = 5;
 
 /// Whether the first line is a header if no option says that it is a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::records::input) enum HeaderDefault {
     /// It is, with a warning if it looks like a row.
     Present,
-    /// It is, because the user has said so.
-    Required,
     /// It is unless it looks like a row.
     Detected,
 }
@@ -38,12 +39,11 @@ pub(in crate::records::input) struct CsvTable {
     row_count: u64,
     /// Notes about the first lines.
     notes: Vec<BadInput>,
-    /// The line of the last row, if it starts with "Total".
-    totals_row_line: Option<u64>,
+    /// The line of the last row that starts with a word such as "Total", and its number.
+    totals_row: Option<(u64, u64)>,
     /// The first skipped row of empty cells, and their number.
     empty_rows: Option<(u64, u64)>,
-    /// The first row that `--skip-bad-rows` has skipped, and their number.
-    bad_rows: Option<(u64, u64)>,
+    bad_rows: SkippedRows,
     /// The first quoted cell that seems to contain whole rows.
     swallowed_rows: Option<BadInput>,
 }
@@ -62,8 +62,10 @@ impl CsvTable {
             Some((dialect, header::classify(&table_rows(head, is_final_prefix, dialect, options))))
         };
         let (detected, input) = head::peek(input, detect).map_err(|error| BadInput::new(1, error))?;
-        let (dialect, first_line) =
-            detected.unwrap_or((Dialect { delimiter: b',', header_line: 0 }, FirstLine::Unknown));
+        let (dialect, first_line) = detected.unwrap_or((
+            Dialect { delimiter: options.csv_delimiter.unwrap_or(b','), header_line: 0 },
+            FirstLine::Unknown,
+        ));
         let mut reader = CsvRowReader::new(input, dialect.delimiter, options.quote())
             .joining_log_times(options.joins_log_times)
             .with_line_rows(options.skips_bad_rows == Some(true) && dialect.delimiter == b' ')
@@ -74,9 +76,9 @@ impl CsvTable {
                 return Ok(None);
             }
         }
-        let is_declared_row = options.no_header || !options.columns.is_empty();
+        let is_declared_row = options.starts_with_row();
         let has_header = match header {
-            HeaderDefault::Required => true,
+            _ if options.has_header => true,
             HeaderDefault::Present => !is_declared_row,
             HeaderDefault::Detected => !is_declared_row && first_line != FirstLine::Row,
         };
@@ -86,25 +88,28 @@ impl CsvTable {
             (true, false) => (0..row.len()).map(names::positional).collect(),
         };
         let title_note = (dialect.header_line > 1).then_some(match has_header {
-            true => "this line is used as the header, and the lines above are skipped: --skip-lines sets their number",
+            true => names::TITLE_NOTE,
             false => "this line is the first row, and the lines above are skipped: --skip-lines sets their number",
         });
         let header_note = match (has_header, first_line) {
-            (true, FirstLine::Row) if header == HeaderDefault::Present => Some(
+            (true, FirstLine::Row) if !options.has_header => Some(
                 "this line looks like a row, but is used as the header: specify --no-header, or name the columns \
                  with --columns",
             ),
             (false, FirstLine::Header) => {
                 Some("this line looks like a header, but is read as a row: --skip-lines skips it")
             }
-            (false, _) if !is_declared_row => Some(
-                "this line looks like a row, so there is no header: --columns names the columns, and --header \
-                 takes their names from this line",
-            ),
+            (false, _) if !is_declared_row => Some(names::NO_HEADER_NOTE),
             _ => None,
         };
+        let is_other_delimiter =
+            |byte: u8| dialect::DELIMITERS.contains(&byte) && (byte != b',' || !options.has_decimal_comma);
+        let is_unsplit =
+            options.csv_delimiter.is_some() && row.len() == 1 && row.cell(0).bytes().any(is_other_delimiter);
+        let unsplit_note = is_unsplit.then_some("this line lacks the specified delimiter, so there is one column");
+        let notes = [title_note, header_note, unsplit_note].into_iter().flatten();
         Ok(Some(CsvTable {
-            notes: title_note.into_iter().chain(header_note).map(|note| BadInput::new(row.line, note)).collect(),
+            notes: notes.map(|note| BadInput::new(row.line, note)).collect(),
             header_line: has_header.then_some(row.line),
             is_row_pending: !has_header,
             next_row: None,
@@ -114,9 +119,9 @@ impl CsvTable {
             delimiter: dialect.delimiter,
             names,
             row_count: 0,
-            totals_row_line: None,
+            totals_row: None,
             empty_rows: None,
-            bad_rows: None,
+            bad_rows: SkippedRows::default(),
             swallowed_rows: None,
         }))
     }
@@ -158,7 +163,7 @@ impl CsvTable {
     }
 
     pub(in crate::records::input) fn is_row_of_totals(&self) -> bool {
-        self.totals_row_line.is_some()
+        self.totals_row.is_some_and(|(_, number)| number == self.row_count)
     }
 
     /// The first quoted cell that seems to contain whole rows, unless the user has chosen a quote.
@@ -184,7 +189,11 @@ impl CsvTable {
                 if !(may_skip && (self.row.is_truncated || self.check_width().is_err())) {
                     break;
                 }
-                self.bad_rows.get_or_insert((self.row.line, 0)).1 += 1;
+                let reason = match self.row.is_truncated {
+                    true => "a quote is not closed".to_owned(),
+                    false => format!("{} instead of {}", format_count(self.row.len() as u64, "cell"), self.names.len()),
+                };
+                self.bad_rows.add(BadInput::new(self.row.line, reason));
                 continue;
             }
             // An empty line is a row only in a table with one column.
@@ -193,8 +202,9 @@ impl CsvTable {
             }
         }
         self.row_count += 1;
-        let is_total = |word: &str| word.eq_ignore_ascii_case("total");
-        self.totals_row_line = self.row.cell(0).get(..5).is_some_and(is_total).then_some(self.row.line);
+        if self.row.cells().find(|cell| !cell.is_empty()).is_some_and(names::is_totals_label) {
+            self.totals_row = Some((self.row.line, self.row_count));
+        }
         self.check_width()?;
         if self.row.line_breaks > 0 && self.swallowed_rows.is_none() && self.options.quote.is_none() {
             self.swallowed_rows = self.find_swallowed_rows();
@@ -216,7 +226,13 @@ impl CsvTable {
 
     fn check_width(&self) -> Result<(), BadInput> {
         let (cell_count, column_count) = (self.row.len(), self.names.len());
-        let remedy = if cell_count < column_count && !self.options.pad_rows {
+        let remedy = if self.delimiter == b' '
+            && self.options.joins_log_times
+            && cell_count > column_count
+            && !self.row.cell(cell_count - 1).is_empty()
+        {
+            "for an application's log, replace --delimiter with --input log".to_owned()
+        } else if cell_count < column_count && !self.options.pad_rows {
             "--pad-rows fills short rows with null".to_owned()
         } else if (column_count..cell_count).any(|column| !self.row.cell(column).is_empty()) {
             let delimiter = char::from(self.delimiter);
@@ -254,20 +270,20 @@ impl CsvTable {
         })
     }
 
+    pub(in crate::records::input) fn skipped(&self) -> SkippedRows {
+        self.bad_rows.clone()
+    }
+
     /// Notes about the rows read so far.
     pub(in crate::records::input) fn warnings(&self) -> Vec<InputWarning> {
         let mut notes = self.notes.clone();
         if self.row_count == 0 {
             notes.push(BadInput::new(self.header_line.unwrap_or(0), "there is no row below the header"));
         }
-        if let Some(line) = self.totals_row_line.filter(|_| self.row_count > 1) {
+        if let Some((line, _)) =
+            self.totals_row.filter(|&(_, number)| number > 1 && self.row_count - number <= FOOTER_ROWS_MAX)
+        {
             notes.push(BadInput::new(line, "this row of totals becomes a record like the others"));
-        }
-        if let Some((line, count)) = self.bad_rows {
-            notes.push(BadInput::new(
-                line,
-                format!("skipped {}, of which this is the first", format_count(count, "bad row")),
-            ));
         }
         if let Some((line, count)) = self.empty_rows {
             notes.push(BadInput::new(

@@ -20,6 +20,8 @@ pub(super) enum FieldError {
 pub(super) struct Fields<'a>(Option<Vec<(String, &'a RawValue)>>);
 
 impl<'a> Fields<'a> {
+    pub(super) const NONE: Self = Fields(None);
+
     /// Validates the whole document, whatever its type.
     pub(super) fn read(document: &'a [u8], needs_fields: bool) -> Result<Self, serde_json::Error> {
         if needs_fields && document.starts_with(b"{") {
@@ -65,8 +67,13 @@ impl<'de: 'a, 'a> Deserialize<'de> for Fields<'a> {
     }
 }
 
+/// The members of an object, in their order.
+pub(in crate::records::input) fn members(json: &[u8]) -> Option<Vec<(String, &RawValue)>> {
+    serde_json::from_slice::<Fields<'_>>(json).ok()?.0
+}
+
 /// A string's text, or a number's digits.
-pub(super) fn text(value: &str) -> Option<String> {
+pub(in crate::records::input) fn text(value: &str) -> Option<String> {
     match value.as_bytes().first() {
         Some(b'"') => serde_json::from_str(value).ok(),
         Some(b'-' | b'0'..=b'9') => Some(value.to_owned()),

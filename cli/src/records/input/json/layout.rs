@@ -28,6 +28,24 @@ pub(super) fn is_multiline(head: &[u8], is_final_prefix: bool) -> Option<bool> {
     }
 }
 
+/// Like [`is_multiline`], for input that can be read ahead. A lone array is split into its elements.
+pub(super) fn is_multiline_file(head: &[u8], is_final_prefix: bool) -> Option<bool> {
+    let head = super::non_finite::mask(is_final_prefix.then_some(head)?);
+    let is_lone_array = head.trim_ascii().starts_with(b"[") && !head.trim_ascii().contains(&b'\n');
+    Some(is_lone_array || (is_multiline(&head, true)? && !continues_as_lines(&head)))
+}
+
+/// Whether most lines after the first are whole objects that are not part of it, so that the input
+/// is JSON Lines even if its first line is truncated.
+pub(in crate::records::input) fn continues_as_lines(head: &[u8]) -> bool {
+    let is_object = |line: &&[u8]| line.starts_with(b"{") && line.trim_ascii_end().ends_with(b"}");
+    let lines = || head.split(|&byte| byte == b'\n').filter(|line| !is_ignorable(line)).skip(1);
+    let first_document = || serde_json::Deserializer::from_slice(head).into_iter::<IgnoredAny>().next();
+    !head.trim_ascii_start().starts_with(b"[")
+        && lines().filter(is_object).count() * 2 > lines().count()
+        && first_document().is_some_and(|parsed| parsed.is_err())
+}
+
 /// Whether a line cannot hold a document: it is blank, a comment or the fence of a code block.
 pub(super) fn is_ignorable(line: &[u8]) -> bool {
     let line = line.trim_ascii();

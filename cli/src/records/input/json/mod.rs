@@ -1,8 +1,9 @@
 //! JSON input. The key and the timestamp can be taken from fields.
 
 mod document;
-mod fields;
-mod layout;
+pub(super) mod fields;
+pub(super) mod layout;
+pub(super) mod non_finite;
 pub(super) mod wrapper;
 
 use std::io::{self, Read};
@@ -12,7 +13,7 @@ use self::fields::Fields;
 use super::lines::Lines;
 use super::text::{self, TextReader};
 use super::time::TimeError;
-use super::{BadInput, Format, InputWarning, Options, Source, head};
+use super::{BadInput, Format, InputWarning, Options, SkippedRows, Source, head};
 use crate::records::record::InputRecord;
 
 /// JSON Lines, multi-line documents, or the elements of an array.
@@ -21,6 +22,8 @@ pub(super) struct Documents {
     options: Options,
     document: Vec<u8>,
     is_empty: bool,
+    accepts_non_finite: bool,
+    skipped: SkippedRows,
 }
 
 enum Layout {
@@ -30,25 +33,32 @@ enum Layout {
 
 impl Documents {
     pub(super) fn open(input: TextReader, options: Options) -> Result<Self, BadInput> {
-        Self::detect(input, options, layout::is_multiline)
+        // Only a file can have rows skipped, and it can be read ahead.
+        let is_file = options.csv.skips_bad_rows.is_some();
+        Self::detect(input, options, if is_file { layout::is_multiline_file } else { layout::is_multiline })
     }
 
     /// Like [`Self::open`], but a lone array is always split into its elements.
     pub(super) fn open_rows(input: TextReader) -> Result<Self, BadInput> {
-        Self::detect(input, Options::new(Format::Json), |head, is_final_prefix| {
-            let head_text = head.trim_ascii();
-            match head_text.starts_with(b"[") && !head_text.contains(&b'\n') {
-                true => is_final_prefix.then_some(true),
-                false => layout::is_multiline(head, is_final_prefix),
-            }
-        })
+        Self::detect(input, Options::new(Format::Json), layout::is_multiline_file)
+    }
+
+    fn new(layout: Layout, options: Options) -> Self {
+        let skipped = SkippedRows::default();
+        Documents { layout, options, document: Vec::new(), is_empty: true, accepts_non_finite: false, skipped }
+    }
+
+    /// For a caller that rewrites each document, and can thus take `NaN` and `Infinity`.
+    pub(super) fn for_table(mut self, skips_bad_rows: bool) -> Self {
+        self.options.csv.skips_bad_rows = Some(skips_bad_rows);
+        Documents { accepts_non_finite: true, ..self }
     }
 
     /// Reads the elements of an array inside a document.
     pub(super) fn open_array(mut input: TextReader, array: &wrapper::Array) -> Result<Self, BadInput> {
         io::copy(&mut input.by_ref().take(array.offset), &mut io::sink()).map_err(BadInput::for_whole_input)?;
         let layout = Layout::Multiline(MultilineReader::elements(input, array.line));
-        Ok(Documents { layout, options: Options::new(Format::Json), document: Vec::new(), is_empty: true })
+        Ok(Documents::new(layout, Options::new(Format::Json)))
     }
 
     /// Whether each line is a document.
@@ -66,7 +76,7 @@ impl Documents {
             Some(true) => Layout::Multiline(MultilineReader::new(input)),
             _ => Layout::Lines(Lines::open(input)?),
         };
-        Ok(Documents { layout, options, document: Vec::new(), is_empty: true })
+        Ok(Documents::new(layout, options))
     }
 
     /// Reads the next document and returns its first line number; `None` at the end.
@@ -85,11 +95,12 @@ impl Documents {
 
     fn to_record(&self, line: u64) -> Result<InputRecord, BadInput> {
         let document = layout::document(&self.document);
-        if let Some(reason) = text::describe_invalid_utf8(document) {
-            return Err(BadInput::new(line, format!("{reason}: --encoding sets the encoding, such as windows-1252")));
-        }
         let needs_fields = self.options.key.is_some() || self.options.timestamp.is_some();
-        let fields = Fields::read(document, needs_fields).map_err(|error| self.syntax_error(line, document, &error))?;
+        let fields = Fields::read(document, needs_fields).or_else(|error| match self.accepts_non_finite {
+            true => Fields::read(&non_finite::mask(document), false).map(|_| Fields::NONE),
+            false => Err(error),
+        });
+        let fields = fields.map_err(|error| self.syntax_error(line, document, &error))?;
         let field = |name: &Option<String>| match name {
             Some(name) => fields.get(name).map(Some).map_err(|reason| BadInput::new(line, reason)),
             None => Ok(None),
@@ -126,7 +137,13 @@ impl Documents {
                 let found = document.get(error.column() - 1..).unwrap_or_default();
                 let letters = found.iter().take(20).take_while(|byte| byte.is_ascii_alphabetic());
                 let word: String = letters.map(|&byte| char::from(byte)).collect();
-                let found = if word.is_empty() { word } else { format!(", found `{word}`") };
+                let found = match word.as_str() {
+                    "" => String::new(),
+                    "NaN" | "Infinity" if !self.accepts_non_finite => {
+                        format!(", found `{word}`, which `leat load` reads")
+                    }
+                    _ => format!(", found `{word}`"),
+                };
                 BadInput::new(line, format!("not JSON: {reason}{found}")).column(error.column())
             }
             _ => BadInput::new(line, format!("not JSON: {reason}")),
@@ -136,16 +153,38 @@ impl Documents {
 
 impl Source for Documents {
     fn next(&mut self) -> Option<Result<(u64, InputRecord), BadInput>> {
-        let line = match self.read() {
-            Ok(line) => line?,
-            Err(bad) => return Some(Err(bad)),
-        };
-        self.is_empty = false;
-        Some(self.to_record(line).map(|record| (line, record)))
+        loop {
+            let line = match self.read() {
+                Ok(line) => line?,
+                Err(bad) => return Some(Err(bad)),
+            };
+            self.is_empty = false;
+            let skips_bad_rows = self.options.csv.skips_bad_rows;
+            let record = self.to_record(line);
+            // A line can be cut within a character. In a whole one, the encoding is wrong.
+            if (record.is_ok() || skips_bad_rows != Some(true) || layout::document(&self.document).ends_with(b"}"))
+                && let Some(reason) = text::describe_invalid_utf8(&self.document)
+            {
+                let reason = format!("{reason}: --encoding sets the encoding, such as windows-1252");
+                return Some(Err(BadInput::new(line, reason)));
+            }
+            match (record, skips_bad_rows) {
+                (Err(bad), Some(true)) => self.skipped.add(bad),
+                (Err(bad), Some(false)) if self.is_json_lines() => {
+                    return Some(Err(BadInput { reason: bad.reason + ". --skip-bad-rows skips such lines", ..bad }));
+                }
+                (record, _) => return Some(record.map(|record| (line, record))),
+            }
+        }
     }
 
     fn warnings(&self) -> Vec<InputWarning> {
-        self.is_empty.then(|| InputWarning::note(BadInput::for_whole_input("the input is empty"))).into_iter().collect()
+        let empty = self.is_empty.then(|| InputWarning::note(BadInput::for_whole_input("the input is empty")));
+        empty.into_iter().chain(self.options.encoders.warnings()).collect()
+    }
+
+    fn skipped(&self) -> SkippedRows {
+        self.skipped.clone()
     }
 }
 

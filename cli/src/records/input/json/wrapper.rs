@@ -28,8 +28,12 @@ pub(in crate::records::input) struct Array {
 }
 
 /// Returns the array at `path`. Without a path, it returns the largest array of objects or arrays,
-/// if the input is a single object and that array is at least a quarter of it.
-pub(in crate::records::input) fn find(mut input: TextReader, path: Option<&str>) -> Result<Option<Array>, BadInput> {
+/// if the input is a single object and that array is at least a quarter of it. Also returns whether
+/// the input is a single object.
+pub(in crate::records::input) fn find(
+    mut input: TextReader,
+    path: Option<&str>,
+) -> Result<(Option<Array>, bool), BadInput> {
     let mut scanner = Scanner { wanted: path, line: 1, ..Scanner::default() };
     let mut is_single_object = true;
     while is_single_object {
@@ -48,11 +52,12 @@ pub(in crate::records::input) fn find(mut input: TextReader, path: Option<&str>)
             let arrays = names::list(&scanner.paths, 10);
             Err(BadInput::for_whole_input(format!("there is no array `{path}` (--rows): the arrays are [{arrays}]")))
         }
-        (Some(_), array) => Ok(array),
+        (Some(_), array) => Ok((array, is_complete)),
         // GeoJSON with few features is mostly metadata.
-        (None, array) => {
-            Ok(array.filter(|array| is_complete && (array.bytes * 4 > scanner.offset || array.path == "features")))
-        }
+        (None, array) => Ok((
+            array.filter(|array| is_complete && (array.bytes * 4 > scanner.offset || array.path == "features")),
+            is_complete,
+        )),
     }
 }
 

@@ -42,6 +42,8 @@ pub(super) enum Type {
     Timestamp {
         order: DayMonthOrder,
     },
+    Time,
+    Interval,
     Varchar,
     Struct,
     Array,
@@ -278,6 +280,8 @@ impl Column {
             Type::Array
         } else if profile.maps > 0 {
             Type::Map
+        } else if profile.clocks == profile.values {
+            if profile.has_durations { Type::Interval } else { Type::Time }
         } else if profile.booleans.fits_all() {
             Type::Boolean
         } else {
@@ -319,7 +323,7 @@ impl Column {
             _ => None,
         };
         if let Some((example, digits)) = tally.first_too_long.as_ref().zip(digits) {
-            let text = format!("{example} does not fit {digits}: specify more digits with --type, and use no exponent");
+            let text = format!("{example} does not fit {digits}: specify more digits with --type");
             messages.errors.add("digits", &self.path, text);
         }
         if let Some(huge) = self.profile.first_huge.as_ref().filter(|_| !tally.is_fine_grained && digits.is_none()) {
@@ -356,8 +360,7 @@ impl Column {
         let is_specified = specified.is_some() || is_year_first || times.has_pattern;
         if let Some(example) = self.year_first_example().filter(|example| !is_specified && !is_dotted(example)) {
             let text = format!("{example} may begin or end with the year: specify --time-format ymd, dmy or mdy");
-            messages.errors.add("year", &self.path, text);
-            return Some(Type::Varchar);
+            return Some(self.report_ambiguous("year", text, messages));
         }
         let index = match picked {
             Ok(index) => index,
@@ -367,8 +370,7 @@ impl Column {
                     "{example} may begin with the day or with the month: specify --time-format dmy or \
                      --time-format mdy"
                 );
-                messages.errors.add("order", &self.path, text);
-                return Some(Type::Varchar);
+                return Some(self.report_ambiguous("order", text, messages));
             }
         };
         let (tally, order) = (&moments.tallies[index], ORDERS[index]);
@@ -388,6 +390,15 @@ impl Column {
             self.note_times(options, messages);
         }
         Some(if has_time { Type::Timestamp { order } } else { Type::Date { order } })
+    }
+
+    /// Reports dates that have several readings. Those that their file has as strings stay strings.
+    fn report_ambiguous(&self, subject: &str, text: String, messages: &mut Messages) -> Type {
+        match self.profile.has_cells || self.declared.is_some() {
+            true => messages.errors.add(subject, &self.path, text),
+            false => messages.notes.add(subject, &self.path, format!("VARCHAR, because {text}")),
+        }
+        Type::Varchar
     }
 
     /// The first value, if all of them may begin with a year of two digits.

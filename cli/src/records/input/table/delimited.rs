@@ -1,15 +1,14 @@
 //! The rows of a CSV or TSV file, under column names that SQL can tell apart.
 
 use std::borrow::Cow;
-use std::collections::{HashMap, HashSet};
 
 use crate::terminal::output::format_count;
 
 use super::super::csv::table::{CsvTable, HeaderDefault};
 use super::super::text::TextReader;
-use super::super::{BadInput, CsvOptions, InputWarning, names};
+use super::super::{BadInput, CsvOptions, InputWarning, SkippedRows, names};
 use super::value::{Fields, Value};
-use super::{Rows, TableOptions};
+use super::{Rows, TableFormat, TableOptions};
 
 pub(super) struct DelimitedRows {
     /// `None` for an empty file.
@@ -27,17 +26,19 @@ pub(super) struct DelimitedRows {
 impl DelimitedRows {
     /// `delimiter` is tried first, unless the options have one.
     pub(super) fn open(input: TextReader, options: &TableOptions, delimiter: Option<u8>) -> Result<Self, BadInput> {
-        let csv_delimiter = options.csv.csv_delimiter.or(delimiter);
+        let csv_delimiter = options.csv.csv_delimiter.or((options.format == Some(TableFormat::Tsv)).then_some(b'\t'));
         let csv = CsvOptions {
             csv_delimiter,
+            likely_delimiter: delimiter,
+            has_decimal_comma: options.decimal == Some(','),
+            has_header: options.header,
             joins_log_times: true,
             skips_bad_rows: Some(options.skips_bad_rows),
             ..options.csv.clone()
         };
-        let header = if options.header { HeaderDefault::Required } else { HeaderDefault::Detected };
-        let table = CsvTable::open(input, &csv, header)?;
+        let table = CsvTable::open(input, &csv, HeaderDefault::Detected)?;
         Ok(DelimitedRows {
-            names: table.as_ref().map(|table| unique_names(table.names())).unwrap_or_default(),
+            names: table.as_ref().map(|table| names::unique(table.names())).unwrap_or_default(),
             table,
             all_strings: options.all_strings,
             first_trimmed_line: None,
@@ -113,15 +114,15 @@ impl Rows for DelimitedRows {
         self.table.as_ref().map(CsvTable::delimiter)
     }
 
+    fn skipped(&self) -> SkippedRows {
+        self.table.as_ref().map(CsvTable::skipped).unwrap_or_default()
+    }
+
     fn warnings(&self) -> Vec<InputWarning> {
         let Some(table) = &self.table else { return Vec::new() };
-        let renamed = table.names().iter().zip(&self.names).filter(|(old, new)| !old.is_empty() && old != new);
-        let renamed: Vec<_> = renamed.map(|(old, new)| format!("{old} to {new}")).collect();
         let notes = [
-            (!renamed.is_empty()).then(|| {
-                let reason = format!("renamed columns whose name is repeated: {}", names::list(&renamed, 8));
-                BadInput::new(table.header_line().unwrap_or(0), reason)
-            }),
+            names::renamed_note(table.names(), &self.names)
+                .map(|note| BadInput::new(table.header_line().unwrap_or(0), note)),
             self.first_trimmed_line
                 .map(|line| BadInput::new(line, "spaces around unquoted cells are removed: --strings keeps them")),
             self.first_quoted_null_line
@@ -132,26 +133,4 @@ impl Rows for DelimitedRows {
         ];
         table.warnings().into_iter().chain(notes.into_iter().flatten().map(InputWarning::note)).collect()
     }
-}
-
-/// Names the unnamed columns, and appends `_1`, `_2` and so on to repeated names. SQL ignores case.
-fn unique_names(names: &[String]) -> Vec<String> {
-    let mut reserved: HashSet<_> = names.iter().map(|name| name.to_lowercase()).collect();
-    let mut last_suffixes = HashMap::new();
-    let unique = |(index, name): (usize, &String)| {
-        let base = if name.is_empty() { names::positional(index) } else { name.clone() };
-        let key = base.to_lowercase();
-        let is_free = if name.is_empty() { reserved.insert(key.clone()) } else { !last_suffixes.contains_key(&key) };
-        let suffix = last_suffixes.entry(key.clone()).or_insert(0_usize);
-        if is_free {
-            return base;
-        }
-        loop {
-            *suffix += 1;
-            if reserved.insert(format!("{key}_{suffix}")) {
-                return format!("{base}_{suffix}");
-            }
-        }
-    };
-    names.iter().enumerate().map(unique).collect()
 }

@@ -1,5 +1,6 @@
 //! The precision and scale of a `DECIMAL` column.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use leat_values::logical::LogicalType;
@@ -33,13 +34,28 @@ impl Digits {
         LogicalType::Decimal((self.whole + self.scale) as u8, self.scale as u8)
     }
 
-    /// Whether a JSON number fits without rounding. One with an exponent does not.
-    pub(super) fn holds(self, number: &str) -> bool {
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        !number.contains(['e', 'E'])
-            && whole.trim_start_matches(['-', '0']).len() <= self.whole
-            && fraction.trim_end_matches('0').len() <= self.scale
+    /// A JSON number without its exponent, if it fits without rounding.
+    pub(super) fn fit(self, number: &str) -> Option<Cow<'_, str>> {
+        let plain = match number.split_once(['e', 'E']) {
+            Some((mantissa, exponent)) => Cow::Owned(shift_point(mantissa, exponent.parse().ok()?)),
+            None => Cow::Borrowed(number),
+        };
+        let (whole, fraction) = plain.split_once('.').unwrap_or((&plain, ""));
+        let fits = whole.trim_start_matches(['-', '0']).len() <= self.whole
+            && fraction.trim_end_matches('0').len() <= self.scale;
+        fits.then_some(plain)
     }
+}
+
+/// Multiplies by a power of ten. The type of `exponent` bounds the length of the result.
+fn shift_point(mantissa: &str, exponent: i8) -> String {
+    let (sign, unsigned) = mantissa.split_at(usize::from(mantissa.starts_with('-')));
+    let (whole, fraction) = unsigned.split_once('.').unwrap_or((unsigned, ""));
+    let zeros = "0".repeat(exponent.unsigned_abs().into());
+    let digits = format!("{zeros}{whole}{fraction}{zeros}");
+    let (whole, fraction) = digits.split_at((zeros.len() + whole.len()).saturating_add_signed(exponent.into()));
+    let (whole, fraction) = (whole.trim_start_matches('0'), fraction.trim_end_matches('0'));
+    format!("{sign}{whole:0>1}{}{fraction}", if fraction.is_empty() { "" } else { "." })
 }
 
 impl fmt::Display for Digits {

@@ -4,13 +4,15 @@ use std::io::Read;
 
 use crate::terminal::progress::Progress;
 
-use super::super::json::Documents;
 use super::super::json::wrapper::{self, Array};
+use super::super::json::{Documents, layout};
 use super::super::{BadInput, csv, text};
 use super::delimited::DelimitedRows;
 use super::documents::DocumentRows;
-use super::lines::LineRows;
+use super::lines::{self, LineRows};
+use super::log::{Entry, LogRows};
 use super::parquet::ParquetRows;
+use super::workbook::{self, Sheet, SheetRows};
 use super::{FileRange, Partition, Rows, TableOptions};
 
 /// The format is picked from this much text.
@@ -24,8 +26,15 @@ pub(crate) enum TableFormat {
     /// Cells separated by a tab.
     Tsv,
     /// JSON Lines, an array, or a document with an array of rows.
-    #[value(alias = "jsonl", alias = "ndjson")]
     Json,
+    /// Each JSON document is a row, even if it is the only one.
+    #[value(alias = "ndjson")]
+    Jsonl,
+    /// A sheet of a workbook, also in xlsb, xls or ods.
+    #[value(alias = "xlsb", alias = "xls", alias = "ods", alias = "excel")]
+    Xlsx,
+    /// The entries of an application's log, with time, level and message.
+    Log,
     /// Apache Parquet.
     Parquet,
     /// Each line is a row with one column.
@@ -43,6 +52,8 @@ pub(crate) struct TableFile {
     format: TableFormat,
     /// The array of rows, if a JSON document wraps them.
     array: Option<Array>,
+    is_one_object: bool,
+    sheet: Option<Sheet>,
 }
 
 impl TableFile {
@@ -52,26 +63,39 @@ impl TableFile {
             Some(format) => format,
             None => detect(name, &contents, options)?,
         };
-        let csv_option = options.csv.first_set().or(options.header.then_some("header"));
-        let csv_option = csv_option.or(options.skips_bad_rows.then_some("skip-bad-rows"));
-        let misplaced = match format {
-            TableFormat::Csv | TableFormat::Tsv => options.rows.as_ref().map(|_| "rows"),
-            TableFormat::Json => csv_option.or(options.all_strings.then_some("strings")),
-            TableFormat::Parquet | TableFormat::Lines => csv_option.or(options.rows.as_ref().map(|_| "rows")),
-        };
-        if let Some(option) = misplaced {
+        if let Some(option) = misplaced_option(format, options) {
             let format = format!("{format:?}").to_lowercase();
             let reason = format!("--{option} does not apply to the format {format}: --input sets another one");
             return Err(BadInput::for_whole_input(reason));
         }
-        let mut array = None;
+        let (mut array, mut is_one_object) = (None, false);
         // In JSON Lines, a document is a row even if it is the only one.
-        let default_rows = matches!(extension(name).as_str(), "jsonl" | "ndjson").then_some(".");
-        if format == TableFormat::Json && options.rows.as_deref().or(default_rows) != Some(".") {
+        let has_row_documents = format == TableFormat::Jsonl || matches!(extension(name).as_str(), "jsonl" | "ndjson");
+        let rows = options.rows.as_deref().or((has_row_documents || options.orient.is_some()).then_some("."));
+        if matches!(format, TableFormat::Json | TableFormat::Jsonl) && rows != Some(".") {
             let input = text::open(Box::new(contents.clone()), options.encoding).map_err(BadInput::for_whole_input)?;
-            array = wrapper::find(input, options.rows.as_deref())?;
+            (array, is_one_object) = wrapper::find(input, options.rows.as_deref())?;
         }
-        Ok(TableFile { name: name.to_owned(), partition: Partition::default(), contents, format, array })
+        let sheet = (format == TableFormat::Xlsx).then(|| Sheet::open(&contents, options));
+        let sheet = sheet.transpose().map_err(BadInput::for_whole_input)?;
+        Ok(TableFile {
+            name: name.to_owned(),
+            partition: Partition::default(),
+            contents,
+            format,
+            array,
+            is_one_object,
+            sheet,
+        })
+    }
+
+    pub(crate) fn format(&self) -> TableFormat {
+        self.format
+    }
+
+    /// Empty unless the file is a workbook.
+    pub(crate) fn sheet_names(&self) -> &[String] {
+        self.sheet.as_ref().map(Sheet::names).unwrap_or_default()
     }
 
     /// The size in bytes.
@@ -86,12 +110,36 @@ impl TableFile {
         let rows: Box<dyn Rows> = match self.format {
             TableFormat::Csv => Box::new(DelimitedRows::open(text()?, options, None)?),
             TableFormat::Tsv => Box::new(DelimitedRows::open(text()?, options, Some(b'\t'))?),
-            TableFormat::Json => Box::new(DocumentRows::open(text()?, self.array.as_ref())?),
+            TableFormat::Json | TableFormat::Jsonl => {
+                Box::new(DocumentRows::open(text()?, self.array.as_ref(), self.is_one_object, options)?)
+            }
+            TableFormat::Xlsx => {
+                let sheet = self.sheet.as_ref().expect("`open` extracts the sheet of a workbook");
+                Box::new(SheetRows::open(sheet, options, progress)?)
+            }
+            TableFormat::Log => Box::new(LogRows::open(LineRows::open(text()?)?)?),
             TableFormat::Parquet => Box::new(ParquetRows::open(&self.contents, options, progress)?),
             TableFormat::Lines => Box::new(LineRows::open(text()?)?),
         };
         Ok(self.partition.extend(rows))
     }
+}
+
+/// An option that is set although `format` would ignore it.
+fn misplaced_option(format: TableFormat, options: &TableOptions) -> Option<&'static str> {
+    let is_csv = matches!(format, TableFormat::Csv | TableFormat::Tsv);
+    let is_json = matches!(format, TableFormat::Json | TableFormat::Jsonl);
+    let is_workbook = format == TableFormat::Xlsx;
+    let csv_option = options.csv.first_set().or(options.header.then_some("header"));
+    let csv_option = csv_option.filter(|name| !is_csv && (!is_workbook || matches!(*name, "csv-delimiter" | "quote")));
+    let others = [
+        ("rows", options.rows.is_some() && !is_json),
+        ("orient", options.orient.is_some() && !is_json),
+        ("strings", options.all_strings && is_json),
+        ("sheet", options.sheet.is_some() && !is_workbook),
+        ("fill-merged", options.fills_merged && !is_workbook),
+    ];
+    csv_option.or(others.into_iter().find_map(|(name, is_misplaced)| is_misplaced.then_some(name)))
 }
 
 /// Whether the lines of a file are probably not what the user wants as records.
@@ -114,6 +162,9 @@ fn detect(name: &str, contents: &FileRange, options: &TableOptions) -> Result<Ta
     if start == b"PAR1\x15" || (start.starts_with(b"PAR") && extension(name) == "parquet") {
         return Ok(TableFormat::Parquet);
     }
+    if workbook::has_magic(&start) {
+        return Ok(TableFormat::Xlsx);
+    }
     let head = read_head(contents, options)?;
     let head = head.trim_ascii_start();
     // Exports of fixed-width columns leave some NULs in text.
@@ -123,19 +174,24 @@ fn detect(name: &str, contents: &FileRange, options: &TableOptions) -> Result<Ta
         .any(|tag| head.get(..tag.len()).is_some_and(|start| start.eq_ignore_ascii_case(tag)));
     if !is_text || is_markup {
         let kind = if is_markup { "HTML or XML" } else { "binary data" };
-        let reason = format!("it is {kind}, not CSV, TSV, JSON or Parquet: --input sets the format if this is wrong");
+        let reason =
+            format!("it is {kind}, not CSV, TSV, JSON, Parquet or xlsx: --input sets the format if this is wrong");
         return Err(BadInput::for_whole_input(reason));
     }
-    let is_access_log =
-        extension(name) != "csv" && head.split(|&byte| byte == b' ').nth(3).is_some_and(csv::cells::is_log_time);
+    let first_line = String::from_utf8_lossy(head.split(|&byte| byte == b'\n').next().unwrap_or_default());
+    // The comma before the milliseconds of a log is not a delimiter.
+    let is_entry = Entry::parse(&first_line).is_some_and(|entry| entry.level.is_some())
+        && !first_line.contains(['\t', ';', '|'])
+        && first_line.split(',').nth(1).is_none_or(|rest| rest.get(3..).is_some_and(|it| it.starts_with([' ', ']'])));
+    let is_log = extension(name) != "csv" && (lines::is_access_log(head) || is_entry);
+    let has_csv_option = options.csv.first_set().is_some() || options.header;
     let second = head.get(1..).and_then(|rest| rest.trim_ascii_start().first());
     Ok(match (head.first(), second, extension(name).as_str()) {
         (Some(b'{'), Some(b'"' | b'}'), _) | (Some(b'['), Some(b'{' | b'[' | b'"' | b']'), _) => TableFormat::Json,
         (Some(b'{' | b'[' | b'/' | b'#' | b'`'), _, "json" | "jsonl" | "ndjson" | "geojson") => TableFormat::Json,
+        (_, _, "json" | "jsonl" | "ndjson") if layout::continues_as_lines(head) => TableFormat::Json,
         (_, _, "tsv" | "tab") => TableFormat::Tsv,
-        (_, _, extension) if options.csv.first_set().is_none() && (extension == "log" || is_access_log) => {
-            TableFormat::Lines
-        }
+        (_, _, extension) if !has_csv_option && (extension == "log" || is_log) => TableFormat::Lines,
         _ => TableFormat::Csv,
     })
 }

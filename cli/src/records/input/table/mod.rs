@@ -1,7 +1,7 @@
 //! The input of `leat load`: files of rows, in which each column has one type.
 //!
 //! ```text
-//! file    picks the format ──► delimited, documents, parquet/, lines: rows of `value`s
+//! file    picks the format ──► delimited, documents, parquet/, workbook/, lines, log: rows of `value`s
 //! survey  first pass: `profile` counts what each `column` holds, then picks its type
 //! schema  second pass: writes each row as a JSON object
 //! ```
@@ -15,7 +15,9 @@ mod delimited;
 mod digits;
 mod documents;
 mod file;
+mod frame;
 mod lines;
+mod log;
 mod notes;
 mod panics;
 mod parquet;
@@ -27,14 +29,16 @@ mod survey;
 #[cfg(test)]
 mod tests;
 mod value;
+pub(crate) mod workbook;
 
 use encoding_rs::Encoding;
 use leat_values::logical::LogicalType;
 
 use super::time::TimeParser;
-use super::{BadInput, CsvOptions, InputWarning};
+use super::{BadInput, CsvOptions, InputWarning, SkippedRows};
 pub(crate) use digits::Digits;
 pub(crate) use file::{TableFile, TableFormat, looks_like_table};
+pub(crate) use frame::Orient;
 pub(crate) use partition::Partition;
 pub(crate) use range::FileRange;
 pub(crate) use schema::Schema;
@@ -50,10 +54,17 @@ pub(crate) struct TableOptions {
     pub csv: CsvOptions,
     /// The first line is a header even if it looks like a row.
     pub header: bool,
-    /// Rows of a CSV file with the wrong number of cells are skipped and counted.
+    /// Rows with the wrong number of cells, and invalid JSON documents, are skipped and counted.
     pub skips_bad_rows: bool,
     /// The path of the array of rows in a JSON document, or `.` for the document itself.
     pub rows: Option<String>,
+    pub orient: Option<Orient>,
+    /// The name of a workbook's sheet, or its position from 1.
+    pub sheet: Option<String>,
+    /// The value of a merged cell is repeated in each of its rows.
+    pub fills_merged: bool,
+    /// This process has limited memory, so it needs no other one to read a workbook.
+    pub is_confined: bool,
     /// The decimal mark, `.` or `,`.
     pub decimal: Option<char>,
     /// Every cell of a CSV file is a string.
@@ -93,6 +104,11 @@ trait Rows: Send {
     /// What separates the cells, if the format has any.
     fn delimiter(&self) -> Option<u8> {
         None
+    }
+
+    /// The bad rows that were left out so far.
+    fn skipped(&self) -> SkippedRows {
+        SkippedRows::default()
     }
 
     /// Warnings about the rows read so far.

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use leat_values::logical::LogicalType;
 
-use super::super::{BadInput, InputWarning, moment};
+use super::super::{BadInput, InputWarning, SkippedRows, moment};
 use super::Rows;
 use super::value::{Fields, Value};
 
@@ -79,6 +79,10 @@ impl Rows for PartitionRows {
 
     fn delimiter(&self) -> Option<u8> {
         self.rows.delimiter()
+    }
+
+    fn skipped(&self) -> SkippedRows {
+        self.rows.skipped()
     }
 
     fn warnings(&self) -> Vec<InputWarning> {

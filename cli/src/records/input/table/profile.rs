@@ -150,6 +150,9 @@ pub(super) struct Profile {
     pub(super) objects: u64,
     pub(super) arrays: u64,
     pub(super) maps: u64,
+    /// The number of times of day and durations, and whether there are any of the latter.
+    pub(super) clocks: u64,
+    pub(super) has_durations: bool,
     pub(super) booleans: Tally,
     pub(super) numbers: Readings,
     /// Whether a number is NaN or infinite.
@@ -180,6 +183,8 @@ impl Profile {
         parser: &TimeParser,
         declared: Option<DeclaredType>,
     ) {
+        let cell = value.string_as_cell().filter(|_| matches!(declared, Some(DeclaredType::Decimal(_))));
+        let value = cell.as_ref().unwrap_or(value);
         let text = match value {
             Value::Object(_) | Value::Map(_) => "{...}",
             Value::Array(_) => "[...]",
@@ -193,6 +198,8 @@ impl Profile {
         self.objects += u64::from(matches!(value, Value::Object(_)));
         self.arrays += u64::from(matches!(value, Value::Array(_)));
         self.maps += u64::from(matches!(value, Value::Map(_)));
+        self.clocks += u64::from(matches!(value, Value::Clock { .. }));
+        self.has_durations |= matches!(value, Value::Clock { is_duration: true, .. });
         self.has_cells |= matches!(value, Value::Cell(_));
         if !matches!(value, Value::Cell(_) | Value::String(_) | Value::Text(_)) {
             remember(&mut self.first_typed, text, at);
@@ -225,7 +232,8 @@ impl Profile {
             if tally.fits_all() && tally.first_rounded.is_none() && !number::fits_in_f64(number) {
                 remember(&mut tally.first_rounded, text, at);
             }
-            if matches!(declared, Some(DeclaredType::Decimal(digits)) if !(is_finite(number) && digits.holds(number))) {
+            if matches!(declared, Some(DeclaredType::Decimal(digits)) if !(is_finite(number) && digits.fit(number).is_some()))
+            {
                 remember(&mut tally.first_too_long, text, at);
             }
             if number != text {

@@ -103,6 +103,8 @@ struct Writer<'a> {
 impl Writer<'_> {
     /// Writes a value; `None` if it does not fit the column.
     fn write(&mut self, column: &Column, value: &Value<'_>) -> Option<()> {
+        let cell = value.string_as_cell().filter(|_| matches!(column.data_type, Type::Decimal { .. }));
+        let value = cell.as_ref().unwrap_or(value);
         let keeps_type = matches!(value, Value::Typed(_)) && column.declared.is_none();
         let is_marker = !keeps_type && column.data_type != Type::Varchar && profile::is_marker(value);
         if is_marker || column::is_null(value, self.options) {
@@ -132,9 +134,11 @@ impl Writer<'_> {
                 self.json.extend_from_slice(if profile::is_integer(&number) { b".0" } else { b"" });
             }
             (Type::Decimal { decimal, digits }, _) => {
-                let number = profile::read_number(value, decimal).filter(|number| digits.holds(number))?;
-                self.json.extend_from_slice(number.as_bytes());
+                let number = profile::read_number(value, decimal)?;
+                self.json.extend_from_slice(digits.fit(&number)?.as_bytes());
             }
+            (Type::Time, Value::Clock { text, .. }) => write_json_string(&mut self.json, text),
+            (Type::Interval, Value::Clock { millis, .. }) => self.json.extend_from_slice(millis.to_string().as_bytes()),
             (Type::Date { order } | Type::Timestamp { order }, _) => {
                 let (parser, has_time) = (&self.options.time_parser, column.data_type == Type::Timestamp { order });
                 let moment = profile::read_moment(value, order, parser, column.declared.is_some())?;
@@ -174,7 +178,7 @@ impl Writer<'_> {
                 }
                 self.json.push(b'}');
             }
-            (Type::Struct | Type::Array | Type::Map | Type::FromFile, _) => return None,
+            (Type::Struct | Type::Array | Type::Map | Type::FromFile | Type::Time | Type::Interval, _) => return None,
         }
         Some(())
     }

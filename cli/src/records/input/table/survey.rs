@@ -8,10 +8,11 @@ use crate::terminal::progress::Progress;
 use crate::terminal::table::escape_controls;
 
 use super::super::moment::Moment;
-use super::super::{BadInput, InputWarning, names};
+use super::super::time::Format;
+use super::super::{BadInput, InputWarning, SkippedRows, names};
 use super::column::{Column, Locale, Messages, Pass, Totals, Type};
 use super::columns_header::ColumnsHeader;
-use super::profile::{Location, Profile, Readings};
+use super::profile::{Location, ORDERS, Profile, Readings};
 use super::value::Value;
 use super::{DeclaredType, Schema, TableFile, TableOptions};
 
@@ -50,6 +51,7 @@ pub(crate) struct FileSummary {
     pub format: String,
     pub rows: u64,
     pub warnings: Vec<InputWarning>,
+    pub skipped: SkippedRows,
 }
 
 impl Survey {
@@ -91,7 +93,7 @@ impl Survey {
             let note = format!("these columns are null in the files before this one: {}", names::list(&added, 8));
             warnings.push(InputWarning::note(BadInput::for_whole_input(note)));
         }
-        Ok(FileSummary { format: rows.describe(), rows: row_count, warnings })
+        Ok(FileSummary { format: rows.describe(), rows: row_count, skipped: rows.skipped(), warnings })
     }
 
     fn declare(&mut self, row_type: &LogicalType, file: &str) -> Result<(), String> {
@@ -112,6 +114,7 @@ impl Survey {
         };
         let mut messages = Messages::default();
         self.row.pick_types(locale, &self.options, &mut messages);
+        self.check_pattern_is_used(&mut messages);
         let errors = std::mem::take(&mut messages.errors).into_lines();
         if !errors.is_empty() {
             return Err(errors.join("\n"));
@@ -144,6 +147,22 @@ impl Survey {
             notes.push(note.to_owned());
         }
         Ok(Schema { row: self.row, options, notes, value_bytes_max: self.value_bytes_max })
+    }
+
+    /// Rejects dates that were read in another way if the pattern of `--time-format` matches none.
+    fn check_pattern_is_used(&self, messages: &mut Messages) {
+        let columns = self.row.descendants();
+        let has_pattern = matches!(self.options.time_parser.format, Some(Format::Pattern(_)));
+        if !has_pattern || columns.iter().any(|column| column.profile.times.has_pattern) {
+            return;
+        }
+        for column in columns.iter().filter(|it| matches!(it.data_type, Type::Date { .. } | Type::Timestamp { .. })) {
+            if let Some(example) = &column.profile.times.first_off_pattern {
+                let text =
+                    format!("{example} does not match --time-format, nor does any other value: correct or omit it");
+                messages.errors.add("unused pattern", &column.path, text);
+            }
+        }
     }
 
     /// The reading that the unambiguous columns agree on.
@@ -180,7 +199,9 @@ impl Survey {
                         PATTERNS.into_iter().find(|pattern| Moment::read_pattern(first_value, pattern).is_some());
                     let text = match pattern {
                         Some(pattern) => format!("a pattern such as --time-format '{pattern}' converts it"),
-                        None if Moment::read_number(first_value, &self.options.time_parser).is_some() => {
+                        None if Moment::read_number(first_value, &self.options.time_parser).is_some()
+                            || ORDERS.into_iter().any(|order| Moment::read(first_value, order).is_some()) =>
+                        {
                             format!("--type '{}=timestamp' converts it", column.path)
                         }
                         None => "if it has a year, --time-format takes a strptime pattern for it".to_owned(),

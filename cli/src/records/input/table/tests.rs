@@ -23,7 +23,8 @@ pub(super) fn try_load(name: &str, bytes: &[u8], options: TableOptions) -> Resul
     let mut survey = Survey::new(options);
     let summary = survey.read(&file, &progress).map_err(describe)?;
     let schema = Arc::new(survey.finish()?);
-    let warnings = summary.warnings.into_iter().map(|warning| describe(warning.detail));
+    let warnings =
+        summary.warnings.into_iter().chain(summary.skipped.warning()).map(|warning| describe(warning.detail));
     let notes: Vec<_> = [summary.format].into_iter().chain(warnings).chain(schema.notes().to_vec()).collect();
     let columns: Vec<_> = schema.columns().map(|(name, data_type)| format!("{name} {data_type}")).collect();
     let mut loaded = Loaded { columns: columns.join(", "), notes: notes.join("\n"), ..Loaded::default() };

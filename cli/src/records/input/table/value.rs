@@ -20,8 +20,14 @@ pub(super) enum Value<'a> {
     Number(Cow<'a, str>),
     /// A string that may stand for a date or for null.
     String(Cow<'a, str>),
-    /// A string that is nothing else, unless `--type` makes it a time.
+    /// A string that is nothing else, unless `--type` makes it a time or a decimal.
     Text(Cow<'a, str>),
+    /// A time of day or a duration in a workbook, such as `08:30:00`.
+    Clock {
+        text: &'a str,
+        millis: i64,
+        is_duration: bool,
+    },
     Typed(Typed),
     Array(Vec<Value<'a>>),
     Object(Fields<'a>),
@@ -84,10 +90,15 @@ impl<'a> Value<'a> {
         })
     }
 
+    /// A string as text without a type, for a column that the user has declared a number.
+    pub(super) fn string_as_cell(&self) -> Option<Value<'_>> {
+        self.text().filter(|_| matches!(self, Value::String(_) | Value::Text(_))).map(Value::Cell)
+    }
+
     /// The text of a scalar.
     pub(super) fn text(&self) -> Option<&str> {
         match self {
-            Value::Cell(text) => Some(text),
+            Value::Cell(text) | Value::Clock { text, .. } => Some(text),
             Value::Number(text) | Value::String(text) | Value::Text(text) => Some(text),
             Value::Typed(typed) => Some(&typed.text),
             Value::Boolean(true) => Some("true"),
@@ -119,7 +130,7 @@ impl<'a> Value<'a> {
 
     pub(super) fn write_json(&self, into: &mut Vec<u8>) {
         match self {
-            Value::Cell(text) => write_json_string(into, text),
+            Value::Cell(text) | Value::Clock { text, .. } => write_json_string(into, text),
             Value::String(text) | Value::Text(text) => write_json_string(into, text),
             Value::Typed(typed) => match typed.json() {
                 Some(json) => into.extend_from_slice(json.as_bytes()),
@@ -177,7 +188,8 @@ fn parse_next<'a>(rest: &mut &'a str, depth: usize) -> Result<Value<'a>, String>
     *rest = after;
     match token {
         "" => Err("not JSON: expected a value".to_owned()),
-        "null" => Ok(Value::Null),
+        // pandas marks a missing value of any type with NaN.
+        "null" | "NaN" => Ok(Value::Null),
         "true" | "false" => Ok(Value::Boolean(token == "true")),
         number => Ok(Value::Number(Cow::Borrowed(number))),
     }

@@ -110,6 +110,8 @@ impl Column {
             Type::Date { .. } => LogicalType::Date,
             Type::Timestamp { .. } if self.profile.times.has_micros => LogicalType::TimestampMicros,
             Type::Timestamp { .. } => LogicalType::Timestamp,
+            Type::Time => LogicalType::Time,
+            Type::Interval => LogicalType::Interval,
             Type::Varchar | Type::FromFile => LogicalType::String,
             Type::Struct if self.fields.is_empty() => LogicalType::string_keyed_map(LogicalType::String),
             Type::Struct => {
@@ -139,7 +141,7 @@ impl Column {
     pub(in super::super) fn needs_declaration(&self) -> bool {
         self.file_type.is_some()
             || match self.data_type {
-                Type::Map => true,
+                Type::Map | Type::Time | Type::Interval => true,
                 Type::Double { .. } => self.profile.has_non_finite,
                 Type::Timestamp { .. } => self.profile.times.has_micros,
                 _ => self.fields.iter().chain(self.element.as_deref()).any(Column::needs_declaration),
