@@ -6,7 +6,7 @@ source .ci/tools.sh
 
 # NAME:MINUTES, in order. The time limits allow for a build from cold on two cores.
 # shellcheck disable=SC2034 # read by .ci/run
-DEFAULT_STAGES=(format:2 scripts:5 dependencies:5 clippy:20 build:40 tests:45 ignored-tests:30 few-graphs:10 clients:20 isolation:20 browser:20)
+DEFAULT_STAGES=(format:2 scripts:5 dependencies:5 clippy:20 build:40 tests:45 ignored-tests:30 few-graphs:10 few-round-trips:10 clients:20 isolation:20 browser:20)
 # shellcheck disable=SC2034
 FULL_STAGES=(
   long-tests:150 scalar-json:40 python-rig:30 graphs:30 postgresql:30 tests-on-kafka:50 rustdoc:30 client-features:20 codecs:20 external-crate:20
@@ -74,6 +74,8 @@ stage_build() {
 stage_tests() { cargo_test; }
 
 stage_ignored_tests() { cargo_test --tests -- --ignored "${NOT_THIS_RELEASE[@]}"; }
+
+stage_few_round_trips() { debug_tool round-trip --seed 1 --cases 3; }
 
 stage_clients() { debug_tool compat java confluent-kafka; }
 
@@ -194,6 +196,8 @@ stage_graphs_faults() { release_tool graphs --brokers 3 --faults 5 --small-state
 stage_long_isolation() { release_tool isolation --runs 20 --rows 1000; }
 
 stage_sql_peers() { release_tool engines --seeds 2; }
+
+stage_round_trip() { release_tool round-trip --cases 200; }
 
 stage_upgrade() { python3 -m leat_tools release upgrade be43a59; }
 

@@ -17,6 +17,7 @@ mod load;
 mod log;
 mod packages;
 mod pages;
+mod parquet;
 mod permissions;
 mod pipes;
 mod properties;

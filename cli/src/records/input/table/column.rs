@@ -175,8 +175,7 @@ impl Column {
         if is_null(value, pass.options) || self.declared == Some(DeclaredType::Varchar) {
             return Ok(());
         }
-        if let (Value::Typed(typed), None) = (value, self.declared) {
-            self.observe_typed(typed);
+        if matches!(value, Value::Typed(_)) && self.declared.is_none() {
             return Ok(());
         }
         self.profile.observe(value, pass.at, &pass.options.time_parser, self.declared);

@@ -104,7 +104,7 @@ fn write_example(column: &Column, names_types: bool, json: &mut Vec<u8>) {
             _ if names_types => "null",
             SqlType::Boolean => "true",
             SqlType::Integer | SqlType::BigInt | SqlType::Interval => "0",
-            SqlType::Double | SqlType::Decimal(..) => "0.5",
+            SqlType::Double | SqlType::IntervalMicros | SqlType::Decimal(..) => "0.5",
             SqlType::Date => r#""1970-01-01""#,
             SqlType::Timestamp | SqlType::TimestampMicros => r#""1970-01-01T00:00:00Z""#,
             SqlType::Map(..) => "{}",

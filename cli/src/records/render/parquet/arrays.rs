@@ -72,6 +72,7 @@ impl<'a> Values<'a> {
             }
             L::TimeMicros => shared(self.primitives::<arrow::Time64MicrosecondType>(time::parse_time_micros)?),
             L::Interval => shared(self.primitives::<arrow::DurationMillisecondType>(duration_ms)?),
+            L::IntervalMicros => shared(self.primitives::<arrow::DurationMicrosecondType>(duration_micros)?),
             L::Array(element) => self.lists(element)?,
             L::Map(key, value) => self.maps(key, value)?,
             L::Struct(fields) => self.structs(fields)?,
@@ -168,6 +169,11 @@ fn unscaled(text: &str, precision: u8, scale: u8) -> Option<i128> {
 /// The postgresql dialect returns intervals as text.
 fn duration_ms(text: &str) -> Option<i64> {
     text.parse().ok().or_else(|| Interval::parse(text)?.fixed_ms())
+}
+
+/// Results have milliseconds with a fraction.
+fn duration_micros(text: &str) -> Option<i64> {
+    unscaled(text, 19, 3)?.try_into().ok()
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {

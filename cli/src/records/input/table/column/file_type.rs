@@ -4,12 +4,8 @@
 use leat_values::decimal::DIGITS_MAX;
 use leat_values::logical::LogicalType;
 
-use super::super::value::Typed;
 use super::super::{DeclaredType, TableOptions};
 use super::{Column, Locale, Messages, Pass, Type};
-
-/// Holds the milliseconds of any duration.
-const FRACTIONAL_MILLIS: LogicalType = LogicalType::Decimal(28, 6);
 
 impl Column {
     /// Adds the type that a file declares, and creates the columns within it.
@@ -41,13 +37,6 @@ impl Column {
         // A nested type counts like a value, so that it holds even if the column is always null.
         self.profile.values += 1;
         Ok(())
-    }
-
-    pub(super) fn observe_typed(&mut self, value: &Typed) {
-        if self.file_type == Some(LogicalType::Interval) && value.json().is_some_and(|millis| millis.contains('.')) {
-            self.file_type = Some(FRACTIONAL_MILLIS);
-            self.widening = Some("an INTERVAL holds only whole milliseconds: the numbers are milliseconds".to_owned());
-        }
     }
 
     /// `subject` says where `other` occurs.
@@ -164,7 +153,7 @@ fn common_type(left: &LogicalType, right: &LogicalType) -> LogicalType {
     match (left, right) {
         _ if left == right => left.clone(),
         (L::Null, other) | (other, L::Null) => other.clone(),
-        (L::Interval, other) | (other, L::Interval) if *other == FRACTIONAL_MILLIS => FRACTIONAL_MILLIS,
+        _ if both(|it| matches!(it, L::Interval | L::IntervalMicros)) => L::IntervalMicros,
         _ if both(|it| digits(it).is_some()) => common_exact_type(left, right).unwrap_or(L::String),
         _ if both(|it| digits(it).is_some() || matches!(it, L::Float | L::Double)) => L::Double,
         _ if both(|it| matches!(it, L::Bytes | L::Binary(_))) => L::Bytes,

@@ -105,6 +105,7 @@ fn without_annotation(column: &ColumnDescriptor, arrow: Option<&DataType>, write
     match (column.physical_type(), arrow) {
         (PhysicalType::INT96, Some(DataType::Timestamp(_, Some(_)))) => LogicalType::TimestampMicros,
         (PhysicalType::INT96, _) => LogicalType::LocalTimestampMicros,
+        (_, Some(DataType::Duration(ArrowUnit::Microsecond | ArrowUnit::Nanosecond))) => LogicalType::IntervalMicros,
         (_, Some(DataType::Duration(_))) => LogicalType::Interval,
         (_, Some(DataType::Timestamp(ArrowUnit::Second, Some(_)))) => LogicalType::Timestamp,
         (_, Some(DataType::Timestamp(ArrowUnit::Second, None) | DataType::Date64)) => LogicalType::LocalTimestamp,

@@ -76,9 +76,13 @@ fn from_integer(leaf: &Leaf, value: i64) -> Conversion {
             _ => OUT_OF_RANGE,
         },
         LogicalType::Interval => match i64::try_from(nanos / MILLI_NANOS) {
-            Ok(millis) if nanos % MILLI_NANOS == 0 => exact(Typed::bare(millis.to_string())),
-            _ => exact(Typed::bare(decimal_text(&nanos.to_be_bytes(), 6))),
+            Ok(millis) => exact(Typed::bare(millis.to_string())),
+            Err(_) => misfit((nanos / MILLI_NANOS).to_string(), Loss::Misfit),
         },
+        LogicalType::IntervalMicros => {
+            let millis = decimal_text(&nanos.to_be_bytes(), 6).trim_end_matches('0').trim_end_matches('.').to_owned();
+            (Value::Typed(Typed::bare(millis)), (nanos % 1_000 != 0).then_some(Loss::Nanoseconds))
+        }
         _ => match leaf.logical.integer_range() {
             Some((min, max)) if (min..=max).contains(&i128::from(value)) => exact(Typed::bare(value.to_string())),
             None if leaf.logical.data_type().is_timestamp() => instant(leaf, nanos),

@@ -1,0 +1,1 @@
+"""Sends random typed rows from Parquet through topics and pipelines, and back to Parquet."""
