@@ -10,7 +10,7 @@ use leat_planner::compile::{
     self, Compiled, DIALECT_SETTING, Dialect, ENGINE_SETTING, GRAPH_ENGINE, JOIN_ORDER_SETTING, LATEST_RULES_VERSION,
     MATERIALIZED_SETTING, RULES_SETTING, Session,
 };
-use leat_planner::sql::{Define, Statement, StatementKind};
+use leat_planner::sql::{Statement, StatementKind};
 use leat_sql_catalog::{GRAPH_RULES_VERSION, rules_version};
 use leat_sql_runtime::{Catalog, ORPHANED_SETTING, TYPE_PREFIX};
 
@@ -126,10 +126,6 @@ fn level_remedy(server: &Server, catalog: &Catalog, statement: &Statement, setti
     }
 }
 
-fn dialect_option(define: &Define) -> Option<Dialect> {
-    Dialect::from_name(&define.settings.iter().find(|option| option.name == "dialect")?.value)
-}
-
 /// Compiles a statement with its effective settings. A query that ends can use the current time. If
 /// only newer rules accept a statement, the error says why it does not get them.
 pub(super) fn compile(
@@ -236,6 +232,9 @@ pub(super) fn effective_settings(
         Some(old) if repeats_view(statement, &old) && !settings.contains_key(DIALECT_SETTING) => {
             old.settings.get(ENGINE_SETTING).cloned()
         }
+        _ if matches!(statement.kind, StatementKind::Define(_)) && rules_version(&settings) < GRAPH_RULES_VERSION => {
+            None
+        }
         _ => engine(server, catalog, &statement.without_explain().kind, session),
     };
     settings.extend(engine.map(|engine| (ENGINE_SETTING.to_owned(), engine)));
@@ -264,12 +263,11 @@ fn engine(server: &Server, catalog: &Catalog, kind: &StatementKind, session: &Ov
             (server.image().level() >= INTEGRITY_LEVEL).then(|| GRAPH_ENGINE.to_owned())
         }
         // A replacement keeps the types that its readers know.
-        StatementKind::Define(define) if dialect_option(define).is_some_and(Dialect::is_standard) => {
-            match predecessor(server, catalog, kind) {
-                Some(old) => old.settings.get(ENGINE_SETTING).cloned(),
-                None => (server.image().level() >= INTEGRITY_LEVEL).then(|| GRAPH_ENGINE.to_owned()),
-            }
-        }
+        StatementKind::Define(_) => match predecessor(server, catalog, kind) {
+            Some(old) => old.settings.get(ENGINE_SETTING).cloned(),
+            None if session.contains_key(RELEASED_PLANS_VARIABLE) => None,
+            None => (server.image().level() >= INTEGRITY_LEVEL).then(|| GRAPH_ENGINE.to_owned()),
+        },
         StatementKind::CreateAs(_) | StatementKind::InsertSelect { .. } => {
             match predecessor(server, catalog, kind).filter(|old| old.topics.is_some()) {
                 Some(old) => old.settings.get(ENGINE_SETTING).cloned(),

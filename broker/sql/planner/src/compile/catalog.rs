@@ -390,9 +390,7 @@ impl Catalog {
     /// The catalog for a new statement, if it names a source of [`Catalog::put_precise`].
     pub(super) fn with_declared_precision(&self, kind: &StatementKind) -> Option<Catalog> {
         self.precise.first_key_value()?;
-        let target =
-            if let StatementKind::InsertValues { into, .. } = kind { Some(into) } else { kind.insert_target() };
-        let mut names = kind.source_names().into_iter().chain(target);
+        let mut names = kind.source_names().into_iter().chain(kind.insert_target());
         names.any(|name| self.precise.keys().any(|it| name.matches(it))).then(|| {
             let mut catalog = self.clone();
             catalog.definitions.append(&mut catalog.precise);

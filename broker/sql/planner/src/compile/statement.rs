@@ -358,7 +358,8 @@ pub(super) fn configure_output(
     }
     let key_column_count = key.len() - if window.is_some() { 2 } else { 0 };
     let formatted_key = &key[..output.key_window.map_or(key.len(), |window| window.key_columns)];
-    let has_ksql_schema = |format: Format| format.schema_format().is_some_and(|it| it.conventions == Conventions::Ksql);
+    let has_ksql_schema =
+        |format: Format| format.schema_format().is_some_and(|it| it.conventions != Conventions::Flink);
     let has_ksql_schemas = [output.key_format, output.value_format].map(has_ksql_schema);
     if rules.has_ksql_records || has_ksql_schemas.contains(&true) {
         let (key, value) = ((output.key_format, formatted_key.len()), (output.value_format, value.len()));

@@ -1,19 +1,20 @@
-//! Reports declared columns that no sampled record has, which would otherwise be null without a
-//! word. A topic that cannot be sampled never fails a statement.
+//! Reports declared columns that no sampled record or no schema has, which would otherwise be null
+//! without a word. A topic that cannot be sampled never fails a statement.
 
 use std::time::Duration;
 
 use leat_metadata::SQL_SEMANTICS_V3_LEVEL;
 use leat_pipeline::format::infer::ValueSchema;
 use leat_pipeline::plan::{ColumnOrigin, Format, Source};
-use leat_planner::compile::{Action, Definition, Dialect};
+use leat_planner::compile::{AbsentColumns, Action, Definition, Dialect, absent_columns};
 use leat_planner::sql;
 use leat_sql_runtime::Catalog;
 use leat_values::expr::shorten;
 use leat_values::value::Type;
 
-use super::sample::{self, Extent, PARTITION_BYTES_MIN, SAMPLE_BYTES};
+use super::sample::{self, PARTITION_BYTES_MIN, SAMPLE_BYTES};
 use super::{Context, UndeclaredTopics};
+use crate::reader_schemas::ImageVersions;
 use crate::{Event, ScriptError};
 
 /// How long a statement waits for the samples of a topic.
@@ -37,6 +38,10 @@ pub(crate) async fn report(
     }
     let checks = match action {
         Action::Define { definition, already_exists: false, .. } => {
+            if let Some(versions) = ImageVersions::for_author(cx.server(), cx.out.caller(), definition).await {
+                let absent = absent_columns(definition, &versions);
+                cx.out.send_notices(absent.iter().map(|it| subject_notice(definition, it)).collect()).await?;
+            }
             vec![ColumnCheck::new(definition, true, |_| true)]
         }
         // A sample would slow down a lookup by key severalfold.
@@ -123,7 +128,8 @@ impl ColumnCheck {
                 return None;
             }
             if schema.extent.is_whole || bytes == SAMPLE_BYTES {
-                return Some(self.notice(&absent, fields, schema.extent));
+                let names = Vec::from_iter(fields.iter().map(|(name, _)| name.clone()));
+                return Some(notice(&absent, &names, &format!("{} of topic {}", schema.extent, self.topic)));
             }
         }
         None
@@ -156,19 +162,30 @@ impl ColumnCheck {
             }
         }
     }
+}
 
-    fn notice(&self, absent: &[(String, Option<&str>)], fields: &[(String, Type)], extent: Extent) -> String {
-        let quote = |name: &str| sql::quote_identifier(&shorten(name));
-        let columns = list(absent.iter().map(|(column, similar)| match similar {
-            Some(field) => format!("{column} (did you mean {}?)", quote(field)),
-            None => column.clone(),
-        }));
-        let subject = if absent.len() == 1 { "This column is" } else { "These columns are" };
-        let notice = format!("{subject} missing from {extent} of topic {}, and therefore null: {columns}.", self.topic);
-        match absent.iter().all(|(_, similar)| similar.is_some()) {
-            true => notice,
-            false => format!("{notice} The records have {}.", list(fields.iter().map(|(name, _)| quote(name)))),
+fn subject_notice(definition: &Definition, AbsentColumns { subject, paths, fields }: &AbsentColumns) -> String {
+    let is_unused = |field: &&str| !definition.columns.iter().any(|column| column.name.eq_ignore_ascii_case(field));
+    let absent = paths.iter().enumerate().map(|(index, path)| match &path[..] {
+        [name] if index < LISTED_NAMES_MAX => {
+            (name.clone(), sql::nearest(name, fields.iter().map(String::as_str).filter(is_unused)))
         }
+        _ => (path.join("->"), None),
+    });
+    notice(&Vec::from_iter(absent), fields, &format!("every version of subject {subject}"))
+}
+
+fn notice(absent: &[(String, Option<&str>)], fields: &[String], origin: &str) -> String {
+    let quote = |name: &str| sql::quote_identifier(&shorten(name));
+    let columns = list(absent.iter().map(|(column, similar)| match similar {
+        Some(field) => format!("{column} (did you mean {}?)", quote(field)),
+        None => column.clone(),
+    }));
+    let subject = if absent.len() == 1 { "This column is" } else { "These columns are" };
+    let notice = format!("{subject} missing from {origin}, and therefore null: {columns}.");
+    match fields.is_empty() || absent.iter().all(|(_, similar)| similar.is_some()) {
+        true => notice,
+        false => format!("{notice} The records have {}.", list(fields.iter().map(|name| quote(name)))),
     }
 }
 

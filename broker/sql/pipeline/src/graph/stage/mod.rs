@@ -402,9 +402,8 @@ impl GraphStage {
             Input::Exchange(receiver) => receiver.save(is_savepoint, &mut out),
         }
         self.dataflow.save(&mut self.store, &mut out)?;
-        // Earlier releases must be able to restore the plans that they can run.
-        let is_from_level_5 = self.graph.reconciles_tables || self.graph.limits != Limits::default();
-        let warnings = if is_from_level_5 { self.warnings() } else { Vec::new() };
+        // A plan has limits from feature level 5. Earlier releases must be able to restore the others.
+        let warnings = if self.graph.limits == Limits::default() { Vec::new() } else { self.warnings() };
         if self.visible_schemas() != VisibleSchemas::default() || !warnings.is_empty() {
             self.visible_schemas().encode(&mut out);
             warnings.iter().for_each(|warning| put_bytes(&mut out, &warning.encode()));

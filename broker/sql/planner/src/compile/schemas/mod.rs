@@ -10,6 +10,7 @@
 //! Compiling never consults the registry. Its caller first writes inferred columns into the
 //! statement's text, and the ids of registered schemas into its settings, and stores both.
 
+mod absent;
 mod choice;
 mod columns;
 mod losses;
@@ -22,6 +23,7 @@ use std::sync::Arc;
 
 use leat_schema::Schema;
 
+pub use self::absent::{AbsentColumns, absent_columns};
 pub use self::choice::{SubjectVersions, declared_readers, source_readers};
 pub use self::columns::ColumnInference;
 pub use self::needs::{Candidate, SchemaNeed, schema_needs};
