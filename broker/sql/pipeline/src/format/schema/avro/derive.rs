@@ -1,24 +1,26 @@
 //! Derives the schema that ksqlDB or Flink registers for columns, down to the order of properties,
-//! so that a subject gets no new version when a query moves here.
+//! so that a subject gets no new version when a query moves here. The standard conventions extend
+//! ksqlDB's.
 
 use std::collections::HashSet;
 
-use leat_schema::avro::Schema;
+use leat_schema::avro::{Schema, is_valid_name};
 use leat_values::decimal::DIGITS_MAX;
-use leat_values::value::Type;
+use leat_values::logical::LogicalType;
 use serde_json::{Value, json};
 
-use super::types::{describe, field_name};
+use super::names::{COLUMN_NAME, field_name};
+use super::types::{SQL_TYPE, describe};
 use crate::format::schema::{Conventions, Mapping};
 
 /// The canonical text of the schema for these columns, all of which are nullable.
 ///
 /// # Errors
-/// A name is not valid in Avro, or the keys of a map are not strings.
-pub fn derive(fields: &[(String, Type)], full_name: Option<&str>, mapping: Mapping) -> Result<String, String> {
-    let is_ksql = mapping.conventions == Conventions::Ksql;
+/// In ksqlDB and Flink, a name is not valid in Avro, or the keys of a map are not strings.
+pub fn derive(fields: &[(String, LogicalType)], full_name: Option<&str>, mapping: Mapping) -> Result<String, String> {
+    let is_ksql = mapping.conventions != Conventions::Flink;
     let name = full_name.map_or(if is_ksql { KSQL_NAME } else { FLINK_NAME }, str::trim);
-    let mut derivation = Derivation { is_ksql, names: HashSet::new() };
+    let mut derivation = Derivation { is_ksql, is_standard: mapping.conventions == Conventions::Standard, names: HashSet::new() };
     let json = match fields {
         [(_, data_type)] if mapping.is_unwrapped => {
             let mut json = derivation.required(data_type, name)?;
@@ -39,26 +41,44 @@ const FLINK_NAME: &str = "org.apache.flink.avro.generated.record";
 
 struct Derivation {
     is_ksql: bool,
+    is_standard: bool,
     /// The names of the records so far.
     names: HashSet<String>,
 }
 
 impl Derivation {
     /// `name` is for the outermost record within the type.
-    fn required(&mut self, data_type: &Type, name: &str) -> Result<Value, String> {
+    fn required(&mut self, data_type: &LogicalType, name: &str) -> Result<Value, String> {
+        let annotated = |mut json: Value| {
+            json[SQL_TYPE] = data_type.to_string().into();
+            json
+        };
         Ok(match data_type {
-            Type::Boolean => json!("boolean"),
-            Type::Integer => json!("int"),
-            Type::BigInt | Type::Interval | Type::IntervalMicros => json!("long"),
-            Type::Double => json!("double"),
-            Type::String | Type::Null => json!("string"),
-            Type::Bytes => json!("bytes"),
-            Type::Timestamp => self.temporal("long", "Timestamp", "timestamp-millis"),
-            Type::TimestampMicros => json!({"type": "long", "logicalType": "timestamp-micros"}),
-            Type::TimeMicros => json!({"type": "long", "logicalType": "time-micros"}),
-            Type::Date => self.temporal("int", "Date", "date"),
-            Type::Time => self.temporal("int", "Time", "time-millis"),
-            Type::Decimal(precision, scale) if self.is_ksql => {
+            LogicalType::Boolean => json!("boolean"),
+            LogicalType::Integer => json!("int"),
+            LogicalType::TinyInt => json!({"type": "int", "connect.type": "int8"}),
+            LogicalType::SmallInt => json!({"type": "int", "connect.type": "int16"}),
+            LogicalType::UnsignedTinyInt | LogicalType::UnsignedSmallInt => annotated(json!({"type": "int"})),
+            LogicalType::UnsignedInteger => annotated(json!({"type": "long"})),
+            LogicalType::UnsignedBigInt => annotated(self.required(&data_type.data_type().into(), name)?),
+            // Avro's durations cannot be negative.
+            LogicalType::Interval if self.is_standard => annotated(json!({"type": "long"})),
+            LogicalType::BigInt | LogicalType::Interval | LogicalType::IntervalMicros => json!("long"),
+            LogicalType::Float => json!("float"),
+            LogicalType::Double => json!("double"),
+            LogicalType::String | LogicalType::Null => json!("string"),
+            LogicalType::Uuid => json!({"type": "string", "logicalType": "uuid"}),
+            LogicalType::Json => annotated(json!({"type": "string"})),
+            LogicalType::Binary(size) => json!({"type": "fixed", "name": self.unique(name), "size": size}),
+            LogicalType::Bytes => json!("bytes"),
+            LogicalType::Timestamp => self.temporal("long", "Timestamp", "timestamp-millis"),
+            LogicalType::TimestampMicros => json!({"type": "long", "logicalType": "timestamp-micros"}),
+            LogicalType::LocalTimestamp => json!({"type": "long", "logicalType": "local-timestamp-millis"}),
+            LogicalType::LocalTimestampMicros => json!({"type": "long", "logicalType": "local-timestamp-micros"}),
+            LogicalType::TimeMicros => json!({"type": "long", "logicalType": "time-micros"}),
+            LogicalType::Date => self.temporal("int", "Date", "date"),
+            LogicalType::Time => self.temporal("int", "Time", "time-millis"),
+            LogicalType::Decimal(precision, scale) if self.is_ksql => {
                 let precision = DIGITS_MAX.min(*precision);
                 json!({
                     "type": "bytes", "scale": scale, "precision": precision, "connect.version": 1,
@@ -66,28 +86,28 @@ impl Derivation {
                     "connect.name": "org.apache.kafka.connect.data.Decimal", "logicalType": "decimal",
                 })
             }
-            Type::Decimal(precision, scale) => {
+            LogicalType::Decimal(precision, scale) => {
                 let precision = DIGITS_MAX.min(*precision);
                 json!({"type": "bytes", "logicalType": "decimal", "precision": precision, "scale": scale})
             }
-            Type::Array(item) => json!({"type": "array", "items": self.nullable(item, name)?}),
-            Type::Map(key, _) if **key != Type::String => {
-                return Err(format!("Avro only supports MAPs with STRING keys, not {}", describe(data_type)));
+            LogicalType::Array(item) => json!({"type": "array", "items": self.nullable(item, name)?}),
+            LogicalType::Map(key, _) if **key != LogicalType::String && !self.is_standard => {
+                return Err(format!("Avro only supports MAPs with STRING keys, not {}", describe(&data_type.data_type())));
             }
             // ksqlDB's keys are nullable, which those of Avro's maps are not.
-            Type::Map(key, item) if self.is_ksql => {
+            LogicalType::Map(key, item) if **key != LogicalType::String || (self.is_ksql && !self.is_standard) => {
                 let name = self.unique(name);
                 let fields = [self.field("key", key, &name)?, self.field("value", item, &format!("{name}_MapValue"))?];
                 let entry =
                     json!({"type": "record", "name": name, "fields": fields, "connect.internal.type": "MapEntry"});
                 json!({"type": "array", "items": entry, "connect.name": name})
             }
-            Type::Map(_, item) => json!({"type": "map", "values": self.nullable(item, name)?}),
-            Type::Struct(fields) => self.record(fields, name)?,
+            LogicalType::Map(_, item) => json!({"type": "map", "values": self.nullable(item, name)?}),
+            LogicalType::Struct(fields) => self.record(fields, name)?,
         })
     }
 
-    fn nullable(&mut self, data_type: &Type, name: &str) -> Result<Value, String> {
+    fn nullable(&mut self, data_type: &LogicalType, name: &str) -> Result<Value, String> {
         Ok(json!(["null", self.required(data_type, name)?]))
     }
 
@@ -99,11 +119,17 @@ impl Derivation {
         json!({"type": underlying, "connect.version": 1, "connect.name": connect_name, "logicalType": logical_type})
     }
 
-    fn record(&mut self, columns: &[(String, Type)], name: &str) -> Result<Value, String> {
+    fn record(&mut self, columns: &[(String, LogicalType)], name: &str) -> Result<Value, String> {
         let (name, mut fields) = (self.unique(name), Vec::new());
+        let mut taken: HashSet<String> = columns.iter().map(|(column, _)| column.clone()).collect();
         for (column, data_type) in columns {
-            let field = field_name(column);
-            fields.push(self.field(&field, data_type, &format!("{name}_{field}"))?);
+            let is_replaced = self.is_standard && !is_valid_name(column);
+            let field = if is_replaced { valid_name(column, &mut taken) } else { field_name(column) };
+            let mut json = self.field(&field, data_type, &format!("{name}_{field}"))?;
+            if is_replaced {
+                json[COLUMN_NAME] = column.as_str().into();
+            }
+            fields.push(json);
         }
         let mut record = json!({"type": "record", "name": name, "fields": fields});
         if self.is_ksql {
@@ -112,7 +138,7 @@ impl Derivation {
         Ok(record)
     }
 
-    fn field(&mut self, field: &str, data_type: &Type, name: &str) -> Result<Value, String> {
+    fn field(&mut self, field: &str, data_type: &LogicalType, name: &str) -> Result<Value, String> {
         Ok(json!({"name": field, "type": self.nullable(data_type, name)?, "default": null}))
     }
 
@@ -124,4 +150,16 @@ impl Derivation {
         }
         name
     }
+}
+
+/// A new name for a column whose own Avro forbids.
+fn valid_name(column: &str, taken: &mut HashSet<String>) -> String {
+    let mut name = column.replace(|char: char| !char.is_alphanumeric(), "_");
+    if !is_valid_name(&name) {
+        name.insert(0, '_');
+    }
+    while !taken.insert(name.clone()) {
+        name.push('_');
+    }
+    name
 }

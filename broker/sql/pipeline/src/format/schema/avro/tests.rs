@@ -4,8 +4,9 @@ use leat_values::value::{Type, Value};
 use proptest::prelude::*;
 use serde_json::{Value as Json, json};
 
-use super::*;
+use super::{Reader, Writer};
 use crate::codec;
+use crate::format::Warnings;
 use crate::format::schema::{Conventions, Mapping, ProtobufNulls, ReadColumn};
 
 const KSQL: Mapping = Mapping {
@@ -17,6 +18,14 @@ const KSQL: Mapping = Mapping {
 };
 const FLINK: Mapping = Mapping { conventions: Conventions::Flink, ignores_case: false, ..KSQL };
 const UNWRAPPED: Mapping = Mapping { is_unwrapped: true, ..KSQL };
+
+fn infer(schema: &Schema, mapping: Mapping) -> Result<Type, String> {
+    super::infer(schema, mapping).map(|it| it.data_type())
+}
+
+fn derive(columns: &[(String, Type)], name: Option<&str>, mapping: Mapping) -> Result<String, String> {
+    super::derive(&leat_values::logical::logical_types(columns), name, mapping)
+}
 
 fn schema(json: &Json) -> Schema {
     Schema::parse(&json.to_string(), &[]).unwrap()
@@ -53,7 +62,7 @@ fn read(schema: &Schema, columns: &[(String, Type)], mapping: Mapping, payload: 
     let columns: Vec<_> =
         columns.iter().zip(0..).map(|((name, data_type), slot)| ReadColumn { slot, name, data_type }).collect();
     let (mut out, mut spans) = (vec![0xff], vec![0..0; columns.len()]);
-    Reader::new(schema, None, &columns, mapping, &crate::format::Warnings::default())?
+    Reader::new(schema, None, None, &columns, mapping, &Warnings::default())?
         .read(payload, &mut out, &mut spans)
         .map_err(|error| error.to_string())?;
     let value = |bytes: &[u8]| {
@@ -69,7 +78,7 @@ fn write(schema: &Schema, columns: &[(String, Type)], mapping: Mapping, row: &[V
     let (mut fields, mut out) = (vec![Vec::new(); row.len()], Vec::new());
     fields.iter_mut().zip(row).for_each(|(field, value)| codec::put_value(field, value));
     let fields: Vec<_> = fields.iter().map(Vec::as_slice).collect();
-    Writer::new(schema, columns, mapping)?.write(&fields, &mut out).map_err(|error| error.to_string())?;
+    Writer::new(schema, columns, mapping, &Warnings::default())?.write(&fields, &mut out).map_err(|error| error.to_string())?;
     Ok(out)
 }
 
@@ -263,9 +272,9 @@ fn a_writer_fits_columns_to_a_users_schema() {
     assert_eq!(write(&schema, &columns, KSQL, &row(Value::Null)), Ok(expected("X")));
     assert!(write(&schema, &columns, FLINK, &row(Value::Null)).unwrap_err().starts_with("field suit: it is null"));
     assert!(write(&schema, &columns, KSQL, &row(Value::string("Z"))).unwrap_err().contains("cannot hold 'Z'"));
-    assert!(Writer::new(&schema, &columns[..2], KSQL).unwrap_err().starts_with("field at: it is missing"));
+    assert!(Writer::new(&schema, &columns[..2], KSQL, &Warnings::default()).unwrap_err().starts_with("field at: it is missing"));
     columns.push(("extra".into(), Type::String));
-    assert!(Writer::new(&schema, &columns, KSQL).unwrap_err().starts_with("field extra: the record R has no"));
+    assert!(Writer::new(&schema, &columns, KSQL, &Warnings::default()).unwrap_err().starts_with("field extra: the record R has no"));
 }
 
 #[test]
@@ -286,7 +295,7 @@ fn recursive_and_shared_types_stay_bounded() {
     let deep =
         (0..30).fold(columns(&[("absent", Type::Integer)]), |inner, _| columns(&[("next", Type::Struct(inner))]));
     assert!(read(&branching, &deep, KSQL, &[]).unwrap_err().contains("more than 200000 fields"));
-    assert!(Writer::new(&branching, &deep, KSQL).unwrap_err().contains("more than 200000 fields"));
+    assert!(Writer::new(&branching, &deep, KSQL, &Warnings::default()).unwrap_err().contains("more than 200000 fields"));
 }
 
 fn any_type() -> impl Strategy<Value = Json> {

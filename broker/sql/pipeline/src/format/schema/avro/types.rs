@@ -1,11 +1,16 @@
-//! The rules by which inference, readers and writers all relate Avro's types and names to SQL's.
-
-use std::collections::HashMap;
+//! The rules by which inference, readers and writers all relate Avro's types to SQL's.
 
 use leat_schema::InvalidPayload;
-use leat_schema::avro::{Field, Kind, LogicalType, Name, Node, NodeId, Record, Schema};
+use leat_schema::avro::{Field, Kind, LogicalType, Name, Node, NodeId, Schema};
 use leat_values::expr::shorten;
+use leat_values::expr::time::DAY_MS;
 use leat_values::value::Type;
+
+use crate::format::schema::Mapping;
+use crate::format::schema::connect::Semantic;
+
+/// The attribute that names a SQL type for which Avro has no logical type.
+pub(super) const SQL_TYPE: &str = "leat.type";
 
 /// The size of a reader or a writer, in types, fields and symbols. A union multiplies the size of
 /// its column's type, so nested unions could make it exponential.
@@ -22,11 +27,13 @@ pub(super) enum Meaning {
     Time(i64),
     /// Like `Time`.
     Timestamp(i64),
+    /// Like `Time`.
+    Duration(i64),
 }
 
 impl Meaning {
     /// By the logical type, or else by the name that Connect or Debezium gives the type.
-    pub(super) fn of(node: &Node) -> Meaning {
+    pub(super) fn of(node: &Node, mapping: Mapping) -> Meaning {
         match node.logical_type {
             Some(LogicalType::Decimal { precision, scale }) => return Meaning::Decimal(precision, scale),
             Some(LogicalType::Date) => return Meaning::Date,
@@ -37,31 +44,71 @@ impl Meaning {
             _ => {}
         }
         let parameter = |name| node.properties.get("connect.parameters")?.get::<&str>(name)?.as_str()?.parse().ok();
-        match (node.properties.get("connect.name").and_then(|name| name.as_str()), &node.kind) {
-            (Some("org.apache.kafka.connect.data.Decimal"), Kind::Bytes) => parameter("scale")
-                .map_or(Meaning::Plain, |it| {
-                    Meaning::Decimal(parameter("connect.decimal.precision").unwrap_or(64), it)
-                }),
-            (Some("org.apache.kafka.connect.data.Date"), Kind::Int) => Meaning::Date,
-            (Some("org.apache.kafka.connect.data.Time"), Kind::Int) => Meaning::Time(1),
-            (Some("org.apache.kafka.connect.data.Timestamp"), Kind::Long) => Meaning::Timestamp(1),
-            (Some("io.debezium.time.MicroTime"), Kind::Long) => Meaning::Time(1_000),
-            (Some("io.debezium.time.NanoTime"), Kind::Long) => Meaning::Time(1_000_000),
-            (Some("io.debezium.time.MicroTimestamp"), Kind::Long) => Meaning::Timestamp(1_000),
-            (Some("io.debezium.time.NanoTimestamp"), Kind::Long) => Meaning::Timestamp(1_000_000),
+        // Plans from before feature level 5 know only those of Debezium's names that have finer units.
+        let name = node.properties.get("connect.name").and_then(|name| name.as_str()).unwrap_or_default();
+        let is_known = mapping.resolves || name.starts_with("org.apache.kafka.");
+        match (semantic(node), &node.kind) {
+            (Some(Semantic::Decimal), Kind::Bytes) => parameter("scale")
+                .map_or(Meaning::Plain, |it| Meaning::Decimal(parameter("connect.decimal.precision").unwrap_or(64), it)),
+            (Some(Semantic::Date), Kind::Int) if is_known => Meaning::Date,
+            (Some(Semantic::Time(1)), Kind::Int) if is_known => Meaning::Time(1),
+            (Some(Semantic::Time(units @ 2..)), Kind::Long) => Meaning::Time(units),
+            (Some(Semantic::Timestamp(units)), Kind::Long) if is_known || units > 1 => Meaning::Timestamp(units),
+            (Some(Semantic::Duration(units)), Kind::Long) if is_known => Meaning::Duration(units),
             _ => Meaning::Plain,
         }
     }
 
-    /// How many units of an int or a long make one of the column; `None` if they are unrelated.
-    pub(super) fn units_per(self, data_type: &Type) -> Option<i64> {
-        match (data_type, self) {
-            (Type::Time, Meaning::Time(units)) | (Type::Timestamp, Meaning::Timestamp(units)) => Some(units),
+    /// Converts an int or a long to a column; `None` if they are unrelated. A plain number is taken
+    /// for milliseconds.
+    pub(super) fn ratio(self, data_type: &Type) -> Option<Ratio> {
+        let units = match (data_type.in_millis(), self) {
+            (Type::Time, Meaning::Time(units))
+            | (Type::Timestamp, Meaning::Timestamp(units))
+            | (Type::Interval, Meaning::Duration(units)) => units,
             (Type::Integer | Type::BigInt | Type::Interval, _)
             | (Type::Date, Meaning::Date)
-            | (Type::Date | Type::Time | Type::Timestamp, Meaning::Plain) => Some(1),
+            | (Type::Date | Type::Time | Type::Timestamp, Meaning::Plain) => 1,
+            _ => return None,
+        };
+        Some(Ratio::between(units, if data_type.is_micros() { 1_000 } else { 1 }))
+    }
+
+    /// Converts a time to another unit.
+    pub(super) fn ratio_to(self, other: Meaning) -> Option<Ratio> {
+        match (self, other) {
+            (Meaning::Time(from), Meaning::Time(to))
+            | (Meaning::Timestamp(from), Meaning::Timestamp(to))
+            | (Meaning::Duration(from), Meaning::Duration(to)) => Some(Ratio::between(from, to)),
+            (Meaning::Date, Meaning::Timestamp(to)) => Some(Ratio::between(1, DAY_MS * to)),
             _ => None,
         }
+    }
+}
+
+/// Converts between units, one of which is a multiple of the other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Ratio {
+    pub(super) factor: i64,
+    pub(super) divisor: i64,
+}
+
+impl Ratio {
+    pub(super) const ONE: Ratio = Ratio { factor: 1, divisor: 1 };
+
+    /// Both are the number of units in the same span of time.
+    fn between(from: i64, to: i64) -> Ratio {
+        Ratio { factor: (to / from).max(1), divisor: (from / to).max(1) }
+    }
+
+    pub(super) fn inverse(self) -> Ratio {
+        Ratio { factor: self.divisor, divisor: self.factor }
+    }
+
+    /// Rounds down; `None` on overflow.
+    #[inline]
+    pub(super) fn apply(self, value: i64) -> Option<i64> {
+        if self.divisor == 1 { value.checked_mul(self.factor) } else { Some(value.div_euclid(self.divisor)) }
     }
 }
 
@@ -74,9 +121,26 @@ pub(super) fn is_null(schema: &Schema, id: NodeId) -> bool {
     matches!(schema[id].kind, Kind::Null)
 }
 
-/// The field for a branch in the struct that stands for its union.
-pub(super) fn branch_name(node: &Node) -> &str {
-    node.kind.name().map_or(node.kind.keyword(), Name::simple)
+pub(super) fn is_complex(node: &Node) -> bool {
+    matches!(node.kind, Kind::Record(_) | Kind::Array(_) | Kind::Map(_))
+}
+
+pub(super) fn fixed_size(node: &Node) -> Option<usize> {
+    if let Kind::Fixed(fixed) = &node.kind { Some(fixed.size) } else { None }
+}
+
+/// The semantic type of Connect or Debezium, unless there is a logical type.
+pub(super) fn semantic(node: &Node) -> Option<Semantic> {
+    let name = node.properties.get("connect.name").and_then(|name| name.as_str());
+    Semantic::named(name.or(node.kind.name().map(Name::full))?).filter(|_| node.logical_type.is_none())
+}
+
+/// Whether this is Debezium's record of a scale and an unscaled value.
+pub(super) fn is_variable_decimal(schema: &Schema, node: &Node) -> bool {
+    let Kind::Record(record) = &node.kind else { return false };
+    let [scale, value] = record.fields.as_slice() else { return false };
+    semantic(node) == Some(Semantic::VariableScaleDecimal)
+        && matches!((&schema[scale.node].kind, &schema[value.node].kind), (Kind::Int, Kind::Bytes))
 }
 
 /// The key and the value, if an array of this type can hold a map.
@@ -88,63 +152,8 @@ pub(super) fn map_entry(item: &Node) -> Option<(NodeId, NodeId)> {
     }
 }
 
-/// The name of a column's field. ksqlDB replaces dots.
-pub(super) fn field_name(column: &str) -> String {
-    column.replace('.', "_")
-}
-
-/// Finds the field or the branch of a column. An exact match wins, then a name over an alias.
-pub(super) struct NameIndex {
-    exact: HashMap<String, usize>,
-    /// Empty unless case is ignored.
-    uppercase: HashMap<String, usize>,
-}
-
-impl NameIndex {
-    /// Aliases count, so that a column follows a field that is renamed compatibly.
-    pub(super) fn of_fields(record: &Record, ignores_case: bool) -> NameIndex {
-        NameIndex::of_records(&[record], ignores_case)
-    }
-
-    /// The fields of all records in a union.
-    pub(super) fn of_branch_fields(schema: &Schema, id: NodeId, ignores_case: bool) -> NameIndex {
-        let records = schema.branches(&id).iter().filter_map(|&branch| match &schema[branch].kind {
-            Kind::Record(record) => Some(&**record),
-            _ => None,
-        });
-        NameIndex::of_records(&records.collect::<Vec<_>>(), ignores_case)
-    }
-
-    fn of_records(records: &[&Record], ignores_case: bool) -> NameIndex {
-        let fields = || records.iter().flat_map(|record| record.fields.iter().enumerate());
-        let aliases = fields().flat_map(|(index, field)| field.aliases.iter().map(move |it| (index, it.as_str())));
-        NameIndex::new(
-            fields().map(|(index, field)| (index, field.name.as_str())).chain(aliases).collect(),
-            ignores_case,
-        )
-    }
-
-    pub(super) fn of_branches(schema: &Schema, id: NodeId, ignores_case: bool) -> NameIndex {
-        let names = value_branches(schema, id).into_iter().map(|(index, id)| (index, branch_name(&schema[id])));
-        NameIndex::new(names.collect(), ignores_case)
-    }
-
-    fn new(names: Vec<(usize, &str)>, ignores_case: bool) -> NameIndex {
-        let (mut exact, mut uppercase) = (HashMap::new(), HashMap::new());
-        for (index, name) in names.into_iter().rev() {
-            exact.insert(name.to_owned(), index);
-            uppercase.extend(ignores_case.then(|| (name.to_uppercase(), index)));
-        }
-        NameIndex { exact, uppercase }
-    }
-
-    pub(super) fn find(&self, column: &str) -> Option<usize> {
-        let name = field_name(column);
-        self.exact.get(&name).or_else(|| self.uppercase.get(&name.to_uppercase())).copied()
-    }
-}
-
 /// What is left of [`PROGRAM_SIZE_MAX`].
+#[derive(Clone)]
 pub(super) struct Budget(usize);
 
 impl Budget {
@@ -160,6 +169,17 @@ impl Budget {
             return Err(InvalidPayload::new(reason));
         }
         Ok(())
+    }
+
+    /// Encodes the default of a field, or else null, and pays for it.
+    pub(super) fn encode_missing(&mut self, schema: &Schema, field: &Field) -> Result<Vec<u8>, InvalidPayload> {
+        let mut bytes = Vec::new();
+        self.spend(1)?;
+        let result = schema.encode_missing(field, &mut bytes);
+        // Defaults within defaults can expand to many values that take no bytes.
+        let is_nested = field.default.as_ref().is_some_and(|it| it.is_object() || it.is_array());
+        self.spend(bytes.len() / 64 + if is_nested { 100 } else { 0 })?;
+        result.map(|()| bytes)
     }
 
     /// Pays for a type with its branches, fields or symbols, but not for their types.

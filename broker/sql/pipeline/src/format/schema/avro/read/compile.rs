@@ -1,24 +1,38 @@
-//! Compiles a reader from a writer's schema and the columns. It recurses only as deeply as the
-//! columns' types nest, so a recursive schema is no special case.
+//! Compiles a reader from a writer's schema, the reader's and the columns. It recurses only as
+//! deeply as the columns' types nest, so a recursive schema is no special case.
 
 use leat_schema::InvalidPayload;
-use leat_schema::avro::{Kind, Node, NodeId, Record, Schema};
+use leat_schema::avro::binary::Cursor;
+use leat_schema::avro::{Field, Kind, Node, NodeId, Schema};
 use leat_values::expr::shorten;
 use leat_values::value::Type;
 
-use super::skip::SkipCompiler;
-use super::{Action, Form, NullBranch, Reader, Row, Step, Value, locate, scalar};
-use crate::format::schema::avro::types::{
-    Budget, NameIndex, branch_name, describe, is_null, map_entry, value_branches,
-};
-use crate::format::schema::{Mapping, ReadColumn};
+use super::resolve::{Pair, Resolver};
+use super::scalar::Scalar;
+use super::skip::{Skip, SkipCompiler};
+use super::sources::Level;
+use super::{Form, NullBranch, Reader, Row, Value};
+use crate::format::schema::avro::names::NameIndex;
+use crate::format::schema::avro::types::{Budget, describe, is_complex, is_null, map_entry, value_branches};
+use crate::format::schema::{Lineage, Mapping, NamedSchema, ReadColumn};
+use crate::format::{WarningCounter, WarningKind, Warnings};
 
-pub(super) fn compile(schema: &Schema, columns: &[ReadColumn<'_>], mapping: Mapping) -> Result<Reader, InvalidPayload> {
-    let (skips, budget) = (SkipCompiler::default(), Budget::new());
-    let mut compiler = Compiler { schema, ignores_case: mapping.ignores_case, skips, budget };
-    let root = schema.root();
+pub(super) fn compile(
+    writer: &Schema,
+    reader: Option<NamedSchema<'_, Schema>>,
+    lineage: Option<&Lineage>,
+    columns: &[ReadColumn<'_>],
+    mapping: Mapping,
+    warnings: &Warnings,
+) -> Result<Reader, InvalidPayload> {
+    let resolver = Resolver::new(writer, reader.map_or(writer, |(schema, _)| schema), lineage);
+    let mut compiler = Compiler::new(resolver, mapping, warnings, Budget::new());
+    let mut root = Pair { writer: writer.root(), reader: None };
+    if let Some((_, full_name)) = reader.filter(|_| mapping.resolves) {
+        root.reader = compiler.reader_root(full_name)?;
+    }
     let is_whole = match columns {
-        [] => true,
+        [] => mapping.is_unwrapped || root.reader.is_none(),
         [column] => mapping.is_unwrapped && !compiler.is_wrapped(root, column),
         _ => false,
     };
@@ -26,8 +40,8 @@ pub(super) fn compile(schema: &Schema, columns: &[ReadColumn<'_>], mapping: Mapp
         true => Row::Steps(compiler.steps("", root, columns)?),
         false => compiler.row(root, columns, Level::Payload)?,
     };
-    let raw_bytes = schema.is_raw_bytes().then(Vec::new);
-    Ok(Reader { row, skipper: compiler.skips.finish(schema, &mut compiler.budget)?, raw_bytes })
+    let raw_bytes = writer.is_raw_bytes().then(Vec::new);
+    Ok(Reader { row, skipper: compiler.skips.finish(writer, &mut compiler.budget)?, raw_bytes })
 }
 
 /// Splits a union of null and one other type. Any other type is returned as it is.
@@ -39,151 +53,89 @@ pub(super) fn split_nullable(schema: &Schema, id: NodeId) -> (NullBranch, NodeId
     }
 }
 
-/// What the columns of a row are.
-#[derive(Clone, Copy)]
-enum Level {
-    /// Those columns of a source that one query uses.
-    Payload,
-    /// All fields of a STRUCT, whichever a query uses.
-    Struct,
-}
-
-/// Where the columns of a row come from.
-struct Sources<'c> {
-    /// The columns that hold each branch as a whole.
-    by_branch: Vec<Vec<ReadColumn<'c>>>,
-    /// Whether the other columns are read from the fields of records.
-    has_fields: bool,
-}
-
-struct Compiler<'a> {
-    schema: &'a Schema,
-    ignores_case: bool,
+pub(super) struct Compiler<'a> {
+    pub(super) resolver: Resolver<'a>,
+    pub(super) mapping: Mapping,
+    pub(super) warnings: &'a Warnings,
+    /// The names of the enclosing columns.
+    pub(super) path: Vec<String>,
+    pub(super) budget: Budget,
     skips: SkipCompiler,
-    budget: Budget,
 }
 
-impl Compiler<'_> {
+impl<'a> Compiler<'a> {
+    fn new(resolver: Resolver<'a>, mapping: Mapping, warnings: &'a Warnings, budget: Budget) -> Compiler<'a> {
+        Compiler { resolver, mapping, warnings, path: Vec::new(), budget, skips: SkipCompiler::default() }
+    }
+
+    /// The reader's type for a payload. In a topic with several record types it may be unrelated to
+    /// the writer's, to which its defaults then do not apply.
+    fn reader_root(&mut self, full_name: Option<&str>) -> Result<Option<NodeId>, InvalidPayload> {
+        let (writer, reader) = (self.resolver.writer, self.resolver.reader);
+        let is_named = |id: &NodeId| {
+            reader[*id].kind.name().zip(full_name).is_some_and(|(name, it)| name.full() == it || name.simple() == it)
+        };
+        let root = reader.branches(&reader.root()).iter().copied().find(is_named).unwrap_or(reader.root());
+        let is_related = match writer[writer.root()].kind.name().zip(reader[root].kind.name()) {
+            Some((written, read)) => self.resolver.are_related(written, read, &mut self.budget)?,
+            None => true,
+        };
+        Ok(is_related.then_some(root))
+    }
+
     /// Whether a column that should be the whole payload is a field of it, as others write keys.
-    fn is_wrapped(&self, id: NodeId, column: &ReadColumn<'_>) -> bool {
-        let kind = &self.schema[split_nullable(self.schema, id).1].kind;
+    fn is_wrapped(&self, pair: Pair, column: &ReadColumn<'_>) -> bool {
+        let (writer, reader) = (self.resolver.writer, self.resolver.reader);
+        let has_field = |schema: &Schema, id: NodeId| {
+            let is_record = matches!(schema[split_nullable(schema, id).1].kind, Kind::Record(_));
+            (is_record || self.mapping.resolves)
+                && NameIndex::of_branch_fields(schema, id, self.mapping).find(column.name).is_some()
+        };
+        let has_record = writer.branches(&pair.writer).iter().any(|&id| matches!(writer[id].kind, Kind::Record(_)));
         !matches!(column.data_type, Type::Struct(_))
-            && matches!(kind, Kind::Record(record) if self.has_field(record, column))
+            && has_record
+            && (has_field(writer, pair.writer) || pair.reader.is_some_and(|id| has_field(reader, id)))
     }
 
-    fn has_field(&self, record: &Record, column: &ReadColumn<'_>) -> bool {
-        NameIndex::of_fields(record, self.ignores_case).find(column.name).is_some()
+    /// The counter for the current column, or for a field of it.
+    pub(super) fn counter(&self, kind: WarningKind, field: Option<&str>) -> WarningCounter {
+        let names: Vec<_> = self.path.iter().cloned().chain(field.map(shorten)).collect();
+        self.warnings.counter(kind, &names.join("."))
     }
 
-    /// The steps that read one value into each of the columns, or skip it if there are none.
-    fn steps(&mut self, name: &str, id: NodeId, columns: &[ReadColumn<'_>]) -> Result<Vec<Step>, InvalidPayload> {
-        let name: Box<str> = shorten(name).into();
-        if columns.is_empty() {
-            return Ok(vec![Step { name, action: Action::Skip(self.skips.skip(self.schema, id, &mut self.budget)?) }]);
-        }
-        let mut steps = Vec::new();
-        for (index, column) in columns.iter().enumerate() {
-            let value = self.value(id, column.data_type).map_err(|error| locate(error, &name))?;
-            let action = if index + 1 == columns.len() { Action::Read } else { Action::Peek };
-            steps.push(Step { name: name.clone(), action: action(column.slot, value) });
-        }
-        Ok(steps)
+    /// The counter for a field that only the reader has. Its default is meant for earlier records;
+    /// in later ones it may hide a rename.
+    pub(super) fn absence_counter(&self, field: &str, has_default: bool) -> Option<WarningCounter> {
+        let kind = if has_default { WarningKind::RemovedField } else { WarningKind::UnmatchedColumn };
+        (!has_default || self.resolver.is_writer_newer).then(|| self.counter(kind, Some(field)))
     }
 
-    /// Reads the columns from the fields of records, or from the branches that they are named for.
-    fn row(&mut self, id: NodeId, columns: &[ReadColumn<'_>], level: Level) -> Result<Row, InvalidPayload> {
-        let schema = self.schema;
-        for &branch in schema.branches(&id) {
-            self.budget.spend_on(&schema[branch])?;
-            self.budget.spend(columns.len())?;
-        }
-        let (Sources { by_branch, has_fields }, expected) = match level {
-            Level::Payload => (self.payload_sources(id, columns), "a record"),
-            Level::Struct => (self.struct_sources(id, columns), "a STRUCT"),
-        };
-        let mut branches = Vec::new();
-        for (index, &branch) in schema.branches(&id).iter().enumerate() {
-            let node = &schema[branch];
-            branches.push(match (&node.kind, has_fields) {
-                (Kind::Null, _) => None,
-                (_, false) => Some(self.steps(branch_name(node), branch, &by_branch[index])),
-                (Kind::Record(record), true) => Some(self.record(branch, record, &by_branch[index], columns)),
-                _ => Some(Err(mismatch(expected, node))),
-            });
-        }
-        self.check_branches(branches.iter().flatten().map(|it| it.as_ref().err()).collect())?;
-        let or_fail = |error| vec![Step { name: Box::default(), action: Action::Fail(error) }];
-        let mut branches: Vec<_> =
-            branches.into_iter().map(|it| it.map(|steps| steps.unwrap_or_else(or_fail))).collect();
-        Ok(match schema[id].kind {
-            Kind::Union(_) => Row::Union(branches),
-            _ => Row::Steps(branches.pop().flatten().unwrap_or_default()),
-        })
+    pub(super) fn skip(&mut self, id: NodeId) -> Result<Skip, InvalidPayload> {
+        self.skips.skip(self.resolver.writer, id, &mut self.budget)
     }
 
-    /// The writer's schema alone decides what a name stands for, so that a column has the same
-    /// value in every query: a field if any record has it, or else one of several branches.
-    fn payload_sources<'c>(&self, id: NodeId, columns: &[ReadColumn<'c>]) -> Sources<'c> {
-        let len = self.schema.branches(&id).len();
-        if value_branches(self.schema, id).len() < 2 {
-            return Sources { by_branch: vec![Vec::new(); len], has_fields: true };
-        }
-        let fields = NameIndex::of_branch_fields(self.schema, id, self.ignores_case);
-        let others: Vec<_> = columns.iter().copied().filter(|column| fields.find(column.name).is_none()).collect();
-        let names = NameIndex::of_branches(self.schema, id, self.ignores_case);
-        Sources { by_branch: group(&others, &names, len), has_fields: others.len() < columns.len() }
-    }
-
-    /// The fields of a STRUCT are either all fields or all branches. The latter also holds for a
-    /// single type, which a later version of the schema may have widened to a union.
-    fn struct_sources<'c>(&self, id: NodeId, columns: &[ReadColumn<'c>]) -> Sources<'c> {
-        let (branches, values) = (self.schema.branches(&id), value_branches(self.schema, id));
-        let names = NameIndex::of_branches(self.schema, id, self.ignores_case);
-        let by_branch = group(columns, &names, branches.len());
-        let is_for_branch = |&(index, branch): &(usize, NodeId)| match &self.schema[branch].kind {
-            Kind::Record(record) => by_branch[index].iter().any(|column| {
-                matches!(column.data_type, Type::Struct(_)) && (values.len() > 1 || !self.has_field(record, column))
-            }),
-            _ => !by_branch[index].is_empty(),
-        };
-        // A record may share its name with a column. A plain column that is one of its fields shows
-        // that the columns are fields.
-        let has_plain_field = |&(_, branch): &(usize, NodeId)| {
-            let Kind::Record(record) = &self.schema[branch].kind else { return false };
-            let fields = NameIndex::of_fields(record, self.ignores_case);
-            columns.iter().any(|column| {
-                !matches!(column.data_type, Type::Struct(_))
-                    && names.find(column.name).is_none()
-                    && fields.find(column.name).is_some()
-            })
-        };
-        let has_fields = !values.iter().any(is_for_branch) || values.iter().any(has_plain_field);
-        Sources { by_branch: if has_fields { vec![Vec::new(); branches.len()] } else { by_branch }, has_fields }
-    }
-
-    /// Reads a record into each of the `whole` columns, and its fields into theirs.
-    fn record(
+    /// The binary field for the default of a reader's field; `None` unless it has a valid one.
+    pub(super) fn default(
         &mut self,
-        id: NodeId,
-        record: &Record,
-        whole: &[ReadColumn<'_>],
-        columns: &[ReadColumn<'_>],
-    ) -> Result<Vec<Step>, InvalidPayload> {
-        let by_field = group(columns, &NameIndex::of_fields(record, self.ignores_case), record.fields.len());
-        let mut steps = Vec::new();
-        for column in whole {
-            let name = shorten(record.name.simple());
-            let value = self.value(id, column.data_type).map_err(|error| locate(error, &name))?;
-            steps.push(Step { name: name.into(), action: Action::Peek(column.slot, value) });
-        }
-        for (field, columns) in record.fields.iter().zip(by_field) {
-            steps.extend(self.steps(&field.name, field.node, &columns)?);
-        }
-        Ok(steps)
+        field: &Field,
+        compile: impl FnOnce(&mut Compiler<'a>, Pair) -> Result<Value, InvalidPayload>,
+    ) -> Result<Option<Vec<u8>>, InvalidPayload> {
+        let reader = self.resolver.reader;
+        let Some(payload) = field.default.as_ref().and_then(|_| self.budget.encode_missing(reader, field).ok()) else {
+            return self.budget.spend(0).map(|()| None);
+        };
+        let mut inner = Compiler::new(Resolver::new(reader, reader, None), self.mapping, self.warnings, self.budget.clone());
+        inner.path = self.path.iter().cloned().chain([shorten(&field.name)]).collect();
+        let value = compile(&mut inner, Pair { writer: field.node, reader: None });
+        self.budget = inner.budget;
+        let (skipper, mut out) = (inner.skips.finish(reader, &mut self.budget)?, Vec::new());
+        let result = value.and_then(|mut value| value.read(&mut Cursor::new(&payload), &skipper, &mut out));
+        self.budget.spend(out.len() / 64)?;
+        Ok(result.is_ok().then_some(out))
     }
 
     /// A branch without a conversion fails only the records that use it, unless all are like that.
-    fn check_branches(&mut self, errors: Vec<Option<&InvalidPayload>>) -> Result<(), InvalidPayload> {
+    pub(super) fn check_branches(&mut self, errors: Vec<Option<&InvalidPayload>>) -> Result<(), InvalidPayload> {
         self.budget.spend(errors.len())?;
         match errors.first() {
             Some(&Some(error)) if errors.iter().all(Option::is_some) => Err(error.clone()),
@@ -191,64 +143,80 @@ impl Compiler<'_> {
         }
     }
 
-    fn value(&mut self, id: NodeId, data_type: &Type) -> Result<Value, InvalidPayload> {
-        let schema = self.schema;
-        let (null_branch, id) = split_nullable(schema, id);
-        let node = &schema[id];
-        self.budget.spend_on(node)?;
-        let form = match (&node.kind, data_type) {
-            (Kind::Null, _) => Some(Form::Scalar(scalar::Scalar::Null)),
+    pub(super) fn value(&mut self, pair: Pair, data_type: &Type) -> Result<Value, InvalidPayload> {
+        let schema = self.resolver.writer;
+        let (null_branch, id) = split_nullable(schema, pair.writer);
+        let pair = Pair { writer: id, ..pair };
+        self.budget.spend_on(&schema[id])?;
+        let form = match (&schema[id].kind, data_type) {
+            (Kind::Null, _) => Form::Scalar(Scalar::Null),
             (_, Type::Struct(fields)) => {
                 let columns =
                     fields.iter().enumerate().map(|(slot, (name, data_type))| ReadColumn { slot, name, data_type });
-                let row = self.row(id, &columns.collect::<Vec<_>>(), Level::Struct)?;
-                Some(Form::Struct(row, vec![0..0; fields.len()]))
+                Form::Struct(self.row(pair, &columns.collect::<Vec<_>>(), Level::Struct)?, vec![0..0; fields.len()])
             }
-            (Kind::Union(branches), _) => {
-                let values: Vec<_> = branches.iter().map(|&branch| self.value(branch, data_type)).collect();
+            (Kind::Union(_), _) => {
+                let (mut values, names_records) = (Vec::new(), self.names_records(pair));
+                for branch in self.resolver.branches(pair, &mut self.budget)? {
+                    self.budget.spend_on(&schema[branch.writer])?;
+                    values.push(self.form(branch, data_type, names_records).map(Value::required));
+                }
                 self.check_branches(
                     value_branches(schema, id).iter().map(|&(at, _)| values[at].as_ref().err()).collect(),
                 )?;
-                Some(Form::Union(values))
+                Form::Union(values)
             }
-            (Kind::Array(item), Type::Array(item_type)) => Some(Form::Array(Box::new(self.value(*item, item_type)?))),
-            (Kind::Map(item), Type::Map(key_type, item_type)) if **key_type == Type::String => {
-                let key = Value { null_branch: NullBranch::None, form: Form::String };
-                Some(Form::Map(Box::new([key, self.value(*item, item_type)?]), Vec::new()))
+            _ => {
+                let branch = self.resolver.branches(pair, &mut self.budget)?[0];
+                self.form(branch, data_type, self.names_records(pair))?
             }
-            (Kind::Array(entry), Type::Map(key_type, item_type)) => match map_entry(&schema[*entry]) {
-                Some((key, item)) if self.is_key_type(key, key_type) => {
-                    let entry = [self.value(key, &Type::String)?, self.value(item, item_type)?];
-                    Some(Form::Map(Box::new(entry), Vec::new()))
-                }
-                _ => None,
-            },
-            _ => scalar::conversion(node, data_type),
         };
-        Ok(Value { null_branch, form: form.ok_or_else(|| mismatch(&describe(data_type), node))? })
+        Ok(Value { null_branch, form })
     }
 
-    /// Whether the text of such a key is how a map with this key type stores it.
-    fn is_key_type(&self, key: NodeId, key_type: &Type) -> bool {
-        let kind = &self.schema[split_nullable(self.schema, key).1].kind;
-        matches!(
-            (key_type, kind),
-            (Type::String, _) | (Type::Integer, Kind::Int) | (Type::BigInt, Kind::Int | Kind::Long)
-        )
-    }
-}
-
-/// The columns for each of `len` fields or branches.
-fn group<'c>(columns: &[ReadColumn<'c>], names: &NameIndex, len: usize) -> Vec<Vec<ReadColumn<'c>>> {
-    let mut groups = vec![Vec::new(); len];
-    for column in columns {
-        if let Some(index) = names.find(column.name) {
-            groups[index].push(*column);
+    /// For types other than unions and STRUCTs.
+    fn form(&mut self, pair: Pair, data_type: &Type, names_records: bool) -> Result<Form, InvalidPayload> {
+        let schema = self.resolver.writer;
+        let node = &schema[pair.writer];
+        let form = match (&node.kind, data_type) {
+            (Kind::Array(item), Type::Array(item_type)) => {
+                Some(Form::Array(Box::new(self.value(self.resolver.items(pair, *item), item_type)?)))
+            }
+            (Kind::Map(item), Type::Map(key_type, item_type)) if **key_type == Type::String => {
+                let item = self.value(self.resolver.items(pair, *item), item_type)?;
+                Some(Form::Map(Box::new([Value::required(Form::String), item]), Vec::new()))
+            }
+            (Kind::Array(entry), Type::Map(key_type, item_type)) => {
+                self.entries(self.resolver.items(pair, *entry), key_type, item_type)?
+            }
+            _ => self.conversion(pair, data_type),
+        };
+        match form {
+            Some(form) => Ok(form),
+            None if self.mapping.resolves && *data_type == Type::String && is_complex(node) => self.json(pair, names_records),
+            None => Err(mismatch(&describe(data_type), node)),
         }
     }
-    groups
+
+    /// Reads an array of these entries as a map, if they have a key and a value.
+    fn entries(&mut self, entry: Pair, key_type: &Type, item_type: &Type) -> Result<Option<Form>, InvalidPayload> {
+        let schema = self.resolver.writer;
+        let Some((key, item)) = map_entry(&schema[entry.writer]) else { return Ok(None) };
+        let (read_key, read_item) = entry.reader.and_then(|id| map_entry(&self.resolver.reader[id])).unzip();
+        let pair = Pair { writer: key, reader: read_key };
+        // A map stores its keys as text.
+        let key = match (key_type, &schema[split_nullable(schema, key).1].kind) {
+            (Type::String, _) | (Type::Integer, Kind::Int) | (Type::BigInt, Kind::Int | Kind::Long) => {
+                self.value(pair, &Type::String)?
+            }
+            _ if self.mapping.resolves => Value::required(Form::Key(Box::new(self.value(pair, key_type)?), key_type.clone())),
+            _ => return Ok(None),
+        };
+        let item = self.value(Pair { writer: item, reader: read_item }, item_type)?;
+        Ok(Some(Form::Map(Box::new([key, item]), Vec::new())))
+    }
 }
 
-fn mismatch(expected: &str, node: &Node) -> InvalidPayload {
+pub(super) fn mismatch(expected: &str, node: &Node) -> InvalidPayload {
     InvalidPayload::new(format!("expected {expected}, found Avro's {node}"))
 }

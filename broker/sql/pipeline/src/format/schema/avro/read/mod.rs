@@ -4,24 +4,30 @@
 //! whichever columns a query uses.
 
 mod compile;
+mod conversion;
+mod json;
+mod nested;
+mod resolve;
+mod row;
 mod scalar;
 mod skip;
+mod sources;
 
 use std::ops::Range;
 
 use leat_schema::InvalidPayload;
 use leat_schema::avro::Schema;
 use leat_schema::avro::binary::{Cursor, Malformed, put_bytes};
+use leat_values::value::Type;
 
+use self::json::JsonReader;
+use self::nested::{check_size, read_array, read_key, read_map, read_struct, read_union};
 use self::scalar::Scalar;
 use self::skip::{Skip, Skipper};
-use crate::codec::{self, arrange, put_len, set_count, tag};
+use crate::codec::{self, tag};
 use crate::format::schema::number::put_double;
-use crate::format::schema::{Mapping, NamedSchema, ReadColumn};
-use crate::format::{Warnings, simd};
-
-/// The size of an array or a map after decoding. A one-byte item may stand for a long symbol.
-const COLLECTION_BYTES_MAX: usize = 256 << 20;
+use crate::format::schema::{Lineage, Mapping, NamedSchema, ReadColumn};
+use crate::format::{WarningCounter, Warnings, simd};
 
 /// Reads some columns from the payloads of one schema.
 #[derive(Debug)]
@@ -33,18 +39,19 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Compiles a reader. A column that the schema lacks is null.
+    /// Compiles a reader. A column that the writer lacks has the reader's default, or else is null.
     ///
     /// # Errors
     /// No value of a field can have the type of its column.
     pub fn new(
         writer: &Schema,
-        _reader: Option<NamedSchema<'_, Schema>>,
+        reader: Option<NamedSchema<'_, Schema>>,
+        lineage: Option<&Lineage>,
         columns: &[ReadColumn<'_>],
         mapping: Mapping,
-        _warnings: &Warnings,
+        warnings: &Warnings,
     ) -> Result<Reader, String> {
-        compile::compile(writer, columns, mapping).map_err(|error| error.to_string())
+        compile::compile(writer, reader, lineage, columns, mapping, warnings).map_err(|error| error.to_string())
     }
 
     /// Appends the columns to `out`, and sets their spans, which must be empty.
@@ -95,6 +102,25 @@ enum Action {
     Peek(usize, Value),
     /// The branch has no conversion to its columns.
     Fail(InvalidPayload),
+    Fill(Absent),
+}
+
+/// Stands in for what the writer's schema lacks.
+#[derive(Debug, Default)]
+struct Absent {
+    /// The index of a span, and its bytes.
+    defaults: Vec<(usize, Vec<u8>)>,
+    warnings: Vec<WarningCounter>,
+}
+
+impl Absent {
+    fn fill(&self, out: &mut Vec<u8>, spans: &mut [Range<usize>]) {
+        for (slot, default) in &self.defaults {
+            spans[*slot] = out.len()..out.len() + default.len();
+            out.extend_from_slice(default);
+        }
+        self.warnings.iter().for_each(WarningCounter::raise);
+    }
 }
 
 /// Converts a value to one binary field.
@@ -125,6 +151,9 @@ enum Form {
     Array(Box<Value>),
     /// The key, which is read as a string, and the value.
     Map(Box<[Value; 2]>, Vec<Range<usize>>),
+    /// The text of a map key of this type.
+    Key(Box<Value>, Type),
+    Json(Box<JsonReader>),
     Struct(Row, Vec<Range<usize>>),
 }
 
@@ -200,7 +229,7 @@ impl Step {
         let (slot, value) = match &self.action {
             Action::Skip(skip) => return skip.skip_plain(payload),
             Action::Read(slot, value) => (*slot, value),
-            Action::Peek(..) | Action::Fail(_) => return None,
+            Action::Peek(..) | Action::Fail(_) | Action::Fill(_) => return None,
         };
         let (start, (is_null, payload)) = (out.len(), value.null_branch.split(payload)?);
         let rest = match (&value.form, payload) {
@@ -248,6 +277,7 @@ impl Step {
                 value.peek(*cursor, skipper, out).map_err(|error| locate(error, name))?;
                 spans[*slot] = start..out.len();
             }
+            Action::Fill(absent) => absent.fill(out, spans),
             Action::Fail(error) => return Err(error.clone()),
         }
         Ok(())
@@ -265,6 +295,10 @@ fn split_len(payload: &[u8]) -> Option<(usize, &[u8])> {
 }
 
 impl Value {
+    fn required(form: Form) -> Value {
+        Value { null_branch: NullBranch::None, form }
+    }
+
     #[inline(always)]
     fn read(&mut self, cursor: &mut Cursor<'_>, skipper: &Skipper, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
         if self.null_branch.is_null(cursor)? {
@@ -280,6 +314,8 @@ impl Value {
             Form::Union(branches) => read_union(branches, cursor, skipper, out)?,
             Form::Array(item) => read_array(item, cursor, skipper, out)?,
             Form::Map(entry, spans) => read_map(entry, spans, cursor, skipper, out)?,
+            Form::Key(key, data_type) => read_key(key, data_type, cursor, skipper, out)?,
+            Form::Json(json) => json.read(cursor, skipper, out)?,
             Form::Struct(row, spans) => read_struct(row, spans, cursor, skipper, out)?,
         }
         Ok(())
@@ -301,97 +337,3 @@ fn locate(error: InvalidPayload, name: &str) -> InvalidPayload {
     if name.is_empty() { error } else { error.in_field(name) }
 }
 
-#[inline(never)]
-fn read_union(
-    branches: &mut [Result<Value, InvalidPayload>],
-    cursor: &mut Cursor<'_>,
-    skipper: &Skipper,
-    out: &mut Vec<u8>,
-) -> Result<(), InvalidPayload> {
-    select(cursor, branches)?.as_mut().map_err(|error| error.clone())?.read(cursor, skipper, out)
-}
-
-#[inline(never)]
-fn read_array(
-    item: &mut Value,
-    cursor: &mut Cursor<'_>,
-    skipper: &Skipper,
-    out: &mut Vec<u8>,
-) -> Result<(), InvalidPayload> {
-    out.extend_from_slice(&[tag::ARRAY, 0]);
-    let (start, mut index) = (out.len(), 0);
-    while let count @ 1.. = cursor.block()? {
-        for _ in 0..count {
-            item.read(cursor, skipper, out).map_err(|error| error.in_element(index))?;
-            check_size(out.len() - start)?;
-            index += 1;
-        }
-    }
-    set_count(out, start, index);
-    Ok(())
-}
-
-#[inline(never)]
-fn read_map(
-    entry: &mut [Value; 2],
-    spans: &mut Vec<Range<usize>>,
-    cursor: &mut Cursor<'_>,
-    skipper: &Skipper,
-    out: &mut Vec<u8>,
-) -> Result<(), InvalidPayload> {
-    out.extend_from_slice(&[tag::MAP, 0]);
-    let start = out.len();
-    spans.clear();
-    while let count @ 1.. = cursor.block()? {
-        for _ in 0..count {
-            let key_tag = out.len();
-            for part in &mut *entry {
-                part.read(cursor, skipper, out).map_err(|error| error.in_element(spans.len()))?;
-            }
-            if out[key_tag] == tag::NULL {
-                return Err(InvalidPayload::new("a key of the map is null"));
-            }
-            check_size(out.len() - start)?;
-            // The keys of a binary map have no tags.
-            spans.push(key_tag + 1..out.len());
-        }
-    }
-    // The last of equal keys wins, as in Java.
-    let key = |span: &Range<usize>| codec::Reader::new(&out[span.clone()]).bytes().unwrap_or_default();
-    spans.sort_unstable_by(|a, b| key(a).cmp(key(b)).then(b.start.cmp(&a.start)));
-    spans.dedup_by(|a, b| key(a) == key(b));
-    arrange(out, start, spans);
-    set_count(out, start, spans.len());
-    Ok(())
-}
-
-#[inline(never)]
-fn read_struct(
-    row: &mut Row,
-    spans: &mut [Range<usize>],
-    cursor: &mut Cursor<'_>,
-    skipper: &Skipper,
-    out: &mut Vec<u8>,
-) -> Result<(), InvalidPayload> {
-    let tag_at = out.len();
-    out.push(tag::STRUCT);
-    put_len(out, spans.len());
-    let start = out.len();
-    spans.fill(0..0);
-    if row.read(cursor, skipper, out, spans)? {
-        arrange(out, start, spans);
-    } else {
-        out.truncate(tag_at);
-        out.push(tag::NULL);
-    }
-    Ok(())
-}
-
-#[inline]
-fn check_size(bytes: usize) -> Result<(), InvalidPayload> {
-    leat_values::guard::check_row(bytes);
-    if bytes > COLLECTION_BYTES_MAX {
-        return Err(InvalidPayload::new(format!("it takes more than {COLLECTION_BYTES_MAX} bytes after decoding")));
-    }
-    Ok(())
-}

@@ -1,5 +1,4 @@
-//! Converts scalars to the types of their columns: by Avro's promotions, by ksqlDB's conversions to
-//! strings, and between numbers where the value is preserved.
+//! Reads scalars as the types of their columns.
 
 use std::fmt::Display;
 use std::io::Write as _;
@@ -7,33 +6,46 @@ use std::ops::RangeInclusive;
 
 use leat_schema::InvalidPayload;
 use leat_schema::avro::binary::{Cursor, Malformed, trim_sign_extension};
-use leat_schema::avro::{Kind, Node};
+use leat_schema::framing::SchemaKey;
 use leat_values::decimal::Decimal;
-use leat_values::expr::format_double;
+use leat_values::expr::{format_double, shorten};
+use leat_values::logical::widen_float;
 use leat_values::expr::time::DAY_MS;
 use leat_values::value::{Type, Value};
 
-use super::Form;
-use crate::codec::{put_bytes, put_int, put_value, set_count, tag};
-use crate::format::schema::avro::types::Meaning;
+use crate::codec::{put_bytes, put_tagged_int, put_value, set_count, tag};
+use crate::format::schema::avro::types::Ratio;
+use crate::format::schema::connect::{self, Converted, Semantic};
+use crate::format::{WarningCounter, WarningKind};
 use crate::format::schema::number::{fit_exactly, put_double};
 
-/// A conversion other than those of [`Form`].
+/// A conversion other than those of [`Form`](super::Form).
 #[derive(Debug)]
 pub(super) enum Scalar {
     Null,
     Boolean,
-    /// An int or a long, divided by `units` and rounded down.
+    /// An int or a long.
     Integer {
-        units: i64,
+        ratio: Ratio,
         range: RangeInclusive<i64>,
         data_type: Type,
+        dropped: Option<WarningCounter>,
     },
+    /// An integer of the reader, which a later schema has promoted to a float or a double.
+    WholeNumber { is_float: bool, data_type: Type },
+    ConnectInteger(Semantic, Column),
+    ConnectText(Semantic, Column),
+    /// Like `Bytes`, with the scale unless that precedes the bytes.
+    WideDecimal(Option<usize>, Option<i32>, Column),
+    Uuid,
+    Duration,
+    /// Keeps the shortest digits, unlike `FloatToDouble`.
+    Float,
     IntegerToDouble,
     FloatToDouble,
     /// A bytes, or a fixed of this size.
     Bytes(Option<usize>),
-    Enum(Vec<String>),
+    Enum(Vec<Symbol>),
     /// The precision and the scale are the column's.
     Decimal(Number, u8, u8),
     NumberToString(Number),
@@ -42,9 +54,9 @@ pub(super) enum Scalar {
     DoubleToString,
 }
 
-/// The conversion of [`Form::Int`].
+/// The conversion of [`Form::Int`](super::Form::Int).
 pub(super) static INT: Scalar =
-    Scalar::Integer { units: 1, range: i32::MIN as i64..=i32::MAX as i64, data_type: Type::Integer };
+    Scalar::Integer { ratio: Ratio::ONE, range: i32::MIN as i64..=i32::MAX as i64, data_type: Type::Integer, dropped: None };
 
 /// The encoding of an exact number.
 #[derive(Debug, Clone, Copy)]
@@ -53,42 +65,39 @@ pub(super) enum Number {
     Decimal { size: Option<usize>, scale: u8 },
 }
 
-/// How to read a scalar as this type, if that is possible.
-pub(super) fn conversion(node: &Node, data_type: &Type) -> Option<Form> {
-    let meaning = Meaning::of(node);
-    let size = if let Kind::Fixed(fixed) = &node.kind { Some(fixed.size) } else { None };
-    let number = match (meaning, &node.kind) {
-        (Meaning::Decimal(_, scale), _) => Some(Number::Decimal { size, scale: scale.try_into().ok()? }),
-        (_, Kind::Int | Kind::Long) => Some(Number::Integer),
-        _ => None,
-    };
-    Some(Form::Scalar(match (&node.kind, data_type, number) {
-        (Kind::Null, ..) => Scalar::Null,
-        (_, Type::Decimal(precision, scale), Some(number)) => Scalar::Decimal(number, *precision, *scale),
-        (_, Type::String, Some(number)) => Scalar::NumberToString(number),
-        (Kind::Int | Kind::Long, Type::Double, _) => Scalar::IntegerToDouble,
-        (Kind::Int | Kind::Long, ..) => {
-            let units = meaning.units_per(data_type)?;
-            let range = match data_type {
-                Type::Integer if units == 1 => return Some(Form::Int),
-                Type::Integer | Type::Date => i32::MIN.into()..=i32::MAX.into(),
-                Type::Time => 0..=DAY_MS - 1,
-                _ if units == 1 => return Some(Form::Long),
-                _ => i64::MIN..=i64::MAX,
-            };
-            Scalar::Integer { units, range, data_type: data_type.clone() }
+/// What the reader makes of a symbol of the writer.
+#[derive(Debug)]
+pub(super) struct Symbol {
+    pub(super) text: String,
+    pub(super) warning: Option<WarningCounter>,
+}
+
+impl Symbol {
+    pub(super) fn read(&self) -> &str {
+        self.warning.iter().for_each(WarningCounter::raise);
+        &self.text
+    }
+}
+
+/// The target of a conversion that may be inexact.
+#[derive(Debug)]
+pub(super) struct Column {
+    pub(super) data_type: Type,
+    pub(super) dropped: WarningCounter,
+    pub(super) nearest: WarningCounter,
+}
+
+impl Column {
+    fn accept<T>(&self, converted: Option<Converted<T>>, found: impl FnOnce() -> String) -> Result<T, InvalidPayload> {
+        let unfit = || InvalidPayload::new(format!("expected {}, found {}", self.data_type, shorten(&found())));
+        let (value, warning) = converted.ok_or_else(unfit)?;
+        match warning {
+            Some(WarningKind::DroppedDigits) => self.dropped.raise(),
+            Some(_) => self.nearest.raise(),
+            None => {}
         }
-        (Kind::Double, Type::Double, _) => return Some(Form::Double),
-        (Kind::String | Kind::Bytes, Type::String, _) => return Some(Form::String),
-        (Kind::Boolean, Type::Boolean, _) => Scalar::Boolean,
-        (Kind::Float, Type::Double, _) => Scalar::FloatToDouble,
-        (Kind::Bytes | Kind::String | Kind::Fixed(_), Type::Bytes, _) => Scalar::Bytes(size),
-        (Kind::Enum(enumeration), Type::String, _) => Scalar::Enum(enumeration.symbols.clone()),
-        (Kind::Boolean, Type::String, _) => Scalar::BooleanToString,
-        (Kind::Float, Type::String, _) => Scalar::FloatToString,
-        (Kind::Double, Type::String, _) => Scalar::DoubleToString,
-        _ => return None,
-    }))
+        Ok(value)
+    }
 }
 
 impl Scalar {
@@ -97,15 +106,37 @@ impl Scalar {
         match self {
             Scalar::Null => out.push(tag::NULL),
             Scalar::Boolean => out.push(if cursor.boolean()? { tag::TRUE } else { tag::FALSE }),
-            Scalar::Integer { units, range, data_type } => {
+            Scalar::Integer { ratio, range, data_type, dropped } => {
                 let raw = cursor.long()?;
-                let value = if *units == 1 { raw } else { raw.div_euclid(*units) };
-                if !range.contains(&value) {
-                    return Err(does_not_fit(&raw, data_type));
-                }
-                out.push(tag::INT);
-                put_int(out, value);
+                let value = ratio.apply(raw).filter(|value| range.contains(value));
+                put_tagged_int(out, value.ok_or_else(|| does_not_fit(&raw, data_type))?);
+                dropped.iter().filter(|_| raw % ratio.divisor != 0).for_each(WarningCounter::raise);
             }
+            Scalar::WholeNumber { is_float, data_type } => {
+                let double = if *is_float { f64::from(cursor.float()?) } else { cursor.double()? };
+                let min = if *data_type == Type::Integer { f64::from(i32::MIN) } else { i64::MIN as f64 };
+                if double.fract() != 0.0 || !(min..-min).contains(&double) {
+                    return Err(does_not_fit(&format_double(double), data_type));
+                }
+                put_tagged_int(out, double as i64);
+            }
+            Scalar::ConnectInteger(semantic, column) => {
+                let raw = cursor.long()?;
+                put_tagged_int(out, column.accept(semantic.convert_int(raw, &column.data_type), || format!("the number {raw}"))?);
+            }
+            Scalar::ConnectText(semantic, column) => {
+                let text = cursor.string()?;
+                put_tagged_int(out, column.accept(semantic.convert_text(text, &column.data_type), || format!("'{text}'"))?);
+            }
+            Scalar::WideDecimal(size, scale, column) => {
+                let scale = scale.map_or_else(|| cursor.int(), Ok)?;
+                let unscaled = bytes(cursor, *size)?;
+                let found = || connect::decimal_text(unscaled, scale).unwrap_or_else(|| "too many digits".to_owned());
+                put_value(out, &column.accept(connect::decimal(unscaled, scale, &column.data_type), found)?);
+            }
+            Scalar::Uuid => put_display(out, &uuid(cursor)?),
+            Scalar::Duration => put_tagged_int(out, duration_ms(cursor)?),
+            Scalar::Float => put_double(out, widen_float(cursor.float()?)),
             Scalar::IntegerToDouble => put_double(out, cursor.long()? as f64),
             Scalar::FloatToDouble => put_double(out, cursor.float()?.into()),
             Scalar::Bytes(size) => {
@@ -114,7 +145,7 @@ impl Scalar {
             }
             Scalar::Enum(symbols) => {
                 out.push(tag::STRING);
-                put_bytes(out, cursor.select(symbols)?.as_bytes());
+                put_bytes(out, cursor.select(symbols)?.read().as_bytes());
             }
             Scalar::Decimal(number, precision, scale) => {
                 let read = number.read(cursor)?;
@@ -144,12 +175,25 @@ impl Number {
         let sign = bytes.first().map_or(0, |byte| i128::from(byte.cast_signed() >> 7));
         let unscaled = (bytes.len() <= 16).then(|| bytes.iter().fold(sign, |it, &byte| it << 8 | i128::from(byte)));
         let decimal = unscaled.and_then(|unscaled| Decimal::new(unscaled, scale));
-        decimal.ok_or_else(|| InvalidPayload::new("the decimal has more than 38 digits, which SQL cannot hold"))
+        decimal.ok_or_else(|| InvalidPayload::new("the decimal has more than 38 digits, which a DECIMAL cannot hold: declare a STRING"))
+    }
+}
+
+/// A GUID has the text of a UUID.
+pub(super) fn uuid(cursor: &mut Cursor<'_>) -> Result<SchemaKey, Malformed> {
+    cursor.fixed(16)?.try_into().map(SchemaKey::Guid).map_err(|_| Malformed::Truncated)
+}
+
+fn duration_ms(cursor: &mut Cursor<'_>) -> Result<i64, InvalidPayload> {
+    let mut part = || cursor.fixed(4).map(|bytes| bytes.iter().rfold(0_i64, |it, &byte| it << 8 | i64::from(byte)));
+    match (part()?, part()?, part()?) {
+        (0, days, ms) => Ok(days * DAY_MS + ms),
+        _ => Err(InvalidPayload::new("the duration has months, which an INTERVAL cannot hold: declare BYTES")),
     }
 }
 
 #[inline]
-fn bytes<'a>(cursor: &mut Cursor<'a>, size: Option<usize>) -> Result<&'a [u8], Malformed> {
+pub(super) fn bytes<'a>(cursor: &mut Cursor<'a>, size: Option<usize>) -> Result<&'a [u8], Malformed> {
     match size {
         Some(size) => cursor.fixed(size),
         None => cursor.bytes(),

@@ -7,12 +7,19 @@ use leat_values::expr::shorten;
 use leat_values::value::Type;
 
 use super::{Column, Field, Form, Key, Root, Row, Scalar, Value};
-use crate::format::schema::avro::types::{Budget, Meaning, NameIndex, describe, is_null, map_entry, value_branches};
+use crate::format::Warnings;
+use crate::format::schema::avro::names::NameIndex;
+use crate::format::schema::avro::types::{Budget, Meaning, describe, is_complex, is_null, map_entry, value_branches};
 use crate::format::schema::{Conventions, Mapping};
 
-pub(super) fn compile(schema: &Schema, columns: &[(String, Type)], mapping: Mapping) -> Result<Root, InvalidPayload> {
-    let mut compiler = Compiler { schema, mapping, budget: Budget::new() };
-    if let ([(_, data_type)], true) = (columns, mapping.is_unwrapped) {
+pub(super) fn compile(schema: &Schema, columns: &[(String, Type)], mapping: Mapping, warnings: &Warnings) -> Result<Root, InvalidPayload> {
+    let mut compiler = Compiler { schema, mapping, warnings, path: Vec::new(), budget: Budget::new() };
+    // As in reading, a column that should be the whole payload can be a field of it.
+    let is_record = matches!(value_branches(schema, schema.root())[..], [(_, id)] if matches!(schema[id].kind, Kind::Record(_)));
+    if let ([(name, data_type)], true) = (columns, mapping.is_unwrapped)
+        && (matches!(data_type, Type::Struct(_)) || !(mapping.resolves && is_record))
+    {
+        compiler.path.push(shorten(name));
         let root = if schema.is_raw_bytes() { Root::RawBytes } else { Root::Unwrapped };
         return compiler.value(schema.root(), data_type).map(root);
     }
@@ -25,6 +32,9 @@ pub(super) fn compile(schema: &Schema, columns: &[(String, Type)], mapping: Mapp
 struct Compiler<'a> {
     schema: &'a Schema,
     mapping: Mapping,
+    warnings: &'a Warnings,
+    /// The names of the enclosing fields.
+    path: Vec<String>,
     budget: Budget,
 }
 
@@ -50,13 +60,20 @@ impl Compiler<'_> {
         }
         let Some(&(_, first)) = branches.first() else {
             // Only null can be written, so a null from a column of any type can.
-            let scalar = Scalar::new(&schema[id], &Type::Null).ok_or_else(|| mismatch(&schema[id], data_type))?;
+            let scalar = self.scalar(id, &Type::Null)?;
             return Ok(Value { null, branch: None, form: Form::Scalar(scalar) });
         };
-        branches.sort_by_key(|&(_, branch)| !is_lossless(&schema[branch], data_type));
+        if self.mapping.resolves && *data_type == Type::String && branches.iter().all(|&(_, id)| is_complex(&schema[id])) {
+            // The JSON text chooses the branch.
+            return Ok(Value { null, branch: None, form: Form::Scalar(self.scalar(id, data_type)?) });
+        }
+        branches.sort_by_key(|&(_, branch)| {
+            let is_json = self.mapping.resolves && *data_type == Type::String && is_complex(&schema[branch]);
+            (!is_lossless(&schema[branch], data_type, self.mapping), is_json)
+        });
         let mut error = None;
         for (index, branch) in branches {
-            match self.form(&schema[branch], data_type) {
+            match self.form(branch, data_type) {
                 Ok(form) => return Ok(Value { null, branch: is_union.then_some(index), form }),
                 Err(failure) => error = error.or(Some(failure)),
             }
@@ -68,30 +85,44 @@ impl Compiler<'_> {
     /// The columns as the branches of a union; fails unless each is named for a suitable one.
     fn branch_columns(&mut self, id: NodeId, columns: &[(String, Type)]) -> Result<Vec<Column>, InvalidPayload> {
         let schema = self.schema;
-        let names = NameIndex::of_branches(schema, id, self.mapping.ignores_case);
+        let names = NameIndex::of_branches(schema, id, self.mapping);
         let column = |(index, (name, data_type)): (usize, &(String, Type))| {
             let branch = names.find(name).ok_or_else(|| InvalidPayload::new("the union has no such branch"))?;
-            let form = self.form(&schema[schema.branches(&id)[branch]], data_type)?;
+            let form = self.form(schema.branches(&id)[branch], data_type)?;
             Ok(Column { index, name: shorten(name), value: Value { null: None, branch: Some(branch), form } })
         };
         columns.iter().enumerate().map(column).collect()
     }
 
-    fn form(&mut self, node: &Node, data_type: &Type) -> Result<Form, InvalidPayload> {
+    fn form(&mut self, id: NodeId, data_type: &Type) -> Result<Form, InvalidPayload> {
+        let schema = self.schema;
+        let node = &schema[id];
         self.budget.spend_on(node)?;
         Ok(match (&node.kind, data_type) {
             (Kind::Record(record), Type::Struct(columns)) => Form::Struct(self.record(record, columns)?, Vec::new()),
             (Kind::Array(item), Type::Array(item_type)) => Form::Array(Box::new(self.value(*item, item_type)?)),
             (Kind::Map(item), Type::Map(_, item_type)) => {
-                Form::Map(Key { branch: None, integer_max: None }, Box::new(self.value(*item, item_type)?))
+                Form::Map(Key::Plain(None, None), Box::new(self.value(*item, item_type)?))
             }
-            (Kind::Array(entry), Type::Map(_, item_type)) => {
-                let entry = map_entry(&self.schema[*entry]).and_then(|(key, item)| Some((self.key(key)?, item)));
-                let (key, item) = entry.ok_or_else(|| mismatch(node, data_type))?;
+            (Kind::Array(entry), Type::Map(key_type, item_type)) => {
+                let (key, item) = map_entry(&schema[*entry]).ok_or_else(|| mismatch(node, data_type))?;
+                let is_plain = !self.mapping.resolves || matches!(**key_type, Type::String | Type::Integer | Type::BigInt);
+                let key = match self.key(key) {
+                    Some(key) if is_plain || matches!(key, Key::Plain(_, None)) => key,
+                    _ if self.mapping.resolves => Key::Typed((**key_type).clone(), Box::new(self.value(key, key_type)?)),
+                    _ => return Err(mismatch(node, data_type)),
+                };
                 Form::Map(key, Box::new(self.value(item, item_type)?))
             }
-            _ => Form::Scalar(Scalar::new(node, data_type).ok_or_else(|| mismatch(node, data_type))?),
+            _ => Form::Scalar(self.scalar(id, data_type)?),
         })
+    }
+
+    fn scalar(&mut self, id: NodeId, data_type: &Type) -> Result<Scalar, InvalidPayload> {
+        let counter = |kind| self.warnings.counter(kind, &self.path.join("."));
+        let scalar = Scalar::new(self.schema, id, data_type, self.mapping, &counter);
+        let scalar = scalar.ok_or_else(|| mismatch(&self.schema[id], data_type))?;
+        self.budget.spend(scalar.size()).map(|()| scalar)
     }
 
     fn key(&self, id: NodeId) -> Option<Key> {
@@ -102,11 +133,11 @@ impl Compiler<'_> {
             Kind::Long => Some(i64::MAX),
             _ => return None,
         };
-        Some(Key { branch: (branch != id).then_some(index), integer_max })
+        Some(Key::Plain((branch != id).then_some(index), integer_max))
     }
 
     fn record(&mut self, record: &Record, columns: &[(String, Type)]) -> Result<Row, InvalidPayload> {
-        let names = NameIndex::of_fields(record, self.mapping.ignores_case);
+        let names = NameIndex::of_fields(record, self.mapping);
         let mut sources = vec![None; record.fields.len()];
         for (index, (name, _)) in columns.iter().enumerate() {
             let reason = match names.find(name).map(|field| sources[field].replace(index)) {
@@ -119,7 +150,7 @@ impl Compiler<'_> {
         let field = |(field, source): (&avro::Field, Option<usize>)| {
             let compiled = match source {
                 Some(index) => self.column(field, index, &columns[index].1).map(Field::Column),
-                None => self.default(field).map(Field::Constant),
+                None => self.budget.encode_missing(self.schema, field).map(Field::Constant),
             };
             compiled.map_err(|error| error.in_field(&shorten(&field.name)))
         };
@@ -127,37 +158,30 @@ impl Compiler<'_> {
     }
 
     fn column(&mut self, field: &avro::Field, index: usize, data_type: &Type) -> Result<Column, InvalidPayload> {
-        let mut value = self.value(field.node, data_type)?;
+        self.path.push(shorten(&field.name));
+        let value = self.value(field.node, data_type);
+        self.path.pop();
+        let mut value = value?;
         // Connect writes the default for a null that the field cannot hold.
-        if value.null.is_none() && self.mapping.conventions == Conventions::Ksql {
-            value.null = self.default(field).ok();
+        if value.null.is_none() && self.mapping.conventions != Conventions::Flink {
+            value.null = self.budget.encode_missing(self.schema, field).ok();
         }
         Ok(Column { index, name: shorten(&field.name), value })
-    }
-
-    fn default(&mut self, field: &avro::Field) -> Result<Vec<u8>, InvalidPayload> {
-        let mut bytes = Vec::new();
-        self.budget.spend(1)?;
-        let result = self.schema.encode_missing(field, &mut bytes);
-        // Defaults within defaults can expand to many values that take no bytes.
-        let is_nested = field.default.as_ref().is_some_and(|it| it.is_object() || it.is_array());
-        self.budget.spend(bytes.len() / 64 + if is_nested { 100 } else { 0 })?;
-        result.map(|()| bytes)
     }
 }
 
 /// Whether a branch holds every value of a scalar type as what it is.
-fn is_lossless(node: &Node, data_type: &Type) -> bool {
+fn is_lossless(node: &Node, data_type: &Type, mapping: Mapping) -> bool {
     matches!(
-        (data_type, &node.kind, Meaning::of(node)),
+        (data_type, &node.kind, Meaning::of(node, mapping)),
         (Type::Integer, Kind::Int, Meaning::Plain)
             | (Type::Integer | Type::BigInt, Kind::Long, Meaning::Plain)
             | (Type::Double, Kind::Double, _)
             | (Type::String, Kind::String, _)
             | (Type::Bytes, Kind::Bytes, Meaning::Plain)
             | (Type::Date, _, Meaning::Date)
-            | (Type::Time, _, Meaning::Time(_))
-            | (Type::Timestamp, _, Meaning::Timestamp(_))
+            | (Type::Time | Type::TimeMicros, _, Meaning::Time(_))
+            | (Type::Timestamp | Type::TimestampMicros, _, Meaning::Timestamp(_))
     )
 }
 

@@ -8,10 +8,12 @@ use std::ops::Range;
 use leat_schema::InvalidPayload;
 use leat_schema::avro::Schema;
 use leat_schema::avro::binary::{put_bytes, put_len, put_long, remove_len};
-use leat_values::value::Type;
+use leat_values::expr::cast;
+use leat_values::value::{self, Type};
 
 use self::scalar::Scalar;
-use crate::codec::{CorruptState, Reader, tag};
+use crate::codec::{CorruptState, Reader, put_value, tag};
+use crate::format::Warnings;
 use crate::format::schema::Mapping;
 
 /// Writes rows as payloads of one schema.
@@ -32,8 +34,8 @@ impl Writer {
     ///
     /// # Errors
     /// A column has no field of a suitable type, or a required field has no column.
-    pub fn new(schema: &Schema, fields: &[(String, Type)], mapping: Mapping) -> Result<Writer, String> {
-        compile::compile(schema, fields, mapping).map(Writer).map_err(|error| error.to_string())
+    pub fn new(schema: &Schema, fields: &[(String, Type)], mapping: Mapping, warnings: &Warnings) -> Result<Writer, String> {
+        compile::compile(schema, fields, mapping, warnings).map(Writer).map_err(|error| error.to_string())
     }
 
     /// Appends the payload for one row.
@@ -99,10 +101,11 @@ enum Form {
 }
 
 #[derive(Debug)]
-struct Key {
-    branch: Option<usize>,
-    /// The largest key, if keys are written as integers.
-    integer_max: Option<i64>,
+enum Key {
+    /// The branch, and the largest key if keys are written as integers.
+    Plain(Option<usize>, Option<i64>),
+    /// The text of a key is parsed as this type.
+    Typed(Type, Box<Value>),
 }
 
 impl Row {
@@ -172,7 +175,7 @@ impl Value {
 }
 
 fn write_items(
-    key: Option<&Key>,
+    mut key: Option<&mut Key>,
     item: &mut Value,
     mut input: Reader<'_>,
     out: &mut Vec<u8>,
@@ -182,7 +185,7 @@ fn write_items(
         put_len(out, count);
     }
     for index in 0..count {
-        if let Some(key) = key {
+        if let Some(key) = &mut key {
             key.write(input.string().map_err(corrupt)?, out)?;
         }
         item.write(input.skip_value().map_err(corrupt)?, out).map_err(|error| error.in_element(index))?;
@@ -192,9 +195,17 @@ fn write_items(
 }
 
 impl Key {
-    fn write(&self, text: &str, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
-        put_branch(out, self.branch);
-        match self.integer_max {
+    fn write(&mut self, text: &str, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
+        let (branch, integer_max) = match self {
+            Key::Plain(branch, integer_max) => (*branch, *integer_max),
+            Key::Typed(data_type, writer) => {
+                let (key, mut field) = (cast(&value::Value::string(text), &Type::String, data_type), Vec::new());
+                put_value(&mut field, &key.map_err(|error| InvalidPayload::new(error.0))?);
+                return writer.write(&field, out);
+            }
+        };
+        put_branch(out, branch);
+        match integer_max {
             None => put_bytes(out, text.as_bytes()),
             Some(max) => {
                 let key = text.parse().ok().filter(|key| (!max..=max).contains(key));

@@ -1,18 +1,22 @@
-//! Converts scalars to the types of their fields. Only a double that becomes a float is rounded.
+//! Converts scalars to the types of their fields. A value that is rounded gets a warning.
 
 use std::collections::HashMap;
 use std::fmt::Display;
 
 use leat_schema::InvalidPayload;
 use leat_schema::avro::binary::{put_bytes, put_decimal, put_len, put_long};
-use leat_schema::avro::{Kind, Node};
+use leat_schema::avro::{Kind, LogicalType, NodeId, Schema};
 use leat_values::decimal::{DIGITS_MAX, Decimal};
-use leat_values::expr::shorten;
-use leat_values::value::Type;
+use leat_values::expr::time::DAY_MS;
+use leat_values::expr::{format_value, shorten};
+use leat_values::logical::widen_float;
+use leat_values::value::{Type, Value};
 
 use super::{corrupt, put_branch, wrong_type};
 use crate::codec::{Reader, put_small, put_uint, tag};
-use crate::format::schema::avro::types::Meaning;
+use crate::format::schema::avro::types::{Meaning, Ratio, fixed_size, is_variable_decimal, semantic};
+use crate::format::schema::Mapping;
+use crate::format::{WarningCounter, WarningKind};
 use crate::format::schema::number::fit_exactly;
 
 #[derive(Debug)]
@@ -27,12 +31,13 @@ enum Target {
     /// The column is always null.
     Nothing,
     Boolean,
-    /// An int or a long, multiplied by `units`.
+    /// An int or a long.
     Integer {
-        units: i64,
+        ratio: Ratio,
         max: i64,
+        dropped: Option<WarningCounter>,
     },
-    Float,
+    Float(WarningCounter),
     Double,
     /// A bytes or a string.
     Bytes,
@@ -44,13 +49,42 @@ enum Target {
         scale: u8,
         size: Option<usize>,
     },
+    /// Debezium's record of a scale and an unscaled value.
+    VariableDecimal,
+    Duration,
+    /// One of Debezium's strings, for a time of this type.
+    IsoText(Type),
+    /// A string that the field's own schema encodes: as JSON text, or else as a JSON string.
+    Encoded { schema: Box<Schema>, is_json: bool },
+}
+
+impl Target {
+    /// The conversions that plans from before feature level 5 lack.
+    fn resolved(schema: &Schema, id: NodeId, data_type: &Type) -> Option<Target> {
+        let node = &schema[id];
+        let encoded = |is_json| Some(Target::Encoded { schema: Box::new(schema.subschema(id).ok()?), is_json });
+        match (&node.kind, data_type, node.logical_type) {
+            (_, Type::Decimal(..), _) if is_variable_decimal(schema, node) => Some(Target::VariableDecimal),
+            (_, Type::Interval, logical_type) => (logical_type? == LogicalType::Duration).then_some(Target::Duration),
+            (_, Type::String, Some(LogicalType::Uuid | LogicalType::Decimal { .. })) => encoded(false),
+            (Kind::Record(_) | Kind::Array(_) | Kind::Map(_) | Kind::Union(_), Type::String, _) => encoded(true),
+            (Kind::String, ..) => semantic(node)?.converts_to(data_type).then(|| Target::IsoText(data_type.clone())),
+            _ => None,
+        }
+    }
 }
 
 impl Scalar {
     /// How to write a column as this type, if that is possible.
-    pub(super) fn new(node: &Node, data_type: &Type) -> Option<Scalar> {
-        let size = if let Kind::Fixed(fixed) = &node.kind { Some(fixed.size) } else { None };
-        let target = match (&node.kind, data_type, Meaning::of(node)) {
+    pub(super) fn new(
+        schema: &Schema,
+        id: NodeId,
+        data_type: &Type,
+        mapping: Mapping,
+        counter: &dyn Fn(WarningKind) -> WarningCounter,
+    ) -> Option<Scalar> {
+        let (node, size) = (&schema[id], fixed_size(&schema[id]));
+        let target = match (&node.kind, data_type, Meaning::of(node, mapping)) {
             (_, Type::Null, _) => Target::Nothing,
             (_, Type::Decimal(..) | Type::Integer | Type::BigInt, Meaning::Decimal(precision, scale)) => {
                 Target::Decimal {
@@ -59,19 +93,28 @@ impl Scalar {
                     size,
                 }
             }
-            (Kind::Int, _, meaning) => Target::Integer { units: meaning.units_per(data_type)?, max: i32::MAX.into() },
-            (Kind::Long, _, meaning) => Target::Integer { units: meaning.units_per(data_type)?, max: i64::MAX },
+            (Kind::Int | Kind::Long, _, meaning) => {
+                let ratio = meaning.ratio(data_type)?.inverse();
+                let max = if matches!(node.kind, Kind::Int) { i32::MAX.into() } else { i64::MAX };
+                Target::Integer { ratio, max, dropped: (ratio.divisor > 1).then(|| counter(WarningKind::DroppedDigits)) }
+            }
             (Kind::Boolean, Type::Boolean, _) => Target::Boolean,
-            (Kind::Float, Type::Double, _) => Target::Float,
+            (Kind::Float, Type::Double, _) => Target::Float(counter(WarningKind::RoundedToFloat)),
             (Kind::Double, Type::Double | Type::Integer, _) => Target::Double,
             (Kind::String, Type::String, _) | (Kind::Bytes, Type::Bytes, _) => Target::Bytes,
             (Kind::Fixed(fixed), Type::Bytes, _) => Target::Fixed(fixed.size),
             (Kind::Enum(enumeration), Type::String, _) => {
                 Target::Enum(enumeration.symbols.iter().map(|symbol| symbol.clone().into_bytes()).zip(0..).collect())
             }
+            _ if mapping.resolves => Target::resolved(schema, id, data_type)?,
             _ => return None,
         };
         Some(Scalar { target, description: node.to_string() })
+    }
+
+    /// The size of the schema that it has copied, in units of a budget.
+    pub(super) fn size(&self) -> usize {
+        if let Target::Encoded { schema, .. } = &self.target { schema.canonical_text().len() / 256 } else { 0 }
     }
 
     /// Writes a branch and a binary field if that needs no conversion or check, and returns whether
@@ -79,7 +122,7 @@ impl Scalar {
     #[inline(always)]
     pub(super) fn copy(&self, branch: Option<usize>, field: &[u8], out: &mut Vec<u8>) -> bool {
         match (&self.target, field) {
-            (Target::Integer { units: 1, max: i64::MAX }, [tag::INT, long @ ..]) => {
+            (Target::Integer { ratio: Ratio::ONE, max: i64::MAX, .. }, [tag::INT, long @ ..]) => {
                 put_branch(out, branch);
                 put_small(out, long);
             }
@@ -97,18 +140,23 @@ impl Scalar {
     pub(super) fn write(&self, tag: u8, mut input: Reader<'_>, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
         match (&self.target, tag) {
             (Target::Boolean, tag::FALSE | tag::TRUE) => out.push((tag == tag::TRUE).into()),
-            (Target::Integer { units, max }, tag::INT) => {
+            (Target::Integer { ratio, max, dropped }, tag::INT) => {
                 let int = input.int().map_err(corrupt)?;
-                let scaled = int.checked_mul(*units).filter(|it| (!*max..=*max).contains(it));
+                let scaled = ratio.apply(int).filter(|it| (!*max..=*max).contains(it));
                 put_long(out, scaled.ok_or_else(|| self.does_not_fit(&int))?);
+                dropped.iter().filter(|_| int % ratio.divisor != 0).for_each(|counter| counter.add(1));
             }
             (Target::Double, tag::DOUBLE) => out.extend_from_slice(input.take(8).map_err(corrupt)?),
             (Target::Double, tag::INT) => out.extend((input.int().map_err(corrupt)? as f64).to_le_bytes()),
-            (Target::Float, tag::DOUBLE) => match input.double().map_err(corrupt)? {
+            (Target::Float(rounded), tag::DOUBLE) => match input.double().map_err(corrupt)? {
                 double if double.is_finite() && (double as f32).is_infinite() => {
                     return Err(self.does_not_fit(&format_args!("{double:e}")));
                 }
-                double => out.extend((double as f32).to_le_bytes()),
+                double => {
+                    let float = double as f32;
+                    rounded.add(u64::from(!float.is_nan() && f64::from(float) != double && widen_float(float) != double));
+                    out.extend(float.to_le_bytes());
+                }
             },
             (Target::Bytes, tag::STRING | tag::BYTES) => put_bytes(out, input.bytes().map_err(corrupt)?),
             (Target::Fixed(size), tag::BYTES) => match input.bytes().map_err(corrupt)? {
@@ -126,6 +174,21 @@ impl Scalar {
                 let fitted = fit_exactly(decimal, *precision, *scale).ok_or_else(|| self.does_not_fit(&decimal))?;
                 put_decimal(out, &fitted.unscaled().to_be_bytes(), *size);
             }
+            (Target::VariableDecimal, tag::DECIMAL) => {
+                let decimal = input.decimal().map_err(corrupt)?.trimmed(0);
+                put_long(out, decimal.scale().into());
+                put_decimal(out, &decimal.unscaled().to_be_bytes(), None);
+            }
+            (Target::Duration, tag::INT) => {
+                let ms = input.int().map_err(corrupt)?;
+                let days = u32::try_from(ms.div_euclid(DAY_MS)).map_err(|_| self.does_not_fit(&format_args!("{ms} ms")))?;
+                out.extend([0, days, (ms % DAY_MS) as u32].into_iter().flat_map(u32::to_le_bytes));
+            }
+            (Target::IsoText(data_type), tag::INT) => {
+                let text = format_value(&Value::Int(input.int().map_err(corrupt)?), data_type).replace(' ', "T") + "Z";
+                put_bytes(out, text.as_bytes());
+            }
+            (Target::Encoded { schema, is_json }, tag::STRING) => encode(schema, input.string().map_err(corrupt)?, *is_json, out)?,
             _ => return Err(wrong_type()),
         }
         Ok(())
@@ -135,4 +198,16 @@ impl Scalar {
     fn does_not_fit(&self, value: &dyn Display) -> InvalidPayload {
         InvalidPayload::new(format!("Avro's {} cannot hold {value}", self.description))
     }
+}
+
+fn encode(schema: &Schema, text: &str, is_json: bool, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
+    let invalid = |error: serde_json::Error| InvalidPayload::new(format!("expected JSON text, found '{}': {error}", shorten(text)));
+    let json: serde_json::Value = if is_json { serde_json::from_str(text).map_err(invalid)? } else { text.into() };
+    let start = out.len();
+    schema.encode(&json, out)?;
+    if schema.is_raw_bytes() {
+        let bytes = out.split_off(start);
+        put_bytes(out, &bytes);
+    }
+    Ok(())
 }
