@@ -118,7 +118,6 @@ impl<'a> Compiler<'a, '_> {
         };
         node.title = self.get("title").map(string).transpose()?.map(str::to_owned);
         node.has_default = self.get("default").is_some();
-        node.default = self.get("default").filter(|it| it.size() <= super::node::DEFAULT_BYTES_MAX).map(Json::text);
         node.format = self.get("format").and_then(Json::as_str).map(str::to_owned);
         let annotations = members.iter().filter(|member| member.name.starts_with("connect."));
         for member in annotations {

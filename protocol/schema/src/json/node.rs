@@ -8,9 +8,6 @@ pub(super) type NodeId = usize;
 /// An index into a schema's patterns.
 pub(super) type PatternId = usize;
 
-/// References can lead into defaults, so unbounded copies could take far more memory than the text.
-pub(super) const DEFAULT_BYTES_MAX: usize = 4_096;
-
 pub(super) const ROOT: NodeId = 0;
 
 /// A value of the `type` keyword.
@@ -70,8 +67,6 @@ pub(super) struct Node {
     /// It equals an earlier branch of its combination.
     pub(super) is_duplicate: bool,
     pub(super) has_default: bool,
-    /// The text of `default`, unless it is longer than [`DEFAULT_BYTES_MAX`].
-    pub(super) default: Option<String>,
     pub(super) format: Option<String>,
     pub(super) title: Option<String>,
     /// Kafka Connect's keywords, such as `connect.type`.

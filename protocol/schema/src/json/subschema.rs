@@ -110,11 +110,6 @@ impl<'a> Subschema<'a> {
         [self.declared, self.id].into_iter().find_map(|id| self.schema.nodes[id].format.as_deref())
     }
 
-    /// The JSON of its `default`, unless that has more than 4 KiB.
-    pub fn default_json(self) -> Option<&'a str> {
-        [self.declared, self.id].into_iter().find_map(|id| self.schema.nodes[id].default.as_deref())
-    }
-
     /// Whether both are the same keywords of the same schema.
     pub fn is_same(self, other: Subschema<'_>) -> bool {
         self.identity() == other.identity()

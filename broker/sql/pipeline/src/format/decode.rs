@@ -5,6 +5,7 @@ use std::ops::Range;
 use super::error::FormatError;
 use super::json::Projection;
 use super::scalar::ReadOptions;
+use super::schema::json::AdditionalProperties;
 use super::schema::{PayloadReader, Schemas, VisibleSchemas, schema_header};
 use super::{DecodeError, Warnings, delimited, json, kafka, windowed_key};
 use crate::PlanError;
@@ -68,6 +69,7 @@ struct KeyOrValueDecoder {
     fields: Projection,
     /// Reads Avro or Protobuf.
     payload: Option<Box<PayloadReader>>,
+    additional: Option<AdditionalProperties>,
 }
 
 /// Decodes the window at the end of a key.
@@ -287,7 +289,14 @@ impl WindowDecoder {
 
 impl KeyOrValueDecoder {
     fn new(label: &'static str, format: Format, is_unwrapped: bool, ignore_case: bool) -> KeyOrValueDecoder {
-        KeyOrValueDecoder { label, format, is_unwrapped, fields: Projection::new(ignore_case), payload: None }
+        KeyOrValueDecoder {
+            label,
+            format,
+            is_unwrapped,
+            fields: Projection::new(ignore_case),
+            payload: None,
+            additional: None,
+        }
     }
 
     fn add_payload_reader(
@@ -297,7 +306,14 @@ impl KeyOrValueDecoder {
         schemas: &Schemas,
         warnings: &Warnings,
     ) -> Result<(), PlanError> {
-        let Some(format) = self.format.schema_format().filter(|_| !self.is_framed_json()) else { return Ok(()) };
+        let Some(format) = self.format.schema_format() else { return Ok(()) };
+        if self.is_framed_json() {
+            if self.fields.iter().any(|it| AdditionalProperties::are_in(format, &it.name, &it.data_type)) {
+                let additional = AdditionalProperties::of_reader(format, schema, schemas);
+                self.additional = additional.map_err(|reason| PlanError::Schema { part: self.label, reason })?;
+            }
+            return Ok(());
+        }
         if self.is_unwrapped && self.fields.is_empty() {
             self.format = Format::None;
             return Ok(());
@@ -374,7 +390,11 @@ impl KeyOrValueDecoder {
         let Some(reader) = &mut self.payload else {
             // Kafka Connect writes times as numbers, whatever the dialect is.
             let options = ReadOptions { timestamps: TimestampFormat::Number, ..options };
-            return self.decode_json(Frame::parse(header, bytes)?.payload(), options, row);
+            let payload = Frame::parse(header, bytes)?.payload();
+            let Some(additional) = &self.additional else { return self.decode_json(payload, options, row) };
+            buffer.bytes.clear();
+            additional.gather(payload, &mut buffer.bytes);
+            return self.decode_json(&buffer.bytes, options, row);
         };
         buffer.bytes.clear();
         buffer.spans.fill(0..0);

@@ -26,6 +26,7 @@ pub(crate) struct PayloadReader {
     /// The reader schema, and the name of its record or message.
     reader_schema: Option<Arc<Schema>>,
     full_name: Option<String>,
+    reader_id: Option<i32>,
     warnings: Warnings,
     /// The only reader of an unframed format.
     unframed: Option<CompiledReader>,
@@ -74,6 +75,7 @@ impl PayloadReader {
             columns,
             reader_schema: declared.map(|it| schemas.parse(format, it.id, it.text.as_deref())).transpose()?,
             full_name: declared.and_then(|it| it.full_name.clone()),
+            reader_id: declared.and_then(|it| it.id),
             warnings: warnings.clone(),
             unframed: None,
             schemas: schemas.clone(),
@@ -88,7 +90,7 @@ impl PayloadReader {
             if let Schema::Protobuf(file) = &*parsed {
                 reader.indexes = message_indexes(file, schema.full_name.as_deref())?;
             }
-            reader.unframed = Some(reader.compile(&parsed)?);
+            reader.unframed = Some(reader.compile(&parsed, None)?);
         }
         Ok(reader)
     }
@@ -148,7 +150,7 @@ impl PayloadReader {
         }
         let unknown = || InvalidPayload::new(format!("its schema {key} is not in the registry"));
         let schema = self.schemas.find(key, self.sequence_max).ok_or_else(unknown)?;
-        let reader = schema.map_err(|error| error.0).and_then(|schema| self.compile(&schema));
+        let reader = schema.map_err(|error| error.0).and_then(|schema| self.compile(&schema, Some(key)));
         let reader = reader.map_err(|reason| InvalidPayload::new(format!("its schema {key} does not fit: {reason}")));
         let entry = CacheEntry { key, indexes: self.indexes.clone(), reader };
         if self.cache.len() < READERS_MAX {
@@ -161,7 +163,7 @@ impl PayloadReader {
         Ok(())
     }
 
-    fn compile(&self, schema: &Schema) -> Result<CompiledReader, String> {
+    fn compile(&self, schema: &Schema, key: Option<SchemaKey>) -> Result<CompiledReader, String> {
         let columns: Vec<ReadColumn<'_>> =
             self.columns.iter().map(|(slot, name, data_type)| ReadColumn { slot: *slot, name, data_type }).collect();
         let (full_name, mapping, warnings) = (self.full_name.as_deref(), self.mapping, &self.warnings);
@@ -171,7 +173,16 @@ impl PayloadReader {
                     Some(Schema::Avro(reader)) => Some((reader, full_name)),
                     _ => None,
                 };
-                CompiledReader::Avro(Box::new(avro::Reader::new(writer, reader, &columns, mapping, warnings)?))
+                let lineage =
+                    key.zip(self.reader_id).and_then(|(key, id)| self.schemas.lineage(key, id, self.sequence_max));
+                CompiledReader::Avro(Box::new(avro::Reader::new(
+                    writer,
+                    reader,
+                    lineage.as_ref(),
+                    &columns,
+                    mapping,
+                    warnings,
+                )?))
             }
             (Schema::Protobuf(writer), Encoding::Protobuf) => {
                 let reader = match self.reader_schema.as_deref() {

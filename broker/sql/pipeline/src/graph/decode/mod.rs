@@ -20,6 +20,7 @@ use self::json::DocumentReader;
 use super::row::{Batch, NULL};
 use crate::PlanError;
 use crate::codec::{arrange, put_double, put_len, put_tagged_int, put_tagged_len, put_value, tag};
+use crate::format::schema::json::AdditionalProperties;
 use crate::format::schema::{PayloadReader, Schemas, VisibleSchemas, schema_header};
 use crate::format::{self, DecodeError, Decoder, RecordInput, Warnings};
 use crate::plan::{ColumnOrigin, Encoding, Format, SchemaFormat, Source, TimestampFormat, TombstonePolicy};
@@ -220,7 +221,10 @@ impl DirectDecoder {
         let part = |format, columns: &[usize], is_key: bool, is_unwrapped: bool| match format {
             _ if is_key && columns.is_empty() => Some(PartReader::Ignored),
             Format::Json | Format::Schema(_) if is_unwrapped && columns.is_empty() => Some(PartReader::Ignored),
-            Format::Schema(SchemaFormat { encoding: Encoding::Json, .. }) => {
+            Format::Schema(format @ SchemaFormat { encoding: Encoding::Json, .. }) => {
+                if source.columns.iter().any(|it| AdditionalProperties::are_in(format, &it.name, &it.data_type)) {
+                    return None;
+                }
                 let source = Source { timestamps: TimestampFormat::Number, ..source.clone() };
                 Some(PartReader::FramedJson(DocumentReader::new(&source, columns, is_key, is_unwrapped, warnings)))
             }

@@ -20,7 +20,8 @@ use crate::format::schema::{Conventions, Mapping};
 pub fn derive(fields: &[(String, LogicalType)], full_name: Option<&str>, mapping: Mapping) -> Result<String, String> {
     let is_ksql = mapping.conventions != Conventions::Flink;
     let name = full_name.map_or(if is_ksql { KSQL_NAME } else { FLINK_NAME }, str::trim);
-    let mut derivation = Derivation { is_ksql, is_standard: mapping.conventions == Conventions::Standard, names: HashSet::new() };
+    let mut derivation =
+        Derivation { is_ksql, is_standard: mapping.conventions == Conventions::Standard, names: HashSet::new() };
     let json = match fields {
         [(_, data_type)] if mapping.is_unwrapped => {
             let mut json = derivation.required(data_type, name)?;
@@ -59,11 +60,11 @@ impl Derivation {
             LogicalType::TinyInt => json!({"type": "int", "connect.type": "int8"}),
             LogicalType::SmallInt => json!({"type": "int", "connect.type": "int16"}),
             LogicalType::UnsignedTinyInt | LogicalType::UnsignedSmallInt => annotated(json!({"type": "int"})),
-            LogicalType::UnsignedInteger => annotated(json!({"type": "long"})),
+            LogicalType::UnsignedInteger | LogicalType::IntervalMicros => annotated(json!({"type": "long"})),
             LogicalType::UnsignedBigInt => annotated(self.required(&data_type.data_type().into(), name)?),
             // Avro's durations cannot be negative.
             LogicalType::Interval if self.is_standard => annotated(json!({"type": "long"})),
-            LogicalType::BigInt | LogicalType::Interval | LogicalType::IntervalMicros => json!("long"),
+            LogicalType::BigInt | LogicalType::Interval => json!("long"),
             LogicalType::Float => json!("float"),
             LogicalType::Double => json!("double"),
             LogicalType::String | LogicalType::Null => json!("string"),
@@ -92,7 +93,10 @@ impl Derivation {
             }
             LogicalType::Array(item) => json!({"type": "array", "items": self.nullable(item, name)?}),
             LogicalType::Map(key, _) if **key != LogicalType::String && !self.is_standard => {
-                return Err(format!("Avro only supports MAPs with STRING keys, not {}", describe(&data_type.data_type())));
+                return Err(format!(
+                    "Avro only supports MAPs with STRING keys, not {}",
+                    describe(&data_type.data_type())
+                ));
             }
             // ksqlDB's keys are nullable, which those of Avro's maps are not.
             LogicalType::Map(key, item) if **key != LogicalType::String || (self.is_ksql && !self.is_standard) => {

@@ -30,7 +30,8 @@ pub fn infer(schema: &Schema, mapping: Mapping) -> Result<LogicalType, String> {
     loop {
         match inference.data_type(schema.root()) {
             Err(_) if mapping.resolves && inference.size > TYPES_MAX && inference.text_depth > 1 => {
-                inference = Inference { enclosing: Vec::new(), size: 0, text_depth: inference.text_depth - 1, ..inference };
+                inference =
+                    Inference { enclosing: Vec::new(), size: 0, text_depth: inference.text_depth - 1, ..inference };
             }
             result => return result.map_err(|error| format!("{error}; declare the columns instead")),
         }
@@ -69,7 +70,8 @@ impl Inference<'_> {
         let data_type = match &node.kind {
             _ if is_standard && is_variable_decimal(schema, node) => Semantic::VariableScaleDecimal.data_type().into(),
             Kind::Record(record) => {
-                let name = |field: &avro::Field| if is_standard { column_name(field).to_owned() } else { field.name.clone() };
+                let name =
+                    |field: &avro::Field| if is_standard { column_name(field).to_owned() } else { field.name.clone() };
                 self.fields(record.fields.iter().map(|it| (name(it), it.node)).collect())?
             }
             Kind::Union(_) if !branches.is_empty() => self.union(id, &branches)?,
@@ -88,7 +90,8 @@ impl Inference<'_> {
         let node = &self.schema[id];
         // A STRUCT needs a field, but a branch without fields must differ from the others.
         let is_empty = matches!(&node.kind, Kind::Record(record) if record.fields.is_empty())
-            && (self.mapping.conventions == Conventions::Standard || matches!(self.schema[parent].kind, Kind::Union(_)));
+            && (self.mapping.conventions == Conventions::Standard
+                || matches!(self.schema[parent].kind, Kind::Union(_)));
         let is_nested = is_complex(node) || matches!(node.kind, Kind::Union(_));
         is_empty || (is_nested && self.enclosing.len() >= self.text_depth) || (is_complex(node) && self.recurs(id))
     }
@@ -122,18 +125,22 @@ impl Inference<'_> {
         // The reader takes a column of a payload for a field, if there is one. ksqlDB's are in upper case.
         let ignores_case = mapping.ignores_case || (mapping.resolves && mapping.conventions == Conventions::Ksql);
         let is_payload = id == schema.root() && !mapping.is_unwrapped;
-        let field_names = is_payload.then(|| NameIndex::of_branch_fields(schema, id, Mapping { ignores_case, ..mapping }));
+        let field_names =
+            is_payload.then(|| NameIndex::of_branch_fields(schema, id, Mapping { ignores_case, ..mapping }));
         let mut counts = HashMap::<&str, usize>::new();
         branches.iter().for_each(|&(_, id)| *counts.entry(branch_name(&schema[id])).or_default() += 1);
         let (mut fields, mut names) = (Vec::new(), HashSet::new());
         for &(_, branch) in branches {
             let is_field = |name: &str| field_names.as_ref().is_some_and(|it| it.find(name).is_some());
             let name = match branch_name(&schema[branch]) {
-                name if mapping.resolves && (counts[name] > 1 || is_field(name)) => qualified_branch_name(&schema[branch]),
+                name if mapping.resolves && (counts[name] > 1 || is_field(name)) => {
+                    qualified_branch_name(&schema[branch])
+                }
                 name => name.to_owned(),
             };
             if is_field(&name) {
-                let reason = format!("{} is both a branch of the union and a field of one of its records", shorten(&name));
+                let reason =
+                    format!("{} is both a branch of the union and a field of one of its records", shorten(&name));
                 return Err(InvalidPayload::new(reason));
             }
             if !names.insert(name.clone()) {
@@ -176,6 +183,8 @@ fn plain_type(node: &Node, mapping: Mapping) -> Option<LogicalType> {
         (Meaning::Timestamp(2..), _) if has_micros => LogicalType::TimestampMicros,
         (Meaning::Time(units), _) if units == 1 || !is_ksql => LogicalType::Time,
         (Meaning::Timestamp(units), _) if units == 1 || !is_ksql => LogicalType::Timestamp,
+        (Meaning::Duration(1), _) if mapping.conventions == Conventions::Standard => LogicalType::Interval,
+        (Meaning::Duration(_), _) if mapping.conventions == Conventions::Standard => LogicalType::IntervalMicros,
         (_, Kind::Boolean) => LogicalType::Boolean,
         (_, Kind::Int) => LogicalType::Integer,
         (_, Kind::Long) => LogicalType::BigInt,
@@ -190,7 +199,7 @@ fn standard_type(node: &Node, mapping: Mapping) -> LogicalType {
     let plain = plain_type(node, mapping).unwrap_or(LogicalType::String);
     let attribute = |name: &str| node.properties.get(name).and_then(|it| it.as_str()).unwrap_or_default();
     if let Ok(named) = attribute(SQL_TYPE).parse::<LogicalType>()
-        && (named.data_type() == plain.data_type() || (named == LogicalType::Interval && plain == LogicalType::BigInt))
+        && named.data_type() == plain.data_type()
     {
         return named;
     }
@@ -206,7 +215,6 @@ fn standard_type(node: &Node, mapping: Mapping) -> LogicalType {
         (LogicalType::Integer, ..) if attribute("connect.type") == "int16" => LogicalType::SmallInt,
         (LogicalType::Bytes, Kind::Fixed(fixed), _) if fixed.size > 0 => LogicalType::Binary(fixed.size as u32),
         (_, Kind::Float, _) => LogicalType::Float,
-        (_, Kind::Long, Some(Semantic::Duration(_))) => LogicalType::Interval,
         (_, Kind::String, Some(Semantic::Uuid)) => LogicalType::Uuid,
         (_, Kind::String, Some(Semantic::Json)) => LogicalType::Json,
         (_, Kind::String, Some(semantic)) => semantic.data_type().into(),

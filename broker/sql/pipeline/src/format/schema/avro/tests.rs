@@ -78,7 +78,9 @@ fn write(schema: &Schema, columns: &[(String, Type)], mapping: Mapping, row: &[V
     let (mut fields, mut out) = (vec![Vec::new(); row.len()], Vec::new());
     fields.iter_mut().zip(row).for_each(|(field, value)| codec::put_value(field, value));
     let fields: Vec<_> = fields.iter().map(Vec::as_slice).collect();
-    Writer::new(schema, columns, mapping, &Warnings::default())?.write(&fields, &mut out).map_err(|error| error.to_string())?;
+    Writer::new(schema, columns, mapping, &Warnings::default())?
+        .write(&fields, &mut out)
+        .map_err(|error| error.to_string())?;
     Ok(out)
 }
 
@@ -272,9 +274,17 @@ fn a_writer_fits_columns_to_a_users_schema() {
     assert_eq!(write(&schema, &columns, KSQL, &row(Value::Null)), Ok(expected("X")));
     assert!(write(&schema, &columns, FLINK, &row(Value::Null)).unwrap_err().starts_with("field suit: it is null"));
     assert!(write(&schema, &columns, KSQL, &row(Value::string("Z"))).unwrap_err().contains("cannot hold 'Z'"));
-    assert!(Writer::new(&schema, &columns[..2], KSQL, &Warnings::default()).unwrap_err().starts_with("field at: it is missing"));
+    assert!(
+        Writer::new(&schema, &columns[..2], KSQL, &Warnings::default())
+            .unwrap_err()
+            .starts_with("field at: it is missing")
+    );
     columns.push(("extra".into(), Type::String));
-    assert!(Writer::new(&schema, &columns, KSQL, &Warnings::default()).unwrap_err().starts_with("field extra: the record R has no"));
+    assert!(
+        Writer::new(&schema, &columns, KSQL, &Warnings::default())
+            .unwrap_err()
+            .starts_with("field extra: the record R has no")
+    );
 }
 
 #[test]
@@ -295,7 +305,9 @@ fn recursive_and_shared_types_stay_bounded() {
     let deep =
         (0..30).fold(columns(&[("absent", Type::Integer)]), |inner, _| columns(&[("next", Type::Struct(inner))]));
     assert!(read(&branching, &deep, KSQL, &[]).unwrap_err().contains("more than 200000 fields"));
-    assert!(Writer::new(&branching, &deep, KSQL, &Warnings::default()).unwrap_err().contains("more than 200000 fields"));
+    assert!(
+        Writer::new(&branching, &deep, KSQL, &Warnings::default()).unwrap_err().contains("more than 200000 fields")
+    );
 }
 
 fn any_type() -> impl Strategy<Value = Json> {

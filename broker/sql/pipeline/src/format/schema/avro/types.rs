@@ -48,13 +48,19 @@ impl Meaning {
         let name = node.properties.get("connect.name").and_then(|name| name.as_str()).unwrap_or_default();
         let is_known = mapping.resolves || name.starts_with("org.apache.kafka.");
         match (semantic(node), &node.kind) {
-            (Some(Semantic::Decimal), Kind::Bytes) => parameter("scale")
-                .map_or(Meaning::Plain, |it| Meaning::Decimal(parameter("connect.decimal.precision").unwrap_or(64), it)),
+            (Some(Semantic::Decimal), Kind::Bytes) => parameter("scale").map_or(Meaning::Plain, |it| {
+                Meaning::Decimal(parameter("connect.decimal.precision").unwrap_or(64), it)
+            }),
             (Some(Semantic::Date), Kind::Int) if is_known => Meaning::Date,
             (Some(Semantic::Time(1)), Kind::Int) if is_known => Meaning::Time(1),
             (Some(Semantic::Time(units @ 2..)), Kind::Long) => Meaning::Time(units),
             (Some(Semantic::Timestamp(units)), Kind::Long) if is_known || units > 1 => Meaning::Timestamp(units),
             (Some(Semantic::Duration(units)), Kind::Long) if is_known => Meaning::Duration(units),
+            (_, Kind::Long) if mapping.resolves => match node.properties.get(SQL_TYPE).and_then(|it| it.as_str()) {
+                Some("INTERVAL") => Meaning::Duration(1),
+                Some("INTERVAL(6)") => Meaning::Duration(1_000),
+                _ => Meaning::Plain,
+            },
             _ => Meaning::Plain,
         }
     }
@@ -66,6 +72,7 @@ impl Meaning {
             (Type::Time, Meaning::Time(units))
             | (Type::Timestamp, Meaning::Timestamp(units))
             | (Type::Interval, Meaning::Duration(units)) => units,
+            (Type::Interval, Meaning::Time(units)) if data_type.is_micros() => units,
             (Type::Integer | Type::BigInt | Type::Interval, _)
             | (Type::Date, Meaning::Date)
             | (Type::Date | Type::Time | Type::Timestamp, Meaning::Plain) => 1,

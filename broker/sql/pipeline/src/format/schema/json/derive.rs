@@ -1,11 +1,11 @@
 //! The JSON Schema of SQL columns.
 
 use leat_values::decimal::DIGITS_MAX;
-use leat_values::value::Type;
+use leat_values::logical::LogicalType;
 use serde_json::{Map, Value};
 
-use super::{DATE, DECIMAL, PRECISION, TIME, TIMESTAMP};
-use crate::format::schema::Mapping;
+use super::{DATE, DECIMAL, PRECISION, SQL_TYPE, TIME, TIMESTAMP};
+use crate::format::schema::{Conventions, Mapping};
 
 /// The text of the schema that describes these columns as JSON. `full_name` becomes the title of
 /// the outermost object.
@@ -15,20 +15,21 @@ use crate::format::schema::Mapping;
 ///
 /// # Errors
 /// Fails, naming the column, if JSON has no form for a type.
-pub fn derive(fields: &[(String, Type)], full_name: Option<&str>, mapping: Mapping) -> Result<String, String> {
+pub fn derive(fields: &[(String, LogicalType)], full_name: Option<&str>, mapping: Mapping) -> Result<String, String> {
+    let is_standard = mapping.conventions == Conventions::Standard;
     let schema = match fields {
-        _ if !mapping.is_unwrapped => object(fields, full_name)?,
-        [(_, Type::Struct(fields))] => nullable(object(fields, full_name)?, None),
-        [(name, data_type)] => nullable(of_type(data_type).map_err(|why| format!("{name}: {why}"))?, None),
+        _ if !mapping.is_unwrapped => object(fields, full_name, is_standard)?,
+        [(_, LogicalType::Struct(fields))] => nullable(object(fields, full_name, is_standard)?, None),
+        [(name, data_type)] => nullable(of_type(data_type, is_standard).map_err(|why| format!("{name}: {why}"))?, None),
         _ => return Err(format!("an unwrapped payload has one column, not {}", fields.len())),
     };
     Ok(schema.to_string())
 }
 
-fn object(fields: &[(String, Type)], title: Option<&str>) -> Result<Value, String> {
+fn object(fields: &[(String, LogicalType)], title: Option<&str>, is_standard: bool) -> Result<Value, String> {
     let mut properties = Map::new();
     for (index, (name, data_type)) in fields.iter().enumerate() {
-        let schema = of_type(data_type).map_err(|why| format!("{name}: {why}"))?;
+        let schema = of_type(data_type, is_standard).map_err(|why| format!("{name}: {why}"))?;
         properties.insert(name.clone(), nullable(schema, Some(index)));
     }
     let mut schema = typed("object");
@@ -41,43 +42,72 @@ fn object(fields: &[(String, Type)], title: Option<&str>) -> Result<Value, Strin
     Ok(schema)
 }
 
-fn of_type(data_type: &Type) -> Result<Value, String> {
+fn of_type(data_type: &LogicalType, is_standard: bool) -> Result<Value, String> {
     Ok(match data_type {
-        Type::Boolean => typed("boolean"),
-        Type::String => typed("string"),
-        Type::Integer => connect_typed("integer", "int32", None),
-        Type::BigInt | Type::Interval | Type::IntervalMicros => connect_typed("integer", "int64", None),
-        Type::Double => connect_typed("number", "float64", None),
-        Type::Bytes => connect_typed("string", "bytes", None),
-        Type::TimestampMicros | Type::TimeMicros => typed("number"),
-        Type::Date => connect_typed("integer", "int32", Some(DATE)),
-        Type::Time => connect_typed("integer", "int32", Some(TIME)),
-        Type::Timestamp => connect_typed("integer", "int64", Some(TIMESTAMP)),
-        Type::Decimal(precision, scale) => {
+        LogicalType::Boolean => typed("boolean"),
+        LogicalType::String => typed("string"),
+        LogicalType::Integer => connect_typed("integer", "int32", None),
+        LogicalType::TinyInt => connect_typed("integer", "int8", None),
+        LogicalType::SmallInt => connect_typed("integer", "int16", None),
+        LogicalType::Float => connect_typed("number", "float32", None),
+        LogicalType::Uuid => formatted("uuid"),
+        LogicalType::UnsignedTinyInt
+        | LogicalType::UnsignedSmallInt
+        | LogicalType::UnsignedInteger
+        | LogicalType::UnsignedBigInt
+        | LogicalType::Json
+        | LogicalType::Binary(_) => annotated(of_type(&data_type.data_type().into(), is_standard)?, data_type),
+        LogicalType::IntervalMicros => annotated(typed("number"), data_type),
+        LogicalType::Interval if is_standard => annotated(connect_typed("integer", "int64", None), data_type),
+        LogicalType::BigInt | LogicalType::Interval => connect_typed("integer", "int64", None),
+        LogicalType::Double => connect_typed("number", "float64", None),
+        LogicalType::Bytes => connect_typed("string", "bytes", None),
+        LogicalType::TimestampMicros => formatted("date-time"),
+        // The formats `time` and `date-time` need an offset.
+        LogicalType::TimeMicros | LogicalType::LocalTimestamp | LogicalType::LocalTimestampMicros => {
+            annotated(typed("string"), data_type)
+        }
+        LogicalType::Date if is_standard => formatted("date"),
+        LogicalType::Date => connect_typed("integer", "int32", Some(DATE)),
+        LogicalType::Time => connect_typed("integer", "int32", Some(TIME)),
+        LogicalType::Timestamp => connect_typed("integer", "int64", Some(TIMESTAMP)),
+        LogicalType::Decimal(precision, scale) => {
             let mut schema = connect_typed("number", "bytes", Some(DECIMAL));
             schema["connect.parameters"]["scale"] = scale.to_string().into();
             schema["connect.parameters"][PRECISION] = DIGITS_MAX.min(*precision).to_string().into();
             schema
         }
-        Type::Array(element) => {
+        LogicalType::Array(element) => {
             let mut schema = typed("array");
-            schema["items"] = nullable(of_type(element)?, None);
+            schema["items"] = nullable(of_type(element, is_standard)?, None);
             schema
         }
-        Type::Map(key, value) if **key == Type::String => {
+        LogicalType::Map(key, value) if **key == LogicalType::String || is_standard => {
             let mut schema = connect_typed("object", "map", None);
-            schema["additionalProperties"] = nullable(of_type(value)?, None);
-            schema
+            schema["additionalProperties"] = nullable(of_type(value, is_standard)?, None);
+            if **key == LogicalType::String { schema } else { annotated(schema, key) }
         }
-        Type::Struct(fields) => object(fields, None)?,
-        Type::Map(..) => return Err("JSON Schema supports only MAP types with STRING keys".to_owned()),
-        Type::Null => return Err(format!("JSON Schema has no type for {data_type}: use a CAST")),
+        LogicalType::Struct(fields) => object(fields, None, is_standard)?,
+        LogicalType::Map(..) => return Err("JSON Schema supports only MAP types with STRING keys".to_owned()),
+        LogicalType::Null if is_standard => typed("string"),
+        LogicalType::Null => return Err(format!("JSON Schema has no type for {data_type}: use a CAST")),
     })
 }
 
 fn typed(json_type: &str) -> Value {
     let mut schema = Value::Null;
     schema["type"] = json_type.into();
+    schema
+}
+
+fn formatted(format: &str) -> Value {
+    let mut schema = typed("string");
+    schema["format"] = format.into();
+    schema
+}
+
+fn annotated(mut schema: Value, data_type: &LogicalType) -> Value {
+    schema["connect.parameters"][SQL_TYPE] = data_type.to_string().into();
     schema
 }
 

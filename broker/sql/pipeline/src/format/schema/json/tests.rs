@@ -2,7 +2,6 @@ use leat_schema::json::Schema;
 use leat_values::value::Type;
 use serde_json::{Value, json};
 
-use super::*;
 use crate::format::schema::{Conventions, Mapping, ProtobufNulls};
 
 const WRAPPED: Mapping = Mapping {
@@ -15,7 +14,11 @@ const WRAPPED: Mapping = Mapping {
 const UNWRAPPED: Mapping = Mapping { is_unwrapped: true, ..WRAPPED };
 
 fn inferred(text: &str) -> Result<Type, String> {
-    infer(&Schema::parse(text, &[]).unwrap(), WRAPPED)
+    super::infer(&Schema::parse(text, &[]).unwrap(), WRAPPED).map(|it| it.data_type())
+}
+
+fn derive(fields: &[(String, Type)], name: Option<&str>, mapping: Mapping) -> Result<String, String> {
+    super::derive(&leat_values::logical::logical_types(fields), name, mapping)
 }
 
 fn fields(fields: &[(&str, Type)]) -> Vec<(String, Type)> {

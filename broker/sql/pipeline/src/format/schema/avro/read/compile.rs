@@ -124,7 +124,8 @@ impl<'a> Compiler<'a> {
         let Some(payload) = field.default.as_ref().and_then(|_| self.budget.encode_missing(reader, field).ok()) else {
             return self.budget.spend(0).map(|()| None);
         };
-        let mut inner = Compiler::new(Resolver::new(reader, reader, None), self.mapping, self.warnings, self.budget.clone());
+        let mut inner =
+            Compiler::new(Resolver::new(reader, reader, None), self.mapping, self.warnings, self.budget.clone());
         inner.path = self.path.iter().cloned().chain([shorten(&field.name)]).collect();
         let value = compile(&mut inner, Pair { writer: field.node, reader: None });
         self.budget = inner.budget;
@@ -193,7 +194,9 @@ impl<'a> Compiler<'a> {
         };
         match form {
             Some(form) => Ok(form),
-            None if self.mapping.resolves && *data_type == Type::String && is_complex(node) => self.json(pair, names_records),
+            None if self.mapping.resolves && *data_type == Type::String && is_complex(node) => {
+                self.json(pair, names_records)
+            }
             None => Err(mismatch(&describe(data_type), node)),
         }
     }
@@ -209,7 +212,9 @@ impl<'a> Compiler<'a> {
             (Type::String, _) | (Type::Integer, Kind::Int) | (Type::BigInt, Kind::Int | Kind::Long) => {
                 self.value(pair, &Type::String)?
             }
-            _ if self.mapping.resolves => Value::required(Form::Key(Box::new(self.value(pair, key_type)?), key_type.clone())),
+            _ if self.mapping.resolves => {
+                Value::required(Form::Key(Box::new(self.value(pair, key_type)?), key_type.clone()))
+            }
             _ => return Ok(None),
         };
         let item = self.value(Pair { writer: item, reader: read_item }, item_type)?;

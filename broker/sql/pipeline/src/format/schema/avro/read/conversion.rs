@@ -61,7 +61,9 @@ impl<'a> Compiler<'a> {
         Some(match (&node.kind, data_type, annotated.logical_type) {
             (Kind::Int | Kind::Long, ..) => Scalar::ConnectInteger(semantic?, self.column(data_type)),
             (Kind::String, ..) => Scalar::ConnectText(semantic?, self.column(data_type)),
-            (Kind::Float, Type::Double, _) if !is_promoted && self.mapping.conventions != Conventions::Ksql => Scalar::Float,
+            (Kind::Float, Type::Double, _) if !is_promoted && self.mapping.conventions != Conventions::Ksql => {
+                Scalar::Float
+            }
             (Kind::Float | Kind::Double, Type::Integer | Type::BigInt, _) if was_integer => {
                 Scalar::WholeNumber { is_float: matches!(node.kind, Kind::Float), data_type: data_type.clone() }
             }
@@ -79,7 +81,9 @@ impl<'a> Compiler<'a> {
         let ratio = match data_type {
             // A column of plain numbers has the unit of the reader.
             Type::Integer | Type::BigInt => declared.and_then(|it| meaning.ratio_to(it)).unwrap_or(Ratio::ONE),
-            Type::Timestamp if self.mapping.resolves && meaning == Meaning::Date => meaning.ratio_to(Meaning::Timestamp(1))?,
+            Type::Timestamp if self.mapping.resolves && meaning == Meaning::Date => {
+                meaning.ratio_to(Meaning::Timestamp(1))?
+            }
             Type::TimestampMicros if meaning == Meaning::Date => meaning.ratio_to(Meaning::Timestamp(1_000))?,
             _ => meaning.ratio(data_type)?,
         };
@@ -114,7 +118,9 @@ impl<'a> Compiler<'a> {
             (Kind::Int | Kind::Long, Kind::Int | Kind::Long) => true,
             (left, right) => left.keyword() == right.keyword() && fixed_size(written) == fixed_size(read),
         };
-        let is_plain = written.logical_type.is_none() && semantic(written).is_none();
+        let is_plain = written.logical_type.is_none()
+            && semantic(written).is_none()
+            && Meaning::of(written, self.mapping) == Meaning::Plain;
         pair.reader.filter(|_| is_plain).map(|id| &reader[id]).filter(has_same_encoding).unwrap_or(written)
     }
 
@@ -124,7 +130,8 @@ impl<'a> Compiler<'a> {
     }
 
     fn column(&self, data_type: &Type) -> Column {
-        let [dropped, nearest] = [WarningKind::DroppedDigits, WarningKind::NearestValue].map(|it| self.counter(it, None));
+        let [dropped, nearest] =
+            [WarningKind::DroppedDigits, WarningKind::NearestValue].map(|it| self.counter(it, None));
         Column { data_type: data_type.clone(), dropped, nearest }
     }
 }

@@ -336,4 +336,3 @@ fn select<'a, T>(cursor: &mut Cursor<'_>, branches: &'a mut [T]) -> Result<&'a m
 fn locate(error: InvalidPayload, name: &str) -> InvalidPayload {
     if name.is_empty() { error } else { error.in_field(name) }
 }
-

@@ -79,7 +79,13 @@ pub(super) fn read_map(
 }
 
 #[inline(never)]
-pub(super) fn read_key(key: &mut Value, data_type: &Type, cursor: &mut Cursor<'_>, skipper: &Skipper, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
+pub(super) fn read_key(
+    key: &mut Value,
+    data_type: &Type,
+    cursor: &mut Cursor<'_>,
+    skipper: &Skipper,
+    out: &mut Vec<u8>,
+) -> Result<(), InvalidPayload> {
     let start = out.len();
     key.read(cursor, skipper, out)?;
     let value = codec::Reader::new(&out[start..]).value().unwrap_or_default();

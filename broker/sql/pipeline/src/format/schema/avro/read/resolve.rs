@@ -77,7 +77,8 @@ impl<'a> Resolver<'a> {
         let all: Vec<NodeId> = read.iter().map(|&(_, id)| id).collect();
         let names = all.iter().map(|&id| 1 + self.reader[id].kind.name().map_or(0, |name| name.aliases().len()));
         budget.spend(written.len() * names.sum::<usize>() / COMPARISONS_PER_UNIT)?;
-        let find = |ids: &[NodeId], test: &dyn Fn(&Kind) -> bool| ids.iter().copied().find(|&id| test(&self.reader[id].kind));
+        let find =
+            |ids: &[NodeId], test: &dyn Fn(&Kind) -> bool| ids.iter().copied().find(|&id| test(&self.reader[id].kind));
         for &(index, id) in &written {
             pairs[index].reader = find(&all, &|other| identity(other) == identity(&self.writer[id].kind));
         }
@@ -100,7 +101,12 @@ impl<'a> Resolver<'a> {
     }
 
     /// Whether two named types are versions of each other.
-    pub(super) fn are_related(&self, writer: &'a Name, reader: &Name, budget: &mut Budget) -> Result<bool, InvalidPayload> {
+    pub(super) fn are_related(
+        &self,
+        writer: &'a Name,
+        reader: &Name,
+        budget: &mut Budget,
+    ) -> Result<bool, InvalidPayload> {
         let (names, _) = self.history(writer, budget)?;
         Ok(type_names(reader).any(|name| names.contains(name)))
     }
@@ -114,7 +120,9 @@ impl<'a> Resolver<'a> {
     ) -> Result<Vec<Option<usize>>, InvalidPayload> {
         let source = |field: &Field| {
             let is_free = |alias: &&String| field.default.is_none() || reader.field(alias).is_none();
-            writer.position(&field.name).or_else(|| field.aliases.iter().filter(is_free).find_map(|it| writer.position(it)))
+            writer
+                .position(&field.name)
+                .or_else(|| field.aliases.iter().filter(is_free).find_map(|it| writer.position(it)))
         };
         let mut sources: Vec<_> = reader.fields.iter().map(source).collect();
         if sources.iter().all(Option::is_some) {
@@ -140,7 +148,11 @@ impl<'a> Resolver<'a> {
     }
 
     /// The simple names that a type of the writer has on the way to the reader, and its renamed fields.
-    fn history(&self, name: &'a Name, budget: &mut Budget) -> Result<(BTreeSet<&'a str>, Vec<&'a Field>), InvalidPayload> {
+    fn history(
+        &self,
+        name: &'a Name,
+        budget: &mut Budget,
+    ) -> Result<(BTreeSet<&'a str>, Vec<&'a Field>), InvalidPayload> {
         let (mut names, mut fields) = (type_names(name).collect::<BTreeSet<_>>(), Vec::new());
         let mut comparisons = names.len();
         for &(other, ref renamed) in &self.renamed {

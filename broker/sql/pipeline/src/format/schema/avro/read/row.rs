@@ -67,10 +67,11 @@ impl<'a> Compiler<'a> {
             unknown.retain(|column| fields.find(column.name).is_none());
         }
         let in_writer = Sources::new(writer, pair.writer, &unknown, level, mapping);
-        let may_be_fields = pair.reader.is_none()
-            || (!unknown.is_empty() && (level == Level::Payload || !in_reader.has_branches()));
+        let may_be_fields =
+            pair.reader.is_none() || (!unknown.is_empty() && (level == Level::Payload || !in_reader.has_branches()));
         let has_fields = unknown.len() < others.len() || (in_writer.has_fields && may_be_fields);
-        let (mut unmatched, fields) = (in_writer.others(&unknown), NameIndex::of_branch_fields(writer, pair.writer, mapping));
+        let (mut unmatched, fields) =
+            (in_writer.others(&unknown), NameIndex::of_branch_fields(writer, pair.writer, mapping));
         unmatched.retain(|column| mapping.resolves && !(has_fields && fields.find(column.name).is_some()));
         let is_single_type = pair.reader.is_some_and(|id| value_branches(reader, id).len() == 1)
             && branches.iter().any(|branch| branch.reader.is_some());
@@ -95,7 +96,9 @@ impl<'a> Compiler<'a> {
                 false => self.counter(WarningKind::UnmatchedValue, None),
             });
         }
-        absent.warnings.extend(layout.unmatched.iter().map(|it| self.counter(WarningKind::UnmatchedColumn, Some(it.name))));
+        absent
+            .warnings
+            .extend(layout.unmatched.iter().map(|it| self.counter(WarningKind::UnmatchedColumn, Some(it.name))));
         let mut steps = match &node.kind {
             _ if is_other_type || !layout.has_fields => self.steps(branch_name(node), pair, &whole)?,
             Kind::Record(record) => {
@@ -123,12 +126,14 @@ impl<'a> Compiler<'a> {
         absent: &mut Absent,
     ) -> Result<Vec<Step>, InvalidPayload> {
         let reader = self.resolver.record(pair);
-        let sources = reader.map(|it| self.resolver.fields(record, it, &mut self.budget)).transpose()?.unwrap_or_default();
+        let sources =
+            reader.map(|it| self.resolver.fields(record, it, &mut self.budget)).transpose()?.unwrap_or_default();
         let taken: HashSet<usize> = sources.iter().flatten().copied().collect();
         let reader = reader.map(|it| (it, NameIndex::of_fields(it, self.mapping)));
         let (names, mut by_field) = (NameIndex::of_fields(record, self.mapping), vec![Vec::new(); record.fields.len()]);
         for column in columns {
-            let declared = reader.as_ref().and_then(|(it, names)| names.find(column.name).map(|at| (at, &it.fields[at])));
+            let declared =
+                reader.as_ref().and_then(|(it, names)| names.find(column.name).map(|at| (at, &it.fields[at])));
             let by_name = names.find(column.name).filter(|index| declared.is_none() || !taken.contains(index));
             match (declared.and_then(|(at, _)| sources[at]).or(by_name), declared.map(|(_, field)| field)) {
                 (Some(index), field) => by_field[index].push((column, field.map(|it| it.node))),
@@ -154,11 +159,17 @@ impl<'a> Compiler<'a> {
     }
 
     /// The steps that read one value into each of the columns, or skip it if there are none.
-    pub(super) fn steps(&mut self, name: &str, pair: Pair, columns: &[ReadColumn<'_>]) -> Result<Vec<Step>, InvalidPayload> {
+    pub(super) fn steps(
+        &mut self,
+        name: &str,
+        pair: Pair,
+        columns: &[ReadColumn<'_>],
+    ) -> Result<Vec<Step>, InvalidPayload> {
         let Some((last, others)) = columns.split_last() else {
             return Ok(vec![Step { name: shorten(name).into(), action: Action::Skip(self.skip(pair.writer)?) }]);
         };
-        let mut steps: Vec<_> = others.iter().map(|it| self.step(name, pair, it, Action::Peek)).collect::<Result<_, _>>()?;
+        let mut steps: Vec<_> =
+            others.iter().map(|it| self.step(name, pair, it, Action::Peek)).collect::<Result<_, _>>()?;
         steps.push(self.step(name, pair, last, Action::Read)?);
         Ok(steps)
     }

@@ -8,16 +8,16 @@ use leat_schema::InvalidPayload;
 use leat_schema::avro::binary::{Cursor, Malformed, trim_sign_extension};
 use leat_schema::framing::SchemaKey;
 use leat_values::decimal::Decimal;
+use leat_values::expr::time::DAY_MS;
 use leat_values::expr::{format_double, shorten};
 use leat_values::logical::widen_float;
-use leat_values::expr::time::DAY_MS;
 use leat_values::value::{Type, Value};
 
 use crate::codec::{put_bytes, put_tagged_int, put_value, set_count, tag};
 use crate::format::schema::avro::types::Ratio;
 use crate::format::schema::connect::{self, Converted, Semantic};
-use crate::format::{WarningCounter, WarningKind};
 use crate::format::schema::number::{fit_exactly, put_double};
+use crate::format::{WarningCounter, WarningKind};
 
 /// A conversion other than those of [`Form`](super::Form).
 #[derive(Debug)]
@@ -32,7 +32,10 @@ pub(super) enum Scalar {
         dropped: Option<WarningCounter>,
     },
     /// An integer of the reader, which a later schema has promoted to a float or a double.
-    WholeNumber { is_float: bool, data_type: Type },
+    WholeNumber {
+        is_float: bool,
+        data_type: Type,
+    },
     ConnectInteger(Semantic, Column),
     ConnectText(Semantic, Column),
     /// Like `Bytes`, with the scale unless that precedes the bytes.
@@ -55,8 +58,12 @@ pub(super) enum Scalar {
 }
 
 /// The conversion of [`Form::Int`](super::Form::Int).
-pub(super) static INT: Scalar =
-    Scalar::Integer { ratio: Ratio::ONE, range: i32::MIN as i64..=i32::MAX as i64, data_type: Type::Integer, dropped: None };
+pub(super) static INT: Scalar = Scalar::Integer {
+    ratio: Ratio::ONE,
+    range: i32::MIN as i64..=i32::MAX as i64,
+    data_type: Type::Integer,
+    dropped: None,
+};
 
 /// The encoding of an exact number.
 #[derive(Debug, Clone, Copy)]
@@ -122,11 +129,17 @@ impl Scalar {
             }
             Scalar::ConnectInteger(semantic, column) => {
                 let raw = cursor.long()?;
-                put_tagged_int(out, column.accept(semantic.convert_int(raw, &column.data_type), || format!("the number {raw}"))?);
+                put_tagged_int(
+                    out,
+                    column.accept(semantic.convert_int(raw, &column.data_type), || format!("the number {raw}"))?,
+                );
             }
             Scalar::ConnectText(semantic, column) => {
                 let text = cursor.string()?;
-                put_tagged_int(out, column.accept(semantic.convert_text(text, &column.data_type), || format!("'{text}'"))?);
+                put_tagged_int(
+                    out,
+                    column.accept(semantic.convert_text(text, &column.data_type), || format!("'{text}'"))?,
+                );
             }
             Scalar::WideDecimal(size, scale, column) => {
                 let scale = scale.map_or_else(|| cursor.int(), Ok)?;
@@ -175,7 +188,9 @@ impl Number {
         let sign = bytes.first().map_or(0, |byte| i128::from(byte.cast_signed() >> 7));
         let unscaled = (bytes.len() <= 16).then(|| bytes.iter().fold(sign, |it, &byte| it << 8 | i128::from(byte)));
         let decimal = unscaled.and_then(|unscaled| Decimal::new(unscaled, scale));
-        decimal.ok_or_else(|| InvalidPayload::new("the decimal has more than 38 digits, which a DECIMAL cannot hold: declare a STRING"))
+        decimal.ok_or_else(|| {
+            InvalidPayload::new("the decimal has more than 38 digits, which a DECIMAL cannot hold: declare a STRING")
+        })
     }
 }
 

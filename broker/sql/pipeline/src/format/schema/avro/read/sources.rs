@@ -28,8 +28,15 @@ pub(super) struct Sources<'c> {
 }
 
 impl<'c> Sources<'c> {
-    pub(super) fn new(schema: &Schema, id: NodeId, columns: &[ReadColumn<'c>], level: Level, mapping: Mapping) -> Sources<'c> {
-        let (names, fields) = (NameIndex::of_branches(schema, id, mapping), NameIndex::of_branch_fields(schema, id, mapping));
+    pub(super) fn new(
+        schema: &Schema,
+        id: NodeId,
+        columns: &[ReadColumn<'c>],
+        level: Level,
+        mapping: Mapping,
+    ) -> Sources<'c> {
+        let (names, fields) =
+            (NameIndex::of_branches(schema, id, mapping), NameIndex::of_branch_fields(schema, id, mapping));
         let is_union = value_branches(schema, id).len() > 1;
         let branch_of = |column: &ReadColumn<'_>| names.find(column.name).map(|index| schema.branches(&id)[index]);
         let is_field = |column: &ReadColumn<'_>| {

@@ -12,10 +12,16 @@ use crate::format::schema::avro::names::NameIndex;
 use crate::format::schema::avro::types::{Budget, Meaning, describe, is_complex, is_null, map_entry, value_branches};
 use crate::format::schema::{Conventions, Mapping};
 
-pub(super) fn compile(schema: &Schema, columns: &[(String, Type)], mapping: Mapping, warnings: &Warnings) -> Result<Root, InvalidPayload> {
+pub(super) fn compile(
+    schema: &Schema,
+    columns: &[(String, Type)],
+    mapping: Mapping,
+    warnings: &Warnings,
+) -> Result<Root, InvalidPayload> {
     let mut compiler = Compiler { schema, mapping, warnings, path: Vec::new(), budget: Budget::new() };
     // As in reading, a column that should be the whole payload can be a field of it.
-    let is_record = matches!(value_branches(schema, schema.root())[..], [(_, id)] if matches!(schema[id].kind, Kind::Record(_)));
+    let is_record =
+        matches!(value_branches(schema, schema.root())[..], [(_, id)] if matches!(schema[id].kind, Kind::Record(_)));
     if let ([(name, data_type)], true) = (columns, mapping.is_unwrapped)
         && (matches!(data_type, Type::Struct(_)) || !(mapping.resolves && is_record))
     {
@@ -63,7 +69,10 @@ impl Compiler<'_> {
             let scalar = self.scalar(id, &Type::Null)?;
             return Ok(Value { null, branch: None, form: Form::Scalar(scalar) });
         };
-        if self.mapping.resolves && *data_type == Type::String && branches.iter().all(|&(_, id)| is_complex(&schema[id])) {
+        if self.mapping.resolves
+            && *data_type == Type::String
+            && branches.iter().all(|&(_, id)| is_complex(&schema[id]))
+        {
             // The JSON text chooses the branch.
             return Ok(Value { null, branch: None, form: Form::Scalar(self.scalar(id, data_type)?) });
         }
@@ -106,10 +115,13 @@ impl Compiler<'_> {
             }
             (Kind::Array(entry), Type::Map(key_type, item_type)) => {
                 let (key, item) = map_entry(&schema[*entry]).ok_or_else(|| mismatch(node, data_type))?;
-                let is_plain = !self.mapping.resolves || matches!(**key_type, Type::String | Type::Integer | Type::BigInt);
+                let is_plain =
+                    !self.mapping.resolves || matches!(**key_type, Type::String | Type::Integer | Type::BigInt);
                 let key = match self.key(key) {
                     Some(key) if is_plain || matches!(key, Key::Plain(_, None)) => key,
-                    _ if self.mapping.resolves => Key::Typed((**key_type).clone(), Box::new(self.value(key, key_type)?)),
+                    _ if self.mapping.resolves => {
+                        Key::Typed((**key_type).clone(), Box::new(self.value(key, key_type)?))
+                    }
                     _ => return Err(mismatch(node, data_type)),
                 };
                 Form::Map(key, Box::new(self.value(item, item_type)?))

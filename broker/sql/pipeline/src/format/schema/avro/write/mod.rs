@@ -34,7 +34,12 @@ impl Writer {
     ///
     /// # Errors
     /// A column has no field of a suitable type, or a required field has no column.
-    pub fn new(schema: &Schema, fields: &[(String, Type)], mapping: Mapping, warnings: &Warnings) -> Result<Writer, String> {
+    pub fn new(
+        schema: &Schema,
+        fields: &[(String, Type)],
+        mapping: Mapping,
+        warnings: &Warnings,
+    ) -> Result<Writer, String> {
         compile::compile(schema, fields, mapping, warnings).map(Writer).map_err(|error| error.to_string())
     }
 

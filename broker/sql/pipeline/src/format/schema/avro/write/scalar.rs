@@ -14,10 +14,10 @@ use leat_values::value::{Type, Value};
 
 use super::{corrupt, put_branch, wrong_type};
 use crate::codec::{Reader, put_small, put_uint, tag};
-use crate::format::schema::avro::types::{Meaning, Ratio, fixed_size, is_variable_decimal, semantic};
 use crate::format::schema::Mapping;
-use crate::format::{WarningCounter, WarningKind};
+use crate::format::schema::avro::types::{Meaning, Ratio, fixed_size, is_variable_decimal, semantic};
 use crate::format::schema::number::fit_exactly;
+use crate::format::{WarningCounter, WarningKind};
 
 #[derive(Debug)]
 pub(super) struct Scalar {
@@ -55,7 +55,10 @@ enum Target {
     /// One of Debezium's strings, for a time of this type.
     IsoText(Type),
     /// A string that the field's own schema encodes: as JSON text, or else as a JSON string.
-    Encoded { schema: Box<Schema>, is_json: bool },
+    Encoded {
+        schema: Box<Schema>,
+        is_json: bool,
+    },
 }
 
 impl Target {
@@ -96,7 +99,11 @@ impl Scalar {
             (Kind::Int | Kind::Long, _, meaning) => {
                 let ratio = meaning.ratio(data_type)?.inverse();
                 let max = if matches!(node.kind, Kind::Int) { i32::MAX.into() } else { i64::MAX };
-                Target::Integer { ratio, max, dropped: (ratio.divisor > 1).then(|| counter(WarningKind::DroppedDigits)) }
+                Target::Integer {
+                    ratio,
+                    max,
+                    dropped: (ratio.divisor > 1).then(|| counter(WarningKind::DroppedDigits)),
+                }
             }
             (Kind::Boolean, Type::Boolean, _) => Target::Boolean,
             (Kind::Float, Type::Double, _) => Target::Float(counter(WarningKind::RoundedToFloat)),
@@ -154,7 +161,8 @@ impl Scalar {
                 }
                 double => {
                     let float = double as f32;
-                    rounded.add(u64::from(!float.is_nan() && f64::from(float) != double && widen_float(float) != double));
+                    rounded
+                        .add(u64::from(!float.is_nan() && f64::from(float) != double && widen_float(float) != double));
                     out.extend(float.to_le_bytes());
                 }
             },
@@ -181,14 +189,17 @@ impl Scalar {
             }
             (Target::Duration, tag::INT) => {
                 let ms = input.int().map_err(corrupt)?;
-                let days = u32::try_from(ms.div_euclid(DAY_MS)).map_err(|_| self.does_not_fit(&format_args!("{ms} ms")))?;
+                let days =
+                    u32::try_from(ms.div_euclid(DAY_MS)).map_err(|_| self.does_not_fit(&format_args!("{ms} ms")))?;
                 out.extend([0, days, (ms % DAY_MS) as u32].into_iter().flat_map(u32::to_le_bytes));
             }
             (Target::IsoText(data_type), tag::INT) => {
                 let text = format_value(&Value::Int(input.int().map_err(corrupt)?), data_type).replace(' ', "T") + "Z";
                 put_bytes(out, text.as_bytes());
             }
-            (Target::Encoded { schema, is_json }, tag::STRING) => encode(schema, input.string().map_err(corrupt)?, *is_json, out)?,
+            (Target::Encoded { schema, is_json }, tag::STRING) => {
+                encode(schema, input.string().map_err(corrupt)?, *is_json, out)?
+            }
             _ => return Err(wrong_type()),
         }
         Ok(())
@@ -201,7 +212,9 @@ impl Scalar {
 }
 
 fn encode(schema: &Schema, text: &str, is_json: bool, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
-    let invalid = |error: serde_json::Error| InvalidPayload::new(format!("expected JSON text, found '{}': {error}", shorten(text)));
+    let invalid = |error: serde_json::Error| {
+        InvalidPayload::new(format!("expected JSON text, found '{}': {error}", shorten(text)))
+    };
     let json: serde_json::Value = if is_json { serde_json::from_str(text).map_err(invalid)? } else { text.into() };
     let start = out.len();
     schema.encode(&json, out)?;

@@ -20,7 +20,11 @@ struct Records<'a> {
 }
 
 impl<'a> Compiler<'a> {
-    pub(in crate::format::schema::avro::read) fn json(&mut self, pair: Pair, names_records: bool) -> Result<Form, InvalidPayload> {
+    pub(in crate::format::schema::avro::read) fn json(
+        &mut self,
+        pair: Pair,
+        names_records: bool,
+    ) -> Result<Form, InvalidPayload> {
         let (mut records, mut objects) = (Records::default(), Vec::new());
         let root = self.shape(pair, names_records, &mut records)?;
         while let Some(&(pair, record)) = records.pairs.get(objects.len()) {

@@ -40,7 +40,9 @@ enum Shape {
     Boolean,
     Integer(Option<LogicalType>),
     IntegerToDouble,
-    Float { is_promoted: bool },
+    Float {
+        is_promoted: bool,
+    },
     Double,
     String,
     /// A bytes, or a fixed of this size.
@@ -83,7 +85,12 @@ struct Printer<'a> {
 
 impl JsonReader {
     #[inline(never)]
-    pub(super) fn read(&mut self, cursor: &mut Cursor<'_>, skipper: &Skipper, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
+    pub(super) fn read(
+        &mut self,
+        cursor: &mut Cursor<'_>,
+        skipper: &Skipper,
+        out: &mut Vec<u8>,
+    ) -> Result<(), InvalidPayload> {
         out.extend_from_slice(&[tag::STRING, 0]);
         let start = out.len();
         self.spans.clear();
@@ -113,7 +120,13 @@ impl Printer<'_> {
         }
     }
 
-    fn items(&mut self, has_keys: bool, item: &Shape, cursor: &mut Cursor<'_>, depth: usize) -> Result<(), InvalidPayload> {
+    fn items(
+        &mut self,
+        has_keys: bool,
+        item: &Shape,
+        cursor: &mut Cursor<'_>,
+        depth: usize,
+    ) -> Result<(), InvalidPayload> {
         self.out.push(if has_keys { b'{' } else { b'[' });
         let start = self.out.len();
         while let count @ 1.. = cursor.block()? {
@@ -181,7 +194,9 @@ fn put_scalar(shape: &Shape, cursor: &mut Cursor<'_>, out: &mut Vec<u8>) -> Resu
         Shape::String => write_json_string(cursor.string()?, out),
         Shape::Bytes(size) => drop(write!(out, "\"{}\"", Base64Display::new(scalar::bytes(cursor, *size)?, &BASE64))),
         Shape::Decimal(size, scale) => match connect::decimal_text(scalar::bytes(cursor, *size)?, *scale) {
-            Some(text) if text.bytes().filter(u8::is_ascii_digit).count() > DOUBLE_EXACT_DIGITS => write_json_string(&text, out),
+            Some(text) if text.bytes().filter(u8::is_ascii_digit).count() > DOUBLE_EXACT_DIGITS => {
+                write_json_string(&text, out)
+            }
             Some(text) => out.extend_from_slice(text.as_bytes()),
             None => return Err(InvalidPayload::new("the decimal has more than 1000 digits")),
         },
