@@ -23,6 +23,7 @@ pub(crate) mod killable;
 mod large_state;
 mod leaders;
 mod live_queries;
+mod logical_types;
 mod materialized_views;
 #[cfg(debug_assertions)]
 mod migration_faults;

@@ -377,7 +377,10 @@ fn column_row(definition: &Definition, column: &DefinitionColumn, window: Option
         Some(window) if matches!(column.origin, ColumnOrigin::Key(_)) => format!("{origin}, window type {window}"),
         _ => origin,
     };
-    vec![json!(column.name), json!(column.logical_type.to_string()), json!(origin)]
+    // Earlier releases did not quote the names of fields.
+    let type_name =
+        if column.logical_type.is_plain() { column.data_type.to_string() } else { column.logical_type.to_string() };
+    vec![json!(column.name), json!(type_name), json!(origin)]
 }
 
 /// Sends the progress of each stage of a pipeline.

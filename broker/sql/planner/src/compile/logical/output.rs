@@ -87,10 +87,12 @@ fn report_losses(output: &Definition) {
                 let remedy = "The format PROTOBUF keeps it with value_protobuf_nullable_representation='OPTIONAL'";
                 report(&has_default, "Protobuf writes NULL as 0, false or an empty string", remedy);
             }
-            report(&is_collection, "Protobuf writes a NULL array or map as an empty one", "AVRO and JSON keep it");
+            report(&is_collection, "Protobuf has no NULL array, map or array element", "AVRO and JSON keep them");
         }
-        Format::Kafka | Format::Delimited { .. } => {
-            report(&is_nested, "this format cannot hold the arrays, maps or structs", "Use JSON or AVRO");
+        Format::Kafka => report(&is_nested, "KAFKA cannot hold the array, map or struct", "Use JSON or AVRO"),
+        Format::Delimited { .. } if output.dialect.is_standard() => {
+            report(&is_nested, "DELIMITED has only the JSON text of the array, map or struct", "Use JSON or AVRO");
+            report(&|it| *it == LogicalType::String, "DELIMITED writes NULL and '' alike", "JSON and AVRO keep both");
         }
         _ => {}
     }

@@ -1,0 +1,96 @@
+//! A column keeps its declared type through queries, pipelines and formats.
+
+use leat_client::ProducerRecord;
+use leat_client::sql::{Event, Sql};
+use serde_json::json;
+
+use super::{Fixture, expect_rows, read};
+use crate::harness::skip_unless_leat;
+
+const SOURCE: &str = "
+    CREATE STREAM s (id BIGINT UNSIGNED, f FLOAT, u UUID, day STRING, r STRUCT<a ARRAY<SMALLINT>>)
+      WITH (kafka_topic='s', dialect='standard', partitions=1);";
+const TYPES: &str = "BIGINT UNSIGNED, FLOAT, UUID, STRING, STRUCT<a ARRAY<SMALLINT>>";
+
+/// The members `type` and `logical_type` of the last result's columns.
+async fn types_of(sql: &mut Sql, text: &str) -> (String, String) {
+    let (mut types, mut events) = (Vec::new(), sql.run(text).await.expect(text));
+    while let Some(event) = events.next().await.expect(text) {
+        if let Event::Columns(columns) = event {
+            types = columns.into_iter().map(|column| column.of).collect();
+        }
+    }
+    (types.join(", "), events.logical_types().join(", "))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_value_keeps_its_logical_type_unless_it_is_computed() {
+    if skip_unless_leat("a_value_keeps_its_logical_type_unless_it_is_computed") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let released = "BIGINT, DOUBLE, STRING, STRING, STRUCT<a ARRAY<INTEGER>>";
+    assert_eq!(types_of(&mut fixture.sql, &format!("{SOURCE} SELECT * FROM s")).await, (released.into(), TYPES.into()));
+    for (query, expected) in [
+        ("SELECT f + 1, CAST(f AS DOUBLE), UPPER(u), COALESCE(u, day) FROM s", "DOUBLE, DOUBLE, STRING, STRING"),
+        ("SELECT u, MAX(f), SUM(f), ARRAY_AGG(u) FROM s GROUP BY u", "UUID, FLOAT, DOUBLE, ARRAY<UUID>"),
+        ("SELECT a.f, b.u FROM s a LEFT JOIN s b ON a.day = b.day WHERE a.f > 0", "FLOAT, UUID"),
+        ("SELECT f, u, u AS v FROM s UNION SELECT f, NULL, day FROM s", "FLOAT, UUID, STRING"),
+        ("SELECT e, r->a[1] FROM s CROSS JOIN UNNEST(r->a) AS t(e)", "SMALLINT, SMALLINT"),
+        ("SELECT LAG(u) OVER (ORDER BY f), (SELECT MIN(f) FROM s) FROM s", "UUID, FLOAT"),
+        ("SELECT TRY_CAST(day || '' AS JSON), CAST(f AS INT UNSIGNED) FROM s", "JSON, INTEGER UNSIGNED"),
+        ("CREATE VIEW v AS SELECT * FROM s; SELECT * FROM v", TYPES),
+        ("CREATE TABLE t AS SELECT u, MIN(f) AS low FROM s GROUP BY u; SELECT * FROM t", "UUID, FLOAT"),
+        ("TERMINATE t; SELECT * FROM t", "UUID, FLOAT"),
+    ] {
+        assert_eq!(types_of(&mut fixture.sql, query).await.1, expected, "{query}");
+    }
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_output_has_the_same_types_without_its_declaration() {
+    if skip_unless_leat("an_output_has_the_same_types_without_its_declaration") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    fixture.sql.execute(SOURCE).await.expect("a stream");
+    let row = json!({"id": u64::MAX, "f": 19.99, "day": "2025-01-15", "r": {"a": []}});
+    fixture.produce(ProducerRecord::to("s").value(row.to_string())).await;
+    for format in ["json", "avro", "protobuf", "json_sr"] {
+        let (topic, bootstrap) = (format!("in_{format}"), fixture.broker.bootstrap().to_owned());
+        let copy = format!(
+            "CREATE STREAM to_{format} WITH (kafka_topic='{topic}', value_format='{format}') AS SELECT * FROM s"
+        );
+        fixture.sql.execute(&copy).await.expect("a pipeline");
+        read(&bootstrap, &topic, |records| !records.is_empty()).await;
+        let query = format!("SELECT * FROM {topic}");
+        assert_eq!(types_of(&mut fixture.sql, &query).await.1, TYPES, "{format}");
+        expect_rows(&fixture.sql, &query, json!([[u64::MAX, 19.99, null, "2025-01-15", {"a": []}]])).await;
+    }
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn inferred_microseconds_are_a_bigint_for_the_statements_that_need_one() {
+    if skip_unless_leat("inferred_microseconds_are_a_bigint_for_the_statements_that_need_one") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let script = "
+        CREATE STREAM writer (at TIMESTAMP(6)) WITH (kafka_topic='clicks', dialect='standard', value_format='AVRO');
+        INSERT INTO writer VALUES ('2024-03-01 12:00:00.000001');
+        CREATE STREAM copy AS SELECT * FROM clicks;
+        CREATE STREAM rest AS SELECT at % 1000 AS micros FROM copy;";
+    let notices = fixture.sql.execute(script).await.expect("two pipelines").join("\n");
+    assert!(notices.contains("'at' of copy as a BIGINT"), "{notices}");
+    for (query, expected) in [
+        ("SELECT * FROM rest", json!(1)),
+        ("SELECT at FROM clicks", json!("2024-03-01 12:00:00.000001")),
+        ("SELECT COUNT(*) FROM clicks WHERE at > 1709294400000000", json!(1)),
+        ("SELECT CAST(at AS BIGINT) FROM clicks", json!(1_709_294_400_000_001_i64)),
+    ] {
+        expect_rows(&fixture.sql, query, json!([[expected]])).await;
+    }
+    fixture.stop();
+}
