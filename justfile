@@ -163,9 +163,8 @@ evolution *ARGS: _release
 
 # Send random typed rows from Parquet through each registry format, and back
 [group('compatibility')]
-round-trip *ARGS:
-    cargo test --workspace --no-run --quiet
-    LEAT_BIN="${CARGO_TARGET_DIR:-$PWD/target}/debug/leat" {{ tools }} round-trip "$@"
+round-trip *ARGS: _release
+    {{ tools }} round-trip "$@"
 
 # Compare random query graphs with DuckDB, in memory; `just graphs --seed 7 --shrink` reduces a failure
 [group('compatibility')]

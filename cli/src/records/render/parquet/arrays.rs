@@ -173,7 +173,7 @@ fn duration_ms(text: &str) -> Option<i64> {
 
 /// Results have milliseconds with a fraction.
 fn duration_micros(text: &str) -> Option<i64> {
-    unscaled(text, 19, 3)?.try_into().ok()
+    unscaled(text, 19, 3).map_or_else(|| Interval::parse(text)?.fixed_micros(), |micros| micros.try_into().ok())
 }
 
 fn from_hex(text: &str) -> Option<Vec<u8>> {
