@@ -90,7 +90,7 @@ async fn nothing_new_is_stored_below_feature_level_5() {
         CREATE OR REPLACE TABLE spread AS SELECT room, COUNT(DISTINCT half) AS n, AVG(price) AS mean,
             HISTOGRAM(CAST(half AS STRING)) AS counts FROM halves GROUP BY room;";
     sql.execute(repeated).await.expect("statements of the release");
-    let registry = crate::harness::Registry::at(cluster.http_address(1).to_string().parse().expect("an address"));
+    let registry = crate::harness::Registry::at(cluster.http_address(1).parse().expect("an address"));
     let edition = json!({ "schemaType": "PROTOBUF", "schema": "edition = '2023'; message M { int32 a = 1; }" });
     assert_eq!(registry.try_register("edition", &edition), Err(42201));
     crate::harness::wait_until("the level", || {
