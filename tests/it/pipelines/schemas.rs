@@ -107,7 +107,7 @@ async fn statements_infer_from_subjects_and_register_their_results() {
     let id = registry.register("sales-value", "AVRO", V2);
     fixture.produce(sale(id, true, 4)).await;
     expect_rows(&fixture.sql, "SELECT * FROM declared", json!([[3], [4]])).await;
-    expect_rows(&fixture.sql, "SELECT * FROM sales", json!([[null, 3], [true, 4]])).await;
+    expect_rows(&fixture.sql, "SELECT * FROM sales", json!([[false, 3], [true, 4]])).await;
     let shown = fixture.rows("SHOW CREATE STREAM declared").await[0][0].to_string();
     assert!(shown.contains("(`n` INT"), "{shown}");
     assert_eq!(fixture.rows_until_end("PRINT sales FROM BEGINNING").await[1][4], r#"{"paid":true,"n":4}"#);
@@ -208,4 +208,52 @@ async fn a_schema_that_a_statement_names_is_not_erased_nor_are_its_references() 
     wait_until_async("the query succeeds", async || broker.sql.clone().execute("SELECT * FROM sales;").await).await;
     expect_rows(&broker.sql, "SELECT sale->n FROM sales", json!([[7]])).await;
     broker.stop().await;
+}
+
+/// The notices of a script.
+async fn notices(sql: &Sql, script: &str) -> String {
+    sql.clone().execute(script).await.expect("the statements succeed").concat()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_misspelt_column_is_reported_by_its_declaration_its_queries_and_its_pipelines() {
+    if skip_unless_leat("a_misspelt_column_is_reported_by_its_declaration_its_queries_and_its_pipelines") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let id = Registry::at(fixture.broker.http_addresses()[0]).register("sales-value", "AVRO", V2);
+    let declared = notices(&fixture.sql, &SALES.replace("n INT", "payd BOOLEAN")).await;
+    assert!(declared.contains("payd (did you mean"), "{declared}");
+    fixture.execute("CREATE STREAM copy AS SELECT * FROM sales;").await;
+    fixture.produce(sale(id, true, 1)).await;
+    for script in ["SELECT * FROM sales;", "SELECT * FROM copy;", "DESCRIBE copy;"] {
+        let is_reported = async || notices(&fixture.sql, script).await.contains("'payd' is null in 1 record");
+        wait_until_async(script, is_reported).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_earlier_pipeline_reports_a_rename_and_upgrade_corrects_it() {
+    if skip_unless_leat("an_earlier_pipeline_reports_a_rename_and_upgrade_corrects_it") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let registry = Registry::at(fixture.broker.http_addresses()[0]);
+    let first = registry.register("sales-value", "AVRO", V1);
+    let pipelines = "CREATE STREAM copy AS SELECT n FROM sales;
+        CREATE TABLE sums AS SELECT 'all' AS k, SUM(n) AS total FROM sales GROUP BY 'all';";
+    fixture.execute(&format!("DEFINE released_plans = 'true'; {SALES} {pipelines}")).await;
+    let renamed = registry.register("sales-value", "AVRO", &V1.replace(r#""n""#, r#""count","aliases":["n"]"#));
+    fixture.produce(sale(first, false, 1)).await;
+    fixture.produce(sale(renamed, false, 2)).await;
+    expect_rows(&fixture.sql, "SELECT n FROM sales", json!([[1], [2]])).await;
+    expect_rows(&fixture.sql, "SELECT n FROM copy", json!([[1], [null]])).await;
+    let is_affected = async || notices(&fixture.sql, "SELECT * FROM sums;").await.contains("misreads 'n'");
+    wait_until_async("the pipeline is known to be affected", is_affected).await;
+
+    fixture.execute("UPGRADE copy; UPGRADE sums;").await;
+    fixture.produce(sale(renamed, false, 4)).await;
+    expect_rows(&fixture.sql, "SELECT n FROM copy", json!([[1], [null], [4]])).await;
+    expect_rows(&fixture.sql, "SELECT total FROM sums", json!([[7]])).await;
+    assert!(!notices(&fixture.sql, "DESCRIBE copy; DESCRIBE sums;").await.contains("UPGRADE"));
 }

@@ -334,6 +334,12 @@ pub(super) async fn describe(
         let rows: Vec<Vec<Json>> = columns.map(|column| column_row(definition, column, window)).collect();
         out.send_table(&["column", "type", "from"], rows).await?;
     }
+    if let Some(Definition { schemas, .. }) = catalog.definitions.get(name).filter(|_| extended) {
+        let notices = [("keys", &schemas.key), ("values", &schemas.value)].into_iter().filter_map(|(part, schema)| {
+            Some(format!("The reader schema of the {part} of {name} has the id {}.", schema.reader.as_ref()?.id?))
+        });
+        out.send_notices(notices.collect()).await?;
+    }
     // Several pipelines can insert into one stream.
     let is_writer = |entry: &&CatalogEntry| {
         entry.statement.name == name || entry.plan.as_ref().is_some_and(|plan| plan.output().name == name)
