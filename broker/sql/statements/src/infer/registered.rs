@@ -41,7 +41,7 @@ pub(super) async fn declare(cx: Context<'_>, topic: &str, sample: &Schema) -> Re
     });
     let columns: Vec<String> = key_column(&source, sample, &fields).into_iter().chain(declared).collect();
     let first_of = |wanted: Type| fields.iter().find(|(_, data_type)| data_type.data_type().in_millis() == wanted);
-    let event_time = first_of(Type::Timestamp).or_else(|| first_of(Type::Date));
+    let event_time = [Type::Timestamp, Type::TimestampMicros, Type::Date].into_iter().find_map(first_of);
     let options = Vec::from_iter(event_time.map(|(name, _)| ("timestamp", name.as_str())));
     declaration::parse(&define.text_with(&columns, &options)).map(Some)
 }

@@ -9,6 +9,7 @@ use leat_schema::protobuf::{Message, Types};
 use leat_schema::{Schema, protobuf};
 use leat_values::value::Type;
 
+use super::avro::{column_name, qualified_branch_name};
 use super::message_indexes;
 
 /// The most messages of a Protobuf file that are compared with the columns.
@@ -100,12 +101,14 @@ impl Fit {
             let node_in = |&id: &NodeId| {
                 let kind = &schema[id].kind;
                 let field = match kind {
-                    Kind::Record(it) => {
-                        it.field(name).or_else(|| it.fields.iter().find(|it| it.name.eq_ignore_ascii_case(name)))
-                    }
+                    Kind::Record(it) => it
+                        .field(name)
+                        .or_else(|| it.fields.iter().find(|it| column_name(it).eq_ignore_ascii_case(name))),
                     _ => None,
                 };
-                let branch_names = kind.name().map_or([kind.keyword(); 2], |it| [it.simple(), it.full()]);
+                let qualified = qualified_branch_name(&schema[id]);
+                let branch_names =
+                    kind.name().map_or([kind.keyword(); 3], |it| [it.simple(), it.full(), qualified.as_str()]);
                 let is_branch = is_union && branch_names.iter().any(|it| it.eq_ignore_ascii_case(name));
                 field.map(|field| field.node).or(is_branch.then_some(id))
             };

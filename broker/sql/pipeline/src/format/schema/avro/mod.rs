@@ -15,5 +15,6 @@ mod write;
 
 pub use derive::derive;
 pub use infer::infer;
+pub(super) use names::{column_name, qualified_branch_name};
 pub use read::Reader;
 pub use write::Writer;

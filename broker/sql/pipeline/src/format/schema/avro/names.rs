@@ -16,7 +16,7 @@ pub(super) fn branch_name(node: &Node) -> &str {
 }
 
 /// The name of a branch whose [`branch_name`] is ambiguous.
-pub(super) fn qualified_branch_name(node: &Node) -> String {
+pub(crate) fn qualified_branch_name(node: &Node) -> String {
     match node.kind.name().filter(|name| !name.namespace().is_empty()) {
         Some(name) => field_name(name.full()),
         None => format!("{}_{}", branch_name(node), node.kind.keyword()),
@@ -34,7 +34,7 @@ pub(super) fn field_name(column: &str) -> String {
 }
 
 /// The name of the column that a field was derived from.
-pub(super) fn column_name(field: &Field) -> &str {
+pub(crate) fn column_name(field: &Field) -> &str {
     field.property(COLUMN_NAME).and_then(|name| name.as_str()).unwrap_or(&field.name)
 }
 
