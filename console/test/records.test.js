@@ -2,9 +2,6 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { mock } from "node:test";
 import { gzipSync } from "node:zlib";
-import { Columns } from "../ui/pages/records/import/columns.js";
-import { fieldTypes } from "../ui/pages/records/import/schema-types.js";
-import { csvSplitter, jsonSplitter, lineSplitter } from "../ui/pages/records/import/splitters.js";
 import { members } from "../ui/pages/records/members.js";
 import { offsetPager } from "../ui/pages/records/pager.js";
 import { lineBreakOf, restoreLineBreaks } from "../ui/pages/records/produce/line-breaks.js";
@@ -61,24 +58,7 @@ function choose(page, name, content) {
   return page.getByLabel("File to import").setInputFiles(file);
 }
 
-unitTest("splits files wherever their chunks end, and keeps digits", () => {
-  const split = (create, text) => {
-    const results = [[text], [...text]].map((chunks) => {
-      const splitter = create();
-      return [...chunks.flatMap(splitter.push), ...splitter.finish()].map(({ line, content }) => [line, content]);
-    });
-    assert.deepEqual(results[0], results[1]);
-    return results[0];
-  };
-  const csv = () => csvSplitter(",");
-  const rows = split(csv, 'a,b\r\n"x,""y""\r\nz",5"\r\n\r\n,""');
-  assert.equal(JSON.stringify(rows), String.raw`[[1,["a","b"]],[2,["x,\"y\"\r\nz","5\""]],[5,["",""]]]`);
-  assert.throws(() => split(csv, 'a\n"b\n'), /starts on line 2 is never closed/);
-  assert.throws(() => split(csv, 'a\n"b"c'), /Line 2 has text after a closing quote/);
-  assert.deepEqual(split(lineSplitter, "a\r\n\n b").flat(), [1, "a", 3, " b"]);
-  const values = split(jsonSplitter, '[\n {"a": [1.50, "\\"], "]},\n 1 2, null ]');
-  assert.deepEqual(values.flat(), [2, '{"a":[1.50,"\\"], "]}', 3, "1 2", 3, "null"]);
-  assert.throws(() => split(jsonSplitter, '[{"a": 1}'), /incomplete/);
+unitTest("takes JSON apart without changing digits, and restores line breaks", () => {
   assert.deepEqual([...members('{"a" : {"b":1}, "c":"},", "d":1.0}')].flat(), [
     "a",
     '{"b":1}',
@@ -87,35 +67,6 @@ unitTest("splits files wherever their chunks end, and keeps digits", () => {
     "d",
     "1.0",
   ]);
-
-  const columns = new Columns(["n", "n", "", "ok"]);
-  const cells = ["9223372036854775807", "12", "1", "TRUE"];
-  for (const row of [cells, ["", "007", "9223372036854775808", "false"]]) columns.observe(row);
-  assert.equal(columns.toJson(cells), '{"n":9223372036854775807,"n_1":"12","column2":"1","ok":true}');
-});
-
-unitTest("types CSV cells by a schema, and restores line breaks", () => {
-  const types = { id: "long", note: ["null", "string"], code: "string" };
-  const schemas = {
-    AVRO: JSON.stringify({ fields: Object.entries(types).map(([name, type]) => ({ name, type })) }),
-    JSON: '{"properties":{"id":{"type":"integer"},"note":{"type":["null","string"]},"code":{"type":"string"}}}',
-    PROTOBUF: "message A { int64 id = 1; oneof o { string note = 2; } string code = 3; message B { int32 code = 1; } }",
-  };
-  for (const [schemaType, schema] of Object.entries(schemas)) {
-    const columns = new Columns(["id", "note", "code"], fieldTypes({ schema, schemaType }));
-    const rows = [
-      ["2", "456", "TRUE"],
-      ["x", "", ""],
-    ];
-    for (const row of rows) columns.observe(row);
-    assert.deepEqual(
-      rows.map((row) => JSON.parse(columns.toJson(row))),
-      [
-        { id: 2, note: "456", code: "TRUE" },
-        { id: "x", note: null, code: schemaType === "PROTOBUF" ? null : "" },
-      ],
-    );
-  }
   assert.deepEqual(
     ["", "a\r\nb", "a\rb"].map((it) => restoreLineBreaks("c\nd", it)),
     ["c\nd", "c\r\nd", "c\rd"],
@@ -340,7 +291,7 @@ test(
 );
 
 test(
-  "imports a dropped CSV file in several requests, and lists the failed lines",
+  "imports a dropped CSV file, and lists the failed lines",
   async ({ cluster, open }) => {
     await createTopic(cluster, "records-import", 1);
     const page = await open("#/topics/records-import");
@@ -366,19 +317,39 @@ test(
     assert.equal(records[1].value, String.raw`{"id":1,"zip":"1","name":"Zoë, \"1\""}`);
 
     await choose(page, "lines.txt", "line\n".repeat(5001));
-    await page.route("**/records?keep_partition=*", async (route) => {
-      await button(page, "Stop").click();
-      await route.continue();
-    });
+    await button(page, "Import 5,001 records").waitFor();
+    await page.route("**/import?*", () => button(page, "Stop").click());
     await button(page, "Import 5,001 records").click();
-    await page.getByText(/Imported 5,000 records. The import was stopped.* line 5000/).waitFor();
-    await button(page, "Close").click();
-
-    await choose(page, "my data.csv.gz", gzipSync("a,b"));
-    await page.getByText("leat load records-import 'my data.csv.gz' --append").waitFor();
+    await page.getByText("Imported 0 records. The import was stopped.").waitFor();
   },
   OPEN,
 );
+
+test("imports compressed text and workbooks with the types and options of leat load", async ({ cluster, open }) => {
+  const topic = "records-files";
+  await cluster.cli(["topic", "create", topic, "--partitions", "1", "--config", "retention.ms=-1"]);
+  const page = await open(`#/topics/${topic}`);
+  await page.getByText("This topic is empty").waitFor();
+  await choose(page, "days.csv.gz", gzipSync("id,day\n1,1/11/99\n"));
+  await page.getByRole("alert").filter({ hasText: "--time-format" }).waitFor();
+  await screenshot(page, "records-import-options");
+  await page.getByLabel("Time format").fill("mdy");
+  await page.getByLabel("Time format").press("Enter");
+  await page.getByText("id BIGINT, day DATE").waitFor();
+  await page.getByLabel("Time field").selectOption("day");
+  await button(page, "Import 1 record").click();
+  await page.getByText("Imported 1 record.").waitFor();
+  await button(page, "Close").click();
+
+  await choose(page, "sales.xlsx", readFileSync(new URL("../../cli/fixtures/sales-1904.xlsx", import.meta.url)));
+  await button(page, "Import 3 records").waitFor();
+  await screenshot(page, "records-import-workbook");
+  await page.getByLabel("Sheet").selectOption("Sparse");
+  await button(page, "Import 2 records").click();
+  await page.getByText("Imported 2 records.").waitFor();
+  const [day, cell] = await consume(cluster, topic);
+  assert.deepEqual([day.timestamp, cell.value], [Date.UTC(1999, 0, 11), '{"text":"1/2/2013"}']);
+});
 
 test(
   "runs no statement that a link hides in its condition",

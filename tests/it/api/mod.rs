@@ -5,6 +5,7 @@ mod cluster;
 mod cluster_changes;
 mod docs;
 mod groups;
+mod import;
 mod pipelines;
 mod record_bodies;
 mod record_encoding;

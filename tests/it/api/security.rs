@@ -6,7 +6,7 @@ use super::Api;
 use crate::harness::skip_unless_leat;
 use crate::http::start_with_http;
 
-const SECURED: [(&str, &str); 5] = [
+pub(super) const SECURED: [(&str, &str); 5] = [
     ("listeners", "SASL_PLAINTEXT://127.0.0.1:0"),
     ("leat.bootstrap.user", "admin:admin"),
     ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
@@ -14,7 +14,7 @@ const SECURED: [(&str, &str); 5] = [
     ("connection.failed.authentication.delay.ms", "0"),
 ];
 
-fn acl(operation: &str, prefix: &str) -> Value {
+pub(super) fn acl(operation: &str, prefix: &str) -> Value {
     json!({
         "principal": "User:ann", "host": "*", "resource_type": "topic", "resource_name": prefix,
         "pattern_type": "prefixed", "operation": operation, "permission": "allow",

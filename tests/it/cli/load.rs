@@ -314,3 +314,30 @@ fn a_file_does_not_set_the_decimal_mark_of_one_with_another_delimiter() {
     let (first, second) = (load.file("1.csv", "id,n\n1,1.234\n"), load.file("2.csv", "id;n\n2;12,5\n"));
     assert_mentions(&leat(&["load", "t", &first, &second, "--dry-run"]).failed(1), &["`1.234`", "--decimal"]);
 }
+
+#[test]
+fn the_cells_of_a_workbook_keep_their_types() {
+    let workbooks: [&[u8]; 2] = [
+        include_bytes!("../../../cli/fixtures/sales-1900.xlsx"),
+        include_bytes!("../../../cli/fixtures/sales-1904.xlsx"),
+    ];
+    for workbook in workbooks {
+        let load = Load::new();
+        let notes = ["sheet `Sales`, header in line 3", "Sheet, Sparse", "H5 with #DIV/0!", "uncalculated", "totals"];
+        assert_mentions(&load.run("sales", workbook, &["--fill-merged"]).failed(0), &notes);
+        let rows = [
+            r#"{"region":"North","code":"007","day":"2013-01-15","at":"2013-01-15T13:00:00.25","opens":"08:30:00","#,
+            r#""took":129600000,"paid":true,"amount":12.5}"#,
+            r#"{"region":"North","code":"12","#,
+        ];
+        assert_mentions(&load.records(), &rows);
+    }
+    let (load, workbook) = (Load::new(), workbooks[0]);
+    assert_mentions(
+        &load.run("a", workbook, &["--dry-run"]).failed(0),
+        &["--fill-merged", "opens TIME", "took INTERVAL"],
+    );
+    assert_mentions(&load.run("a", workbook, &["--dry-run", "--sheet", "3"]).failed(0), &["2 rows", "text VARCHAR"]);
+    assert_mentions(&load.run("a", workbook, &["--sheet", "x"]).failed(1), &["the sheets are Sheet, Sales, Sparse"]);
+    assert_mentions(&load.run("a", &workbook[..2000], &[]).failed(1), &["workbook", "nothing was loaded"]);
+}

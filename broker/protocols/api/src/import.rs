@@ -115,7 +115,7 @@ pub struct ImportSummary {
     pub sheets: Vec<String>,
     /// What is converted or left out.
     pub notes: Vec<String>,
-    /// The first rows, before a schema encodes them. Long keys and values are truncated.
+    /// The first five rows of up to 512 KiB, before a schema encodes them.
     pub preview: Vec<PreviewRow>,
     /// The number of rows that cannot be read.
     pub skipped: u64,

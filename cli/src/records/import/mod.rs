@@ -21,7 +21,7 @@ use super::record::InputRecord;
 use crate::terminal::progress::Progress;
 
 const PREVIEW_ROWS: usize = 5;
-const PREVIEW_CHARS_MAX: usize = 10_000;
+const PREVIEW_ROW_BYTES_MAX: usize = 512 << 10;
 const LISTED_COLUMNS_MAX: usize = 1_000;
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -171,11 +171,11 @@ impl Import {
 
     /// Reads all records, so that nothing is written of a file that fails.
     fn check(&mut self, mut source: Box<dyn Source>) -> Result<(), BadInput> {
-        let excerpt = |bytes: Vec<u8>| format!("{:.PREVIEW_CHARS_MAX$}", text(&bytes));
         while let Some((line, record)) = source.next().transpose()? {
             self.summary.rows += 1;
-            if self.summary.preview.len() < PREVIEW_ROWS {
-                let (key, value) = (record.key.map(excerpt), excerpt(record.value.unwrap_or_default()));
+            let bytes: usize = record.key.iter().chain(&record.value).map(Vec::len).sum();
+            if self.summary.preview.len() < PREVIEW_ROWS && bytes <= PREVIEW_ROW_BYTES_MAX {
+                let (key, value) = (record.key.as_deref().map(text), text(&record.value.unwrap_or_default()));
                 self.summary.preview.push(PreviewRow { line, key, value, timestamp: record.timestamp });
             }
         }

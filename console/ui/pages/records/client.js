@@ -82,9 +82,8 @@ export async function* readRanges(topic, ranges, signal) {
  * @param {string[]} lines
  * @returns {Promise<ProduceResult[]>}
  */
-export async function produce(topic, lines, keepPartition = true) {
+export async function produce(topic, lines) {
   const options = {
-    query: { keep_partition: keepPartition },
     body: lines.join("\n"),
     headers: { "Content-Type": "application/x-ndjson" },
   };

@@ -16,6 +16,8 @@ mod digits;
 mod documents;
 mod file;
 mod frame;
+#[cfg(test)]
+mod layout_tests;
 mod lines;
 mod log;
 mod notes;

@@ -3,35 +3,22 @@
 import { button } from "../../../components/button.js";
 import { codeView } from "../../../components/code.js";
 import { dialog } from "../../../components/dialog.js";
-import { checkbox, field, select } from "../../../components/form.js";
 import { alert, meter } from "../../../components/layout.js";
 import { table } from "../../../components/table.js";
 import { toast } from "../../../components/toast.js";
 import { api, path } from "../../../lib/api.js";
 import { h, replace } from "../../../lib/dom.js";
 import { errorMessage, formatBytes, formatCount, plural } from "../../../lib/format.js";
-import { members } from "../members.js";
+import { members, unquote } from "../members.js";
 import { inlineText, payloadSummary } from "../payload.js";
 import { parseRecord } from "../record.js";
-import { detectFormat, surveyFile, UnsupportedFile } from "./file.js";
-import { fieldTypes } from "./schema-types.js";
-import { recordLine, upload } from "./upload.js";
+import { importSettings, isExport } from "./settings.js";
+import { checkFile, FILE_BYTES_MAX, importFile } from "./upload.js";
 
-/** @typedef {import("./file.js").Format} Format */
-/** @typedef {import("./file.js").Row} Row */
-/** @typedef {import("./file.js").Survey} Survey */
+/** @typedef {import("./upload.js").Failure} Failure */
+/** @typedef {import("./upload.js").Summary} Summary */
 
-/** @type {{value: Format, label: string}[]} */
-const FORMATS = [
-  { value: "ndjson", label: "NDJSON: one value per line" },
-  { value: "json", label: "JSON array or objects" },
-  { value: ",", label: "CSV with a header" },
-  { value: ";", label: "CSV with a header and semicolons" },
-  { value: "\t", label: "TSV with a header" },
-  { value: "lines", label: "Text: one value per line" },
-  { value: "records", label: "Exported records" },
-];
-const KEY_FIELDS_MAX = 1000;
+const LISTED_COLUMNS_MAX = 30;
 
 /** @param {string} word */
 function shellWord(word) {
@@ -39,12 +26,11 @@ function shellWord(word) {
   return /^[\w./-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`;
 }
 
-/** @type {(error: unknown, topic: string, file: File) => import("../../../lib/dom.js").Child} */
-function fileError(error, topic, file) {
-  if (!(error instanceof UnsupportedFile)) return alert("danger", errorMessage(error));
+/** @type {(topic: string, file: File) => import("../../../lib/dom.js").Child} */
+function tooLarge(topic, file) {
   return [
-    alert("warning", `This file ${error.message}, which the console cannot read. Load it with the command line:`),
-    codeView(`leat load ${topic} ${shellWord(file.name)} --append${error.options}`),
+    alert("warning", `This file is larger than ${formatBytes(FILE_BYTES_MAX)}. Load it with the command line:`),
+    codeView(`leat load ${topic} ${shellWord(file.name)} --append`),
   ];
 }
 
@@ -52,14 +38,14 @@ function fileError(error, topic, file) {
 const progress = (fraction, text) => h("div", { class: "field" }, h("span", null, text), meter(fraction, "Progress"));
 
 /**
- * @param {Row[]} rows
+ * @param {Failure[]} rows
  * @param {number} total
  */
 function failureTable(rows, total) {
-  /** @type {import("../../../components/table.js").Column<Row>[]} */
+  /** @type {import("../../../components/table.js").Column<Failure>[]} */
   const columns = [
     { id: "line", label: "Line", numeric: true, sortable: false, width: "80px" },
-    { id: "error", label: "Problem", sortable: false, render: (row) => inlineText(row.error ?? "", 500) },
+    { id: "error", label: "Problem", sortable: false, render: (row) => inlineText(row.message, 500) },
   ];
   const { element } = table({ label: "Failed lines", columns, rows, state: { limit: 5 } });
   return [
@@ -69,11 +55,14 @@ function failureTable(rows, total) {
 }
 
 /**
- * @param {Survey} survey
- * @param {string | null} keyField
+ * @param {Summary} summary
+ * @param {string} keyField
  */
-function previewTable({ preview, format }, keyField) {
-  const rows = preview.map(({ line, text }) => ({ ...parseRecord(recordLine(text, format, keyField)), number: line }));
+function previewTable(summary, keyField) {
+  const rows = summary.preview.map(({ line, value }) => {
+    const key = keyField === "" ? null : unquote(members(value).get(keyField) ?? "null");
+    return { ...parseRecord(isExport(summary) ? value : JSON.stringify({ key, value })), number: line };
+  });
   /** @type {import("../../../components/table.js").Column<(typeof rows)[number]>[]} */
   const columns = [
     { id: "number", label: "Line", numeric: true, width: "80px" },
@@ -83,10 +72,13 @@ function previewTable({ preview, format }, keyField) {
   return table({ label: "Preview", columns: columns.map((column) => ({ ...column, sortable: false })), rows }).element;
 }
 
-/** @param {Survey} survey */
-function keyFields({ format, preview }) {
-  if (format === "records" || format === "lines") return [];
-  return [...new Set(preview.flatMap(({ text }) => [...members(text).keys()]))].slice(0, KEY_FIELDS_MAX);
+/** @param {Summary} summary */
+function description({ format, columns, notes }) {
+  const listed = columns.slice(0, LISTED_COLUMNS_MAX).map(({ name, type }) => `${name} ${type}`);
+  if (columns.length > listed.length) listed.push("…");
+  const text = `Read as ${format}${listed.length > 0 ? `: ${listed.join(", ")}` : "."}`;
+  const lines = notes.map((note) => h("div", null, inlineText(note, 1000)));
+  return [h("p", { class: "muted small" }, inlineText(text, 2000)), lines.length > 0 && alert("info", lines)];
 }
 
 /** @param {import("./upload.js").Outcome} outcome */
@@ -98,108 +90,90 @@ function report({ written, failed, failures, interruption }) {
 
 /** @param {{topic: string, file: File, onWritten: () => void}} options */
 export async function importDialog({ topic, file, onWritten }) {
-  const [format, key] = [select(FORMATS), select([])];
-  const keepPartition = checkbox("Keep each record's partition. Keys, headers and timestamps are always kept.");
-  const subject = `${topic}-value`;
-  const encode = checkbox(`Encode the values with the latest schema of ${subject}`, { checked: true });
-  // Without such a subject, or without access to it, values are written as they are.
-  const latest = api.get(path`/subjects/${subject}/versions/latest`).catch(() => null);
-  encode.element.hidden = true;
-  const choices = h("div", { class: "fields" }, field("Format", format), field("Key field", key));
-  const settings = h("fieldset", { class: "stack", hidden: true }, choices, keepPartition.element, encode.element);
-  const body = h("div", { class: "stack" });
+  const title = `Import into ${topic}`;
   const name = h("p", null, h("strong", null, inlineText(file.name)), ` · ${formatBytes(file.size)}`);
+  if (file.size > FILE_BYTES_MAX) {
+    dialog({ title, content: [name, tooLarge(topic, file)] });
+    return;
+  }
+  const subject = `${topic}-value`;
+  // Without such a subject, or without access to it, values are written as they are.
+  const schema = await api.get(path`/subjects/${subject}/versions/latest`).catch(() => null);
+  const settings = importSettings(schema && subject);
+  const body = h("div", { class: "stack" });
   const modal = dialog({
-    title: `Import into ${topic}`,
+    title,
     size: "wide",
-    content: [name, settings, body],
+    content: [name, settings.element, body],
     submitLabel: "Import",
     onSubmit,
   });
-  /** @type {Survey} */
-  let survey;
-  /** @type {string[]} */
-  let fields = [];
+  /** @type {Summary | null} */
+  let summary = null;
   let check = new AbortController();
-  const keyField = () => fields[key.selectedIndex - 1] ?? null;
-  modal.submit.disabled = true;
 
   function showPreview() {
-    const { valid, invalid, failures } = survey;
+    if (!summary) return;
+    const { rows, skipped, failures } = summary;
     replace(
       body,
-      valid > 0 ? previewTable(survey, keyField()) : alert("warning", "The file has no rows in this format."),
-      invalid > 0 && alert("warning", `${plural(invalid, "row")} cannot be read and will be skipped.`),
-      invalid > 0 && failureTable(failures, invalid),
+      description(summary),
+      rows > 0 ? previewTable(summary, settings.key.value) : alert("warning", "The file has no rows in this format."),
+      skipped > 0 && alert("warning", `${plural(skipped, "row")} cannot be read and will be skipped.`),
+      skipped > 0 && failureTable(failures, skipped),
     );
-    modal.submit.textContent = `Import ${plural(valid, "record")}`;
-    modal.submit.disabled = valid === 0;
+    modal.submit.textContent = `Import ${plural(rows, "record")}`;
+    modal.submit.disabled = rows === 0;
   }
 
   async function inspect() {
     check.abort();
     check = new AbortController();
     const signal = AbortSignal.any([modal.signal, check.signal]);
-    const onProgress = (/** @type {number} */ fraction) => replace(body, progress(fraction, "Checking the file…"));
+    /** @type {(fraction: number, text: string) => void} */
+    const onProgress = (fraction, text) => replace(body, progress(fraction, text));
     Object.assign(modal.submit, { disabled: true, textContent: "Import" });
-    keepPartition.element.hidden = format.value !== "records";
-    const chosenKey = keyField();
-    key.disabled = true;
+    summary = null;
     try {
-      const schema = await latest;
-      encode.element.hidden = !schema || format.value === "records";
-      const types = schema && encode.input.checked ? fieldTypes(schema) : undefined;
-      survey = await surveyFile(file, /** @type {Format} */ (format.value), { signal, onProgress }, types);
+      const checked = await checkFile({ topic, file, query: settings.query(), signal, onProgress });
       signal.throwIfAborted();
-      fields = keyFields(survey);
-      const labels = [survey.format === "records" ? "As exported" : "No key", ...fields];
-      replace(
-        key,
-        labels.map((label) => h("option", null, label.slice(0, 100))),
-      );
-      key.selectedIndex = chosenKey === null ? 0 : fields.indexOf(chosenKey) + 1;
-      key.disabled = fields.length === 0;
+      summary = checked;
+      settings.update(summary);
       showPreview();
     } catch (error) {
-      if (!signal.aborted) replace(body, fileError(error, topic, file));
+      if (signal.aborted) return;
+      replace(body, alert("danger", errorMessage(error)));
+      if (errorMessage(error).includes(" --")) settings.showMore();
     }
   }
 
   async function onSubmit() {
+    if (!summary) return;
     const stop = new AbortController();
     const status = h("div", { class: "grow" });
-    const total = survey.valid + survey.invalid;
-    /** @param {{written: number, failed: number}} outcome */
-    const onProgress = ({ written, failed }) =>
-      replace(status, progress((written + failed) / total, `Sent ${formatCount(written)} of ${plural(total, "row")}…`));
-    onProgress({ written: 0, failed: 0 });
-    settings.disabled = true;
+    const total = summary.rows + summary.skipped;
+    /** @type {(fraction: number, text: string) => void} */
+    const onProgress = (fraction, text) => replace(status, progress(fraction, text));
+    settings.element.disabled = true;
     replace(
       body,
       h("div", { class: "row bottom" }, status, button("Stop", { icon: "stop", onClick: () => stop.abort() })),
     );
     const signal = AbortSignal.any([modal.signal, stop.signal]);
-    const options = {
-      keyField: keyField(),
-      subject: !encode.element.hidden && encode.input.checked ? subject : null,
-      keepPartition: keepPartition.input.checked,
-    };
-    const outcome = await upload({ topic, file, survey, signal, onProgress, ...options });
+    const query = { ...settings.query(), key: settings.key.value, keep_partition: settings.keepPartition.checked };
+    const outcome = await importFile({ topic, file, query, signal, onProgress }, ({ written, failed }) =>
+      onProgress((written + failed) / total, `Wrote ${formatCount(written)} of ${plural(total, "row")}…`),
+    );
     onWritten();
     // Leaving the page closes the dialog.
-    if (modal.signal.aborted) return toast(`The import stopped after ${plural(outcome.written, "record")}.`, "danger");
+    if (modal.signal.aborted)
+      return toast(`The import stopped after at least ${plural(outcome.written, "record")}.`, "danger");
     const size = outcome.failed > 0 ? "wide" : "normal";
-    modal.closed.then(() => dialog({ title: `Import into ${topic}`, size, content: [name, ...report(outcome)] }));
+    modal.closed.then(() => dialog({ title, size, content: [name, ...report(outcome)] }));
   }
 
-  format.addEventListener("change", inspect);
-  encode.input.addEventListener("change", inspect);
-  key.addEventListener("change", showPreview);
-  try {
-    format.value = await detectFormat(file);
-    settings.hidden = false;
-    await inspect();
-  } catch (error) {
-    replace(body, fileError(error, topic, file));
-  }
+  settings.element.addEventListener("change", ({ target }) =>
+    target === settings.key || target === settings.keepPartition ? showPreview() : inspect(),
+  );
+  await inspect();
 }

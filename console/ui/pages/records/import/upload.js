@@ -1,99 +1,93 @@
-// Sends the rows of a file, one request at a time so that they keep their order. Nothing is retried, because
-// that could write a record twice.
+// Sends a file to the broker, which reads it as `leat load` does. Nothing is retried, because that could write a
+// record twice.
 
-import { ApiError } from "../../../lib/api.js";
+import { ApiError, api, path } from "../../../lib/api.js";
 import { errorMessage } from "../../../lib/format.js";
-import { produce } from "../client.js";
-import { members, unquote } from "../members.js";
-import { FAILURES_LISTED_MAX, readRows } from "./file.js";
 
-/** @typedef {import("./file.js").Row} Row */
+/** @typedef {{line: number, message: string}} Failure */
+/** @typedef {{line: number, key: string | null, value: string}} PreviewRow */
+/**
+ * @typedef {object} Summary
+ * @property {string} format
+ * @property {number} rows
+ * @property {{name: string, type: string}[]} columns
+ * @property {string[]} sheets
+ * @property {string[]} notes
+ * @property {PreviewRow[]} preview
+ * @property {number} skipped
+ * @property {Failure[]} failures The first skipped rows.
+ */
 /**
  * @typedef {object} Outcome
  * @property {number} written
  * @property {number} failed
- * @property {Row[]} failures The first ones.
- * @property {string} [interruption] Why the rest of the file was not sent, and from which line.
+ * @property {number} line Of the last row with a result.
+ * @property {Failure[]} failures The first ones.
+ * @property {string} [interruption] Why the rest of the file was not written, and from which line.
+ */
+/**
+ * @typedef {object} Upload
+ * @property {string} topic
+ * @property {File} file
+ * @property {Record<string, unknown>} query
+ * @property {AbortSignal} signal
+ * @property {(fraction: number, text: string) => void} onProgress
  */
 
-/** A character takes at most three bytes, so a request stays below its limit of 4 MiB. */
-const REQUEST_CHARS_MAX = 1 << 20;
-const REQUEST_BYTES_MAX = (4 << 20) - 1024;
-const REQUEST_LINES_MAX = 5000;
+/** The broker's limit. A browser shows no response that arrives long before the end of its request. */
+export const FILE_BYTES_MAX = 1 << 30;
 
 /**
- * @param {string} text
- * @param {import("./file.js").Format} format
- * @param {string | null} keyField
- * @param {string | null} [subject] Its latest schema encodes the value.
+ * Yields the events from the summary on.
+ * @param {Upload} upload
  */
-export function recordLine(text, format, keyField, subject = null) {
-  if (format === "records") return text;
-  const key = keyField === null ? null : unquote(members(text).get(keyField) ?? "null");
-  if (subject === null) return JSON.stringify({ key, value: text });
-  const value = format === "lines" ? JSON.stringify(text) : text;
-  return `{"key":${JSON.stringify(key)},"value":${value},"value_subject":${JSON.stringify(subject)}}`;
+async function* events({ topic, file, query, signal, onProgress }) {
+  onProgress(0, "Uploading the file…");
+  const options = {
+    query: { ...query, name: file.name, progress: true, skip_bad_rows: true },
+    body: file,
+    headers: { "Content-Type": "application/octet-stream" },
+    signal,
+  };
+  for await (const event of api.stream("POST", path`/v1/topics/${topic}/import`, options)) {
+    if (event.event === "checking") onProgress(event.percent / 100, "Checking the file…");
+    else yield event;
+    if (event.event === "error") throw new ApiError(event.error_code, event.message);
+    if (event.event === "end") return;
+  }
+  throw new ApiError(0, "The broker closed the connection before the end of the import.");
 }
 
 /**
- * @param {object} options
- * @param {string} options.topic
- * @param {File} options.file
- * @param {import("./file.js").Survey} options.survey
- * @param {string | null} options.keyField
- * @param {string | null} options.subject
- * @param {boolean} options.keepPartition
- * @param {AbortSignal} options.signal Stops the upload after the current request, whose result is then known.
- * @param {(outcome: Outcome) => void} options.onProgress
+ * Checks the whole file, and writes nothing.
+ * @param {Upload} upload
+ * @returns {Promise<Summary>}
  */
-export async function upload({ topic, file, survey, keyField, subject, keepPartition, signal, onProgress }) {
+export async function checkFile(upload) {
+  let summary;
+  for await (const event of events({ ...upload, query: { ...upload.query, dry_run: true } })) summary ??= event;
+  return summary;
+}
+
+/**
+ * @param {Upload} upload
+ * @param {(outcome: Outcome) => void} onWritten
+ * @returns {Promise<Outcome>}
+ */
+export async function importFile(upload, onWritten) {
   /** @type {Outcome} */
-  const outcome = { written: 0, failed: 0, failures: [] };
-  /** @type {Row[]} */
-  let batch = [];
-  let [chars, lastLine] = [0, 0];
-  /** @type {(line: number, error: string) => unknown} */
-  const fail = (line, error) =>
-    outcome.failed++ < FAILURES_LISTED_MAX && outcome.failures.push({ line, text: "", error });
-
-  async function flush() {
-    if (batch.length === 0) return;
-    signal.throwIfAborted();
-    const lines = batch.map(({ text }) => text);
-    const results = await produce(topic, lines, keepPartition).catch((error) => {
-      if (error instanceof ApiError && error.status >= 400 && error.status < 500) throw error;
-      const range = `${batch[0].line} to ${batch.at(-1)?.line}`;
-      throw new Error(`${errorMessage(error)} The rows on lines ${range} may or may not have been written.`);
-    });
-    for (const { line, message, outcome: kind } of results) {
-      const doubt = kind === "unknown" ? " (it may have been written)" : "";
-      if (message === undefined) outcome.written++;
-      else fail(batch[line - 1].line, errorMessage(message) + doubt);
-    }
-    [lastLine, batch, chars] = [batch[batch.length - 1].line, [], 0];
-    onProgress(outcome);
-  }
-
+  let outcome = { written: 0, failed: 0, line: 0, failures: [] };
   try {
-    for await (const rows of readRows(file, survey, { signal, onProgress() {} })) {
-      for (const row of rows) {
-        const text = row.error === undefined ? recordLine(row.text, survey.format, keyField, subject) : "";
-        const isTooLarge = text.length > REQUEST_CHARS_MAX && new Blob([text]).size > REQUEST_BYTES_MAX;
-        if (row.error !== undefined || isTooLarge) {
-          fail(row.line, row.error ?? "The record is larger than 4 MiB");
-          continue;
-        }
-        if (chars + text.length > REQUEST_CHARS_MAX || batch.length === REQUEST_LINES_MAX) await flush();
-        batch.push({ line: row.line, text });
-        chars += text.length + 1;
-      }
+    for await (const event of events(upload)) {
+      if (event.event !== "summary") outcome = event;
+      onWritten(outcome);
     }
-    await flush();
+    return outcome;
   } catch (error) {
-    const reason = signal.aborted && error === signal.reason ? "The import was stopped." : errorMessage(error);
-    const position = lastLine > 0 ? ` The last row with a result is on line ${lastLine}.` : "";
-    outcome.interruption = reason.replace(/\.?$/, ".") + position;
+    const reason = upload.signal.aborted ? "The import was stopped." : errorMessage(error);
+    const position = outcome.line > 0 ? ` The last row with a result is on line ${outcome.line}.` : "";
+    const isCertain = error instanceof ApiError && [400, 403, 404, 413, 429].includes(error.status);
+    const doubt = isCertain ? "" : " Some rows without a result may have been written.";
+    return { ...outcome, interruption: reason.replace(/\.?$/, ".") + position + doubt };
   }
-  outcome.failures.sort((a, b) => a.line - b.line);
-  return outcome;
 }

@@ -86,7 +86,7 @@ pub(super) async fn handle(
     let process = Process::start(permit, &parameters, &mut upload).await?;
     // The summary fits, even before the response has begun.
     let (events, receiver) = mpsc::channel(1);
-    let writer = Writer::new(call, topic, encoder);
+    let writer = Writer::new(call.clone(), topic, encoder);
     let mut import = Import { process, writer, events, reports_progress: parameters.progress };
     if !import.reports_progress {
         tokio::select! {
@@ -94,12 +94,13 @@ pub(super) async fn handle(
             error = upload.abandoned() => return Err(error),
         }
     }
-    tokio::task::spawn_local(import.respond());
+    tokio::task::spawn_local(import.respond(call));
     Ok(ImportEvents(receiver))
 }
 
 impl Import {
-    async fn respond(mut self) {
+    async fn respond(mut self, call: Call) {
+        let mut stopping = call.server().stopping.subscribe();
         let events = self.events.clone();
         let run = async {
             if self.reports_progress {
@@ -110,6 +111,8 @@ impl Import {
         let result = tokio::select! {
             biased;
             () = events.closed() => return,
+            () = call.session.expired() => Ok(Err(Error::new(401, "the session has expired; rows without a result may have been written"))),
+            _ = stopping.wait_for(|is_stopping| *is_stopping) => Ok(Err(Error::unavailable("the broker is stopping"))),
             result = timeout(TIMEOUT, run) => result,
         };
         let timed_out = |_| Err(Error::unavailable("the import has taken an hour; use `leat load` for such a file"));

@@ -1,0 +1,72 @@
+//! The import of files. It needs a broker that is a process of the `leat` binary.
+
+use serde_json::{Value, json};
+
+use super::Api;
+use super::security::{SECURED, acl};
+use crate::harness::{Cluster, skip_unless_leat};
+use crate::http::start_with_http;
+
+fn lines(text: &str) -> Vec<Value> {
+    text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
+}
+
+/// The events, or the error.
+fn import(api: &Api, query: &str, file: &str) -> Vec<Value> {
+    lines(&api.send("POST", &format!("/v1/topics/files/import?{query}"), file).1)
+}
+
+fn records(api: &Api) -> Vec<Value> {
+    let all = lines(&api.send("GET", "/v1/topics/files/records?decode=true", "").1);
+    all.into_iter().filter(|line| line["event"].is_null()).collect()
+}
+
+#[test]
+fn a_file_is_checked_before_its_rows_are_written() {
+    if skip_unless_leat("a_file_is_checked_before_its_rows_are_written") {
+        return;
+    }
+    let cluster = Cluster::standalone().start();
+    let api = Api::at(cluster.http_address(1));
+    api.post("/v1/topics", &json!({ "name": "files", "partition_count": 1 })).expect("a topic");
+    let file = "id;day\n007;1/13/99\nshort\n12;1/11/99\n";
+    for (query, file) in [("", file), ("delimiter=ab", file), ("", ""), ("", "PK\x03\x04 .rels"), ("", "PAR1\x15 PAR1")]
+    {
+        assert_eq!(import(&api, query, file)[0]["error_code"], 400, "{query} {file}");
+    }
+    assert_eq!(import(&api, "progress=true", file).last().expect("an event")["event"], "error");
+    let summary = &import(&api, "skip_bad_rows=true&dry_run=true", file)[0];
+    assert_eq!(summary["columns"], json!([{ "name": "id", "type": "VARCHAR" }, { "name": "day", "type": "DATE" }]));
+    assert_eq!(summary["preview"][1]["value"], r#"{"id":"12","day":"1999-01-11"}"#);
+    assert!(records(&api).is_empty());
+
+    let failures = json!([{ "line": 3, "message": "1 cell instead of 2" }]);
+    let end = json!({ "event": "end", "written": 2, "failed": 1, "line": 4, "failures": failures });
+    assert_eq!(import(&api, "skip_bad_rows=true&key=id", file)[1], end);
+    assert_eq!(records(&api)[0]["key"], "007");
+
+    let day = json!({ "name": "day", "type": { "type": "int", "logicalType": "date" } });
+    let schema = json!({ "type": "record", "name": "Row", "fields": [{ "name": "id", "type": "string" }, day] });
+    api.post("/subjects/rows/versions", &json!({ "schema": schema.to_string() })).expect("a schema");
+    let events = import(&api, "subject=rows", "id,day\n12,2013-01-15\n,41289\n13,soon\n");
+    assert!(events[0]["notes"].to_string().contains("serial date of around 2013"), "{events:?}");
+    assert_eq!((&events[1]["written"], &events[1]["failures"][0]["line"]), (&json!(2), &json!(4)));
+    assert_eq!(records(&api)[2]["value"]["id"], "12");
+}
+
+#[test]
+fn an_import_needs_the_permission_to_write_and_the_binary() {
+    if skip_unless_leat("an_import_needs_the_permission_to_write_and_the_binary") {
+        return;
+    }
+    let (_broker, address, _directory) = start_with_http(&SECURED);
+    let [admin, ann] = ["admin", "ann"].map(|user| Api::at(address).with_user(user, user));
+    admin.call("PUT", "/v1/users/ann", &json!({ "password": "ann" })).expect("a user");
+    admin.post("/v1/topics", &json!({ "name": "files" })).expect("a topic");
+    assert_eq!(import(&Api::at(address), "", "a\n1\n")[0]["error_code"], 401);
+    for (operation, code) in [("read", 403), ("write", 501)] {
+        admin.post("/v1/acls", &json!({ "acls": [acl(operation, "files")] })).expect("an ACL");
+        assert_eq!(import(&ann, "dry_run=true", "a\n1\n")[0]["error_code"], code);
+    }
+    assert_eq!(import(&ann, "subject=secret", "a\n1\n")[0]["error_code"], 403);
+}
