@@ -1,4 +1,4 @@
-"""A PostgreSQL server in a temporary directory, which listens only on a socket there."""
+"""A PostgreSQL server in a temporary directory, which by default listens only on a socket there."""
 
 import os
 import shutil
@@ -57,7 +57,7 @@ class Postgres:
 
 
 @contextmanager
-def start() -> Iterator[Postgres]:
+def start(port: int = 5432, options: str = "") -> Iterator[Postgres]:
     # Debian keeps the server's programs off PATH.
     os.environ["PATH"] = os.pathsep.join([f"/usr/lib/postgresql/{VERSION}/bin", os.environ["PATH"]])
     require(initdb=f"postgresql-{VERSION}")
@@ -71,9 +71,10 @@ def start() -> Iterator[Postgres]:
             subprocess.run([*command, "-D", Path(directory) / "data"], user=user, cwd=directory, check=True, stdout=subprocess.DEVNULL)
 
         run("initdb", "--no-sync", "--auth=trust", "--username=postgres", "--encoding=UTF8", "--locale=C", "--lc-ctype=C.UTF-8")
-        run("pg_ctl", "start", "-l", "/dev/null", "-o", f"-F -k {directory} -c listen_addresses= -c timezone=UTC -c statement_timeout=5s")
+        defaults = f"-F -k {directory} -p {port} -c listen_addresses= -c timezone=UTC -c statement_timeout=5s"
+        run("pg_ctl", "start", "-l", "/dev/null", "-o", f"{defaults} {options}")
         try:
-            with psycopg.connect(host=directory, user="postgres", autocommit=True, prepare_threshold=None) as connection:
+            with psycopg.connect(host=directory, port=port, user="postgres", autocommit=True, prepare_threshold=None) as connection:
                 yield Postgres(connection)
         finally:
             run("pg_ctl", "stop", "--mode=immediate")

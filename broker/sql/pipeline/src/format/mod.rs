@@ -2,6 +2,7 @@
 //!
 //! A decoder builds only the columns that its plan uses, and never an intermediate document.
 
+pub mod debezium;
 mod decode;
 mod delimited;
 mod display;

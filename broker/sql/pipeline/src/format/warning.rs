@@ -23,8 +23,12 @@ pub enum WarningKind {
     DroppedDigits,
     /// A type has no infinity, no time 24:00 or too few decimal places, so the nearest value was taken.
     NearestValue,
-    /// A change event has a time as a number, but no schema that gives its unit.
+    /// A change event has no schema that gives the unit of a time or the scale of a decimal.
     AssumedUnit,
+    /// An insertion into a table without a key repeats the row and the LSN of another. It has no name.
+    AssumedReplay,
+    /// A large array became null, which is also what Debezium sends if it is unchanged.
+    AmbiguousNull,
     /// A change event has Debezium's placeholder, and the earlier value is not known.
     UnavailableValue,
     /// A change event deletes a row that the table does not have. It has no name.
@@ -127,9 +131,18 @@ impl fmt::Display for Warning {
             ),
             WarningKind::AssumedUnit => write!(
                 f,
-                "In {records} without a schema, '{name}' is read in the unit of its declared precision, which gives \
-                 a time around 1970. Declare the precision that the database has: (3) for milliseconds, (6) for \
-                 microseconds."
+                "In {records} without a schema, the scale or the time unit of '{name}' is assumed from its type. If \
+                 the columns have the scales and precisions of the database, set 'debezium-json.database-types' = 'true'."
+            ),
+            WarningKind::AssumedReplay => write!(
+                f,
+                "In {records}, a row was inserted again with the same LSN seconds later, and was dropped as a replay. \
+                 Declare a PRIMARY KEY if the table has one."
+            ),
+            WarningKind::AmbiguousNull => write!(
+                f,
+                "In {records}, a large array in '{name}' became null. Debezium also sends null for such an array if \
+                 it is unchanged, unless the table has REPLICA IDENTITY FULL."
             ),
             WarningKind::UnavailableValue => write!(
                 f,

@@ -9,6 +9,7 @@
 //! partition, as a function of that partition's log. Its operators pass batches of weighted binary
 //! rows to each other, and keep their state in a `leat_state::Store`.
 
+mod change_event;
 mod counts;
 mod decode;
 mod encode;

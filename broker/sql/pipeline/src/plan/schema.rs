@@ -92,9 +92,16 @@ pub struct Envelope {
     pub has_primary_key: bool,
     /// The envelope is the field `payload`, as Kafka Connect writes it with `schemas.enable`.
     pub includes_schema: bool,
+    /// The columns have the scales and precisions of the database's, which events without a schema lack.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_database_types: bool,
 }
 
 impl Envelope {
+    /// In place of a field: the operation and the position of an event. A scan with this column feeds a
+    /// [`Changelog`](crate::graph::plan::Changelog); one without it reads events as release 0.3.0 did.
+    pub const EVENT: &str = "event";
+
     /// The fields of an envelope for rows with these columns.
     pub fn fields(row: Vec<(String, Type)>) -> Vec<(String, Type)> {
         let row = Type::Struct(row);

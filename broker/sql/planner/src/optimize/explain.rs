@@ -46,6 +46,7 @@ pub fn operator_name(kind: &NodeKind) -> &'static str {
         NodeKind::TemporalFilter(_) => "clock",
         NodeKind::LateFilter(_) => "late",
         NodeKind::Exchange(_) => "shuffle",
+        NodeKind::Changelog(_) => "changelog",
         NodeKind::Normalize(_) => "normalize",
         NodeKind::Materialize { .. } => "materialize",
         NodeKind::Aggregate(aggregate) if aggregate.phase == Phase::Final => "merge",
@@ -125,6 +126,7 @@ fn describe(graph: &Graph, node: &Node) -> String {
         }
         NodeKind::Exchange(Distribution::Forward) => "all rows, by their partition".to_owned(),
         NodeKind::Exchange(Distribution::Hash(columns)) => format!("by {}", names.of(columns)),
+        NodeKind::Changelog(it) => format!("the events in the order of the database, by {}", names.of(&it.key)),
         NodeKind::Normalize(normalize) => format!("the latest row by {}", names.of(&normalize.key)),
         NodeKind::Materialize { key } => format!("one row by {}", names.of(key)),
         NodeKind::Aggregate(aggregate) => describe_aggregate(aggregate, node, &names),

@@ -122,6 +122,7 @@ pub(super) fn map_references(kind: &mut NodeKind, map: &dyn Fn(usize, usize) -> 
         NodeKind::Window(window) => left(&mut window.time),
         NodeKind::TemporalFilter(it) => it.columns.iter_mut().chain(&mut it.key).for_each(left),
         NodeKind::LateFilter(filter) => left(&mut filter.time),
+        NodeKind::Changelog(it) => it.key.iter_mut().chain([&mut it.deleted, &mut it.event]).for_each(left),
         NodeKind::Normalize(it) => it.key.iter_mut().chain([&mut it.deleted]).chain(&mut it.timestamp).for_each(left),
         NodeKind::Materialize { key } => key.iter_mut().for_each(left),
         NodeKind::Analytic(analytic) => analytic.for_each_column(left),

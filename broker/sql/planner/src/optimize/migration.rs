@@ -53,7 +53,8 @@ fn of_node(old: Side<'_>, new: Side<'_>) -> NodeMigration {
         Vec::from_iter(lineages[input].columns.iter().copied().zip(types))
     };
     let node = &old.0.nodes[old.1];
-    let has_rows = matches!(node.kind, NodeKind::Exchange(_) | NodeKind::Normalize(_)) || stores_rows(&node.kind);
+    let has_rows = matches!(node.kind, NodeKind::Exchange(_) | NodeKind::Changelog(_) | NodeKind::Normalize(_))
+        || stores_rows(&node.kind);
     let ports = (0..node.inputs.len()).filter(|_| has_rows);
     NodeMigration {
         columns: ports.map(|port| Mapping::between(&columns(old, port), &columns(new, port))).collect(),

@@ -108,7 +108,7 @@ impl Builder {
                 (None, None)
             }
             NodeKind::Normalize(normalize) => (Some(normalize.key.clone()), None),
-            NodeKind::Analytic(_) | NodeKind::Sort(_) => (Some(Vec::new()), None),
+            NodeKind::Changelog(_) | NodeKind::Analytic(_) | NodeKind::Sort(_) => (Some(Vec::new()), None),
             NodeKind::TemporalFilter(filter) => {
                 // Any key brings a retraction to its row. Only an exchange stage can hold large state.
                 let mut filter = filter.clone();

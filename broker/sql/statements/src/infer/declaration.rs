@@ -163,6 +163,9 @@ pub(crate) async fn add_columns(
     if let Some((statement, notices)) = registered {
         return cx.out.send_notices(notices).await.map(|()| Some(statement));
     }
+    if let Some(statement) = super::debezium::add_columns(cx, catalog, (statement, define)).await? {
+        return Ok(Some(statement));
+    }
     if !define.columns.is_empty() || define.watermark.is_some() || !define.primary_key.is_empty() {
         return Ok(None);
     }

@@ -8,6 +8,7 @@
 //! reads a topic without READ permission, or reveals that it exists without DESCRIBE permission.
 
 mod absent_columns;
+mod debezium;
 mod declaration;
 mod hidden_topics;
 mod names;

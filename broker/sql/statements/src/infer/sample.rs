@@ -77,6 +77,31 @@ pub(super) async fn schema_of(cx: Context<'_>, name: &str, bytes: u32) -> Result
     Ok(Some(compute(cx, move || infer_schema(&samples, is_whole, offset_count)).await?))
 }
 
+/// Like [`schema_of`], for what `infer` finds in the sampled records, which include the latest ones.
+pub(super) async fn inspect<T: Send + 'static>(
+    cx: Context<'_>,
+    name: &str,
+    infer: fn(Vec<records::RecordRef<'_>>) -> Option<T>,
+) -> Result<Option<T>, Failure> {
+    let (server, image) = (cx.server(), cx.server().image());
+    let Some(topic) = image.topic(name).filter(|_| cx.authorizer.can_read(name)) else { return Ok(None) };
+    let end_offsets = end_offsets(server, topic).await?;
+    let _memory = reserve(cx, 2 * SAMPLE_BYTES).await?;
+    let (mut samples, _) = sample_topic(server, topic, &end_offsets, SAMPLE_BYTES).await?;
+    // The last offsets can be those of a tombstone and of a transaction's marker.
+    let tails = end_offsets.iter().take((SAMPLE_BYTES / PARTITION_BYTES_MIN) as usize);
+    let bytes = SAMPLE_BYTES / tails.len().max(1) as u32;
+    let tails =
+        tails.map(|&(partition, end)| sample_partition(server, topic, partition, Some((end - 3).max(0)), bytes));
+    samples.extend(try_join_all(tails).await?);
+    compute(cx, move || {
+        let batches = parse(&samples)?;
+        let records = batches.iter().flat_map(|batch| batch.refs()).collect::<Result<Vec<_>, _>>()?;
+        Ok(infer(records))
+    })
+    .await
+}
+
 /// Waits for the memory of a sample, and of the batches that it is taken from.
 async fn reserve(cx: Context<'_>, bytes: u32) -> Result<leat_sql_runtime::account::Reservation, Failure> {
     let account = cx.pipelines.memory.script();

@@ -60,6 +60,9 @@ impl UndeclaredTopics {
                 }
             }
         }
+        for stream in streams.iter_mut().filter(|_| cx.has_level_5()) {
+            stream.notices.extend(super::debezium::table_notice(&stream.definition));
+        }
         for notice in streams.iter().flat_map(|stream| &stream.notices) {
             cx.out.send(Event::Notice(notice.clone())).await?;
         }

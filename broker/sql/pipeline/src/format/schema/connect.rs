@@ -23,7 +23,7 @@ const DAY_NANOS: i128 = DAY_MS as i128 * MS_NANOS;
 const INFINITE_TIMESTAMP: u64 = 9_223_372_036_825_200_000;
 
 /// What is left of `infinity` and `-infinity` in the 32 bits of a date, from a snapshot and from the log.
-const INFINITE_DATES: [&[i64]; 2] = [&[-2_147_472_692, -622_191_234], &[-2_147_481_957, 622_191_233]];
+const INFINITE_DATES: [[i64; 2]; 2] = [[-622_191_234, -2_147_472_692], [-625_821_272, -2_147_472_691]];
 
 /// 0001-01-01 and 10000-01-01, in days since 1970.
 const FIRST_DAY: i128 = -719_162;
@@ -90,7 +90,7 @@ impl Semantic {
             Semantic::Time(_) | Semantic::IsoTime | Semantic::ZonedTime => Type::TimeMicros,
             Semantic::Timestamp(1) => Type::Timestamp,
             Semantic::Timestamp(_) | Semantic::IsoTimestamp | Semantic::ZonedTimestamp => Type::TimestampMicros,
-            Semantic::Duration(_) => Type::Interval,
+            Semantic::Duration(_) => Type::IntervalMicros,
             // An `INTERVAL` has no months.
             Semantic::Interval | Semantic::Uuid | Semantic::Json => Type::String,
         }
@@ -101,10 +101,10 @@ impl Semantic {
         match self {
             Semantic::Date | Semantic::IsoDate => *column == Type::Date || column.is_timestamp(),
             // MySQL's `TIME` is also a duration.
-            Semantic::Time(_) => column.is_time_of_day() || *column == Type::Interval,
+            Semantic::Time(_) => column.is_time_of_day() || matches!(column, Type::Interval | Type::IntervalMicros),
             Semantic::IsoTime | Semantic::ZonedTime => column.is_time_of_day(),
             Semantic::Timestamp(_) | Semantic::IsoTimestamp | Semantic::ZonedTimestamp => column.is_timestamp(),
-            Semantic::Duration(_) | Semantic::Interval => *column == Type::Interval,
+            Semantic::Duration(_) | Semantic::Interval => matches!(column, Type::Interval | Type::IntervalMicros),
             Semantic::Decimal | Semantic::VariableScaleDecimal | Semantic::Uuid | Semantic::Json => false,
         }
     }
@@ -148,7 +148,7 @@ fn from_nanos(nanos: i128, column: &Type) -> Option<Converted<i64>> {
     }
     let unit = match column {
         Type::Date => DAY_NANOS,
-        Type::TimeMicros | Type::TimestampMicros => 1_000,
+        _ if column.is_micros() => 1_000,
         _ => MS_NANOS,
     };
     let value = i64::try_from(nanos.div_euclid(unit)).ok()?;

@@ -1,8 +1,10 @@
-//! Turns the change events of Debezium into the upserts and deletions of a table.
+//! Turns the change events of Debezium into the upserts and deletions of a table, for the plans of
+//! release 0.3.0. Later plans use [`super::events`].
 
 use leat_values::value::{Type, Value};
 
-use crate::format::DecodeError;
+use crate::format::debezium::is_placeholder;
+use crate::format::{DecodeError, WarningCounter, WarningKind, Warnings};
 use crate::plan::{Column, ColumnOrigin, Envelope, Format, Source};
 
 /// The fields that follow those of [`Envelope::fields`], as far as a column needs them.
@@ -16,23 +18,12 @@ pub(crate) struct Change {
     pub(crate) added: Option<Vec<Value>>,
 }
 
-/// The rows of an event that are read whole.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Images {
-    Both,
-    /// `before` has only the key and the event time.
-    New,
-    /// Both have only the key, and become deletions.
-    Neither,
-}
-
 /// Where a column of a row comes from.
 #[derive(Debug)]
 enum Origin {
     /// This field of `before` or `after`.
     Row(usize),
     IsDeleted,
-    Constant(Value),
     /// This column of the record.
     Record(usize),
     /// This field of the envelope, or a field of it.
@@ -45,24 +36,20 @@ pub(super) struct EnvelopeReader {
     origins: Vec<Origin>,
     /// The fields of `before` and `after` that are the primary key.
     key: Vec<usize>,
-    /// The fields of `before` that are read, unless all are.
-    before: Option<Vec<usize>>,
     /// The number of the record's columns that precede the envelope.
     first_field: usize,
+    /// For each field of `after`. These plans take a placeholder for the value.
+    unavailable: Vec<WarningCounter>,
 }
 
 impl EnvelopeReader {
     /// Also returns the source of the records, whose rows [`EnvelopeReader::split`] takes.
-    pub(super) fn new(source: &Source, envelope: Envelope, images: Images) -> (EnvelopeReader, Source) {
+    pub(super) fn new(source: &Source, envelope: Envelope, warnings: &Warnings) -> (EnvelopeReader, Source) {
         let (mut row, mut key, mut columns, mut source_fields) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         let has_time = source.columns.iter().any(|it| it.origin == ColumnOrigin::Envelope(TIME_FIELD.to_owned()));
         let mut origins = Vec::new();
         for column in &source.columns {
             origins.push(match &column.origin {
-                ColumnOrigin::Value(_) | ColumnOrigin::Envelope(_) if images == Images::Neither => {
-                    Origin::Constant(Value::Null)
-                }
-                ColumnOrigin::IsTombstone if images == Images::Neither => Origin::Constant(Value::Bool(true)),
                 ColumnOrigin::Key(_) | ColumnOrigin::Value(_) => {
                     key.extend(matches!(column.origin, ColumnOrigin::Key(_)).then_some(row.len()));
                     row.push((column.name.clone(), column.data_type.clone()));
@@ -84,21 +71,8 @@ impl EnvelopeReader {
                 }
             });
         }
-        let before = (images == Images::New).then(|| {
-            let mut needed = key.clone();
-            if let Some(time) = &source.event_time {
-                time.for_each_column(&mut |column| {
-                    if let Some(Origin::Row(field)) = origins.get(column) {
-                        needed.push(*field);
-                    }
-                });
-            }
-            Vec::from_iter((0..row.len()).filter(|field| needed.contains(field)))
-        });
-        let mut fields = Envelope::fields(row.clone());
-        if let Some(before) = &before {
-            fields[0].1 = Type::Struct(before.iter().map(|&field| row[field].clone()).collect());
-        }
+        let unavailable = row.iter().map(|(name, _)| warnings.counter(WarningKind::UnavailableValue, name)).collect();
+        let mut fields = Envelope::fields(row);
         fields.extend(has_time.then(|| (TIME_FIELD.to_owned(), Type::BigInt)));
         if !source_fields.is_empty() {
             fields.push((SOURCE_FIELD.to_owned(), Type::Struct(source_fields)));
@@ -110,12 +84,7 @@ impl EnvelopeReader {
         let column = |(index, (name, data_type))| Column { name, data_type, origin: ColumnOrigin::Value(index) };
         columns.extend(fields.into_iter().enumerate().map(column));
         let records = Source { columns, key_format: Format::None, event_time: None, ..source.clone() };
-        (EnvelopeReader { envelope, origins, key, before, first_field }, records)
-    }
-
-    /// A field of `before`; `None` if it is not read.
-    fn old_value<'a>(&self, before: &'a [Value], field: usize) -> Option<&'a Value> {
-        before.get(self.before.as_ref().map_or(Some(field), |read| read.binary_search(&field).ok())?)
+        (EnvelopeReader { envelope, origins, key, first_field, unavailable }, records)
     }
 
     pub(super) fn split(&self, record: &[Value]) -> Result<Change, DecodeError> {
@@ -134,8 +103,7 @@ impl EnvelopeReader {
         let (deleted, added) = match (&**operation, before, after) {
             ("c" | "r", _, Value::Struct(after)) => (None, Some(after)),
             ("u", Value::Struct(before), Value::Struct(after)) => {
-                let keeps_key = self.envelope.has_primary_key
-                    && self.key.iter().all(|&at| self.old_value(before, at) == after.get(at));
+                let keeps_key = self.envelope.has_primary_key && self.key.iter().all(|&at| before[at] == after[at]);
                 ((!keeps_key).then_some(before), Some(after))
             }
             ("u", _, Value::Struct(after)) if self.envelope.has_primary_key => (None, Some(after)),
@@ -151,11 +119,11 @@ impl EnvelopeReader {
                 return invalid(&format!("the operation '{}' is not supported", leat_values::expr::shorten(other)));
             }
         };
+        let values = added.into_iter().flat_map(|after| after.iter()).zip(&self.unavailable);
+        values.filter(|(value, _)| is_placeholder(value)).for_each(|(_, counter)| counter.raise());
         let row = |image: &[Value], is_deleted: bool| {
             let value = |origin: &Origin| match *origin {
-                Origin::Row(index) if is_deleted => self.old_value(image, index).cloned().unwrap_or(Value::Null),
                 Origin::Row(index) => image[index].clone(),
-                Origin::Constant(ref value) => value.clone(),
                 Origin::IsDeleted => Value::Bool(is_deleted),
                 Origin::Record(index) => record[index].clone(),
                 Origin::Envelope(index, field) => match (&fields[index], field) {

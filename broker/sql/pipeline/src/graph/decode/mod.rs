@@ -4,6 +4,7 @@
 //! general [`Decoder`] reads all others again, so only it has to explain errors.
 
 mod envelope;
+mod events;
 mod json;
 mod scalar;
 mod scanner;
@@ -15,7 +16,8 @@ use leat_schema::framing::{Frame, KEY_HEADER, VALUE_HEADER};
 use leat_values::value::{Type, Value};
 
 pub(crate) use self::envelope::Change;
-use self::envelope::{EnvelopeReader, Images};
+use self::envelope::EnvelopeReader;
+use self::events::{Columns, EventDecoder};
 use self::json::DocumentReader;
 use super::row::{Batch, NULL};
 use crate::PlanError;
@@ -31,10 +33,10 @@ use crate::stage::utf8_headers;
 pub(crate) struct RowDecoder {
     direct: Option<DirectDecoder>,
     pub(crate) general: Decoder,
-    /// For change events, which `general` reads whole.
+    /// For change events, of which `general` reads only the record's metadata.
+    events: Option<Box<EventDecoder>>,
+    /// For the change events of an older plan, which `general` reads whole.
     envelope: Option<EnvelopeReader>,
-    /// Reads only the keys of change events.
-    event_keys: Option<Box<(Decoder, EnvelopeReader)>>,
     tombstones: TombstonePolicy,
     partition: i32,
     values: Vec<Value>,
@@ -48,54 +50,68 @@ impl RowDecoder {
         scalar_json: bool,
         warnings: &Warnings,
     ) -> Result<RowDecoder, PlanError> {
-        let (envelope, records) =
-            source.schemas.envelope.map(|it| EnvelopeReader::new(source, it, Images::Both)).unzip();
+        let (events, envelope, records) = match source.schemas.envelope {
+            Some(envelope) if source.feeds_changelog() => {
+                let (events, records) = EventDecoder::new(source, envelope, schemas, warnings)?;
+                (Some(Box::new(events)), None, Some(records))
+            }
+            Some(envelope) => {
+                let (envelope, records) = EnvelopeReader::new(source, envelope, warnings);
+                (None, Some(envelope), Some(records))
+            }
+            None => (None, None, None),
+        };
         let general = Decoder::with_warnings(records.as_ref().unwrap_or(source), schemas, warnings)?;
-        let direct = DirectDecoder::new(source, warnings).filter(|_| !scalar_json && envelope.is_none());
+        let direct = DirectDecoder::new(source, warnings).filter(|_| !scalar_json && records.is_none());
         Ok(RowDecoder {
             direct,
             general,
             envelope,
-            event_keys: None,
+            events,
             tombstones: source.tombstones,
             partition,
             values: Vec::new(),
         })
     }
 
-    /// Lets a later change event of a primary key correct an unreadable one. Of the row that an event
-    /// replaces, only the key and the time are then read.
-    pub(crate) fn reconcile_events(&mut self, source: &Source, schemas: &Schemas) -> Result<(), PlanError> {
-        let Some(envelope) = source.schemas.envelope.filter(|_| source.deletion_column().is_some()) else {
-            return Ok(());
-        };
-        let (reader, records) = EnvelopeReader::new(source, envelope, Images::New);
-        (self.envelope, self.general) =
-            (Some(reader), Decoder::with_warnings(&records, schemas, self.general.warnings())?);
-        let (reader, records) = EnvelopeReader::new(source, envelope, Images::Neither);
-        self.event_keys = Some(Box::new((Decoder::new(&records, schemas)?, reader)));
-        Ok(())
-    }
-
-    /// Deletions of the keys of a change event, if they are readable. Needs [`RowDecoder::reconcile_events`].
-    pub(crate) fn decode_change_as_deletions(&mut self, record: &RecordRef<'_>, timestamp: i64) -> Change {
-        let Some((decoder, reader)) = self.event_keys.as_deref_mut() else { return Change::default() };
-        let (key, value, partition, offset) = (record.key, record.value, self.partition, record.offset);
-        let input = RecordInput { key, value, headers: &utf8_headers(record), timestamp, partition, offset };
-        decoder.decode(&input, &mut self.values).and_then(|()| reader.split(&self.values)).unwrap_or_default()
+    /// See [`Decoder::awaits_schemas`].
+    #[inline(always)]
+    pub(crate) fn awaits_schemas(&self, record: &RecordRef<'_>) -> bool {
+        self.general.awaits_schemas(record) || self.events.as_ref().is_some_and(|it| it.awaits_schemas(record))
     }
 
     pub(crate) fn set_visible_schemas(&mut self, visible: VisibleSchemas) {
-        if let Some((decoder, _)) = self.event_keys.as_deref_mut() {
-            decoder.set_visible_schemas(visible);
+        if let Some(events) = &mut self.events {
+            events.set_visible_schemas(visible);
         }
         self.general.set_visible_schemas(visible);
     }
 
     /// The rows of a record of a source with an envelope.
     pub(crate) fn decode_change(&mut self, record: &RecordRef<'_>, timestamp: i64) -> Result<Change, DecodeError> {
+        self.decode_event(record, timestamp, Columns::All)
+    }
+
+    /// Deletions of the primary keys of a change event, if they are readable. Older plans have none.
+    pub(crate) fn decode_change_as_deletions(&mut self, record: &RecordRef<'_>, timestamp: i64) -> Change {
+        if self.events.is_none() {
+            return Change::default();
+        }
+        self.decode_event(record, timestamp, Columns::Key).unwrap_or_default()
+    }
+
+    fn decode_event(
+        &mut self,
+        record: &RecordRef<'_>,
+        timestamp: i64,
+        columns: Columns,
+    ) -> Result<Change, DecodeError> {
         let (key, value, partition, offset) = (record.key, record.value, self.partition, record.offset);
         let input = RecordInput { key, value, headers: &utf8_headers(record), timestamp, partition, offset };
+        if let Some(events) = &mut self.events {
+            self.general.decode_without_value(&input, &mut self.values)?;
+            return events.decode(&input, &self.values, columns);
+        }
         self.general.decode(&input, &mut self.values)?;
         self.envelope.as_ref().map_or(Ok(Change::default()), |envelope| envelope.split(&self.values))
     }

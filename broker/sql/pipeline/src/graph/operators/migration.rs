@@ -22,6 +22,7 @@ pub(crate) fn migrator(
         NodeKind::Rank(plan) => rank::migration::build(plan, setup),
         NodeKind::Over(plan) if plan.session_gap_ms.is_some() => Box::new(super::sessions::SessionMigrator::default()),
         NodeKind::Over(plan) => over::migration::build(plan, setup)?,
+        NodeKind::Changelog(plan) => Box::new(super::changelog::ChangelogMigrator::new(plan)),
         NodeKind::Normalize(plan) if plan.counts_copies => Box::new(KeyedRows::Copies),
         NodeKind::Normalize(_) => Box::new(KeyedRows::Normalize),
         NodeKind::TemporalFilter(plan) => super::temporal_filter::migrator(plan),

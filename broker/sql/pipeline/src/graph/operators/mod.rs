@@ -3,6 +3,7 @@
 mod aggregate;
 mod analytic;
 mod calc;
+mod changelog;
 mod collect;
 mod copies;
 mod join;
@@ -55,6 +56,7 @@ pub(crate) fn build(kind: &NodeKind, setup: &Setup) -> Built {
         NodeKind::Union => Ok(Box::new(union::Union)),
         NodeKind::TemporalFilter(filter) => Ok(temporal_filter::build(filter, setup)),
         NodeKind::LateFilter(filter) => Ok(Box::new(*filter)),
+        NodeKind::Changelog(plan) => Ok(changelog::build(plan, setup)),
         NodeKind::Normalize(normalize) if normalize.counts_copies => copies::build(normalize, setup),
         NodeKind::Normalize(normalize) => normalize::build(normalize, setup),
         NodeKind::Materialize { key } => materialize::build(key, setup),

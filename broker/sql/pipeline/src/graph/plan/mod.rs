@@ -6,6 +6,7 @@
 
 mod aggregate;
 mod analytic;
+mod changelog;
 mod join;
 mod layout;
 mod limits;
@@ -21,6 +22,7 @@ mod values;
 
 pub use self::aggregate::{Aggregate, AggregateWindow, Over, Phase};
 pub use self::analytic::{Analytic, Exclusion, WindowBound, WindowCall, WindowFrame, WindowFunction};
+pub use self::changelog::Changelog;
 pub use self::join::{Expiry, Interval, Join, JoinKind, JoinMode, Lookup, Temporal, Wait};
 pub use self::layout::Layout;
 pub use self::limits::Limits;

@@ -4,7 +4,7 @@ use leat_values::expr::Expr;
 use leat_values::value::Type;
 use serde::{Deserialize, Serialize};
 
-use super::{Aggregate, Analytic, Join, NodeId, Over, Rank, Sink, SortKey, StageId, TemporalFilter, Values};
+use super::{Aggregate, Analytic, Changelog, Join, NodeId, Over, Rank, Sink, SortKey, StageId, TemporalFilter, Values};
 use crate::plan::{Source, Window};
 
 /// An operator with its inputs.
@@ -39,6 +39,7 @@ pub enum NodeKind {
     TemporalFilter(Box<TemporalFilter>),
     /// Like `Union`, but the inputs are in earlier stages.
     Exchange(Distribution),
+    Changelog(Changelog),
     Normalize(Normalize),
     /// Keeps, for each key, the row that was added last among those not yet retracted. It precedes
     /// a sink whose key could otherwise have several rows, or changes from several partitions.

@@ -119,7 +119,7 @@ impl Graph {
     /// Whether an operator after a node needs to know when the sources' initial contents have passed.
     pub fn needs_loaded(&self, id: NodeId) -> bool {
         self.reaches(|kind, port| match kind {
-            NodeKind::Normalize(_) => true,
+            NodeKind::Changelog(_) | NodeKind::Normalize(_) => true,
             NodeKind::Aggregate(aggregate) => aggregate.emits_when_loaded(),
             kind => kind.is_table_input(port),
         })[id]

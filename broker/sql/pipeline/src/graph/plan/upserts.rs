@@ -4,9 +4,14 @@ use leat_values::expr::Expr;
 use leat_values::value::Value;
 
 use super::{Graph, NodeKind};
-use crate::plan::{ColumnOrigin, Source, TombstonePolicy};
+use crate::plan::{ColumnOrigin, Envelope, Source, TombstonePolicy};
 
 impl Source {
+    /// Whether the source has the column [`Envelope::EVENT`].
+    pub fn feeds_changelog(&self) -> bool {
+        self.columns.iter().any(|it| matches!(&it.origin, ColumnOrigin::Envelope(path) if path == Envelope::EVENT))
+    }
+
     /// If the source is read as upserts by key: the column that is true for a deletion.
     pub(crate) fn deletion_column(&self) -> Option<usize> {
         let has_key =
@@ -32,7 +37,7 @@ impl Graph {
                 NodeKind::Calc(calc) => {
                     (0..calc.projection.len()).filter(|&at| is_deletion(&calc.projection[at], &input)).collect()
                 }
-                NodeKind::Exchange(_) => input,
+                NodeKind::Exchange(_) | NodeKind::Changelog(_) => input,
                 NodeKind::Normalize(normalize) if normalize.keeps_upserts => input,
                 _ => Vec::new(),
             });

@@ -55,6 +55,9 @@ impl TableOperator {
                         pending.push((node, projections));
                     }
                     NodeKind::Exchange(_) => pending.push((node, projections)),
+                    NodeKind::Changelog(changelog) if changelog.emits_at_end => {
+                        table = Some(TableOperator { node, scan_arity, projections, key: changelog.key.clone() });
+                    }
                     NodeKind::Normalize(normalize) => {
                         table = Some(TableOperator { node, scan_arity, projections, key: normalize.key.clone() });
                     }
@@ -128,9 +131,11 @@ impl RejectedUpserts {
         decoder: &mut RowDecoder,
         store: &mut Store,
     ) -> Result<(), StageError> {
-        // The tombstone after a change event supersedes nothing.
-        if self.has_records && (record.value.is_some() || !self.has_events) {
-            for key in self.row_keys(record, decoder).into_iter().chain(record.key.map(|it| tagged(RECORD_KEY, it))) {
+        if self.has_records {
+            let row_keys = self.row_keys(record, decoder);
+            // The tombstone after a change event is ignored unless it has the primary key.
+            let record_key = record.key.filter(|_| record.value.is_some() || !self.has_events || !row_keys.is_empty());
+            for key in row_keys.into_iter().chain(record_key.map(|it| tagged(RECORD_KEY, it))) {
                 store.delete(RECORDS, &key)?;
             }
         }

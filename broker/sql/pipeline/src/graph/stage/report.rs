@@ -60,7 +60,7 @@ impl GraphStage {
         let is_stateful = |kind: &NodeKind| match kind {
             NodeKind::Aggregate(aggregate) => aggregate.phase == Phase::Final,
             NodeKind::Join(_) | NodeKind::Rank(_) | NodeKind::Over(_) => true,
-            NodeKind::Normalize(_) | NodeKind::Materialize { .. } => true,
+            NodeKind::Changelog(_) | NodeKind::Normalize(_) | NodeKind::Materialize { .. } => true,
             _ => false,
         };
         let Some((kind, counts)) = self.nodes().find(|(kind, _)| is_stateful(kind)) else {

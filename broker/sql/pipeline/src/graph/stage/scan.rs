@@ -88,11 +88,8 @@ impl ScanInput {
             NodeKind::Exchange(_) => graph.needs_watermark(vertex.node),
             _ => false,
         });
-        let mut decoder =
+        let decoder =
             RowDecoder::new(source, &config.schemas, config.partition, config.scalar_json, &dataflow.warnings)?;
-        if graph.reconciles_tables {
-            decoder.reconcile_events(source, &config.schemas)?;
-        }
         Ok(ScanInput {
             graph: graph.clone(),
             node,
@@ -101,8 +98,8 @@ impl ScanInput {
             decoder,
             event_time: source.event_time.as_ref().map(Evaluator::new),
             watermark_filter: scan.watermark_filter.as_ref().map(Evaluator::new),
-            // A change event says what it deletes; the tombstone after it only serves compaction.
-            reads_tombstones: source.schemas.envelope.is_none()
+            // Compaction leaves only the tombstone of a change event that deletes a key.
+            reads_tombstones: source.schemas.envelope.is_none_or(|it| it.has_primary_key && source.feeds_changelog())
                 && source.columns.iter().any(|column| column.origin == ColumnOrigin::IsTombstone),
             policy: WatermarkPolicy {
                 out_of_orderness_ms: source.out_of_orderness_ms,
@@ -281,7 +278,7 @@ impl ScanInput {
             if record.offset < first_offset {
                 continue;
             }
-            if self.decoder.general.awaits_schemas(&record) {
+            if self.decoder.awaits_schemas(&record) {
                 self.awaiting_offset = Some(record.offset);
                 break;
             }
@@ -340,7 +337,8 @@ impl ScanInput {
     /// A rejected record of a table still replaces the row of its key, as it does in compaction.
     #[cold]
     fn decode_as_deletion(&mut self, record: &RecordRef<'_>, batch: &mut Batch) -> Option<i64> {
-        self.scan.source.deletion_column().filter(|_| self.graph.reconciles_tables && self.reads_tombstones)?;
+        let source = &self.scan.source;
+        source.deletion_column().filter(|_| self.graph.reconciles_tables && source.schemas.envelope.is_none())?;
         let timestamp = self.timestamp(record);
         let decoded = self.decoder.decode(&RecordRef { value: None, ..*record }, timestamp, batch);
         decoded.inspect_err(|_| batch.discard_row()).ok()?;

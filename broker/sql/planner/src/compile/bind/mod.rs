@@ -281,6 +281,9 @@ impl<'a> Binder<'a> {
         }
         self.keep_rows_without_event_time();
         self.set_scan_ranges(is_bounded)?;
+        if self.is_batch {
+            self.read_final_changelogs();
+        }
         if self.has_batch_results() {
             self.remove_watermarks();
         } else {

@@ -11,8 +11,8 @@ use crate::compile::schemas::Part;
 use crate::compile::scope::{PSEUDO_COLUMNS, Scope, TypedExpr};
 use crate::compile::source::PROCTIME_IDLE_TIMEOUT_MS;
 use crate::sql::{Error, Hint, Identifier};
-use leat_pipeline::graph::plan::{Calc, Node, NodeId, NodeKind, Scan};
-use leat_pipeline::plan::{Column, ColumnOrigin, Source, StartPosition, TombstonePolicy};
+use leat_pipeline::graph::plan::{Calc, Changelog, JoinMode, Node, NodeId, NodeKind, Scan};
+use leat_pipeline::plan::{Column, ColumnOrigin, Envelope, Source, StartPosition, TombstonePolicy};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 
@@ -47,6 +47,8 @@ pub(super) struct ScanSite {
     reads_tombstones: bool,
     /// A join looks its rows up, so it needs them all.
     is_looked_up: bool,
+    /// A `Changelog` follows, whose event is the last column.
+    feeds_changelog: bool,
 }
 
 impl ScanSite {
@@ -101,6 +103,14 @@ impl ScanSite {
             });
             source.columns.extend(is_read.then_some(column));
         }
+        let event = self.feeds_changelog.then(|| {
+            source.columns.push(column(
+                "change_event",
+                Type::Bytes,
+                ColumnOrigin::Envelope(Envelope::EVENT.to_owned()),
+            ));
+            source.columns.len() - 1
+        });
         let over_scan = |expr: &Option<Expr>| {
             let mut expr = expr.clone()?;
             expr.map_columns(&|column| column_of(&projection[column]).unwrap_or(column));
@@ -122,6 +132,8 @@ impl ScanSite {
                 columns.push((time_column.0.clone(), data_type));
             }
         }
+        projection.extend(event.map(Expr::Column));
+        columns.extend(event.map(|event| (source.columns[event].name.clone(), Type::Bytes)));
         let read = source.columns.iter().map(|column| (column.name.clone(), column.data_type.clone()));
         let scan_columns = read.chain([time_column]).collect();
         let scan = NodeKind::Scan(Box::new(Scan { source, rejects_future: false, watermark_filter: None }));
@@ -169,8 +181,17 @@ impl Binder<'_> {
         let reads_tombstones = is_upserts || (self.copies_records && source.tombstones == TombstonePolicy::Forward);
         let start = cx.start.or(hinted_start.as_ref()).cloned();
         let node = self.graph.nodes.len();
-        let mut site =
-            ScanSite { definition, source, node, start, hinted_start, reads_tombstones, is_looked_up: false };
+        let feeds_changelog = is_upserts && definition.is_changelog() && self.session.has_graph_engine();
+        let mut site = ScanSite {
+            definition,
+            source,
+            node,
+            start,
+            hinted_start,
+            reads_tombstones,
+            is_looked_up: false,
+            feeds_changelog,
+        };
         for Node { kind, inputs, columns, .. } in site.nodes() {
             self.add(kind, inputs, columns)?;
         }
@@ -179,6 +200,12 @@ impl Binder<'_> {
         site.definition.dialect = self.session.rules(relation.scope.rules.dialect).dialect;
         let checks = site.definition.row_checks();
         self.scans.push(site);
+        if let (true, Some(envelope), Some(deleted)) = (feeds_changelog, envelope, relation.deleted) {
+            let key = relation.upsert_key.clone().filter(|_| envelope.has_primary_key).unwrap_or_else(|| row.clone());
+            let (columns, counts_copies) = (self.columns(relation.node).to_vec(), !envelope.has_primary_key);
+            let changelog = Changelog { key, deleted, event: columns.len() - 1, counts_copies, emits_at_end: false };
+            relation.node = self.add(NodeKind::Changelog(changelog), vec![relation.node], columns)?;
+        }
         self.filter(&mut relation, checks)?;
         let Some(envelope) = envelope else { return Ok(relation) };
         // Earlier releases had no such source, so it needs none of their special cases.
@@ -199,6 +226,22 @@ impl Binder<'_> {
     /// Makes the scans of the relation that was bound last read their topics from the beginning.
     pub(super) fn load_whole(&mut self, table: &Relation) {
         self.scans[table.scan..].iter_mut().for_each(|site| site.is_looked_up = true);
+    }
+
+    /// In a batch query, keeps the replaced rows of changelogs from expressions that could fail on
+    /// them. Only a temporal join needs those rows.
+    pub(super) fn read_final_changelogs(&mut self) {
+        let mut needs_versions = vec![false; self.graph.nodes.len()];
+        for (id, node) in self.graph.nodes.iter_mut().enumerate().rev() {
+            let is_temporal = matches!(&node.kind, NodeKind::Join(join) if matches!(join.mode, JoinMode::Temporal(_)));
+            let is_needed = needs_versions[id];
+            for (port, &input) in node.inputs.iter().enumerate() {
+                needs_versions[input] |= is_needed || (is_temporal && port == 1);
+            }
+            if let NodeKind::Changelog(changelog) = &mut node.kind {
+                changelog.emits_at_end = !is_needed;
+            }
+        }
     }
 
     /// Removes the limits on time from the scans of a batch query.

@@ -45,6 +45,11 @@ pub fn newer_feature(statement: &Statement, action: &Action, catalog: &Catalog, 
         {
             return Some(format!("The type of column '{}'", column.name.text));
         }
+        (StatementKind::Define(define), _)
+            if define.settings.iter().any(|it| it.name.ends_with("debezium-json.database-types")) =>
+        {
+            return Some("The option 'debezium-json.database-types'".to_owned());
+        }
         (_, Action::DefineType { data_type, .. }) if has_interval(data_type) => {
             return Some("The type INTERVAL".to_owned());
         }

@@ -24,6 +24,7 @@ pub struct ColumnInference<'a> {
     formats: [Option<SchemaFormat>; 2],
     is_unwrapped: bool,
     uppercases: bool,
+    changelog: Option<super::ChangelogInference<'a>>,
 }
 
 impl<'a> ColumnInference<'a> {
@@ -44,7 +45,15 @@ impl<'a> ColumnInference<'a> {
             Options(&settings).get("wrap_single_value").is_some_and(|it| it.eq_ignore_ascii_case("false"));
         let uppercases = session.declared_rules(definition.dialect).uppercase_fields;
         let formats = [key, value];
-        key.or(value).map(|_| ColumnInference { statement, define, definition, formats, is_unwrapped, uppercases })
+        key.or(value).map(|_| ColumnInference {
+            changelog: super::ChangelogInference::of(statement, session),
+            statement,
+            define,
+            definition,
+            formats,
+            is_unwrapped,
+            uppercases,
+        })
     }
 
     /// The text of the statement with its columns, and a notice for each schema that they come from.
@@ -53,6 +62,11 @@ impl<'a> ColumnInference<'a> {
     /// # Errors
     /// The value has no schema, or a schema has no SQL type.
     pub fn run<S: Subjects>(&self, subjects: &S) -> Result<Option<(String, Vec<String>)>, S::Error> {
+        if let Some(changelog) = &self.changelog
+            && let Some(declaration) = changelog.run(subjects)?
+        {
+            return Ok(Some(declaration));
+        }
         let (mut columns, mut options, mut notices) = ([Vec::new(), Vec::new()], Vec::new(), Vec::new());
         for (part, format) in Part::ALL.into_iter().zip(self.formats) {
             let Some(format) = format else { continue };

@@ -13,6 +13,7 @@
 mod absent;
 mod choice;
 mod columns;
+mod debezium;
 mod losses;
 mod needs;
 mod options;
@@ -26,6 +27,7 @@ use leat_schema::Schema;
 pub use self::absent::{AbsentColumns, absent_columns};
 pub use self::choice::{SubjectVersions, declared_readers, source_readers};
 pub use self::columns::ColumnInference;
+pub use self::debezium::ChangelogInference;
 pub use self::needs::{Candidate, SchemaNeed, schema_needs};
 pub use self::options::format_name;
 pub(super) use self::options::{

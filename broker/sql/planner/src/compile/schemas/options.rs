@@ -131,7 +131,7 @@ impl FormatOptions {
                 return Err(needs_version_3(setting.value_location, &format!("the format {}", setting.value)));
             }
         }
-        let envelope = Envelope { has_primary_key: false, includes_schema: false };
+        let envelope = Envelope { has_primary_key: false, includes_schema: false, has_database_types: false };
         self.schemas.envelope = value.filter(has_envelope).map(|_| envelope);
         for setting in options.0 {
             if let Some((part, format, option)) = split_flink_option(&setting.name) {
@@ -216,6 +216,10 @@ impl FormatOptions {
             ("protobuf", "ignore-parse-errors") => only("false")?,
             (DEBEZIUM_JSON, "ignore-parse-errors") => self.ignores_parse_errors = boolean()?,
             (DEBEZIUM_JSON, "timestamp-format.standard") => self.timestamps = Some(timestamp_format(setting)?),
+            (DEBEZIUM_JSON, "database-types") => {
+                let has_database_types = boolean()?;
+                self.schemas.envelope = self.schemas.envelope.map(|it| Envelope { has_database_types, ..it });
+            }
             (DEBEZIUM_JSON, "schema-include") => {
                 let includes_schema = boolean()?;
                 self.schemas.envelope = self.schemas.envelope.map(|it| Envelope { includes_schema, ..it });
