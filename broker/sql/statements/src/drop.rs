@@ -195,7 +195,7 @@ fn over_its_topic(server: &Server, entry: &CatalogEntry) -> Option<StatementStor
     let (definition, mut settings) = (entry.definition()?, Overrides::from_iter([rules]));
     if Session::from_settings(entry.statement.settings.clone()).has_graph_engine() {
         settings.insert(ENGINE_SETTING.to_owned(), GRAPH_ENGINE.to_owned());
-        settings.insert(TYPE_ORIGIN_SETTING.to_owned(), definition.type_origin.name().to_owned());
+        settings.insert(TYPE_ORIGIN_SETTING.to_owned(), definition.type_origin.setting());
     }
     Some(orphan(server, &entry.statement, &definition.to_sql()?, settings))
 }

@@ -88,8 +88,9 @@ async fn compile(
         && definition.dialect.is_standard()
         && definition.has_schemas()
     {
-        definition.type_origin = TypeOrigin::Schema;
-        settings.insert(TYPE_ORIGIN_SETTING.to_owned(), TypeOrigin::Schema.name().to_owned());
+        let subjects = boxed(super::schemas::CallerSubjects::open(cx.authorizer.server, cx.out.caller())).await?;
+        definition.type_origin = TypeOrigin::of_registered(definition, &subjects);
+        settings.insert(TYPE_ORIGIN_SETTING.to_owned(), definition.type_origin.setting());
     }
     Ok(PreparedStatement {
         compiled,

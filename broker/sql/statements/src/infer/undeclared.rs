@@ -140,7 +140,7 @@ impl InferredStream {
         {
             // More records would show no more columns.
             let (definition, extent) =
-                (with_origin(cx, &statement, TypeOrigin::Schema)?, Extent { is_whole: true, ..schema.extent });
+                (compile_registered(cx, &statement).await?, Extent { is_whole: true, ..schema.extent });
             return Ok(Some(InferredStream { text: statement.text, definition, extent, notices }));
         }
         let name = sql::quote_identifier(topic);
@@ -162,7 +162,7 @@ impl InferredStream {
         notices.extend(notice.or_else(|| is_empty.then(empty_notice)));
         let origin = if schema.profile.has_declared_types() { TypeOrigin::Header } else { TypeOrigin::Statement };
         Ok(Some(InferredStream {
-            definition: with_origin(cx, &statement, origin)?,
+            definition: Definition { type_origin: origin, ..compile(cx, &statement)? },
             text: statement.text,
             extent: schema.extent,
             notices,
@@ -175,7 +175,7 @@ impl InferredStream {
         let owner = cx.authorizer.owner();
         let mut settings = stream_settings(cx);
         settings.insert(INFERRED_SETTING.to_owned(), "true".to_owned());
-        settings.insert(TYPE_ORIGIN_SETTING.to_owned(), self.definition.type_origin.name().to_owned());
+        settings.insert(TYPE_ORIGIN_SETTING.to_owned(), self.definition.type_origin.setting());
         let (server, caller, empty) = (cx.server(), cx.out.caller(), Catalog::default());
         settings.extend(crate::reader_schemas::of_declaration(server, caller, &empty, &self.definition, false).await);
         let stored = StoredStatement {
@@ -224,8 +224,10 @@ fn stream_settings(cx: Context<'_>) -> Overrides {
     settings
 }
 
-fn with_origin(cx: Context<'_>, statement: &Statement, type_origin: TypeOrigin) -> Result<Definition, Failure> {
-    compile(cx, statement).map(|definition| Definition { type_origin, ..definition })
+async fn compile_registered(cx: Context<'_>, statement: &Statement) -> Result<Definition, Failure> {
+    let subjects = crate::schemas::CallerSubjects::open(cx.server(), cx.out.caller()).await?;
+    let definition = compile(cx, statement)?;
+    Ok(Definition { type_origin: TypeOrigin::of_registered(&definition, &subjects), ..definition })
 }
 
 pub(super) fn compile(cx: Context<'_>, statement: &Statement) -> Result<Definition, Failure> {

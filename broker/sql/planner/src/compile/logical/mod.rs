@@ -3,9 +3,11 @@
 //! ```text
 //!   lineage    follows them from the sources to the results
 //!   output     what a pipeline's records say about them
-//!   released   compiles the statements that need the types that release 0.3.0 inferred
+//!   changed    the columns for which release 0.3.0 inferred other types
+//!   released   compiles the statements that need those types
 //! ```
 
+mod changed;
 pub(super) mod lineage;
 pub(super) mod output;
 pub(super) mod released;
@@ -19,30 +21,38 @@ use super::scope::TypedExpr;
 use super::session::{DialectRules, Session};
 use crate::sql::TypeName;
 
-/// The setting that the broker stores with a declaration whose columns it has inferred, with the name of
-/// a [`TypeOrigin`]. `SET` does not accept it.
+/// The setting that the broker stores with a declaration whose columns it has inferred, with its
+/// [`TypeOrigin`]. `SET` does not accept it.
 pub const TYPE_ORIGIN_SETTING: &str = "inferred.types";
 
 /// Where the types of a stream's columns come from. The output of a pipeline inherits it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TypeOrigin {
     /// The text of a statement, or sampled values.
     Statement,
     /// The header `leat.columns`.
     Header,
-    /// A registered schema.
-    Schema,
+    /// A registered schema, with the text of a struct of the columns whose times release 0.3.0 inferred
+    /// as numbers or strings.
+    Schema(String),
 }
 
 impl TypeOrigin {
     /// The value of [`TYPE_ORIGIN_SETTING`].
-    pub fn name(self) -> &'static str {
-        ["statement", "header", "schema"][self as usize]
+    pub fn setting(&self) -> String {
+        match self {
+            TypeOrigin::Statement => "statement".to_owned(),
+            TypeOrigin::Header => "header".to_owned(),
+            TypeOrigin::Schema(released) => released.clone(),
+        }
     }
 
     pub(super) fn of(session: &Session) -> TypeOrigin {
-        let is_named = |origin: &TypeOrigin| session.get(TYPE_ORIGIN_SETTING) == Some(origin.name());
-        [TypeOrigin::Header, TypeOrigin::Schema].into_iter().find(is_named).unwrap_or(TypeOrigin::Statement)
+        match session.get(TYPE_ORIGIN_SETTING).filter(|_| session.has_graph_engine()) {
+            None | Some("statement") => TypeOrigin::Statement,
+            Some("header") => TypeOrigin::Header,
+            Some(released) => TypeOrigin::Schema(released.to_owned()),
+        }
     }
 }
 

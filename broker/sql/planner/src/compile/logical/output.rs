@@ -29,7 +29,8 @@ impl Definition {
             for (column, field) in self.columns.iter_mut().zip(key.iter().chain(value)) {
                 column.logical_type = lineage.type_of(field);
             }
-            self.type_origin = sources.iter().map(|source| source.type_origin).max().unwrap_or(TypeOrigin::Statement);
+            self.type_origin =
+                sources.iter().map(|source| source.type_origin.clone()).max().unwrap_or(TypeOrigin::Statement);
         }
     }
 }

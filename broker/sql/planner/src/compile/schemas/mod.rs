@@ -142,7 +142,7 @@ fn derive(
 }
 
 /// The type of the whole payload that a schema describes.
-fn infer(format: SchemaFormat, schema: &Schema, full_name: Option<&str>) -> Result<LogicalType, String> {
+pub(super) fn infer(format: SchemaFormat, schema: &Schema, full_name: Option<&str>) -> Result<LogicalType, String> {
     use leat_pipeline::format::schema::{avro, json, message_indexes, protobuf};
     let mapping = format.mapping(false, false);
     match (schema, format.encoding) {

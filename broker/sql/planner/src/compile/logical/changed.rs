@@ -1,0 +1,153 @@
+//! The columns for which release 0.3.0 inferred another type: `BIGINT` for unsigned 64-bit integers, and
+//! numbers or strings for the times that ksqlDB does not know.
+
+use std::sync::Arc;
+
+use leat_pipeline::format::schema::Conventions;
+use leat_pipeline::plan::{ColumnOrigin, Encoding, Format, SchemaFormat};
+use leat_values::expr::Expr;
+use leat_values::logical::LogicalType;
+use leat_values::value::Type;
+
+use super::TypeOrigin;
+use crate::compile::catalog::Definition;
+use crate::compile::schemas::{Subjects, infer};
+use crate::compile::time::is_temporal;
+
+/// The most text of a [`TypeOrigin::Schema`], which is stored in the metadata.
+const RELEASED_BYTES_MAX: usize = 16 << 10;
+
+impl TypeOrigin {
+    /// The origin of a definition whose columns are inferred from the subject of its topic.
+    pub fn of_registered(definition: &Definition, subjects: &impl Subjects) -> TypeOrigin {
+        let inferred = definition.value_format.schema_format().and_then(|format| {
+            let latest = subjects.latest(&format!("{}-value", definition.topic)).ok()??;
+            infer(SchemaFormat { conventions: Conventions::Ksql, resolves: false, ..format }, &latest.schema, None).ok()
+        });
+        let is_changed = |(name, released): &(String, LogicalType)| {
+            let mut own = definition.columns.iter().filter(|it| it.name == *name).map(|it| &it.logical_type);
+            own.any(|own| with_released_times(own, released, &|_| true) != *own)
+        };
+        let fields = if let Some(LogicalType::Struct(fields)) = inferred { fields } else { Vec::new() };
+        let text = LogicalType::Struct(fields.into_iter().filter(is_changed).collect()).to_string();
+        TypeOrigin::Schema(if text.len() <= RELEASED_BYTES_MAX { text } else { String::new() })
+    }
+}
+
+/// `own`, with the number or string that `released` has in place of each time, if that can be read.
+fn with_released_times(
+    own: &LogicalType,
+    released: &LogicalType,
+    is_readable: &dyn Fn(&LogicalType) -> bool,
+) -> LogicalType {
+    let inner = |own: &LogicalType, released: &LogicalType| with_released_times(own, released, is_readable);
+    match (own, released) {
+        (LogicalType::Array(own), LogicalType::Array(released)) => LogicalType::Array(inner(own, released).into()),
+        (LogicalType::Map(key, own), LogicalType::Map(_, released)) => {
+            LogicalType::Map(key.clone(), inner(own, released).into())
+        }
+        (LogicalType::Struct(own), LogicalType::Struct(released)) => {
+            let field = |(name, own): &(String, LogicalType)| {
+                (
+                    name.clone(),
+                    released.iter().find(|it| it.0 == *name).map_or_else(|| own.clone(), |it| inner(own, &it.1)),
+                )
+            };
+            LogicalType::Struct(own.iter().map(field).collect())
+        }
+        (_, LogicalType::Integer | LogicalType::BigInt | LogicalType::String)
+            if is_temporal(&own.data_type().in_millis()) && is_readable(released) =>
+        {
+            released.clone()
+        }
+        _ => own.clone(),
+    }
+}
+
+/// A column of a source, with the type that release 0.3.0 gave it.
+#[derive(Clone)]
+pub(super) struct ChangedColumn<'a> {
+    pub(super) source: &'a Definition,
+    index: usize,
+    released_type: LogicalType,
+    pub(super) has_time: bool,
+}
+
+impl<'a> ChangedColumn<'a> {
+    pub(super) fn all(source: &'a Definition) -> Vec<ChangedColumn<'a>> {
+        // The expressions of computed columns are typed already.
+        if source.view.is_some() || source.columns.iter().any(|column| column.computed.is_some()) {
+            return Vec::new();
+        }
+        let released = match &source.type_origin {
+            TypeOrigin::Schema(text) if let Ok(LogicalType::Struct(fields)) = text.parse() => Some(fields),
+            _ => None,
+        };
+        let mut changed = Vec::new();
+        for (index, column) in source.columns.iter().enumerate() {
+            let format =
+                if matches!(column.origin, ColumnOrigin::Key(_)) { source.key_format } else { source.value_format };
+            let (own, encoding) = (&column.logical_type, format.schema_format().map(|it| it.encoding));
+            // A pipeline, whose output has a schema id, writes times as numbers in Avro and as strings in JSON.
+            let is_readable = |it: &LogicalType| match encoding {
+                Some(Encoding::Avro) => *it != LogicalType::String || source.schemas.value.id.is_none(),
+                Some(Encoding::Json) => *it == LogicalType::String,
+                _ => false,
+            };
+            let times = match released.as_ref().map(|fields| fields.iter().find(|it| it.0 == column.name)) {
+                Some(Some((_, released))) => with_released_times(own, released, &is_readable),
+                // A key, or a column that a pipeline has renamed.
+                Some(None) => own.map_scalars(&|it| match it.data_type().is_micros() {
+                    true => with_released_times(it, &LogicalType::BigInt, &is_readable),
+                    false => it.clone(),
+                }),
+                None => own.clone(),
+            };
+            let released_type = times.map_scalars(&|it| match it {
+                LogicalType::UnsignedBigInt if format != Format::Kafka => LogicalType::BigInt,
+                other => other.clone(),
+            });
+            if released_type != *own {
+                changed.push(ChangedColumn { source, index, released_type, has_time: times != *own });
+            }
+        }
+        changed
+    }
+
+    pub(super) fn name(&self) -> &str {
+        &self.source.columns[self.index].name
+    }
+
+    /// Gives the column its released type, if the definition is its source or a view of that.
+    pub(super) fn apply(&self, definition: &mut Definition) {
+        if let Some(view) = &mut definition.view {
+            return Arc::make_mut(view).inputs.iter_mut().for_each(|input| self.apply(input));
+        }
+        let is_source = definition.name == self.source.name;
+        let Some(column) = definition.columns.iter_mut().find(|it| is_source && it.name == self.name()) else { return };
+        (column.data_type, column.logical_type) = (self.released_type.data_type(), self.released_type.clone());
+        if is_event_time(definition, self.index) {
+            definition.time_column = definition.columns.iter().position(|column| column.data_type == Type::Timestamp);
+            definition.event_time = definition.time_column.map(Expr::Column);
+        }
+    }
+
+    pub(super) fn notice(&self) -> String {
+        let effect = match (self.has_time, is_event_time(self.source, self.index)) {
+            (true, true) => "It is then not the event time. In a stream with declared columns, it is always a time",
+            (true, false) => "In a stream with declared columns, it is always a time",
+            (false, _) => "Values from 2^63 on do not fit: to keep them, cast it to DECIMAL(20, 0)",
+        };
+        let (name, source) = (self.name(), &self.source.name);
+        let released = leat_values::expr::shorten(&self.released_type.to_string());
+        format!("The statement uses '{name}' of {source} as a {released}, so it is read as in release 0.3.0. {effect}.")
+    }
+}
+
+fn is_event_time(definition: &Definition, column: usize) -> bool {
+    let mut is_used = definition.time_column == Some(column);
+    if let Some(time) = &definition.event_time {
+        time.for_each_column(&mut |other| is_used |= other == column);
+    }
+    is_used
+}
