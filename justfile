@@ -166,6 +166,11 @@ evolution *ARGS: _release
 round-trip *ARGS: _release
     {{ tools }} round-trip "$@"
 
+# Compare tables over the topics of Debezium's connector with their PostgreSQL database
+[group('compatibility')]
+debezium *ARGS: _release
+    {{ tools }} debezium "$@"
+
 # Compare random query graphs with DuckDB, in memory; `just graphs --seed 7 --shrink` reduces a failure
 [group('compatibility')]
 graphs *ARGS:

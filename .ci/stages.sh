@@ -13,7 +13,7 @@ FULL_STAGES=(
   semver:60 release:60 release-tests:90
   all-clients:70 segments:30 registry-clients:50 killed-brokers:50 differential:60 python-page:50
   openapi:50 console:60 deployment:50 sql-duckdb:50 queries-duckdb:50 graphs-faults:50 long-isolation:90 sql-peers:50
-  evolution:30 round-trip:30 upgrade:90 package:90
+  evolution:30 round-trip:30   debezium:50 upgrade:90 package:90
 )
 
 debug=$CARGO_TARGET_DIR/debug
@@ -99,6 +99,8 @@ stage_few_graphs() { debug_tool graphs --from 1 --cases 120 --depth 3 --example 
 stage_graphs() { debug_tool graphs --cases 500 --example "$debug/examples/in_memory_sql"; }
 
 stage_evolution() { debug_tool evolution; }
+
+stage_debezium() { debug_tool debezium; }
 
 stage_postgresql() { debug_tool postgresql --example "$debug/examples/in_memory_sql"; }
 

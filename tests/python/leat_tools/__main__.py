@@ -24,6 +24,7 @@ SUBCOMMANDS = {
     "postgresql": ("postgresql.launcher", "compare random expressions in the postgresql dialect with PostgreSQL's"),
     "evolution": ("evolution.launcher", "compare SQL over chains of compatible schemas with reference decoders"),
     "round-trip": ("round_trip.launcher", "send random typed rows from Parquet through each registry format, and back"),
+    "debezium": ("debezium.launcher", "compare tables over Debezium's topics with their PostgreSQL database"),
     "engines": ("engines.runner", "compare SQL results with those of Flink SQL and Kafka Streams"),
     "expressions": ("engines.expressions", "evaluate the SQL expression cases with Flink SQL"),
     "python-page": ("python_page", "run the code of docs/python.md"),

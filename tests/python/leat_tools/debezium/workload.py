@@ -85,7 +85,7 @@ def tables() -> list[Table]:
         Column("time3", "time(3)", "TIME(3)", lambda random: instant(random).time()),
         Column("time6", "time", "TIME(6)", or_rarely(lambda random: instant(random).time(), "24:00")),
         Column("zoned_time", "timetz", "TIME(6)", lambda random: f"{instant(random).time()}+05:30"),
-        Column("span", "interval", "INTERVAL", lambda random: f"{random.randint(-9, 9)} days {random.randrange(10**8)} ms"),
+        Column("span", "interval", "INTERVAL(6)", lambda random: f"{random.randint(-9, 9)} days {random.randrange(10**11)} us"),
         Column("uid", "uuid", "STRING", uuid),
         Column("address", "inet", "STRING", one_of("192.0.2.1", "2001:db8::1")),
         Column("prices", "numeric(8, 2)[]", "ARRAY<DECIMAL(8, 2)>", array(decimal(8, 2), 0, 2)),
@@ -115,7 +115,7 @@ def tables() -> list[Table]:
 class Workload:
     def __init__(self, connection: psycopg.Connection, seed: int) -> None:
         self.connection, self.random, self.tables = connection, Random(seed), tables()
-        self.execute("CREATE TYPE mood AS ENUM ('sad', 'glad'); CREATE TABLE marks (id serial PRIMARY KEY)")
+        self.execute("CREATE TYPE mood AS ENUM ('sad', 'glad'); CREATE TABLE marks (step text PRIMARY KEY)")
         self.execute("CREATE PUBLICATION dbz_publication FOR ALL TABLES")
         for table in self.tables:
             columns = [f'"{column.name}" {column.type}' for column in table.columns]
@@ -177,3 +177,7 @@ class Workload:
         table = self.tables[0]
         self.execute(f"ALTER TABLE {table.name} ADD COLUMN added date, ALTER COLUMN small TYPE integer")
         table.columns.append(Column("added", "date", "DATE", instant))
+
+    def contents(self) -> dict[str, list[str]]:
+        query = "SELECT row_to_json(t)::text FROM {} t"
+        return {it.name: [row for (row,) in self.connection.execute(query.format(it.name).encode())] for it in self.tables}
