@@ -5,7 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use leat_pipeline::format::Decoder;
 use leat_pipeline::format::schema::{Registry, Schemas, VersionLink, VisibleSchemas};
-use leat_planner::compile::{self, Candidate, Catalog, ColumnInference, Compiled, RegisteredSchema, Session, Subjects};
+use leat_planner::compile::{
+    self, Candidate, Catalog, ColumnInference, Compiled, RecordTypes, RegisteredSchema, SchemaSample, Session, Subjects,
+};
 use leat_planner::optimize::{SourceStatistics, needs_statistics};
 use leat_planner::sql::{self, Statement};
 use leat_schema::framing::SchemaKey;
@@ -79,6 +81,12 @@ impl Subjects for MemoryRegistry {
         let unknown = || Message(format!("there is no schema {id}"));
         self.get(id).map(|(schema, _)| schema).ok_or_else(unknown)
     }
+
+    fn with_subjects(&self, key: SchemaKey) -> Result<(RegisteredSchema, Vec<String>), Message> {
+        let SchemaKey::Id(id) = key else { return Err(Message(format!("there is no schema {key}"))) };
+        let subjects = self.contents().versions.iter().filter(|it| it.1 == id).map(|it| it.0.clone()).collect();
+        Ok((self.by_id(id)?, subjects))
+    }
 }
 
 impl compile::SubjectVersions for MemoryRegistry {
@@ -141,12 +149,17 @@ impl Harness {
     /// that it registers.
     pub(crate) fn compile_and_register(&self, statement: &Statement, session: &Session) -> Result<Compiled, String> {
         let (mut session, mut notices, subjects) = (session.clone(), Vec::new(), &*self.registry);
-        let inference = ColumnInference::of(statement, &session).map(|inference| inference.run(subjects));
+        let types =
+            RecordTypes::source_of(statement, &session).map(|source| self.record_types(&source)).unwrap_or_default();
+        let inference = ColumnInference::of(statement, &session).map(|inference| inference.run(subjects, &types));
         let statement = match inference.transpose().map_err(|error| error.0)?.flatten() {
             Some((text, _)) => &sql::parse_with(&text, self.catalog.types()).map_err(|it| it.to_string())?.remove(0),
             None => statement,
         };
-        let compiled = self.compile_with(statement, &session)?;
+        let mut compiled = self.compile_with(statement, &session)?;
+        if let compile::Action::Define { definition, .. } = &mut compiled.action {
+            types.apply_to(definition);
+        }
         let readers = match &compiled.action {
             _ if !session.resolves_schemas() => Vec::new(),
             compile::Action::Define { definition, .. } => {
@@ -177,6 +190,16 @@ impl Harness {
         let mut compiled = self.compile_with(statement, &session)?;
         compiled.notices.extend(notices);
         Ok(compiled)
+    }
+
+    fn record_types(&self, source: &compile::Definition) -> RecordTypes {
+        let mut samples = <[SchemaSample; 2]>::default();
+        for record in self.records(&source.topic) {
+            for (sample, bytes) in samples.iter_mut().zip([&record.key, &record.value]) {
+                bytes.iter().for_each(|bytes| sample.observe(None, bytes));
+            }
+        }
+        RecordTypes::new(source, &samples, &*self.registry)
     }
 
     /// Compiles a statement again with the statistics of its sources, if they matter.

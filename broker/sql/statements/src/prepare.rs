@@ -66,7 +66,8 @@ async fn compile(
     statement: &Statement,
     until_end: bool,
 ) -> Result<PreparedStatement, ScriptError> {
-    let with_columns = boxed(infer::add_columns(cx, &catalog, statement)).await?;
+    let types = boxed(infer::record_types(cx, statement)).await;
+    let with_columns = boxed(infer::add_columns(cx, &catalog, statement, &types)).await?;
     let statement = with_columns.as_ref().unwrap_or(statement);
     let undeclared = boxed(UndeclaredTopics::add_to(cx, &mut catalog, statement)).await?;
     let mut compiled = settings::compile(cx.authorizer.server, &catalog, statement, cx.settings, until_end)?;
@@ -78,6 +79,9 @@ async fn compile(
         cx.out.meter.charge_time(account.cpu_time());
         Arc::make_mut(&mut catalog).definitions.set_statistics(statistics);
         compiled = settings::compile(cx.authorizer.server, &catalog, statement, cx.settings, until_end)?;
+    }
+    if let leat_planner::compile::Action::Define { definition, .. } = &mut compiled.action {
+        types.apply_to(definition);
     }
     let mut settings = cx.settings.clone();
     if let Some(graph) = compiled.action.graph().filter(|graph| !graph.join_order.is_empty()) {

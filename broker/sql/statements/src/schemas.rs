@@ -7,7 +7,9 @@ use leat_admin::{Admin, Caller};
 use leat_config::Overrides;
 use leat_metadata::ErrorKind;
 use leat_node::server::Server;
-use leat_planner::compile::{Candidate, ColumnInference, Definition, RegisteredSchema, SchemaNeed, Session, Subjects};
+use leat_planner::compile::{
+    Candidate, ColumnInference, Definition, RecordTypes, RegisteredSchema, SchemaNeed, Session, Subjects,
+};
 use leat_planner::sql::{self, Statement};
 use leat_schema::framing::SchemaKey;
 use leat_sql_runtime::Catalog;
@@ -102,6 +104,10 @@ impl Subjects for CallerSubjects<'_> {
     fn by_id(&self, id: i32) -> Result<RegisteredSchema, Failure> {
         self.find(SchemaKey::Id(id))
     }
+
+    fn with_subjects(&self, key: SchemaKey) -> Result<(RegisteredSchema, Vec<String>), Failure> {
+        Ok((self.find(key)?, self.view.usages(key)?.into_iter().map(|version| version.subject).collect()))
+    }
 }
 
 /// A request to register a schema under another subject.
@@ -128,12 +134,15 @@ pub(super) async fn add_columns(
     catalog: &Catalog,
     statement: &Statement,
     settings: &Overrides,
+    types: &RecordTypes,
 ) -> Result<Option<(Statement, Vec<String>)>, Failure> {
     let exists = matches!(&statement.kind, sql::StatementKind::Define(define)
         if !define.or_replace && catalog.definitions.find(&define.name).is_some_and(|it| !catalog.definitions.is_orphaned(&it.name)));
     let inference = ColumnInference::of(statement, &Session::from_settings(settings.clone()));
     let Some(inference) = inference.filter(|_| !exists) else { return Ok(None) };
-    let Some((text, notices)) = inference.run(&CallerSubjects::open(server, caller).await?)? else { return Ok(None) };
+    let Some((text, notices)) = inference.run(&CallerSubjects::open(server, caller).await?, types)? else {
+        return Ok(None);
+    };
     Ok(sql::parse_with(&text, catalog.definitions.types())?.pop().map(|statement| (statement, notices)))
 }
 

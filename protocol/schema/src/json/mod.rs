@@ -33,6 +33,9 @@ use crate::{Import, Incompatibility, InvalidPayload, InvalidSchema};
 pub use self::node::{Combinator, JsonType};
 pub use self::subschema::{Shape, Subschema};
 
+/// The most alternatives that a payload is compared with to find its title.
+const ALTERNATIVES_MAX: usize = 100;
+
 /// The nesting of a schema's text. A nullable object takes four levels of it.
 const TEXT_DEPTH_MAX: usize = 4 * DEPTH_MAX;
 
@@ -74,6 +77,25 @@ impl Schema {
         self.nodes[ROOT].title.clone()
     }
 
+    /// The titles that [`Schema::title_of`] can return.
+    pub fn titles(&self) -> impl Iterator<Item = &str> {
+        self.alternatives().map(|(_, title)| title).chain(self.nodes[ROOT].title.as_deref())
+    }
+
+    /// The title of the first of the root's alternatives that a payload satisfies, or else the root's.
+    pub fn title_of(&self, payload: &[u8]) -> Option<&str> {
+        let value = self.alternatives().next().and_then(|_| parse_payload(payload).ok());
+        let found =
+            value.and_then(|value| self.alternatives().find(|it| validator::validate(self, it.0, &value).is_ok()));
+        found.map(|(_, title)| title).or(self.nodes[ROOT].title.as_deref())
+    }
+
+    fn alternatives(&self) -> impl Iterator<Item = (NodeId, &str)> {
+        let combinations = self.nodes[ROOT].combinations.iter().filter(|it| !matches!(it.0, Combinator::All));
+        let titled = move |&id: &NodeId| Some((id, Subschema::new(self, id).title()?));
+        combinations.flat_map(|(_, branches)| branches).take(ALTERNATIVES_MAX).filter_map(titled)
+    }
+
     /// The schema as a type.
     pub fn root(&self) -> Subschema<'_> {
         Subschema::new(self, ROOT)
@@ -86,7 +108,7 @@ impl Schema {
 
     /// Checks that `payload` is one JSON value that satisfies the schema.
     pub fn validate(&self, payload: &[u8]) -> Result<(), InvalidPayload> {
-        validator::validate(self, &parse_payload(payload)?)
+        validator::validate(self, ROOT, &parse_payload(payload)?)
     }
 
     /// Appends `payload` on one line. It must be JSON, but is not checked against the schema.

@@ -7,8 +7,8 @@ use std::fmt;
 use super::decimal::{DIVISOR_DIGITS_MAX, Decimal};
 use super::document::Json;
 use super::node::{
-    ArrayKeywords, Bounds, Combinator, JsonType, Node, NodeId, NumberKeywords, ObjectKeywords, PatternId, ROOT,
-    Reference, StringKeywords,
+    ArrayKeywords, Bounds, Combinator, JsonType, Node, NodeId, NumberKeywords, ObjectKeywords, PatternId, Reference,
+    StringKeywords,
 };
 use super::{Schema, excerpt};
 use crate::InvalidPayload;
@@ -24,10 +24,10 @@ const STEPS_MAX: usize = 20_000_000;
 /// The nesting of subschemas that are being applied.
 const APPLICATIONS_MAX: usize = 5 * DEPTH_MAX;
 
-pub(super) fn validate(schema: &Schema, value: &Json<'_>) -> Result<(), InvalidPayload> {
+pub(super) fn validate(schema: &Schema, id: NodeId, value: &Json<'_>) -> Result<(), InvalidPayload> {
     let budget = (STEPS_MIN + STEPS_PER_NODE * schema.nodes.len() + STEPS_PER_BYTE * value.size()).min(STEPS_MAX);
     let mut validator = Validator { schema, budget, steps: 0, scope: Vec::new(), is_probing: false };
-    validator.apply(ROOT, value, &mut []).map_err(|failure| match failure {
+    validator.apply(id, value, &mut []).map_err(|failure| match failure {
         Failure::Error(error) => *error,
         Failure::Mismatch => InvalidPayload::new("it does not satisfy the schema"),
     })

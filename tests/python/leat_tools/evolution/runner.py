@@ -19,7 +19,7 @@ from ..wait import wait_until
 from .version import Row, Version, matches
 
 # The modules of this package. In upper case, each is the name of a schema type and of a format.
-FORMATS = ["avro"]
+FORMATS = ["avro", "protobuf"]
 VERSIONS, RECORDS_PER_VERSION, ATTEMPTS_MAX = 4, 6, 20
 
 

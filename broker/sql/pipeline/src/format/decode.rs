@@ -6,7 +6,7 @@ use super::error::FormatError;
 use super::json::Projection;
 use super::scalar::ReadOptions;
 use super::schema::json::AdditionalProperties;
-use super::schema::{PayloadReader, Schemas, VisibleSchemas, schema_header};
+use super::schema::{PayloadReader, Schemas, TypeReader, VisibleSchemas, schema_header};
 use super::{DecodeError, Warnings, delimited, json, kafka, windowed_key};
 use crate::PlanError;
 use crate::codec::Reader;
@@ -45,6 +45,7 @@ pub struct Decoder {
     /// Columns taken from record metadata and headers: the index in the row, the origin and the
     /// type of each.
     metadata_columns: Vec<(usize, ColumnOrigin, Type)>,
+    types: Option<Box<TypeReader>>,
     column_count: usize,
     options: ReadOptions,
     visible: VisibleSchemas,
@@ -132,6 +133,7 @@ impl Decoder {
             window,
             value,
             metadata_columns,
+            types: TypeReader::new(source, schemas, warnings),
             column_count,
             options,
             visible,
@@ -158,13 +160,37 @@ impl Decoder {
         for reader in self.key.payload.iter_mut().chain(&mut self.value.payload) {
             reader.set_sequence_max(sequence_max);
         }
+        self.types.iter_mut().for_each(|types| types.set_sequence_max(sequence_max));
+    }
+
+    /// Whether the source selects another record type, so that the record is no row.
+    pub fn skips(&mut self, record: &RecordInput<'_>) -> bool {
+        let header = self.value.header(record);
+        self.types.as_mut().zip(record.value).is_some_and(|(types, value)| types.skips(header, value))
+    }
+
+    /// Like [`Decoder::skips`], for a record of a batch.
+    #[inline]
+    pub(crate) fn skips_record(&mut self, record: &RecordRef<'_>) -> bool {
+        let typed = self.types.as_mut().zip(record.value);
+        typed.is_some_and(|(types, value)| types.skips(schema_header(record, VALUE_HEADER), value))
+    }
+
+    /// The value of a [`ColumnOrigin::RowType`].
+    pub(crate) fn record_type(&mut self, record: &RecordRef<'_>) -> Option<&str> {
+        self.types.as_mut()?.name(schema_header(record, VALUE_HEADER), record.value?)
+    }
+
+    fn lacks_type(&self, header: Option<&[u8]>, value: Option<&[u8]>) -> bool {
+        self.types.as_ref().zip(value).is_some_and(|(types, value)| types.lacks_schema(header, value))
     }
 
     /// Whether the record names a schema that is not visible, and may yet become so. It must then
     /// not be decoded before [`Decoder::set_visible_schemas`].
     #[inline(always)]
     pub fn awaits_schemas(&self, record: &RecordRef<'_>) -> bool {
-        (self.value.payload.is_some() || self.key.payload.is_some()) && self.awaits_payload_schemas(record)
+        (self.value.payload.is_some() || self.key.payload.is_some() || self.types.is_some())
+            && self.awaits_payload_schemas(record)
     }
 
     #[inline(never)]
@@ -174,7 +200,9 @@ impl Decoder {
             _ => false,
         };
         record.offset >= self.visible.end_offset
-            && (lacks(&self.value, VALUE_HEADER, record.value) || lacks(&self.key, KEY_HEADER, record.key))
+            && (lacks(&self.value, VALUE_HEADER, record.value)
+                || lacks(&self.key, KEY_HEADER, record.key)
+                || self.types.is_some() && self.lacks_type(schema_header(record, VALUE_HEADER), record.value))
     }
 
     /// Whether the record names a schema that is not visible.
@@ -182,7 +210,7 @@ impl Decoder {
         [(&self.key, record.key), (&self.value, record.value)].into_iter().any(|(part, bytes)| {
             let payload = part.payload.as_ref().zip(bytes);
             payload.is_some_and(|(reader, bytes)| reader.lacks_schema(part.header(record), bytes))
-        })
+        }) || self.lacks_type(self.value.header(record), record.value)
     }
 
     /// The readers of an Avro or Protobuf key and value.
@@ -243,7 +271,12 @@ impl Decoder {
             self.key.decode(record, key, self.options, &mut self.buffer, row)?;
         }
         for (row_index, origin, data_type) in &self.metadata_columns {
-            row[*row_index] = metadata_column(record, origin, data_type)?;
+            row[*row_index] = match (origin, &mut self.types, record.value) {
+                (ColumnOrigin::RowType, Some(types), Some(value)) => {
+                    types.name(self.value.header(record), value).map_or(Value::Null, Value::string)
+                }
+                _ => metadata_column(record, origin, data_type)?,
+            };
         }
         Ok(())
     }
@@ -429,7 +462,9 @@ fn metadata_column(record: &RecordInput<'_>, origin: &ColumnOrigin, data_type: &
         ColumnOrigin::RawKey => record.key.map_or(Value::Null, |key| Value::Bytes(key.into())),
         ColumnOrigin::RawValue => record.value.map_or(Value::Null, |value| Value::Bytes(value.into())),
         ColumnOrigin::IsTombstone => Value::Bool(record.value.is_none()),
-        ColumnOrigin::Key(_) | ColumnOrigin::Value(_) | ColumnOrigin::Envelope(_) => Value::Null,
+        ColumnOrigin::Key(_) | ColumnOrigin::Value(_) | ColumnOrigin::Envelope(_) | ColumnOrigin::RowType => {
+            Value::Null
+        }
     })
 }
 

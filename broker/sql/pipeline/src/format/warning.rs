@@ -104,7 +104,7 @@ impl fmt::Display for Warning {
             WarningKind::RemovedField => write!(
                 f,
                 "The column '{name}' has its default in {records} whose schema no longer has this field. If the \
-                 field was renamed, give it an alias."
+                 field was renamed, give it an alias in Avro, or its earlier number in Protobuf."
             ),
             WarningKind::RoundedToFloat => write!(
                 f,

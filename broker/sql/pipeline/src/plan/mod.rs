@@ -268,6 +268,8 @@ pub enum ColumnOrigin {
     IsTombstone,
     /// A field of the value's [`Envelope`], such as `ts_ms` or `source.table`.
     Envelope(String),
+    /// The full name of the type that the value's schema id stands for.
+    RowType,
 }
 
 /// The operation that a plan applies to rows.

@@ -72,6 +72,13 @@ pub struct PayloadSchema {
     /// The schema to which framed records are resolved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reader: Option<ReaderSchema>,
+    /// The reader schema of each record type, if the topic has several or uses other subjects than its
+    /// own. They take precedence over `reader`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub record_types: Vec<ReaderSchema>,
+    /// Values of other types than this one are skipped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selected_type: Option<String>,
 }
 
 /// The schema whose names, defaults and field numbers the columns of a source refer to.

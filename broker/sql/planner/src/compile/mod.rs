@@ -75,8 +75,8 @@ pub use result_type::ResultType;
 pub use rule_table::{BareDecimal, ColumnNames, RuleTable};
 pub use schemas::{
     AbsentColumns, Candidate, ChangelogInference, ColumnInference, READER_SETTING_PREFIX, RESOLVES_SETTING,
-    RegisteredSchema, SCHEMA_ID_SETTINGS, SCHEMA_SETTING_PREFIX, SchemaNeed, SubjectVersions, Subjects, absent_columns,
-    declared_readers, format_name, schema_needs, source_readers,
+    RecordTypes, RegisteredSchema, SCHEMA_ID_SETTINGS, SCHEMA_SETTING_PREFIX, SchemaNeed, SchemaSample,
+    SubjectVersions, Subjects, absent_columns, declared_readers, format_name, schema_needs, source_readers,
 };
 pub use session::{
     AllowedValues, CONVERTED_ENGINE, DIALECT_SETTING, DialectRules, ENGINE_SETTING, GRAPH_ENGINE, JOIN_ORDER_SETTING,

@@ -58,6 +58,10 @@ pub(super) fn pull(query: &Query, catalog: &Catalog, session: &Session) -> Resul
     if super::grouped::is_grouped(query) || query.window.is_some() || query.start.is_some() {
         return Err(Error::at(query.at, "a pull query cannot use GROUP BY, aggregates, a window or START FROM"));
     }
+    // The latest record of a key may be of another type, which does not replace the row.
+    if table.selected_type().is_some() && table.schemas.value.record_types.len() > 1 {
+        return Err(Error::at(query.at, "a pull query cannot read one of several record types"));
+    }
     let scope = scope_of(query, table, session)?;
     let mut resolver = TableResolver(RowResolver(&scope), &scope);
     let filter = query.select.selection.as_ref().map(|filter| condition(filter, &mut resolver)).transpose()?;
@@ -172,6 +176,9 @@ impl Pull {
     /// # Errors
     /// The predicate fails, or the record is unreadable and its key does not exclude it.
     pub fn read(&self, decoder: &mut Decoder, record: &RecordInput<'_>) -> Result<Option<Vec<Value>>, DecodeError> {
+        if decoder.skips(record) {
+            return Ok(None);
+        }
         let mut row = Vec::new();
         let Err(error) = decoder.decode(record, &mut row) else { return Ok(self.matches(&row)?.then_some(row)) };
         decoder.decode_without_value(record, &mut row)?;

@@ -3,7 +3,7 @@
 use leat_metadata::ErrorKind;
 use leat_pipeline::format::infer::ValueSchema;
 use leat_pipeline::plan::Format;
-use leat_planner::compile::{Action, Definition, Dialect, SourceKind};
+use leat_planner::compile::{Action, Definition, Dialect, RecordTypes, SourceKind};
 use leat_planner::sql::{self, COLUMNS_MAX, Define, Statement, StatementKind};
 use leat_sql_runtime::Catalog;
 use leat_values::logical::LogicalType;
@@ -157,9 +157,10 @@ pub(crate) async fn add_columns(
     cx: Context<'_>,
     catalog: &Catalog,
     statement: &Statement,
+    types: &RecordTypes,
 ) -> Result<Option<Statement>, ScriptError> {
     let StatementKind::Define(define) = &statement.kind else { return Ok(None) };
-    let registered = schemas::add_columns(cx.server(), cx.out.caller(), catalog, statement, cx.settings).await?;
+    let registered = schemas::add_columns(cx.server(), cx.out.caller(), catalog, statement, cx.settings, types).await?;
     if let Some((statement, notices)) = registered {
         return cx.out.send_notices(notices).await.map(|()| Some(statement));
     }

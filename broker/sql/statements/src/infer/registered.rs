@@ -1,63 +1,126 @@
-//! Declares a topic by the latest schemas of its subjects.
+//! Declares a topic by the schemas of its subjects, and by those that its records name.
 
+use std::time::Duration;
+
+use leat_metadata::ErrorKind;
 use leat_pipeline::plan::ColumnOrigin;
-use leat_planner::compile::{Definition, Subjects};
+use leat_planner::compile::{Definition, RecordTypes, SchemaSample, Session, Subjects};
 use leat_planner::sql::{self, Statement, StatementKind};
 use leat_schema::SchemaType;
 use leat_sql_runtime::Catalog;
 use leat_values::value::Type;
 
 use super::declaration::{self, key_column};
-use super::sample::Schema;
+use super::sample::{self, SAMPLE_BYTES, Schema};
 use super::{Context, undeclared};
 use crate::Failure;
 use crate::schemas::{self, CallerSubjects};
 
-/// The `CREATE STREAM` for a topic whose values have a subject. As for JSON, the first timestamp, or
-/// else the first date, is the event time.
-pub(super) async fn declare(cx: Context<'_>, topic: &str, sample: &Schema) -> Result<Option<Statement>, Failure> {
+/// How long a declaration with columns waits for a sample.
+const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The record types of the topic that a statement declares. A topic that cannot be sampled has only
+/// those of its subjects.
+pub(crate) async fn record_types(cx: Context<'_>, statement: &Statement) -> RecordTypes {
+    let source = RecordTypes::source_of(statement, &Session::from_settings(cx.settings.clone()));
+    let (Some(source), StatementKind::Define(define)) = (source, &statement.kind) else {
+        return RecordTypes::default();
+    };
+    let sample = sample::schema_of(cx, &source.topic, SAMPLE_BYTES);
+    let sample = match define.columns.iter().any(|column| column.origin == sql::ColumnOrigin::Value) {
+        true => tokio::time::timeout(SAMPLE_TIMEOUT, sample).await.unwrap_or(Ok(None)),
+        false => sample.await,
+    };
+    let samples = sample.ok().flatten().map(|sample| sample.registered).unwrap_or_default();
+    let subjects = CallerSubjects::open(cx.server(), cx.out.caller()).await;
+    subjects.map(|subjects| RecordTypes::new(&source, &samples, &subjects)).unwrap_or_default()
+}
+
+/// The type of the newest schema that a sample names. With `is_key`, the subject must be named after
+/// a record, because a binary number can look like a schema id.
+fn sampled_format(
+    subjects: &CallerSubjects<'_>,
+    sample: &SchemaSample,
+    is_key: bool,
+) -> Result<Option<SchemaType>, Failure> {
+    let mut refusal = None;
+    for key in sample.keys().rev().filter(|_| sample.is_framed()) {
+        match subjects.with_subjects(key) {
+            Ok((_, names)) if is_key && names.iter().all(|it| it.ends_with("-key") || it.ends_with("-value")) => {}
+            Ok((registered, _)) => return Ok(Some(registered.schema.schema_type())),
+            Err(failure) if is_key || failure.kind() == ErrorKind::NotFound => {}
+            Err(failure) => refusal = Some(failure),
+        }
+    }
+    refusal.map_or(Ok(None), Err)
+}
+
+/// The `CREATE STREAM` for a topic whose values have schemas, and its record types. As for JSON, the
+/// first timestamp, or else the first date, is the event time.
+pub(super) async fn declare(
+    cx: Context<'_>,
+    topic: &str,
+    sample: &Schema,
+) -> Result<Option<(Statement, RecordTypes)>, Failure> {
     let subjects = CallerSubjects::open(cx.server(), cx.out.caller()).await?;
-    let format = |part: &str| {
-        let latest = subjects.latest(&format!("{topic}-{part}"))?;
-        Ok::<_, Failure>(latest.map(|latest| match latest.schema.schema_type() {
+    let format = |part: &str, sample: &SchemaSample| {
+        let schema_type = match subjects.latest(&format!("{topic}-{part}"))? {
+            Some(latest) => Some(latest.schema.schema_type()),
+            None if cx.has_level_5() => sampled_format(&subjects, sample, part == "key")?,
+            None => None,
+        };
+        Ok::<_, Failure>(schema_type.map(|schema_type| match schema_type {
             SchemaType::Avro => "AVRO",
             SchemaType::Protobuf => "PROTOBUF",
             SchemaType::Json => "JSON_SR",
         }))
     };
-    let Some(value_format) = format("value")? else { return Ok(None) };
-    let key_format = format("key")?;
-    let (statement, source) = match with_columns(cx, topic, key_format.unwrap_or("KAFKA"), value_format).await {
+    let [keys, values] = &sample.registered;
+    let Some(value_format) = format("value", values)? else { return Ok(None) };
+    let key_format = format("key", keys)?;
+    let with_key = |key_format: &'static str| with_columns(cx, topic, [key_format, value_format], sample, &subjects);
+    let (statement, source, types) = match with_key(key_format.unwrap_or("KAFKA")).await {
         // The fields of the key may have the names of the value's.
-        Err(_) if key_format.is_some() => with_columns(cx, topic, "NONE", value_format).await?,
+        Err(_) if key_format.is_some() => with_key("NONE").await?,
         declared => declared?,
     };
     let StatementKind::Define(define) = &statement.kind else { return Ok(None) };
     let fields: Vec<_> =
         source.columns.iter().map(|column| (column.name.clone(), column.logical_type.clone())).collect();
     let declared = source.columns.iter().map(|column| {
-        let role = if matches!(column.origin, ColumnOrigin::Key(_)) { " KEY" } else { "" };
+        let role = match column.origin {
+            ColumnOrigin::Key(_) => " KEY".to_owned(),
+            ColumnOrigin::RowType => RecordTypes::column_role(),
+            _ => String::new(),
+        };
         format!("{}{role}", sql::column_text(&column.name, &column.logical_type))
     });
     let columns: Vec<String> = key_column(&source, sample, &fields).into_iter().chain(declared).collect();
+    let is_time = |it: Type| it.is_timestamp() || it == Type::Date;
+    let fields =
+        Vec::from_iter(fields.into_iter().filter(|it| is_time(it.1.data_type()) && !types.is_partial(&source, &it.0)));
     let first_of = |wanted: Type| fields.iter().find(|(_, data_type)| data_type.data_type().in_millis() == wanted);
     let event_time = [Type::Timestamp, Type::TimestampMicros, Type::Date].into_iter().find_map(first_of);
     let options = Vec::from_iter(event_time.map(|(name, _)| ("timestamp", name.as_str())));
-    declaration::parse(&define.text_with(&columns, &options)).map(Some)
+    declaration::parse(&define.text_with(&columns, &options)).map(|statement| Some((statement, types)))
 }
 
 async fn with_columns(
     cx: Context<'_>,
     topic: &str,
-    key_format: &str,
-    value_format: &str,
-) -> Result<(Statement, Definition), Failure> {
+    [key_format, value_format]: [&str; 2],
+    sample: &Schema,
+    subjects: &CallerSubjects<'_>,
+) -> Result<(Statement, Definition, RecordTypes), Failure> {
     let bare = declaration::parse(&format!(
         "CREATE STREAM {} WITH (kafka_topic='{topic}', dialect='standard', key_format='{key_format}', \
          value_format='{value_format}')",
         sql::quote_identifier(topic)
     ))?;
-    let inferred = schemas::add_columns(cx.server(), cx.out.caller(), &Catalog::default(), &bare, cx.settings).await?;
+    let source = RecordTypes::source_of(&bare, &Session::from_settings(cx.settings.clone()));
+    let types = source.map(|source| RecordTypes::new(&source, &sample.registered, subjects)).unwrap_or_default();
+    let inferred =
+        schemas::add_columns(cx.server(), cx.out.caller(), &Catalog::default(), &bare, cx.settings, &types).await?;
     let statement = inferred.map_or(bare, |(statement, _)| statement);
-    undeclared::compile(cx, &statement).map(|definition| (statement, definition))
+    undeclared::compile(cx, &statement).map(|definition| (statement, definition, types))
 }

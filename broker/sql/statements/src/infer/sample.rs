@@ -9,7 +9,9 @@ use leat_metadata::{ErrorKind, Topic};
 use leat_node::server::Server;
 use leat_pipeline::format::infer::{self, ValueProfile, ValueSchema};
 use leat_pipeline::operator::BATCH_BYTES_MAX;
+use leat_planner::compile::SchemaSample;
 use leat_protocol::records::{self, BatchError, RecordIter};
+use leat_schema::framing::{KEY_HEADER, VALUE_HEADER};
 use leat_sql_runtime::{Error, PartitionSample, sample_from};
 use leat_storage::GroupId;
 use leat_values::value::Type;
@@ -45,6 +47,8 @@ pub(super) struct Schema {
     /// An estimate of the size of all records, which is too high if some have been deleted.
     pub(super) topic_bytes: u64,
     pub(super) profile: ValueProfile,
+    /// The schemas that the keys and the values name.
+    pub(super) registered: [SchemaSample; 2],
 }
 
 /// How much of a topic a sample covers. It is displayed as a phrase, such as "all 12 records".
@@ -122,6 +126,7 @@ pub(super) async fn scan(
     let mut positions: VecDeque<(i32, i64)> =
         end_offsets(server, topic).await?.into_iter().map(|(partition, _)| (partition, 0)).collect();
     let (mut profile, mut record_count, mut bytes) = (schema.profile, 0, 0);
+    let mut registered = schema.registered;
     while bytes < bytes_max && profile.size() < SCAN_FIELDS_MAX {
         let Some((partition, offset)) = positions.pop_front() else { break };
         let _memory = reserve(cx, SAMPLE_BYTES).await?;
@@ -134,9 +139,9 @@ pub(super) async fn scan(
         let budget = if run.first_skipped_offset.is_some() { SAMPLE_BYTES } else { 0 };
         bytes += (run.batch.len() as u64).max(budget.into());
         let count;
-        (profile, count) = compute(cx, move || {
-            let count = observe(&mut profile, &parse(&[run])?)?.1.len();
-            Ok((profile, count))
+        (profile, registered, count) = compute(cx, move || {
+            let count = observe(&mut profile, &mut registered, &parse(&[run])?)?.1.len();
+            Ok((profile, registered, count))
         })
         .await?;
         record_count += count;
@@ -145,6 +150,7 @@ pub(super) async fn scan(
     let record_count = if is_whole { record_count } else { record_count.max(schema.extent.record_count) };
     (schema.values, schema.extent) = (profile.schema(), Extent { record_count, is_whole });
     schema.profile = profile;
+    schema.registered = registered;
     Ok(schema)
 }
 
@@ -240,10 +246,20 @@ fn parse(samples: &[PartitionSample]) -> Result<Vec<RecordIter>, BatchError> {
 type KeysAndValues<'a> = (Vec<&'a [u8]>, Vec<&'a [u8]>);
 
 /// Adds the headers and then the values of sampled records to a profile.
-fn observe<'a>(profile: &mut ValueProfile, batches: &'a [RecordIter]) -> Result<KeysAndValues<'a>, BatchError> {
+fn observe<'a>(
+    profile: &mut ValueProfile,
+    registered: &mut [SchemaSample; 2],
+    batches: &'a [RecordIter],
+) -> Result<KeysAndValues<'a>, BatchError> {
     let (mut keys, mut values) = (Vec::new(), Vec::new());
     for record in batches.iter().flat_map(|batch| batch.refs()) {
         let record = record?;
+        for (sample, (name, bytes)) in
+            registered.iter_mut().zip([(KEY_HEADER, record.key), (VALUE_HEADER, record.value)])
+        {
+            let header = record.headers.filter(|header| header.key == name.as_bytes()).last().and_then(|it| it.value);
+            bytes.into_iter().for_each(|bytes| sample.observe(header, bytes));
+        }
         keys.extend(record.key);
         values.extend(record.value);
         for header in record.headers.filter_map(|header| header.value) {
@@ -258,7 +274,8 @@ fn observe<'a>(profile: &mut ValueProfile, batches: &'a [RecordIter]) -> Result<
 
 fn infer_schema(samples: &[PartitionSample], is_whole: bool, offset_count: u64) -> Result<Schema, BatchError> {
     let (batches, mut profile) = (parse(samples)?, ValueProfile::default());
-    let (keys, values) = observe(&mut profile, &batches)?;
+    let mut registered = <[SchemaSample; 2]>::default();
+    let (keys, values) = observe(&mut profile, &mut registered, &batches)?;
     let record_bytes = samples.iter().map(|sample| sample.batch.len()).sum::<usize>() / values.len().max(1);
     Ok(Schema {
         values: profile.schema(),
@@ -268,5 +285,6 @@ fn infer_schema(samples: &[PartitionSample], is_whole: bool, offset_count: u64) 
         extent: Extent { record_count: values.len(), is_whole },
         topic_bytes: offset_count.saturating_mul(record_bytes as u64),
         profile,
+        registered,
     })
 }

@@ -136,11 +136,11 @@ impl InferredStream {
     async fn new(cx: Context<'_>, topic: &str, usage: &Usage) -> Result<Option<InferredStream>, ScriptError> {
         let Some(InferredSchema { schema, mut notices }) = usage.schema_of(cx, topic).await? else { return Ok(None) };
         if !matches!(schema.values, ValueSchema::Objects(_))
-            && let Some(statement) = registered::declare(cx, topic, &schema).await?
+            && let Some((statement, types)) = registered::declare(cx, topic, &schema).await?
         {
-            // More records would show no more columns.
-            let (definition, extent) =
-                (compile_registered(cx, &statement).await?, Extent { is_whole: true, ..schema.extent });
+            let (mut definition, extent) = (compile_registered(cx, &statement).await?, schema.extent);
+            types.apply_to(&mut definition);
+            notices.extend(types.notice(topic));
             return Ok(Some(InferredStream { text: statement.text, definition, extent, notices }));
         }
         let name = sql::quote_identifier(topic);

@@ -47,6 +47,10 @@ impl Usage {
     pub(super) async fn schema_of(&self, cx: Context<'_>, topic: &str) -> Result<Option<InferredSchema>, ScriptError> {
         let Some(mut schema) = sample::schema_of(cx, topic, SAMPLE_BYTES).await? else { return Ok(None) };
         if !matches!(schema.values, ValueSchema::Objects(_)) {
+            // The column may be one of a rare record type.
+            if matches!(self, Usage::UnknownColumn) && schema.registered[1].is_framed() && !schema.extent.is_whole {
+                schema = sample::scan(cx, topic, schema, SCAN_BYTES_MAX).await?;
+            }
             return Ok(Some(InferredSchema { schema, notices: Vec::new() }));
         }
         if let Some(bytes) = self.scan_bytes(&schema).filter(|_| !schema.extent.is_whole) {

@@ -11,6 +11,7 @@ use leat_values::value::Type;
 
 use super::avro::{column_name, qualified_branch_name};
 use super::message_indexes;
+use super::protobuf::NAME_PARAMETER;
 
 /// The most messages of a Protobuf file that are compared with the columns.
 const MESSAGES_MAX: usize = 1_000;
@@ -136,7 +137,8 @@ impl Fit {
         self.other_numbers.extend(message.fields.iter().map(|field| (parent.to_vec(), field.number)));
         for (name, data_type) in columns {
             let path = [parent, std::slice::from_ref(name)].concat();
-            let exact = message.fields.iter().find(|it| it.name == *name);
+            let exact =
+                message.fields.iter().find(|it| it.parameter(NAME_PARAMETER).unwrap_or(&it.name) == name.as_str());
             let is_oneof = |(index, oneof): (usize, &String)| {
                 oneof.eq_ignore_ascii_case(name) || format!("{oneof}_{index}").eq_ignore_ascii_case(name)
             };

@@ -8,7 +8,9 @@ pub mod json;
 mod number;
 pub mod protobuf;
 mod reader;
+mod record_type;
 mod registry;
+mod type_names;
 mod writer;
 
 use leat_values::value::Type;
@@ -16,7 +18,9 @@ use serde::{Deserialize, Serialize};
 
 pub use self::fit::Fit;
 pub(crate) use self::reader::{PayloadReader, schema_header};
+pub(crate) use self::record_type::TypeReader;
 pub use self::registry::{Lineage, Registry, Schemas, VersionLink, VisibleSchemas, message_indexes};
+pub use self::type_names::{find_type, is_named};
 pub use self::writer::PayloadWriter;
 
 /// Whose conventions relate SQL types to the types of a schema.

@@ -9,6 +9,7 @@ use leat_schema::{InvalidPayload, Schema};
 use leat_values::value::Type;
 
 use super::registry::{Schemas, message_indexes, other_type};
+use super::type_names::TypeSchemas;
 use super::{Mapping, ReadColumn, avro, protobuf};
 use crate::format::Warnings;
 use crate::plan::{Encoding, PayloadSchema, SchemaFormat};
@@ -27,6 +28,7 @@ pub(crate) struct PayloadReader {
     reader_schema: Option<Arc<Schema>>,
     full_name: Option<String>,
     reader_id: Option<i32>,
+    record_types: TypeSchemas,
     warnings: Warnings,
     /// The only reader of an unframed format.
     unframed: Option<CompiledReader>,
@@ -69,6 +71,10 @@ impl PayloadReader {
         warnings: &Warnings,
     ) -> Result<PayloadReader, String> {
         let declared = schema.reader.as_ref();
+        let mut record_types = TypeSchemas::default();
+        for it in &schema.record_types {
+            record_types.add(it.id, schemas.parse(format, it.id, None)?, it.full_name.as_deref(), mapping);
+        }
         let mut reader = PayloadReader {
             format,
             mapping,
@@ -76,6 +82,7 @@ impl PayloadReader {
             reader_schema: declared.map(|it| schemas.parse(format, it.id, it.text.as_deref())).transpose()?,
             full_name: declared.and_then(|it| it.full_name.clone()),
             reader_id: declared.and_then(|it| it.id),
+            record_types,
             warnings: warnings.clone(),
             unframed: None,
             schemas: schemas.clone(),
@@ -164,17 +171,25 @@ impl PayloadReader {
     }
 
     fn compile(&self, schema: &Schema, key: Option<SchemaKey>) -> Result<CompiledReader, String> {
-        let columns: Vec<ReadColumn<'_>> =
+        let mut columns: Vec<ReadColumn<'_>> =
             self.columns.iter().map(|(slot, name, data_type)| ReadColumn { slot: *slot, name, data_type }).collect();
         let (full_name, mapping, warnings) = (self.full_name.as_deref(), self.mapping, &self.warnings);
+        let type_name = match schema {
+            Schema::Protobuf(file) => file.message_name(&self.indexes),
+            other => other.record_name(),
+        };
+        self.record_types.retain_columns(schema, type_name.as_deref(), mapping, &mut columns);
+        let (reader_schema, reader_id) = match self.record_types.find(schema, type_name.as_deref()) {
+            Some(own) => (Some(&*own.schema), own.id),
+            None => (self.reader_schema.as_deref(), self.reader_id),
+        };
+        let lineage = key.zip(reader_id).and_then(|(key, id)| self.schemas.lineage(key, id, self.sequence_max));
         Ok(match (schema, self.format.encoding) {
             (Schema::Avro(writer), Encoding::Avro) => {
-                let reader = match self.reader_schema.as_deref() {
+                let reader = match reader_schema {
                     Some(Schema::Avro(reader)) => Some((reader, full_name)),
                     _ => None,
                 };
-                let lineage =
-                    key.zip(self.reader_id).and_then(|(key, id)| self.schemas.lineage(key, id, self.sequence_max));
                 CompiledReader::Avro(Box::new(avro::Reader::new(
                     writer,
                     reader,
@@ -185,11 +200,19 @@ impl PayloadReader {
                 )?))
             }
             (Schema::Protobuf(writer), Encoding::Protobuf) => {
-                let reader = match self.reader_schema.as_deref() {
+                let reader = match reader_schema {
                     Some(Schema::Protobuf(reader)) => Some((reader, full_name)),
                     _ => None,
                 };
-                let compiled = protobuf::Reader::new(writer, &self.indexes, reader, &columns, mapping, warnings)?;
+                let compiled = protobuf::Reader::new(
+                    writer,
+                    &self.indexes,
+                    reader,
+                    lineage.as_ref(),
+                    &columns,
+                    mapping,
+                    warnings,
+                )?;
                 CompiledReader::Protobuf(Box::new(compiled))
             }
             _ => return Err(other_type(schema, self.format)),

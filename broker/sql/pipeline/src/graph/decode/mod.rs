@@ -141,7 +141,7 @@ impl RowDecoder {
         };
         let direct = self.direct.as_mut().filter(|_| is_row)?;
         let start = out.data_mut().len();
-        if direct.read(record, timestamp, self.partition, self.general.payload_readers(), out.data_mut()).is_none() {
+        if direct.read(record, timestamp, self.partition, &mut self.general, out.data_mut()).is_none() {
             out.data_mut().truncate(start);
             direct.spans.fill(0..0);
             return None;
@@ -268,10 +268,10 @@ impl DirectDecoder {
         record: &RecordRef<'_>,
         timestamp: i64,
         partition: i32,
-        [key_reader, value_reader]: [Option<&mut PayloadReader>; 2],
+        general: &mut Decoder,
         out: &mut Vec<u8>,
     ) -> Option<()> {
-        let spans = &mut self.spans;
+        let (spans, [key_reader, value_reader]) = (&mut self.spans, general.payload_readers());
         if let (Some(key), false) = (record.key, matches!(self.key, PartReader::Ignored)) {
             self.key.read(key, || schema_header(record, KEY_HEADER), key_reader, out, spans)?;
         }
@@ -293,6 +293,9 @@ impl DirectDecoder {
                     put_primitive(out, last.and_then(|header| header.value), data_type)?;
                 }
                 ColumnOrigin::Headers => put_headers(out, record)?,
+                ColumnOrigin::RowType => {
+                    put_primitive(out, general.record_type(record).map(str::as_bytes), &Type::String)?
+                }
                 ColumnOrigin::RawKey => put_primitive(out, record.key, &Type::Bytes)?,
                 ColumnOrigin::RawValue => put_primitive(out, record.value, &Type::Bytes)?,
                 ColumnOrigin::IsTombstone => out.push(if record.value.is_none() { tag::TRUE } else { tag::FALSE }),

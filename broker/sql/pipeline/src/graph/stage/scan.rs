@@ -287,7 +287,7 @@ impl ScanInput {
             self.unflushed_rows += u64::from(self.has_buffers);
             let counts = &mut dataflow.vertices[VERTEX].counts;
             counts.added_in[0] += 1;
-            if self.is_skipped(&record) {
+            if self.is_skipped(&record) || self.decoder.general.skips_record(&record) {
                 counts.filtered[0] += 1;
                 continue;
             }

@@ -7,7 +7,7 @@ use super::time::{Time, WindowColumns};
 use super::{Binder, Context, STATEMENT};
 use crate::compile::catalog::{Definition, Dialect, SourceKind};
 use crate::compile::query::{DEFAULT_START_NOTICE, source_from, start_position};
-use crate::compile::schemas::Part;
+use crate::compile::schemas::{Part, TYPE_COLUMN};
 use crate::compile::scope::{PSEUDO_COLUMNS, Scope, TypedExpr};
 use crate::compile::source::PROCTIME_IDLE_TIMEOUT_MS;
 use crate::sql::{Error, Hint, Identifier};
@@ -49,6 +49,8 @@ pub(super) struct ScanSite {
     is_looked_up: bool,
     /// A `Changelog` follows, whose event is the last column.
     feeds_changelog: bool,
+    /// The last column is the pseudocolumn with the record's type.
+    has_type_column: bool,
 }
 
 impl ScanSite {
@@ -111,6 +113,10 @@ impl ScanSite {
             ));
             source.columns.len() - 1
         });
+        let record_type = self.has_type_column.then(|| {
+            source.columns.push(column(TYPE_COLUMN, Type::String, ColumnOrigin::RowType));
+            source.columns.len() - 1
+        });
         let over_scan = |expr: &Option<Expr>| {
             let mut expr = expr.clone()?;
             expr.map_columns(&|column| column_of(&projection[column]).unwrap_or(column));
@@ -132,6 +138,8 @@ impl ScanSite {
                 columns.push((time_column.0.clone(), data_type));
             }
         }
+        projection.extend(record_type.map(Expr::Column));
+        columns.extend(record_type.map(|_| (TYPE_COLUMN.to_owned(), Type::String)));
         projection.extend(event.map(Expr::Column));
         columns.extend(event.map(|event| (source.columns[event].name.clone(), Type::Bytes)));
         let read = source.columns.iter().map(|column| (column.name.clone(), column.data_type.clone()));
@@ -182,6 +190,9 @@ impl Binder<'_> {
         let start = cx.start.or(hinted_start.as_ref()).cloned();
         let node = self.graph.nodes.len();
         let feeds_changelog = is_upserts && definition.is_changelog() && self.session.has_graph_engine();
+        let has_type_column = self.session.has_graph_engine()
+            && definition.has_record_types()
+            && !definition.columns.iter().any(|it| it.name.eq_ignore_ascii_case(TYPE_COLUMN));
         let mut site = ScanSite {
             definition,
             source,
@@ -191,6 +202,7 @@ impl Binder<'_> {
             reads_tombstones,
             is_looked_up: false,
             feeds_changelog,
+            has_type_column,
         };
         for Node { kind, inputs, columns, .. } in site.nodes() {
             self.add(kind, inputs, columns)?;
@@ -357,6 +369,10 @@ fn relation(site: &ScanSite, scan: usize, is_upserts: bool, cx: Context<'_>) -> 
     });
     let mut hidden = columns.split_off(first);
     hidden.extend(window_bound_names(&record));
+    if site.has_type_column {
+        let last = first + if micros_time.is_some() { MICROS_TIME_MS } else { DECLARED_TIME };
+        hidden.push((TYPE_COLUMN.to_owned(), TypedExpr::new(Expr::Column(last + 1), Type::String)));
+    }
     // A deletion has no columns, but the scan gives it a time.
     let mut time = Time::of_row(if site.reads_tombstones { first + SCAN_TIME } else { event_time });
     time.event.push(event_time);

@@ -9,7 +9,7 @@ use leat_schema::Schema;
 use leat_values::value::Type;
 
 use super::Part;
-use super::resolution::{DECLARED_TEXT, reader_setting};
+use super::resolution::{DECLARED_TEXT, reader_setting, type_settings};
 use crate::compile::Action;
 use crate::compile::catalog::{Catalog, Definition};
 
@@ -53,7 +53,8 @@ pub fn declared_readers(
         };
         Some((reader_setting(payload.part, None), id.to_string()))
     };
-    Payload::all(definition, registry).filter_map(choose).collect()
+    let types = type_settings(replaced.filter(|_| is_altered).unwrap_or(definition), None);
+    Payload::all(definition, registry).filter_map(choose).chain(types).collect()
 }
 
 /// The settings with the reader schemas of the sources of a query or pipeline.
@@ -75,7 +76,8 @@ pub fn source_readers(action: &Action, catalog: &Catalog, registry: &dyn Subject
         let name = payload.definition.name.as_str();
         Some((reader_setting(payload.part, Some(name)), payload.reader(catalog.is_orphaned(name))?))
     };
-    definitions.flat_map(|definition| Payload::all(definition, registry)).filter_map(setting).collect()
+    let types = definitions.clone().flat_map(|it| type_settings(it, Some(&it.name)));
+    definitions.flat_map(|definition| Payload::all(definition, registry)).filter_map(setting).chain(types).collect()
 }
 
 fn stored_id(definition: &Definition, part: Part) -> Option<i32> {

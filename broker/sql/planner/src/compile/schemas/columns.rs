@@ -1,11 +1,13 @@
 //! Infers the columns of a `CREATE STREAM` or `CREATE TABLE` from the schemas of its topic.
 
-use super::{Fields, Part, Subjects, infer, to_uppercase};
+use super::merge::merge;
+use super::record_types::RecordType;
+use super::{Fields, Part, RecordTypes, Subjects, TYPE_COLUMN, infer, to_uppercase};
 use crate::compile::catalog::{Definition, Dialect, SourceKind};
 use crate::compile::session::Session;
 use crate::compile::source::{Options, without_columns};
 use crate::sql::{self, ColumnOrigin, Error, Statement, StatementKind, column_text};
-use leat_pipeline::format::schema::Conventions;
+use leat_pipeline::format::schema::{Conventions, is_named};
 use leat_pipeline::plan::{Encoding, SchemaFormat};
 use leat_schema::Schema;
 use leat_values::logical::LogicalType;
@@ -61,7 +63,11 @@ impl<'a> ColumnInference<'a> {
     ///
     /// # Errors
     /// The value has no schema, or a schema has no SQL type.
-    pub fn run<S: Subjects>(&self, subjects: &S) -> Result<Option<(String, Vec<String>)>, S::Error> {
+    pub fn run<S: Subjects>(
+        &self,
+        subjects: &S,
+        types: &RecordTypes,
+    ) -> Result<Option<(String, Vec<String>)>, S::Error> {
         if let Some(changelog) = &self.changelog
             && let Some(declaration) = changelog.run(subjects)?
         {
@@ -70,36 +76,22 @@ impl<'a> ColumnInference<'a> {
         let (mut columns, mut options, mut notices) = ([Vec::new(), Vec::new()], Vec::new(), Vec::new());
         for (part, format) in Part::ALL.into_iter().zip(self.formats) {
             let Some(format) = format else { continue };
-            let schema = part.of(&self.definition.schemas);
-            let subject = part.subject(&self.definition.topic, schema);
-            let (registered, origin) = match schema.id {
-                Some(id) => (Some(subjects.by_id(id)?), format!("schema {id}")),
-                None => (subjects.latest(&subject)?, format!("the latest schema of subject {subject}")),
+            let selected = part.of(&self.definition.schemas).full_name.as_deref();
+            let chosen = self.record_types(part, types, subjects)?;
+            let origin = match &chosen[..] {
+                [] => continue,
+                [RecordType { subject: Some(subject), .. }] => format!("the latest schema of subject {subject}"),
+                [only] => format!("schema {}", only.reader.id),
+                several => format!("the schemas of {} record types", several.len()),
             };
-            let registered = match registered {
-                Some(registered) => registered,
-                None if part == Part::Key => continue,
-                None => {
-                    let error = self.error(format!("there is no subject '{subject}' to infer the columns from"));
-                    return Err(error.into());
-                }
-            };
-            if let Some((first, outer)) = enclosing_message(&registered.schema).filter(|_| schema.full_name.is_none()) {
-                let reason = format!("the first message of {origin} is {first}, which is a part of {outer}");
-                let remedy = format!("{}_schema_full_name='{outer}'", part.name());
-                // A query of an undeclared topic gets these columns without a notice.
-                if self.definition.dialect.is_standard() {
-                    let message =
-                        format!("{reason}: declare a stream that names the message of the records, as in {remedy}");
-                    return Err(Error::at(self.define.name.at, message).into());
-                }
-                notices.push(format!("The columns may be wrong: {reason}. If the records are of that, set {remedy}."));
+            if let [RecordType { name: None, reader, .. }] = &chosen[..] {
+                notices.extend(self.check_first_message(part, &reader.schema, &origin)?);
             }
             let mut omitted = Vec::new();
-            let fields = infer(format, &registered.schema, schema.full_name.as_deref())
+            let fields = self
+                .payload_type(format, &chosen, selected.filter(|_| part == Part::Value))
                 .map(|data_type| match data_type {
-                    LogicalType::Struct(mut fields) => {
-                        self.keep_unit_of_event_time(format, &registered.schema, &mut fields);
+                    LogicalType::Struct(fields) => {
                         LogicalType::Struct(declarable_fields(fields, format.encoding, &mut omitted))
                     }
                     other => other,
@@ -117,6 +109,13 @@ impl<'a> ColumnInference<'a> {
             };
             columns[part as usize] =
                 fields.iter().map(|(name, it)| format!("{}{role}", column_text(name, it))).collect();
+            if part == Part::Value && chosen.len() > 1 {
+                let mut names = fields.iter().map(|it| &it.0).chain(self.define.columns.iter().map(|it| &it.name.text));
+                if !names.any(|name| name.eq_ignore_ascii_case(TYPE_COLUMN)) {
+                    columns[part as usize].push(format!("{TYPE_COLUMN} STRING{}", RecordTypes::column_role()));
+                }
+                notices.extend(types.notice(&self.definition.topic));
+            }
             notices.push(format!(
                 "The {} columns of {} are inferred from {origin}.",
                 part.name(),
@@ -127,6 +126,73 @@ impl<'a> ColumnInference<'a> {
             return Ok(None);
         }
         Ok(Some((sql::with_columns(&self.statement.text, &columns[0], &columns[1], &options)?, notices)))
+    }
+
+    /// The types that the columns come from; none for a key without a schema.
+    fn record_types<S: Subjects>(
+        &self,
+        part: Part,
+        types: &RecordTypes,
+        subjects: &S,
+    ) -> Result<Vec<RecordType>, S::Error> {
+        let (schema, sampled) = (part.of(&self.definition.schemas), types.of(part));
+        let name = schema.full_name.clone();
+        if let Some(id) = schema.id {
+            return Ok(vec![RecordType { name, reader: subjects.by_id(id)?, subject: None }]);
+        }
+        let is_selected =
+            |it: &&RecordType| name.as_ref().is_none_or(|name| it.name.as_ref().is_some_and(|it| is_named(it, name)));
+        let selected: Vec<RecordType> = sampled.iter().filter(is_selected).cloned().collect();
+        if !selected.is_empty() {
+            return Ok(selected);
+        }
+        let subject = part.subject(&self.definition.topic, schema);
+        match subjects.latest(&subject)? {
+            Some(reader) => Ok(vec![RecordType { name, reader, subject: Some(subject) }]),
+            None if part == Part::Key || !sampled.is_empty() => Ok(sampled.to_vec()),
+            None => Err(self.error(format!("there is no subject '{subject}' to infer the columns from")).into()),
+        }
+    }
+
+    /// Without records, the type of a Protobuf file is a guess. Returns a notice if it is a poor one.
+    fn check_first_message(&self, part: Part, schema: &Schema, origin: &str) -> Result<Option<String>, Error> {
+        let Some((first, outer)) = enclosing_message(schema) else { return Ok(None) };
+        let reason = format!("the first message of {origin} is {first}, which is a part of {outer}");
+        let remedy = format!("{}_schema_full_name='{outer}'", part.name());
+        // A query of an undeclared topic gets these columns without a notice.
+        if self.definition.dialect.is_standard() {
+            let message = format!(
+                "{reason}: declare a stream that names the message of the records, as in {remedy} or '{first}'"
+            );
+            return Err(Error::at(self.define.name.at, message));
+        }
+        Ok(Some(format!("The columns may be wrong: {reason}. If the records are of that, set {remedy}.")))
+    }
+
+    /// The type of a payload of any of these types. `selected` can name a record of an Avro union.
+    fn payload_type(
+        &self,
+        format: SchemaFormat,
+        types: &[RecordType],
+        selected: Option<&str>,
+    ) -> Result<LogicalType, String> {
+        let mut records = Vec::new();
+        for RecordType { name, reader, .. } in types {
+            let branch = selected.filter(|_| format.resolves).and_then(|name| union_branch(&reader.schema, name));
+            let schema: &Schema = branch.as_ref().unwrap_or(&*reader.schema);
+            let mut data_type = infer(format, schema, name.as_deref())?;
+            if let LogicalType::Struct(fields) = &mut data_type {
+                self.keep_unit_of_event_time(format, schema, fields);
+            }
+            if types.len() == 1 {
+                return Ok(data_type);
+            }
+            let data_type = if self.uppercases { to_uppercase(&data_type) } else { data_type };
+            if let LogicalType::Struct(fields) = data_type {
+                records.push((name.as_deref().unwrap_or_default(), fields));
+            }
+        }
+        Ok(LogicalType::Struct(merge(&records, format.encoding)))
     }
 
     /// ksqlDB infers Avro's microseconds as `BIGINT`, which as event time would be taken for
@@ -183,6 +249,15 @@ impl<'a> ColumnInference<'a> {
         let error = Error::at(self.define.name.at, message).expected("the columns in parentheses after the name");
         error.with_source(&self.statement.script)
     }
+}
+
+/// The record with this name, if the schema is an Avro union.
+fn union_branch(schema: &Schema, name: &str) -> Option<Schema> {
+    let Schema::Avro(schema) = schema else { return None };
+    let root = schema.root();
+    let mut branches = schema.branches(&root).iter().copied().filter(|&id| id != root);
+    let id = branches.find(|&id| schema[id].kind.name().is_some_and(|it| is_named(it.full(), name)))?;
+    schema.subschema(id).ok().map(Schema::Avro)
 }
 
 /// The names of a Protobuf file's first message, and of a later one that has it as a field. Records

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   options   the names and options of the formats
-//!   columns   the columns of a declaration that has none, from its subjects
+//!   columns   the columns of a declaration that has none, from its subjects and `record_types`
 //!   choice    the reader schemas of sources, which `resolution` puts into plans
 //!   needs     the schemas that a compiled statement has to register
 //! ```
@@ -15,14 +15,17 @@ mod choice;
 mod columns;
 mod debezium;
 mod losses;
+mod merge;
 mod needs;
 mod options;
+mod record_types;
 mod resolution;
 mod unframed;
 
 use std::sync::Arc;
 
 use leat_schema::Schema;
+use leat_schema::framing::SchemaKey;
 
 pub use self::absent::{AbsentColumns, absent_columns};
 pub use self::choice::{SubjectVersions, declared_readers, source_readers};
@@ -34,6 +37,8 @@ pub(super) use self::options::{
     FormatOptions, KSQL_SCHEMA_OPTIONS, check_rules, is_flink_format_option, named_format, schema_options,
     unused_notice,
 };
+pub use self::record_types::{RecordTypes, SchemaSample};
+pub(super) use self::record_types::{TYPE_COLUMN, TYPE_METADATA};
 pub use self::resolution::{READER_SETTING_PREFIX, RESOLVES_SETTING, SCHEMA_SETTING_PREFIX};
 pub(super) use self::unframed::{derive_for_declaration, derive_for_output, derive_with_logical_types};
 use super::session::Session;
@@ -64,6 +69,12 @@ pub trait Subjects {
     /// # Errors
     /// There is none, or it may not be read.
     fn by_id(&self, id: i32) -> Result<RegisteredSchema, Self::Error>;
+
+    /// The schema that a record names, and the readable subjects that have it.
+    ///
+    /// # Errors
+    /// There is none, or it may not be read.
+    fn with_subjects(&self, key: SchemaKey) -> Result<(RegisteredSchema, Vec<String>), Self::Error>;
 }
 
 /// A schema of the registry.

@@ -31,6 +31,24 @@ pub(super) fn reader_setting(part: Part, source: Option<&str>) -> String {
     format!("{READER_SETTING_PREFIX}{}{suffix}", part.name())
 }
 
+/// Like [`reader_setting`], for one of several record types. Its value is an id, a space and a name.
+fn type_setting(part: Part, index: usize, source: Option<&str>) -> String {
+    let suffix = source.map_or_else(String::new, |name| format!(".{name}"));
+    format!("{READER_SETTING_PREFIX}{index}.{}{suffix}", part.name())
+}
+
+/// The settings with the record types of a definition.
+pub(super) fn type_settings(definition: &Definition, source: Option<&str>) -> Vec<(String, String)> {
+    let mut settings = Vec::new();
+    for part in Part::ALL {
+        for (index, it) in part.of(&definition.schemas).record_types.iter().enumerate() {
+            let name = it.full_name.as_deref().unwrap_or_default();
+            settings.extend(it.id.map(|id| (type_setting(part, index, source), format!("{id} {name}"))));
+        }
+    }
+    settings
+}
+
 impl Session {
     /// Whether records are resolved to reader schemas, and not only matched by name.
     pub fn resolves_schemas(&self) -> bool {
@@ -92,10 +110,20 @@ impl Session {
         }
     }
 
+    fn record_types(&self, part: Part, source: Option<&str>) -> Vec<ReaderSchema> {
+        let record_type = |index: usize| {
+            let (id, name) = self.get(&type_setting(part, index, source))?.split_once(' ')?;
+            let full_name = (!name.is_empty()).then(|| name.to_owned());
+            Some(ReaderSchema { id: Some(id.parse().ok()?), text: None, full_name })
+        };
+        (0..).map_while(record_type).collect()
+    }
+
     fn store_readers(&self, definition: &mut Definition) {
         for (part, format) in Part::ALL.into_iter().zip([definition.key_format, definition.value_format]) {
             let schema = part.of_mut(&mut definition.schemas);
             let id = schema.id.or_else(|| self.get(&reader_setting(part, None))?.parse().ok());
+            schema.record_types = self.record_types(part, None);
             schema.reader = id.filter(|_| format.is_framed()).map(|_| ReaderSchema { id, ..ReaderSchema::default() });
         }
     }
@@ -104,7 +132,13 @@ impl Session {
         for (part, format) in Part::ALL.into_iter().zip(formats) {
             let Format::Schema(format) = format else { continue };
             format.resolves = self.resolves_schemas();
-            part.of_mut(schemas).reader = definition.filter(|_| format.is_framed).and_then(|definition| {
+            let (schema, source) = (part.of_mut(schemas), definition.filter(|_| format.resolves && format.is_framed));
+            schema.record_types = source.map_or_else(Vec::new, |it| self.record_types(part, Some(&it.name)));
+            // A linear plan cannot skip records.
+            let selected =
+                source.filter(|_| part == Part::Value && self.has_graph_engine()).and_then(Definition::selected_type);
+            schema.selected_type = selected.map(str::to_owned);
+            schema.reader = definition.filter(|_| format.is_framed).and_then(|definition| {
                 let (value, declared) =
                     (self.get(&reader_setting(part, Some(&definition.name)))?, part.of(&definition.schemas));
                 let (id, text) = match value {
@@ -130,6 +164,8 @@ impl Session {
             _ => return,
         };
         (schemas.key.reader, schemas.value.reader) = (None, None);
+        schemas.key.record_types.clear();
+        schemas.value.record_types.clear();
         for format in formats {
             if let Format::Schema(format) = format {
                 format.resolves = self.has_graph_engine();

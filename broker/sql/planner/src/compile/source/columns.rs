@@ -3,6 +3,7 @@
 use super::options::Options;
 use crate::compile::catalog::{Definition, DefinitionColumn, Dialect, SourceKind};
 use crate::compile::logical::{self, lineage::Lineage};
+use crate::compile::schemas::TYPE_METADATA;
 use crate::compile::scope::Scope;
 use crate::compile::session::Session;
 use crate::compile::typer::{RowResolver, compile_expr};
@@ -50,6 +51,13 @@ pub(super) fn add_columns(
                 "partition" => ColumnOrigin::RowPartition,
                 "offset" => ColumnOrigin::RowOffset,
                 "headers" => ColumnOrigin::Headers,
+                TYPE_METADATA if definition.has_record_types() => match data_type {
+                    Type::String => ColumnOrigin::RowType,
+                    _ => {
+                        return Err(Error::at(column.name.at, format!("'{TYPE_METADATA}' is not a {data_type}"))
+                            .expected("STRING"));
+                    }
+                },
                 other if definition.is_changelog() && other.starts_with("value.") => {
                     envelope_metadata(other, &data_type.in_millis(), column.name.at)?
                 }

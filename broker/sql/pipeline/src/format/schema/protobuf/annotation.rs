@@ -4,7 +4,7 @@ use leat_schema::protobuf::Field;
 use leat_values::logical::LogicalType;
 
 /// The name of the column, if Protobuf forbids it.
-pub(super) const NAME: &str = "leat.name";
+pub(in crate::format::schema) const NAME: &str = "leat.name";
 /// The SQL type of a value, if another would be inferred.
 pub(super) const TYPE: &str = "leat.type";
 /// Marks the only field of a message that stands for a list or map within a list.

@@ -116,12 +116,12 @@ impl Derivation {
             parameters.push((annotation::TYPE, data_type.to_string()));
         }
         let (scalar, wrapper) = match data_type {
-            T::Interval if self.is_standard() => {
+            T::Interval | T::IntervalMicros if self.is_standard() => {
                 return Ok(self.imported("google/protobuf/duration", "google.protobuf.Duration"));
             }
             T::Boolean => ("bool", "Bool"),
             T::TinyInt | T::SmallInt | T::Integer | T::UnsignedTinyInt | T::UnsignedSmallInt => ("int32", "Int32"),
-            T::BigInt | T::Interval => ("int64", "Int64"),
+            T::BigInt | T::Interval | T::IntervalMicros => ("int64", "Int64"),
             T::UnsignedInteger => ("uint32", "UInt32"),
             T::UnsignedBigInt => ("uint64", "UInt64"),
             T::Float => ("float", "Float"),
@@ -194,7 +194,8 @@ fn needs_annotation(data_type: &LogicalType) -> bool {
     use LogicalType as T;
     matches!(data_type, T::TinyInt | T::SmallInt | T::UnsignedTinyInt | T::UnsignedSmallInt)
         || matches!(data_type, T::Uuid | T::Json | T::Binary(_))
-        || matches!(data_type, T::Timestamp | T::LocalTimestamp | T::LocalTimestampMicros | T::Time | T::Interval)
+        || matches!(data_type, T::Timestamp | T::LocalTimestamp | T::LocalTimestampMicros | T::Time)
+        || matches!(data_type, T::Interval | T::IntervalMicros)
 }
 
 /// Names that are equal in this form can have the same name in JSON, which protoc refuses.

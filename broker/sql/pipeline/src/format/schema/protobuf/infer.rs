@@ -119,7 +119,10 @@ impl<'a> Inference<'a> {
                 Some(WellKnown::TimeOfDay) if is_standard => LogicalType::TimeMicros,
                 Some(WellKnown::TimeOfDay) => LogicalType::Time,
                 Some(WellKnown::Decimal) => decimal(field)?,
-                // Any other stays a struct, because an interval has only milliseconds.
+                // Any other stays a struct, because an interval has no nanoseconds.
+                Some(WellKnown::Duration) if annotated == Some(LogicalType::IntervalMicros) => {
+                    LogicalType::IntervalMicros
+                }
                 Some(WellKnown::Duration) if annotated == Some(LogicalType::Interval) => LogicalType::Interval,
                 _ => return self.message(field, self.types.message(index), depth),
             },

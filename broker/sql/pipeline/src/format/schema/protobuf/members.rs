@@ -23,6 +23,12 @@ pub(super) fn list(message: &Message, oneof: Option<usize>, mapping: Mapping) ->
         .collect()
 }
 
+/// The names by which columns find the members of a message.
+pub(in crate::format::schema) fn column_names(message: &Message, mapping: Mapping) -> Vec<String> {
+    let in_oneofs = message.fields.iter().filter(|field| field.oneof.is_some()).map(|field| field.name.clone());
+    list(message, None, mapping).into_iter().map(|(name, _)| name).chain(in_oneofs).collect()
+}
+
 fn column_name(field: &Field, mapping: Mapping) -> &str {
     field.parameter(annotation::NAME).filter(|_| mapping.resolves).unwrap_or(&field.name)
 }
@@ -93,7 +99,7 @@ pub(super) fn holds_key(types: &Types, field: &Field, key: &Type, mapping: Mappi
 
 /// Whether a column of this type can stand for a message with that meaning.
 pub(super) fn is_logical(meaning: WellKnown, data_type: &Type, mapping: Mapping) -> bool {
-    (mapping.resolves && meaning == WellKnown::Duration && *data_type == Type::Interval)
+    (mapping.resolves && meaning == WellKnown::Duration && matches!(data_type, Type::Interval | Type::IntervalMicros))
         || matches!(
             (meaning, data_type),
             (WellKnown::Timestamp, Type::Timestamp | Type::TimestampMicros | Type::BigInt)

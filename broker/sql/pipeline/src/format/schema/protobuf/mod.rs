@@ -13,8 +13,10 @@ mod read;
 mod text;
 mod write;
 
+pub(super) use annotation::NAME as NAME_PARAMETER;
 pub use derive::derive;
 pub use infer::infer;
+pub(super) use members::column_names;
 pub use read::Reader;
 pub use write::Writer;
 

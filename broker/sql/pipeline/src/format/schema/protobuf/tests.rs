@@ -47,7 +47,7 @@ fn inferred(schema: &Schema, mapping: Mapping) -> Fields {
 fn read(schema: &Schema, fields: &Fields, mapping: Mapping, payload: &[u8]) -> Result<Vec<Value>, String> {
     let columns: Vec<_> =
         fields.iter().enumerate().map(|(slot, it)| ReadColumn { slot, name: &it.0, data_type: &it.1 }).collect();
-    let mut reader = Reader::new(schema, &[0], None, &columns, mapping, &crate::format::Warnings::default())?;
+    let mut reader = Reader::new(schema, &[0], None, None, &columns, mapping, &crate::format::Warnings::default())?;
     let (mut out, mut spans) = (vec![9], vec![0..0; fields.len()]);
     // The second read shows that nothing remains of the first.
     for _ in 0..2 {

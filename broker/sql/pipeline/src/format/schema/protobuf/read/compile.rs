@@ -16,7 +16,7 @@ use crate::codec::tag;
 use crate::format::schema::protobuf::derive::is_derived;
 use crate::format::schema::protobuf::members::{self, in_field, mismatch, path_of};
 use crate::format::schema::protobuf::text::JsonText;
-use crate::format::schema::{Conventions, Mapping, NamedSchema, ReadColumn};
+use crate::format::schema::{Conventions, Lineage, Mapping, NamedSchema, ReadColumn};
 use crate::format::{WarningKind, Warnings};
 
 impl Reader {
@@ -26,6 +26,7 @@ impl Reader {
         writer: &Schema,
         indexes: &[u32],
         reader: Option<NamedSchema<'_, Schema>>,
+        lineage: Option<&Lineage>,
         columns: &[ReadColumn<'_>],
         mapping: Mapping,
         warnings: &Warnings,
@@ -34,7 +35,8 @@ impl Reader {
         let reader = reader.filter(|_| mapping.resolves && !is_derived(written)).map(|(schema, _)| schema.types());
         let message = Versions { writer: written, reader: reader.and_then(|it| it.message_named(&written.full_name)) };
         let (writer, reader) = (writer.types(), reader.unwrap_or(writer.types()));
-        let compiler = Compiler { writer, reader, combined: OnceCell::new(), mapping, warnings };
+        let is_writer_newer = lineage.is_some_and(|it| it.is_writer_newer);
+        let compiler = Compiler { writer, reader, is_writer_newer, combined: OnceCell::new(), mapping, warnings };
         Ok(Reader(match columns {
             [column] if mapping.is_unwrapped => {
                 let unfit = || format!("message {} does not match {}", written.full_name, column.data_type);
@@ -52,6 +54,7 @@ impl Reader {
 struct Compiler<'a> {
     writer: &'a Types,
     reader: &'a Types,
+    is_writer_newer: bool,
     /// The types of both, once a column is JSON text.
     combined: OnceCell<Arc<Types>>,
     mapping: Mapping,
@@ -99,7 +102,11 @@ impl Compiler<'_> {
             Resolution::Field(field) => (Column::Field(self.field(field, data_type, index, path)?), field.reader),
             Resolution::Oneof(oneof) => (self.oneof(message, oneof, data_type, index, path)?, None),
             Resolution::Default(field) => {
-                (self.default(field, data_type).map_or_else(unmatched, Column::Constant), Some(field))
+                let column = match self.default(field, data_type).map(Column::Constant) {
+                    Some(default) if self.is_writer_newer => counted(WarningKind::RemovedField, default),
+                    default => default.unwrap_or_else(unmatched),
+                };
+                (column, Some(field))
             }
             Resolution::Unmatched if self.mapping.resolves => (unmatched(), None),
             Resolution::Unmatched => (Column::Constant(vec![tag::NULL]), None),

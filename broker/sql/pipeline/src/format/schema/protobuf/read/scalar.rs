@@ -52,7 +52,7 @@ impl ScalarReader {
             (_, Type::Timestamp | Type::Date | Type::Time | Type::Decimal(..) | Type::String) if kind.is_integer() => {
                 ScalarReader::Other(kind, data_type.clone())
             }
-            (_, Type::TimestampMicros | Type::TimeMicros) if kind.is_integer() => {
+            (_, Type::TimestampMicros | Type::TimeMicros | Type::IntervalMicros) if kind.is_integer() => {
                 ScalarReader::Other(kind, data_type.clone())
             }
             _ => return None,
@@ -125,7 +125,7 @@ fn write_other(kind: Kind, data_type: &Type, bits: u64, out: &mut Vec<u8>) -> Re
         (Kind::Float, _) => put_string(out, &format_double(float.to_string().parse().unwrap_or(float.into()))),
         (Kind::Double, _) => put_string(out, &format_double(f64::from_bits(bits))),
         // An integer counts milliseconds, whatever the precision of the column.
-        (_, Type::TimestampMicros | Type::TimeMicros) => {
+        _ if data_type.is_micros() => {
             return write_integer(kind.decode_integer(bits) * 1000, data_type, out);
         }
         _ => return write_integer(kind.decode_integer(bits), data_type, out),

@@ -130,7 +130,7 @@ impl Compiler<'_> {
             | (Kind::String, Type::String)
             | (Kind::Bytes, Type::Bytes)
             | (_, Type::Null) => Some(ValueWriter::Scalar(None)),
-            (kind, Type::TimestampMicros | Type::TimeMicros) => kind.is_integer().then_some(ValueWriter::Millis(None)),
+            (kind, _) if data_type.is_micros() => kind.is_integer().then_some(ValueWriter::Millis(None)),
             (kind, Type::Timestamp | Type::Date | Type::Time | Type::Interval | Type::Decimal(_, 0)) => {
                 kind.is_integer().then_some(ValueWriter::Scalar(None))
             }

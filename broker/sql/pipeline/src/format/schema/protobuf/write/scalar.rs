@@ -111,7 +111,9 @@ impl<'a> Scalar<'a> {
                 [year, month, day, 0]
             }
             (WellKnown::TimeOfDay, 0..86_400) => [seconds / 3600, seconds / 60 % 60, seconds % 60, nanos],
-            (WellKnown::Duration, -315_576_000_000..=315_576_000_000) => [int / 1000, int % 1000 * 1_000_000, 0, 0],
+            (WellKnown::Duration, -315_576_000_000..=315_576_000_000) => {
+                [int / units, int % units * (1_000_000_000 / units), 0, 0]
+            }
             _ => return Err(InvalidPayload::new(format!("{int} is out of the range of a Protobuf {meaning:?}"))),
         };
         (1..).zip(numbers).for_each(|(number, value)| wire::put_nonzero(out, number, value));
