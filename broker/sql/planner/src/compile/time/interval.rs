@@ -224,10 +224,10 @@ fn age_operands(function: &ast::Function, at: Location, resolver: &mut dyn Resol
         );
     };
     let rules = resolver.rules();
-    let mut time =
-        |expr: &ast::Expr| convert(to_millis_for("AGE", compile_expr(expr, resolver)?), &Type::Timestamp, rules, at);
-    let times = [time(end)?, time(start)?];
-    Ok(Parts { months: call("AGE_MONTHS", times.clone()), ms: call("AGE_REMAINDER", times) })
+    let times = [compile_expr(end, resolver)?, compile_expr(start, resolver)?];
+    let to = if times.iter().any(|it| has_micros(it, rules)) { Type::TimestampMicros } else { Type::Timestamp };
+    let [end, start] = times.map(|time| convert(time, &to, rules, at).map(|expr| TypedExpr::new(expr, to.clone())));
+    Ok([end?, start?])
 }
 
 fn invalid(at: Location) -> Error {
