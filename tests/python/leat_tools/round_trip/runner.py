@@ -92,7 +92,7 @@ class Run:
 
     def rejections(self, stream: str) -> list[dict[str, object]]:
         topic = f"{stream}-rejected"
-        return self.records(topic) if topic in self.broker.command("topic", "list", "--all").split() else []
+        return self.records(topic) if topic in self.broker.command("topic", "list", "--internal").split() else []
 
     def check(self, copy: str, table: pa.Table, notices: str) -> None:
         copied, messages = self.export(copy)
