@@ -1,6 +1,7 @@
 //! Formats with a schema. Each submodule maps between its schemas and SQL types, and compiles
 //! readers and writers that convert between payloads and binary fields without building values.
 
+mod ancestors;
 pub mod avro;
 pub(crate) mod connect;
 mod fit;

@@ -10,7 +10,7 @@ use leat_values::value::Type;
 
 use super::registry::{Schemas, message_indexes, other_type};
 use super::type_names::TypeSchemas;
-use super::{Mapping, ReadColumn, avro, protobuf};
+use super::{Mapping, ReadColumn, ancestors, avro, protobuf};
 use crate::format::Warnings;
 use crate::plan::{Encoding, PayloadSchema, SchemaFormat};
 
@@ -53,6 +53,8 @@ struct CacheEntry {
 enum CompiledReader {
     Avro(Box<avro::Reader>),
     Protobuf(Box<protobuf::Reader>),
+    /// For columns with different reader schemas. Each reads the whole payload.
+    Several(Vec<CompiledReader>),
 }
 
 /// The value of a record's last header with this name.
@@ -173,7 +175,7 @@ impl PayloadReader {
     fn compile(&self, schema: &Schema, key: Option<SchemaKey>) -> Result<CompiledReader, String> {
         let mut columns: Vec<ReadColumn<'_>> =
             self.columns.iter().map(|(slot, name, data_type)| ReadColumn { slot: *slot, name, data_type }).collect();
-        let (full_name, mapping, warnings) = (self.full_name.as_deref(), self.mapping, &self.warnings);
+        let mapping = self.mapping;
         let type_name = match schema {
             Schema::Protobuf(file) => file.message_name(&self.indexes),
             other => other.record_name(),
@@ -183,6 +185,32 @@ impl PayloadReader {
             Some(own) => (Some(&*own.schema), own.id),
             None => (self.reader_schema.as_deref(), self.reader_id),
         };
+        let earlier = key.filter(|_| mapping.resolves).map_or_else(Vec::new, |key| {
+            let (writer, versions) = ((schema, type_name.as_deref()), self.schemas.ancestors(key, self.sequence_max));
+            ancestors::split_off(&mut columns, writer, reader_schema, mapping.is_unwrapped, versions)
+        });
+        let mut readers = Vec::new();
+        for mut ancestor in earlier {
+            match self.compile_for(schema, key, (Some(&*ancestor.schema), Some(ancestor.id)), &ancestor.columns) {
+                Ok(reader) => readers.push(reader),
+                // The subject has changed incompatibly, so the columns stay unmatched.
+                Err(_) => columns.append(&mut ancestor.columns),
+            }
+        }
+        if readers.is_empty() || !columns.is_empty() {
+            readers.push(self.compile_for(schema, key, (reader_schema, reader_id), &columns)?);
+        }
+        Ok(if readers.len() == 1 { readers.remove(0) } else { CompiledReader::Several(readers) })
+    }
+
+    fn compile_for(
+        &self,
+        schema: &Schema,
+        key: Option<SchemaKey>,
+        (reader_schema, reader_id): (Option<&Schema>, Option<i32>),
+        columns: &[ReadColumn<'_>],
+    ) -> Result<CompiledReader, String> {
+        let (full_name, mapping, warnings) = (self.full_name.as_deref(), self.mapping, &self.warnings);
         let lineage = key.zip(reader_id).and_then(|(key, id)| self.schemas.lineage(key, id, self.sequence_max));
         Ok(match (schema, self.format.encoding) {
             (Schema::Avro(writer), Encoding::Avro) => {
@@ -194,7 +222,7 @@ impl PayloadReader {
                     writer,
                     reader,
                     lineage.as_ref(),
-                    &columns,
+                    columns,
                     mapping,
                     warnings,
                 )?))
@@ -204,15 +232,8 @@ impl PayloadReader {
                     Some(Schema::Protobuf(reader)) => Some((reader, full_name)),
                     _ => None,
                 };
-                let compiled = protobuf::Reader::new(
-                    writer,
-                    &self.indexes,
-                    reader,
-                    lineage.as_ref(),
-                    &columns,
-                    mapping,
-                    warnings,
-                )?;
+                let compiled =
+                    protobuf::Reader::new(writer, &self.indexes, reader, lineage.as_ref(), columns, mapping, warnings)?;
                 CompiledReader::Protobuf(Box::new(compiled))
             }
             _ => return Err(other_type(schema, self.format)),
@@ -234,6 +255,17 @@ impl CompiledReader {
         match self {
             CompiledReader::Avro(reader) => reader.read(payload, out, spans),
             CompiledReader::Protobuf(reader) => reader.read(payload, out, spans),
+            CompiledReader::Several(readers) => read_each(readers, payload, out, spans),
         }
     }
+}
+
+#[inline(never)]
+fn read_each(
+    readers: &mut [CompiledReader],
+    payload: &[u8],
+    out: &mut Vec<u8>,
+    spans: &mut [Range<usize>],
+) -> Result<(), InvalidPayload> {
+    readers.iter_mut().try_for_each(|reader| reader.read(payload, out, spans))
 }

@@ -63,6 +63,14 @@ impl Schemas {
         self.0.as_ref()?.find(key, sequence_max)
     }
 
+    /// The versions before a schema with their ids, the nearest first.
+    pub(super) fn ancestors(&self, key: SchemaKey, sequence_max: u64) -> impl Iterator<Item = (i32, Arc<Schema>)> {
+        let previous = move |key: SchemaKey| self.0.as_ref()?.link(key, sequence_max)?.previous_id;
+        let ids =
+            std::iter::successors(previous(key), move |id| previous(SchemaKey::Id(*id))).take(LINEAGE_VERSIONS_MAX);
+        ids.filter_map(move |id| Some((id, self.find(SchemaKey::Id(id), sequence_max)?.ok()?)))
+    }
+
     /// `None` unless both schemas are registered.
     pub(super) fn lineage(&self, writer: SchemaKey, reader_id: i32, sequence_max: u64) -> Option<Lineage> {
         let registry = self.0.as_ref()?;

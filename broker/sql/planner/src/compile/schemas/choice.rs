@@ -144,11 +144,12 @@ impl<'a> Payload<'a> {
         Some(id.to_string())
     }
 
-    /// Whether the subject may have only what the declaration itself has registered, which has no
-    /// enums. Producers need not follow its field numbers.
+    /// Whether the subject may have only what the declaration itself has registered under the
+    /// name of its message, which has no enums. Producers need not follow its field numbers.
     fn may_be_derived(&self, versions: &[i32]) -> bool {
         let [id] = versions else { return false };
-        matches!(self.schema(*id).as_deref(), Some(Schema::Protobuf(file)) if !file.canonical_text().contains("enum "))
+        self.full_name().is_some()
+            && matches!(self.schema(*id).as_deref(), Some(Schema::Protobuf(file)) if !file.canonical_text().contains("enum "))
     }
 
     /// The newest version that has the most columns, unless it has renamed one of them.
