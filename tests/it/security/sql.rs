@@ -378,6 +378,24 @@ async fn statements_read_and_register_schemas_as_their_author() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn record_types_are_inferred_only_from_readable_subjects() {
+    if skip_unless_leat("record_types_are_inferred_only_from_readable_subjects") {
+        return;
+    }
+    let fixture = Fixture::start().await;
+    let script = "CREATE TABLE w (salary INT) WITH ('connector'='kafka', 'topic'='t', 'partitions'='1',
+        'format'='avro-confluent', 'avro-confluent.subject'='hr.Pay'); INSERT INTO w VALUES (7);";
+    fixture.sql("admin").execute(script).await.expect("a record");
+    fixture.allow(&[acl_for_ann(AclOperation::Read, "t")]).await;
+    let mut ann = fixture.sql("ann");
+    let error = ann.execute("SELECT * FROM t;").await.expect_err("a denial").to_string();
+    assert!(error.contains("not authorized") && !error.contains("salary"), "{error}");
+    fixture.allow(&[acl_for_ann(AclOperation::Read, "hr.Pay")]).await;
+    assert_eq!(rows(&mut ann, "SELECT salary FROM t").await, [[json!(7)]]);
+    fixture.broker.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_view_whose_name_others_may_read_gets_a_warning() {
     if skip_unless_leat("a_view_whose_name_others_may_read_gets_a_warning") {
         return;

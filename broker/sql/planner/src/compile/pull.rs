@@ -58,10 +58,6 @@ pub(super) fn pull(query: &Query, catalog: &Catalog, session: &Session) -> Resul
     if super::grouped::is_grouped(query) || query.window.is_some() || query.start.is_some() {
         return Err(Error::at(query.at, "a pull query cannot use GROUP BY, aggregates, a window or START FROM"));
     }
-    // The latest record of a key may be of another type, which does not replace the row.
-    if table.selected_type().is_some() && table.schemas.value.record_types.len() > 1 {
-        return Err(Error::at(query.at, "a pull query cannot read one of several record types"));
-    }
     let scope = scope_of(query, table, session)?;
     let mut resolver = TableResolver(RowResolver(&scope), &scope);
     let filter = query.select.selection.as_ref().map(|filter| condition(filter, &mut resolver)).transpose()?;

@@ -28,7 +28,11 @@ pub(in crate::compile) fn is_pull_query(query: &Query, catalog: &Catalog, sessio
         let (scope, conditions) = (Scope::new(source, None, session), Vec::from_iter(&query.select.selection));
         let needs_binder = !matches!(super::aliases::expand(query, &conditions, &scope), Ok(None))
             || !super::series::selected_series(query, scope.rules).is_empty();
+        // The latest record of a key may be of another type, which does not replace the row.
+        let skips_records =
+            source.selected_type().is_some() && session.has_graph_engine() && query.min_offsets.is_empty();
         has_topic
+            && !skips_records
             && !needs_binder
             && !source.is_changelog()
             && (source.materialized || source.kind == SourceKind::Table)

@@ -162,7 +162,7 @@ struct Search<'a, S> {
 
 impl<S: Subjects> Search<'_, S> {
     fn run(&self, sample: &SchemaSample, selected: Option<&str>) -> Vec<RecordType> {
-        let mut types = BTreeMap::new();
+        let mut types: BTreeMap<Option<String>, RecordType> = BTreeMap::new();
         let latest = self.latest(&self.subject);
         // Only a Protobuf file leaves open which type its records have.
         types.extend(
@@ -175,15 +175,17 @@ impl<S: Subjects> Search<'_, S> {
                 Schema::Protobuf(file) => messages.iter().filter_map(|it| file.message_name(it)).map(Some).collect(),
                 other => vec![other.record_name()],
             };
-            for name in names {
-                if types.len() == TYPES_MAX || types.contains_key(&name) {
-                    continue;
+            let is_version = subjects.contains(&self.subject);
+            for name in names.into_iter().take(TYPES_MAX - types.len()) {
+                // The subject that producers use takes precedence over one that a statement has registered.
+                let by_name =
+                    name.as_deref().filter(|_| !is_version).and_then(|it| self.by_record_name(it, Some(&subjects)));
+                types.extend(by_name.iter().map(|it| (it.name.clone(), it.clone())));
+                if by_name.is_none() && !types.contains_key(&name) {
+                    let written = RecordType { name, reader: writer.clone(), subject: None };
+                    let found = latest.clone().and_then(|it| successor(it, &written, is_version)).unwrap_or(written);
+                    types.entry(found.name.clone()).or_insert(found);
                 }
-                let as_written = RecordType { name, reader: writer.clone(), subject: None };
-                let own = latest.clone().and_then(|it| successor(it, &as_written, subjects.contains(&self.subject)));
-                let found = own.or_else(|| self.by_record_name(as_written.name.as_deref()?, Some(&subjects)));
-                let found = found.unwrap_or(as_written);
-                types.entry(found.name.clone()).or_insert(found);
             }
         }
         if let Some(selected) = selected.filter(|name| !types.keys().flatten().any(|it| is_named(it, name))) {
