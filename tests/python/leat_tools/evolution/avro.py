@@ -50,7 +50,7 @@ class AvroVersion:
         value = resolve(writer.root, self.root, writer.values[payload])
         if writer in (self, self.previous):
             reference = fastavro.schemaless_reader(BytesIO(payload), writer.root.schema(), self.root.schema())
-            assert untagged(value) == reference, f"{value}\n{reference}\n{writer.text}\n{self.text}"
+            assert untagged(value) == reference, f"{value}\n{reference!r}\n{writer.text}\n{self.text}"
         return {"ROWKEY": as_sql(self.root, value)} if self.is_key else as_sql(self.root, value)
 
 

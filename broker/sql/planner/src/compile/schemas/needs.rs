@@ -221,7 +221,7 @@ impl SchemaNeed {
 
     /// The schema that the statement gives, or else the one that is derived from the columns.
     fn own_schema(&self) -> Result<Candidate, Error> {
-        let is_ksql_avro = (self.format.conventions, self.format.encoding) == (Conventions::Ksql, Encoding::Avro);
+        let is_ksql_avro = self.format.conventions != Conventions::Flink && self.format.encoding == Encoding::Avro;
         let key_name = (self.part == Part::Key && is_ksql_avro).then(|| key_record_name(&self.name));
         let full_name = self.schema.full_name.as_deref().or(key_name.as_deref());
         let text = self
