@@ -83,6 +83,11 @@ pub(super) async fn find(
                 !found.columns.is_empty(),
                 format!("misreads {} in some records of {name}", list(found.columns.iter().cloned())),
             ),
+            (found.has_other_types, format!("takes records of other types for rows of {name}")),
+            (
+                !found.unmatched.is_empty(),
+                format!("does not report that records of {name} lack {}", list(found.unmatched.iter().cloned())),
+            ),
             (found.has_other_rejections, format!("rejects other records of {name} than a query does")),
             (
                 correction.gains_precision(old) && (found.drops_digits || has_counted(WarningKind::DroppedDigits)),
@@ -131,6 +136,9 @@ fn records_of(source: &Source) -> Source {
 struct Comparison {
     /// The columns whose values differ.
     columns: BTreeSet<String>,
+    /// The columns that only the new plan counts as unmatched.
+    unmatched: Vec<String>,
+    has_other_types: bool,
     has_other_rejections: bool,
     /// The rest is about the old plan.
     has_rejections: bool,
@@ -149,6 +157,10 @@ fn compare(sources: &[Source; 2], schemas: &Schemas, batches: &[Bytes]) -> Optio
     for record in batches.iter().flat_map(|batch| batch.refs()).flatten() {
         let (key, value, headers) = (record.key, record.value, utf8_headers(&record));
         let input = RecordInput { key, value, headers: &headers, timestamp: 0, partition: 0, offset: 0 };
+        if new.skips(&input) {
+            found.has_other_types |= !old.skips(&input);
+            continue;
+        }
         let (was_read, is_read) = (old.decode(&input, &mut before).is_ok(), new.decode(&input, &mut after).is_ok());
         found.has_rejections |= !was_read;
         found.has_other_rejections |= was_read != is_read;
@@ -156,7 +168,12 @@ fn compare(sources: &[Source; 2], schemas: &Schemas, batches: &[Bytes]) -> Optio
             found.add_row(&sources[0].columns, &before, &after);
         }
     }
-    found.drops_digits = old.warnings().counts().iter().any(|it| it.kind == WarningKind::DroppedDigits);
+    let counted = old.warnings().counts();
+    for warning in new.warnings().counts().iter().filter(|it| !counted.contains(it)) {
+        found.has_other_types |= warning.kind == WarningKind::OtherRecordType;
+        found.unmatched.extend((warning.kind == WarningKind::UnmatchedColumn).then(|| format!("'{}'", warning.name)));
+    }
+    found.drops_digits = counted.iter().any(|it| it.kind == WarningKind::DroppedDigits);
     Some(found)
 }
 

@@ -186,7 +186,9 @@ pub(super) async fn run(pipelines: &Pipelines, name: &str, out: &EventSender) ->
             correction.recomputation()
         )])
         .await?;
-        if !correction.changes_formats() {
+        // Without a primary key, a deletion must be read exactly as its row was.
+        let has_no_key = |source: &Source| source.schemas.envelope.is_some_and(|it| !it.has_primary_key);
+        if !correction.changes_formats() || correction.old.sources().any(has_no_key) {
             return Ok(None);
         }
     }

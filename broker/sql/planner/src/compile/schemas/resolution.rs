@@ -134,9 +134,7 @@ impl Session {
             format.resolves = self.resolves_schemas();
             let (schema, source) = (part.of_mut(schemas), definition.filter(|_| format.resolves && format.is_framed));
             schema.record_types = source.map_or_else(Vec::new, |it| self.record_types(part, Some(&it.name)));
-            // A linear plan cannot skip records.
-            let selected =
-                source.filter(|_| part == Part::Value && self.has_graph_engine()).and_then(Definition::selected_type);
+            let selected = source.filter(|_| part == Part::Value).and_then(Definition::selected_type);
             schema.selected_type = selected.map(str::to_owned);
             schema.reader = definition.filter(|_| format.is_framed).and_then(|definition| {
                 let (value, declared) =
