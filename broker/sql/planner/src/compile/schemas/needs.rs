@@ -173,10 +173,13 @@ impl SchemaNeed {
             _ if self.schema.text.is_some() => vec![self.own_schema()?],
             (Purpose::Insert, Some(latest)) => vec![Candidate::Id(latest.id)],
             (Purpose::Create, Some(latest)) if self.has_same_columns(&latest.schema) => {
-                self.own_schema().into_iter().chain([Candidate::Id(latest.id)]).collect()
+                self.own_schema().into_iter().chain(self.plain_schema()).chain([Candidate::Id(latest.id)]).collect()
             }
             _ => match &latest {
-                Some(latest) => vec![self.numbered_like(&latest.schema, notices).own_schema()?],
+                Some(latest) => [self.numbered_like(&latest.schema, notices).own_schema()?]
+                    .into_iter()
+                    .chain(self.plain_schema())
+                    .collect(),
                 None => vec![self.own_schema()?],
             },
         })
@@ -217,6 +220,16 @@ impl SchemaNeed {
             }
         }
         need
+    }
+
+    /// The Avro schema with ksqlDB's maps, doubles and bytes, which a subject from release 0.3.0 accepts.
+    fn plain_schema(&self) -> Option<Candidate> {
+        if (self.format.conventions, self.format.encoding) != (Conventions::Standard, Encoding::Avro) {
+            return None;
+        }
+        let format = SchemaFormat { conventions: Conventions::Ksql, ..self.format };
+        let fields = leat_values::logical::logical_types(&data_types(&self.fields));
+        SchemaNeed { format, fields, ..self.clone() }.own_schema().ok()
     }
 
     /// The schema that the statement gives, or else the one that is derived from the columns.
