@@ -1,5 +1,5 @@
 //! The columns for which release 0.3.0 inferred another type: `BIGINT` for unsigned 64-bit integers, and
-//! numbers or strings for the times that ksqlDB does not know.
+//! the encoded form of what ksqlDB does not know, such as a number for a time in microseconds.
 
 use std::sync::Arc;
 
@@ -12,7 +12,6 @@ use leat_values::value::Type;
 use super::TypeOrigin;
 use crate::compile::catalog::Definition;
 use crate::compile::schemas::{Subjects, infer};
-use crate::compile::time::is_temporal;
 
 /// The most text of a [`TypeOrigin::Schema`], which is stored in the metadata.
 const RELEASED_BYTES_MAX: usize = 16 << 10;
@@ -26,7 +25,7 @@ impl TypeOrigin {
         });
         let is_changed = |(name, released): &(String, LogicalType)| {
             let mut own = definition.columns.iter().filter(|it| it.name == *name).map(|it| &it.logical_type);
-            own.any(|own| with_released_times(own, released, &|_| true) != *own)
+            own.any(|own| with_released(own, released, &|_| true) != *own)
         };
         let fields = if let Some(LogicalType::Struct(fields)) = inferred { fields } else { Vec::new() };
         let text = LogicalType::Struct(fields.into_iter().filter(is_changed).collect()).to_string();
@@ -34,17 +33,13 @@ impl TypeOrigin {
     }
 }
 
-/// `own`, with the number or string that `released` has in place of each time, if that can be read.
-fn with_released_times(
-    own: &LogicalType,
-    released: &LogicalType,
-    is_readable: &dyn Fn(&LogicalType) -> bool,
-) -> LogicalType {
-    let inner = |own: &LogicalType, released: &LogicalType| with_released_times(own, released, is_readable);
+/// `own`, with what `released` has in place of each scalar, if that differs and can be read.
+fn with_released(own: &LogicalType, released: &LogicalType, is_readable: &dyn Fn(&LogicalType) -> bool) -> LogicalType {
+    let inner = |own: &LogicalType, released: &LogicalType| with_released(own, released, is_readable);
     match (own, released) {
         (LogicalType::Array(own), LogicalType::Array(released)) => LogicalType::Array(inner(own, released).into()),
-        (LogicalType::Map(key, own), LogicalType::Map(_, released)) => {
-            LogicalType::Map(key.clone(), inner(own, released).into())
+        (LogicalType::Map(key, own), LogicalType::Map(released_key, released)) => {
+            LogicalType::Map(inner(key, released_key).into(), inner(own, released).into())
         }
         (LogicalType::Struct(own), LogicalType::Struct(released)) => {
             let field = |(name, own): &(String, LogicalType)| {
@@ -55,11 +50,10 @@ fn with_released_times(
             };
             LogicalType::Struct(own.iter().map(field).collect())
         }
-        (_, LogicalType::Integer | LogicalType::BigInt | LogicalType::String)
-            if is_temporal(&own.data_type().in_millis()) && is_readable(released) =>
-        {
-            released.clone()
+        (LogicalType::Array(_) | LogicalType::Map(..) | LogicalType::Struct(_) | LogicalType::UnsignedBigInt, _) => {
+            own.clone()
         }
+        _ if own.data_type().in_millis() != released.data_type() && is_readable(released) => released.clone(),
         _ => own.clone(),
     }
 }
@@ -70,7 +64,8 @@ pub(super) struct ChangedColumn<'a> {
     pub(super) source: &'a Definition,
     index: usize,
     released_type: LogicalType,
-    pub(super) has_time: bool,
+    /// Only its unsigned integers differ.
+    pub(super) is_unsigned: bool,
 }
 
 impl<'a> ChangedColumn<'a> {
@@ -89,26 +84,28 @@ impl<'a> ChangedColumn<'a> {
                 if matches!(column.origin, ColumnOrigin::Key(_)) { source.key_format } else { source.value_format };
             let (own, encoding) = (&column.logical_type, format.schema_format().map(|it| it.encoding));
             // A pipeline, whose output has a schema id, writes times as numbers in Avro and as strings in JSON.
-            let is_readable = |it: &LogicalType| match encoding {
-                Some(Encoding::Avro) => *it != LogicalType::String || source.schemas.value.id.is_none(),
+            let is_written = |it: &LogicalType| match encoding {
+                Some(Encoding::Avro) => it.integer_range().is_some(),
                 Some(Encoding::Json) => *it == LogicalType::String,
                 _ => false,
             };
-            let times = match released.as_ref().map(|fields| fields.iter().find(|it| it.0 == column.name)) {
-                Some(Some((_, released))) => with_released_times(own, released, &is_readable),
+            let is_readable =
+                |it: &LogicalType| (encoding.is_some() && source.schemas.value.id.is_none()) || is_written(it);
+            let encoded = match released.as_ref().map(|fields| fields.iter().find(|it| it.0 == column.name)) {
+                Some(Some((_, released))) => with_released(own, released, &is_readable),
                 // A key, or a column that a pipeline has renamed.
                 Some(None) => own.map_scalars(&|it| match it.data_type().is_micros() {
-                    true => with_released_times(it, &LogicalType::BigInt, &is_readable),
+                    true => with_released(it, &LogicalType::BigInt, &is_written),
                     false => it.clone(),
                 }),
                 None => own.clone(),
             };
-            let released_type = times.map_scalars(&|it| match it {
+            let released_type = encoded.map_scalars(&|it| match it {
                 LogicalType::UnsignedBigInt if format != Format::Kafka => LogicalType::BigInt,
                 other => other.clone(),
             });
             if released_type != *own {
-                changed.push(ChangedColumn { source, index, released_type, has_time: times != *own });
+                changed.push(ChangedColumn { source, index, released_type, is_unsigned: encoded == *own });
             }
         }
         changed
@@ -116,6 +113,10 @@ impl<'a> ChangedColumn<'a> {
 
     pub(super) fn name(&self) -> &str {
         &self.source.columns[self.index].name
+    }
+
+    pub(super) fn has_interval(&self) -> bool {
+        self.source.columns[self.index].logical_type.contains(&|it| it.data_type().in_millis() == Type::Interval)
     }
 
     /// Gives the column its released type, if the definition is its source or a view of that.
@@ -133,9 +134,9 @@ impl<'a> ChangedColumn<'a> {
     }
 
     pub(super) fn notice(&self) -> String {
-        let effect = match (self.has_time, is_event_time(self.source, self.index)) {
-            (true, true) => "It is then not the event time. In a stream with declared columns, it is always a time",
-            (true, false) => "In a stream with declared columns, it is always a time",
+        let effect = match (!self.is_unsigned, is_event_time(self.source, self.index)) {
+            (true, true) => "It is then not the event time. The type of a declared column is never changed",
+            (true, false) => "The type of a declared column is never changed",
             (false, _) => "Values from 2^63 on do not fit: to keep them, cast it to DECIMAL(20, 0)",
         };
         let (name, source) = (self.name(), &self.source.name);

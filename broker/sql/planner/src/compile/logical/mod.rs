@@ -32,8 +32,8 @@ pub enum TypeOrigin {
     Statement,
     /// The header `leat.columns`.
     Header,
-    /// A registered schema, with the text of a struct of the columns whose times release 0.3.0 inferred
-    /// as numbers or strings.
+    /// A registered schema, with the text of a struct of the columns for which release 0.3.0 inferred
+    /// other types.
     Schema(String),
 }
 

@@ -34,16 +34,18 @@ pub(in crate::compile) fn with_fallback(
     };
     let compile_with = |columns: &[ChangedColumn<'_>]| compile(&with_released_types(query, catalog, columns)).ok();
     let all = changed_columns(query, &statement.text, catalog);
-    let unsigned = all.iter().filter(|column| !column.has_time).cloned().collect();
+    let unsigned = all.iter().filter(|column| column.is_unsigned).cloned().collect();
     let mut choices = [all, unsigned].into_iter().filter(|columns: &Vec<_>| !columns.is_empty());
     let Some((mut chosen, mut columns)) = choices.find_map(|columns| Some((compile_with(&columns)?, columns))) else {
         return current;
     };
     let expected = result_types(&chosen.action);
-    let is_counted = |column: &ChangedColumn<'_>| column.has_time && casts_to_number(query, column);
+    let is_counted = |column: &ChangedColumn<'_>| !column.is_unsigned && casts_to_number(query, column);
     if let Ok(compiled) = &mut current
         && !columns.iter().any(is_counted)
         && (keeps_results(&mut compiled.action, &expected)
+// A selected interval cannot be told from a difference of times.
+|| columns.iter().any(ChangedColumn::has_interval)
             || columns.iter().all(|column| !matches!(column.source.type_origin, TypeOrigin::Schema(_))))
     {
         return current;
@@ -127,6 +129,9 @@ fn stands_for(current: &LogicalType, released: &Type, is_query: bool) -> bool {
         }
         (LogicalType::UnsignedBigInt, Type::BigInt) | (LogicalType::Decimal(..), Type::Decimal(..)) => true,
         (LogicalType::Decimal(_, 0), Type::BigInt) | (LogicalType::Decimal(..), Type::Double) => is_query,
+        (LogicalType::Json | LogicalType::Uuid, _)
+        | (LogicalType::String, Type::Decimal(..))
+        | (_, Type::Struct(_)) => true,
         // The difference of two times was a number.
         (time, Type::Integer | Type::BigInt | Type::String)
             if matches!(time.data_type().in_millis(), Type::Timestamp | Type::Date | Type::Time) =>
