@@ -8,7 +8,7 @@ const EDITIONS: [(i32, &str); 2] = [(1000, "2023"), (1001, "2024")];
 const VISIBILITIES: [(i32, &str); 2] = [(1, "local"), (2, "export")];
 
 /// Carries a type's visibility through protox, as the start of its first reserved name.
-const VISIBILITY_MARKER: &str = "__visibility_";
+const VISIBILITY_MARKER: &str = "visibility__";
 
 pub(super) const UNKNOWN_EDITION: &str = "the edition is unknown: use edition = \"2023\" or \"2024\"";
 
