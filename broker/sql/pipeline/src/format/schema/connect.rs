@@ -19,8 +19,10 @@ const DECIMAL_SCALE_MAX: usize = 16_383;
 const MS_NANOS: i128 = 1_000_000;
 const DAY_NANOS: i128 = DAY_MS as i128 * MS_NANOS;
 
-/// PostgreSQL's driver represents infinite timestamps by numbers beyond this, in any unit.
+/// PostgreSQL's driver represents infinite timestamps by numbers beyond this. Debezium takes them for
+/// microseconds, and may divide them to milliseconds.
 const INFINITE_TIMESTAMP: u64 = 9_223_372_036_825_200_000;
+const INFINITE_MS: [i64; 2] = [9_223_372_036_825_200, -9_223_372_036_832_400];
 
 /// What is left of `infinity` and `-infinity` in the 32 bits of a date, from a snapshot and from the log.
 const INFINITE_DATES: [[i64; 2]; 2] = [[-622_191_234, -2_147_472_692], [-625_821_272, -2_147_472_691]];
@@ -116,7 +118,7 @@ impl Semantic {
                 Some(index) => return infinity(index == 0, column),
                 None => i128::from(raw) * DAY_NANOS,
             },
-            Semantic::Timestamp(_) if raw.unsigned_abs() >= INFINITE_TIMESTAMP => return infinity(raw > 0, column),
+            Semantic::Timestamp(units) if is_infinite(raw, units) => return infinity(raw > 0, column),
             Semantic::Time(units) | Semantic::Timestamp(units) | Semantic::Duration(units) => {
                 i128::from(raw) * i128::from(1_000_000 / units)
             }
@@ -139,6 +141,11 @@ impl Semantic {
         let has_nanos = time::fraction_digits(text.as_bytes()) > 6;
         from_nanos(i128::from(micros) * 1_000 + i128::from(has_nanos), column)
     }
+}
+
+/// Whether a timestamp with this many units in a millisecond stands for `infinity` or `-infinity`.
+pub(crate) fn is_infinite(raw: i64, units: i64) -> bool {
+    raw.unsigned_abs() >= INFINITE_TIMESTAMP || (units == 1 && INFINITE_MS.contains(&raw))
 }
 
 fn from_nanos(nanos: i128, column: &Type) -> Option<Converted<i64>> {

@@ -271,6 +271,7 @@ impl Conversion {
             Type::Interval | Type::IntervalMicros => {
                 return Semantic::Duration(1_000).convert_int(raw, &self.data_type);
             }
+            Type::Timestamp | Type::TimestampMicros if connect::is_infinite(raw, 1) => Semantic::Timestamp(1),
             Type::Timestamp | Type::TimestampMicros => Semantic::Timestamp(units_up_to(END_MS)?),
             Type::Time | Type::TimeMicros => Semantic::Time(units_up_to(86_400_000)?),
             _ => return None,
