@@ -41,8 +41,11 @@ pub(in crate::records::input) fn continues_as_lines(head: &[u8]) -> bool {
     let is_object = |line: &&[u8]| line.starts_with(b"{") && line.trim_ascii_end().ends_with(b"}");
     let lines = || head.split(|&byte| byte == b'\n').filter(|line| !is_ignorable(line)).skip(1);
     let first_document = || serde_json::Deserializer::from_slice(head).into_iter::<IgnoredAny>().next();
+    // A single object may be the last element of a truncated array.
+    let count_min = if head.contains(&b'[') { 2 } else { 1 };
     !head.trim_ascii_start().starts_with(b"[")
         && lines().filter(is_object).count() * 2 > lines().count()
+        && lines().count() >= count_min
         && first_document().is_some_and(|parsed| parsed.is_err())
 }
 

@@ -453,6 +453,15 @@ impl Column {
         } else if let Some((noun, Some(misfit))) = closest.map(|(noun, tally)| (noun, &tally.first_misfit)) {
             let remedy = match misfit.text.as_bytes() {
                 [b'0', b'0'..=b'9', ..] if noun == "a number" => "has a leading zero".to_owned(),
+                _ if !profile.has_cells && noun == "a number" && number::is_json_decimal(&misfit.text) => {
+                    "is text in the file: --type 'COLUMN=decimal(18,2)' converts it".to_owned()
+                }
+                _ if !profile.has_cells
+                    && noun == "a date"
+                    && ORDERS.into_iter().any(|order| Moment::read(&misfit.text, order).is_some()) =>
+                {
+                    "is not a date like the others: --type COLUMN=timestamp converts text".to_owned()
+                }
                 _ => format!("is not {noun}: if it stands for a missing value, specify it with --null"),
             };
             messages.notes.add(noun, &self.path, format!("VARCHAR, because {misfit} {remedy}"));

@@ -41,7 +41,7 @@ fn entries(json: &[u8]) -> Option<Vec<(String, &RawValue)>> {
 }
 
 /// How `document` may hold a table, and whether that is certain: it is if every member is an object
-/// whose names are the same integers or times.
+/// whose names are the same integers or times. Those of a single member must start at 0.
 pub(super) fn detect(document: &str) -> Option<(Orient, bool)> {
     let masked = non_finite::mask(document.as_bytes());
     let members = fields::members(&masked)?;
@@ -54,7 +54,9 @@ pub(super) fn detect(document: &str) -> Option<(Orient, bool)> {
         return None;
     }
     let is_label = |name: &String| name.parse::<i64>().is_ok() || moment::is_iso(name);
-    let is_certain = members.iter().all(|(_, it)| it.get().starts_with('{')) && first_labels.iter().all(is_label);
+    let is_certain = members.iter().all(|(_, it)| it.get().starts_with('{'))
+        && first_labels.iter().all(is_label)
+        && (!others.is_empty() || first_labels[0] == "0");
     let has_rows = !is_certain && members.iter().all(|(name, _)| is_label(name));
     (is_certain || !others.is_empty()).then_some((if has_rows { Orient::Index } else { Orient::Columns }, is_certain))
 }

@@ -60,7 +60,10 @@ fn an_object_can_hold_a_table() {
     ] {
         assert_eq!(records(text, with(|it| it.orient = orient)), r#"{"a":1,"b":"x"}{"a":null,"b":"y"}"#);
     }
-    assert_eq!(records(r#"{"a":{"7":1,"7":2}}"#, TableOptions::default()), r#"{"index":7,"a":1}{"index":7,"a":2}"#);
+    assert_eq!(
+        records(r#"{"a":{"7":1,"7":2}}"#, with(|it| it.orient = Some(Orient::Columns))),
+        r#"{"index":7,"a":1}{"index":7,"a":2}"#
+    );
     assert_eq!(records(columns, with(|it| it.rows = Some(".".into()))), columns.replace("NaN", "null"));
     let trip = r#"{"from":{"x":1,"y":2},"to":{"x":3,"y":4}}"#;
     assert_eq!(records(trip, TableOptions::default()), trip);

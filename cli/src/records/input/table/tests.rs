@@ -258,7 +258,7 @@ fn an_exact_name_excludes_similar_ones() {
 
 #[test]
 fn long_paths_are_limited() {
-    let fields: Vec<_> = (0..900).map(|index| format!("\"{index}\":1")).collect();
+    let fields: Vec<_> = (0..900).map(|index| format!("\"f{index}\":1")).collect();
     let text = format!("{{\"{}\":{{{}}}}}", "n".repeat(100_000), fields.join(","));
     assert!(load_error(&text).contains("limit of 16 MiB"));
 }

@@ -3,6 +3,8 @@
 use super::cell::Cell;
 use super::{Merge, Row};
 
+const PREAMBLE_ROWS_MAX: usize = 10;
+
 /// The number of rows above the header: titles, remarks, and headings of groups of columns.
 pub(super) fn count_titles(rows: &[Row], merges: &[Merge]) -> usize {
     // A few remarks beside the table do not widen it.
@@ -18,7 +20,14 @@ pub(super) fn count_titles(rows: &[Row], merges: &[Merge]) -> usize {
             count = candidate;
         }
     }
-    count
+    if count == 0 && width <= 2 { count_preamble(rows) } else { count }
+}
+
+/// Titles and labelled values are as wide as a narrow table, so only a gap and the types set them apart.
+fn count_preamble(rows: &[Row]) -> usize {
+    let gap = rows.windows(2).take(PREAMBLE_ROWS_MAX).position(|pair| pair[1].index - pair[0].index > 1);
+    let count = gap.map(|last| last + 1);
+    count.filter(|&count| !differs_in_type(&rows[..count]) && differs_in_type(&rows[count..])).unwrap_or(0)
 }
 
 fn is_title(rows: &[Row], width: usize, merges: &[Merge]) -> bool {
@@ -35,8 +44,8 @@ fn is_title(rows: &[Row], width: usize, merges: &[Merge]) -> bool {
     count < width && (spans_columns || is_set_apart || is_above_names || is_lone_cell)
 }
 
-/// Whether the first of `rows` names the columns.
-pub(super) fn is_header(rows: &[Row]) -> bool {
+/// Whether the first of `rows` has text or a date above a column of another type.
+fn differs_in_type(rows: &[Row]) -> bool {
     let [first, below @ ..] = rows else { return false };
     let differs = |(column, cell): &(u32, Cell)| {
         let below = below.iter().filter_map(|row| row.cell(*column));
@@ -44,8 +53,14 @@ pub(super) fn is_header(rows: &[Row]) -> bool {
         let is_other = |other: &Cell| !other.is_text() && std::mem::discriminant(other) != std::mem::discriminant(cell);
         matches!(cell, Cell::Text(_) | Cell::Date(_)) && below.peek().is_some() && below.all(is_other)
     };
+    first.cells.iter().any(differs)
+}
+
+/// Whether the first of `rows` names the columns.
+pub(super) fn is_header(rows: &[Row]) -> bool {
+    let [first, below @ ..] = rows else { return false };
     first.cells.iter().all(|(_, cell)| cell.is_text() || *cell == Cell::Uncalculated)
-        || first.cells.iter().any(differs)
+        || differs_in_type(rows)
         || (has_years(first) && !below.first().is_some_and(has_years))
 }
 

@@ -25,7 +25,7 @@ pub(in crate::records::input::table) struct SheetRows {
     read_bytes: u64,
     head: VecDeque<Row>,
     header: Option<Row>,
-    /// The names from the column `left` on, and whether the header or an option has each.
+    /// The names from the column `left` on, and whether each is a column even if it is empty.
     names: Vec<(String, bool)>,
     left: u32,
     row: Row,
@@ -111,7 +111,7 @@ impl SheetRows {
             names::renamed_note(&given, &unique),
         ];
         self.notes.extend(notes.into_iter().flatten().map(|note| BadInput::new(head[titles].line(), note)));
-        self.names = unique.into_iter().zip(given.iter().map(|name| !name.is_empty())).collect();
+        self.names = unique.into_iter().zip(given.iter().map(|name| !name.is_empty() || !has_header)).collect();
         self.head = head.split_off(titles).into();
         self.header = if has_header { self.head.pop_front() } else { None };
     }
