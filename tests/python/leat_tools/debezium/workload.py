@@ -85,7 +85,8 @@ def tables() -> list[Table]:
         Column("time3", "time(3)", "TIME(3)", lambda random: instant(random).time()),
         Column("time6", "time", "TIME(6)", or_rarely(lambda random: instant(random).time(), "24:00")),
         Column("zoned_time", "timetz", "TIME(6)", lambda random: f"{instant(random).time()}+05:30"),
-        Column("span", "interval", "INTERVAL(6)", lambda random: f"{random.randint(-9, 9)} days {random.randrange(10**11)} us"),
+        # Debezium computes the seconds as a double, and truncates the result.
+        Column("span", "interval", "INTERVAL(6)", lambda random: f"{random.randint(-9, 9)} days {random.randrange(10**6) / 64} s"),
         Column("uid", "uuid", "STRING", uuid),
         Column("address", "inet", "STRING", one_of("192.0.2.1", "2001:db8::1")),
         Column("prices", "numeric(8, 2)[]", "ARRAY<DECIMAL(8, 2)>", array(decimal(8, 2), 0, 2)),

@@ -173,6 +173,11 @@ impl TableState for KeyedTable {
         Ok(())
     }
 
+    fn skip_tombstone(&mut self, state: &mut Store, key: &[u8]) -> Result<(), StageError> {
+        let Some(entry) = Entry::load(state, self.rows, key)? else { return Ok(()) };
+        self.store(state, ROWS, key, &Entry { skips_tombstone: true, ..entry })
+    }
+
     fn truncate(
         &mut self,
         (key, value): Stored<'_>,

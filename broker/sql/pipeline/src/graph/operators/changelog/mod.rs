@@ -50,6 +50,11 @@ type Stored<'a> = (&'a [u8], &'a [u8]);
 trait TableState: Debug + Send {
     fn apply(&mut self, change: Change<'_>, output: &mut Output, cx: &mut Context<'_>) -> Result<(), StageError>;
 
+    /// Notes that the next tombstone of a key belongs to a deletion from before the truncation.
+    fn skip_tombstone(&mut self, _state: &mut Store, _key: &[u8]) -> Result<(), StageError> {
+        Ok(())
+    }
+
     /// Applies a truncation to the next entry. If it yields, it gets the same entry again.
     fn truncate(
         &mut self,
@@ -122,13 +127,16 @@ impl Operator for ChangelogOperator {
     fn on_rows(&mut self, port: usize, rows: &Batch, cx: &mut Context<'_>) -> StepResult {
         self.input.run(port, rows, cx, &mut Budget::default(), |input, cx, budget| {
             let event = ChangeEvent::from_field(input.row.field(self.plan.event))?;
+            input.row.key(&self.plan.key, &mut self.key);
             // A tombstone has no position in the database.
             if event.operation != Operation::Tombstone && self.truncation.is_some_and(|it| event.position.precedes(it))
             {
                 cx.counts.filtered[0] += 1;
+                if event.operation == Operation::Delete {
+                    self.table.skip_tombstone(cx.state, &self.key)?;
+                }
                 return Ok(Step::Done);
             }
-            input.row.key(&self.plan.key, &mut self.key);
             let is_deletion = input.row.is_true(self.plan.deleted);
             let change = Change { input, event, key: &self.key, is_deletion, is_loaded: self.is_loaded };
             let (table, output) = (&mut self.table, &mut self.output);
