@@ -37,12 +37,12 @@ class Run:
     def messages(self, *words: object) -> str:
         return run_leat(*words, "-b", self.broker.bootstrap).stderr
 
-    def sql(self, text: str) -> str:
-        return self.messages("sql", "--output", "json", text)
+    def sql(self, *words: object, output: str = "json") -> str:
+        return self.messages("sql", "--http", self.broker.http, "--output", output, *words)
 
     def export(self, source: str) -> tuple[pa.Table, str]:
         path = self.directory / "result.parquet"
-        messages = self.messages("sql", "--output", "parquet", "--output-file", path, f"SELECT * FROM {source}")
+        messages = self.sql("--output-file", path, f"SELECT * FROM {source}", output="parquet")
         return pq.read_table(path), messages
 
     def records(self, topic: str) -> list[dict[str, object]]:

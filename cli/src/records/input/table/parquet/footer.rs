@@ -1,7 +1,6 @@
 //! Reads the footer of a Parquet file, and checks that its counts are plausible.
 
-use parquet::file::metadata::ParquetStatisticsPolicy::SkipAll;
-use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataOptions, ParquetMetaDataReader};
+use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
 
 use super::super::FileRange;
 use super::ParquetError::{self, Corrupt, Limit, Unsupported};
@@ -23,13 +22,7 @@ pub(super) fn read(file: &FileRange) -> Result<ParquetMetaData, ParquetError> {
     if length > FOOTER_BYTES_MAX {
         return Err(Limit("64 MiB for the footer"));
     }
-    let bytes = footer.read_all()?;
-    limits::check_footer(&bytes)?;
-    let options = ParquetMetaDataOptions::new()
-        .with_column_stats_policy(SkipAll)
-        .with_size_stats_policy(SkipAll)
-        .with_encoding_stats_policy(SkipAll);
-    let metadata = ParquetMetaDataReader::decode_metadata_with_options(&bytes, Some(&options))?;
+    let metadata = ParquetMetaDataReader::decode_metadata(&limits::check_footer(&footer.read_all()?)?)?;
 
     let count = |count: i64| u128::from(count.cast_unsigned());
     let row_count: u128 = metadata.row_groups().iter().map(|group| count(group.num_rows())).sum();

@@ -111,7 +111,9 @@ impl File {
         let mut schema = vec![record(&[int(3, 0), name(), int(5, 1)]); self.enclosing_groups + 1];
         schema.push(record(&[int(1, types[0]), int(2, 12), int(3, self.repetition), name(), int(6, types[1])]));
         let format = [int(1, types[0]), field(9, 2, &[0x15, 0]), int(4, self.codec)].concat();
-        let column = record(&[format, long(5, counts[1]), long(6, size), long(7, size), long(9, 4)]);
+        // Dremio has a list where the format now has an integer.
+        let extension = list(15, &[record(&[int(1, 1)])]);
+        let column = record(&[format, long(5, counts[1]), long(6, size), long(7, size), long(9, 4), extension]);
         let chunk = record(&[long(2, 0), field(12, 3, &column)]);
         let group = record(&[list(1, &[chunk]), long(2, size), long(3, counts[1])]);
         let footer = record(&[int(1, 1), list(2, &schema), long(3, counts[0]), list(4, &[group])]);

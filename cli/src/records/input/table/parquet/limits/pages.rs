@@ -54,6 +54,16 @@ struct Header {
     is_uncompressed: bool,
 }
 
+/// The fields of `PageHeader` that the crate decodes.
+fn header_field(path: &[i64]) -> Option<u8> {
+    match path {
+        [1..=4] | [5, 1..=4] | [7, 1 | 2] | [8, 1..=6] => Some(thrift::INTEGER),
+        [7, 3] | [8, 7] => Some(thrift::BOOLEAN),
+        [5..=8] => Some(thrift::STRUCT),
+        _ => None,
+    }
+}
+
 impl CheckedPages {
     pub(in super::super) fn new(
         file: &FileRange,
@@ -135,17 +145,18 @@ impl CheckedPages {
         loop {
             let bytes = self.unread.get_bytes(0, length.min(length_max) as usize)?;
             let (mut rest, mut header) = (&bytes[..], Header::default());
-            let scanned = thrift::scan(&mut rest, |path, value| match (path, value.map(i64::cast_unsigned)) {
-                ([1], Some(page_type)) => header.page_type = page_type,
-                ([2], size) => header.bytes = size,
-                ([3], Some(size)) => header.compressed_bytes = size,
-                ([8, 5 | 6], Some(size)) => header.level_bytes = header.level_bytes.saturating_add(size),
-                ([8, 7], Some(is_compressed)) => header.is_uncompressed = is_compressed == 0,
-                _ => {}
-            });
+            let scanned =
+                thrift::scan(&mut rest, header_field, |path, value| match (path, value.map(i64::cast_unsigned)) {
+                    ([1], Some(page_type)) => header.page_type = page_type,
+                    ([2], size) => header.bytes = size,
+                    ([3], Some(size)) => header.compressed_bytes = size,
+                    ([8, 5 | 6], Some(size)) => header.level_bytes = header.level_bytes.saturating_add(size),
+                    ([8, 7], Some(is_compressed)) => header.is_uncompressed = is_compressed == 0,
+                    _ => {}
+                });
             if scanned.is_ok() || length >= length_max {
                 self.unread.advance((bytes.len() - rest.len()) as u64);
-                return scanned.map(|()| header);
+                return scanned.map(|_| header);
             }
             length *= 16;
         }
