@@ -81,11 +81,14 @@ async fn inferred_microseconds_are_a_bigint_for_the_statements_that_need_one() {
         CREATE STREAM writer (at TIMESTAMP(6)) WITH (kafka_topic='clicks', dialect='standard', value_format='AVRO');
         INSERT INTO writer VALUES ('2024-03-01 12:00:00.000001');
         CREATE STREAM copy AS SELECT * FROM clicks;
-        CREATE STREAM rest AS SELECT at % 1000 AS micros FROM copy;";
-    let notices = fixture.sql.execute(script).await.expect("two pipelines").join("\n");
+        CREATE STREAM rest AS SELECT at % 1000 AS micros FROM copy;
+        CREATE STREAM earlier (at BIGINT) WITH (kafka_topic='again', value_format='PROTOBUF', partitions=1);
+        CREATE STREAM again AS SELECT * FROM clicks;";
+    let notices = fixture.sql.execute(script).await.expect("three pipelines").join("\n");
     assert!(notices.contains("'at' of copy as a BIGINT"), "{notices}");
     for (query, expected) in [
         ("SELECT * FROM rest", json!(1)),
+        ("SELECT * FROM again", json!(1_709_294_400_000_001_i64)),
         ("SELECT at FROM clicks", json!("2024-03-01 12:00:00.000001")),
         ("SELECT COUNT(*) FROM clicks WHERE at > 1709294400000000", json!(1)),
         ("SELECT CAST(at AS BIGINT) FROM clicks", json!(1_709_294_400_000_001_i64)),

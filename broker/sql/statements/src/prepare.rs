@@ -4,12 +4,15 @@
 use std::sync::Arc;
 
 use leat_config::Overrides;
-use leat_planner::compile::{Compiled, JOIN_ORDER_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin};
+use leat_planner::compile::{
+    Action, Compiled, JOIN_ORDER_SETTING, RELEASED_TYPES_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin, schema_needs,
+};
 use leat_planner::optimize::needs_statistics;
 use leat_planner::sql::Statement;
 use leat_sql_runtime::Catalog;
 
 use super::infer::{self, UndeclaredTopics};
+use super::schemas::CallerSubjects;
 use super::{Failure, ScriptError, boxed, rules, settings, statistics};
 
 pub(super) struct PreparedStatement {
@@ -80,19 +83,22 @@ async fn compile(
         Arc::make_mut(&mut catalog).definitions.set_statistics(statistics);
         compiled = settings::compile(cx.authorizer.server, &catalog, statement, cx.settings, until_end)?;
     }
-    if let leat_planner::compile::Action::Define { definition, .. } = &mut compiled.action {
+    if let Action::Define { definition, .. } = &mut compiled.action {
         types.apply_to(definition);
     }
     let mut settings = cx.settings.clone();
+    if let Some(released) = boxed(with_released_types(cx, &catalog, statement, &compiled.action)).await {
+        (compiled, settings) = released;
+    }
     if let Some(graph) = compiled.action.graph().filter(|graph| !graph.join_order.is_empty()) {
         settings.insert(JOIN_ORDER_SETTING.to_owned(), graph.join_order.clone());
     }
-    if let leat_planner::compile::Action::Define { definition, .. } = &mut compiled.action
+    if let Action::Define { definition, .. } = &mut compiled.action
         && with_columns.is_some()
         && definition.dialect.is_standard()
         && definition.has_schemas()
     {
-        let subjects = boxed(super::schemas::CallerSubjects::open(cx.authorizer.server, cx.out.caller())).await?;
+        let subjects = boxed(CallerSubjects::open(cx.authorizer.server, cx.out.caller())).await?;
         definition.type_origin = TypeOrigin::of_registered(definition, &subjects);
         settings.insert(TYPE_ORIGIN_SETTING.to_owned(), definition.type_origin.setting());
     }
@@ -105,4 +111,23 @@ async fn compile(
         target_view: None,
         rules_notice: None,
     })
+}
+
+/// Compiles a pipeline with the types that release 0.3.0 inferred, if its subjects have those.
+async fn with_released_types(
+    cx: infer::Context<'_>,
+    catalog: &Catalog,
+    statement: &Statement,
+    action: &Action,
+) -> Option<(Compiled, Overrides)> {
+    if !matches!(action, Action::Create { definition, .. } if definition.has_schemas() && definition.type_origin != TypeOrigin::Statement)
+    {
+        return None;
+    }
+    let (server, mut settings) = (cx.authorizer.server, cx.settings.clone());
+    settings.insert(RELEASED_TYPES_SETTING.to_owned(), "true".to_owned());
+    let subjects = CallerSubjects::open(server, cx.out.caller()).await.ok()?;
+    let is_registered = |action: &Action| schema_needs(action).iter().all(|need| need.is_registered(&subjects));
+    let released = settings::compile(server, catalog, statement, &settings, false).ok()?;
+    (!is_registered(action) && is_registered(&released.action)).then_some((released, settings))
 }

@@ -204,7 +204,7 @@ pub(super) fn effective_settings(
     // Only the broker marks statements.
     let is_marker = |name: &str| {
         [MATERIALIZED_SETTING, ORPHANED_SETTING, VIEW_SETTING, INFERRED_SETTING, ENGINE_SETTING].contains(&name)
-            || [JOIN_ORDER_SETTING, compile::TYPE_ORIGIN_SETTING].contains(&name)
+            || [JOIN_ORDER_SETTING, compile::TYPE_ORIGIN_SETTING, compile::RELEASED_TYPES_SETTING].contains(&name)
             || name.starts_with(compile::SCHEMA_SETTING_PREFIX)
     };
     settings.retain(|name, _| !is_variable(name) && !is_marker(name));
@@ -239,7 +239,8 @@ pub(super) fn effective_settings(
     };
     settings.extend(engine.map(|engine| (ENGINE_SETTING.to_owned(), engine)));
     let continued = predecessor(server, catalog, &statement.kind).filter(|old| old.topics.is_some());
-    let is_inherited = |name: &str| [JOIN_ORDER_SETTING, compile::RESOLVES_SETTING].contains(&name);
+    let is_inherited =
+        |name: &str| [JOIN_ORDER_SETTING, compile::RESOLVES_SETTING, compile::RELEASED_TYPES_SETTING].contains(&name);
     settings.extend(continued.into_iter().flat_map(|old| old.settings).filter(|(name, _)| is_inherited(name)));
     settings
 }

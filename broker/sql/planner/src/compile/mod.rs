@@ -68,7 +68,7 @@ pub use constraint::Constraint;
 pub use insert::NewRecords;
 pub use leat_pipeline::graph::FatalRows;
 pub use leat_pipeline::plan::JOINED_SUFFIX;
-pub use logical::{TYPE_ORIGIN_SETTING, TypeOrigin};
+pub use logical::{RELEASED_TYPES_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin};
 pub use operators_table::{OPERATORS_COLUMNS, OPERATORS_SUFFIX, operator_rows};
 pub use result_encoder::ResultEncoder;
 pub use result_type::ResultType;

@@ -12,7 +12,7 @@ pub struct ResultType {
     /// The member `logical_type` of the column's metadata.
     pub logical_type: LogicalType,
     data_type: Type,
-    /// Has an integer or a double in place of each decimal that is shown as one; `None` if none is.
+    /// Has an integer in place of each decimal that is shown as one; `None` if none is.
     json_type: Option<Type>,
 }
 
@@ -33,9 +33,9 @@ impl ResultType {
         self.json_type.as_ref().unwrap_or(&self.data_type).in_millis().to_string()
     }
 
-    /// Shows decimals as the integers or doubles that `released` has in their place.
+    /// Shows decimals as the integers that `released` has in their place.
     pub(super) fn show_as(&mut self, released: &Type) {
-        let shown = with_numbers_of(self.json_type.as_ref().unwrap_or(&self.data_type), released);
+        let shown = with_integers_of(self.json_type.as_ref().unwrap_or(&self.data_type), released);
         self.json_type = Some(shown).filter(|shown| *shown != self.data_type);
     }
 
@@ -52,13 +52,13 @@ impl ResultType {
     }
 }
 
-fn with_numbers_of(own: &Type, other: &Type) -> Type {
+fn with_integers_of(own: &Type, other: &Type) -> Type {
     match (own, other) {
-        (Type::Decimal(_, 0), Type::BigInt) | (Type::Decimal(..), Type::Double) => other.clone(),
-        (Type::Array(own), Type::Array(other)) => Type::Array(with_numbers_of(own, other).into()),
-        (Type::Map(key, own), Type::Map(_, other)) => Type::Map(key.clone(), with_numbers_of(own, other).into()),
+        (Type::Decimal(_, 0), Type::BigInt) => other.clone(),
+        (Type::Array(own), Type::Array(other)) => Type::Array(with_integers_of(own, other).into()),
+        (Type::Map(key, own), Type::Map(_, other)) => Type::Map(key.clone(), with_integers_of(own, other).into()),
         (Type::Struct(own), Type::Struct(other)) if own.len() == other.len() => {
-            let fields = own.iter().zip(other).map(|(own, other)| (own.0.clone(), with_numbers_of(&own.1, &other.1)));
+            let fields = own.iter().zip(other).map(|(own, other)| (own.0.clone(), with_integers_of(&own.1, &other.1)));
             Type::Struct(fields.collect())
         }
         _ => own.clone(),
@@ -70,7 +70,6 @@ fn replace_decimals(json: &mut Json, value: &Value, json_type: &Type) {
         json.into_iter().for_each(|json| replace_decimals(json, value, json_type));
     };
     match (value, json_type) {
-        (Value::Decimal(..), Type::Double) => *json = Json::from(value.as_double()),
         (Value::Decimal(..), Type::BigInt) => {
             // Beyond 64 bits, a sum stays a string.
             if let Some(number) = value.as_decimal().and_then(|it| serde_json::Number::from_i128(it.truncated())) {

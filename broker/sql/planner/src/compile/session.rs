@@ -15,6 +15,8 @@ use std::collections::BTreeMap;
 pub struct Session {
     settings: BTreeMap<String, String>,
     now_ms: Option<i64>,
+    /// See [`DialectRules::reads_unsigned`].
+    pub(super) reads_unsigned: bool,
 }
 
 /// The setting that holds the semantics version ("version of the rules" in the user documentation)
@@ -50,7 +52,8 @@ pub const JOIN_ORDER_SETTING: &str = "join.order";
 pub const CONVERTED_ENGINE: &str = "converted";
 
 /// The settings that affect only queries. They are not stored with other statements.
-pub const QUERY_SETTINGS: [&str; 4] = [ON_ERROR_SETTING, PROGRESS_SETTING, RETRACTIONS_SETTING, RUNTIME_MODE_SETTING];
+pub const QUERY_SETTINGS: [&str; 5] =
+    [ENCODING_SETTING, ON_ERROR_SETTING, PROGRESS_SETTING, RETRACTIONS_SETTING, RUNTIME_MODE_SETTING];
 
 /// The latest semantics version.
 pub const LATEST_RULES_VERSION: u32 = 3;
@@ -77,6 +80,8 @@ pub struct DialectRules {
     pub is_in_materialized_view: bool,
     /// A column in scope may be the `TIMESTAMPTZ` of a subquery, so `AT TIME ZONE` needs a cast.
     pub has_zoned_columns: bool,
+    /// The only decimals without places in the sources are `BIGINT UNSIGNED`, so they average as integers do.
+    pub reads_unsigned: bool,
 }
 
 impl std::ops::Deref for DialectRules {
@@ -184,13 +189,14 @@ const RUNTIME_MODE_SETTING: &str = "execution.runtime-mode";
 const ON_ERROR_SETTING: &str = "on.error";
 /// Marks the query of `EXPLAIN ANALYZE`. Only the compiler sets it.
 const ANALYZE_SETTING: &str = "analyze";
+const ENCODING_SETTING: &str = "result.encoding";
 const PROGRESS_SETTING: &str = "progress";
 const RETRACTIONS_SETTING: &str = "retractions";
 const COLLECT_LIST_LIMIT_SETTING: &str = "ksql.functions.collect_list.limit";
 const COLLECT_SET_LIMIT_SETTING: &str = "ksql.functions.collect_set.limit";
 
 /// All settings and their allowed values.
-pub const SETTINGS: [(&str, AllowedValues); 19] = [
+pub const SETTINGS: [(&str, AllowedValues); 20] = [
     (RULES_SETTING, AllowedValues::Keywords(&["1", "2", "3"])),
     (DIALECT_SETTING, AllowedValues::Keywords(&["ksql", "flink", "standard", "postgresql"])),
     ("auto.offset.reset", AllowedValues::Keywords(&["earliest", "latest"])),
@@ -203,6 +209,7 @@ pub const SETTINGS: [(&str, AllowedValues); 19] = [
     (ON_ERROR_SETTING, AllowedValues::Keywords(&["fail", "skip"])),
     (PROGRESS_SETTING, AllowedValues::Keywords(&["true", "false"])),
     (RETRACTIONS_SETTING, AllowedValues::Keywords(&["true", "false"])),
+    (ENCODING_SETTING, AllowedValues::Keywords(&["dialect", "standard"])),
     (STATE_TTL_SETTING, AllowedValues::Duration),
     (COLLECT_LIST_LIMIT_SETTING, AllowedValues::Count),
     (COLLECT_SET_LIMIT_SETTING, AllowedValues::Count),
@@ -216,11 +223,18 @@ impl Session {
     /// Restores the settings that were stored with a statement; unknown ones are ignored.
     pub fn from_settings(settings: impl IntoIterator<Item = (String, String)>) -> Session {
         let is_known = |name: &str| {
-            [MATERIALIZED_SETTING, JOIN_ORDER_SETTING, ENGINE_SETTING, super::TYPE_ORIGIN_SETTING].contains(&name)
+            [
+                MATERIALIZED_SETTING,
+                JOIN_ORDER_SETTING,
+                ENGINE_SETTING,
+                super::TYPE_ORIGIN_SETTING,
+                super::RELEASED_TYPES_SETTING,
+            ]
+            .contains(&name)
                 || name.starts_with(super::SCHEMA_SETTING_PREFIX)
                 || allowed_values(name).is_some()
         };
-        Session { settings: settings.into_iter().filter(|(name, _)| is_known(name)).collect(), now_ms: None }
+        Session { settings: settings.into_iter().filter(|(name, _)| is_known(name)).collect(), ..Session::default() }
     }
 
     /// A session with default settings and the latest semantics version.
@@ -282,6 +296,7 @@ impl Session {
             now_ms: self.now_ms,
             is_in_materialized_view: false,
             has_zoned_columns: false,
+            reads_unsigned: self.reads_unsigned,
         }
     }
 
@@ -331,6 +346,11 @@ impl Session {
     /// client can keep the current result.
     pub(super) fn retracts_all(&self) -> bool {
         self.get(RETRACTIONS_SETTING) == Some("true")
+    }
+
+    /// Whether the rows of every query have times and bytes as those of the standard dialect do.
+    pub(super) fn has_standard_encoding(&self) -> bool {
+        self.get(ENCODING_SETTING) == Some("standard")
     }
 
     /// Iterates over the explicitly set settings.

@@ -12,7 +12,7 @@ use super::source::{Options, define};
 use super::windowed_source::key_window_kind;
 use super::{Action, Compiled, bind};
 use crate::sql::{CreateAs, Error, Identifier, ObjectKind, Query, Statement, StatementKind};
-use leat_pipeline::format::schema::Conventions;
+use leat_pipeline::format::schema::{Conventions, ProtobufNulls};
 use leat_pipeline::plan::{
     Body, Emit, Encoding, Field, Format, KeyWindow, KeyWindowKind, Output, Placement, Plan, StartPosition,
     TombstonePolicy,
@@ -24,7 +24,7 @@ use sqlparser::tokenizer::Location;
 /// # Errors
 /// Returns an error with its position in the script if the statement is invalid.
 pub fn compile(statement: &Statement, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
-    run_compiler(statement, catalog, session, |catalog| match statement.analyzed_query() {
+    run_compiler(statement, catalog, session, |catalog, session| match statement.analyzed_query() {
         Some(query) => analyze(query, catalog, session),
         None => action(&statement.kind, catalog, session),
     })
@@ -36,7 +36,7 @@ pub fn compile(statement: &Statement, catalog: &Catalog, session: &Session) -> R
 /// # Errors
 /// Fails like [`compile`].
 pub fn compile_until_end(statement: &Statement, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {
-    run_compiler(statement, catalog, session, |catalog| {
+    run_compiler(statement, catalog, session, |catalog, session| {
         let mut compiled = match &statement.kind {
             _ if let Some(query) = statement.analyzed_query() => analyze(query, catalog, session)?,
             StatementKind::Select(query) if !query.order_by.is_empty() => select(query, catalog, session, true)?,
@@ -58,13 +58,17 @@ fn run_compiler(
     statement: &Statement,
     catalog: &Catalog,
     session: &Session,
-    compile: impl Fn(&Catalog) -> Result<Compiled, Error>,
+    compile: impl Fn(&Catalog, &Session) -> Result<Compiled, Error>,
 ) -> Result<Compiled, Error> {
+    let session = &session.for_sources(&statement.kind, catalog);
     let precise = session.has_graph_engine().then(|| catalog.with_declared_precision(&statement.kind)).flatten();
     let compile = || -> Result<Compiled, Error> {
-        let with_notices = |catalog: &Catalog| super::notices::collect(|| compile(catalog));
+        let with_notices = |catalog: &Catalog| super::notices::collect(|| compile(catalog, session));
         let mut compiled =
-            logical::released::with_fallback(statement, precise.as_ref().unwrap_or(catalog), with_notices)?;
+            logical::released::with_fallback(statement, precise.as_ref().unwrap_or(catalog), session, with_notices)?;
+        if let Action::Query(query) = &mut compiled.action {
+            query.timestamps.take_if(|_| session.has_standard_encoding());
+        }
         session.apply_readers(&mut compiled.action, catalog);
         session.apply_to_target(&mut compiled.action);
         Ok(compiled)
@@ -412,6 +416,13 @@ fn set_formats(
         .filter(|_| !has_id("value_schema_id"));
     applied.apply(options, &mut formats, session)?;
     session.apply_conventions(&mut formats, source.dialect);
+    // Unlike a declaration of PROTOBUF_NOSR, an output has no other producers whose zeros would become null.
+    if let Format::Schema(it) = &mut formats[1]
+        && (it.conventions, it.encoding, it.protobuf_nulls)
+            == (Conventions::Standard, Encoding::Protobuf, ProtobufNulls::Default)
+    {
+        it.protobuf_nulls = ProtobufNulls::Optional;
+    }
     let value_format = ["value.format", "format"].into_iter().find_map(|name| options.find(name));
     if let Some(setting) = value_format.filter(|_| applied.schemas.envelope.is_some()) {
         let error = Error::at(setting.value_location, format!("CREATE ... AS cannot write '{}'", setting.value));

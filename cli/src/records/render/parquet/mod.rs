@@ -64,6 +64,7 @@ impl ParquetOutput {
     }
 
     async fn write_events(&mut self, sql: &mut Sql, text: &str, is_live: bool) -> Result<()> {
+        sql.set("result.encoding", "standard");
         let mut events = sql.run(text).await.map_err(connection_error)?;
         while let Some(event) = events.next_change().await.map_err(statement_error)? {
             match (event, &mut self.writer) {

@@ -111,6 +111,11 @@ impl CallCompiler<'_> {
                     vec![("sum".to_owned(), Type::Decimal(DIGITS_MAX, scale)), ("count".to_owned(), Type::BigInt)];
                 return Ok((Statistic::SumAndCount, value, Type::Struct(fields)));
             }
+            (Statistic::Avg, Type::Decimal(_, 0), _)
+                if rules.reads_unsigned && !matches!(value.expr, Expr::Cast { .. }) =>
+            {
+                Type::Double
+            }
             _ => {
                 let (value, result_type) = coerce_and_infer_type(function, self.name, value, rules, self.at)?;
                 let is_numeric = numeric.is_some() && result_type == Type::Double;

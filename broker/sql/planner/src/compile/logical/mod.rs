@@ -17,13 +17,18 @@ use leat_values::expr::{CallContext, Expr};
 use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 
+use super::catalog::Catalog;
 use super::scope::TypedExpr;
 use super::session::{DialectRules, Session};
-use crate::sql::TypeName;
+use crate::sql::{StatementKind, TypeName};
 
 /// The setting that the broker stores with a declaration whose columns it has inferred, with its
 /// [`TypeOrigin`]. `SET` does not accept it.
 pub const TYPE_ORIGIN_SETTING: &str = "inferred.types";
+
+/// The setting that the broker stores with a pipeline whose subjects have the types that release 0.3.0
+/// inferred, so that it reads all columns with those. `SET` does not accept it.
+pub const RELEASED_TYPES_SETTING: &str = "released.types";
 
 /// Where the types of a stream's columns come from. The output of a pipeline inherits it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,6 +58,20 @@ impl TypeOrigin {
             Some("header") => TypeOrigin::Header,
             Some(released) => TypeOrigin::Schema(released.to_owned()),
         }
+    }
+}
+
+impl Session {
+    /// The session for a statement with these sources; see [`DialectRules::reads_unsigned`].
+    pub(super) fn for_sources(&self, kind: &StatementKind, catalog: &Catalog) -> Session {
+        let sources: Vec<_> = kind.source_names().into_iter().filter_map(|name| catalog.find(name)).collect();
+        let has = |is_match: fn(&LogicalType) -> bool| {
+            sources.iter().flat_map(|it| &it.columns).any(|it| it.logical_type.contains(&is_match))
+        };
+        let mut session = self.clone();
+        session.reads_unsigned =
+            has(|it| *it == LogicalType::UnsignedBigInt) && !has(|it| matches!(it, LogicalType::Decimal(_, 0)));
+        session
     }
 }
 

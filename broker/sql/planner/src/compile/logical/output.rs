@@ -90,6 +90,10 @@ fn report_losses(output: &Definition) {
             }
             report(&is_collection, "Protobuf has no NULL array, map or array element", "AVRO and JSON keep them");
         }
+        Format::Schema(format) if format.encoding == Encoding::Json && output.dialect.is_standard() => {
+            let is_float = |it: &LogicalType| matches!(it, LogicalType::Float | LogicalType::Double);
+            report(&is_float, "JSON_SR rejects a row with NaN or an infinity", "The other formats keep them");
+        }
         Format::Kafka => report(&is_nested, "KAFKA cannot hold the array, map or struct", "Use JSON or AVRO"),
         Format::Delimited { .. } if output.dialect.is_standard() => {
             report(&is_nested, "DELIMITED has only the JSON text of the array, map or struct", "Use JSON or AVRO");

@@ -5,15 +5,16 @@
 
 use std::collections::BTreeSet;
 
+use leat_pipeline::plan::Format;
 use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 use sqlparser::ast;
 
-use super::TypeOrigin;
 use super::changed::ChangedColumn;
+use super::{RELEASED_TYPES_SETTING, TypeOrigin};
 use crate::compile::catalog::Catalog;
 use crate::compile::coerce::precision_and_scale;
-use crate::compile::{Action, Compiled, ResultType};
+use crate::compile::{Action, Compiled, ResultType, Session};
 use crate::sql::walk::{find_all, function_name};
 use crate::sql::{Error, Query, Statement, StatementKind, parse_type};
 
@@ -24,6 +25,7 @@ const ATTEMPTS_MAX: usize = 16;
 pub(in crate::compile) fn with_fallback(
     statement: &Statement,
     catalog: &Catalog,
+    session: &Session,
     compile: impl Fn(&Catalog) -> Result<Compiled, Error>,
 ) -> Result<Compiled, Error> {
     let mut current = compile(catalog);
@@ -33,26 +35,29 @@ pub(in crate::compile) fn with_fallback(
         _ => return current,
     };
     let compile_with = |columns: &[ChangedColumn<'_>]| compile(&with_released_types(query, catalog, columns)).ok();
-    let all = changed_columns(query, &statement.text, catalog);
+    let needs_all = session.get(RELEASED_TYPES_SETTING).is_some();
+    // The target of an INSERT has types for the columns of `*` too.
+    let text = (!needs_all && statement.without_explain().kind.insert_target().is_none()).then_some(&*statement.text);
+    let all = changed_columns(query, text, catalog);
     let unsigned = all.iter().filter(|column| column.is_unsigned).cloned().collect();
     let mut choices = [all, unsigned].into_iter().filter(|columns: &Vec<_>| !columns.is_empty());
     let Some((mut chosen, mut columns)) = choices.find_map(|columns| Some((compile_with(&columns)?, columns))) else {
         return current;
     };
     let expected = result_types(&chosen.action);
-    let is_counted = |column: &ChangedColumn<'_>| !column.is_unsigned && casts_to_number(query, column);
+    let is_needed = |column: &ChangedColumn<'_>| needs_all || (!column.is_unsigned && casts_to_number(query, column));
+    // A selected interval cannot be told from a difference of times.
+    let prefers_current = columns.iter().any(ChangedColumn::has_interval)
+        || columns.iter().all(|column| !matches!(column.source.type_origin, TypeOrigin::Schema(_)));
     if let Ok(compiled) = &mut current
-        && !columns.iter().any(is_counted)
-        && (keeps_results(&mut compiled.action, &expected)
-// A selected interval cannot be told from a difference of times.
-|| columns.iter().any(ChangedColumn::has_interval)
-            || columns.iter().all(|column| !matches!(column.source.type_origin, TypeOrigin::Schema(_))))
+        && !columns.iter().any(is_needed)
+        && (keeps_results(&mut compiled.action, &expected) || prefers_current)
     {
         return current;
     }
     for index in (0..columns.len()).rev().take(ATTEMPTS_MAX) {
         let mut others = columns.clone();
-        if !is_counted(&others.remove(index))
+        if !is_needed(&others.remove(index))
             && !others.is_empty()
             && let Some(mut compiled) = compile_with(&others)
             && keeps_results(&mut compiled.action, &expected)
@@ -64,11 +69,15 @@ pub(in crate::compile) fn with_fallback(
     Ok(chosen)
 }
 
-/// The changed columns that a query names, and all those of its views, which can rename them.
-fn changed_columns<'a>(query: &Query, text: &str, catalog: &'a Catalog) -> Vec<ChangedColumn<'a>> {
+/// The changed columns that are in `text`, if that is given, and all those of views, which can rename them.
+fn changed_columns<'a>(query: &Query, text: Option<&str>, catalog: &'a Catalog) -> Vec<ChangedColumn<'a>> {
     let mut changed = Vec::new();
     for source in query.source_names().into_iter().filter_map(|name| catalog.find(name)) {
-        changed.extend(ChangedColumn::all(source).into_iter().filter(|column| has_word(text, column.name())));
+        changed.extend(
+            ChangedColumn::all(source)
+                .into_iter()
+                .filter(|column| text.is_none_or(|text| has_word(text, column.name()))),
+        );
         changed.extend(source.view.iter().flat_map(|view| view.inputs()).flat_map(ChangedColumn::all));
     }
     let mut seen = BTreeSet::new();
@@ -99,7 +108,7 @@ fn result_types(action: &Action) -> Vec<Type> {
 }
 
 /// Whether the results are the `expected` ones, except for the changed columns themselves. A query
-/// can show a decimal as the integer or double that it was.
+/// can show a decimal as the integer that it was.
 fn keeps_results(action: &mut Action, expected: &[Type]) -> bool {
     let show = |results: &mut Vec<ResultType>| {
         let mut is_kept = results.len() == expected.len();
@@ -113,7 +122,14 @@ fn keeps_results(action: &mut Action, expected: &[Type]) -> bool {
         Action::Query(query) => show(&mut query.result_types),
         Action::Pull(pull) => show(&mut pull.result_types),
         Action::Create { definition, .. } | Action::DefineView { definition, .. } => {
-            definition.columns.iter().zip(expected).all(|(it, expected)| stands_for(&it.logical_type, expected, false))
+            // That format has other bytes for a decimal.
+            let is_unsigned = |key: &usize| definition.columns[*key].logical_type == LogicalType::UnsignedBigInt;
+            !(definition.key_format == Format::Kafka && definition.key_columns().iter().any(is_unsigned))
+                && definition
+                    .columns
+                    .iter()
+                    .zip(expected)
+                    .all(|(it, expected)| stands_for(&it.logical_type, expected, false))
         }
         Action::Explain(compiled) => keeps_results(&mut compiled.action, expected),
         _ => true,
@@ -128,7 +144,7 @@ fn stands_for(current: &LogicalType, released: &Type, is_query: bool) -> bool {
             current.iter().zip(released).all(|(current, released)| stands_for(&current.1, &released.1, is_query))
         }
         (LogicalType::UnsignedBigInt, Type::BigInt) | (LogicalType::Decimal(..), Type::Decimal(..)) => true,
-        (LogicalType::Decimal(_, 0), Type::BigInt) | (LogicalType::Decimal(..), Type::Double) => is_query,
+        (LogicalType::Decimal(_, 0), Type::BigInt) => is_query,
         (LogicalType::Json | LogicalType::Uuid, _)
         | (LogicalType::String, Type::Decimal(..))
         | (_, Type::Struct(_)) => true,

@@ -25,10 +25,9 @@ pub(super) fn correspond(
     }
 }
 
-/// Whether this release or an earlier one stores a column of one scalar type as the other.
+/// Whether two scalar types are computed alike, apart from the precision of a time.
 pub(super) fn is_stored_as(own: &LogicalType, stored: &LogicalType) -> bool {
     own.data_type().in_millis() == stored.data_type().in_millis()
-        || (*stored == LogicalType::BigInt && (*own == LogicalType::UnsignedBigInt || own.data_type().is_micros()))
 }
 
 /// What a reader of the schema finds in place of a column, unless that is the same. `keeps_types` is

@@ -185,6 +185,11 @@ impl SchemaNeed {
         })
     }
 
+    /// Whether the latest schema of the subject has the types that the columns are computed as.
+    pub fn is_registered(&self, subjects: &impl Subjects) -> bool {
+        subjects.latest(&self.subject).ok().flatten().is_some_and(|latest| self.has_same_columns(&latest.schema))
+    }
+
     /// The warning about the columns that a schema does not hold as they are.
     pub fn loss_notice(&self, schema: &Schema) -> Option<String> {
         let stored = match infer(self.format, schema, self.schema.full_name.as_deref()).ok()? {
