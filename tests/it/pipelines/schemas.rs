@@ -239,21 +239,21 @@ async fn an_earlier_pipeline_reports_a_rename_and_upgrade_corrects_it() {
     }
     let mut fixture = Fixture::new().await;
     let registry = Registry::at(fixture.broker.http_addresses()[0]);
-    let first = registry.register("sales-value", "AVRO", V1);
+    let first = registry.register("sales-value", "AVRO", &V1.replace(r#""n""#, r#""count""#));
     let pipelines = "CREATE STREAM copy AS SELECT n FROM sales;
         CREATE TABLE sums AS SELECT 'all' AS k, SUM(n) AS total FROM sales GROUP BY 'all';";
     fixture.execute(&format!("DEFINE released_plans = 'true'; {SALES} {pipelines}")).await;
-    let renamed = registry.register("sales-value", "AVRO", &V1.replace(r#""n""#, r#""count","aliases":["n"]"#));
+    let renamed = registry.register("sales-value", "AVRO", &V1.replace(r#""n""#, r#""n","aliases":["count"]"#));
     fixture.produce(sale(first, false, 1)).await;
     fixture.produce(sale(renamed, false, 2)).await;
     expect_rows(&fixture.sql, "SELECT n FROM sales", json!([[1], [2]])).await;
-    expect_rows(&fixture.sql, "SELECT n FROM copy", json!([[1], [null]])).await;
+    expect_rows(&fixture.sql, "SELECT n FROM copy", json!([[null], [2]])).await;
     let is_affected = async || notices(&fixture.sql, "SELECT * FROM sums;").await.contains("misreads 'n'");
     wait_until_async("the pipeline is known to be affected", is_affected).await;
 
     fixture.execute("UPGRADE copy; UPGRADE sums;").await;
-    fixture.produce(sale(renamed, false, 4)).await;
-    expect_rows(&fixture.sql, "SELECT n FROM copy", json!([[1], [null], [4]])).await;
+    fixture.produce(sale(first, false, 4)).await;
+    expect_rows(&fixture.sql, "SELECT n FROM copy", json!([[null], [2], [4]])).await;
     expect_rows(&fixture.sql, "SELECT total FROM sums", json!([[7]])).await;
     assert!(!notices(&fixture.sql, "DESCRIBE copy; DESCRIBE sums;").await.contains("UPGRADE"));
 }

@@ -344,6 +344,7 @@ async fn execute_statements(
             statement_settings.extend(boxed(readers).await);
         } else {
             reader_schemas::choose(server, &authorized, &mut action, &mut statement_settings);
+            out.send_notices(warnings::of_query(server, &action)).await?;
         }
         let needs = compile::schema_needs(&action);
         if !needs.is_empty() {

@@ -6,6 +6,7 @@ use leat_admin::Caller;
 use leat_config::Overrides;
 use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::server::Server;
+use leat_pipeline::plan::Source;
 use leat_planner::compile::{self, Action, Definition, READER_SETTING_PREFIX, Session, SubjectVersions, Subjects};
 use leat_schema::Schema;
 use leat_sql_runtime::Catalog;
@@ -69,4 +70,15 @@ pub(super) fn choose(server: &Server, catalog: &Catalog, action: &mut Action, se
         settings.extend(compile::source_readers(action, &catalog.definitions, &ImageVersions { server, author: None }));
         Session::from_settings(settings.clone()).apply_readers(action, &catalog.definitions);
     }
+}
+
+/// The warning about a source in JSON Schema whose columns are misspelt, or were renamed or removed.
+pub(super) fn absent_properties(server: &Server, source: &Source) -> Option<String> {
+    let names = compile::absent_properties(source, &ImageVersions { server, author: None });
+    names.first()?;
+    Some(format!(
+        "The latest schema of subject {}-value lacks {}, which is null in the records without it.",
+        source.topic,
+        super::infer::list(names.iter().map(|name| format!("'{name}'")))
+    ))
 }

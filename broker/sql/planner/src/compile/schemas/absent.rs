@@ -1,7 +1,7 @@
 //! Finds the declared columns that no version of a subject has.
 
 use leat_pipeline::format::schema::Fit;
-use leat_pipeline::plan::Encoding;
+use leat_pipeline::plan::{ColumnOrigin, Encoding, Source};
 use leat_values::value::Type;
 
 use super::choice::{Payload, SubjectVersions};
@@ -49,6 +49,21 @@ pub fn absent_columns(definition: &Definition, registry: &dyn SubjectVersions) -
         Some(AbsentColumns { subject: payload.subject(), paths, fields })
     };
     Payload::all(definition, registry).filter_map(check).collect()
+}
+
+/// The columns of a source that the latest JSON Schema of its values lacks. JSON is read without its
+/// schema, so no decoder counts them.
+pub fn absent_properties(source: &Source, registry: &dyn SubjectVersions) -> Vec<String> {
+    let latest = || {
+        let is_one_object = !source.unwrapped.value && source.schemas.value.record_types.is_empty();
+        let format = source.value_format.schema_format().filter(|it| it.encoding == Encoding::Json && is_one_object)?;
+        let schema = registry.schema(registry.ids(&format!("{}-value", source.topic)).pop()?)?;
+        Some(infer(format, &schema, None).ok()?.data_type())
+            .filter(|it| matches!(it, Type::Struct(fields) if !fields.is_empty()))
+    };
+    let Some(latest) = latest() else { return Vec::new() };
+    let names = source.columns.iter().filter(|it| matches!(it.origin, ColumnOrigin::Value(_))).map(|it| &it.name);
+    names.filter(|name| field_at(&latest, std::slice::from_ref(*name)).is_none()).cloned().collect()
 }
 
 /// The fields of a struct within any arrays and maps.
