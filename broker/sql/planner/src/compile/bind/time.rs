@@ -108,6 +108,9 @@ impl Binder<'_> {
 
     fn descriptor_time(&mut self, input: &mut Relation, clause: &WindowClause) -> Result<usize, Error> {
         let Some(descriptor) = &clause.descriptor else {
+            if !input.time.micros.is_empty() && matches!(clause.shape, Window::Session { .. }) {
+                crate::compile::time::note_session_precision();
+            }
             let time = input.time.row.and_then(|row| self.await_time(&mut input.time, &Expr::Column(row)));
             let error = || Error::at(clause.at, "these rows have no event time, so they cannot be used with a window");
             return time.ok_or_else(|| error().expected("WITHIN or a time interval in the join"));

@@ -123,7 +123,9 @@ pub(super) fn convert(value: Operand, to: &Target, rules: DialectRules, at: Loca
         (Kind::Char, Kind::Other) => through(value.expr, Type::String),
         (Kind::Char, _) => through(apply(&CHAR, value.expr), Type::String),
         _ if is_temporal(&to.data_type) => result(time::convert(value.into_typed(), &to.data_type, rules, at)?),
-        _ if matches!(to.data_type, Type::Map(..) | Type::Struct(_)) => {
+        _ if matches!(to.data_type, Type::Map(..) | Type::Struct(_))
+            || matches!((&from, &to.data_type), (Type::Array(a), Type::Array(b)) if is_temporal(a) && is_temporal(b)) =>
+        {
             result(cast_with(rules.casts, value.into_typed(), &to.data_type, false, at)?.expr)
         }
         (Kind::SmallInt, Kind::Other) | (Kind::Other, Kind::SmallInt) => Err(impossible(&value, to, at)),

@@ -2,7 +2,7 @@
 
 use super::cast::convert;
 use super::interval::{Parts, parts, scaled};
-use super::precision::{has_micros, time_of_day, to_millis, with_micros_of};
+use super::precision::{has_micros, narrowest, time_of_day, to_millis, with_micros_of};
 use super::{call, checked, folded, int, is_temporal};
 use crate::compile::coerce::coerce;
 use crate::compile::number::or_null;
@@ -57,8 +57,10 @@ pub(in crate::compile) fn operator(
         BinaryOperator::Divide => Divide,
         _ => return Ok(None),
     };
+    let is_integer = |it: &TypedExpr| matches!(it.data_type, Integer | BigInt | Null);
+    let has_fraction = op == Divide || (op == Multiply && !is_integer(left) && !is_integer(right));
     // The rules below name the types with milliseconds, and hold for either precision.
-    let is_micros = has_micros(left, rules) || has_micros(right, rules);
+    let is_micros = has_micros(left, rules) || has_micros(right, rules) || has_fraction;
     let precise = |data_type: Type| if is_micros { data_type.in_micros() } else { data_type };
     let rank =
         |it: &TypedExpr| [Interval, Time, Date, Timestamp].iter().position(|other| *other == it.data_type.in_millis());
@@ -111,5 +113,6 @@ pub(in crate::compile) fn operator(
         }
     };
     let result = TypedExpr::new(folded(expr), precise(data_type));
+    let result = if has_fraction { narrowest(result) } else { result };
     Ok(Some(if rules.errors_are_null { or_null(result) } else { result }))
 }

@@ -2,7 +2,7 @@
 //! while an expression is compiled: in an addition to a time, a bucket's width or an `EXTRACT`.
 
 use super::cast::{convert, is_interval_type};
-use super::precision::{end_in_millis, has_micros, to_millis, to_millis_for};
+use super::precision::{call_for, has_micros, narrowest, to_millis_for};
 use super::{call, checked, folded, int};
 use crate::compile::call::arguments;
 use crate::compile::coerce::coerce;
@@ -12,7 +12,7 @@ use crate::compile::typer::{Resolver, compile_expr, location_of, when};
 use crate::optimize::expressions::size_of;
 use crate::sql::walk::{contains, function_name};
 use crate::sql::{Error, interval_ms, to_identifier};
-use leat_values::expr::time::{DAY_MS, Interval, Unit, is_microsecond};
+use leat_values::expr::time::{DAY_MS, Interval, MICROS_PER_MS, Unit, is_microsecond};
 use leat_values::expr::{Comparison, Expr, Operator};
 use leat_values::value::{Type, Value};
 use sqlparser::ast::{self, BinaryOperator, UnaryOperator};
@@ -207,17 +207,6 @@ fn whole_number(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<Expr, E
 }
 
 fn age(function: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Result<Parts, Error> {
-    let times = age_operands(function, at, resolver)?;
-    if times[0].data_type.is_micros() {
-        crate::compile::notices::add(AGE_NOTICE);
-    }
-    let [end, start] = times;
-    let times = [end_in_millis(&start, end), to_millis(start).expr];
-    Ok(Parts { months: call("AGE_MONTHS", times.clone()), ms: call("AGE_REMAINDER", times) })
-}
-
-/// The end and the start, in their common type.
-fn age_operands(function: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Result<[TypedExpr; 2], Error> {
     let [end, start] = arguments(function, at)?[..] else {
         return Err(
             Error::at(at, "invalid arguments for AGE").expected("AGE(end, start), such as AGE(CURRENT_DATE, born)")
@@ -226,8 +215,12 @@ fn age_operands(function: &ast::Function, at: Location, resolver: &mut dyn Resol
     let rules = resolver.rules();
     let times = [compile_expr(end, resolver)?, compile_expr(start, resolver)?];
     let to = if times.iter().any(|it| has_micros(it, rules)) { Type::TimestampMicros } else { Type::Timestamp };
-    let [end, start] = times.map(|time| convert(time, &to, rules, at).map(|expr| TypedExpr::new(expr, to.clone())));
-    Ok([end?, start?])
+    if to.is_micros() {
+        crate::compile::notices::add(AGE_NOTICE);
+    }
+    let [end, start] = times.map(|time| convert(time, &to, rules, at));
+    let times = [end?, start?];
+    Ok(Parts { months: call_for(&to, "AGE_MONTHS", times.clone()), ms: call_for(&to, "AGE_REMAINDER", times) })
 }
 
 fn invalid(at: Location) -> Error {
@@ -259,7 +252,14 @@ pub(in crate::compile) fn interval_value(
             return Ok(TypedExpr::new(micros, Type::IntervalMicros));
         }
         (_, None, Some(Unit::Millis(unit))) if interval.last_field.is_none() => {
-            scaled(int(unit), compile_expr(&interval.value, resolver)?, at)?
+            let count = compile_expr(&interval.value, resolver)?;
+            if matches!(count.data_type, Type::Double | Type::Decimal(_, 1..)) {
+                return Ok(narrowest(TypedExpr::new(
+                    scaled(int(unit * MICROS_PER_MS), count, at)?,
+                    Type::IntervalMicros,
+                )));
+            }
+            scaled(int(unit), count, at)?
         }
         _ => int(literal(expr).and_then(Interval::fixed_ms).ok_or_else(|| invalid(at))?),
     };

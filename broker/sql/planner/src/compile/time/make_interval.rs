@@ -1,6 +1,7 @@
 //! `MAKE_INTERVAL`, whose arguments are given by position or by name.
 
 use super::interval::{Parts, months_error, scaled};
+use super::precision::{narrowest, to_micros, to_millis_for};
 use super::{checked, int};
 use crate::compile::coerce::coerce;
 use crate::compile::scope::TypedExpr;
@@ -42,23 +43,44 @@ pub(super) fn has_months(call: &ast::Function) -> bool {
 }
 
 pub(super) fn parts(call: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Result<Parts, Error> {
+    let (mut parts, fraction) = exact_parts(call, at, resolver)?;
+    if let Some(seconds) = fraction {
+        let micros = narrowest(TypedExpr::new(scaled(int(1_000_000), seconds, at)?, Type::IntervalMicros));
+        parts.ms = checked(Add, parts.ms, to_millis_for("an interval with months", micros).expr);
+    }
+    Ok(parts)
+}
+
+/// Returns the seconds separately if they can be finer than milliseconds.
+fn exact_parts(
+    call: &ast::Function,
+    at: Location,
+    resolver: &mut dyn Resolver,
+) -> Result<(Parts, Option<TypedExpr>), Error> {
     let invalid = || Error::at(at, "invalid arguments for MAKE_INTERVAL").expected(PARAMETERS.join(", "));
-    let (mut months, mut ms) = (int(0), int(0));
+    let (mut months, mut ms, mut fraction) = (int(0), int(0), None);
     for (unit, source) in quantities(call).ok_or_else(invalid)? {
         let count = compile_expr(source, resolver)?;
         let times = |length| coerce(count.clone(), &Type::BigInt, at).map(|it| checked(Multiply, it, int(length)));
         match unit {
             Unit::Months(length) => months = checked(Add, months, times(length)?),
+            Unit::Millis(1_000) if matches!(count.data_type, Type::Double | Type::Decimal(_, 4..)) => {
+                fraction = Some(count.clone())
+            }
             Unit::Millis(1_000) => ms = checked(Add, ms, scaled(int(1_000), count.clone(), at)?),
             Unit::Millis(length) => ms = checked(Add, ms, times(length)?),
         }
     }
-    Ok(Parts { months, ms })
+    Ok((Parts { months, ms }, fraction))
 }
 
 pub(super) fn value(call: &ast::Function, at: Location, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
     if has_months(call) {
         return Err(months_error(at));
     }
-    Ok(TypedExpr::new(parts(call, at, resolver)?.ms, Type::Interval))
+    let (Parts { ms, .. }, fraction) = exact_parts(call, at, resolver)?;
+    let whole = TypedExpr::new(ms, Type::Interval);
+    let Some(seconds) = fraction else { return Ok(whole) };
+    let micros = checked(Add, to_micros(whole).expr, scaled(int(1_000_000), seconds, at)?);
+    Ok(narrowest(TypedExpr::new(micros, Type::IntervalMicros)))
 }

@@ -2,7 +2,7 @@
 
 use super::cast::convert;
 use super::function::{Call, is_time_pattern};
-use super::precision::{end_in_millis, has_micros, narrowest, time_of_day, to_micros, to_millis, with_micros_of};
+use super::precision::{has_micros, narrowest, time_of_day, to_micros, to_millis, with_micros_of};
 use super::{call, checked, constant_text, folded, int, is_temporal};
 use crate::compile::call::function;
 use crate::compile::notices;
@@ -11,7 +11,7 @@ use crate::compile::session::DialectRules;
 use crate::sql::Error;
 use leat_values::expr::Operator::{Add, Divide, Subtract};
 use leat_values::expr::function::{Eval, Parameter, Semantics, find, time_overload};
-use leat_values::expr::time::{MICROS_PER_MS, is_microsecond};
+use leat_values::expr::time::{MICROS_PER_MS, Unit, is_microsecond};
 use leat_values::expr::{CallContext, Expr};
 use leat_values::value::Type::{self, BigInt, Decimal, Double, Integer, TimeMicros, TimestampMicros};
 use leat_values::value::Value;
@@ -70,9 +70,14 @@ pub(in crate::compile) fn call_overload(
         }
         ("TIMESTAMPDIFF", [unit, from, to]) => {
             // Only whole units count, so the distance is truncated instead of its ends.
-            let start = TypedExpr::new(micros(from)?, TimestampMicros);
-            let end = end_in_millis(&start, TypedExpr::new(micros(to)?, TimestampMicros));
-            in_millis(&[unit.clone(), start, TypedExpr::new(end, Type::Timestamp)])?
+            let distance = checked(Divide, checked(Subtract, micros(to)?, micros(from)?), int(MICROS_PER_MS));
+            let start = match constant_text(&unit.expr).as_deref().and_then(Unit::parse) {
+                Some(Unit::Millis(_)) => int(0),
+                _ => to_millis(TypedExpr::new(micros(from)?, TimestampMicros)).expr,
+            };
+            let [start, end] =
+                [start.clone(), checked(Add, start, distance)].map(|ms| TypedExpr::new(ms, Type::Timestamp));
+            in_millis(&[unit.clone(), start, end])?
         }
         ("CEIL", [time, unit]) => {
             let later = checked(Add, time.expr.clone(), int(MICROS_PER_MS - 1));

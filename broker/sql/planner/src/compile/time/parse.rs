@@ -34,6 +34,15 @@ pub(super) fn parse(it: &Call<'_>) -> Result<TypedExpr, Error> {
             let error = Error::at(it.at, format!("invalid arguments for {}", it.name));
             Err(error.expected(format!("{}(text, 'YYYY-MM-DD')", it.name)))
         }
+        ("DATE_FORMAT", 2)
+            if has_text
+                && !rules.is_strict
+                && rules.has_micros()
+                && constant_text(&it.arguments[1].expr).is_some_and(|pattern| pattern.contains("SSSS")) =>
+        {
+            let time = crate::compile::coerce::cast_to(it.arguments[0].clone(), &Type::TimestampMicros, true, it.at)?;
+            Call { name: it.name, arguments: vec![time, it.arguments[1].clone()], rules, at: it.at }.resolve()
+        }
         _ if !rules.is_strict || !has_text => Ok(keep_parsed_micros(it.resolve()?, rules)),
         ("TO_DATE", 1) => Ok(TypedExpr::new(call("LEADING_DATE", [text()?]), result)),
         ("TO_TIMESTAMP", 1) => {

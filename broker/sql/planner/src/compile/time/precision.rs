@@ -3,12 +3,12 @@
 //! Coercion only ever adds digits. So whatever expects milliseconds refuses microseconds, unless it
 //! gets them through [`to_millis`].
 
-use super::{call, checked, converted, folded, int, is_temporal};
+use super::{call, converted, folded, is_temporal};
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::{Dialect, notices};
+use leat_values::expr::Expr;
 use leat_values::expr::time::{Interval, MICROS_PER_MS, fraction_digits};
-use leat_values::expr::{Expr, Operator};
 use leat_values::value::{Type, Value};
 use sqlparser::ast;
 
@@ -24,15 +24,6 @@ pub(super) fn to_millis_for(operation: &str, time: TypedExpr) -> TypedExpr {
         notices::add(format!("Warning: {operation} has only milliseconds, so it drops the microseconds."));
     }
     to_millis(time)
-}
-
-/// The time that is as many whole milliseconds from the millisecond of `start` as `end` is from `start`.
-pub(super) fn end_in_millis(start: &TypedExpr, end: TypedExpr) -> Expr {
-    if !start.data_type.is_micros() {
-        return end.expr;
-    }
-    let distance = checked(Operator::Subtract, end.expr, start.expr.clone());
-    checked(Operator::Add, to_millis(start.clone()).expr, checked(Operator::Divide, distance, int(MICROS_PER_MS)))
 }
 
 /// A time with microseconds. Other values stay as they are.

@@ -106,8 +106,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
         let (unit, distance) = (int(v, 1).max(1), time_arg(v, 0)? - time_arg(v, 2)?);
         timestamp(Some(int(v, 2) + (distance + distance.signum() * (unit / 2)) / unit * unit))
     }),
-    internal(&["AGE_MONTHS"], &[Timestamp; 2], |v| Ok(Value::Int(age(time_arg(v, 0)?, time_arg(v, 1)?).0))),
-    internal(&["AGE_REMAINDER"], &[Timestamp; 2], |v| Ok(Value::Int(age(time_arg(v, 0)?, time_arg(v, 1)?).1))),
+    internal(&["AGE_MONTHS"], &[Timestamp; 2], |v| Ok(Value::Int(age(time_arg(v, 0)?, time_arg(v, 1)?, 1).0))),
+    internal(&["AGE_REMAINDER"], &[Timestamp; 2], |v| Ok(Value::Int(age(time_arg(v, 0)?, time_arg(v, 1)?, 1).1))),
     internal(&["UTC_TO_LOCAL"], &[Timestamp, Text], |v| {
         let offset = named_zone(str_arg(v, 1))?.to_offset(instant(int(v, 0))?);
         timestamp(Some(int(v, 0) + i64::from(offset.seconds()) * 1_000))
@@ -188,13 +188,14 @@ fn make_time(values: Arguments<'_, '_>, first: usize) -> Result<i64, EvalError> 
 }
 
 /// The months and the remaining milliseconds since `from`. Days are borrowed from the earlier month.
-fn age(to: i64, from: i64) -> (i64, i64) {
+pub(super) fn age(to: i64, from: i64, units_per_ms: i64) -> (i64, i64) {
     let (first, last, sign) = (from.min(to), from.max(to), (to - from).signum());
-    let within_month = |ms: i64| ms - month_start(month_number(ms)) * DAY_MS;
-    let (month, remainder) = (month_number(first), within_month(last) - within_month(first));
+    let (day, month_of) = (DAY_MS * units_per_ms, |time: i64| month_number(time.div_euclid(units_per_ms)));
+    let within_month = |time: i64| time - month_start(month_of(time)) * day;
+    let (month, remainder) = (month_of(first), within_month(last) - within_month(first));
     let borrowed = i64::from(remainder < 0);
-    let month_ms = (month_start(month + 1) - month_start(month)) * DAY_MS;
-    (sign * (month_number(last) - month - borrowed), sign * (remainder + borrowed * month_ms))
+    let month_length = (month_start(month + 1) - month_start(month)) * day;
+    (sign * (month_of(last) - month - borrowed), sign * (remainder + borrowed * month_length) / units_per_ms)
 }
 
 fn instant(ms: i64) -> Result<jiff::Timestamp, EvalError> {

@@ -43,6 +43,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
         let scale = u8::try_from(int(v, 1)).ok();
         Ok(scale.and_then(|scale| Decimal::new(int(v, 0).into(), scale)).map_or(Value::Null, Value::from))
     }),
+    internal(&["AGE_MONTHS_MICROS"], &[Any; 2], |v| Ok(Value::Int(age(v)?.0))),
+    internal(&["AGE_REMAINDER_MICROS"], &[Any; 2], |v| Ok(Value::Int(age(v)?.1))),
     internal(&["TIME_BUCKET_MICROS"], &[Any; 3], |v| timestamp(Some(bucket(int(v, 0), int(v, 1), int(v, 2))?))),
     internal(&["ROUND_TIME_MICROS"], &[Any, Integer, Any], |v| {
         // Halves round away from the origin.
@@ -92,6 +94,12 @@ pub(super) static FUNCTIONS: &[Function] = &[
 fn timestamp(micros: Option<i64>) -> EvalResult {
     within_calendar(micros.map(|micros| split_micros(micros).0))?;
     Ok(micros.map_or(Value::Null, Value::Int))
+}
+
+fn age(values: Arguments<'_, '_>) -> Result<(i64, i64), EvalError> {
+    let (to, from) = (int(values, 0), int(values, 1));
+    timestamp(Some(to)).and(timestamp(Some(from)))?;
+    Ok(super::calendar::age(to, from, time::MICROS_PER_MS))
 }
 
 /// A string that does not match the pattern is read as a SQL timestamp.
