@@ -183,8 +183,8 @@ impl Survey {
                 continue;
             }
             let first_value = profile.booleans.first_misfit.as_ref().map_or("", |example| &example.text);
-            let is_serial_date =
-                name.contains("date") && first_value.parse().is_ok_and(|days| SERIAL_DATES.contains(&days));
+            let is_serial_date = (name.contains("date") || name == "day")
+                && first_value.parse().is_ok_and(|days| SERIAL_DATES.contains(&days));
             let date_digits = first_value.split(':').next().unwrap_or_default().matches(char::is_numeric).count();
             let has_dates = profile.moments.tallies.iter().any(|tally| tally.fits * 2 >= profile.values);
             match column.data_type {
