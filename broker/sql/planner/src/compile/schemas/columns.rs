@@ -205,7 +205,9 @@ impl<'a> ColumnInference<'a> {
         for (name, data_type) in
             fields.iter_mut().filter(|(name, _)| name.eq_ignore_ascii_case(column.trim_matches('`')))
         {
-            if as_in_flink.iter().any(|field| field.0 == *name && field.1 == LogicalType::Timestamp) {
+            if *data_type == LogicalType::BigInt
+                && as_in_flink.iter().any(|field| field.0 == *name && field.1.data_type().is_timestamp())
+            {
                 *data_type = LogicalType::Timestamp;
             }
         }
