@@ -1,5 +1,6 @@
 """Loads random typed rows from Parquet, copies them with a pipeline in each registry format, and writes
-each topic back to Parquet. pyarrow must find types and values equal, unless a message has named the column."""
+each topic back to Parquet. pyarrow must find types and values equal, except for what a format cannot hold,
+which needs a message."""
 
 import argparse
 import json
@@ -18,7 +19,7 @@ from ..leat import ANY_PORT, CommandError, Leat, run_leat
 from ..seed import choose_seed
 from ..wait import Timeout, wait_until
 from . import tables
-from .compare import differences
+from .compare import differences, is_unwritable
 
 FORMATS = ["AVRO", "PROTOBUF", "JSON_SR"]
 
@@ -74,33 +75,29 @@ class Run:
     def copy(self, source: str, table: pa.Table, value_format: str) -> None:
         copy = f"{source}_{value_format.lower()}"
         options = f"kafka_topic='{copy}', value_format='{value_format}'"
-        try:
-            notices = self.sql(f"CREATE STREAM {copy} WITH ({options}) AS SELECT {', '.join(table.column_names)} FROM {source}")
-        except CommandError as error:
-            reason = str(error).partition("leat: ")[2].partition("\n")[0]
-            refused = [name for name in table.column_names[1:] if lines_about(name, reason)]
-            if not refused:
-                raise
-            self.report(f"{copy} is refused", [reason])
-            self.copy(source, table.drop_columns(refused), value_format)
-            return
+        notices = self.sql(f"CREATE STREAM {copy} WITH ({options}) AS SELECT * FROM {source}")
         wait_until(f"{copy} has all rows", lambda: len(self.records(copy)) + len(self.rejections(copy)) >= table.num_rows)
-        self.check(copy, table, notices)
+        self.check(copy, table, value_format, notices)
         # Without its declaration, the topic has only the types that its schema holds.
         self.sql(f"DROP STREAM {copy}")
-        self.check(copy, table, notices)
+        self.check(copy, table, value_format, notices)
 
     def rejections(self, stream: str) -> list[dict[str, object]]:
         topic = f"{stream}-rejected"
         return self.records(topic) if topic in self.broker.command("topic", "list", "--internal").split() else []
 
-    def check(self, copy: str, table: pa.Table, notices: str) -> None:
+    def check(self, copy: str, table: pa.Table, value_format: str, notices: str) -> None:
         copied, messages = self.export(copy)
-        messages = notices + messages
-        if copied["id"] != table["id"]:
-            self.report(f"{copy} has {copied.num_rows} of {table.num_rows} rows", lines_about("rejected", messages))
+        rows = copied["id"].to_pylist()
+        missing = [row for row in range(table.num_rows) if row not in rows]
+        if rows != sorted(set(rows)) or not all(any(is_unwritable(column[row], value_format) for column in table.columns) for row in missing):
+            self.report(f"{copy} has the rows {rows}", [])
+        elif missing:
+            self.report(f"{copy} lacks the rows {missing}", lines_about("rejected", messages))
+        # A message about a column must not hide another fault in it.
+        avoidable = dict(differences(table, copied, null_is_empty=value_format == "PROTOBUF"))
         for name, difference in differences(table, copied):
-            self.report(f"{copy}.{name}: {difference}", lines_about(name, messages))
+            self.report(f"{copy}.{name}: {avoidable.get(name, difference)}", [] if name in avoidable else lines_about(name, notices))
         self.counts["compared columns"] += table.num_columns
 
 

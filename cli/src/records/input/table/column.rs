@@ -67,6 +67,8 @@ pub(super) struct Column {
     widening: Option<String>,
     /// The type of a map's keys. Its values are the `element`.
     key_type: LogicalType,
+    /// The type of the values of a map that is loaded as a struct, because an option names a key.
+    entry_type: Option<LogicalType>,
     pub(super) profile: Profile,
     pub(super) fields: Vec<Column>,
     field_indexes: HashMap<String, usize>,
@@ -126,6 +128,7 @@ impl Column {
             file_type: None,
             widening: None,
             key_type: LogicalType::Null,
+            entry_type: None,
             profile: Profile::default(),
             fields: Vec::new(),
             field_indexes: HashMap::new(),
@@ -177,6 +180,9 @@ impl Column {
         }
         if matches!(value, Value::Typed(_)) && self.declared.is_none() {
             return Ok(());
+        }
+        if let (Value::Map(entries), Some(entry_type)) = (value, self.entry_type.clone()) {
+            return self.observe_as_fields(entries, &entry_type, pass);
         }
         self.profile.observe(value, pass.at, &pass.options.time_parser, self.declared);
         match value {

@@ -9,7 +9,7 @@ use super::super::{BadInput, InputWarning, SkippedRows, moment};
 use super::Rows;
 use super::value::{Fields, Value};
 
-/// How Hive, Spark and pyarrow name the partition of nulls, and how DuckDB does.
+/// How Hive, Spark and pyarrow name the partition of nulls, and how DuckDB used to.
 const NULLS: [&str; 2] = ["__HIVE_DEFAULT_PARTITION__", "NULL"];
 
 /// The names and values in the directories of a file.
@@ -88,6 +88,11 @@ impl Rows for PartitionRows {
     fn warnings(&self) -> Vec<InputWarning> {
         let mut warnings = self.rows.warnings();
         warnings.extend(self.conflict.clone().map(InputWarning::note));
+        for (name, _) in self.partition.0.iter().filter(|(_, text)| text == "NULL") {
+            warnings.push(InputWarning::note(
+                BadInput::for_whole_input("the directory's NULL is read as null").column(name),
+            ));
+        }
         warnings
     }
 }

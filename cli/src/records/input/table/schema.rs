@@ -150,7 +150,7 @@ impl Writer<'_> {
                 moment.write(&mut self.json, has_time);
                 self.json.push(b'"');
             }
-            (Type::Struct, Value::Object(fields)) => {
+            (Type::Struct, Value::Object(fields) | Value::Map(fields)) => {
                 self.json.push(b'{');
                 for (position, (name, value)) in fields.iter().enumerate() {
                     let field = &column.fields[column.field_index(position, name)?];

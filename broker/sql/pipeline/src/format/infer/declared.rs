@@ -101,7 +101,8 @@ fn holds(scalar: &LogicalType, text: &str) -> bool {
         LogicalType::String | LogicalType::Json => true,
         LogicalType::Boolean => text.parse::<bool>().is_ok(),
         LogicalType::Interval => text.parse::<i64>().is_ok(),
-        LogicalType::IntervalMicros => Decimal::parse_as(text, 19, 3).is_some_and(|it| it.1),
+        // As with times, the reader drops nanoseconds with a warning.
+        LogicalType::IntervalMicros => Decimal::parse_as(text, 22, 6).is_some_and(|it| it.1),
         LogicalType::Double => text.parse::<f64>().is_ok_and(|double| {
             // An integer of another file must keep its digits.
             !text.parse::<i128>().is_ok_and(|int| double as i128 != int && double.to_string() != text)

@@ -4,6 +4,8 @@
 use leat_values::decimal::DIGITS_MAX;
 use leat_values::logical::LogicalType;
 
+use super::super::super::names;
+use super::super::value::Fields;
 use super::super::{DeclaredType, TableOptions};
 use super::{Column, Locale, Messages, Pass, Type};
 
@@ -24,6 +26,10 @@ impl Column {
                 self.profile.arrays += 1;
                 self.element_mut(pass)?.declare(element, pass)?;
             }
+            LogicalType::Map(_, value) if self.has_named_field(pass.options) => {
+                self.profile.objects += 1;
+                self.entry_type = Some(LogicalType::clone(value));
+            }
             LogicalType::Map(key, value) => {
                 self.profile.maps += 1;
                 self.key_type = common_type(&self.key_type, key);
@@ -36,6 +42,25 @@ impl Column {
         }
         // A nested type counts like a value, so that it holds even if the column is always null.
         self.profile.values += 1;
+        Ok(())
+    }
+
+    fn has_named_field(&self, options: &TableOptions) -> bool {
+        let mut paths = options.types.iter().map(|(path, _)| path).chain(&options.key).chain(&options.timestamp);
+        paths.any(|path| path.match_indices('.').any(|(end, _)| names::are_similar(&path[..end], &self.path)))
+    }
+
+    pub(super) fn observe_as_fields(
+        &mut self,
+        entries: &Fields<'_>,
+        entry_type: &LogicalType,
+        pass: &mut Pass<'_>,
+    ) -> Result<(), String> {
+        for (position, (key, value)) in entries.iter().enumerate() {
+            let field = self.field_mut(position, key, pass)?;
+            field.declare(entry_type, pass)?;
+            field.observe(value, pass)?;
+        }
         Ok(())
     }
 

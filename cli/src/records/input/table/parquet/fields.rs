@@ -62,7 +62,7 @@ impl Field {
     fn key_type(&self) -> Option<LogicalType> {
         let Shape::Leaf(Leaf { logical, .. }) = &self.shape else { return None };
         let is_key = logical.integer_range().is_some()
-            || matches!(logical, LogicalType::String | LogicalType::Uuid | LogicalType::Boolean);
+            || matches!(logical, LogicalType::String | LogicalType::Uuid | LogicalType::Boolean | LogicalType::Date);
         (is_key && !self.is_repeated).then(|| logical.clone())
     }
 }

@@ -26,7 +26,9 @@ impl Loss {
             Loss::ArrowSchema => "its Arrow schema cannot be read, so any durations are integers without a unit",
             Loss::RepeatedName => "renamed, because the name is repeated",
             Loss::Opaque => "SQL has no such type, so the values are loaded in their binary encoding",
-            Loss::Unannotated => "BYTES are base64 in the records: if they are text, specify --type COLUMN=varchar",
+            Loss::Unannotated => {
+                "binary values become base64, or with --type COLUMN=varchar text, escaped if it is not UTF-8"
+            }
             Loss::KeyType => "the keys of the map become strings",
             Loss::LongDecimal => {
                 "VARCHAR, because a DECIMAL has at most 38 digits: --type 'COLUMN=decimal(38,9)' converts values that fit"

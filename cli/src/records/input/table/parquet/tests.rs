@@ -31,6 +31,13 @@ fn every_encoding_yields_the_same_rows() {
 }
 
 #[test]
+fn an_option_can_name_a_key_of_a_map() {
+    let options = TableOptions { key: Some("map.k".to_owned()), ..TableOptions::default() };
+    let loaded = try_load("FILE", DELTAS, options).unwrap();
+    assert!(loaded.columns.ends_with("map STRUCT") && loaded.records[0].ends_with(r#"{"k":1}}"#), "{loaded:?}");
+}
+
+#[test]
 fn a_truncated_file_and_a_damaged_page_are_reported() {
     let error = try_load("FILE", &DELTAS[..DELTAS.len() - 1], TableOptions::default()).unwrap_err();
     assert!(error.contains("is the file truncated?"), "{error}");
