@@ -10,6 +10,7 @@ use super::{Fields, Part, RegisteredSchema, SCHEMA_ID_SETTINGS, Subjects, derive
 use crate::compile::Action;
 use crate::compile::catalog::{Definition, Dialect};
 use crate::sql::Error;
+use leat_pipeline::format::schema::json::ADDITIONAL;
 use leat_pipeline::format::schema::{Conventions, PayloadWriter, message_indexes};
 use leat_pipeline::graph::plan::{NodeKind, SinkField, SinkKey};
 use leat_pipeline::plan::{Encoding, Envelope, Field, PayloadSchema, PhysicalPlan, SchemaFormat};
@@ -227,13 +228,17 @@ impl SchemaNeed {
         need
     }
 
-    /// The Avro schema with ksqlDB's maps, doubles and bytes, which a subject from release 0.3.0 accepts.
+    /// A schema that a subject from release 0.3.0 accepts: in Avro with ksqlDB's maps, doubles and
+    /// bytes, and in JSON without a property for additional ones.
     fn plain_schema(&self) -> Option<Candidate> {
-        if (self.format.conventions, self.format.encoding) != (Conventions::Standard, Encoding::Avro) {
-            return None;
-        }
-        let format = SchemaFormat { conventions: Conventions::Ksql, ..self.format };
-        let fields = leat_values::logical::logical_types(&data_types(&self.fields));
+        let (conventions, fields) = match (self.format.conventions, self.format.encoding) {
+            (Conventions::Standard, Encoding::Avro) => {
+                (Conventions::Ksql, leat_values::logical::logical_types(&data_types(&self.fields)))
+            }
+            (Conventions::Standard, Encoding::Json) => (Conventions::Standard, without_additional(&self.fields)),
+            _ => return None,
+        };
+        let format = SchemaFormat { conventions, ..self.format };
         SchemaNeed { format, fields, ..self.clone() }.own_schema().ok()
     }
 
@@ -292,6 +297,18 @@ impl SchemaNeed {
         let message = format!("{schema} does not fit the {} of {}: {reason}", self.part.name(), self.name);
         Error::at(Location::new(0, 0), message)
     }
+}
+
+fn without_additional(fields: &Fields) -> Fields {
+    fn nested(data_type: &LogicalType) -> LogicalType {
+        match data_type {
+            LogicalType::Array(item) => LogicalType::Array(Box::new(nested(item))),
+            LogicalType::Map(key, item) => LogicalType::Map(key.clone(), Box::new(nested(item))),
+            LogicalType::Struct(fields) => LogicalType::Struct(without_additional(fields)),
+            scalar => scalar.clone(),
+        }
+    }
+    fields.iter().filter(|(name, _)| name != ADDITIONAL).map(|(name, it)| (name.clone(), nested(it))).collect()
 }
 
 /// The name that ksqlDB gives the Avro record of a key: `PAGE_VIEWS` has `PageViewsKey`.

@@ -109,6 +109,7 @@ impl Inference<'_> {
         if let Some((key, value)) = map_entry(&schema[item]).filter(|_| is_marked_as_entry(&schema[item])) {
             let key = match self.data_type(key)? {
                 LogicalType::Array(_) | LogicalType::Map(..) | LogicalType::Struct(_) => None,
+                LogicalType::Bytes | LogicalType::Binary(_) => None,
                 key if self.mapping.conventions == Conventions::Standard => Some(key),
                 LogicalType::String | LogicalType::Integer | LogicalType::BigInt => Some(LogicalType::String),
                 _ => None,

@@ -27,4 +27,4 @@ const PRECISION: &str = "connect.decimal.precision";
 const SQL_TYPE: &str = "leat.type";
 
 /// The field with a map of the members that are not among an object's `properties`.
-const ADDITIONAL: &str = "additionalProperties";
+pub const ADDITIONAL: &str = "additionalProperties";

@@ -106,6 +106,12 @@ impl Form {
                 for (name, data_type) in fields {
                     let undeclared = (name.clone(), LogicalType::Null);
                     let (spelling, declared) = match declared {
+                        // A subject from release 0.3.0 lacks this property, but its objects are open.
+                        LogicalType::Struct(all)
+                            if name == ADDITIONAL && mapping.conventions == Conventions::Standard =>
+                        {
+                            property(all, name).unwrap_or(&undeclared)
+                        }
                         LogicalType::Struct(all) => {
                             property(all, name).ok_or_else(|| format!("it has no property '{name}'"))?
                         }

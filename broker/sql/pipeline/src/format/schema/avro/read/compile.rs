@@ -7,6 +7,7 @@ use leat_schema::avro::{Field, Kind, Node, NodeId, Schema};
 use leat_values::expr::shorten;
 use leat_values::value::Type;
 
+use super::json::{Object, Records};
 use super::resolve::{Pair, Resolver};
 use super::scalar::Scalar;
 use super::skip::{Skip, SkipCompiler};
@@ -41,7 +42,7 @@ pub(super) fn compile(
         false => compiler.row(root, columns, Level::Payload)?,
     };
     let raw_bytes = writer.is_raw_bytes().then(Vec::new);
-    Ok(Reader { row, skipper: compiler.skips.finish(writer, &mut compiler.budget)?, raw_bytes })
+    Ok(Reader { row, skipper: compiler.skips.finish(writer, compiler.objects, &mut compiler.budget)?, raw_bytes })
 }
 
 /// Splits a union of null and one other type. Any other type is returned as it is.
@@ -60,12 +61,24 @@ pub(super) struct Compiler<'a> {
     /// The names of the enclosing columns.
     pub(super) path: Vec<String>,
     pub(super) budget: Budget,
+    /// The records that are read as JSON text, and their objects.
+    pub(super) records: Records<'a>,
+    pub(super) objects: Vec<Object>,
     skips: SkipCompiler,
 }
 
 impl<'a> Compiler<'a> {
     fn new(resolver: Resolver<'a>, mapping: Mapping, warnings: &'a Warnings, budget: Budget) -> Compiler<'a> {
-        Compiler { resolver, mapping, warnings, path: Vec::new(), budget, skips: SkipCompiler::default() }
+        Compiler {
+            resolver,
+            mapping,
+            warnings,
+            path: Vec::new(),
+            budget,
+            records: Records::default(),
+            objects: Vec::new(),
+            skips: SkipCompiler::default(),
+        }
     }
 
     /// The reader's type for a payload. In a topic with several record types it may be unrelated to
@@ -129,7 +142,7 @@ impl<'a> Compiler<'a> {
         inner.path = self.path.iter().cloned().chain([shorten(&field.name)]).collect();
         let value = compile(&mut inner, Pair { writer: field.node, reader: None });
         self.budget = inner.budget;
-        let (skipper, mut out) = (inner.skips.finish(reader, &mut self.budget)?, Vec::new());
+        let (skipper, mut out) = (inner.skips.finish(reader, inner.objects, &mut self.budget)?, Vec::new());
         let result = value.and_then(|mut value| value.read(&mut Cursor::new(&payload), &skipper, &mut out));
         self.budget.spend(out.len() / 64)?;
         Ok(result.is_ok().then_some(out))
@@ -160,7 +173,8 @@ impl<'a> Compiler<'a> {
                 let (mut values, names_records) = (Vec::new(), self.names_records(pair));
                 for branch in self.resolver.branches(pair, &mut self.budget)? {
                     self.budget.spend_on(&schema[branch.writer])?;
-                    values.push(self.form(branch, data_type, names_records).map(Value::required));
+                    let is_unknown = pair.reader.is_some() && branch.reader.is_none();
+                    values.push(self.form(branch, data_type, names_records || is_unknown).map(Value::required));
                 }
                 self.check_branches(
                     value_branches(schema, id).iter().map(|&(at, _)| values[at].as_ref().err()).collect(),

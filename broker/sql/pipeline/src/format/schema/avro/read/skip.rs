@@ -9,6 +9,7 @@ use leat_schema::avro::{Kind, NodeId, Schema};
 use leat_schema::limits::DEPTH_MAX;
 
 use super::compile::split_nullable;
+use super::json::Object;
 use super::{NullBranch, split_len};
 use crate::format::schema::avro::types::Budget;
 
@@ -36,6 +37,8 @@ enum Layout {
 #[derive(Debug)]
 pub(super) struct Skipper {
     records: Vec<Vec<Skip>>,
+    /// The records that are read as JSON text, which all columns share in the same way.
+    pub(super) objects: Vec<Object>,
 }
 
 impl Skip {
@@ -130,12 +133,17 @@ impl SkipCompiler {
         Ok(Skip { null_branch, layout })
     }
 
-    pub(super) fn finish(mut self, schema: &Schema, budget: &mut Budget) -> Result<Skipper, InvalidPayload> {
+    pub(super) fn finish(
+        mut self,
+        schema: &Schema,
+        objects: Vec<Object>,
+        budget: &mut Budget,
+    ) -> Result<Skipper, InvalidPayload> {
         let mut records = Vec::new();
         while let Some(Kind::Record(record)) = self.records.get(records.len()).map(|&id| &schema[id].kind) {
             let fields = record.fields.iter().map(|field| self.skip(schema, field.node, budget));
             records.push(fields.collect::<Result<_, _>>()?);
         }
-        Ok(Skipper { records })
+        Ok(Skipper { records, objects })
     }
 }

@@ -8,6 +8,7 @@ use std::ops::Range;
 use leat_schema::InvalidPayload;
 use leat_schema::avro::Schema;
 use leat_schema::avro::binary::{put_bytes, put_len, put_long, remove_len};
+use leat_values::decimal::{DIGITS_MAX, Decimal};
 use leat_values::expr::cast;
 use leat_values::value::{self, Type};
 
@@ -204,8 +205,8 @@ impl Key {
         let (branch, integer_max) = match self {
             Key::Plain(branch, integer_max) => (*branch, *integer_max),
             Key::Typed(data_type, writer) => {
-                let (key, mut field) = (cast(&value::Value::string(text), &Type::String, data_type), Vec::new());
-                put_value(&mut field, &key.map_err(|error| InvalidPayload::new(error.0))?);
+                let mut field = Vec::new();
+                put_value(&mut field, &parse_key(text, data_type).ok_or_else(wrong_type)?);
                 return writer.write(&field, out);
             }
         };
@@ -219,6 +220,15 @@ impl Key {
         }
         Ok(())
     }
+}
+
+fn parse_key(text: &str, data_type: &Type) -> Option<value::Value> {
+    if data_type.in_millis() != Type::Interval {
+        return cast(&value::Value::string(text), &Type::String, data_type).ok();
+    }
+    // The text of an interval is its number of milliseconds.
+    let (ms, _) = Decimal::parse_as(text, DIGITS_MAX, if data_type.is_micros() { 3 } else { 0 })?;
+    ms.unscaled().try_into().ok().map(value::Value::Int)
 }
 
 #[inline(always)]

@@ -14,7 +14,7 @@ use crate::format::schema::avro::types::{Meaning, fixed_size};
 
 /// The records that a reader needs, in the order of their objects.
 #[derive(Default)]
-struct Records<'a> {
+pub(in crate::format::schema::avro::read) struct Records<'a> {
     pairs: Vec<(Pair, &'a Record)>,
     indexes: HashMap<Pair, usize>,
 }
@@ -25,12 +25,12 @@ impl<'a> Compiler<'a> {
         pair: Pair,
         names_records: bool,
     ) -> Result<Form, InvalidPayload> {
-        let (mut records, mut objects) = (Records::default(), Vec::new());
-        let root = self.shape(pair, names_records, &mut records)?;
-        while let Some(&(pair, record)) = records.pairs.get(objects.len()) {
-            objects.push(self.object(pair, record, &mut records)?);
+        let root = self.shape(pair, names_records)?;
+        while let Some(&(pair, record)) = self.records.pairs.get(self.objects.len()) {
+            let object = self.object(pair, record)?;
+            self.objects.push(object);
         }
-        Ok(Form::Json(Box::new(JsonReader { root, objects, spans: Vec::new() })))
+        Ok(Form::Json(Box::new(JsonReader { root, spans: Vec::new() })))
     }
 
     /// Whether the JSON of a union names its records, because it has several.
@@ -39,7 +39,7 @@ impl<'a> Compiler<'a> {
         schema.branches(&id).iter().filter(|&&branch| matches!(schema[branch].kind, Kind::Record(_))).count() > 1
     }
 
-    fn shape(&mut self, pair: Pair, names_records: bool, records: &mut Records<'a>) -> Result<Shape, InvalidPayload> {
+    fn shape(&mut self, pair: Pair, names_records: bool) -> Result<Shape, InvalidPayload> {
         let (schema, mut shapes) = (self.resolver.writer, Vec::new());
         let names_records = names_records || self.names_records(pair);
         for branch in self.resolver.branches(pair, &mut self.budget)? {
@@ -47,13 +47,13 @@ impl<'a> Compiler<'a> {
             self.budget.spend_on(node)?;
             shapes.push(match &node.kind {
                 Kind::Array(item) | Kind::Map(item) => {
-                    let item = self.shape(self.resolver.items(branch, *item), false, records)?;
+                    let item = self.shape(self.resolver.items(branch, *item), false)?;
                     Shape::Blocks(matches!(node.kind, Kind::Map(_)), Box::new(item))
                 }
                 Kind::Record(record) => {
-                    let index = *records.indexes.entry(branch).or_insert(records.pairs.len());
-                    if index == records.pairs.len() {
-                        records.pairs.push((branch, &**record));
+                    let index = *self.records.indexes.entry(branch).or_insert(self.records.pairs.len());
+                    if index == self.records.pairs.len() {
+                        self.records.pairs.push((branch, &**record));
                     }
                     let is_named = names_records || (pair.reader.is_some() && branch.reader.is_none());
                     let name = self.resolver.record(branch).unwrap_or(record).name.full();
@@ -85,7 +85,7 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    fn object(&mut self, pair: Pair, record: &'a Record, records: &mut Records<'a>) -> Result<Object, InvalidPayload> {
+    fn object(&mut self, pair: Pair, record: &'a Record) -> Result<Object, InvalidPayload> {
         let reader = self.resolver.record(pair);
         let shown = reader.unwrap_or(record);
         let mut object = Object { fields: Vec::new(), absent: Absent::default(), len: shown.fields.len() };
@@ -99,7 +99,7 @@ impl<'a> Compiler<'a> {
             put_name(&field.name, &mut prefix);
             if let Some(index) = source {
                 let pair = Pair { writer: record.fields[index].node, reader: reader.map(|_| field.node) };
-                object.fields[index].0.push(Member { position, prefix, shape: self.shape(pair, false, records)? });
+                object.fields[index].0.push(Member { position, prefix, shape: self.shape(pair, false)? });
                 continue;
             }
             let default = self.default(field, |compiler, pair| compiler.json(pair, false).map(Value::required))?;

@@ -15,6 +15,7 @@ use leat_schema::limits::DEPTH_MAX;
 use leat_values::logical::widen_float;
 use leat_values::value::{Type, Value};
 
+pub(super) use self::compile::Records;
 use super::scalar::{self, Symbol};
 use super::skip::{Skip, Skipper};
 use super::{Absent, check_size};
@@ -29,7 +30,6 @@ const DOUBLE_EXACT_DIGITS: usize = 15;
 #[derive(Debug)]
 pub(super) struct JsonReader {
     root: Shape,
-    objects: Vec<Object>,
     /// The spans of the members of all objects that are being read.
     spans: Vec<Range<usize>>,
 }
@@ -54,12 +54,12 @@ enum Shape {
     Union(Vec<Shape>),
     /// An array, or with `true` a map.
     Blocks(bool, Box<Shape>),
-    /// An index in [`JsonReader::objects`], and the name of its branch if that is shown.
+    /// An index in [`Skipper::objects`], and the name of its branch if that is shown.
     Object(usize, Option<String>),
 }
 
 #[derive(Debug)]
-struct Object {
+pub(super) struct Object {
     /// For each of the writer's fields, the members that it becomes, and how to skip it otherwise.
     fields: Vec<(Vec<Member>, Skip)>,
     /// The other members, each with its prefix.
@@ -94,7 +94,8 @@ impl JsonReader {
         out.extend_from_slice(&[tag::STRING, 0]);
         let start = out.len();
         self.spans.clear();
-        Printer { objects: &self.objects, skipper, spans: &mut self.spans, out, start }.value(&self.root, cursor, 0)?;
+        Printer { objects: &skipper.objects, skipper, spans: &mut self.spans, out, start }
+            .value(&self.root, cursor, 0)?;
         let len = out.len() - start;
         set_count(out, start, len);
         Ok(())
