@@ -38,6 +38,9 @@ fn a_file_is_checked_before_its_rows_are_written() {
     let summary = &import(&api, "skip_bad_rows=true&dry_run=true", file)[0];
     assert_eq!(summary["columns"], json!([{ "name": "id", "type": "VARCHAR" }, { "name": "day", "type": "DATE" }]));
     assert_eq!(summary["preview"][1]["value"], r#"{"id":"12","day":"1999-01-11"}"#);
+    let summary = &import(&api, "dry_run=true&timestamp=day&type=n%3Dvarchar", "n,day\n1,1999-01-13\n")[0];
+    assert_eq!(summary["columns"][0]["type"], "VARCHAR");
+    assert!(summary["notes"].to_string().contains("retention.ms"), "{summary}");
     assert!(records(&api).is_empty());
 
     let failures = json!([{ "line": 3, "message": "1 cell instead of 2" }]);

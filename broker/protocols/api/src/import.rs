@@ -94,6 +94,9 @@ pub struct ImportParameters {
     /// Reads every cell as a string.
     #[serde(default)]
     pub strings: bool,
+    /// Types that are not detected, such as `zip=varchar;price=decimal(12,2)`.
+    #[serde(rename = "type")]
+    pub types: Option<String>,
     /// A value that is null in every column.
     pub null: Option<String>,
     /// `dmy`, `mdy`, `ymd`, a `strptime` pattern, or a unit such as `ms`.
@@ -109,6 +112,8 @@ pub struct ImportSummary {
     pub format: String,
     /// The number of rows that can be read.
     pub rows: u64,
+    /// The least value of the column `timestamp`, in epoch milliseconds.
+    pub oldest_timestamp: Option<i64>,
     /// The first 1,000 columns, if their types are detected.
     pub columns: Vec<ImportColumn>,
     /// The sheets of a workbook.

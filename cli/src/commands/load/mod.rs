@@ -21,7 +21,7 @@ use self::topic::Target;
 use super::produce;
 use crate::logging;
 use crate::records::input::table::{
-    DeclaredType, Digits, Orient, Partition, Schema, Survey, TableFile, TableFormat, TableOptions,
+    DeclaredType, Orient, Partition, Schema, Survey, TableFile, TableFormat, TableOptions, declared_type,
 };
 use crate::records::input::time::{self, TimeParser};
 use crate::records::input::{self, BadInput, CsvOptions, RECORD_BYTES_MAX, text};
@@ -165,20 +165,6 @@ pub(crate) struct Args {
 
     #[command(flatten)]
     connection: Connection<WithProducer>,
-}
-
-fn declared_type(text: &str) -> Result<(String, DeclaredType), String> {
-    let (column, type_name) = text.rsplit_once('=').unwrap_or_default();
-    match type_name.to_ascii_lowercase().as_str() {
-        "varchar" | "string" => Ok((column.to_owned(), DeclaredType::Varchar)),
-        "timestamp" => Ok((column.to_owned(), DeclaredType::Timestamp)),
-        other => match Digits::parse(other) {
-            Some(digits) => Ok((column.to_owned(), DeclaredType::Decimal(digits))),
-            None => {
-                Err("must be COLUMN=varchar, COLUMN=timestamp, or 'COLUMN=decimal(12,2)' with up to 38 digits".into())
-            }
-        },
-    }
 }
 
 /// The validated files.

@@ -173,6 +173,7 @@ impl Import {
     fn check(&mut self, mut source: Box<dyn Source>) -> Result<(), BadInput> {
         while let Some((line, record)) = source.next().transpose()? {
             self.summary.rows += 1;
+            self.summary.oldest_timestamp = self.summary.oldest_timestamp.into_iter().chain(record.timestamp).min();
             let bytes: usize = record.key.iter().chain(&record.value).map(Vec::len).sum();
             if self.summary.preview.len() < PREVIEW_ROWS && bytes <= PREVIEW_ROW_BYTES_MAX {
                 let (key, value) = (record.key.as_deref().map(text), text(&record.value.unwrap_or_default()));

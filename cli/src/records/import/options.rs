@@ -6,7 +6,7 @@ use jiff::tz::TimeZone;
 use leat_broker::import::{ImportFormat, ImportParameters};
 
 use crate::records::input::csv::options::{decimal, delimiter, quote};
-use crate::records::input::table::{Orient, TableFormat, TableOptions};
+use crate::records::input::table::{Orient, TableFormat, TableOptions, declared_type};
 use crate::records::input::time::{self, TimeParser};
 use crate::records::input::{CsvOptions, Format, Options, text};
 
@@ -51,7 +51,10 @@ pub(super) fn for_table(parameters: &ImportParameters) -> Result<TableOptions, S
         },
         key: parameters.key.clone(),
         timestamp: parameters.timestamp.clone(),
-        ..TableOptions::default()
+        types: parse("type", &parameters.types, |list| {
+            list.split(';').map(|it| declared_type(it.trim())).collect::<Result<Vec<_>, _>>()
+        })?
+        .unwrap_or_default(),
     })
 }
 
@@ -62,6 +65,7 @@ pub(super) fn for_values(
     format: Format,
 ) -> Result<Options, String> {
     let inapplicable = [
+        ("type", parameters.types.is_some()),
         ("rows", parameters.rows.is_some()),
         ("orient", parameters.orient.is_some()),
         ("decimal", parameters.decimal.is_some()),
@@ -109,6 +113,7 @@ pub(super) fn table_parameter(parameters: &ImportParameters) -> Option<&'static 
         ("sheet", parameters.sheet.is_some()),
         ("fill_merged", parameters.fill_merged),
         ("decimal", parameters.decimal.is_some()),
+        ("type", parameters.types.is_some()),
         ("strings", parameters.strings),
         ("null", parameters.null.is_some()),
         ("time_format", parameters.time_format.is_some()),

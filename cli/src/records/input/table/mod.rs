@@ -90,6 +90,21 @@ pub(crate) enum DeclaredType {
     Decimal(Digits),
 }
 
+/// Parses `COLUMN=TYPE`.
+pub(crate) fn declared_type(text: &str) -> Result<(String, DeclaredType), String> {
+    let (column, type_name) = text.rsplit_once('=').unwrap_or_default();
+    match type_name.to_ascii_lowercase().as_str() {
+        "varchar" | "string" => Ok((column.to_owned(), DeclaredType::Varchar)),
+        "timestamp" => Ok((column.to_owned(), DeclaredType::Timestamp)),
+        other => match Digits::parse(other) {
+            Some(digits) => Ok((column.to_owned(), DeclaredType::Decimal(digits))),
+            None => {
+                Err("must be COLUMN=varchar, COLUMN=timestamp, or 'COLUMN=decimal(12,2)' with up to 38 digits".into())
+            }
+        },
+    }
+}
+
 /// The rows of a file.
 trait Rows: Send {
     /// The next row and the line where it starts; `None` at the end.

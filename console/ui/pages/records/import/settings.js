@@ -63,6 +63,7 @@ export function importSettings(subject) {
     ["skip_lines", "Lines to skip", input({ type: "number", min: 0, placeholder: "Detect" })],
     ["pad_rows", "Short rows", choice({ "": "Skip", true: "Fill with null" })],
     ["strings", "Types", choice({ "": "Detect", true: "All strings" })],
+    ["type", "Column types", input({ placeholder: "zip=varchar; at=timestamp" })],
     ["null", "Null value", input()],
     ["fill_merged", "Merged cells", choice({ "": "First row only", true: "Repeat" })],
     ["rows", "JSON array of rows", input({ placeholder: "Detect" })],

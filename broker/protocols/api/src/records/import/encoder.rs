@@ -102,6 +102,8 @@ fn convert(schema: &Schema, name: &str, cell: &mut Box<RawValue>) -> Result<(), 
     let text: String = match cell.get().as_bytes() {
         [b'"', ..] => serde_json::from_str(cell.get())?,
         [b'n' | b'{' | b'[', ..] => return Ok(()),
+        // JSON Schema would make a string of every property that it does not declare.
+        _ if matches!(schema, Schema::Json(_)) => return Ok(()),
         _ => cell.get().to_owned(),
     };
     let value = schema.value_of_text(None, name, &text);

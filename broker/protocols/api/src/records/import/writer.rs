@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use leat_client::ProducerRecord;
+use leat_config::{TimestampType, TopicConfig};
 use leat_metadata::Topic;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -50,7 +51,21 @@ impl Writer {
 
     pub(super) fn begin(&mut self, summary: &mut ImportSummary, encoding: Encoding) {
         self.encoder.begin(summary, encoding);
+        summary
+            .notes
+            .extend(summary.oldest_timestamp.and_then(|oldest| self.timestamp_note(oldest)).map(str::to_owned));
         (self.outcome.failed, self.outcome.failures) = (summary.skipped, summary.failures.clone());
+    }
+
+    fn timestamp_note(&self, oldest: i64) -> Option<&'static str> {
+        let config = TopicConfig::resolve(&self.topic.configs, &self.call.server().config());
+        if matches!(config.message_timestamp_type, TimestampType::LogAppendTime) {
+            return Some("the topic overwrites the timestamps, unless message.timestamp.type is set to CreateTime");
+        }
+        let age_ms = u64::try_from(jiff::Timestamp::now().as_millisecond().saturating_sub(oldest)).ok()?;
+        (config.cleanup_policy.delete && age_ms > config.retention_ms?).then_some(
+            "some rows are older than the topic's retention, and will be deleted unless retention.ms is raised",
+        )
     }
 
     pub(super) async fn push(&mut self, row: Result<Row, FailedRow>) {
