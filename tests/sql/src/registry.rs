@@ -178,6 +178,7 @@ impl Harness {
                 Some(Candidate::Text(text)) => {
                     self.register_schema(&need.subject, (need.schema_type(), &text), &[], None)?
                 }
+                Some(Candidate::OfType(id)) => id,
                 Some(Candidate::Id(id)) => {
                     self.registry.contents().latest.insert(need.subject.clone(), id);
                     id

@@ -6,6 +6,7 @@ use leat_node::partition::Partition;
 use leat_pipeline::format::infer::{COLUMNS_HEADER, COLUMNS_HEADER_BYTES_MAX};
 use leat_pipeline::operator::BATCH_BYTES_MAX;
 use leat_protocol::records::{self, BatchHeader, Builder, Compression};
+use leat_schema::framing::{KEY_HEADER, VALUE_HEADER};
 use leat_storage::LogReader;
 
 use crate::{Error, log};
@@ -28,7 +29,7 @@ const READ_AMPLIFICATION_MAX: u64 = 6;
 /// Records of a partition. Tombstones are left out.
 #[derive(Debug, Default)]
 pub struct PartitionSample {
-    /// One batch with their keys, values and [`COLUMNS_HEADER`]s; empty if there are none.
+    /// One batch with their keys, values, schema ids and [`COLUMNS_HEADER`]s; empty if there are none.
     pub batch: Bytes,
     /// The first offset that was skipped, which is never 0. `None` if none was.
     pub first_skipped_offset: Option<i64>,
@@ -112,8 +113,12 @@ impl Sampler {
                 let columns = headers
                     .find(|header| header.key == COLUMNS_HEADER.as_bytes())
                     .filter(|header| header.value.is_some_and(|value| value.len() <= COLUMNS_HEADER_BYTES_MAX));
-                self.records.push(0, record.key, Some(value), columns.map(|header| header.to_header()).as_slice());
-                self.sampled_bytes += columns.and_then(|header| header.value).map_or(0, <[u8]>::len) as u64;
+                let ids =
+                    [KEY_HEADER, VALUE_HEADER].map(|name| record.headers.filter(|it| it.key == name.as_bytes()).last());
+                let kept = || columns.iter().chain(ids.iter().flatten());
+                self.records.push(0, record.key, Some(value), &kept().map(|it| it.to_header()).collect::<Vec<_>>());
+                self.sampled_bytes +=
+                    kept().map(|it| it.key.len() + it.value.map_or(0, <[u8]>::len)).sum::<usize>() as u64;
                 self.sampled_bytes += (record.key.map_or(0, <[u8]>::len) + value.len()) as u64 + RECORD_OVERHEAD_BYTES;
                 self.advance(record.offset + 1, self.sampled_bytes);
             }

@@ -59,6 +59,7 @@ impl<'a> CallerSubjects<'a> {
         for candidate in need.candidates(self, notices)? {
             let (schema, id) = match candidate {
                 Candidate::Text(text) => (NewSchema::new(need.schema_type(), text), None),
+                Candidate::OfType(id) => return Ok(Some(id)),
                 Candidate::Id(id) if self.has_live_version(subject, id) => {
                     notices.extend(refusal.map(|_| {
                         format!(

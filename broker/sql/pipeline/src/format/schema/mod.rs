@@ -21,7 +21,7 @@ pub use self::fit::Fit;
 pub(crate) use self::reader::{PayloadReader, schema_header};
 pub(crate) use self::record_type::TypeReader;
 pub use self::registry::{Lineage, Registry, Schemas, VersionLink, VisibleSchemas, message_indexes};
-pub use self::type_names::{find_type, is_named};
+pub use self::type_names::{find_type, is_named, union_branch};
 pub use self::writer::PayloadWriter;
 
 /// Whose conventions relate SQL types to the types of a schema.

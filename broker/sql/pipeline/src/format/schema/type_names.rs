@@ -30,6 +30,15 @@ pub fn find_type(schema: &Schema, name: &str) -> Option<String> {
     }
 }
 
+/// The index and the schema of the record with this name, if the schema is an Avro union.
+pub fn union_branch(schema: &Schema, name: &str) -> Option<(usize, Schema)> {
+    let Schema::Avro(schema) = schema else { return None };
+    let root = schema.root();
+    let mut branches = schema.branches(&root).iter().copied().filter(|&id| id != root).enumerate();
+    let (index, id) = branches.find(|&(_, id)| schema[id].kind.name().is_some_and(|it| is_named(it.full(), name)))?;
+    Some((index, Schema::Avro(schema.subschema(id).ok()?)))
+}
+
 /// The named types that the payloads of an Avro schema can have.
 pub(super) fn avro_names(schema: &Schema) -> Vec<&Name> {
     let Schema::Avro(schema) = schema else { return Vec::new() };
@@ -83,7 +92,8 @@ impl TypeSchemas {
                 _ if has(&own.fields) || has(&written) || own.name.is_empty() => true,
                 Some((qualifier, field)) if self.0.iter().any(|it| is_named(&it.name, qualifier)) => {
                     column.name = field;
-                    is_named(&own.name, qualifier)
+                    let is_other = |it: &TypeSchema| it.name != own.name && it.name.eq_ignore_ascii_case(qualifier);
+                    is_named(&own.name, qualifier) && !self.0.iter().any(is_other)
                 }
                 _ => !self.0.iter().any(|other| has(&other.fields)),
             }

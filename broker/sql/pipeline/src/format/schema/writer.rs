@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use leat_schema::avro::binary::put_len;
 use leat_schema::{InvalidPayload, Schema, framing};
 use leat_values::value::{Type, Value};
 
 use super::registry::{Schemas, message_indexes, other_type};
-use super::{Mapping, avro, json, protobuf};
+use super::{Mapping, avro, json, protobuf, union_branch};
 use crate::codec::{Reader, put_value};
 use crate::format::Warnings;
 use crate::plan::{Encoding, PayloadSchema, SchemaFormat};
@@ -68,6 +69,14 @@ impl PayloadWriter {
         fields: &[(String, Type)],
         is_unwrapped: bool,
     ) -> Result<PayloadWriter, String> {
+        // Several records of a union may fit the columns, so the name decides.
+        if let Some(name) = schema.full_name.as_deref().filter(|_| format.resolves && format.is_framed)
+            && let Some((index, branch)) = union_branch(parsed, name)
+            && let Ok(mut writer) = PayloadWriter::with_schema(format, schema, &Arc::new(branch), fields, is_unwrapped)
+        {
+            put_len(&mut writer.prefix, index);
+            return Ok(writer);
+        }
         let (mapping, mut prefix) = (format.mapping(is_unwrapped, true), Vec::new());
         if let Some(id) = schema.id.filter(|_| format.is_framed) {
             framing::put_id(&mut prefix, id);

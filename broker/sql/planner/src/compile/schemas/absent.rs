@@ -25,7 +25,7 @@ pub fn absent_columns(definition: &Definition, registry: &dyn SubjectVersions) -
         let declared = payload.part.of(&definition.schemas);
         let ids = payload.versions().into_iter().chain(declared.id);
         let schemas = Vec::from_iter(ids.filter_map(|id| payload.schema(id)));
-        let latest = schemas.last().filter(|_| declared.text.is_none() && declared.record_types.is_empty())?;
+        let latest = schemas.last().filter(|_| declared.text.is_none() && !payload.needs_record_types())?;
         let type_of =
             |schema: &leat_schema::Schema| Some(infer(payload.format, schema, payload.full_name()).ok()?.data_type());
         // The row of a change event is its field `after`.

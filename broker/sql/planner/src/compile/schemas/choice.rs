@@ -53,7 +53,8 @@ pub fn declared_readers(
         };
         Some((reader_setting(payload.part, None), id.to_string()))
     };
-    let types = type_settings(replaced.filter(|_| is_altered).unwrap_or(definition), None);
+    let types =
+        Part::ALL.map(|part| type_settings(replaced.filter(|_| is_altered).unwrap_or(definition), part, None)).concat();
     Payload::all(definition, registry).filter_map(choose).chain(types).collect()
 }
 
@@ -76,7 +77,11 @@ pub fn source_readers(action: &Action, catalog: &Catalog, registry: &dyn Subject
         let name = payload.definition.name.as_str();
         Some((reader_setting(payload.part, Some(name)), payload.reader(catalog.is_orphaned(name))?))
     };
-    let types = definitions.clone().flat_map(|it| type_settings(it, Some(&it.name)));
+    let types = definitions
+        .clone()
+        .flat_map(|it| Payload::all(it, registry))
+        .filter(Payload::needs_record_types)
+        .flat_map(|it| type_settings(it.definition, it.part, Some(&it.definition.name)));
     definitions.flat_map(|definition| Payload::all(definition, registry)).filter_map(setting).chain(types).collect()
 }
 
@@ -108,6 +113,14 @@ impl<'a> Payload<'a> {
     pub(super) fn versions(&self) -> Vec<i32> {
         let mut ids = self.registry.ids(&self.subject());
         ids.split_off(ids.len().saturating_sub(VERSIONS_MAX))
+    }
+
+    /// A single type of the topic's own subject is read with the version that fits the columns.
+    pub(super) fn needs_record_types(&self) -> bool {
+        match &self.part.of(&self.definition.schemas).record_types[..] {
+            [only] => only.id.is_some_and(|id| !self.versions().contains(&id)),
+            types => !types.is_empty(),
+        }
     }
 
     pub(super) fn full_name(&self) -> Option<&'a str> {

@@ -7,7 +7,7 @@ use crate::compile::catalog::{Definition, Dialect, SourceKind};
 use crate::compile::session::Session;
 use crate::compile::source::{Options, without_columns};
 use crate::sql::{self, ColumnOrigin, Error, Statement, StatementKind, column_text};
-use leat_pipeline::format::schema::{Conventions, is_named};
+use leat_pipeline::format::schema::{Conventions, is_named, union_branch};
 use leat_pipeline::plan::{Encoding, SchemaFormat};
 use leat_schema::Schema;
 use leat_values::logical::LogicalType;
@@ -179,7 +179,7 @@ impl<'a> ColumnInference<'a> {
         let mut records = Vec::new();
         for RecordType { name, reader, .. } in types {
             let branch = selected.filter(|_| format.resolves).and_then(|name| union_branch(&reader.schema, name));
-            let schema: &Schema = branch.as_ref().unwrap_or(&*reader.schema);
+            let schema: &Schema = branch.as_ref().map_or(&*reader.schema, |(_, schema)| schema);
             let mut data_type = infer(format, schema, name.as_deref())?;
             if let LogicalType::Struct(fields) = &mut data_type {
                 self.keep_unit_of_event_time(format, schema, fields);
@@ -251,15 +251,6 @@ impl<'a> ColumnInference<'a> {
         let error = Error::at(self.define.name.at, message).expected("the columns in parentheses after the name");
         error.with_source(&self.statement.script)
     }
-}
-
-/// The record with this name, if the schema is an Avro union.
-fn union_branch(schema: &Schema, name: &str) -> Option<Schema> {
-    let Schema::Avro(schema) = schema else { return None };
-    let root = schema.root();
-    let mut branches = schema.branches(&root).iter().copied().filter(|&id| id != root);
-    let id = branches.find(|&id| schema[id].kind.name().is_some_and(|it| is_named(it.full(), name)))?;
-    schema.subschema(id).ok().map(Schema::Avro)
 }
 
 /// The names of a Protobuf file's first message, and of a later one that has it as a field. Records

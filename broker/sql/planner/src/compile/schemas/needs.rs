@@ -11,7 +11,7 @@ use crate::compile::Action;
 use crate::compile::catalog::{Definition, Dialect};
 use crate::sql::Error;
 use leat_pipeline::format::schema::json::ADDITIONAL;
-use leat_pipeline::format::schema::{Conventions, PayloadWriter, message_indexes};
+use leat_pipeline::format::schema::{Conventions, PayloadWriter, find_type, message_indexes};
 use leat_pipeline::graph::plan::{NodeKind, SinkField, SinkKey};
 use leat_pipeline::plan::{Encoding, Envelope, Field, PayloadSchema, PhysicalPlan, SchemaFormat};
 use leat_values::logical::{LogicalType, data_types, logical_types};
@@ -48,6 +48,8 @@ enum Purpose {
 pub enum Candidate {
     /// This schema, which may so far be only in other subjects.
     Id(i32),
+    /// The schema of a record type, which stays in the subject that it has.
+    OfType(i32),
     /// The schema with this text.
     Text(String),
 }
@@ -87,7 +89,7 @@ pub fn schema_needs(action: &Action) -> Vec<SchemaNeed> {
     needs.retain(|need| match need.purpose {
         _ if need.fields.is_empty() && need.part == Part::Key => false,
         Purpose::FindMessage => need.format.encoding == Encoding::Protobuf && need.schema.full_name.is_some(),
-        Purpose::Publish => need.format.is_framed && !need.fields.is_empty(),
+        Purpose::Publish => need.format.is_framed && !need.fields.is_empty() && need.schema.record_types.is_empty(),
         Purpose::Create | Purpose::Insert => need.format.is_framed || need.schema.id.is_some(),
     });
     needs
@@ -167,7 +169,20 @@ impl SchemaNeed {
             return Ok(vec![Candidate::Id(id)]);
         }
         let latest = subjects.latest(&self.subject)?;
-        let fitting = latest.as_ref().filter(|latest| self.check(&latest.schema).is_ok());
+        let record_type = self.schema.record_types.first().filter(|_| self.purpose == Purpose::Insert);
+        let type_name = record_type.and_then(|it| it.full_name.as_deref());
+        let has_type = |schema: &Schema| type_name.is_none_or(|name| find_type(schema, name).is_some());
+        let fitting = latest.as_ref().filter(|latest| has_type(&latest.schema) && self.check(&latest.schema).is_ok());
+        if let (Some(id), None) = (record_type.and_then(|it| it.id), fitting) {
+            match self.check(&subjects.by_id(id)?.schema) {
+                Ok(()) => return Ok(vec![Candidate::OfType(id)]),
+                // A derived schema would give this message other field numbers.
+                Err(reason) if self.format.encoding == Encoding::Protobuf => {
+                    return Err(self.error(&format!("schema {id}"), &reason).into());
+                }
+                Err(_) => {}
+            }
+        }
         Ok(match (self.purpose, fitting) {
             (Purpose::FindMessage, _) => Vec::from_iter(self.find_message(latest.as_ref(), notices)?),
             (Purpose::Publish, _) if latest.is_some() => Vec::new(),

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use leat_pipeline::format::schema::{find_type, is_named};
-use leat_pipeline::plan::ReaderSchema;
+use leat_pipeline::plan::{PayloadSchema, ReaderSchema};
 use leat_schema::framing::{Frame, SchemaKey};
 use leat_schema::{Schema, SchemaType};
 use leat_values::logical::LogicalType;
@@ -125,13 +125,14 @@ impl RecordTypes {
         &self.0[part as usize]
     }
 
-    /// Gives a definition its types, unless the topic's own subject describes the only one.
+    /// Gives a definition its types, unless the topic's own subject has the only one first.
     pub fn apply_to(&self, definition: &mut Definition) {
         for part in Part::ALL {
             let subject = Some(part.subject(&definition.topic, part.of(&definition.schemas)));
             let reader =
                 |it: &RecordType| ReaderSchema { id: Some(it.reader.id), text: None, full_name: it.name.clone() };
-            if !matches!(self.of(part), [only] if only.subject == subject) {
+            if !matches!(self.of(part), [only] if only.subject == subject && only.name == only.reader.schema.record_name())
+            {
                 part.of_mut(&mut definition.schemas).record_types = self.of(part).iter().map(reader).collect();
             }
         }
@@ -149,6 +150,19 @@ impl Definition {
         let value = &self.schemas.value;
         let is_output = value.id.is_some() && value.reader.is_none();
         value.full_name.as_deref().filter(|_| self.has_record_types() && !is_output)
+    }
+}
+
+/// Leaves the target of an `INSERT` only the type to write: the selected one, or else its only one.
+pub(super) fn keep_written_type(schema: &mut PayloadSchema) {
+    let mut types = std::mem::take(&mut schema.record_types);
+    if let Some(name) = &schema.full_name {
+        types.retain(|it| it.full_name.as_deref().is_some_and(|full_name| is_named(full_name, name)));
+    }
+    if let [only] = &types[..] {
+        schema.full_name.clone_from(&only.full_name);
+        // With an id, the schema has been chosen.
+        schema.record_types = if schema.id.is_none() { types } else { Vec::new() };
     }
 }
 

@@ -8,6 +8,7 @@ use leat_pipeline::format::schema::{Conventions, ProtobufNulls};
 use leat_pipeline::plan::{Body, Encoding, Format, PhysicalPlan, ReaderSchema, RecordSchemas, Source};
 
 use super::Part;
+use super::record_types::keep_written_type;
 use crate::compile::Action;
 use crate::compile::catalog::{Catalog, Definition, Dialect};
 use crate::compile::session::Session;
@@ -37,14 +38,12 @@ fn type_setting(part: Part, index: usize, source: Option<&str>) -> String {
     format!("{READER_SETTING_PREFIX}{index}.{}{suffix}", part.name())
 }
 
-/// The settings with the record types of a definition.
-pub(super) fn type_settings(definition: &Definition, source: Option<&str>) -> Vec<(String, String)> {
+/// The settings with the record types of a definition's keys or values.
+pub(super) fn type_settings(definition: &Definition, part: Part, source: Option<&str>) -> Vec<(String, String)> {
     let mut settings = Vec::new();
-    for part in Part::ALL {
-        for (index, it) in part.of(&definition.schemas).record_types.iter().enumerate() {
-            let name = it.full_name.as_deref().unwrap_or_default();
-            settings.extend(it.id.map(|id| (type_setting(part, index, source), format!("{id} {name}"))));
-        }
+    for (index, it) in part.of(&definition.schemas).record_types.iter().enumerate() {
+        let name = it.full_name.as_deref().unwrap_or_default();
+        settings.extend(it.id.map(|id| (type_setting(part, index, source), format!("{id} {name}"))));
     }
     settings
 }
@@ -162,8 +161,9 @@ impl Session {
             _ => return,
         };
         (schemas.key.reader, schemas.value.reader) = (None, None);
-        schemas.key.record_types.clear();
-        schemas.value.record_types.clear();
+        for schema in [&mut schemas.key, &mut schemas.value] {
+            if self.has_graph_engine() { keep_written_type(schema) } else { schema.record_types.clear() }
+        }
         for format in formats {
             if let Format::Schema(format) = format {
                 format.resolves = self.has_graph_engine();

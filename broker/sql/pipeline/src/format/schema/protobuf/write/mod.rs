@@ -12,6 +12,7 @@ use leat_schema::protobuf::wire::{self, OpenField};
 use leat_schema::protobuf::{Enum, Field, Label, WellKnown, missing_required_field};
 
 use self::scalar::Scalar;
+use super::annotation;
 use super::members::path_of;
 use super::text::JsonText;
 use crate::codec::{self, CorruptState, tag};
@@ -85,7 +86,7 @@ struct Source {
 impl MessageWriter {
     fn report_to(&mut self, warnings: &Warnings, parent: &str) {
         for Source { writer, .. } in &mut self.sources {
-            let path = path_of(parent, &writer.field.name);
+            let path = path_of(parent, writer.field.parameter(annotation::NAME).unwrap_or(&writer.field.name));
             writer.report_to(warnings, &path);
         }
     }
