@@ -2,7 +2,6 @@
 
 import json
 import re
-from base64 import b64decode
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import closing
@@ -31,7 +30,7 @@ def canonical(value: Any, kind: str) -> object:
     if kind.endswith("[]"):
         return tuple(canonical(item, kind[:-2]) for item in value)
     if kind == "bytea":
-        return bytes.fromhex(value[2:]) if value.startswith("\\x") else b64decode(value)
+        return value.removeprefix("\\x")
     if kind == "jsonb":
         return json.dumps(json.loads(value) if isinstance(value, str) else value)
     if kind in ("real", "double precision"):
