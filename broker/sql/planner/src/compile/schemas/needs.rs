@@ -195,6 +195,7 @@ impl SchemaNeed {
                 Some(latest) => [self.numbered_like(&latest.schema, notices).own_schema()?]
                     .into_iter()
                     .chain(self.plain_schema())
+                    .chain(self.extension_of(&latest.schema))
                     .collect(),
                 None => vec![self.own_schema()?],
             },
@@ -255,6 +256,20 @@ impl SchemaNeed {
         };
         let format = SchemaFormat { conventions, ..self.format };
         SchemaNeed { format, fields, ..self.clone() }.own_schema().ok()
+    }
+
+    /// A Protobuf schema that only adds fields to `latest`, which may be from release 0.3.0. That had
+    /// no floats, and left out messages without fields.
+    fn extension_of(&self, latest: &Schema) -> Option<Candidate> {
+        if (self.format.conventions, self.format.encoding) != (Conventions::Standard, Encoding::Protobuf) {
+            return None;
+        }
+        let LogicalType::Struct(old) = infer(self.format, latest, self.schema.full_name.as_deref()).ok()? else {
+            return None;
+        };
+        let mut need = self.clone();
+        align_fields(&mut need.fields, &old);
+        need.own_schema().ok()
     }
 
     /// The schema that the statement gives, or else the one that is derived from the columns.
@@ -324,6 +339,24 @@ fn without_additional(fields: &Fields) -> Fields {
         }
     }
     fields.iter().filter(|(name, _)| name != ADDITIONAL).map(|(name, it)| (name.clone(), nested(it))).collect()
+}
+
+/// Orders fields as in `old` at any depth, with new ones last, and keeps its doubles.
+fn align_fields(fields: &mut Fields, old: &Fields) {
+    let position = |name: &str| old.iter().position(|field| field.0.eq_ignore_ascii_case(name));
+    fields.sort_by_cached_key(|field| position(&field.0).unwrap_or(usize::MAX));
+    fields.iter_mut().zip(old).for_each(|(field, old)| align(&mut field.1, &old.1));
+}
+
+fn align(own: &mut LogicalType, old: &LogicalType) {
+    match (own, old) {
+        (LogicalType::Struct(own), LogicalType::Struct(old)) => align_fields(own, old),
+        (LogicalType::Array(own), LogicalType::Array(old)) | (LogicalType::Map(_, own), LogicalType::Map(_, old)) => {
+            align(own, old);
+        }
+        (own, LogicalType::Double) if *own == LogicalType::Float => *own = LogicalType::Double,
+        _ => {}
+    }
 }
 
 /// The name that ksqlDB gives the Avro record of a key: `PAGE_VIEWS` has `PageViewsKey`.

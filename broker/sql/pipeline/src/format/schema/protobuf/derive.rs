@@ -34,7 +34,7 @@ pub fn derive(fields: &[(String, LogicalType)], full_name: Option<&str>, mapping
         }
         _ => fields,
     };
-    let mut derivation = Derivation { mapping, imports: Vec::new(), name_count: 0 };
+    let mut derivation = Derivation { mapping, imports: Vec::new(), name_count: 0, json_name_count: 0 };
     // ksqlDB ignores such a name, which could be that of a nested message too.
     let full_name = full_name.map(str::trim).filter(|name| !name.is_empty() && !name.starts_with(DEFAULT_NAME));
     let full_name = full_name.map_or_else(|| derivation.next_name(), str::to_owned);
@@ -53,12 +53,23 @@ struct Derivation {
     mapping: Mapping,
     imports: Vec<&'static str>,
     name_count: usize,
+    json_name_count: usize,
 }
 
 impl Derivation {
     fn next_name(&mut self) -> String {
         self.name_count += 1;
         format!("{DEFAULT_NAME}{}", self.name_count)
+    }
+
+    /// Release 0.3.0 had no fields for what is only JSON text. Their messages are numbered separately,
+    /// so that the others keep their names.
+    fn name_for(&mut self, content: &LogicalType) -> String {
+        if !is_only_json(content) {
+            return self.next_name();
+        }
+        self.json_name_count += 1;
+        format!("{DEFAULT_NAME}Json{}", self.json_name_count)
     }
 
     fn is_standard(&self) -> bool {
@@ -139,7 +150,7 @@ impl Derivation {
             T::Date => return Ok(self.imported("google/type/date", "google.type.Date")),
             T::Time | T::TimeMicros => return Ok(self.imported("google/type/timeofday", "google.type.TimeOfDay")),
             T::Struct(fields) => {
-                let name = self.next_name();
+                let name = self.name_for(data_type);
                 *text += &self.message(&name, fields)?;
                 return Ok(name);
             }
@@ -170,7 +181,7 @@ impl Derivation {
             Conventions::Flink => return Err(format!("a Protobuf map cannot have keys of {key}: cast them to STRING")),
             Conventions::Ksql => return Err("PROTOBUF format only supports MAP types with STRING keys".to_owned()),
         };
-        let name = self.next_name() + "Entry";
+        let name = self.name_for(value) + "Entry";
         let key = self.field("key", 1, if is_native { key } else { &LogicalType::String }, parameters)?;
         let value = self.field("value", 2, value, Vec::new()).map_err(|error| in_field("value", &error))?;
         *text += &format!("message {name} {{ {key} {value} }}");
@@ -186,6 +197,14 @@ impl Derivation {
     fn imported(&mut self, file: &'static str, full_name: &str) -> String {
         self.import(file);
         format!(".{full_name}")
+    }
+}
+
+fn is_only_json(data_type: &LogicalType) -> bool {
+    match data_type {
+        LogicalType::Array(item) | LogicalType::Map(_, item) => is_only_json(item),
+        LogicalType::Struct(fields) => !fields.is_empty() && fields.iter().all(|field| is_only_json(&field.1)),
+        scalar => *scalar == LogicalType::Json,
     }
 }
 
