@@ -22,17 +22,18 @@ REPLICATION = "-c listen_addresses=127.0.0.1 -c wal_level=logical -c statement_t
 def run(workload: Workload, connect: Connect, broker: Leat, changes: int) -> None:
     comparison = Comparison(broker, workload.tables)
 
-    def has_mark(step: str) -> bool:
+    def has_events(table: str) -> bool:
         connect.check()
-        return all(step in broker.command("consume", f"{name}.public.marks", "--until", "latest") for name in CONVERTERS)
+        return all(broker.command("consume", f"{name}.public.{table}", "--until", "latest", "--json") for name in CONVERTERS)
 
     def passes(check: Callable[[], None]) -> bool:
         check()
         return True
 
     def catch_up(step: str) -> None:
-        workload.execute("INSERT INTO marks VALUES (%s)", step)
-        wait_until(f"the connectors reach {step}", partial(has_mark, step), 300, retry_on=CommandError, interval_s=1)
+        table = f"after_{step.lower().replace(' ', '_')}"
+        workload.execute(f"CREATE TABLE {table} (id integer PRIMARY KEY); INSERT INTO {table} VALUES (1)")
+        wait_until(f"the connectors reach {step}", partial(has_events, table), 300, retry_on=CommandError, interval_s=1)
 
     def compare(step: str, suffix: str = "") -> None:
         catch_up(step)

@@ -116,7 +116,7 @@ def tables() -> list[Table]:
 class Workload:
     def __init__(self, connection: psycopg.Connection, seed: int) -> None:
         self.connection, self.random, self.tables = connection, Random(seed), tables()
-        self.execute("CREATE TYPE mood AS ENUM ('sad', 'glad'); CREATE TABLE marks (step text PRIMARY KEY)")
+        self.execute("CREATE TYPE mood AS ENUM ('sad', 'glad')")
         self.execute("CREATE PUBLICATION dbz_publication FOR ALL TABLES")
         for table in self.tables:
             columns = [f'"{column.name}" {column.type}' for column in table.columns]
