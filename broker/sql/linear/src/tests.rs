@@ -63,6 +63,7 @@ pub(super) fn plan_with(window: Window, grace_ms: i64, emit: Emit, change: impl 
             casts: CastRules::V1,
             case_insensitive_fields: false,
             lossless_json: true,
+            expanded_years: false,
             exact_numbers: false,
             drops_null_keys: true,
             tombstones: TombstonePolicy::Reject,

@@ -24,6 +24,16 @@ pub(crate) fn has_more_digits(text: &[u8], digits: usize) -> bool {
     text.get(FRACTION_START + digits).is_some_and(u8::is_ascii_digit) && fraction_digits(text) > digits
 }
 
+/// For a year with a sign, or with five or six digits: the text with a year of four digits that has
+/// the same calendar, and the days from that year on.
+pub(crate) fn split_expanded_year(text: &str) -> Option<(String, i64)> {
+    const CYCLE_DAYS: i64 = 146_097;
+    let (year, rest) = text.split_at(text.get(1..)?.find('-')? + 1);
+    let lengths = if year.starts_with(['+', '-']) { 4..=7 } else { 5..=6 };
+    let year = year.parse::<i64>().ok().filter(|_| lengths.contains(&year.len()))?;
+    Some((format!("{}{rest}", 2000 + year.rem_euclid(400)), (year.div_euclid(400) - 5) * CYCLE_DAYS))
+}
+
 /// Parses like [`timestamp`], but converts a date only if it differs from the previous one.
 #[derive(Debug)]
 pub(crate) struct TimestampParser {

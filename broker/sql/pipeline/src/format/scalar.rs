@@ -20,13 +20,15 @@ pub(crate) struct ReadOptions {
     pub(crate) lossless: bool,
     /// See [`Source::exact_numbers`].
     pub(super) exact_numbers: bool,
+    /// See [`Source::expanded_years`].
+    pub(super) expanded_years: bool,
 }
 
 impl ReadOptions {
     pub(crate) fn new(source: &Source) -> ReadOptions {
         let (timestamps, casts, null_on_error) = (source.timestamps, source.casts, source.null_on_error);
         let (lossless, exact_numbers) = (source.lossless_json, source.exact_numbers);
-        ReadOptions { timestamps, casts, null_on_error, lossless, exact_numbers }
+        ReadOptions { timestamps, casts, null_on_error, lossless, exact_numbers, expanded_years: source.expanded_years }
     }
 }
 
@@ -65,6 +67,17 @@ pub(super) fn from_str(text: &str, data_type: &Type, options: ReadOptions) -> Op
     let trimmed = text.trim();
     match data_type {
         Type::String => Some(Value::string(text)),
+        Type::Date | Type::Timestamp | Type::TimestampMicros
+            if options.expanded_years
+                && let Some((text, days)) = iso8601::split_expanded_year(trimmed) =>
+        {
+            let per_day = match data_type {
+                Type::Date => 1,
+                Type::Timestamp => time::DAY_MS,
+                _ => time::DAY_MICROS,
+            };
+            from_str(&text, data_type, options)?.as_int()?.checked_add(days.checked_mul(per_day)?).map(Value::Int)
+        }
         Type::BigInt | Type::Integer | Type::Interval => from_int(trimmed.parse().ok()?, data_type, options),
         Type::Double => {
             let double =

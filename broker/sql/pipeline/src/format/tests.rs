@@ -31,6 +31,7 @@ pub(crate) fn source(format: Format, timestamps: TimestampFormat, columns: &[(&s
         casts: CastRules::V1,
         case_insensitive_fields: timestamps == TimestampFormat::Number,
         lossless_json: true,
+        expanded_years: false,
         exact_numbers: false,
         drops_null_keys: true,
         tombstones: TombstonePolicy::Reject,

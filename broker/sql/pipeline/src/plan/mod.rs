@@ -117,6 +117,9 @@ pub struct Source {
     /// rounded (the standard dialect).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exact_numbers: bool,
+    /// Dates and timestamps may have a year with a sign or over four digits, as sinks write them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expanded_years: bool,
     /// A null group key filters the row out (ksqlDB); otherwise null forms its own group (Flink).
     pub drops_null_keys: bool,
     /// How a record without a value is handled.

@@ -145,6 +145,7 @@ impl Pull {
             casts: if table.materialized && self.rules.is_v1() { CastRules::Ksql } else { self.rules.decoding },
             case_insensitive_fields: table.ignores_field_case(),
             lossless_json: true,
+            expanded_years: self.rules.version >= 3,
             exact_numbers: self.rules.reads_exact_numbers,
             drops_null_keys: false,
             tombstones: TombstonePolicy::Reject,

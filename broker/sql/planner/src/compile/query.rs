@@ -427,6 +427,7 @@ pub(super) fn source_from(definition: &Definition, start: StartPosition, session
         casts: session.declared_rules(definition.dialect).decoding,
         case_insensitive_fields: definition.ignores_field_case(),
         lossless_json: session.rules(definition.dialect).version >= 3,
+        expanded_years: session.has_graph_engine() && session.has_graphs(),
         exact_numbers: session.declared_rules(definition.dialect).reads_exact_numbers,
         drops_null_keys: is_ksql,
         tombstones: TombstonePolicy::Reject,

@@ -180,13 +180,11 @@ fn joined_micros(start: &str, end: &str) -> Option<i64> {
     iso8601::timestamp_micros(joined)
 }
 
-/// Also parses a year with a sign, by way of the year in the same place of the calendar's cycle.
 fn timestamp_micros(text: &str) -> Option<i64> {
-    let Some(unsigned) = text.strip_prefix(['+', '-']) else { return iso8601::timestamp_micros(text.as_bytes()) };
-    let (year, rest) = text.split_at(unsigned.find('-')? + 1);
-    let year = i64::from(year.parse::<i32>().ok()?);
-    let micros = joined_micros(&format!("{:04}", year.rem_euclid(400)), rest)?;
-    year.div_euclid(400).checked_mul(146_097 * DAY_MICROS)?.checked_add(micros)
+    iso8601::timestamp_micros(text.as_bytes()).or_else(|| {
+        let (text, days) = iso8601::split_expanded_year(text)?;
+        iso8601::timestamp_micros(text.as_bytes())?.checked_add(days.checked_mul(DAY_MICROS)?)
+    })
 }
 
 /// Parses `P0Y0M3DT4H5M6.78S`, unless it has months.

@@ -76,6 +76,7 @@ fn source(samples: &mut Samples) -> Source {
         casts: samples.pick(&[CastRules::V1, CastRules::Ksql, CastRules::Flink]),
         case_insensitive_fields: samples.one_in(2),
         lossless_json: !samples.one_in(4),
+        expanded_years: false,
         exact_numbers: samples.one_in(4),
         null_on_error: samples.one_in(4),
         tombstones: samples.pick(&[TombstonePolicy::Reject, TombstonePolicy::Forward, TombstonePolicy::Delete]),
