@@ -247,13 +247,13 @@ async fn an_earlier_pipeline_reports_a_rename_and_upgrade_corrects_it() {
     fixture.produce(sale(first, false, 1)).await;
     fixture.produce(sale(renamed, false, 2)).await;
     expect_rows(&fixture.sql, "SELECT n FROM sales", json!([[1], [2]])).await;
-    expect_rows(&fixture.sql, "SELECT n FROM copy", json!([[null], [2]])).await;
+    expect_rows(&fixture.sql, "SELECT n FROM copy", json!([[2], [null]])).await;
     let is_affected = async || notices(&fixture.sql, "SELECT * FROM sums;").await.contains("misreads 'n'");
     wait_until_async("the pipeline is known to be affected", is_affected).await;
 
     fixture.execute("UPGRADE copy; UPGRADE sums;").await;
     fixture.produce(sale(first, false, 4)).await;
-    expect_rows(&fixture.sql, "SELECT n FROM copy", json!([[null], [2], [4]])).await;
+    expect_rows(&fixture.sql, "SELECT n FROM copy", json!([[2], [4], [null]])).await;
     expect_rows(&fixture.sql, "SELECT total FROM sums", json!([[7]])).await;
     assert!(!notices(&fixture.sql, "DESCRIBE copy; DESCRIBE sums;").await.contains("UPGRADE"));
 }

@@ -88,6 +88,9 @@ impl LinearStage for SourceStage {
 impl LinearSource for SourceStage {
     fn record(&mut self, record: &RecordRef<'_>, out: &mut Vec<Emission>) -> Result<(), StageError> {
         self.warnings().next_record();
+        if self.decoder.skips_record(record) {
+            return Ok(());
+        }
         SourceStage::record(self, record, out)
     }
 

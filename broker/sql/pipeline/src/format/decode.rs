@@ -171,7 +171,7 @@ impl Decoder {
 
     /// Like [`Decoder::skips`], for a record of a batch.
     #[inline]
-    pub(crate) fn skips_record(&mut self, record: &RecordRef<'_>) -> bool {
+    pub fn skips_record(&mut self, record: &RecordRef<'_>) -> bool {
         let typed = self.types.as_mut().zip(record.value);
         typed.is_some_and(|(types, value)| types.skips(schema_header(record, VALUE_HEADER), value))
     }

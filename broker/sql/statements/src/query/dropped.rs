@@ -85,12 +85,15 @@ impl DroppedRows {
             notices.extend(self.rejections.notice());
         }
         // A warning is repeated whenever its count has another digit.
-        let previous = std::mem::replace(&mut self.reported_warnings, warnings());
+        let (previous, current) = (&self.reported_warnings, warnings());
         let is_news = |new: &&Warning| {
             let found = previous.binary_search_by(|old| (old.kind, &old.name).cmp(&(new.kind, &new.name)));
             !found.is_ok_and(|at| previous[at].count.checked_ilog10() == new.count.checked_ilog10())
         };
-        notices.extend(warning_notices(&Vec::from_iter(self.reported_warnings.iter().filter(is_news).cloned())));
+        let news = Vec::from_iter(current.iter().filter(is_news).cloned());
+        notices.extend(warning_notices(&news));
+        self.reported_warnings.retain(|old| news.iter().all(|new| (new.kind, &new.name) != (old.kind, &old.name)));
+        self.reported_warnings = Warning::sum(self.reported_warnings.drain(..).chain(news));
         self.reported_at = (!notices.is_empty()).then(Instant::now);
         notices
     }
@@ -111,7 +114,8 @@ impl DroppedRows {
 
     /// The notices at the end of a query.
     pub(super) fn summary(&self, warnings: &[Warning]) -> Vec<String> {
-        let mut notices = warning_notices(warnings);
+        let unreported = warnings.iter().filter(|warning| !self.reported_warnings.contains(warning));
+        let mut notices = warning_notices(&Vec::from_iter(unreported.cloned()));
         if self.late_count > 0 {
             notices.extend([format!("{} rows were late for a window.", self.late_count), self.remedy("them")]);
         }
