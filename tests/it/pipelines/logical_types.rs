@@ -83,7 +83,7 @@ async fn inferred_microseconds_are_a_bigint_for_the_statements_that_need_one() {
         CREATE STREAM copy AS SELECT * FROM clicks;
         CREATE STREAM rest AS SELECT at % 1000 AS micros FROM copy;
         CREATE STREAM earlier (at BIGINT) WITH (kafka_topic='again', value_format='PROTOBUF', partitions=1);
-        CREATE STREAM again AS SELECT * FROM clicks;";
+        CREATE STREAM again WITH (value_format='PROTOBUF') AS SELECT * FROM clicks;";
     let notices = fixture.sql.execute(script).await.expect("three pipelines").join("\n");
     assert!(notices.contains("'at' of copy as a BIGINT"), "{notices}");
     for (query, expected) in [

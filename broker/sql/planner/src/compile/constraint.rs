@@ -54,8 +54,10 @@ pub(super) fn declared(define: &Define, definition: &Definition, rules: DialectR
             is_enforced,
         }));
     }
-    if !is_enforced && !constraints.is_empty() && definition.type_origin == super::TypeOrigin::Statement {
-        let mut names: Vec<&str> = constraints.iter().map(|it| define.columns[it.column].name.text.as_str()).collect();
+    // A schema has the types of its records, and the columns may be inferred from it.
+    let unchecked = constraints.iter().filter(|it| it.is_not_null || !definition.has_schemas());
+    let mut names: Vec<&str> = unchecked.map(|it| define.columns[it.column].name.text.as_str()).collect();
+    if !is_enforced && !names.is_empty() {
         names.dedup();
         notices::add(format!("Warning: the constraints of '{}' are not enforced. {REMEDY}", names.join("', '")));
     }

@@ -103,7 +103,7 @@ fn write_example(column: &Column, names_types: bool, json: &mut Vec<u8>) {
             decimal @ SqlType::Decimal(..) if names_types => &format!("\"{decimal}\""),
             _ if names_types => "null",
             SqlType::Boolean => "true",
-            SqlType::Integer | SqlType::BigInt | SqlType::Interval => "0",
+            SqlType::Integer | SqlType::BigInt | SqlType::Interval | SqlType::Decimal(_, 0) => "0",
             SqlType::Double | SqlType::IntervalMicros | SqlType::Decimal(..) => "0.5",
             SqlType::Date => r#""1970-01-01""#,
             SqlType::Timestamp | SqlType::TimestampMicros => r#""1970-01-01T00:00:00Z""#,

@@ -30,7 +30,7 @@ struct ColumnsHeader<'a> {
     /// Like `example`, with the name of each type that no value shows.
     #[serde(default)]
     types: serde_json::Value,
-    /// The SQL type of each column that has a declared one. Release 0.3.0 reads only the other members.
+    /// The SQL type of each column that has a declared one. Release 0.3.0 ignores it.
     #[serde(borrow)]
     columns: Option<&'a RawValue>,
 }

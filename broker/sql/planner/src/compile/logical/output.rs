@@ -41,9 +41,9 @@ pub(in crate::compile) fn finish(action: &mut Action, catalog: &Catalog) -> Resu
         Action::Create { plan, definition, .. } => {
             derive_with_logical_types(plan.output_mut(), definition)?;
             describe_records(plan, definition);
-            report_losses(definition);
+            report_losses(definition, plan);
         }
-        Action::Insert { into, .. } => catalog.get(into).into_iter().for_each(report_losses),
+        Action::Insert { into, plan } => catalog.get(into).into_iter().for_each(|target| report_losses(target, plan)),
         _ => {}
     }
     Ok(())
@@ -67,7 +67,10 @@ fn describe_records(plan: &mut PhysicalPlan, output: &Definition) {
 }
 
 /// What a registered schema loses is known only when the registry has chosen it.
-fn report_losses(output: &Definition) {
+fn report_losses(output: &Definition, plan: &PhysicalPlan) {
+    // A format holds what is read from it. The pipeline reports the values that it computes and loses.
+    let encoding = |format: Format| format.schema_format().map(|it| it.encoding);
+    let converts = plan.sources().any(|source| encoding(source.value_format) != encoding(output.value_format));
     let is_collection = |it: &LogicalType| matches!(it, LogicalType::Array(_) | LogicalType::Map(..));
     let is_nested = |it: &LogicalType| is_collection(it) || matches!(it, LogicalType::Struct(_));
     let fields = output.logical_fields(Part::Value);
@@ -88,9 +91,11 @@ fn report_losses(output: &Definition) {
                 let remedy = "The format PROTOBUF keeps it with value_protobuf_nullable_representation='OPTIONAL'";
                 report(&has_default, "Protobuf writes NULL as 0, false or an empty string", remedy);
             }
-            report(&is_collection, "Protobuf has no NULL array, map or array element", "AVRO and JSON keep them");
+            if converts {
+                report(&is_collection, "Protobuf has no NULL array, map or array element", "AVRO and JSON keep them");
+            }
         }
-        Format::Schema(format) if format.encoding == Encoding::Json && output.dialect.is_standard() => {
+        Format::Schema(format) if converts && format.encoding == Encoding::Json && output.dialect.is_standard() => {
             let is_float = |it: &LogicalType| matches!(it, LogicalType::Float | LogicalType::Double);
             report(&is_float, "JSON_SR rejects a row with NaN or an infinity", "The other formats keep them");
         }

@@ -209,7 +209,9 @@ impl SchemaNeed {
 
     /// The warning about the columns that a schema does not hold as they are.
     pub fn loss_notice(&self, schema: &Schema) -> Option<String> {
-        let stored = match infer(self.format, schema, self.schema.full_name.as_deref()).ok()? {
+        // The other conventions infer less than a schema holds.
+        let format = SchemaFormat { conventions: Conventions::Standard, ..self.format };
+        let stored = match infer(format, schema, self.schema.full_name.as_deref()).ok()? {
             LogicalType::Struct(fields) if !self.is_unwrapped => fields,
             whole => vec![(self.fields.first()?.0.clone(), whole)],
         };
