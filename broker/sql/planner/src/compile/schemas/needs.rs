@@ -204,7 +204,12 @@ impl SchemaNeed {
 
     /// Whether the latest schema of the subject has the types that the columns are computed as.
     pub fn is_registered(&self, subjects: &impl Subjects) -> bool {
-        subjects.latest(&self.subject).ok().flatten().is_some_and(|latest| self.has_same_columns(&latest.schema))
+        let Ok(Some(latest)) = subjects.latest(&self.subject) else { return false };
+        let is_compatible = |text: &str| {
+            Schema::parse(self.schema_type(), text, &[]).is_ok_and(|it| it.incompatibilities(&latest.schema).is_empty())
+        };
+        self.has_same_columns(&latest.schema)
+            || matches!(self.extension_of(&latest.schema), Some(Candidate::Text(text)) if is_compatible(&text))
     }
 
     /// The warning about the columns that a schema does not hold as they are.
