@@ -133,6 +133,11 @@ impl KeylessTable {
     /// too, but follow each other at once.
     fn is_replay(&self, change: Change<'_>, run: i64, first: &PastEvent) -> bool {
         let position = change.event.position;
+        // Another server can reuse an LSN, and other producers may give all events the same one.
+        let is_constant = run == 1 && change.event.operation != Operation::Create;
+        if position.commit_ms != first.position.commit_ms || is_constant {
+            return false;
+        }
         if change.event.operation != Operation::Create
             || (position.partition == first.position.partition && run != first.run)
         {
