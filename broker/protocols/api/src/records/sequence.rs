@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 pub(super) struct Item<'a> {
     /// The line on which it starts, from 1.
     pub(super) line: usize,
-    pub(super) json: serde_json::Result<&'a str>,
+    pub(super) json: Result<&'a str, String>,
 }
 
 /// The values of a body. An array of objects stands for its elements.
@@ -34,7 +34,7 @@ impl<'a> Sequence<'a> {
         Sequence { body, position: 0, valid: &[], is_in_array: false, counted: (0, 1), followed: 0 }
     }
 
-    fn item(&mut self, start: usize, json: serde_json::Result<&'a str>) -> Item<'a> {
+    fn item(&mut self, start: usize, json: Result<&'a str, String>) -> Item<'a> {
         let (from, line) = self.counted;
         self.counted = (start, line + self.body[from..start].iter().filter(|byte| **byte == b'\n').count());
         Item { line: self.counted.1, json }
@@ -55,7 +55,7 @@ impl<'a> Sequence<'a> {
         let start = self.position - self.valid.len();
         let json = values(self.valid).next()?;
         self.valid = json.as_ref().map_or(&[], |json| &self.valid[json.len()..]);
-        Some(self.item(start, json))
+        Some(self.item(start, json.map_err(|error| error.to_string())))
     }
 
     /// The lines that are not blank from `start` on, each with the position of its end.
@@ -111,11 +111,19 @@ impl<'a> Iterator for Sequence<'a> {
             self.valid = text;
             return self.next_valid();
         };
-        let inner = self
-            .lines(self.position)
-            .take_while(|(line, _)| indent(line) > indent(first) || matches!(line.trim_ascii(), b"}" | b"]"));
+        // A line that opens nothing, such as a comment, does not contain the records below it.
+        let precedes_record = depth_change(first) == 0
+            && !first.trim_ascii_end().ends_with(b":")
+            && self.lines(first_end).next().is_some_and(|(line, _)| line.trim_ascii_start().starts_with(b"{"));
+        let inner = self.lines(self.position).take_while(|(line, _)| {
+            !precedes_record && (indent(line) > indent(first) || matches!(line.trim_ascii(), b"}" | b"]"))
+        });
         self.position = inner.last().map_or(self.position, |(_, end)| end);
-        Some(self.item(start, Err(error)))
+        let reason = match self.body[start..self.position].trim_ascii_end().split(|byte| *byte == b'\n').count() {
+            1 => error.to_string(),
+            count => format!("{error} of a value of {count} lines, none of which was written"),
+        };
+        Some(self.item(start, Err(reason)))
     }
 }
 
@@ -140,4 +148,17 @@ fn depth_change(line: &[u8]) -> isize {
         }
     }
     change
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_line_fails_without_being_reported() {
+        let items = Sequence::new(b"# orders\n  {\"value\":1}\n  {\"value\":2}\n");
+        assert_eq!(items.filter(|item| item.json.is_ok()).map(|item| item.line).collect::<Vec<_>>(), [2, 3]);
+        let item = Sequence::new(b"{\"value\":[\n  {\"value\":1}\n  {\"value\":2}\n").last().unwrap();
+        assert!(item.json.unwrap_err().contains("a value of 3 lines"));
+    }
 }
