@@ -18,7 +18,8 @@ x-broker: &broker
   restart: unless-stopped
   stop_grace_period: 60s
   read_only: true
-  tmpfs: [/tmp]
+  # Imported files are copied here, and take memory.
+  tmpfs: ["/tmp:size=1280m"]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   # The image has no shell, so the binary checks itself.

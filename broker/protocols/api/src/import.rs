@@ -176,12 +176,14 @@ pub struct Row {
     pub headers: Vec<(String, String)>,
 }
 
-/// A summary, the rows and the end follow each other. The other two can come at any time.
+/// A summary, the rows and the end follow each other. The others can come at any time.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Message {
     /// The percentage of the check.
     Progress(u64),
     Failure(String),
+    /// The file could not be copied, which is no fault of the request.
+    StorageFailure(String),
     Summary(ImportSummary, Encoding),
     Row(Result<Row, FailedRow>),
     End,

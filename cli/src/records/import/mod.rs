@@ -15,6 +15,7 @@ use leat_broker::import::{
 };
 
 use self::lines::LineSource;
+use super::input::spool::Spool;
 use super::input::table::{self, FileRange, Survey, TableFile, TableFormat, TableOptions};
 use super::input::{self, BadInput, Format, InputWarning, SkippedRows, Source};
 use super::record::InputRecord;
@@ -29,7 +30,10 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 type Opener = Box<dyn Fn() -> Result<Box<dyn Source>, BadInput>>;
 
 pub(crate) fn run() -> Result<(), String> {
-    send(&import().map_or_else(Message::Failure, |()| Message::End))
+    send(&match receive() {
+        Ok((parameters, contents)) => import(&parameters, contents).map_or_else(Message::Failure, |()| Message::End),
+        Err(error) => Message::StorageFailure(error.to_string()),
+    })
 }
 
 fn send(message: &Message) -> Result<(), String> {
@@ -38,14 +42,12 @@ fn send(message: &Message) -> Result<(), String> {
     io::stdout().write_all(&line).map_err(|error| error.to_string())
 }
 
-fn import() -> Result<(), String> {
-    let (parameters, contents) =
-        receive().map_err(|error| format!("the broker cannot copy the file to its TMPDIR: {error}"))?;
+fn import(parameters: &ImportParameters, contents: FileRange) -> Result<(), String> {
     let name = parameters.name.clone().unwrap_or_else(|| "the file".to_owned());
     let progress = Progress::new(false, None);
     let mut import = Import { name, contents, progress, summary: ImportSummary::default() };
     import.report_progress();
-    let (open, encoding) = import.open(&parameters)?;
+    let (open, encoding) = import.open(parameters)?;
     open().and_then(|source| import.check(source)).map_err(|bad| bad.describe(&import.name))?;
     send(&Message::Summary(import.summary, encoding))?;
     if parameters.dry_run {
@@ -71,8 +73,8 @@ fn text(bytes: &[u8]) -> String {
 fn receive() -> io::Result<(ImportParameters, FileRange)> {
     let (mut input, mut line) = (io::stdin().lock(), String::new());
     input.read_line(&mut line)?;
-    let mut file = tempfile::tempfile()?;
-    let length = io::copy(&mut input, &mut file)?;
+    let file = tempfile::tempfile()?;
+    let length = io::copy(&mut input, &mut Spool::new(&file))?;
     Ok((serde_json::from_str(&line)?, FileRange::new(Arc::new(file), 0, length)))
 }
 

@@ -24,6 +24,7 @@ mod names;
 mod number;
 mod plain;
 mod skipped;
+pub(crate) mod spool;
 pub(crate) mod table;
 pub(crate) mod text;
 pub(crate) mod time;

@@ -41,7 +41,7 @@ class Project:
         """Starts a container, always at a new address."""
         service = self.services[name]
         mounts = [Mount(self.directory / volume["source"], volume["target"]) for volume in service["volumes"]]
-        mounts += [Mount(self.directory / f"tmpfs-{name}-{index}", target) for index, target in enumerate(service["tmpfs"])]
+        mounts += [Mount(self.directory / f"tmpfs-{name}-{index}", it.split(":")[0]) for index, it in enumerate(service["tmpfs"])]
         for mount in mounts:
             mount.source.mkdir(exist_ok=True)
             os.chown(mount.source, IMAGE_USER, IMAGE_USER)

@@ -86,7 +86,7 @@ export async function importFile(upload, onWritten) {
   } catch (error) {
     const reason = upload.signal.aborted ? "The import was stopped." : errorMessage(error);
     const position = outcome.line > 0 ? ` The last row with a result is on line ${outcome.line}.` : "";
-    const isCertain = error instanceof ApiError && [400, 403, 404, 413, 429].includes(error.status);
+    const isCertain = error instanceof ApiError && [400, 403, 404, 413, 429, 501, 507].includes(error.status);
     const doubt = isCertain ? "" : " Some rows without a result may have been written.";
     return { ...outcome, interruption: reason.replace(/\.?$/, ".") + position + doubt };
   }

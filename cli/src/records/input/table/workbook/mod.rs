@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use self::cell::Cell;
 pub(super) use self::rows::SheetRows;
 use super::{FileRange, TableOptions};
+use crate::records::input::spool::Spool;
 use crate::subprocess::{self, WORKBOOK_MEMORY_BYTES_MAX};
 
 const ZIP_MAGIC: &[u8] = b"PK\x03\x04";
@@ -81,7 +82,7 @@ impl Sheet {
         let failed = |error: io::Error| format!("cannot extract the sheet to TMPDIR: {error}");
         let file = tempfile::tempfile().map_err(failed)?;
         match options.is_confined {
-            true => extract::extract(contents.clone(), options.sheet.as_deref(), &mut BufWriter::new(&file))?,
+            true => extract::extract(contents.clone(), options.sheet.as_deref(), &mut BufWriter::new(Spool::new(&file)))?,
             false => extract_in_child(contents.clone(), options.sheet.as_deref(), &file).map_err(failed)??,
         }
         let (length, file, mut line) = (file.metadata().map_err(failed)?.len(), Arc::new(file), String::new());
