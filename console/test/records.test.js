@@ -336,6 +336,9 @@ test("imports compressed text and workbooks with the types and options of leat l
   await page.getByLabel("Time format").fill("mdy");
   await page.getByLabel("Time format").press("Enter");
   await page.getByText("id BIGINT, day DATE").waitFor();
+  await page.getByLabel("Column types").fill("id = varchar; ");
+  await page.getByLabel("Column types").press("Enter");
+  await page.getByText("id VARCHAR, day DATE").waitFor();
   await page.getByLabel("Time field").selectOption("day");
   await button(page, "Import 1 record").click();
   await page.getByText("Imported 1 record.").waitFor();

@@ -21,7 +21,7 @@ const FORMATS: [(&str, &[&str]); 5] = [
     ("Parquet", &["parquet", "parq", "pq"]),
     ("CSV", &["csv", "tsv", "tab"]),
     ("JSON", &["json", "jsonl", "ndjson", "geojson"]),
-    ("Excel", &["xlsx", "xlsm", "xls", "ods"]),
+    ("Excel", &["xlsx", "xlsm", "xlsb", "xls", "ods"]),
     ("log", &["log"]),
 ];
 

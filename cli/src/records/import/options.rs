@@ -52,7 +52,7 @@ pub(super) fn for_table(parameters: &ImportParameters) -> Result<TableOptions, S
         key: parameters.key.clone(),
         timestamp: parameters.timestamp.clone(),
         types: parse("type", &parameters.types, |list| {
-            list.split(';').map(|it| declared_type(it.trim())).collect::<Result<Vec<_>, _>>()
+            list.split(';').map(str::trim).filter(|it| !it.is_empty()).map(declared_type).collect::<Result<Vec<_>, _>>()
         })?
         .unwrap_or_default(),
     })

@@ -93,7 +93,7 @@ pub(crate) enum DeclaredType {
 /// Parses `COLUMN=TYPE`.
 pub(crate) fn declared_type(text: &str) -> Result<(String, DeclaredType), String> {
     let (column, type_name) = text.rsplit_once('=').unwrap_or_default();
-    match type_name.to_ascii_lowercase().as_str() {
+    match type_name.trim().to_ascii_lowercase().as_str() {
         "varchar" | "string" => Ok((column.to_owned(), DeclaredType::Varchar)),
         "timestamp" => Ok((column.to_owned(), DeclaredType::Timestamp)),
         other => match Digits::parse(other) {
