@@ -169,12 +169,30 @@ pub(crate) trait Source: Send {
 
 /// Opens `input` according to `options`.
 pub(crate) fn open(input: Box<dyn Read + Send>, options: Options) -> Result<Box<dyn Source>, BadInput> {
-    let input = text::open(input, options.encoding).map_err(BadInput::for_whole_input)?;
-    Ok(match options.format {
+    let (input, note) = text::open_with_note(input, options.encoding).map_err(BadInput::for_whole_input)?;
+    let source: Box<dyn Source> = match options.format {
         Format::Csv => Box::new(csv::CsvRecordSource::open(input, options)?),
         Format::Json => Box::new(json::Documents::open(input, options)?),
         Format::Lines | Format::Keyed | Format::Records => Box::new(plain::LineRecordSource::open(input, options)?),
-    })
+    };
+    let Some(note) = note else { return Ok(source) };
+    Ok(Box::new(SourceWithNote(source, InputWarning::note(BadInput::for_whole_input(note)))))
+}
+
+struct SourceWithNote(Box<dyn Source>, InputWarning);
+
+impl Source for SourceWithNote {
+    fn next(&mut self) -> Option<Result<(u64, InputRecord), BadInput>> {
+        self.0.next()
+    }
+
+    fn warnings(&self) -> Vec<InputWarning> {
+        std::iter::once(self.1.clone()).chain(self.0.warnings()).collect()
+    }
+
+    fn skipped(&self) -> SkippedRows {
+        self.0.skipped()
+    }
 }
 
 /// Validates all of `source` without retaining it, and returns the warnings to show before sending.

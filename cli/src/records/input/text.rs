@@ -45,16 +45,34 @@ pub(crate) fn encoding(name: &str) -> Result<&'static Encoding, String> {
 
 /// Opens `input` as text. `encoding` is for input without a byte-order mark.
 pub(crate) fn open(input: Box<dyn Read + Send>, encoding: Option<&'static Encoding>) -> io::Result<TextReader> {
+    open_with_note(input, encoding).map(|(text, _)| text)
+}
+
+/// Like [`open`], and also returns a note if a byte-order mark contradicts `encoding`.
+pub(super) fn open_with_note(input: Box<dyn Read + Send>, encoding: Option<&'static Encoding>) -> io::Result<(TextReader, Option<String>)> {
+    let (magic, input) = decompress(input)?;
+    let note = match (Encoding::for_bom(&magic), encoding) {
+        (Some((marked, _)), Some(given)) if marked != given => Some(format!(
+            "it is read as {}, whose byte-order mark it has, and not as {} (--encoding)",
+            marked.name(),
+            given.name()
+        )),
+        _ => None,
+    };
+    Ok((decode(&magic, input, encoding)?, note))
+}
+
+/// Returns the first bytes of the decompressed input, and all of it.
+fn decompress(input: Box<dyn Read + Send>) -> io::Result<(Vec<u8>, TextReader)> {
     let (start, input) = start(Box::new(BufReader::with_capacity(CHUNK_BYTES, input)))?;
     let decompressed: Box<dyn Read + Send> = match start.as_slice() {
         [0x1f, 0x8b, ..] => Box::new(Decompressor { name: "gzip", input: flate2::bufread::MultiGzDecoder::new(input) }),
         [0x28, 0xb5, 0x2f, 0xfd, ..] => {
             Box::new(Decompressor { name: "Zstandard", input: zstd::Decoder::with_buffer(input)? })
         }
-        _ => return decode(&start, input, encoding),
+        _ => return Ok((start, input)),
     };
-    let (start, input) = self::start(Box::new(BufReader::with_capacity(CHUNK_BYTES, decompressed)))?;
-    decode(&start, input, encoding)
+    self::start(Box::new(BufReader::with_capacity(CHUNK_BYTES, decompressed)))
 }
 
 /// Reads a whole file of at most `bytes_max` bytes. If no LF separates its lines, each CR becomes

@@ -103,6 +103,15 @@ impl TableFile {
         self.contents.remaining()
     }
 
+    /// Why `--encoding` is not applied, if it is not.
+    pub(super) fn encoding_note(&self, options: &TableOptions) -> Option<String> {
+        let encoding = options.encoding?;
+        if matches!(self.format, TableFormat::Parquet | TableFormat::Xlsx) {
+            return Some("--encoding does not apply, because this format declares its own".to_owned());
+        }
+        text::open_with_note(Box::new(self.contents.clone()), Some(encoding)).ok()?.1
+    }
+
     /// Starts a pass over the rows.
     pub(super) fn rows(&self, options: &TableOptions, progress: &Progress) -> Result<Box<dyn Rows>, BadInput> {
         let bytes = Box::new(progress.wrap_reader(self.contents.clone()));

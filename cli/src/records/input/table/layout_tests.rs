@@ -92,3 +92,13 @@ fn a_declared_decimal_may_have_an_exponent() {
     let numbers = ["1.5E+03", "-25e-2", "0e0", "1e4", "1e-3", "1e999999"];
     assert_eq!(numbers.map(|number| digits.fit(number).unwrap_or_default()), ["1500", "-0.25", "0", "", "", ""]);
 }
+
+#[test]
+fn a_byte_order_mark_that_contradicts_the_encoding_gets_a_note() {
+    use crate::records::input;
+    let (text, encoding) = ("\u{feff}name\nZoë\n".as_bytes(), Some(encoding_rs::WINDOWS_1252));
+    let loaded = try_load("FILE", text, with(|it| it.encoding = encoding)).unwrap();
+    assert!(loaded.records[0].contains("Zoë") && loaded.notes.contains("not as windows-1252"));
+    let warnings = input::tests::warnings(text, input::Options { encoding, ..input::Options::new(input::Format::Lines) });
+    assert!(warnings[0].detail.reason.contains("not as windows-1252"));
+}

@@ -88,6 +88,7 @@ impl Survey {
         }
         self.delimiters.extend(rows.delimiter());
         let mut warnings = rows.warnings();
+        warnings.extend(file.encoding_note(&self.options).map(BadInput::for_whole_input).map(InputWarning::note));
         let added: Vec<_> = self.row.fields[known_columns..].iter().map(|column| column.name.clone()).collect();
         if known_columns > 0 && !added.is_empty() {
             let note = format!("these columns are null in the files before this one: {}", names::list(&added, 8));
