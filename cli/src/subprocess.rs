@@ -24,7 +24,8 @@ pub(crate) fn command(name: &str) -> Command {
     let own = Some(PathBuf::from("/proc/self/exe")).filter(|path| path.exists());
     let mut command = Command::new(own.or_else(|| std::env::current_exe().ok()).unwrap_or_default());
     // The environment of a broker can hold secrets.
-    let inherited = std::env::vars_os().filter(|(name, _)| name == "TMPDIR" || name == "TZDIR" || name == "LD_LIBRARY_PATH");
+    let inherited =
+        std::env::vars_os().filter(|(name, _)| name == "TMPDIR" || name == "TZDIR" || name == "LD_LIBRARY_PATH");
     // The allocator's default reserve of 1 GiB would count towards the memory limit.
     command.arg(name).env_clear().envs(inherited).env("MIMALLOC_ARENA_RESERVE", "64MiB");
     command

@@ -287,10 +287,10 @@ impl SchemaSerializer {
         self.value_of_text(field, "1").is_number()
     }
 
-    /// A warning if `number` looks like a spreadsheet's serial date, and this top-level field is an
+    /// A warning if a number in `value` looks like a spreadsheet's serial date, and its field is an
     /// Avro date or timestamp, which counts from 1970 instead.
-    pub fn serial_date_warning(&self, field: &str, number: i64) -> Option<String> {
-        self.schema.serial_date_warning(field, number)
+    pub fn serial_date_warning(&self, value: &Value) -> Option<String> {
+        self.schema.serial_date_warning(value)
     }
 
     fn prefix(&self) -> &[u8] {

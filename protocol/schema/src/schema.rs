@@ -184,24 +184,11 @@ impl Schema {
         }
     }
 
-    /// A warning if `number` looks like a spreadsheet's serial date, and this top-level field is an
+    /// A warning if a number in `value` looks like a spreadsheet's serial date, and its field is an
     /// Avro date or timestamp, which counts from 1970 instead.
-    pub fn serial_date_warning(&self, field: &str, number: i64) -> Option<String> {
-        // In a spreadsheet, these are the years 1970 to 2119.
-        let (Schema::Avro(schema), 25_569..80_000) = (self, number) else { return None };
-        let avro::Kind::Record(record) = &schema[schema.root()].kind else { return None };
-        let years = number * 400 / 146_097;
-        let year =
-            schema.branches(&record.field(field)?.node).iter().find_map(|&id| match schema[id].logical_type {
-                Some(avro::LogicalType::Date) => Some(1970 + years),
-                Some(avro::LogicalType::Timestamp(_) | avro::LogicalType::LocalTimestamp(_)) => Some(1970),
-                _ => None,
-            })?;
-        Some(format!(
-            "Avro counts from 1970, so {number} in the field `{field}` is around the year {year}. If it is a \
-             spreadsheet's serial date of around {}, export the dates in ISO 8601",
-            1900 + years
-        ))
+    pub fn serial_date_warning(&self, value: &Value) -> Option<String> {
+        let Schema::Avro(schema) = self else { return None };
+        avro::serial_date::warning(schema, &[schema.root()], "value", value)
     }
 
     /// The JSON value that `text`, such as a CSV cell, stands for in this top-level field. Text

@@ -55,6 +55,12 @@ fn a_file_is_checked_before_its_rows_are_written() {
     assert!(events[0]["notes"].to_string().contains("serial date of around 2013"), "{events:?}");
     assert_eq!((&events[1]["written"], &events[1]["failures"][0]["line"]), (&json!(2), &json!(4)));
     assert_eq!(records(&api)[2]["value"]["id"], "12");
+
+    let rows = json!({ "name": "rows", "type": ["null", { "type": "array", "items": schema }] });
+    let nested = json!({ "type": "record", "name": "Order", "fields": [rows] });
+    api.post("/subjects/orders/versions", &json!({ "schema": nested.to_string() })).expect("a schema");
+    let events = import(&api, "subject=orders&dry_run=true", r#"{"rows":[{"id":"1","day":41289}]}"#);
+    assert!(events[0]["notes"].to_string().contains("41289 in the field `day`"), "{events:?}");
 }
 
 #[test]

@@ -60,8 +60,9 @@ impl Encoder {
     }
 
     fn encode(&self, value: &Value) -> Result<Vec<u8>, PayloadError> {
-        let mut fields = value.as_object().filter(|_| self.serial_date.get().is_none()).into_iter().flatten();
-        if let Some(warning) = fields.find_map(|(name, it)| self.serializer.serial_date_warning(name, it.as_i64()?)) {
+        if self.serial_date.get().is_none()
+            && let Some(warning) = self.serializer.serial_date_warning(value)
+        {
             self.serial_date.get_or_init(|| warning);
         }
         self.serializer.encode(value)

@@ -49,7 +49,10 @@ pub(crate) fn open(input: Box<dyn Read + Send>, encoding: Option<&'static Encodi
 }
 
 /// Like [`open`], and also returns a note if a byte-order mark contradicts `encoding`.
-pub(super) fn open_with_note(input: Box<dyn Read + Send>, encoding: Option<&'static Encoding>) -> io::Result<(TextReader, Option<String>)> {
+pub(super) fn open_with_note(
+    input: Box<dyn Read + Send>,
+    encoding: Option<&'static Encoding>,
+) -> io::Result<(TextReader, Option<String>)> {
     let (magic, input) = decompress(input)?;
     let note = match (Encoding::for_bom(&magic), encoding) {
         (Some((marked, _)), Some(given)) if marked != given => Some(format!(

@@ -22,6 +22,7 @@ mod logical;
 mod node;
 mod parse;
 mod print;
+pub(crate) mod serial_date;
 #[cfg(test)]
 mod tests;
 mod text;

@@ -99,6 +99,7 @@ fn a_byte_order_mark_that_contradicts_the_encoding_gets_a_note() {
     let (text, encoding) = ("\u{feff}name\nZoë\n".as_bytes(), Some(encoding_rs::WINDOWS_1252));
     let loaded = try_load("FILE", text, with(|it| it.encoding = encoding)).unwrap();
     assert!(loaded.records[0].contains("Zoë") && loaded.notes.contains("not as windows-1252"));
-    let warnings = input::tests::warnings(text, input::Options { encoding, ..input::Options::new(input::Format::Lines) });
+    let warnings =
+        input::tests::warnings(text, input::Options { encoding, ..input::Options::new(input::Format::Lines) });
     assert!(warnings[0].detail.reason.contains("not as windows-1252"));
 }

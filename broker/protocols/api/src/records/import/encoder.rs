@@ -42,9 +42,11 @@ impl Encoder {
         self.encoding = encoding;
         let Some((_, schema)) = &self.schema else { return };
         let rows = summary.preview.iter().filter_map(|row| serde_json::from_str::<Cells>(&row.value).ok());
-        let note = rows
-            .flatten()
-            .find_map(|(name, cell)| schema.serial_date_warning(&name, cell.get().trim_matches('"').parse().ok()?));
+        let note = rows.flatten().find_map(|(name, mut cell)| {
+            convert(schema, &name, &mut cell).ok()?;
+            let value: Value = serde_json::from_str(cell.get()).ok()?;
+            schema.serial_date_warning(&Value::from_iter([(name, value)]))
+        });
         summary.notes.extend(note);
     }
 

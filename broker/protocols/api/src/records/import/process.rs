@@ -51,9 +51,10 @@ impl Process {
         let read = (&mut self.output).take(MESSAGE_BYTES_MAX).read_until(b'\n', &mut self.line).await;
         match read.ok().and_then(|_| serde_json::from_slice(&self.line).ok()) {
             Some(Message::Failure(reason)) => Err(Error::invalid(format!("{reason:.4000}"))),
-            Some(Message::StorageFailure(reason)) => {
-                Err(Error::new(507, format!("the broker cannot copy the file to its TMPDIR: {reason}; use `leat load`")))
-            }
+            Some(Message::StorageFailure(reason)) => Err(Error::new(
+                507,
+                format!("the broker cannot copy the file to its TMPDIR: {reason}; use `leat load`"),
+            )),
             Some(message) => Ok(message),
             None => Err(Error::invalid(format!(
                 "the file is corrupt, or takes more than {} MiB of memory or 10 minutes to read; try `leat load`",

@@ -82,7 +82,9 @@ impl Sheet {
         let failed = |error: io::Error| format!("cannot extract the sheet to TMPDIR: {error}");
         let file = tempfile::tempfile().map_err(failed)?;
         match options.is_confined {
-            true => extract::extract(contents.clone(), options.sheet.as_deref(), &mut BufWriter::new(Spool::new(&file)))?,
+            true => {
+                extract::extract(contents.clone(), options.sheet.as_deref(), &mut BufWriter::new(Spool::new(&file)))?
+            }
             false => extract_in_child(contents.clone(), options.sheet.as_deref(), &file).map_err(failed)??,
         }
         let (length, file, mut line) = (file.metadata().map_err(failed)?.len(), Arc::new(file), String::new());
