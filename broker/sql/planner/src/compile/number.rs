@@ -72,6 +72,7 @@ pub(super) fn numeric_type(data_type: &Type, rules: DialectRules) -> Option<Nume
         Type::BigInt | Type::Interval | Type::IntervalMicros | Type::Timestamp => NumericType::BigInt,
         Type::Decimal(precision, scale) if rules.is_strict => NumericType::CheckedDecimal(*precision, *scale),
         Type::Decimal(precision, scale) => NumericType::Decimal(*precision, *scale),
+        Type::Double if rules.is_strict => NumericType::CheckedDouble,
         Type::Double => NumericType::Double,
         _ => return None,
     })
@@ -178,7 +179,7 @@ pub(super) fn arithmetic(
             "cast an operand to a wider type",
         );
     }
-    let can_fail = matches!(op, Operator::Divide | Operator::Modulo) || numeric == NumericType::Double;
+    let can_fail = matches!(op, Operator::Divide | Operator::Modulo) || matches!(numeric, NumericType::Double | NumericType::CheckedDouble);
     let typed = TypedExpr::new(Expr::Arithmetic(op, numeric, left.expr.into(), right.expr.into()), data_type);
     Ok(if rules.errors_are_null && can_fail { or_null(typed) } else { typed })
 }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use leat_pipeline::graph::plan::{Aggregate, Distribution, Graph, JoinMode, Node, NodeKind, Phase, Sink, SinkKey};
 use leat_pipeline::plan::{AggregateCall, Column, ColumnOrigin, Format, Function, Placement, Source, Statistic};
-use leat_values::expr::Expr;
+use leat_values::expr::{Expr, NumericType};
 use leat_values::value::{Type, Value};
 
 use super::Error;
@@ -109,6 +109,12 @@ impl Lineages {
             _ => {}
         }
         let (mut outline, mut operands) = (expr.clone(), Vec::<usize>::new());
+        // The state has only results on which both types agree.
+        if let Expr::Arithmetic(_, numeric_type, ..) | Expr::Negate(numeric_type, _) = &mut outline
+            && *numeric_type == NumericType::CheckedDouble
+        {
+            *numeric_type = NumericType::Double;
+        }
         outline.for_each_child_mut(&mut |child| {
             operands.push(self.of_expr(child, input).0);
             *child = Expr::Literal(Value::Null);

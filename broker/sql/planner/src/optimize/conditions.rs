@@ -221,7 +221,7 @@ fn type_of(expr: &Expr, columns: &[(String, Type)]) -> Option<Type> {
         }
         Expr::Negate(numeric_type, _) | Expr::Arithmetic(_, numeric_type, ..) => match *numeric_type {
             NumericType::Integer | NumericType::BigInt | NumericType::Int32 | NumericType::Int64 => Type::BigInt,
-            NumericType::Double => Type::Double,
+            NumericType::Double | NumericType::CheckedDouble => Type::Double,
             _ => return None,
         },
         Expr::Call(function, arguments, _) => match function.result {

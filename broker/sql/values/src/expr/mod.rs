@@ -124,6 +124,8 @@ pub enum NumericType {
     Decimal(u8, u8),
     /// Decimals; the result has this precision and scale, and overflow is an error.
     CheckedDecimal(u8, u8),
+    /// Doubles; overflow is an error, but an operand can be infinite or NaN.
+    CheckedDouble,
 }
 
 /// An operator between two numbers.

@@ -88,7 +88,7 @@ pub fn arithmetic(op: Operator, numeric_type: NumericType, left: &Value, right: 
             }
         }
         (a, b) => match (a.as_double(), b.as_double()) {
-            (Some(a), Some(b)) => double_arithmetic(op, a, b).map(Value::Double),
+            (Some(a), Some(b)) => double_arithmetic(op, numeric_type, a, b).map(Value::Double),
             _ => Ok(Value::Null),
         },
     }
@@ -151,7 +151,7 @@ fn checked_arithmetic(op: Operator, a: i64, b: i64) -> Result<i64, EvalError> {
     result.ok_or_else(|| overflow_error(op, &a, &b))
 }
 
-fn double_arithmetic(op: Operator, a: f64, b: f64) -> Result<f64, EvalError> {
+fn double_arithmetic(op: Operator, numeric_type: NumericType, a: f64, b: f64) -> Result<f64, EvalError> {
     if b == 0.0 && matches!(op, Operator::Divide | Operator::Modulo) {
         return Err(EvalError::new(format!("{a} is divided by zero")));
     }
@@ -162,7 +162,16 @@ fn double_arithmetic(op: Operator, a: f64, b: f64) -> Result<f64, EvalError> {
         Operator::Divide => a / b,
         Operator::Modulo => a % b,
     };
-    if result.is_finite() { Ok(result) } else { Err(overflow_error(op, &a, &b)) }
+    if result.is_finite() {
+        return Ok(result);
+    }
+    let propagated = propagate_non_finite(result, &[a, b]).filter(|_| numeric_type == NumericType::CheckedDouble);
+    propagated.ok_or_else(|| overflow_error(op, &a, &b))
+}
+
+/// `result`, if an operand is infinite or NaN. The sign of a computed NaN depends on the CPU, so it is reset.
+pub(super) fn propagate_non_finite(result: f64, operands: &[f64]) -> Option<f64> {
+    operands.iter().any(|operand| !operand.is_finite()).then_some(if result.is_nan() { f64::NAN } else { result })
 }
 
 fn overflow_error(op: Operator, a: &dyn std::fmt::Display, b: &dyn std::fmt::Display) -> EvalError {

@@ -104,7 +104,7 @@ pub(in crate::compile) fn arithmetic(
         Kind::BigInt if op == Operator::Modulo => (NumericType::Int64, Type::BigInt),
         Kind::BigInt => (NumericType::BigInt, Type::BigInt),
         Kind::Real | Kind::Double if matches!(op, Operator::Add | Operator::Subtract) => {
-            (NumericType::Double, Type::Double)
+            (NumericType::CheckedDouble, Type::Double)
         }
         Kind::Numeric if let Some((precision, scale)) = fixed_result(op, &left, &right) => {
             (NumericType::CheckedDecimal(precision, scale), Type::Decimal(precision, scale))

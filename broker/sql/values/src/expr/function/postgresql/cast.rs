@@ -99,6 +99,7 @@ fn float_to_numeric(float: f64, digits: usize) -> EvalResult {
 pub(super) fn to_real(value: &Value) -> EvalResult {
     let real = match value {
         Value::Int(int) => Some(*int as f32),
+        Value::Double(double) if !double.is_finite() => return Ok(value.clone()),
         Value::Double(double) => {
             Some(*double as f32).filter(|real| real.is_finite() && (*real != 0.0 || *double == 0.0))
         }
@@ -116,6 +117,9 @@ pub(super) fn real_to_numeric(real: f64) -> EvalResult {
 }
 
 pub(super) fn real_output(real: f64) -> String {
+    if !real.is_finite() {
+        return crate::expr::format_double(real);
+    }
     let real = real as f32;
     float_output(real, [real.next_down(), real.next_up()], REAL_DIGITS)
 }

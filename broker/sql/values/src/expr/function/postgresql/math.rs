@@ -24,7 +24,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     unary(&["TRUNC"], |v| apply(v, f64::trunc), ("TRUNC(2.7::float8)", "2.0")),
     unary(&["SQRT"], |v| apply(v, f64::sqrt), ("SQRT(9)", "3.0")),
     unary(&["CBRT"], |v| apply(v, libm::cbrt), ("CBRT(8)", "2.0")),
-    unary(&["EXP"], |v| checked(libm::exp(double_arg(v, 0)), false), ("EXP(0)", "1.0")),
+    unary(&["EXP"], |v| checked_if_finite(libm::exp(double_arg(v, 0)), &[double_arg(v, 0)], false), ("EXP(0)", "1.0")),
     unary(&["LN"], |v| apply(v, libm::log), ("LN(1)", "0.0")),
     unary(&["LOG", "LOG10"], |v| apply(v, libm::log10), ("LOG(100)", "2.0")),
     unary(&["SIN"], |v| apply(v, libm::sin), ("SIN(0)", "0.0")),
@@ -76,11 +76,23 @@ const fn unary(
 
 fn apply(values: Arguments<'_, '_>, operation: fn(f64) -> f64) -> EvalResult {
     let argument = double_arg(values, 0);
-    checked(operation(argument), true).or_else(|_| fail(format!("the argument {argument:?} is out of range")))
+    let result = operation(argument);
+    // An infinity can be outside of a function's domain, as in `SIN`.
+    let is_undefined = result.is_nan() && !argument.is_nan();
+    let value = if is_undefined { checked(result, true) } else { checked_if_finite(result, &[argument], true) };
+    value.or_else(|_| fail(format!("the argument {argument:?} is out of range")))
+}
+
+/// Like [`checked`], unless an operand is infinite or NaN.
+pub(super) fn checked_if_finite(result: f64, operands: &[f64], may_be_zero: bool) -> EvalResult {
+    match crate::expr::operations::propagate_non_finite(result, operands) {
+        Some(result) => Ok(Value::Double(result)),
+        None => checked(result, may_be_zero),
+    }
 }
 
 /// Fails on overflow, and on underflow, which is a zero where the exact result is not.
-pub(super) fn checked(result: f64, may_be_zero: bool) -> EvalResult {
+fn checked(result: f64, may_be_zero: bool) -> EvalResult {
     if result.is_finite() && (may_be_zero || result != 0.0) {
         Ok(Value::Double(result))
     } else {

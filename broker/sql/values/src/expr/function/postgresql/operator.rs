@@ -6,7 +6,7 @@ use super::super::{Eval, array_arg, bytes, double_arg, function_with, str_arg};
 use super::Parameter::{self, Any, Array, BigInt, Bytes, Double, Integer, Number, SameArray, Text};
 use super::Returns::{self, Boolean, First};
 use super::cast::{cast, output, real_output, real_to_numeric, to_real};
-use super::math::checked;
+use super::math::checked_if_finite;
 use super::numeric::{Numeric, arg};
 use super::{Arguments, EvalResult, Function, NUMERIC, Semantics, array, fail, function, int, string, text};
 use crate::decimal::DIGITS_MAX;
@@ -24,11 +24,11 @@ pub(super) static OPERATORS: &[Function] = &[
     operator(&["/"], &[Number; 2], First, |v| arg(v, 0).divided(&arg(v, 1))?.into_value()),
     operator(&["*"], &[Double; 2], First, |v| {
         let (a, b) = (double_arg(v, 0), double_arg(v, 1));
-        checked(a * b, a == 0.0 || b == 0.0)
+        checked_if_finite(a * b, &[a, b], a == 0.0 || b == 0.0)
     }),
     operator(&["/"], &[Double; 2], First, |v| {
         let (a, b) = (double_arg(v, 0), double_arg(v, 1));
-        if b == 0.0 { fail(format!("{a} is divided by zero")) } else { checked(a / b, a == 0.0) }
+        if b == 0.0 { fail(format!("{a} is divided by zero")) } else { checked_if_finite(a / b, &[a, b], a == 0.0) }
     }),
     operator(&["&"], &[BigInt; 2], First, |v| Ok(Value::Int(int(v, 0) & int(v, 1)))),
     operator(&["|"], &[BigInt; 2], First, |v| Ok(Value::Int(int(v, 0) | int(v, 1)))),
