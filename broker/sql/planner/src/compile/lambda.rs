@@ -223,7 +223,7 @@ impl Resolver for LambdaResolver<'_> {
                     )?,
                     _ => TypedExpr::new(Expr::Column(position), operand),
                 };
-                parts.try_fold(parameter, |operand, name| super::nested::field(operand, &name))
+                parts.try_fold(parameter, |operand, name| super::nested::field(operand, &name, self.rules()))
             }
             None => self.outer.resolve_name(expr).map(|operand| self.capture(operand)),
         }

@@ -2,6 +2,7 @@
 
 use super::coerce::{cast_to, coerce, precision_and_scale, unify};
 use super::scope::TypedExpr;
+use super::session::DialectRules;
 use super::typer::{Resolver, compile_expr, location_of};
 use crate::sql::{Error, Identifier, to_identifier};
 use leat_values::expr::Expr;
@@ -188,10 +189,10 @@ pub(super) fn compile_arrow(
 ) -> Result<TypedExpr, Error> {
     let left = compile_expr(left, resolver)?;
     match right {
-        ast::Expr::Identifier(ident) => field(left, &to_identifier(ident)),
+        ast::Expr::Identifier(ident) => field(left, &to_identifier(ident), resolver.rules()),
         ast::Expr::CompoundFieldAccess { root, access_chain } => match root.as_ref() {
             ast::Expr::Identifier(ident) => {
-                let root = field(left, &to_identifier(ident))?;
+                let root = field(left, &to_identifier(ident), resolver.rules())?;
                 chain(root, access_chain, location_of(right), resolver)
             }
             _ => Err(Error::at(location_of(right), "this is not a field").expected("a field's name")),
@@ -222,8 +223,16 @@ pub(super) fn fields(operand: &TypedExpr, at: Location) -> Result<Vec<(String, T
     Ok(fields.iter().enumerate().map(field_access).collect())
 }
 
-/// Compiles access to a field of a struct.
-pub(super) fn field(operand: TypedExpr, name: &Identifier) -> Result<TypedExpr, Error> {
+/// Compiles access to a field of a struct, or to an entry of a map.
+pub(super) fn field(operand: TypedExpr, name: &Identifier, rules: DialectRules) -> Result<TypedExpr, Error> {
+    // Release 0.3.0 loaded the maps of a Parquet file as structs.
+    if let Type::Map(_, value) = &operand.data_type
+        && rules.is_strict
+    {
+        super::notices::add(format!("'{}' is read as a key of a map, so its case must match.", name.text));
+        let key = Expr::Literal(Value::string(&name.text));
+        return Ok(TypedExpr::new(Expr::Entry(operand.expr.into(), key.into()), Type::clone(value)));
+    }
     let Type::Struct(fields) = &operand.data_type else {
         return Err(Error::at(name.at, format!("a {} has no fields", operand.data_type)).expected("a STRUCT"));
     };
@@ -271,7 +280,7 @@ pub(super) fn chain(
     let mut operand = root;
     for access in chain {
         operand = match access {
-            AccessExpr::Dot(ast::Expr::Identifier(ident)) => field(operand, &to_identifier(ident))?,
+            AccessExpr::Dot(ast::Expr::Identifier(ident)) => field(operand, &to_identifier(ident), resolver.rules())?,
             AccessExpr::Subscript(subscript)
                 if resolver.rules().has_postgres_types && matches!(operand.data_type, Type::Array(_)) =>
             {

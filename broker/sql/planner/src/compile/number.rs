@@ -179,7 +179,8 @@ pub(super) fn arithmetic(
             "cast an operand to a wider type",
         );
     }
-    let can_fail = matches!(op, Operator::Divide | Operator::Modulo) || matches!(numeric, NumericType::Double | NumericType::CheckedDouble);
+    let can_fail = matches!(op, Operator::Divide | Operator::Modulo)
+        || matches!(numeric, NumericType::Double | NumericType::CheckedDouble);
     let typed = TypedExpr::new(Expr::Arithmetic(op, numeric, left.expr.into(), right.expr.into()), data_type);
     Ok(if rules.errors_are_null && can_fail { or_null(typed) } else { typed })
 }

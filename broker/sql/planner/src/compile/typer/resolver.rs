@@ -69,7 +69,7 @@ impl Resolver for RowResolver<'_> {
                     }
                     None => self.0.column(&first)?,
                 };
-                path.try_fold(column, |typed, name| field(typed, &name))
+                path.try_fold(column, |typed, name| field(typed, &name, self.0.rules))
             }
             _ => Err(Error::at(location_of(expr), "this is not supported here")),
         }
