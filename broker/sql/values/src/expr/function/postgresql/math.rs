@@ -17,7 +17,7 @@ pub(super) static FUNCTIONS: &[Function] = &[
     function(&["GCD"], &[BigInt; 2], Returns::First, gcd, ("GCD(12, 18)", "6")),
     function(&["LCM"], &[BigInt; 2], Returns::First, lcm, ("LCM(4, 6)", "12")),
     unary(&["ABS"], |v| apply(v, f64::abs), ("ABS(-1.5::float8)", "1.5")),
-    unary(&["SIGN"], |v| apply(v, |x| if x == 0.0 { 0.0 } else { x.signum() }), ("SIGN(-2)", "-1.0")),
+    unary(&["SIGN"], |v| apply(v, |x| if x == 0.0 || x.is_nan() { 0.0 } else { x.signum() }), ("SIGN(-2)", "-1.0")),
     unary(&["CEIL", "CEILING"], |v| apply(v, f64::ceil), ("CEIL(1.2::float8)", "2.0")),
     unary(&["FLOOR"], |v| apply(v, f64::floor), ("FLOOR(1.2::float8)", "1.0")),
     unary(&["ROUND"], |v| apply(v, f64::round_ties_even), ("ROUND(2.5::float8)", "2.0")),
