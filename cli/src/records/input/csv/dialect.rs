@@ -33,7 +33,8 @@ pub(super) fn detect(head: &[u8], is_final_prefix: bool, options: &CsvOptions) -
     let (mut ragged_fallback, mut single_column_fallback, mut needs_more_input) = (None, None, false);
     for delimiter in preferred.into_iter().chain(others) {
         let rows = first_rows(head, is_final_prefix, delimiter, options);
-        if options.has_decimal_comma && delimiter == b',' && preferred != Some(b',') && rows.iter().all(is_one_number) {
+        let may_be_decimal = options.has_decimal_comma && preferred != Some(b',') && options.columns.len() < 2;
+        if may_be_decimal && delimiter == b',' && rows.iter().all(is_one_number) {
             continue;
         }
         let header_index = match options.skip_lines {

@@ -25,6 +25,8 @@ fn detection_never_overrules_an_option() {
     }
     assert_eq!(records("1,5\n2,25\n", with(|it| it.decimal = Some(','))), r#"{"column0":1.5}{"column0":2.25}"#);
     assert!(records("x,,\na,b,c\nd,e,f\n", with(|it| it.csv.no_header = true)).starts_with(r#"{"column0":"x""#));
+    let named = with(|it| (it.decimal, it.csv.columns) = (Some(','), vec!["a".into(), "b".into()]));
+    assert_eq!(records("1,5\n2,6\n", named), r#"{"a":1,"b":5}{"a":2,"b":6}"#);
     let order = r#"{"items":[{"a":1},{"a":2}]}"#;
     assert_eq!(records(order, with(|it| it.format = Some(TableFormat::Jsonl))), order);
     let pattern = with(|it| it.time_parser.format = time::format("%d/%m/%Y").ok());
