@@ -31,12 +31,13 @@ impl Registry for ImageRegistry {
         let schemas = image.schemas();
         let id = match key {
             SchemaKey::Id(id) => id,
-            SchemaKey::Guid(guid) => {
-                schemas.by_guid(guid, sequence_max).or_else(|| schemas.by_guid(guid, u64::MAX))?.id
-            }
+            SchemaKey::Guid(guid) => match schemas.by_guid(guid, sequence_max) {
+                Some(stored) => stored.id,
+                None => schemas.erased_by_guid(guid)?.id,
+            },
         };
         // The tombstone comes first, since an import that brings a schema back gives it another link.
-        match schemas.erased_by_id(id) {
+        match schemas.first_erased_by_id(id) {
             Some(erased) => Some(VersionLink { sequence: erased.sequence, previous_id: erased.previous_id }),
             None => schemas.by_id(id).map(|it| VersionLink { sequence: it.sequence, previous_id: it.previous_id }),
         }

@@ -8,7 +8,7 @@ use prost::Message;
 
 use super::apply::charged_bytes;
 use super::{SchemaError, Schemas, StoredSchema};
-use crate::{INTEGRITY_LEVEL, Image};
+use crate::{INTEGRITY_LEVEL, Image, Statement};
 
 /// Nothing more is erased once this many tombstones exist.
 const ERASED_MAX: usize = 1_000_000;
@@ -40,13 +40,14 @@ impl Image {
         if self.level() < INTEGRITY_LEVEL || schemas.erased.len() >= ERASED_MAX {
             return Vec::new();
         }
-        let (prefixes, mut needed) = (self.subject_prefixes_of_pipelines(), self.schema_ids_in_statements());
+        let (prefixes, mut needed) = (self.subject_prefixes_of_pipelines(), self.schema_ids_in_statements(|_| true));
         // A schema that was deleted below level 5 may have had any subject.
         let is_read = |it: &StoredSchema| {
             prefixes.iter().any(|prefix| it.last_subject.is_empty() || it.last_subject.starts_with(prefix.as_str()))
         };
         let in_use = schemas.by_id.values().filter(|it| schemas.usages(it.id).next().is_some() || is_read(it));
         needed.extend(in_use.map(|it| it.id));
+        needed.extend(self.versions_for_resolution(&prefixes));
         let mut erasable: BTreeSet<i32> = schemas.by_id.keys().copied().collect();
         while let Some(id) = needed.pop() {
             if let Some(schema) = erasable.take(&id).and_then(|id| schemas.by_id(id)) {
@@ -56,6 +57,27 @@ impl Image {
         erasable.into_iter().collect()
     }
 
+    /// The schemas that pipelines are expected to read, and the versions before them, whose names and
+    /// aliases resolution follows. Those may have been in another subject.
+    fn versions_for_resolution(&self, prefixes: &BTreeSet<String>) -> BTreeSet<i32> {
+        let (schemas, mut pending) = (&self.schemas, self.schema_ids_in_statements(|it| it.topics.is_some()));
+        let subjects_of = |id: i32| {
+            let last = schemas.by_id(id).map(|it| it.last_subject.as_str()).filter(|it| !it.is_empty());
+            schemas.usages(id).map(|(subject, _)| subject).chain(last)
+        };
+        let mut of_records: BTreeSet<&str> = pending.iter().flat_map(|id| subjects_of(*id)).collect();
+        of_records.retain(|subject| !subject.ends_with("-key") && !subject.ends_with("-value"));
+        let is_read = |subject: &str| of_records.contains(subject) || prefixes.iter().any(|it| subject.starts_with(it.as_str()));
+        pending.extend(schemas.by_id.keys().copied().filter(|id| subjects_of(*id).any(is_read)));
+        let mut versions = BTreeSet::new();
+        while let Some(id) = pending.pop() {
+            if versions.insert(id) {
+                pending.extend(schemas.by_id(id).and_then(|it| it.previous_id));
+            }
+        }
+        versions
+    }
+
     fn subject_prefixes_of_pipelines(&self) -> BTreeSet<String> {
         let topics = self.statements().filter_map(|statement| statement.topics.as_ref());
         let ids = topics.flat_map(|it| it.inputs().chain([it.output]));
@@ -63,10 +85,10 @@ impl Image {
     }
 
     /// The ids in settings such as `schema.value.id`, and in options such as `value_schema_id`.
-    fn schema_ids_in_statements(&self) -> Vec<i32> {
+    fn schema_ids_in_statements(&self, is_included: fn(&Statement) -> bool) -> Vec<i32> {
         let first_number = |text: &str| text.split(|c: char| !c.is_ascii_digit()).find_map(|it| it.parse::<i32>().ok());
         let mut ids = Vec::new();
-        for statement in self.statements() {
+        for statement in self.statements().filter(|it| is_included(it)) {
             let earlier = statement.previous_generations.iter().map(|it| (&it.text, &it.settings));
             for (text, settings) in earlier.chain([(&statement.text, &statement.settings)]) {
                 ids.extend(text.to_lowercase().split("schema_id").skip(1).filter_map(first_number));
@@ -82,6 +104,11 @@ impl Schemas {
     /// The newest tombstone with this id.
     pub fn erased_by_id(&self, id: i32) -> Option<&ErasedSchema> {
         self.erased.get_prev(&(id, u64::MAX)).map(|(_, erased)| erased).filter(|erased| erased.id == id)
+    }
+
+    /// The oldest tombstone with this id, which is that of its first registration.
+    pub fn first_erased_by_id(&self, id: i32) -> Option<&ErasedSchema> {
+        self.erased.get_next(&(id, 0)).map(|(_, erased)| erased).filter(|erased| erased.id == id)
     }
 
     /// The tombstone with this GUID that was erased last.

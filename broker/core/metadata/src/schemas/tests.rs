@@ -116,6 +116,19 @@ fn the_registry_and_each_subject_have_a_size_that_includes_deleted_schemas() {
     register_within(&mut image, "a", 0, 16384).expect("a raised limit");
 }
 
+#[test]
+fn a_schema_keeps_its_first_link_after_imports_and_erasures() {
+    let mut image = image();
+    register_now(&mut image, "a", 1, 1).expect("an id");
+    for subject in ["a", "b"] {
+        let record = SchemaRegistered { id: Some(2), ..registration(&image, subject, 2, 2) };
+        register(&mut image, record).expect("an import");
+        image.apply(&deletion(&image, subject, 2, true)).expect("a hard delete");
+        image.schemas.erase(&[2], 0).expect("an erasure");
+        assert_eq!(image.schemas.first_erased_by_id(2).map(|it| (it.sequence, it.previous_id)), Some((2, Some(1))));
+    }
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(leat_tests::tier::cases(1000)))]
 
