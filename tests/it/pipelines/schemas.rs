@@ -257,3 +257,53 @@ async fn an_earlier_pipeline_reports_a_rename_and_upgrade_corrects_it() {
     expect_rows(&fixture.sql, "SELECT total FROM sums", json!([[7]])).await;
     assert!(!notices(&fixture.sql, "DESCRIBE copy; DESCRIBE sums;").await.contains("UPGRADE"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_versions_that_resolution_follows_are_not_erased() {
+    if skip_unless_leat("the_versions_that_resolution_follows_are_not_erased") {
+        return;
+    }
+    let mut broker = KillableBroker::start(&["leat.schemas.bytes.max=65536"]).await;
+    let registry = Registry::at(broker.http.parse().expect("an address"));
+    for (subject, schema, id) in [("staging-value", V1, 1), ("staging-value", V2, 2), ("sales-value", V2, 2)] {
+        assert_eq!(registry.register(subject, "AVRO", schema), id);
+    }
+    let copy = "CREATE STREAM copy WITH (value_format='JSON') AS SELECT * FROM sales;";
+    broker.sql.execute(&(SALES.replace("n INT", "n INT, absent INT") + copy)).await.expect("a pipeline");
+    erase(&registry, ["staging-value"]);
+    send(&broker.producer, [sale(2, true, 1)]).await;
+    read(&broker.bootstrap, "copy", |records| !records.is_empty()).await;
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_copy_keeps_the_columns_and_units_of_a_released_subject() {
+    if skip_unless_leat("a_copy_keeps_the_columns_and_units_of_a_released_subject") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let schema = r#"{"type":"record","name":"Sale","fields":[
+        {"name":"marker","type":{"type":"record","name":"Marker","fields":[]}},
+        {"name":"n","type":{"type":"long","logicalType":"timestamp-nanos"}}]}"#;
+    let id = Registry::at(fixture.broker.http_addresses()[0]).register("sales-value", "AVRO", schema);
+    fixture.execute(&SALES.replace("STREAM sales", "STREAM declared")).await;
+    fixture.produce(sale(id, false, 7)).await;
+    for (topic, format, columns, notice, row) in [
+        ("a", "AVRO", "*", "is left out", json!([7])),
+        ("b", "JSON_SR", "*", "is left out", json!([7])),
+        ("c", "PROTOBUF", "*", "is left out", json!([7])),
+        ("d", "AVRO", "n, 1 AS added", "as a BIGINT", json!([7, 1])),
+        ("e", "AVRO", "CAST(NULL AS TIMESTAMP(6)) AS n", "will be read as microseconds", json!([null])),
+    ] {
+        let options = format!("WITH (kafka_topic='{topic}', value_format='{format}', partitions=1)");
+        let script = format!(
+            "CREATE STREAM earlier_{topic} (n BIGINT) {options};
+             CREATE STREAM {topic} {options} AS SELECT {columns} FROM sales;"
+        );
+        let found = notices(&fixture.sql, &script).await;
+        assert!(found.contains(notice), "{found}");
+        expect_rows(&fixture.sql, &format!("SELECT * FROM {topic}"), json!([row])).await;
+    }
+    assert!(notices(&fixture.sql, "SELECT n FROM sales;").await.contains("declare the column as BIGINT"));
+    fixture.stop();
+}

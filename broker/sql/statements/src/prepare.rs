@@ -129,5 +129,9 @@ async fn with_released_types(
     let subjects = CallerSubjects::open(server, cx.out.caller()).await.ok()?;
     let is_registered = |action: &Action| schema_needs(action).iter().all(|need| need.is_registered(&subjects));
     let released = settings::compile(server, catalog, statement, &settings, false).ok()?;
-    (!is_registered(action) && is_registered(&released.action)).then_some((released, settings))
+    // The script or its source may have gained or lost columns since.
+    let changes =
+        |action: &Action| schema_needs(action).iter().map(|it| it.changed_type_count(&subjects)).sum::<usize>();
+    let fits_better = is_registered(&released.action) || changes(&released.action) < changes(action);
+    (!is_registered(action) && fits_better).then_some((released, settings))
 }

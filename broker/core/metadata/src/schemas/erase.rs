@@ -67,7 +67,8 @@ impl Image {
         };
         let mut of_records: BTreeSet<&str> = pending.iter().flat_map(|id| subjects_of(*id)).collect();
         of_records.retain(|subject| !subject.ends_with("-key") && !subject.ends_with("-value"));
-        let is_read = |subject: &str| of_records.contains(subject) || prefixes.iter().any(|it| subject.starts_with(it.as_str()));
+        let is_read =
+            |subject: &str| of_records.contains(subject) || prefixes.iter().any(|it| subject.starts_with(it.as_str()));
         pending.extend(schemas.by_id.keys().copied().filter(|id| subjects_of(*id).any(is_read)));
         let mut versions = BTreeSet::new();
         while let Some(id) = pending.pop() {

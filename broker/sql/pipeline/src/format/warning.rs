@@ -122,7 +122,8 @@ impl fmt::Display for Warning {
             WarningKind::DroppedDigits => write!(
                 f,
                 "In {records}, '{name}' has more digits of a second than its type keeps. TIMESTAMP(6) and TIME(6) \
-                 keep microseconds."
+                 keep microseconds. To keep nanoseconds, declare the column as BIGINT if the records have numbers, \
+                 and otherwise as STRING."
             ),
             WarningKind::NearestValue => write!(
                 f,

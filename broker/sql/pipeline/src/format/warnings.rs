@@ -13,6 +13,9 @@ use super::{Warning, WarningKind};
 const NAMES_MAX: usize = 4096;
 const OTHER_NAMES: &str = "...";
 
+/// Longer names are cut, because schemas supply them, and snapshots and status reports hold them.
+const NAME_CHARS_MAX: usize = 256;
+
 /// The counters of one stage on one partition, or of one decoder. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub struct Warnings {
@@ -38,6 +41,7 @@ impl Warnings {
     /// The counter for a column (`a.b` for a field), or for whatever else the kind names. Nothing
     /// is reported while it is zero.
     pub fn counter(&self, kind: WarningKind, name: &str) -> WarningCounter {
+        let name = name.char_indices().nth(NAME_CHARS_MAX).map_or(name, |(end, _)| &name[..end]);
         let mut counters = self.counters.lock().unwrap_or_else(PoisonError::into_inner);
         let find = |name: &str| counters.binary_search_by(|it| (it.0.kind, it.0.name.as_str()).cmp(&(kind, name)));
         let name = if counters.len() < NAMES_MAX || find(name).is_ok() { name } else { OTHER_NAMES };
@@ -89,5 +93,17 @@ impl WarningCounter {
     #[inline]
     pub fn add(&self, count: u64) {
         self.0.total.store(self.0.total.load(Relaxed).saturating_add(count), Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_name_is_cut() {
+        let warnings = Warnings::default();
+        warnings.counter(WarningKind::OtherRecordType, &"é".repeat(10_000)).raise();
+        assert_eq!(warnings.counts()[0].name, "é".repeat(NAME_CHARS_MAX));
     }
 }

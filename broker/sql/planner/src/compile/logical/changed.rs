@@ -11,7 +11,7 @@ use leat_values::value::Type;
 
 use super::TypeOrigin;
 use crate::compile::catalog::Definition;
-use crate::compile::schemas::{Subjects, infer};
+use crate::compile::schemas::{Subjects, declarable, infer};
 
 /// The most text of a [`TypeOrigin::Schema`], which is stored in the metadata.
 const RELEASED_BYTES_MAX: usize = 16 << 10;
@@ -63,7 +63,8 @@ fn with_released(own: &LogicalType, released: &LogicalType, is_readable: &dyn Fn
 pub(super) struct ChangedColumn<'a> {
     pub(super) source: &'a Definition,
     index: usize,
-    released_type: LogicalType,
+    /// `None` if the column is left out.
+    released_type: Option<LogicalType>,
     /// Only its unsigned integers differ.
     pub(super) is_unsigned: bool,
 }
@@ -105,10 +106,22 @@ impl<'a> ChangedColumn<'a> {
                 other => other.clone(),
             });
             if released_type != *own {
-                changed.push(ChangedColumn { source, index, released_type, is_unsigned: encoded == *own });
+                changed.push(ChangedColumn {
+                    source,
+                    index,
+                    released_type: Some(released_type),
+                    is_unsigned: encoded == *own,
+                });
             }
         }
         changed
+    }
+
+    /// The column without its records that have no fields, which that release left out. `None` if it has none.
+    pub(super) fn without_empty_records(&self) -> Option<ChangedColumn<'a>> {
+        let encoding = self.source.value_format.schema_format()?.encoding;
+        let released_type = declarable(self.released_type.clone()?, encoding, &mut Vec::new());
+        (released_type != self.released_type).then_some(ChangedColumn { released_type, ..*self })
     }
 
     pub(super) fn name(&self) -> &str {
@@ -125,9 +138,11 @@ impl<'a> ChangedColumn<'a> {
             return Arc::make_mut(view).inputs.iter_mut().for_each(|input| self.apply(input));
         }
         let is_source = definition.name == self.source.name;
-        let Some(column) = definition.columns.iter_mut().find(|it| is_source && it.name == self.name()) else { return };
-        (column.data_type, column.logical_type) = (self.released_type.data_type(), self.released_type.clone());
-        if is_event_time(definition, self.index) {
+        let Some(index) = definition.columns.iter().position(|it| is_source && it.name == self.name()) else { return };
+        let Some(released_type) = &self.released_type else { return remove_column(definition, index) };
+        let column = &mut definition.columns[index];
+        (column.data_type, column.logical_type) = (released_type.data_type(), released_type.clone());
+        if is_event_time(definition, index) {
             definition.time_column = definition.columns.iter().position(|column| column.data_type == Type::Timestamp);
             definition.event_time = definition.time_column.map(Expr::Column);
         }
@@ -140,9 +155,22 @@ impl<'a> ChangedColumn<'a> {
             (false, _) => "Values from 2^63 on do not fit: to keep them, cast it to DECIMAL(20, 0)",
         };
         let (name, source) = (self.name(), &self.source.name);
-        let released = leat_values::expr::shorten(&self.released_type.to_string());
+        let Some(released_type) = &self.released_type else {
+            return format!("'{name}' of {source} has no fields, and is left out as in release 0.3.0.");
+        };
+        let released = leat_values::expr::shorten(&released_type.to_string());
         format!("The statement uses '{name}' of {source} as a {released}, so it is read as in release 0.3.0. {effect}.")
     }
+}
+
+/// The definition has no computed columns.
+fn remove_column(definition: &mut Definition, index: usize) {
+    let new_index = |old: usize| old - usize::from(old > index);
+    definition.columns.remove(index);
+    definition.time_column = definition.time_column.map(new_index);
+    definition.event_time.iter_mut().for_each(|time| time.map_columns(&new_index));
+    definition.constraints.retain(|it| it.column != index);
+    definition.constraints.iter_mut().for_each(|it| it.column = new_index(it.column));
 }
 
 fn is_event_time(definition: &Definition, column: usize) -> bool {

@@ -40,7 +40,11 @@ pub(in crate::compile) fn with_fallback(
     let text = (!needs_all && statement.without_explain().kind.insert_target().is_none()).then_some(&*statement.text);
     let all = changed_columns(query, text, catalog);
     let unsigned = all.iter().filter(|column| column.is_unsigned).cloned().collect();
-    let mut choices = [all, unsigned].into_iter().filter(|columns: &Vec<_>| !columns.is_empty());
+    let mut without_empty = Vec::new();
+    if text.is_none() && all.iter().any(|column| column.without_empty_records().is_some()) {
+        without_empty.extend(all.iter().map(|it| it.without_empty_records().unwrap_or_else(|| it.clone())));
+    }
+    let mut choices = [without_empty, all, unsigned].into_iter().filter(|columns: &Vec<_>| !columns.is_empty());
     let Some((mut chosen, mut columns)) = choices.find_map(|columns| Some((compile_with(&columns)?, columns))) else {
         return current;
     };

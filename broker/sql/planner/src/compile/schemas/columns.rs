@@ -277,7 +277,11 @@ fn declarable_fields(fields: Fields, encoding: Encoding, omitted: &mut Vec<Strin
 }
 
 /// A struct needs a field. In JSON, an object without properties can have any, so it is a map.
-fn declarable(data_type: LogicalType, encoding: Encoding, omitted: &mut Vec<String>) -> Option<LogicalType> {
+pub(in crate::compile) fn declarable(
+    data_type: LogicalType,
+    encoding: Encoding,
+    omitted: &mut Vec<String>,
+) -> Option<LogicalType> {
     Some(match data_type {
         LogicalType::Array(item) => LogicalType::Array(declarable(*item, encoding, omitted)?.into()),
         LogicalType::Map(key, value) => LogicalType::Map(key, declarable(*value, encoding, omitted)?.into()),

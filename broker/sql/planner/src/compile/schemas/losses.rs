@@ -25,6 +25,26 @@ pub(super) fn correspond(
     }
 }
 
+/// How many of the scalars that both types have under the same name meet a condition.
+pub(super) fn count_pairs(
+    own: &LogicalType,
+    stored: &LogicalType,
+    is_counted: fn(&LogicalType, &LogicalType) -> bool,
+) -> usize {
+    match (own, stored) {
+        (LogicalType::Array(own), LogicalType::Array(stored))
+        | (LogicalType::Map(_, own), LogicalType::Map(_, stored)) => count_pairs(own, stored, is_counted),
+        (LogicalType::Struct(own), LogicalType::Struct(stored)) => {
+            let count = |(name, own): &(String, LogicalType)| {
+                let (_, stored) = stored.iter().find(|it| it.0.eq_ignore_ascii_case(name))?;
+                Some(count_pairs(own, stored, is_counted))
+            };
+            own.iter().filter_map(count).sum()
+        }
+        _ => usize::from(is_counted(own, stored)),
+    }
+}
+
 /// Whether two scalar types are computed alike, apart from the precision of a time.
 pub(super) fn is_stored_as(own: &LogicalType, stored: &LogicalType) -> bool {
     own.data_type().in_millis() == stored.data_type().in_millis()

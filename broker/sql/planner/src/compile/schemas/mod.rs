@@ -30,6 +30,7 @@ use leat_schema::framing::SchemaKey;
 pub use self::absent::{AbsentColumns, absent_columns, absent_properties};
 pub use self::choice::{SubjectVersions, declared_readers, source_readers};
 pub use self::columns::ColumnInference;
+pub(super) use self::columns::declarable;
 pub use self::debezium::ChangelogInference;
 pub use self::needs::{Candidate, SchemaNeed, schema_needs};
 pub use self::options::format_name;

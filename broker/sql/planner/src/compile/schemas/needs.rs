@@ -5,7 +5,7 @@ use std::sync::Arc;
 use leat_schema::{Schema, SchemaType};
 use sqlparser::tokenizer::Location;
 
-use super::losses::{correspond, difference, is_stored_as};
+use super::losses::{correspond, count_pairs, difference, is_stored_as};
 use super::{Fields, Part, RegisteredSchema, SCHEMA_ID_SETTINGS, Subjects, derive, infer};
 use crate::compile::Action;
 use crate::compile::catalog::{Definition, Dialect};
@@ -169,6 +169,7 @@ impl SchemaNeed {
             return Ok(vec![Candidate::Id(id)]);
         }
         let latest = subjects.latest(&self.subject)?;
+        notices.extend(latest.as_ref().and_then(|latest| self.unit_notice(&latest.schema)));
         let record_type = self.schema.record_types.first().filter(|_| self.purpose == Purpose::Insert);
         let type_name = record_type.and_then(|it| it.full_name.as_deref());
         let has_type = |schema: &Schema| type_name.is_none_or(|name| find_type(schema, name).is_some());
@@ -210,6 +211,29 @@ impl SchemaNeed {
         };
         self.has_same_columns(&latest.schema)
             || matches!(self.extension_of(&latest.schema), Some(Candidate::Text(text)) if is_compatible(&text))
+    }
+
+    /// How many columns and nested fields have another type in the latest schema of the subject.
+    pub fn changed_type_count(&self, subjects: &impl Subjects) -> usize {
+        let Ok(Some(latest)) = subjects.latest(&self.subject) else { return 0 };
+        let stored = infer(self.format, &latest.schema, self.schema.full_name.as_deref());
+        stored.map_or(0, |it| count_pairs(&self.payload_type(), &it, |own, stored| !is_stored_as(own, stored)))
+    }
+
+    /// Avro's compatibility ignores logical types, so a number can become a time in another unit.
+    fn unit_notice(&self, latest: &Schema) -> Option<String> {
+        let is_annotated = self.format.encoding == Encoding::Avro && self.purpose == Purpose::Create;
+        let format = SchemaFormat { conventions: Conventions::Standard, ..self.format };
+        let stored = infer(format, latest, None).ok().filter(|_| is_annotated)?;
+        let gains_unit =
+            |own: &LogicalType, stored: &LogicalType| own.data_type().is_micros() && *stored == LogicalType::BigInt;
+        (count_pairs(&self.payload_type(), &stored, gains_unit) > 0).then(|| {
+            format!(
+                "Warning: subject {} has plain numbers where the statement writes times, so those of earlier records \
+                 will be read as microseconds. If they have another unit, write to another topic.",
+                self.subject
+            )
+        })
     }
 
     /// The warning about the columns that a schema does not hold as they are.
@@ -322,11 +346,15 @@ impl SchemaNeed {
         PayloadWriter::check(self.format, &self.schema, schema, &data_types(&self.fields), self.is_unwrapped)
     }
 
-    fn has_same_columns(&self, schema: &Schema) -> bool {
-        let own = match &self.fields[..] {
+    fn payload_type(&self) -> LogicalType {
+        match &self.fields[..] {
             [(_, data_type)] if self.is_unwrapped => data_type.clone(),
             _ => LogicalType::Struct(self.fields.clone()),
-        };
+        }
+    }
+
+    fn has_same_columns(&self, schema: &Schema) -> bool {
+        let own = self.payload_type();
         infer(self.format, schema, self.schema.full_name.as_deref()).is_ok_and(|it| correspond(&own, &it, is_stored_as))
     }
 
