@@ -71,6 +71,12 @@ impl Fit {
         self.count() > other.count() && other.paths.iter().all(|(path, number)| self.paths.get(path) == Some(number))
     }
 
+    /// The names that `other` lacks, except those of Protobuf's fields.
+    pub(super) fn unnumbered_beyond(&self, other: &Fit) -> Vec<&String> {
+        let paths = self.paths.iter().filter(|(path, number)| number.is_none() && !other.contains(path));
+        paths.filter_map(|(path, _)| path.last()).collect()
+    }
+
     /// Whether a name has another number in `other`.
     pub fn renumbers(&self, other: &Fit) -> bool {
         other.paths.iter().any(|(path, number)| self.paths.get(path).is_some_and(|own| own != number))

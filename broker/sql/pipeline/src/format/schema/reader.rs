@@ -14,8 +14,12 @@ use super::{Mapping, ReadColumn, ancestors, avro, protobuf};
 use crate::format::Warnings;
 use crate::plan::{Encoding, PayloadSchema, SchemaFormat};
 
-/// The most readers that are cached. Beyond that, the oldest is replaced.
-const READERS_MAX: usize = 64;
+/// The oldest readers are dropped while there are more than this many, and their schemas exceed
+/// [`CACHE_BYTES_MAX`]. Compiling one follows its earlier versions, which is too slow for each record.
+const READERS_MIN: usize = 64;
+const CACHE_BYTES_MAX: usize = 4 << 20;
+/// Added to the text of each schema, which limits the cache to 1,024 readers.
+const ENTRY_BYTES: usize = 4 << 10;
 
 /// Decodes some columns from payloads to binary fields.
 #[derive(Debug)]
@@ -35,9 +39,8 @@ pub(crate) struct PayloadReader {
     schemas: Schemas,
     sequence_max: u64,
     cache: Vec<CacheEntry>,
-    /// The entry of the previous record, and the one that is replaced next.
+    /// The entry of the previous record.
     current: usize,
-    oldest: usize,
     /// The message indexes of the current record.
     indexes: Vec<u32>,
 }
@@ -47,6 +50,8 @@ struct CacheEntry {
     key: SchemaKey,
     indexes: Vec<u32>,
     reader: Result<CompiledReader, InvalidPayload>,
+    /// Its share of [`CACHE_BYTES_MAX`].
+    bytes: usize,
 }
 
 #[derive(Debug)]
@@ -91,7 +96,6 @@ impl PayloadReader {
             sequence_max: 0,
             cache: Vec::new(),
             current: 0,
-            oldest: 0,
             indexes: Vec::new(),
         };
         if !format.is_framed {
@@ -109,7 +113,7 @@ impl PayloadReader {
         // A GUID can come to name a newer schema, and results must not depend on what is cached.
         if std::mem::replace(&mut self.sequence_max, sequence_max) != sequence_max {
             self.cache.clear();
-            (self.current, self.oldest) = (0, 0);
+            self.current = 0;
         }
     }
 
@@ -159,16 +163,15 @@ impl PayloadReader {
         }
         let unknown = || InvalidPayload::new(format!("its schema {key} is not in the registry"));
         let schema = self.schemas.find(key, self.sequence_max).ok_or_else(unknown)?;
+        let bytes = ENTRY_BYTES + schema.as_ref().map_or(0, |schema| schema.canonical_text().len());
         let reader = schema.map_err(|error| error.0).and_then(|schema| self.compile(&schema, Some(key)));
         let reader = reader.map_err(|reason| InvalidPayload::new(format!("its schema {key} does not fit: {reason}")));
-        let entry = CacheEntry { key, indexes: self.indexes.clone(), reader };
-        if self.cache.len() < READERS_MAX {
-            self.current = self.cache.len();
-            self.cache.push(entry);
-        } else {
-            (self.current, self.oldest) = (self.oldest, (self.oldest + 1) % READERS_MAX);
-            self.cache[self.current] = entry;
+        self.cache.push(CacheEntry { key, indexes: self.indexes.clone(), reader, bytes });
+        let mut total_bytes: usize = self.cache.iter().map(|entry| entry.bytes).sum();
+        while self.cache.len() > READERS_MIN && total_bytes > CACHE_BYTES_MAX {
+            total_bytes -= self.cache.remove(0).bytes;
         }
+        self.current = self.cache.len() - 1;
         Ok(())
     }
 

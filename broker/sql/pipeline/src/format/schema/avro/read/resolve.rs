@@ -125,6 +125,15 @@ impl<'a> Resolver<'a> {
                 .or_else(|| field.aliases.iter().filter(is_free).find_map(|it| writer.position(it)))
         };
         let mut sources: Vec<_> = reader.fields.iter().map(source).collect();
+        // An alias renames the writer's field, so a new field with its earlier name has its default.
+        for (index, field) in reader.fields.iter().enumerate() {
+            let alias = sources[index].map(|at: usize| &writer.fields[at].name).filter(|name| **name != field.name);
+            if let Some(other) = alias.and_then(|name| reader.position(name))
+                && reader.fields[other].default.is_some()
+            {
+                sources[other] = None;
+            }
+        }
         if sources.iter().all(Option::is_some) {
             return Ok(sources);
         }
