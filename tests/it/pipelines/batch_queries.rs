@@ -61,6 +61,8 @@ async fn a_batch_query_skips_the_records_that_its_conditions_exclude() {
         ("ROWTIME >= 5000", 7, 0),
         ("5000 < ROWTIME", 6, 0),
         ("ROWTIME BETWEEN '1970-01-01T00:00:05' AND '1970-01-01T00:00:06'", 3, 0),
+        ("ROWTIME >= TIMESTAMP '1970-01-01 00:00:04.999999'", 7, 0),
+        ("TIMESTAMP '1970-01-01 00:00:05.000001' <= ROWTIME", 6, 0),
         ("ROWOFFSET >= 3", 6, 0),
         ("ROWOFFSET = 1", 1, 0),
         ("ROWOFFSET IN (1, 3)", 3, 1),

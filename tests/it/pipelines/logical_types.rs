@@ -97,3 +97,35 @@ async fn inferred_microseconds_are_a_bigint_for_the_statements_that_need_one() {
     }
     fixture.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn statements_with_milliseconds_keep_their_results_beside_microseconds() {
+    if skip_unless_leat("statements_with_milliseconds_keep_their_results_beside_microseconds") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let released = "
+        DEFINE released_plans = 'true';
+        CREATE STREAM s (k INT, at TIMESTAMP(6)) WITH (kafka_topic='s', dialect='standard', partitions=1, timestamp='at');
+        CREATE VIEW v AS SELECT at FROM s;
+        CREATE STREAM copy AS SELECT * FROM s;
+        UNDEFINE released_plans;";
+    fixture.execute(released).await;
+    let notices = fixture.execute("UPGRADE copy").await.concat();
+    assert!(!notices.contains("cannot follow"), "{notices}");
+    fixture.send("s", 0, r#"{"k": 1, "at": "2024-03-01T12:00:00.000001"}"#).await;
+    expect_rows(&fixture.sql, "SELECT at FROM copy", json!([["2024-03-01 12:00:00.000001"]])).await;
+    expect_rows(&fixture.sql, "SELECT COUNT(*) FROM v JOIN s ON v.at = s.at", json!([[1]])).await;
+
+    fixture.execute("CREATE STREAM inferred WITH (kafka_topic='s', value_format='JSON')").await;
+    expect_rows(&fixture.sql, "SELECT at FROM inferred", json!([[1_709_294_400_000_i64]])).await;
+
+    let count = |source: &str| {
+        format!("CREATE OR REPLACE TABLE counts AS SELECT k, COUNT(DISTINCT at) AS n FROM {source} GROUP BY k")
+    };
+    fixture.execute("CREATE STREAM coarse (k INT, at TIMESTAMP(3)) WITH (kafka_topic='s', dialect='standard')").await;
+    fixture.execute("CREATE STREAM fine (k INT, at TIMESTAMP(6)) WITH (kafka_topic='s', dialect='standard')").await;
+    fixture.execute(&count("coarse")).await;
+    fixture.sql.execute(&count("fine")).await.expect_err("the state has milliseconds");
+    fixture.stop();
+}

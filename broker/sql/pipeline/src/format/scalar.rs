@@ -133,6 +133,10 @@ pub(super) fn write(value: &Value, data_type: &Type, timestamps: TimestampFormat
         (Value::Int(int), _) if data_type.is_micros() && !is_json_string(data_type, timestamps) => {
             return drop(write!(out, "{}", micros::to_number(*int)));
         }
+        // A key keeps the bytes that it had when every precision was stored in milliseconds.
+        (Value::Int(int), Type::TimestampMicros | Type::TimeMicros) if int % time::MICROS_PER_MS == 0 => {
+            return write(&Value::Int(int / time::MICROS_PER_MS), &data_type.in_millis(), timestamps, out);
+        }
         (Value::Int(int), Type::TimestampMicros) => {
             time::format_timestamp_micros(*int, if timestamps == TimestampFormat::Iso { 'T' } else { ' ' })
         }

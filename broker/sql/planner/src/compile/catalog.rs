@@ -393,6 +393,13 @@ impl Catalog {
         let mut names = kind.source_names().into_iter().chain(kind.insert_target());
         names.any(|name| self.precise.keys().any(|it| name.matches(it))).then(|| {
             let mut catalog = self.clone();
+            // An older view reads milliseconds, and its times must still equal those of its sources.
+            let views = kind.source_names().into_iter().filter_map(|name| self.find(name)?.view.as_deref());
+            for input in views.flat_map(View::inputs) {
+                if input.columns.iter().all(|it| it.data_type == without_micros(&it.data_type)) {
+                    catalog.precise.remove(&input.name);
+                }
+            }
             catalog.definitions.append(&mut catalog.precise);
             catalog
         })

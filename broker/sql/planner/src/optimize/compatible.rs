@@ -101,7 +101,8 @@ impl Lineages {
                 let (parent, data_type) = self.of_expr(operand, input);
                 return match data_type {
                     Some(Type::Struct(fields)) if let Some((name, data_type)) = fields.get(*index) => {
-                        (self.number(format!("{parent}.{name:?}")), Some(data_type))
+                        let field = self.number(format!("{parent}.{name:?}"));
+                        (self.with_unit(field, data_type), Some(data_type))
                     }
                     _ => (self.number(format!("{parent}.{index}")), None),
                 };
@@ -196,7 +197,13 @@ impl Lineages {
         let tombstone = source.columns.iter().position(|column| column.origin == ColumnOrigin::IsTombstone);
         self.tombstones.extend(tombstone.map(|column| lineages[column]));
         let row = Edge { lineages: &lineages, columns: &node.columns };
-        let time = source.event_time.as_ref().map(|time| self.of_expr(time, row).0);
+        // The event time has milliseconds, whatever the precision of its column.
+        let time = source.event_time.as_ref().map(|time| match time {
+            Expr::Cast { operand, from: Type::TimestampMicros, to: Type::Timestamp, .. } => {
+                self.of_expr(operand, row).0
+            }
+            _ => self.of_expr(time, row).0,
+        });
         facts.extend([
             ("the source's topic", source.topic.clone()),
             ("the event time", format!("{time:?}")),
@@ -205,7 +212,16 @@ impl Lineages {
             ("the use of only the source's final results", source.final_results_only.to_string()),
             ("the version of the rules", source.idle_keeps_empty_windows.to_string()),
         ]);
-        lineages
+        lineages.into_iter().zip(&source.columns).map(|(lineage, it)| self.with_unit(lineage, &it.data_type)).collect()
+    }
+
+    /// The state has only the number of a time, so the same time in another unit is another value.
+    fn with_unit(&mut self, lineage: usize, data_type: &Type) -> usize {
+        match data_type {
+            Type::Array(item) | Type::Map(_, item) => self.with_unit(lineage, item),
+            _ if data_type.is_micros() => self.number(format!("{lineage} in microseconds")),
+            _ => lineage,
+        }
     }
 
     fn of_call(&mut self, call: &AggregateCall, input: Edge<'_>) -> usize {

@@ -57,6 +57,11 @@ impl Declaration {
                 let typed = |(name, guessed): &(String, Type)| match schema.profile.declared_type(name) {
                     Some(declared) if has_level_5 => (name.clone(), declared),
                     Some(declared) => (name.clone(), declared.map_scalars(&level_4_type)),
+                    // This dialect writes times as integers, which have no room for microseconds.
+                    None if source.dialect == Dialect::Ksql => {
+                        let in_millis = |scalar: &LogicalType| LogicalType::from(scalar.data_type().in_millis());
+                        (name.clone(), LogicalType::from(guessed).map_scalars(&in_millis))
+                    }
                     None => (name.clone(), guessed.into()),
                 };
                 fields.iter().map(typed).collect::<Vec<_>>()

@@ -162,7 +162,9 @@ impl JsonWriter {
                 millis.write_int(ms, out);
                 // The further digits precede the closing quote.
                 out.pop();
-                out.extend_from_slice(&[f4, f5, f6]);
+                if rest != 0 {
+                    out.extend_from_slice(&[f4, f5, f6]);
+                }
             }
             JsonWriter::MicrosNumber => return write_decimal(micros::to_number(int), out),
             _ => return write_int(int, out),

@@ -2,7 +2,9 @@
 
 use std::ops::RangeInclusive;
 
+use leat_values::expr::time::MICROS_PER_MS;
 use leat_values::expr::{Comparison, Expr};
+use leat_values::value::Type;
 
 use super::{Graph, NodeId, NodeKind, Scan};
 use crate::plan::ColumnOrigin;
@@ -56,28 +58,41 @@ impl Graph {
 
 /// The column that a condition compares with constants, and a range with all values that satisfy it.
 fn possible_values(condition: &Expr) -> Option<(usize, RangeInclusive<i64>)> {
+    let (compared, values) = compared_values(condition)?;
+    let to_ms =
+        |bound: i64| if [i64::MIN, i64::MAX].contains(&bound) { bound } else { bound.div_euclid(MICROS_PER_MS) };
+    match compared {
+        Expr::Column(column) => Some((*column, values)),
+        Expr::Cast { operand, from: Type::Timestamp, to: Type::TimestampMicros, .. }
+            if let Expr::Column(column) = **operand =>
+        {
+            Some((column, to_ms(*values.start())..=to_ms(*values.end())))
+        }
+        _ => None,
+    }
+}
+
+/// Like [`possible_values`], for any operand.
+fn compared_values(condition: &Expr) -> Option<(&Expr, RangeInclusive<i64>)> {
     let constant = |expr: &Expr| expr.is_constant().then(|| expr.eval(&[]).ok()?.as_int()).flatten();
     match condition {
         Expr::Compare(comparison, left, right) => {
-            let (column, value, is_reversed) = match (&**left, &**right) {
-                (Expr::Column(column), value) => (*column, constant(value)?, false),
-                (value, Expr::Column(column)) => (*column, constant(value)?, true),
-                _ => return None,
+            let (operand, value, is_reversed) = match constant(right) {
+                Some(value) => (&**left, value, false),
+                None => (&**right, constant(left)?, true),
             };
             let is_upper_bound = match comparison {
-                Comparison::Eq => return Some((column, value..=value)),
+                Comparison::Eq => return Some((operand, value..=value)),
                 Comparison::NotEq => return None,
                 Comparison::Lt | Comparison::LtEq => !is_reversed,
                 Comparison::Gt | Comparison::GtEq => is_reversed,
             };
-            Some((column, if is_upper_bound { i64::MIN..=value } else { value..=i64::MAX }))
+            Some((operand, if is_upper_bound { i64::MIN..=value } else { value..=i64::MAX }))
         }
-        Expr::Between(operand, low, high) if let Expr::Column(column) = **operand => {
-            Some((column, constant(low)?..=constant(high)?))
-        }
-        Expr::In(operand, list) if let Expr::Column(column) = **operand => {
+        Expr::Between(operand, low, high) => Some((&**operand, constant(low)?..=constant(high)?)),
+        Expr::In(operand, list) => {
             let values = list.iter().map(constant).collect::<Option<Vec<i64>>>()?;
-            Some((column, *values.iter().min()?..=*values.iter().max()?))
+            Some((&**operand, *values.iter().min()?..=*values.iter().max()?))
         }
         _ => None,
     }

@@ -81,6 +81,16 @@ fn report_losses(output: &Definition, plan: &PhysicalPlan) {
             notices::add(format!("Warning: {loss} in '{}'. {remedy}.", names.join("', '")));
         }
     };
+    for (part, format) in [(Part::Key, output.key_format), (Part::Value, output.value_format)] {
+        if format == Format::Kafka
+            && let [(name, data_type)] = &output.logical_fields(part)[..]
+            && data_type.data_type().is_micros()
+        {
+            notices::add(format!(
+                "Warning: KAFKA writes '{name}' as text, to keep its microseconds. A time with milliseconds is a 64-bit integer."
+            ));
+        }
+    }
     match output.value_format {
         Format::Schema(format) if format.encoding == Encoding::Protobuf => {
             if format.protobuf_nulls == ProtobufNulls::Default {
