@@ -86,6 +86,8 @@ async fn inferred_microseconds_are_a_bigint_for_the_statements_that_need_one() {
         CREATE STREAM again WITH (value_format='PROTOBUF') AS SELECT * FROM clicks;";
     let notices = fixture.sql.execute(script).await.expect("three pipelines").join("\n");
     assert!(notices.contains("'at' of copy as a BIGINT"), "{notices}");
+    let notices = fixture.execute("SELECT CAST(at AS STRING) FROM clicks").await.concat();
+    assert!(notices.contains("Release 0.3.0 inferred a BIGINT"), "{notices}");
     for (query, expected) in [
         ("SELECT * FROM rest", json!(1)),
         ("SELECT * FROM again", json!(1_709_294_400_000_001_i64)),
@@ -109,8 +111,12 @@ async fn statements_with_milliseconds_keep_their_results_beside_microseconds() {
         CREATE STREAM s (k INT, at TIMESTAMP(6)) WITH (kafka_topic='s', dialect='standard', partitions=1, timestamp='at');
         CREATE VIEW v AS SELECT at FROM s;
         CREATE STREAM copy AS SELECT * FROM s;
-        UNDEFINE released_plans;";
+        CREATE STREAM numbers (at TIMESTAMP(6)) WITH (kafka_topic='numbers', value_format='JSON', partitions=1);
+        CREATE STREAM reader AS SELECT * FROM numbers START FROM EARLIEST;
+        UNDEFINE released_plans;
+        INSERT INTO numbers VALUES ('1970-01-01T00:00:01.000250');";
     fixture.execute(released).await;
+    expect_rows(&fixture.sql, "SELECT at FROM reader", json!([[1_000]])).await;
     let notices = fixture.execute("UPGRADE copy").await.concat();
     assert!(!notices.contains("cannot follow"), "{notices}");
     fixture.send("s", 0, r#"{"k": 1, "at": "2024-03-01T12:00:00.000001"}"#).await;

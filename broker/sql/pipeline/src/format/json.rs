@@ -414,6 +414,11 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
             Type::String => Ok(Value::string(&serde_json::to_string(&double).unwrap_or_default())),
             // 2.0 is an integer, and ksqlDB and Flink truncate 2.5.
             Type::Integer | Type::BigInt if truncates && double.abs() < 9.2e18 => self.visit_i64(double as i64),
+            Type::Timestamp | Type::Time
+                if self.options.expanded_years && self.options.timestamps == crate::plan::TimestampFormat::Number =>
+            {
+                self.parse_text(&double.to_string()).ok_or_else(|| self.type_error(&format!("the number {double}")))
+            }
             _ => Err(self.type_error(&format!("the number {double}"))),
         }
     }

@@ -17,7 +17,7 @@ pub(super) fn parse(text: &str, data_type: &Type, has_numbers: bool) -> Option<i
     iso.or_else(|| parse_number(text).filter(|_| has_numbers))
 }
 
-fn parse_number(text: &str) -> Option<i64> {
+pub(super) fn parse_number(text: &str) -> Option<i64> {
     time::decimal_to_micros(Decimal::parse(text)?, 3)
 }
 
@@ -29,6 +29,12 @@ pub(crate) fn to_number(micros: i64) -> Decimal {
 /// Counts the text of a value if it has more digits of a second than its type keeps.
 pub(super) fn count_dropped_digits(text: &str, data_type: &Type, counter: Option<&WarningCounter>) {
     let is_dropped = match data_type {
+        Type::Timestamp | Type::Time
+            if !text.contains(':')
+                && let Some(number) = Decimal::parse(text.trim()) =>
+        {
+            number.trimmed(0).scale() > 0
+        }
         Type::Timestamp | Type::Time => time::fraction_digits(text.as_bytes()) > 3,
         _ if !data_type.is_micros() => false,
         _ if text.contains(':') => time::fraction_digits(text.as_bytes()) > 6,

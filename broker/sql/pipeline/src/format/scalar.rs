@@ -93,7 +93,10 @@ pub(super) fn from_str(text: &str, data_type: &Type, options: ReadOptions) -> Op
         Type::Bytes => BASE64.decode(trimmed).ok().map(|bytes| Value::Bytes(bytes.into())),
         Type::Timestamp | Type::Date | Type::Time => {
             let iso = if options.lossless { parse_iso_8601(trimmed, data_type) } else { None };
-            iso.or_else(|| parse_in_format(trimmed, data_type, options.timestamps)).map(Value::Int)
+            let has_fractions =
+                options.expanded_years && options.timestamps == TimestampFormat::Number && *data_type != Type::Date;
+            let floor = || micros::parse_number(trimmed).filter(|_| has_fractions).map(|it| time::split_micros(it).0);
+            iso.or_else(|| parse_in_format(trimmed, data_type, options.timestamps)).or_else(floor).map(Value::Int)
         }
         _ => None,
     }

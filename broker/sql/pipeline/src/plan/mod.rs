@@ -118,6 +118,7 @@ pub struct Source {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub exact_numbers: bool,
     /// Dates and timestamps may have a year with a sign or over four digits, as sinks write them.
+    /// Likewise, a number of milliseconds may have a fraction.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub expanded_years: bool,
     /// A null group key filters the row out (ksqlDB); otherwise null forms its own group (Flink).

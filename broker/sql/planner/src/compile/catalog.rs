@@ -400,6 +400,13 @@ impl Catalog {
                     catalog.precise.remove(&input.name);
                 }
             }
+            // Older pipelines and brokers reject a time that is no longer an integer.
+            if let Some(target) = kind.insert_target().and_then(|name| self.find(name))
+                && (target.dialect == Dialect::Ksql
+                    || [target.key_format, target.value_format].contains(&Format::Kafka))
+            {
+                catalog.precise.remove(&target.name);
+            }
             catalog.definitions.append(&mut catalog.precise);
             catalog
         })

@@ -115,6 +115,10 @@ pub(super) fn match_by_name(
     let keys = target.columns.iter().filter(|column| matches!(column.origin, ColumnOrigin::Key(_)));
     for (field, column) in key.iter_mut().zip(keys) {
         field.name.clone_from(&column.name);
+        if field.data_type != column.data_type && field.data_type.in_millis() == column.data_type.in_millis() {
+            let time = TypedExpr::new(field.expr.clone(), field.data_type.clone());
+            *field = coerce_to_column(time, column, query, coerce)?;
+        }
     }
     Ok(())
 }

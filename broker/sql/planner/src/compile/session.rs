@@ -80,7 +80,7 @@ pub struct DialectRules {
     pub is_in_materialized_view: bool,
     /// A column in scope may be the `TIMESTAMPTZ` of a subquery, so `AT TIME ZONE` needs a cast.
     pub has_zoned_columns: bool,
-    /// The only decimals without places in the sources are `BIGINT UNSIGNED`, so they average as integers do.
+    /// The only decimals without places that the statement names are `BIGINT UNSIGNED`, so they average as integers do.
     pub reads_unsigned: bool,
 }
 

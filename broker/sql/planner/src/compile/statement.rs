@@ -60,7 +60,7 @@ fn run_compiler(
     session: &Session,
     compile: impl Fn(&Catalog, &Session) -> Result<Compiled, Error>,
 ) -> Result<Compiled, Error> {
-    let session = &session.for_sources(&statement.kind, catalog);
+    let session = &session.for_sources(statement, catalog);
     let precise = session.has_graph_engine().then(|| catalog.with_declared_precision(&statement.kind)).flatten();
     let compile = || -> Result<Compiled, Error> {
         let with_notices = |catalog: &Catalog| super::notices::collect(|| compile(catalog, session));

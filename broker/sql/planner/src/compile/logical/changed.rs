@@ -148,6 +148,20 @@ impl<'a> ChangedColumn<'a> {
         }
     }
 
+    pub(super) fn was_text(&self) -> bool {
+        self.released_type == LogicalType::String
+    }
+
+    pub(super) fn new_type_notice(&self) -> String {
+        let types = [&self.source.columns[self.index].logical_type, &self.released_type];
+        let [own, released] = types.map(|it| leat_values::expr::shorten(&it.to_string()));
+        let (name, source) = (self.name(), &self.source.name);
+        format!(
+            "'{name}' of {source} is a {own}. Release 0.3.0 inferred a {released}, which can give other results: \
+             to get those, declare the column with that type."
+        )
+    }
+
     pub(super) fn notice(&self) -> String {
         let effect = match (!self.is_unsigned, is_event_time(self.source, self.index)) {
             (true, true) => "It is then not the event time. The type of a declared column is never changed",

@@ -20,7 +20,7 @@ use leat_values::value::Type;
 use super::catalog::Catalog;
 use super::scope::TypedExpr;
 use super::session::{DialectRules, Session};
-use crate::sql::{StatementKind, TypeName};
+use crate::sql::{Statement, TypeName};
 
 /// The setting that the broker stores with a declaration whose columns it has inferred, with its
 /// [`TypeOrigin`]. `SET` does not accept it.
@@ -63,10 +63,11 @@ impl TypeOrigin {
 
 impl Session {
     /// The session for a statement with these sources; see [`DialectRules::reads_unsigned`].
-    pub(super) fn for_sources(&self, kind: &StatementKind, catalog: &Catalog) -> Session {
-        let sources: Vec<_> = kind.source_names().into_iter().filter_map(|name| catalog.find(name)).collect();
+    pub(super) fn for_sources(&self, statement: &Statement, catalog: &Catalog) -> Session {
+        let sources: Vec<_> = statement.kind.source_names().into_iter().filter_map(|name| catalog.find(name)).collect();
         let has = |is_match: fn(&LogicalType) -> bool| {
-            sources.iter().flat_map(|it| &it.columns).any(|it| it.logical_type.contains(&is_match))
+            let mut columns = sources.iter().flat_map(|it| &it.columns);
+            columns.any(|it| it.logical_type.contains(&is_match) && released::has_word(&statement.text, &it.name))
         };
         let mut session = self.clone();
         session.reads_unsigned =

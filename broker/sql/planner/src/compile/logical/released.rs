@@ -57,6 +57,9 @@ pub(in crate::compile) fn with_fallback(
         && !columns.iter().any(is_needed)
         && (keeps_results(&mut compiled.action, &expected) || prefers_current)
     {
+        compiled
+            .notices
+            .extend(columns.iter().filter(|it| depends_on_type(query, it)).map(ChangedColumn::new_type_notice));
         return current;
     }
     for index in (0..columns.len()).rev().take(ATTEMPTS_MAX) {
@@ -178,6 +181,30 @@ fn casts_to_number(query: &Query, column: &ChangedColumn<'_>) -> bool {
     !find_all(query.all_expressions(), is_match).is_empty()
 }
 
-fn has_word(text: &str, word: &str) -> bool {
+/// Whether the query uses the column in a way that both of its types allow, with other results.
+fn depends_on_type(query: &Query, column: &ChangedColumn<'_>) -> bool {
+    use ast::BinaryOperator::{Minus, Plus, StringConcat};
+    let is_column = |expr: &ast::Expr| {
+        matches!(expr, ast::Expr::Identifier(_) | ast::Expr::CompoundIdentifier(_))
+            && has_word(&expr.to_string(), column.name())
+    };
+    let is_match = |expr: &ast::Expr| match expr {
+        ast::Expr::Cast { expr, data_type, .. } => {
+            is_column(expr) && parse_type(&data_type.to_string()).is_ok_and(|it| it == Type::String)
+        }
+        ast::Expr::BinaryOp { left, op, right } if is_column(left) || is_column(right) => {
+            let has_literal = matches!(**left, ast::Expr::Value(_)) || matches!(**right, ast::Expr::Value(_));
+            matches!(op, StringConcat) || (has_literal && (matches!(op, Plus | Minus) || column.was_text()))
+        }
+        ast::Expr::Between { expr, .. } | ast::Expr::InList { expr, .. } => column.was_text() && is_column(expr),
+        _ => {
+            function_name(expr).is_some_and(|name| name.starts_with("CONCAT"))
+                && has_word(&expr.to_string(), column.name())
+        }
+    };
+    !column.is_unsigned && !find_all(query.all_expressions(), is_match).is_empty()
+}
+
+pub(super) fn has_word(text: &str, word: &str) -> bool {
     crate::sql::has_word(&text.to_lowercase(), word)
 }

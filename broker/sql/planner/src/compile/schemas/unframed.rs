@@ -62,8 +62,11 @@ fn derive_text(
         // In the name of a Java class, `$` separates a nested class.
         let full_name = schema.full_name.as_ref().map(|name| name.replace('$', "."));
         // The types that earlier releases had must keep their bytes.
-        let released =
-            |it: &LogicalType| if *it == LogicalType::UnsignedBigInt { it.clone() } else { it.data_type().into() };
+        let released = |it: &LogicalType| match it {
+            LogicalType::UnsignedBigInt => it.clone(),
+            _ if format.encoding == Encoding::Avro => LogicalType::from(it.data_type().in_millis()),
+            _ => LogicalType::from(it.data_type()),
+        };
         let fields: Fields = fields.iter().map(|(name, it)| (name.clone(), it.map_scalars(&released))).collect();
         let text = derive(format, &fields, full_name.as_deref(), false);
         let error = |reason| Error::at(at, format!("the columns of the {} have no schema: {reason}", part.name()));

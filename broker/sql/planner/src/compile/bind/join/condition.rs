@@ -172,6 +172,16 @@ impl Condition {
         at: Location,
     ) -> Result<(), Error> {
         let mut values = [operands[0].1.clone(), operands[1].1.clone()];
+        if let [(Some(a_name), a), (Some(b_name), b)] = &operands
+            && a.data_type != b.data_type
+            && a.data_type.in_millis() == b.data_type.in_millis()
+        {
+            crate::compile::notices::add(format!(
+                "Warning: the join compares the {} '{a_name}' with the {} '{b_name}', so only whole milliseconds match. \
+                 DATE_TRUNC('millisecond', ...) drops the microseconds.",
+                a.data_type, b.data_type
+            ));
+        }
         strict::align_compared(&mut values, rules);
         let [left, right] = values;
         let (left, right, data_type) = coerce_pair(left, right, at)?;
