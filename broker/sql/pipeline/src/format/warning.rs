@@ -27,6 +27,12 @@ pub enum WarningKind {
     AssumedUnit,
     /// An insertion into a table without a key repeats the row and the LSN of another. It has no name.
     AssumedReplay,
+    /// A change event repeats or precedes one that was applied. It has no name.
+    DroppedReplay,
+    /// A change event inserts a primary key that has a row. It has no name.
+    DuplicateKey,
+    /// A snapshot has a row that a table without a key had before. It has no name.
+    RepeatedSnapshot,
     /// A large array became null, which is also what Debezium sends if it is unchanged.
     AmbiguousNull,
     /// A change event has Debezium's placeholder, and the earlier value is not known.
@@ -139,6 +145,22 @@ impl fmt::Display for Warning {
                 f,
                 "In {records}, a row was inserted again with the same LSN seconds later, and was dropped as a replay. \
                  Declare a PRIMARY KEY if the table has one."
+            ),
+            WarningKind::DroppedReplay => write!(
+                f,
+                "In {records}, a change has no later LSN or commit time than one before it, and was dropped as a \
+                 replay. That is expected after a restart of the connector. After a failover, take a new snapshot."
+            ),
+            WarningKind::DuplicateKey => write!(
+                f,
+                "In {records}, a primary key was inserted that already had a row, so the table may differ from the \
+                 database. If it was truncated, the connector needs skipped.operations=none. If the key is \
+                 DEFERRABLE or not unique, declare the table without it."
+            ),
+            WarningKind::RepeatedSnapshot => write!(
+                f,
+                "In {records}, a snapshot repeats a row that the table already had, which now counts twice. Declare \
+                 a PRIMARY KEY, or send the new snapshot to an empty topic."
             ),
             WarningKind::AmbiguousNull => write!(
                 f,

@@ -8,7 +8,7 @@ use crate::codec::{CorruptState, Reader, put_bytes, put_int, tag};
 pub(crate) const UNAVAILABLE: &[u8] = &[tag::STRUCT, 0];
 
 /// If commit times contradict the LSNs by more than this, the LSNs are of different servers.
-const CLOCK_STEP_MS_MAX: i64 = 60_000;
+const CLOCK_STEP_MICROS_MAX: i64 = 60_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operation {
@@ -25,7 +25,7 @@ pub(crate) enum Operation {
 pub(crate) struct Position {
     /// Locks order the changes of one row, and a truncation with all changes, like their LSNs.
     pub(crate) lsn: Option<i64>,
-    pub(crate) commit_ms: Option<i64>,
+    pub(crate) commit_micros: Option<i64>,
     pub(crate) record_ms: i64,
     pub(crate) partition: i64,
 }
@@ -33,18 +33,21 @@ pub(crate) struct Position {
 impl Position {
     /// Whether this change happened before one that has arrived earlier.
     pub(crate) fn precedes(self, other: Position) -> bool {
-        let lead_ms = self.commit_ms.zip(other.commit_ms).map_or(0, |(own, other)| other.saturating_sub(own));
+        let lead = self.commit_micros.zip(other.commit_micros).map_or(0, |(own, other)| other.saturating_sub(own));
         let is_elsewhere = self.partition != other.partition;
         match self.lsn.zip(other.lsn) {
-            // After a restore or a failover, later changes can have lower LSNs.
-            Some((own, other)) if own < other => lead_ms >= 0,
-            Some((own, other)) if own > other => is_elsewhere && lead_ms > CLOCK_STEP_MS_MAX,
-            _ => is_elsewhere && (lead_ms, other.record_ms) > (0, self.record_ms),
+            // After a restore or a failover, later changes can have lower LSNs. So can an insertion
+            // that waited for the deletion of its key, and commits microseconds after it.
+            Some((own, other)) if own < other => lead >= 0,
+            Some((own, other)) if own > other => is_elsewhere && lead > CLOCK_STEP_MICROS_MAX,
+            // An incremental snapshot has no LSN, and its time is the connector's, not the database's.
+            None if self.lsn != other.lsn => is_elsewhere && (other.record_ms, lead) > (self.record_ms, 0),
+            _ => is_elsewhere && (lead, other.record_ms) > (0, self.record_ms),
         }
     }
 
     pub(crate) fn encode(self, out: &mut Vec<u8>) {
-        for number in [self.lsn, self.commit_ms] {
+        for number in [self.lsn, self.commit_micros] {
             out.push(number.is_some().into());
             put_int(out, number.unwrap_or(0));
         }
@@ -54,8 +57,8 @@ impl Position {
 
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Position, CorruptState> {
         let mut optional = || Ok::<_, CorruptState>((reader.byte()? != 0).then_some(reader.int()?));
-        let (lsn, commit_ms) = (optional()?, optional()?);
-        Ok(Position { lsn, commit_ms, record_ms: reader.int()?, partition: reader.int()? })
+        let (lsn, commit_micros) = (optional()?, optional()?);
+        Ok(Position { lsn, commit_micros, record_ms: reader.int()?, partition: reader.int()? })
     }
 }
 

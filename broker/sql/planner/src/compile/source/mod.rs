@@ -84,7 +84,16 @@ pub(super) fn without_columns(
     if let Some(envelope) = &mut definition.schemas.envelope {
         (definition.kind, envelope.has_primary_key) = (SourceKind::Table, check_changelog(define, &options)?);
     }
-    Ok((definition, settings, Vec::from_iter(schemas::unused_notice(&applied.unused))))
+    let mut notices = Vec::from_iter(schemas::unused_notice(&applied.unused));
+    if definition.is_changelog() && session.has_graph_engine() {
+        // Nothing in the topic shows that a truncation was skipped.
+        notices.push(format!(
+            "By default, Debezium sends no event for TRUNCATE, and {} would keep the rows. Set \
+             skipped.operations=none in the connector.",
+            definition.name
+        ));
+    }
+    Ok((definition, settings, notices))
 }
 
 /// Checks a table in one of Debezium's formats, and returns whether it has a primary key.

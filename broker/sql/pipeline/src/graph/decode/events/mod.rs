@@ -25,12 +25,13 @@ const NEW_KEY_HEADER: &str = "__debezium.newkey";
 const OLD_KEY_HEADER: &str = "__debezium.oldkey";
 
 /// The fields of `source` that are read. Connectors differ in the type of `lsn`.
-static SOURCE_FIELDS: [(&str, Type); 5] = [
+static SOURCE_FIELDS: [(&str, Type); 6] = [
     ("lsn", Type::String),
     ("ts_ms", Type::BigInt),
     ("db", Type::String),
     ("schema", Type::String),
     ("table", Type::String),
+    ("ts_us", Type::BigInt),
 ];
 
 /// An event without its rows.
@@ -38,7 +39,7 @@ static SOURCE_FIELDS: [(&str, Type); 5] = [
 struct Metadata {
     operation: Value,
     time: Value,
-    source: [Value; 5],
+    source: [Value; 6],
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -157,8 +158,8 @@ impl EventDecoder {
             _ => self.upsert(operation, record, blank, columns)?,
         };
         let lsn = if let Value::String(lsn) = &metadata.source[0] { lsn.parse().ok() } else { None };
-        let (commit_ms, record_ms) = (metadata.source[1].as_int(), record.timestamp);
-        let position = Position { lsn, commit_ms, record_ms, partition: record.partition.into() };
+        let (commit_micros, record_ms) = (metadata.commit_micros(), record.timestamp);
+        let position = Position { lsn, commit_micros, record_ms, partition: record.partition.into() };
         let is_whole = columns == Columns::All && operation != Operation::Tombstone;
         let key_change = if is_whole { self.key_change(record, &change, lsn, blank) } else { Vec::new() };
         let event = ChangeEvent { operation, position, key_change: &key_change };
@@ -300,6 +301,12 @@ impl Metadata {
             "t" => Operation::Truncate,
             other => return Err(invalid(&format!("the operation '{}' is not supported", shorten(other)))),
         })
+    }
+
+    /// Earlier releases of Debezium have only `ts_ms`.
+    fn commit_micros(&self) -> Option<i64> {
+        let fraction = self.source[5].as_int().map_or(0, |micros| micros.rem_euclid(1_000));
+        Some(self.source[1].as_int()?.saturating_mul(1_000).saturating_add(fraction))
     }
 
     fn field(&self, path: &str) -> Value {

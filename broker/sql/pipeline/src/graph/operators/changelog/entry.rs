@@ -28,6 +28,8 @@ pub(super) struct Entry {
     pub(super) is_snapshot: bool,
     /// The next tombstone belongs to a deletion that was outdated.
     pub(super) skips_tombstone: bool,
+    /// The initial contents inserted this key twice. A truncation in another partition may yet explain that.
+    pub(super) is_duplicate: bool,
     pub(super) position: Position,
     pub(super) time: i64,
     /// The key change whose deletion will bring the unavailable values; otherwise empty.
@@ -48,12 +50,20 @@ impl Entry {
         let awaits = reader.bytes()?.to_vec();
         let header_len = value.len() - reader.remaining();
         value.drain(..header_len);
-        Ok(Entry { is_snapshot: flags & 1 != 0, skips_tombstone: flags & 2 != 0, position, time, awaits, row: value })
+        Ok(Entry {
+            is_snapshot: flags & 1 != 0,
+            skips_tombstone: flags & 2 != 0,
+            is_duplicate: flags & 4 != 0,
+            position,
+            time,
+            awaits,
+            row: value,
+        })
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.clear();
-        out.push(u8::from(self.is_snapshot) | u8::from(self.skips_tombstone) << 1);
+        out.push(u8::from(self.is_snapshot) | u8::from(self.skips_tombstone) << 1 | u8::from(self.is_duplicate) << 2);
         self.position.encode(out);
         put_int(out, self.time);
         put_bytes(out, &self.awaits);

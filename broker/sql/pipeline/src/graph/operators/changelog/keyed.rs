@@ -9,6 +9,7 @@ use leat_state::{Entries, Store};
 use super::entry::{Entry, MOVED_ROWS};
 use super::output::Output;
 use super::{Change, EXPIRED_MAX, ROWS, Stored, TableState};
+use crate::format::{WarningCounter, WarningKind};
 use crate::graph::change_event::Operation;
 use crate::graph::operator::{Context, Setup, Step, StepResult, Table};
 use crate::graph::plan::Changelog;
@@ -28,6 +29,7 @@ pub(super) struct KeyedTable {
     /// The id of a timer is the table and the key of an entry. A batch query has none.
     timers: Option<Timers>,
     emits_at_end: bool,
+    duplicates: WarningCounter,
     due: Entries,
     value: Vec<u8>,
 }
@@ -40,6 +42,7 @@ impl KeyedTable {
             waiters: setup.table(WAITERS),
             timers: (!setup.is_batch).then(|| Timers::new(setup.table(TIMERS))),
             emits_at_end: plan.emits_at_end,
+            duplicates: setup.warnings.counter(WarningKind::DuplicateKey, ""),
             due: Entries::default(),
             value: Vec::new(),
         }
@@ -126,9 +129,11 @@ impl KeyedTable {
 
 /// Whether the stored version of a key is the result of this change or of a later one.
 fn is_outdated(change: Change<'_>, current: &Entry) -> bool {
-    let (operation, mut new, old) = (change.event.operation, change.event.position, current.position);
+    let (operation, mut new, mut old) = (change.event.operation, change.event.position, current.position);
     // A transaction that was open during a snapshot has lower LSNs than the snapshot.
-    new.lsn.take_if(|_| current.is_snapshot || operation == Operation::Snapshot);
+    if current.is_snapshot || operation == Operation::Snapshot {
+        (new.lsn, old.lsn) = (None, None);
+    }
     let is_repeated = match operation {
         Operation::Tombstone => current.skips_tombstone || !current.has_row(),
         _ => change.is_deletion && !current.has_row() && new.lsn.is_some() && new.lsn == old.lsn,
@@ -137,18 +142,34 @@ fn is_outdated(change: Change<'_>, current: &Entry) -> bool {
     is_repeated || new.precedes(old) || (change.is_deletion && new.partition != old.partition && !old.precedes(new))
 }
 
+/// Whether a change inserts a key that has an earlier row. The database allows that only while a
+/// deferrable key is not checked; otherwise a deletion or a truncation is missing.
+fn inserts_duplicate(change: Change<'_>, current: &Entry) -> bool {
+    let (new, old) = (change.event.position, current.position);
+    change.event.operation == Operation::Create
+        && current.has_row()
+        && new.partition == old.partition
+        && (new.commit_micros, new.lsn) > (old.commit_micros, old.lsn)
+}
+
 impl TableState for KeyedTable {
     fn apply(&mut self, change: Change<'_>, output: &mut Output, cx: &mut Context<'_>) -> Result<(), StageError> {
         let Change { input, event, key, is_deletion, .. } = change;
         let mut current = Entry::load(cx.state, self.rows, key)?;
         if let Some(current) = current.as_mut().filter(|current| is_outdated(change, current)) {
             cx.counts.filtered[0] += 1;
+            let is_replay =
+                event.operation != Operation::Tombstone && event.position.partition == current.position.partition;
+            output.replays.add(u64::from(is_replay));
             current.skips_tombstone = event.operation == Operation::Delete;
             return if is_deletion { self.store(cx.state, ROWS, key, current) } else { Ok(()) };
         }
+        let is_duplicate = current.as_ref().is_some_and(|it| inserts_duplicate(change, it));
+        self.duplicates.add(u64::from(is_duplicate && change.is_loaded));
         let mut entry = Entry {
             is_snapshot: event.operation == Operation::Snapshot,
             skips_tombstone: false,
+            is_duplicate: !change.is_loaded && (is_duplicate || current.as_ref().is_some_and(|it| it.is_duplicate)),
             position: event.position,
             time: input.meta.time,
             awaits: Vec::new(),
@@ -187,6 +208,9 @@ impl TableState for KeyedTable {
     ) -> StepResult {
         let entry = Entry::decode(value.to_vec())?;
         if change.event.position.precedes(entry.position) {
+            if entry.is_duplicate {
+                self.store(cx.state, ROWS, key, &Entry { is_duplicate: false, ..entry })?;
+            }
             return Ok(Step::Done);
         }
         cx.state.delete(self.rows.group(&[]), key)?;
@@ -209,6 +233,7 @@ impl TableState for KeyedTable {
     ) -> Result<(), StageError> {
         let entry = Entry::decode(value.to_vec())?;
         output.warn_of_unavailable(&entry.row);
+        self.duplicates.add(u64::from(entry.is_duplicate));
         if entry.has_row() && self.emits_at_end {
             output.emit(&entry.row, &Meta::new(1, entry.time), cx.out)?;
         }

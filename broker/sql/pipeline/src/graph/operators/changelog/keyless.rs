@@ -4,7 +4,7 @@
 //! ```text
 //!   row, 0, LSN, sign   the first event with this LSN: weight, run, position
 //!   row, 1, number      any other event, likewise
-//!   row, 2              copies, unmatched deletions, the position of the latest deletion
+//!   row, 2              copies, unmatched deletions, insertions, the position of the latest deletion
 //! ```
 //! The events reveal replays, and say what remains after a truncation that arrives late.
 
@@ -14,7 +14,7 @@ use super::output::Output;
 use super::{Change, EXPIRED_MAX, ROWS, Stored, TableState};
 use crate::codec::{CorruptState, Reader, put_int};
 use crate::format::{WarningCounter, WarningKind};
-use crate::graph::change_event::{Operation, Position};
+use crate::graph::change_event::{ChangeEvent, Operation, Position};
 use crate::graph::operator::{Context, Setup, Step, StepResult, Table};
 use crate::graph::timers::{Timers, split_time};
 use crate::stage::StageError;
@@ -27,11 +27,36 @@ const COUNTS: u8 = 2;
 /// A connector takes longer than this to restart.
 const RESTART_MS_MIN: u64 = 2_000;
 
+/// When the copies of a row were inserted: LSNs, or else times.
+#[derive(Debug, Default, Clone, Copy)]
+struct Insertions {
+    earliest: i64,
+    /// Zero if no copy is from a snapshot.
+    latest_snapshot: i64,
+}
+
+impl Insertions {
+    /// Adds a copy, and returns whether it is in a snapshot that follows another copy, or precedes one.
+    fn add(&mut self, event: ChangeEvent<'_>, is_first: bool) -> bool {
+        let at = event.position.lsn.or(event.position.commit_micros).unwrap_or(0);
+        if is_first {
+            *self = Insertions { earliest: at, latest_snapshot: 0 };
+        }
+        let is_snapshot = event.operation == Operation::Snapshot;
+        self.earliest = self.earliest.min(at);
+        if is_snapshot {
+            self.latest_snapshot = self.latest_snapshot.max(at);
+        }
+        (is_snapshot && self.earliest < at) || (at > 0 && at < self.latest_snapshot)
+    }
+}
+
 #[derive(Debug, Default)]
 struct Counts {
     copies: i64,
     /// The deletions that have found no copy.
     unmatched: i64,
+    insertions: Insertions,
     latest_deletion: Option<Position>,
 }
 
@@ -40,15 +65,16 @@ impl Counts {
     fn decode(value: &[u8]) -> Result<Option<Counts>, CorruptState> {
         let Some(mut reader) = value.strip_prefix(&[COUNTS]).map(Reader::new) else { return Ok(None) };
         let (copies, unmatched) = (reader.int()?, reader.int()?);
+        let insertions = Insertions { earliest: reader.int()?, latest_snapshot: reader.int()? };
         let latest_deletion = if reader.is_empty() { None } else { Some(Position::decode(&mut reader)?) };
-        Ok(Some(Counts { copies, unmatched, latest_deletion }))
+        Ok(Some(Counts { copies, unmatched, insertions, latest_deletion }))
     }
 }
 
 #[derive(Debug)]
 struct PastEvent {
     weight: i64,
-    /// The same for consecutive events of a partition that have one LSN.
+    /// The same for consecutive events of a partition that have one LSN. Negative if they start with an insertion.
     run: i64,
     position: Position,
 }
@@ -73,6 +99,7 @@ pub(super) struct KeylessTable {
     emitted_copies: Option<i64>,
     unmatched: WarningCounter,
     assumed_replays: WarningCounter,
+    repeated_snapshots: WarningCounter,
     due: Entries,
     value: Vec<u8>,
 }
@@ -87,6 +114,7 @@ impl KeylessTable {
             emitted_copies: None,
             unmatched: setup.warnings.counter(WarningKind::UnmatchedDeletion, ""),
             assumed_replays: setup.warnings.counter(WarningKind::AssumedReplay, ""),
+            repeated_snapshots: setup.warnings.counter(WarningKind::RepeatedSnapshot, ""),
             due: Entries::default(),
             value: Vec::new(),
         }
@@ -97,16 +125,21 @@ impl KeylessTable {
         state: &mut Store,
         key: &[u8],
         tag: u8,
-        numbers: [i64; 2],
+        numbers: &[i64],
         position: Option<Position>,
     ) -> Result<(), StageError> {
         self.value.clear();
         self.value.push(tag);
-        numbers.into_iter().for_each(|number| put_int(&mut self.value, number));
+        numbers.iter().for_each(|&number| put_int(&mut self.value, number));
         if let Some(position) = position {
             position.encode(&mut self.value);
         }
         Ok(state.put(self.rows.group(&[]), key, &self.value)?)
+    }
+
+    fn put_counts(&mut self, state: &mut Store, key: &[u8], counts: &Counts) -> Result<(), StageError> {
+        let numbers = [counts.copies, counts.unmatched, counts.insertions.earliest, counts.insertions.latest_snapshot];
+        self.put(state, key, COUNTS, &numbers, counts.latest_deletion)
     }
 
     fn counts(&mut self, state: &mut Store, key: &[u8]) -> Result<Counts, StageError> {
@@ -133,9 +166,10 @@ impl KeylessTable {
     /// too, but follow each other at once.
     fn is_replay(&self, change: Change<'_>, run: i64, first: &PastEvent) -> bool {
         let position = change.event.position;
-        // Another server can reuse an LSN, and other producers may give all events the same one.
-        let is_constant = run == 1 && change.event.operation != Operation::Create;
-        if position.commit_ms != first.position.commit_ms || is_constant {
+        // Another server can reuse an LSN, and other producers may give all events the same one:
+        // in PostgreSQL, no update or deletion follows an insertion with its LSN.
+        let is_constant = run < 0 && change.event.operation != Operation::Create;
+        if position.commit_micros != first.position.commit_micros || is_constant {
             return false;
         }
         if change.event.operation != Operation::Create
@@ -153,7 +187,8 @@ impl KeylessTable {
         let (position, mut run) = (change.event.position, number);
         let mut key = [change.key, &[OTHER_EVENT], &number.to_be_bytes()].concat();
         if let Some(lsn) = position.lsn.filter(|_| change.event.operation != Operation::Snapshot) {
-            run = self.run_of(state, position.partition, lsn, number)?;
+            let new_run = if change.event.operation == Operation::Create { -number } else { number };
+            run = self.run_of(state, position.partition, lsn, new_run)?;
             let first = [change.key, &[FIRST_EVENT], &lsn.to_be_bytes(), &[u8::from(change.is_deletion)]].concat();
             if !state.get(self.rows.group(&[]), &first, &mut self.value)? {
                 key = first;
@@ -162,7 +197,7 @@ impl KeylessTable {
             }
         }
         let weight = if change.is_deletion { -1 } else { 1 };
-        self.put(state, &key, key[change.key.len()], [weight, run], Some(position))?;
+        self.put(state, &key, key[change.key.len()], &[weight, run], Some(position))?;
         if let Some(timers) = &mut self.timers {
             self.value.clear();
             put_int(&mut self.value, change.key.len() as i64);
@@ -176,11 +211,13 @@ impl TableState for KeylessTable {
     fn apply(&mut self, change: Change<'_>, output: &mut Output, cx: &mut Context<'_>) -> Result<(), StageError> {
         if !self.remember(cx.state, change, output.sequence)? {
             cx.counts.filtered[0] += 1;
+            // An update has two rows.
+            output.replays.add(u64::from(change.is_deletion || change.event.operation == Operation::Create));
             return Ok(());
         }
         cx.counts.freed[0] += 1;
         let (key, position) = ([change.key, &[COUNTS]].concat(), change.event.position);
-        let Counts { mut copies, mut unmatched, latest_deletion } = self.counts(cx.state, &key)?;
+        let Counts { mut copies, mut unmatched, mut insertions, latest_deletion } = self.counts(cx.state, &key)?;
         let precedes_deletion = latest_deletion.is_some_and(|latest| position.precedes(latest));
         if change.is_deletion && copies == 0 {
             unmatched += 1;
@@ -188,12 +225,13 @@ impl TableState for KeylessTable {
         } else if !change.is_deletion && unmatched > 0 && precedes_deletion {
             unmatched -= 1;
         } else {
+            self.repeated_snapshots.add(u64::from(!change.is_deletion && insertions.add(change.event, copies == 0)));
             copies += if change.is_deletion { -1 } else { 1 };
             output.warn_of_unavailable(change.input.row.bytes());
             output.emit(change.input.row.bytes(), change.input.meta, cx.out)?;
         }
         let latest_deletion = if change.is_deletion && !precedes_deletion { Some(position) } else { latest_deletion };
-        self.put(cx.state, &key, COUNTS, [copies, unmatched], latest_deletion)
+        self.put_counts(cx.state, &key, &Counts { copies, unmatched, insertions, latest_deletion })
     }
 
     fn truncate(
@@ -225,7 +263,9 @@ impl TableState for KeylessTable {
         (self.later_weight, self.emitted_copies) = (0, None);
         match counts.latest_deletion.filter(|latest| truncation.precedes(*latest)) {
             None if copies == 0 => cx.state.delete(self.rows.group(&[]), key)?,
-            latest_deletion => self.put(cx.state, key, COUNTS, [copies, unmatched], latest_deletion)?,
+            latest_deletion => {
+                self.put_counts(cx.state, key, &Counts { copies, unmatched, latest_deletion, ..counts })?;
+            }
         }
         Ok(Step::Done)
     }

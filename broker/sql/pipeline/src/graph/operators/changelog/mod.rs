@@ -129,8 +129,10 @@ impl Operator for ChangelogOperator {
             let event = ChangeEvent::from_field(input.row.field(self.plan.event))?;
             input.row.key(&self.plan.key, &mut self.key);
             // A tombstone has no position in the database.
-            if event.operation != Operation::Tombstone && self.truncation.is_some_and(|it| event.position.precedes(it))
+            if event.operation != Operation::Tombstone
+                && let Some(truncation) = self.truncation.filter(|it| event.position.precedes(*it))
             {
+                self.output.replays.add(u64::from(truncation.partition == event.position.partition));
                 cx.counts.filtered[0] += 1;
                 if event.operation == Operation::Delete {
                     self.table.skip_tombstone(cx.state, &self.key)?;

@@ -19,6 +19,7 @@ pub(super) struct Output {
     plan: Changelog,
     /// Numbers the events and the upserts.
     pub(super) sequence: i64,
+    pub(super) replays: WarningCounter,
     /// For each column.
     unavailable: Vec<WarningCounter>,
     /// The columns whose unchanged values Debezium sends as null.
@@ -32,6 +33,7 @@ impl Output {
         Output {
             plan: plan.clone(),
             sequence: 0,
+            replays: warnings.counter(WarningKind::DroppedReplay, ""),
             unavailable: columns
                 .iter()
                 .map(|(name, _)| warnings.counter(WarningKind::UnavailableValue, name))
