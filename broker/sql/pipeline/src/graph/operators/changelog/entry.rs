@@ -1,7 +1,7 @@
 //! What a changelog stores for a primary key, and how its state is migrated.
 //!
 //! ```text
-//!   flags, position, event time, the awaited key change, then the row unless it is deleted
+//!   flags, position, event time, the awaited key change, any duplicate, then the row unless it is deleted
 //! ```
 
 use leat_state::Store;
@@ -28,8 +28,8 @@ pub(super) struct Entry {
     pub(super) is_snapshot: bool,
     /// The next tombstone belongs to a deletion that was outdated.
     pub(super) skips_tombstone: bool,
-    /// The initial contents inserted this key twice. A truncation in another partition may yet explain that.
-    pub(super) is_duplicate: bool,
+    /// The row that an insertion replaced in the initial contents. A truncation may yet explain that.
+    pub(super) duplicate: Option<Position>,
     pub(super) position: Position,
     pub(super) time: i64,
     /// The key change whose deletion will bring the unavailable values; otherwise empty.
@@ -48,12 +48,13 @@ impl Entry {
         let mut reader = Reader::new(&value);
         let (flags, position, time) = (reader.byte()?, Position::decode(&mut reader)?, reader.int()?);
         let awaits = reader.bytes()?.to_vec();
+        let duplicate = if flags & 4 != 0 { Some(Position::decode(&mut reader)?) } else { None };
         let header_len = value.len() - reader.remaining();
         value.drain(..header_len);
         Ok(Entry {
             is_snapshot: flags & 1 != 0,
             skips_tombstone: flags & 2 != 0,
-            is_duplicate: flags & 4 != 0,
+            duplicate,
             position,
             time,
             awaits,
@@ -63,10 +64,15 @@ impl Entry {
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         out.clear();
-        out.push(u8::from(self.is_snapshot) | u8::from(self.skips_tombstone) << 1 | u8::from(self.is_duplicate) << 2);
+        out.push(
+            u8::from(self.is_snapshot) | u8::from(self.skips_tombstone) << 1 | u8::from(self.duplicate.is_some()) << 2,
+        );
         self.position.encode(out);
         put_int(out, self.time);
         put_bytes(out, &self.awaits);
+        if let Some(position) = self.duplicate {
+            position.encode(out);
+        }
         out.extend_from_slice(&self.row);
     }
 

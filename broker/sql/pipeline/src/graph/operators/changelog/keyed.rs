@@ -164,12 +164,12 @@ impl TableState for KeyedTable {
             current.skips_tombstone = event.operation == Operation::Delete;
             return if is_deletion { self.store(cx.state, ROWS, key, current) } else { Ok(()) };
         }
-        let is_duplicate = current.as_ref().is_some_and(|it| inserts_duplicate(change, it));
-        self.duplicates.add(u64::from(is_duplicate && change.is_loaded));
+        let duplicate = current.as_ref().filter(|it| inserts_duplicate(change, it)).map(|it| it.position);
+        self.duplicates.add(u64::from(duplicate.is_some() && change.is_loaded));
         let mut entry = Entry {
             is_snapshot: event.operation == Operation::Snapshot,
             skips_tombstone: false,
-            is_duplicate: !change.is_loaded && (is_duplicate || current.as_ref().is_some_and(|it| it.is_duplicate)),
+            duplicate: duplicate.or_else(|| current.as_ref()?.duplicate).filter(|_| !change.is_loaded),
             position: event.position,
             time: input.meta.time,
             awaits: Vec::new(),
@@ -208,8 +208,8 @@ impl TableState for KeyedTable {
     ) -> StepResult {
         let entry = Entry::decode(value.to_vec())?;
         if change.event.position.precedes(entry.position) {
-            if entry.is_duplicate {
-                self.store(cx.state, ROWS, key, &Entry { is_duplicate: false, ..entry })?;
+            if entry.duplicate.is_some_and(|it| !change.event.position.precedes(it)) {
+                self.store(cx.state, ROWS, key, &Entry { duplicate: None, ..entry })?;
             }
             return Ok(Step::Done);
         }
@@ -233,7 +233,7 @@ impl TableState for KeyedTable {
     ) -> Result<(), StageError> {
         let entry = Entry::decode(value.to_vec())?;
         output.warn_of_unavailable(&entry.row);
-        self.duplicates.add(u64::from(entry.is_duplicate));
+        self.duplicates.add(u64::from(entry.duplicate.is_some()));
         if entry.has_row() && self.emits_at_end {
             output.emit(&entry.row, &Meta::new(1, entry.time), cx.out)?;
         }
