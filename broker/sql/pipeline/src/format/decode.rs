@@ -10,7 +10,9 @@ use super::schema::{PayloadReader, Schemas, TypeReader, VisibleSchemas, schema_h
 use super::{DecodeError, Warnings, delimited, json, kafka, windowed_key};
 use crate::PlanError;
 use crate::codec::Reader;
-use crate::plan::{ColumnOrigin, Encoding, Format, KeyWindow, PayloadSchema, SchemaFormat, Source, TimestampFormat};
+use crate::plan::{
+    ColumnOrigin, Encoding, Format, KeyWindow, PayloadSchema, SchemaFormat, Source, TimestampFormat, TombstonePolicy,
+};
 use leat_protocol::records::RecordRef;
 use leat_schema::InvalidPayload;
 use leat_schema::framing::{Frame, KEY_HEADER, VALUE_HEADER};
@@ -122,6 +124,9 @@ impl Decoder {
         }
         if !key.fields.is_empty() {
             key.add_payload_reader(source, &source.schemas.key, schemas, warnings)?;
+            if let Some(reader) = &mut key.payload {
+                reader.is_table_key = source.tombstones == TombstonePolicy::Delete;
+            }
         }
         value.add_payload_reader(source, &source.schemas.value, schemas, warnings)?;
         let options = ReadOptions::new(source);

@@ -49,6 +49,8 @@ pub enum WarningKind {
     RepeatedField,
     /// A record is read, although it is not of the type that the source names. The name is its type's.
     UnexpectedRecordType,
+    /// The key of a table's record has a field that the reader's schema lacks. The name is that field's.
+    UnreadKeyField,
 }
 
 /// How often something was not carried exactly.
@@ -196,6 +198,11 @@ impl fmt::Display for Warning {
                 f,
                 "The record type '{name}' was read in {records}, although value_schema_full_name names another, \
                  which the topic did not have when the source was declared. Filter on ROWTYPE."
+            ),
+            WarningKind::UnreadKeyField => write!(
+                f,
+                "In {records}, the key has the field '{name}', which the table lacks, so rows that differ only in it \
+                 replace each other. Declare the table again with that field in its key."
             ),
             WarningKind::NullAsDefault => write!(
                 f,

@@ -103,7 +103,8 @@ pub(super) fn resolve_columns(names: &[Identifier], definition: &Definition) -> 
         let index = definition.columns.iter().position(|column| name.matches(&column.name) && is_writable(column));
         if index.is_none() && !name.text.eq_ignore_ascii_case("ROWTIME") {
             let error = Error::at(name.at, format!("there is no column '{}' to write", name.text));
-            return Err(error.suggest(&name.text, definition.columns.iter().map(|column| column.name.as_str())));
+            let writable = definition.columns.iter().filter(|column| is_writable(column));
+            return Err(error.suggest(&name.text, writable.map(|column| column.name.as_str())));
         }
         Ok(index)
     };

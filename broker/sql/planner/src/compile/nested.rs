@@ -234,7 +234,11 @@ pub(super) fn field(operand: TypedExpr, name: &Identifier, rules: DialectRules) 
         return Ok(TypedExpr::new(Expr::Entry(operand.expr.into(), key.into()), Type::clone(value)));
     }
     let Type::Struct(fields) = &operand.data_type else {
-        return Err(Error::at(name.at, format!("a {} has no fields", operand.data_type)).expected("a STRUCT"));
+        let expected = match operand.data_type {
+            Type::String => format!("a STRUCT, or for JSON text JSON_VALUE(..., '$.{}')", name.text),
+            _ => "a STRUCT".to_owned(),
+        };
+        return Err(Error::at(name.at, format!("a {} has no fields", operand.data_type)).expected(expected));
     };
     let exact_match = fields.iter().position(|(other, _)| *other == name.text);
     let Some(index) = exact_match.or_else(|| fields.iter().position(|(other, _)| name.matches(other))) else {

@@ -70,7 +70,7 @@ fn run_compiler(
             query.timestamps.take_if(|_| session.has_standard_encoding());
         }
         session.apply_readers(&mut compiled.action, catalog);
-        session.apply_to_target(&mut compiled.action);
+        session.apply_to_target(&mut compiled.action, &mut compiled.notices);
         Ok(compiled)
     };
     let compiled = leat_values::guard::run_with_limit(CONSTANT_BYTES_MAX, compile)

@@ -6,6 +6,7 @@ pub mod avro;
 pub(crate) mod connect;
 mod fit;
 pub mod json;
+mod key_fields;
 mod number;
 pub mod protobuf;
 mod reader;

@@ -8,10 +8,11 @@ use leat_schema::framing::{Frame, SchemaKey};
 use leat_schema::{InvalidPayload, Schema};
 use leat_values::value::Type;
 
+use super::key_fields::unread_field;
 use super::registry::{Schemas, message_indexes, other_type};
 use super::type_names::TypeSchemas;
 use super::{Mapping, ReadColumn, ancestors, avro, protobuf};
-use crate::format::Warnings;
+use crate::format::{WarningCounter, WarningKind, Warnings};
 use crate::plan::{Encoding, PayloadSchema, SchemaFormat};
 
 /// The oldest readers are dropped while there are more than this many, and their schemas exceed
@@ -24,6 +25,8 @@ const ENTRY_BYTES: usize = 4 << 10;
 /// Decodes some columns from payloads to binary fields.
 #[derive(Debug)]
 pub(crate) struct PayloadReader {
+    /// The payload identifies a row, so a field that is left out gets a warning.
+    pub(crate) is_table_key: bool,
     format: SchemaFormat,
     mapping: Mapping,
     /// The slot, name and type of each column.
@@ -60,6 +63,8 @@ enum CompiledReader {
     Protobuf(Box<protobuf::Reader>),
     /// For columns with different reader schemas. Each reads the whole payload.
     Several(Vec<CompiledReader>),
+    /// Counts each payload, and reads nothing.
+    Warning(WarningCounter),
 }
 
 /// The value of a record's last header with this name.
@@ -83,6 +88,7 @@ impl PayloadReader {
             record_types.add(it.id, schemas.parse(format, it.id, None)?, it.full_name.as_deref(), mapping);
         }
         let mut reader = PayloadReader {
+            is_table_key: false,
             format,
             mapping,
             columns,
@@ -203,6 +209,12 @@ impl PayloadReader {
         if readers.is_empty() || !columns.is_empty() {
             readers.push(self.compile_for(schema, key, (reader_schema, reader_id), &columns)?);
         }
+        if self.is_table_key
+            && let Some(name) = reader_schema.and_then(|reader| unread_field(schema, &self.indexes, reader))
+            && !self.columns.iter().any(|column| column.1.eq_ignore_ascii_case(name))
+        {
+            readers.push(CompiledReader::Warning(self.warnings.counter(WarningKind::UnreadKeyField, name)));
+        }
         Ok(if readers.len() == 1 { readers.remove(0) } else { CompiledReader::Several(readers) })
     }
 
@@ -259,6 +271,10 @@ impl CompiledReader {
             CompiledReader::Avro(reader) => reader.read(payload, out, spans),
             CompiledReader::Protobuf(reader) => reader.read(payload, out, spans),
             CompiledReader::Several(readers) => read_each(readers, payload, out, spans),
+            CompiledReader::Warning(counter) => {
+                counter.raise();
+                Ok(())
+            }
         }
     }
 }

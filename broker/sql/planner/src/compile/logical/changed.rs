@@ -149,11 +149,12 @@ impl<'a> ChangedColumn<'a> {
     }
 
     pub(super) fn was_text(&self) -> bool {
-        self.released_type == LogicalType::String
+        self.released_type == Some(LogicalType::String)
     }
 
     pub(super) fn new_type_notice(&self) -> String {
-        let types = [&self.source.columns[self.index].logical_type, &self.released_type];
+        let own = &self.source.columns[self.index].logical_type;
+        let types = [own, self.released_type.as_ref().unwrap_or(own)];
         let [own, released] = types.map(|it| leat_values::expr::shorten(&it.to_string()));
         let (name, source) = (self.name(), &self.source.name);
         format!(

@@ -12,7 +12,7 @@ use sqlparser::ast;
 
 use super::changed::ChangedColumn;
 use super::{RELEASED_TYPES_SETTING, TypeOrigin};
-use crate::compile::catalog::Catalog;
+use crate::compile::catalog::{Catalog, Definition};
 use crate::compile::coerce::precision_and_scale;
 use crate::compile::{Action, Compiled, ResultType, Session};
 use crate::sql::walk::{find_all, function_name};
@@ -73,6 +73,15 @@ pub(in crate::compile) fn with_fallback(
         }
     }
     chosen.notices.extend(columns.iter().map(ChangedColumn::notice));
+    if let Ok(Compiled { action: Action::Create { definition, .. }, .. }) = &current
+        && has_unsigned_kafka_key(definition)
+    {
+        chosen.notices.push(
+            "Warning: the key format KAFKA has only signed integers, so rows with a key from 2^63 on are rejected. \
+             WITH (key_format='JSON') keeps them."
+                .to_owned(),
+        );
+    }
     Ok(chosen)
 }
 
@@ -130,8 +139,7 @@ fn keeps_results(action: &mut Action, expected: &[Type]) -> bool {
         Action::Pull(pull) => show(&mut pull.result_types),
         Action::Create { definition, .. } | Action::DefineView { definition, .. } => {
             // That format has other bytes for a decimal.
-            let is_unsigned = |key: &usize| definition.columns[*key].logical_type == LogicalType::UnsignedBigInt;
-            !(definition.key_format == Format::Kafka && definition.key_columns().iter().any(is_unsigned))
+            !has_unsigned_kafka_key(definition)
                 && definition
                     .columns
                     .iter()
@@ -141,6 +149,11 @@ fn keeps_results(action: &mut Action, expected: &[Type]) -> bool {
         Action::Explain(compiled) => keeps_results(&mut compiled.action, expected),
         _ => true,
     }
+}
+
+fn has_unsigned_kafka_key(definition: &Definition) -> bool {
+    let is_unsigned = |key: &usize| definition.columns[*key].logical_type == LogicalType::UnsignedBigInt;
+    definition.key_format == Format::Kafka && definition.key_columns().iter().any(is_unsigned)
 }
 
 fn stands_for(current: &LogicalType, released: &Type, is_query: bool) -> bool {

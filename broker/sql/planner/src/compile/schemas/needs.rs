@@ -11,7 +11,7 @@ use crate::compile::Action;
 use crate::compile::catalog::{Definition, Dialect};
 use crate::sql::Error;
 use leat_pipeline::format::schema::json::ADDITIONAL;
-use leat_pipeline::format::schema::{Conventions, PayloadWriter, find_type, message_indexes};
+use leat_pipeline::format::schema::{Conventions, Fit, PayloadWriter, find_type, message_indexes};
 use leat_pipeline::graph::plan::{NodeKind, SinkField, SinkKey};
 use leat_pipeline::plan::{Encoding, Envelope, Field, PayloadSchema, PhysicalPlan, SchemaFormat};
 use leat_values::logical::{LogicalType, data_types, logical_types};
@@ -48,7 +48,7 @@ enum Purpose {
 pub enum Candidate {
     /// This schema, which may so far be only in other subjects.
     Id(i32),
-    /// The schema of a record type, which stays in the subject that it has.
+    /// A reader schema, which stays in the subject that it has.
     OfType(i32),
     /// The schema with this text.
     Text(String),
@@ -174,6 +174,9 @@ impl SchemaNeed {
         let type_name = record_type.and_then(|it| it.full_name.as_deref());
         let has_type = |schema: &Schema| type_name.is_none_or(|name| find_type(schema, name).is_some());
         let fitting = latest.as_ref().filter(|latest| has_type(&latest.schema) && self.check(&latest.schema).is_ok());
+        if let Some(id) = latest.as_ref().and_then(|latest| self.reader_instead_of(&latest.schema, subjects)) {
+            return Ok(vec![Candidate::OfType(id)]);
+        }
         if let (Some(id), None) = (record_type.and_then(|it| it.id), fitting) {
             match self.check(&subjects.by_id(id)?.schema) {
                 Ok(()) => return Ok(vec![Candidate::OfType(id)]),
@@ -201,6 +204,23 @@ impl SchemaNeed {
                 None => vec![self.own_schema()?],
             },
         })
+    }
+
+    /// The reader schema of an `INSERT`'s target, if its Protobuf message has changed so that the
+    /// names of the columns no longer lead to their fields in `latest`.
+    fn reader_instead_of(&self, latest: &Arc<Schema>, subjects: &impl Subjects) -> Option<i32> {
+        if (self.purpose, self.format.encoding) != (Purpose::Insert, Encoding::Protobuf) {
+            return None;
+        }
+        let reader = subjects.by_id(self.schema.reader.as_ref()?.id?).ok()?;
+        let written = |schema: &Schema| self.schema.full_name.clone().or_else(|| schema.record_name());
+        let name = written(&reader.schema)?;
+        find_type(latest, &name)?;
+        let fit = |schema: &Schema| Fit::of(schema, Some(name.as_str()), &self.payload_type().data_type());
+        let has_changed = self.check(latest).is_err()
+            || written(latest).as_ref() != Some(&name)
+            || fit(latest).renumbers(&fit(&reader.schema));
+        (has_changed && self.check(&reader.schema).is_ok()).then_some(reader.id)
     }
 
     /// Whether the latest schema of the subject has the types that the columns are computed as.

@@ -77,7 +77,11 @@ pub(in crate::compile) fn named_format(setting: &Setting, is_flink: bool) -> Res
     };
     find(own).ok_or_else(|| {
         let message = match find(other) {
-            Some(_) => format!("'{}' is a format of {}", setting.value, if is_flink { "ksqlDB" } else { "Flink" }),
+            Some(_) if is_flink => format!("'{}' is a format of ksqlDB", setting.value),
+            Some(_) => format!(
+                "'{0}' is a format of Flink, as in WITH ('connector'='kafka', 'topic'='...', 'format'='{0}')",
+                setting.value
+            ),
             None => format!("there is no format '{}'", setting.value.to_ascii_uppercase()),
         };
         Error::at(setting.value_location, message).expected(expected)

@@ -148,7 +148,7 @@ impl Session {
     }
 
     /// Like [`Session::apply_readers`], for the target of an `INSERT`, which another release may have declared.
-    pub(in crate::compile) fn apply_to_target(&self, action: &mut Action) {
+    pub(in crate::compile) fn apply_to_target(&self, action: &mut Action, notices: &mut Vec<String>) {
         let (formats, schemas) = match action {
             Action::Insert { plan, .. } => {
                 let output = plan.output_mut();
@@ -160,8 +160,18 @@ impl Session {
             }
             _ => return,
         };
-        (schemas.key.reader, schemas.value.reader) = (None, None);
+        if schemas.value.record_types.len() > 1 && schemas.value.full_name.is_none() {
+            notices.push(
+                "Warning: the target has several record types, so the rows may get a new type, derived from its \
+                 columns. To choose one, insert into a source that is declared with value_schema_full_name."
+                    .to_owned(),
+            );
+        }
         for schema in [&mut schemas.key, &mut schemas.value] {
+            // The reader schema only helps to choose the one to write.
+            if schema.id.is_some() || !self.has_graph_engine() {
+                schema.reader = None;
+            }
             if self.has_graph_engine() { keep_written_type(schema) } else { schema.record_types.clear() }
         }
         for format in formats {
