@@ -148,7 +148,7 @@ impl Pull {
             expanded_years: self.rules.version >= 3,
             exact_numbers: self.rules.reads_exact_numbers,
             drops_null_keys: false,
-            tombstones: TombstonePolicy::Reject,
+            tombstones: TombstonePolicy::Delete,
             min_event_time_ms: None,
             null_on_error: table.ignore_parse_errors,
             start: StartPosition::Earliest,
