@@ -64,6 +64,36 @@ fn a_file_is_checked_before_its_rows_are_written() {
 }
 
 #[test]
+fn compressed_parquet_keeps_its_values_in_a_schema() {
+    if skip_unless_leat("compressed_parquet_keeps_its_values_in_a_schema") {
+        return;
+    }
+    let cluster = Cluster::standalone().start();
+    let api = Api::at(cluster.http_address(1));
+    api.post("/v1/topics", &json!({ "name": "files", "partition_count": 1 })).expect("a topic");
+    let avro = json!({ "type": "record", "name": "Row", "fields": [
+        { "name": "id", "type": "long" },
+        { "name": "price", "type": "string" },
+        { "name": "note", "type": ["null", "string"] },
+        { "name": "took", "type": { "type": "long", "leat.type": "INTERVAL(6)" } },
+    ] });
+    let protobuf = r#"syntax = "proto3"; import "confluent/type/decimal.proto"; import "google/protobuf/duration.proto";
+        message Row { int64 id = 1; confluent.type.Decimal price = 2; string note = 3; google.protobuf.Duration took = 4; }"#;
+    let parquet: &[u8] = include_bytes!("../../../cli/fixtures/indexed.parquet");
+    let file = zstd::encode_all(parquet, 0).expect("memory");
+    for (kind, schema) in [("AVRO", avro.to_string()), ("PROTOBUF", protobuf.to_owned())] {
+        let schema = json!({ "schemaType": kind, "schema": schema });
+        api.post(&format!("/subjects/{kind}/versions"), &schema).expect("a schema");
+        let response = api.open_bytes("POST", &format!("/v1/topics/files/import?subject={kind}"), &file);
+        let events = lines(&response.collect::<String>());
+        assert_eq!(events[1]["written"], 2, "{events:?}");
+    }
+    let written = records(&api);
+    assert_eq!(written[0]["value"], json!({ "id": 20, "price": "1.25", "note": "", "took": 5_000_000 }));
+    assert_eq!(written[3]["value"]["took"], "-0.000001s");
+}
+
+#[test]
 fn an_import_needs_the_permission_to_write_and_the_binary() {
     if skip_unless_leat("an_import_needs_the_permission_to_write_and_the_binary") {
         return;

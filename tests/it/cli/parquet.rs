@@ -30,6 +30,23 @@ fn a_directory_is_loaded_with_its_partitions() {
 }
 
 #[test]
+fn the_metadata_of_pandas_gives_the_index_and_the_types_of_partitions() {
+    let (broker, directory) = (HttpBroker::start(), tempfile::tempdir().unwrap());
+    let partition = directory.path().join("zip=10/rate=1.5");
+    fs::create_dir_all(&partition).unwrap();
+    fs::write(partition.join("part.parquet"), include_bytes!("../../../cli/fixtures/indexed.parquet")).unwrap();
+    let load = |topic: &str| broker.run(&["load", topic, directory.path().to_str().unwrap()]).failed(0);
+    let notes = load("rates");
+    assert!(["id BIGINT", "zip VARCHAR", "rate DOUBLE"].iter().all(|column| notes.contains(column)), "{notes}");
+    assert_eq!(broker.run(&["sql", "-o", "csv", "SELECT id FROM rates"]).ok(), "id\n20\n10\n");
+
+    let create = "CREATE STREAM s (price DECIMAL(3, 1)) WITH (kafka_topic='s', partitions=1, value_format='AVRO')";
+    broker.run(&["sql", create]).ok();
+    let notes = load("s");
+    assert!(notes.contains("rejects these records") && notes.contains("and was DECIMAL(3, 1)"), "{notes}");
+}
+
+#[test]
 fn results_keep_their_types_and_files_are_widened_to_common_ones() {
     let (broker, directory) = (HttpBroker::start(), tempfile::tempdir().unwrap());
     let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();

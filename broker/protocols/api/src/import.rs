@@ -163,6 +163,8 @@ pub enum Encoding {
     Json,
     /// A JSON object whose members take the types of a schema's fields.
     Cells,
+    /// Like `Cells`, from a file in which an empty string is not null.
+    TypedCells,
     /// A whole record, as the produce route reads it.
     Record,
 }

@@ -111,7 +111,8 @@ impl Import {
         let (format, description, encoding) = match file.format() {
             TableFormat::Csv | TableFormat::Tsv if is_untyped => (Format::Csv, "CSV", Encoding::Cells),
             TableFormat::Json | TableFormat::Jsonl if is_untyped => (Format::Json, "JSON values", Encoding::Json),
-            _ => return Ok((self.open_table(file, options)?, Encoding::Cells)),
+            TableFormat::Parquet => return Ok((self.open_table(file, options, parameters)?, Encoding::TypedCells)),
+            _ => return Ok((self.open_table(file, options, parameters)?, Encoding::Cells)),
         };
         let options = options::for_values(parameters, options, format)?;
         let (contents, progress) = self.without_survey(description);
@@ -157,12 +158,21 @@ impl Import {
         (self.contents.clone(), self.progress.clone())
     }
 
-    fn open_table(&mut self, file: TableFile, options: TableOptions) -> Result<Opener, String> {
+    fn open_table(
+        &mut self,
+        file: TableFile,
+        options: TableOptions,
+        parameters: &ImportParameters,
+    ) -> Result<Opener, String> {
         let mut survey = Survey::new(options);
         let found = survey.read(&file, &self.progress).map_err(|bad| bad.describe(&self.name))?;
         let schema = Arc::new(survey.finish()?);
         self.add_notes(&found.warnings, &found.skipped);
         self.summary.notes.extend_from_slice(schema.notes());
+        if parameters.subject.is_some() && schema.has_durations() {
+            let note = "durations are written as milliseconds, unless a top-level field of the schema has another unit";
+            self.summary.notes.push(note.to_owned());
+        }
         self.summary.format = found.format;
         self.summary.sheets = file.sheet_names().to_vec();
         let columns = schema.columns().map(|(name, data_type)| ImportColumn { name: name.to_owned(), data_type });

@@ -20,7 +20,7 @@ const UNSUPPORTED_FORMATS: [(&[u8], &str, &str); 9] = [
     (b"\xfd7zXZ\0", "compressed with xz", "unpack it with `xz -dc`"),
     (b"BZh91AY&SY", "compressed with bzip2", "unpack it with `bzip2 -dc`"),
     (b"\x04\x22\x4d\x18", "compressed with lz4", "unpack it with `lz4 -dc`"),
-    (b"PAR1\x15", "a Parquet file", "`leat load` reads it, unless the whole file is compressed"),
+    (b"PAR1\x15", "a Parquet file", "`leat load` reads it"),
     (b"SQLite format 3\0", "an SQLite database", "export a table as CSV"),
     (b"\xff\xfe\0\0", "in UTF-32", "save it as UTF-8"),
     (b"\0\0\xfe\xff", "in UTF-32", "save it as UTF-8"),
@@ -66,7 +66,7 @@ pub(super) fn open_with_note(
 }
 
 /// Returns the first bytes of the decompressed input, and all of it.
-fn decompress(input: Box<dyn Read + Send>) -> io::Result<(Vec<u8>, TextReader)> {
+pub(super) fn decompress(input: Box<dyn Read + Send>) -> io::Result<(Vec<u8>, TextReader)> {
     let (start, input) = start(Box::new(BufReader::with_capacity(CHUNK_BYTES, input)))?;
     let decompressed: Box<dyn Read + Send> = match start.as_slice() {
         [0x1f, 0x8b, ..] => Box::new(Decompressor { name: "gzip", input: flate2::bufread::MultiGzDecoder::new(input) }),

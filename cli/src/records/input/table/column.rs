@@ -470,7 +470,7 @@ impl Column {
                 }
                 _ => format!("is not {noun}: if it stands for a missing value, specify it with --null"),
             };
-            messages.notes.add(noun, &self.path, format!("VARCHAR, because {misfit} {remedy}"));
+            messages.notes.add(&remedy, &self.path, format!("VARCHAR, because {misfit} {remedy}"));
         } else if let Some(first) = profile.numbers.tallies[0]
             .first_misfit
             .as_ref()

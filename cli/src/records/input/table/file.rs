@@ -1,11 +1,13 @@
 //! Picks the format of a file from its content and its name, and opens its rows.
 
-use std::io::Read;
+use std::io::{self, Read};
+use std::sync::Arc;
 
 use crate::terminal::progress::Progress;
 
 use super::super::json::wrapper::{self, Array};
 use super::super::json::{Documents, layout};
+use super::super::spool::Spool;
 use super::super::{BadInput, csv, text};
 use super::delimited::DelimitedRows;
 use super::documents::DocumentRows;
@@ -17,6 +19,7 @@ use super::{FileRange, Partition, Rows, TableOptions};
 
 /// The format is picked from this much text.
 const HEAD_BYTES: u64 = 64 * 1024;
+const UNPACKED_BYTES_MAX: u64 = 1 << 30;
 
 /// The format of a file of rows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -59,6 +62,7 @@ pub(crate) struct TableFile {
 impl TableFile {
     /// Picks the format of `contents`.
     pub(crate) fn open(name: &str, contents: FileRange, options: &TableOptions) -> Result<Self, BadInput> {
+        let contents = unpack(contents).map_err(BadInput::for_whole_input)?;
         let format = match options.format {
             Some(format) => format,
             None => detect(name, &contents, options)?,
@@ -134,6 +138,25 @@ impl TableFile {
     }
 }
 
+/// Parquet and workbooks need random access, so a compressed one is unpacked to a temporary file.
+fn unpack(contents: FileRange) -> io::Result<FileRange> {
+    let is_binary = |start: &[u8]| start == b"PAR1\x15" || workbook::has_magic(start);
+    let Some(start) = contents.slice(0, 5) else { return Ok(contents) };
+    if is_binary(&start.read_all()?) {
+        return Ok(contents);
+    }
+    let (start, input) = text::decompress(Box::new(contents.clone()))?;
+    if !start.get(..5).is_some_and(is_binary) {
+        return Ok(contents);
+    }
+    let file = tempfile::tempfile()?;
+    let length = io::copy(&mut input.take(UNPACKED_BYTES_MAX + 1), &mut Spool::new(&file))?;
+    if length > UNPACKED_BYTES_MAX {
+        return Err(io::Error::other("it is larger than 1 GiB once decompressed: decompress it first"));
+    }
+    Ok(FileRange::new(Arc::new(file), 0, length))
+}
+
 /// An option that is set although `format` would ignore it.
 fn misplaced_option(format: TableFormat, options: &TableOptions) -> Option<&'static str> {
     let is_csv = matches!(format, TableFormat::Csv | TableFormat::Tsv);
@@ -159,7 +182,7 @@ pub(crate) fn looks_like_table(name: &str, contents: &FileRange) -> bool {
             matches!(extension(name).as_str(), "csv" | "tsv") || csv::table::is_table(&head)
         }
         (Ok(TableFormat::Json), Ok(head)) => {
-            Documents::open_rows(Box::new(std::io::Cursor::new(head))).is_ok_and(|rows| !rows.is_json_lines())
+            Documents::open_rows(Box::new(io::Cursor::new(head))).is_ok_and(|rows| !rows.is_json_lines())
         }
         _ => false,
     }

@@ -115,6 +115,11 @@ trait Rows: Send {
         None
     }
 
+    /// The type that the file declares for a column in the name of a directory.
+    fn partition_type(&self, _name: &str) -> Option<LogicalType> {
+        None
+    }
+
     /// The format and its detected layout.
     fn describe(&self) -> String;
 

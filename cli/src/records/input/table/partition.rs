@@ -41,13 +41,19 @@ impl Partition {
 
     /// Appends the columns to each row that lacks them.
     pub(super) fn extend(&self, rows: Box<dyn Rows>) -> Box<dyn Rows> {
-        if self.0.is_empty() { rows } else { Box::new(PartitionRows { rows, partition: self.clone(), conflict: None }) }
+        if self.0.is_empty() {
+            return rows;
+        }
+        let types = self.names().map(|name| rows.partition_type(name)).collect();
+        Box::new(PartitionRows { rows, partition: self.clone(), types, conflict: None })
     }
 }
 
 struct PartitionRows {
     rows: Box<dyn Rows>,
     partition: Partition,
+    /// What the file declares for each column of the partition.
+    types: Vec<Option<LogicalType>>,
     /// The first value of the file that differs from its directory's.
     conflict: Option<BadInput>,
 }
@@ -55,8 +61,8 @@ struct PartitionRows {
 impl Rows for PartitionRows {
     fn next(&mut self) -> Result<Option<(u64, Fields<'_>)>, BadInput> {
         let Some((line, mut fields)) = self.rows.next()? else { return Ok(None) };
-        for (name, text) in &self.partition.0 {
-            let value = read_value(text);
+        for ((name, text), declared) in self.partition.0.iter().zip(&self.types) {
+            let value = read_value(text, declared.as_ref());
             match fields.iter().position(|(other, _)| other.eq_ignore_ascii_case(name)) {
                 None => fields.push((Cow::Borrowed(name.as_str()), value)),
                 Some(index) if self.conflict.is_none() && fields[index].1.text() != value.text() => {
@@ -88,7 +94,8 @@ impl Rows for PartitionRows {
     fn warnings(&self) -> Vec<InputWarning> {
         let mut warnings = self.rows.warnings();
         warnings.extend(self.conflict.clone().map(InputWarning::note));
-        for (name, _) in self.partition.0.iter().filter(|(_, text)| text == "NULL") {
+        let columns = self.partition.0.iter().zip(&self.types);
+        for ((name, _), _) in columns.filter(|((_, text), declared)| text == "NULL" && declared.is_none()) {
             warnings.push(InputWarning::note(
                 BadInput::for_whole_input("the directory's NULL is read as null").column(name),
             ));
@@ -98,8 +105,14 @@ impl Rows for PartitionRows {
 }
 
 /// Programs write these values, so only their canonical forms are anything but strings.
-fn read_value(text: &str) -> Value<'_> {
+fn read_value<'a>(text: &'a str, declared: Option<&LogicalType>) -> Value<'a> {
+    if declared == Some(&LogicalType::Double)
+        && let Some(number) = text.parse::<f64>().ok().filter(|number| number.is_finite())
+    {
+        return Value::Number(Cow::Owned(format!("{number:?}")));
+    }
     match text {
+        _ if declared == Some(&LogicalType::String) && text != NULLS[0] => Value::Text(Cow::Borrowed(text)),
         _ if NULLS.contains(&text) => Value::Null,
         "true" | "false" => Value::Cell(text),
         _ if moment::is_iso(text) || (text.parse::<i64>().is_ok() && !text.starts_with('+')) => Value::Cell(text),

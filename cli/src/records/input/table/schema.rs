@@ -27,6 +27,11 @@ impl Schema {
         self.row.fields.iter().map(|column| (column.name.as_str(), column.type_name()))
     }
 
+    /// Whether a column has durations, at any depth.
+    pub(crate) fn has_durations(&self) -> bool {
+        self.row.descendants().into_iter().any(|column| column.type_name().starts_with("INTERVAL"))
+    }
+
     /// What is converted, and why a column does not have the type that it seems to have.
     pub(crate) fn notes(&self) -> &[String] {
         &self.notes

@@ -10,6 +10,7 @@ use serde_json::value::RawValue;
 
 use super::super::line;
 use super::super::schemas::{NamedSchema, SchemaName, Schemas};
+use super::typed;
 use crate::call::Call;
 use crate::error::Error;
 use crate::import::{Encoding, ImportParameters, ImportSummary, Row};
@@ -22,6 +23,8 @@ pub(super) struct Encoder {
     schema: Option<NamedSchema>,
     encoding: Encoding,
     keeps_partition: bool,
+    /// The SQL type of each column, if the file has types.
+    types: BTreeMap<String, String>,
     /// What stands for an empty cell in each field that cannot be null; `None` leaves it out.
     empty_cells: BTreeMap<String, Option<Box<RawValue>>>,
 }
@@ -34,12 +37,20 @@ impl Encoder {
             None => None,
         };
         let keeps_partition = parameters.keep_partition;
-        Ok(Encoder { schemas, schema, encoding: Encoding::Text, keeps_partition, empty_cells: BTreeMap::new() })
+        Ok(Encoder {
+            schemas,
+            schema,
+            encoding: Encoding::Text,
+            keeps_partition,
+            types: BTreeMap::new(),
+            empty_cells: BTreeMap::new(),
+        })
     }
 
     /// Adds a note if the preview has a spreadsheet's serial date in one of Avro's date fields.
     pub(super) fn begin(&mut self, summary: &mut ImportSummary, encoding: Encoding) {
         self.encoding = encoding;
+        self.types = summary.columns.iter().map(|column| (column.name.clone(), column.data_type.clone())).collect();
         let Some((_, schema)) = &self.schema else { return };
         let rows = summary.preview.iter().filter_map(|row| serde_json::from_str::<Cells>(&row.value).ok());
         let note = rows.flatten().find_map(|(name, mut cell)| {
@@ -64,7 +75,7 @@ impl Encoder {
         };
         let encoded = match self.encoding {
             Encoding::Text => encode(&schema, &Value::from(row.value).to_string()),
-            Encoding::Cells => self.encode_cells(&schema, &row.value),
+            Encoding::Cells | Encoding::TypedCells => self.encode_cells(&schema, &row.value),
             Encoding::Json | Encoding::Record => encode(&schema, &row.value),
         };
         let mismatch = |reason| Error::invalid(format!("the value does not match schema {}: {reason}", schema.0));
@@ -74,7 +85,12 @@ impl Encoder {
     fn encode_cells(&mut self, schema: &NamedSchema, json: &str) -> Result<Bytes, EncodeError> {
         let mut cells: Cells = serde_json::from_str(json)?;
         for (name, cell) in &mut cells {
-            convert(&schema.1, name, cell)?;
+            let sql_type = self.types.get(name.as_str());
+            match sql_type.and_then(|sql_type| typed::convert(&schema.1, name, sql_type, cell.get())) {
+                Some(value) => *cell = serde_json::value::to_raw_value(&value)?,
+                None if self.encoding == Encoding::TypedCells && cell.get() == "\"\"" => {}
+                None => convert(&schema.1, name, cell)?,
+            }
         }
         // A table cannot tell null from empty or absent, so the schema decides, once for each field.
         loop {

@@ -8,6 +8,7 @@
 
 mod encoder;
 mod process;
+mod typed;
 mod writer;
 
 use std::time::Duration;

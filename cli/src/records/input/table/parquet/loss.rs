@@ -8,6 +8,8 @@ use super::super::super::{BadInput, InputWarning, names};
 pub(super) enum Loss {
     ArrowSchema,
     RepeatedName,
+    Index,
+    Period,
     Opaque,
     Unannotated,
     KeyType,
@@ -25,6 +27,8 @@ impl Loss {
         match self {
             Loss::ArrowSchema => "its Arrow schema cannot be read, so any durations are integers without a unit",
             Loss::RepeatedName => "renamed, because the name is repeated",
+            Loss::Index => "the file lacks the values of this pandas index: write it with index=True",
+            Loss::Period => "pandas stores periods as their number since 1970: convert them with to_timestamp()",
             Loss::Opaque => "SQL has no such type, so the values are loaded in their binary encoding",
             Loss::Unannotated => {
                 "binary values become base64, or with --type COLUMN=varchar text, escaped if it is not UTF-8"

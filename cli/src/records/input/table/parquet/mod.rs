@@ -15,6 +15,7 @@ mod leaf;
 mod limits;
 mod logical;
 mod loss;
+mod pandas;
 #[cfg(test)]
 mod tests;
 
@@ -31,6 +32,7 @@ use self::cursor::{Cursor, Stored};
 use self::fields::{Field, Shape};
 use self::limits::{Budget, CheckedPages};
 use self::loss::{Loss, Losses};
+use self::pandas::Pandas;
 use super::super::{BadInput, InputWarning, RECORD_BYTES_MAX};
 use super::value::{Fields, Value};
 use super::{FileRange, Rows, TableOptions, panics};
@@ -78,6 +80,7 @@ pub(super) struct ParquetRows {
     file: FileRange,
     metadata: ParquetMetaData,
     fields: Vec<Field>,
+    pandas: Pandas,
     progress: Progress,
     next_row_group: usize,
     /// The unread rows of the current row group.
@@ -99,8 +102,9 @@ impl ParquetRows {
     pub(super) fn open(file: &FileRange, options: &TableOptions, progress: &Progress) -> Result<Self, BadInput> {
         let (metadata, mut assembler) = (guarded(|| footer::read(file))?, Assembler::default());
         let fields = guarded(|| fields::read(metadata.file_metadata(), options, &mut assembler.losses))?;
+        let pandas = Pandas::read(metadata.file_metadata(), &fields, &mut assembler.losses);
         let (file, progress) = (file.clone(), progress.clone());
-        Ok(ParquetRows { file, metadata, fields, progress, next_row_group: 0, rows_remaining: 0, assembler })
+        Ok(ParquetRows { file, metadata, fields, pandas, progress, next_row_group: 0, rows_remaining: 0, assembler })
     }
 
     /// Decodes the next row of each column; `false` at the end.
@@ -131,12 +135,21 @@ impl Rows for ParquetRows {
             return Ok(None);
         }
         let (assembler, fields) = (&mut self.assembler, self.fields.as_slice());
-        let row = guarded(|| assembler.read_fields(fields, None))?;
+        let mut row = guarded(|| assembler.read_fields(fields, None))?;
+        row.extend(self.pandas.index.as_ref().map(|index| index.field(assembler.row_number)));
         Ok(Some((assembler.row_number, row)))
     }
 
     fn row_type(&self) -> Option<LogicalType> {
-        Some(fields::struct_type(&self.fields))
+        let mut row_type = fields::struct_type(&self.fields);
+        if let (LogicalType::Struct(columns), Some(index)) = (&mut row_type, &self.pandas.index) {
+            columns.push((index.name.clone(), LogicalType::BigInt));
+        }
+        Some(row_type)
+    }
+
+    fn partition_type(&self, name: &str) -> Option<LogicalType> {
+        self.pandas.partition_type(name)
     }
 
     fn describe(&self) -> String {
