@@ -119,7 +119,7 @@ async fn statements_with_milliseconds_keep_their_results_beside_microseconds() {
     expect_rows(&fixture.sql, "SELECT at FROM reader", json!([[1_000]])).await;
     let notices = fixture.execute("UPGRADE copy").await.concat();
     assert!(!notices.contains("cannot follow"), "{notices}");
-    fixture.send("s", 0, r#"{"k": 1, "at": "2024-03-01T12:00:00.000001"}"#).await;
+    fixture.execute("INSERT INTO s VALUES (1, '2024-03-01T12:00:00.000001')").await;
     expect_rows(&fixture.sql, "SELECT at FROM copy", json!([["2024-03-01 12:00:00.000001"]])).await;
     expect_rows(&fixture.sql, "SELECT COUNT(*) FROM v JOIN s ON v.at = s.at", json!([[1]])).await;
 

@@ -401,9 +401,16 @@ impl Catalog {
                 }
             }
             // Older pipelines and brokers reject a time that is no longer an integer.
+            let has_kafka_time = |target: &Definition| {
+                [(Part::Key, target.key_format), (Part::Value, target.value_format)].into_iter().any(
+                    |(part, format)| {
+                        format == Format::Kafka
+                            && target.logical_fields(part).iter().any(|it| it.1.data_type().is_timestamp())
+                    },
+                )
+            };
             if let Some(target) = kind.insert_target().and_then(|name| self.find(name))
-                && (target.dialect == Dialect::Ksql
-                    || [target.key_format, target.value_format].contains(&Format::Kafka))
+                && (target.dialect == Dialect::Ksql || has_kafka_time(target))
             {
                 catalog.precise.remove(&target.name);
             }

@@ -64,6 +64,14 @@ fn placement(graph: &Graph) -> Option<String> {
     (output.placement == Placement::GroupKey).then(|| format!("{encoding:?}"))
 }
 
+/// The event time has milliseconds, whatever the precision of its column.
+fn ignore_precision(time: &mut Expr) {
+    if let Expr::Cast { operand, from: Type::TimestampMicros, to: Type::Timestamp, .. } = time {
+        *time = (**operand).clone();
+    }
+    time.for_each_child_mut(&mut |child| ignore_precision(child));
+}
+
 fn skip_calcs(graph: &Graph, mut id: usize) -> usize {
     while let NodeKind::Calc(_) = graph.nodes[id].kind {
         id = graph.nodes[id].inputs[0];
@@ -197,12 +205,9 @@ impl Lineages {
         let tombstone = source.columns.iter().position(|column| column.origin == ColumnOrigin::IsTombstone);
         self.tombstones.extend(tombstone.map(|column| lineages[column]));
         let row = Edge { lineages: &lineages, columns: &node.columns };
-        // The event time has milliseconds, whatever the precision of its column.
-        let time = source.event_time.as_ref().map(|time| match time {
-            Expr::Cast { operand, from: Type::TimestampMicros, to: Type::Timestamp, .. } => {
-                self.of_expr(operand, row).0
-            }
-            _ => self.of_expr(time, row).0,
+        let time = source.event_time.clone().map(|mut time| {
+            ignore_precision(&mut time);
+            self.of_expr(&time, row).0
         });
         facts.extend([
             ("the source's topic", source.topic.clone()),
