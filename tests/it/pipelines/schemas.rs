@@ -210,6 +210,23 @@ async fn a_schema_that_a_statement_names_is_not_erased_nor_are_its_references() 
     broker.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_derived_column_does_not_read_a_field_that_reused_its_number() {
+    if skip_unless_leat("a_derived_column_does_not_read_a_field_that_reused_its_number") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let source = "CREATE STREAM s (a INT, b INT) WITH (kafka_topic='s', dialect='standard', partitions=1);";
+    fixture.execute(&format!("{source} INSERT INTO s VALUES (1, 2);")).await;
+    let create = "CREATE STREAM o WITH (value_format='PROTOBUF', value_schema_full_name='Row')";
+    for (column, rows) in [("a", json!([[1]])), ("b", json!([[null], [2]])), ("a", json!([[1], [null], [1]]))] {
+        fixture.execute(&format!("{create} AS SELECT {column} FROM s;")).await;
+        expect_rows(&fixture.sql, "SELECT * FROM o", rows).await;
+        fixture.execute("DROP STREAM o;").await;
+    }
+    fixture.stop();
+}
+
 /// The notices of a script.
 async fn notices(sql: &Sql, script: &str) -> String {
     sql.clone().execute(script).await.expect("the statements succeed").concat()

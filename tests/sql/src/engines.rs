@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use leat_pipeline::plan::Format;
+use leat_planner::compile::Definition;
 use leat_protocol::records::Header;
 use leat_tests::tier;
 use serde_json::json;
@@ -179,6 +181,17 @@ fn by_key(records: &[Record]) -> BTreeMap<String, Vec<String>> {
     keys
 }
 
+/// Schema resolution comes with the same feature level as the graph engine.
+fn with_resolution(definition: &Definition) -> Definition {
+    let mut definition = definition.clone();
+    for format in [&mut definition.key_format, &mut definition.value_format] {
+        if let Format::Schema(format) = format {
+            format.resolves = true;
+        }
+    }
+    definition
+}
+
 fn compare_engines(seed: u64) -> Result<(), String> {
     let random = &mut Schedule(seed);
     let rules = pick(random, &[1, 2, 3, 3]);
@@ -216,7 +229,7 @@ fn compare_engines(seed: u64) -> Result<(), String> {
     let (linear, graph) = (linear?, graph?);
     assert!(linear.running[0].pipeline.plan.linear().is_some(), "{context}");
     assert!(graph.running[0].pipeline.plan.graph().is_some(), "{context}");
-    assert!(linear.definitions().eq(graph.definitions()), "{context}");
+    assert!(linear.definitions().map(with_resolution).eq(graph.definitions().map(with_resolution)), "{context}");
     for topic in ["o", "o-late", "o-rejected"] {
         let (old, new) = (by_key(linear.records(topic)), by_key(graph.records(topic)));
         if let Some(key) = old.keys().chain(new.keys()).find(|key| old.get(*key) != new.get(*key)) {

@@ -72,6 +72,20 @@ pub(super) fn choose(server: &Server, catalog: &Catalog, action: &mut Action, se
     }
 }
 
+/// The warning about windows over a stream for which release 0.3.0 has inferred no event time.
+pub(super) fn absent_event_time(server: &Server, catalog: &Catalog, source: &Source) -> Option<String> {
+    let entry = catalog.find(&source.name).ok()?;
+    let has = |setting: &str| entry.statement.settings.contains_key(setting);
+    let definition =
+        entry.definition().filter(|_| has(super::infer::INFERRED_SETTING) && !has(compile::TYPE_ORIGIN_SETTING))?;
+    let (name, column) =
+        (&source.name, compile::absent_event_time(definition, &ImageVersions { server, author: None })?);
+    Some(format!(
+        "The event time of {name} is the timestamp of its records, because '{column}' was inferred as a BIGINT. To \
+         use that column, drop the stream {name} and its readers, and create the readers again."
+    ))
+}
+
 /// The warning about a source in JSON Schema whose columns are misspelt, or were renamed or removed.
 pub(super) fn absent_properties(server: &Server, source: &Source) -> Option<String> {
     let names = compile::absent_properties(source, &ImageVersions { server, author: None });

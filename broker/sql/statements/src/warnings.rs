@@ -13,6 +13,11 @@ pub async fn pipeline_warnings(pipelines: &Pipelines, entry: &CatalogEntry, repo
     let mut texts = Warning::texts(&Warning::sum(stages.iter().flat_map(|it| it.status.warnings.iter().cloned())));
     let sources = entry.plan.iter().flat_map(|plan| plan.sources());
     texts.extend(sources.filter_map(|source| reader_schemas::absent_properties(&pipelines.server, source)));
+    if entry.definition().is_some_and(|it| it.windowed) || stages.iter().any(|it| it.status.open_windows > 0) {
+        let (server, sources) = (&pipelines.server, entry.plan.iter().flat_map(|plan| plan.sources()));
+        let catalog = pipelines.catalog(&server.image());
+        texts.extend(sources.filter_map(|source| reader_schemas::absent_event_time(server, &catalog, source)));
+    }
     let faults = boxed(upgrade::recent_faults(pipelines, entry, stages)).await;
     if !faults.is_empty() {
         let name = leat_planner::sql::quote_identifier(name);

@@ -79,6 +79,9 @@ pub struct PayloadSchema {
     /// Values of other types than this one are skipped.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selected_type: Option<String>,
+    /// A pipeline numbers the Protobuf fields by position, so another name for a number is no rename.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_derived: bool,
 }
 
 /// The schema whose names, defaults and field numbers the columns of a source refer to.

@@ -76,8 +76,8 @@ pub use rule_table::{BareDecimal, ColumnNames, RuleTable};
 pub use schemas::{
     AbsentColumns, Candidate, ChangelogInference, ColumnInference, READER_SETTING_PREFIX, RESOLVES_SETTING,
     RecordTypes, RegisteredSchema, SCHEMA_ID_SETTINGS, SCHEMA_SETTING_PREFIX, SchemaNeed, SchemaSample,
-    SubjectVersions, Subjects, absent_columns, absent_properties, declared_readers, format_name, schema_needs,
-    source_readers,
+    SubjectVersions, Subjects, absent_columns, absent_event_time, absent_properties, declared_readers, format_name,
+    schema_needs, source_readers,
 };
 pub use session::{
     AllowedValues, CONVERTED_ENGINE, DIALECT_SETTING, DialectRules, ENGINE_SETTING, GRAPH_ENGINE, JOIN_ORDER_SETTING,

@@ -35,6 +35,8 @@ pub(crate) struct PayloadReader {
     reader_schema: Option<Arc<Schema>>,
     full_name: Option<String>,
     reader_id: Option<i32>,
+    /// See [`PayloadSchema::is_derived`].
+    is_derived: bool,
     record_types: TypeSchemas,
     warnings: Warnings,
     /// The only reader of an unframed format.
@@ -95,6 +97,7 @@ impl PayloadReader {
             reader_schema: declared.map(|it| schemas.parse(format, it.id, it.text.as_deref())).transpose()?,
             full_name: declared.and_then(|it| it.full_name.clone()),
             reader_id: declared.and_then(|it| it.id),
+            is_derived: schema.is_derived,
             record_types,
             warnings: warnings.clone(),
             unframed: None,
@@ -194,7 +197,7 @@ impl PayloadReader {
             Some(own) => (Some(&*own.schema), own.id),
             None => (self.reader_schema.as_deref(), self.reader_id),
         };
-        let earlier = key.filter(|_| mapping.resolves).map_or_else(Vec::new, |key| {
+        let earlier = key.filter(|_| mapping.resolves && !self.is_derived).map_or_else(Vec::new, |key| {
             let (writer, versions) = ((schema, type_name.as_deref()), self.schemas.ancestors(key, self.sequence_max));
             ancestors::split_off(&mut columns, writer, reader_schema, mapping.is_unwrapped, versions)
         });

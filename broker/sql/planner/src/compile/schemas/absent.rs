@@ -1,7 +1,7 @@
 //! Finds the declared columns that no version of a subject has.
 
-use leat_pipeline::format::schema::Fit;
-use leat_pipeline::plan::{ColumnOrigin, Encoding, Source};
+use leat_pipeline::format::schema::{Conventions, Fit};
+use leat_pipeline::plan::{ColumnOrigin, Encoding, SchemaFormat, Source};
 use leat_values::value::Type;
 
 use super::choice::{Payload, SubjectVersions};
@@ -64,6 +64,17 @@ pub fn absent_properties(source: &Source, registry: &dyn SubjectVersions) -> Vec
     let Some(latest) = latest() else { return Vec::new() };
     let names = source.columns.iter().filter(|it| matches!(it.origin, ColumnOrigin::Value(_))).map(|it| &it.name);
     names.filter(|name| field_at(&latest, std::slice::from_ref(*name)).is_none()).cloned().collect()
+}
+
+/// The first `BIGINT` column of a stream without an event time that is a timestamp in its latest Avro schema.
+pub fn absent_event_time(definition: &Definition, registry: &dyn SubjectVersions) -> Option<String> {
+    let format = definition.value_format.schema_format();
+    let format = format.filter(|it| it.encoding == Encoding::Avro && definition.event_time.is_none())?;
+    let schema = registry.schema(registry.ids(&format!("{}-value", definition.topic)).pop()?)?;
+    let format = SchemaFormat { conventions: Conventions::Standard, resolves: true, ..format };
+    let latest = infer(format, &schema, None).ok()?.data_type();
+    let mut names = definition.columns.iter().filter(|it| it.data_type == Type::BigInt).map(|it| &it.name);
+    names.find(|name| field_at(&latest, std::slice::from_ref(*name)) == Some(&Type::TimestampMicros)).cloned()
 }
 
 /// The fields of a struct within any arrays and maps.

@@ -27,7 +27,7 @@ use std::sync::Arc;
 use leat_schema::Schema;
 use leat_schema::framing::SchemaKey;
 
-pub use self::absent::{AbsentColumns, absent_columns, absent_properties};
+pub use self::absent::{AbsentColumns, absent_columns, absent_event_time, absent_properties};
 pub use self::choice::{SubjectVersions, declared_readers, source_readers};
 pub use self::columns::ColumnInference;
 pub(super) use self::columns::declarable;

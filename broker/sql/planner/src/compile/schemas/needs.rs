@@ -290,6 +290,14 @@ impl SchemaNeed {
                 let subject = &self.subject;
                 notices
                     .push(format!("Warning: fields of {subject} get other numbers, so generated classes must change."));
+            } else if self.schema.full_name.is_some()
+                && self.fields.iter().take(old.len()).any(|it| position(&it.0).is_none())
+            {
+                notices.push(format!(
+                    "Warning: a new column takes the field number of another in {}, so other readers of the topic \
+                     take it for a rename. If it is none, write to another topic.",
+                    self.subject
+                ));
             }
         }
         need

@@ -144,6 +144,9 @@ impl Session {
                 };
                 Some(ReaderSchema { id, text, full_name: declared.full_name.clone() })
             });
+            schema.is_derived = format.encoding == Encoding::Protobuf
+                && schema.reader.is_none()
+                && source.is_some_and(|it| part.of(&it.schemas).id.is_some());
         }
     }
 
