@@ -219,7 +219,7 @@ async fn a_derived_column_does_not_read_a_field_that_reused_its_number() {
     let source = "CREATE STREAM s (a INT, b INT) WITH (kafka_topic='s', dialect='standard', partitions=1);";
     fixture.execute(&format!("{source} INSERT INTO s VALUES (1, 2);")).await;
     let create = "CREATE STREAM o WITH (value_format='PROTOBUF', value_schema_full_name='Row')";
-    for (column, rows) in [("a", json!([[1]])), ("b", json!([[null], [2]])), ("a", json!([[1], [null], [1]]))] {
+    for (column, rows) in [("a", json!([[1]])), ("b", json!([[2], [null]])), ("a", json!([[1], [1], [null]]))] {
         fixture.execute(&format!("{create} AS SELECT {column} FROM s;")).await;
         expect_rows(&fixture.sql, "SELECT * FROM o", rows).await;
         fixture.execute("DROP STREAM o;").await;
