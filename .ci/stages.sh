@@ -13,7 +13,7 @@ FULL_STAGES=(
   semver:60 release:60 release-tests:90
   all-clients:70 segments:30 registry-clients:50 killed-brokers:50 differential:60 python-page:50
   openapi:50 console:60 deployment:50 sql-duckdb:50 queries-duckdb:50 graphs-faults:50 long-isolation:90 sql-peers:50
-  evolution:30 round-trip:30   debezium:50 upgrade:90 package:90
+  evolution:30 round-trip:30 debezium:50 upgrade:90 package:90
 )
 
 debug=$CARGO_TARGET_DIR/debug
