@@ -42,6 +42,11 @@ impl<T> FairQueue<T> {
         self.flows.is_empty()
     }
 
+    /// Whether an account runs as many slices of normal priority as it may.
+    pub(super) fn is_at_limit(&self, key: Key) -> bool {
+        self.flows.iter().any(|flow| flow.key == key && flow.running[Priority::Normal as usize] >= self.running_max)
+    }
+
     pub(super) fn push(&mut self, key: Key, priority: Priority, slice: T) {
         let index = self.flows.iter().position(|flow| flow.key == key).unwrap_or_else(|| {
             self.flows.push(Flow { key, virtual_time: self.now, waiting: Default::default(), running: [0, 0] });

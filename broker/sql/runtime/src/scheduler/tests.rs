@@ -51,6 +51,19 @@ async fn an_account_whose_slices_do_not_end_blocks_no_other_and_can_be_cancelled
 }
 
 #[tokio::test]
+async fn an_account_can_use_all_cores_and_still_blocks_no_other() {
+    let (scheduler, busy, barrier) = (Scheduler::new(2), account(), Arc::new(std::sync::Barrier::new(3)));
+    let _threads = scheduler.start().unwrap();
+    let results = [&busy, &busy, &account()].map(|account| {
+        let barrier = barrier.clone();
+        scheduler.spawn(account, Priority::Normal, move || barrier.wait())
+    });
+    for result in results {
+        assert!(result.await.unwrap().is_ok());
+    }
+}
+
+#[tokio::test]
 async fn a_panic_fails_only_its_slice() {
     let (scheduler, account) = (Scheduler::new(1), account());
     let threads = scheduler.start().unwrap();

@@ -4,6 +4,7 @@
 //! A thread of idle priority never locks that queue, because it could starve with the lock. Another
 //! thread takes its slices for it.
 
+use std::iter::repeat_n;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use std::{fmt, io, thread};
@@ -39,7 +40,7 @@ struct State {
 
 /// A thread per core, shared fairly between accounts.
 pub struct Scheduler {
-    thread_count: usize,
+    cores: usize,
     state: Mutex<State>,
     /// By priority.
     job_available: [Condvar; 2],
@@ -48,7 +49,7 @@ pub struct Scheduler {
 
 impl fmt::Debug for Scheduler {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Scheduler").field("thread_count", &self.thread_count).finish_non_exhaustive()
+        formatter.debug_struct("Scheduler").field("cores", &self.cores).finish_non_exhaustive()
     }
 }
 
@@ -67,23 +68,31 @@ impl Drop for Threads {
 
 impl Scheduler {
     /// No account gets all threads of normal priority, so one that overruns its slices blocks no
-    /// other. That takes at least two threads.
+    /// other. So there is one more of them than there are cores.
     pub(crate) fn new(cores: usize) -> Arc<Scheduler> {
-        let thread_count = cores.max(2);
-        let queue = FairQueue::new(thread_count - 1);
+        let cores = cores.max(1);
+        let queue = FairQueue::new(cores);
         Arc::new(Scheduler {
-            thread_count,
+            cores,
             state: Mutex::new(State { queue, running: Vec::new(), cpu_share: 1.0, is_stopping: false }),
             job_available: Default::default(),
             busy: Notify::new(),
         })
     }
 
+    /// How many slices of one account can run at once.
+    pub fn cores(&self) -> usize {
+        self.cores
+    }
+
     /// Starts the threads. Until then, slices wait.
     pub(crate) fn start(self: &Arc<Self>) -> io::Result<Threads> {
-        let idle_pool = IdlePool::start("leat-backlog", self.thread_count)?.with_stack_bytes(PLANNER_STACK_BYTES);
+        let background_count = self.cores.max(2);
+        let idle_pool = IdlePool::start("leat-backlog", background_count)?.with_stack_bytes(PLANNER_STACK_BYTES);
         let (threads, idle_pool) = (Threads(self.clone()), Arc::new(idle_pool));
-        for priority in [Priority::Normal, Priority::Background].repeat(self.thread_count) {
+        for priority in
+            repeat_n(Priority::Normal, self.cores + 1).chain(repeat_n(Priority::Background, background_count))
+        {
             let (scheduler, idle_pool) = (self.clone(), idle_pool.clone());
             let builder = thread::Builder::new().name("leat-operators".into()).stack_size(PLANNER_STACK_BYTES);
             builder.spawn(move || scheduler.serve(priority, &idle_pool))?;
@@ -113,9 +122,13 @@ impl Scheduler {
         if state.is_stopping {
             return;
         }
+        // A thread that finishes one of the account's slices takes the next one.
+        let must_wait = priority == Priority::Normal && state.queue.is_at_limit(account.cpu_key());
         state.queue.push(account.cpu_key(), priority, Job { account, work });
         drop(state);
-        self.job_available[priority as usize].notify_one();
+        if !must_wait {
+            self.job_available[priority as usize].notify_one();
+        }
         self.busy.notify_one();
     }
 
