@@ -6,13 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use leat_protocol::records::{Builder, Compression};
 use leat_state::{Backend, Store};
 
 use super::plan::{Graph, Layout, NodeId, StageId, StageKind};
+use super::stage::LocalMessage;
 use super::{GraphStage, RunOutcome, StageConfig};
 use crate::PlanError;
-use crate::codec::CorruptState;
 use crate::format::schema::{Schemas, VisibleSchemas};
 use crate::operator::emission_bytes;
 use crate::stage::{Emission, StageError, Target, header};
@@ -59,13 +58,13 @@ pub struct LocalGraph {
     /// The exchange stages in the order of the layout, then the inputs.
     stages: Vec<GraphStage>,
     exchange_count: usize,
-    /// The stages that have work, some with a batch that they have yet to receive. The last one runs.
+    /// The stages that have work, some with messages that they have yet to receive. The last one runs.
     /// Stages send only to later ones, so a receiver is always idle.
-    stack: Vec<(usize, Option<Bytes>)>,
+    stack: Vec<(usize, Option<Vec<LocalMessage>>)>,
     /// The inputs that report the rejected records of their table, before its end causes any result.
     reporting: Vec<usize>,
     /// What the running stage has emitted for other stages, and its size.
-    unsent: BTreeMap<i32, Builder>,
+    unsent: BTreeMap<i32, Vec<LocalMessage>>,
     unsent_bytes: usize,
     /// The stage of the last step, unless the graph was idle.
     last_stage: Option<usize>,
@@ -212,14 +211,18 @@ impl LocalGraph {
             }
             return Ok(RunOutcome::Paused);
         }
-        let Some((index, batch)) = self.stack.pop() else { return Ok(RunOutcome::Idle) };
+        let Some((index, messages)) = self.stack.pop() else { return Ok(RunOutcome::Idle) };
         let (stage, mut emissions) = (&mut self.stages[index], Vec::new());
-        if let Some(batch) = batch {
-            stage.push_batch(&batch, 0)?;
+        if let Some(messages) = messages {
+            stage.push_messages(messages);
         }
         let outcome = stage.run(&mut emissions)?;
         if stage.store().needs_maintenance() {
             stage.store_mut().maintain()?;
+        }
+        if let Some((partition, rows)) = stage.take_sent_rows() {
+            self.unsent_bytes += rows.bytes();
+            self.unsent.entry(partition).or_default().push(rows);
         }
         for mut emission in emissions {
             if let Some(delay) = super::operators::requested_delay(&emission) {
@@ -233,15 +236,13 @@ impl LocalGraph {
                 continue;
             };
             self.unsent_bytes += emission_bytes(&emission);
-            let batch = self.unsent.entry(partition).or_insert_with(|| Builder::new(Compression::None, None));
-            batch.push(emission.timestamp, emission.key.as_deref(), emission.value.as_deref(), &emission.headers);
+            self.unsent.entry(partition).or_default().extend(emission.value.map(LocalMessage::Record));
         }
         self.stack.extend((outcome != RunOutcome::Idle).then_some((index, None)));
         if outcome == RunOutcome::Idle || self.unsent_bytes >= EXCHANGE_BYTES_MAX {
             self.unsent_bytes = 0;
-            while let Some((partition, batch)) = self.unsent.pop_last() {
-                let batch = batch.finish().map_err(|_| CorruptState("exchanged records do not fit a batch"))?;
-                self.stack.push((partition.unsigned_abs() as usize, Some(batch)));
+            while let Some((partition, messages)) = self.unsent.pop_last() {
+                self.stack.push((partition.unsigned_abs() as usize, Some(messages)));
             }
         }
         Ok(if outcome == RunOutcome::AwaitsSchemas { outcome } else { RunOutcome::Paused })

@@ -103,6 +103,12 @@ pub(crate) trait Operator: Debug + Send {
         Ok(None)
     }
 
+    /// For an exchange of a batch query: the rows that the last call has sent, before its emissions,
+    /// and the partition that receives them.
+    fn take_sent_rows(&mut self) -> Option<(i32, Batch)> {
+        None
+    }
+
     /// The progress of the output, once the operator has handled that of its inputs.
     fn output_progress(&self, inputs: &[Progress]) -> Progress {
         Progress::min_of(inputs)

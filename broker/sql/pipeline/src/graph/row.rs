@@ -150,7 +150,7 @@ impl<'a> Row<'a> {
 }
 
 /// Rows of equal arity. A row is built field by field, and then finished or discarded.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Batch {
     arity: usize,
     data: Vec<u8>,
@@ -211,6 +211,19 @@ impl Batch {
 
     pub(crate) fn metas(&self) -> &[Meta] {
         &self.metas
+    }
+
+    pub(crate) fn metas_mut(&mut self) -> &mut [Meta] {
+        &mut self.metas
+    }
+
+    /// Appends all rows of a batch with the same arity.
+    pub(crate) fn append(&mut self, other: &Batch) {
+        debug_assert_eq!(self.arity, other.arity);
+        let start = self.data.len();
+        self.data.extend_from_slice(&other.data);
+        self.bounds.extend(other.bounds[1..].iter().map(|end| start + end));
+        self.metas.extend_from_slice(&other.metas);
     }
 
     /// The fields of the row that is being built.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use leat_state::Store;
 
 use super::exchange::Sender;
+use super::local_exchange::LocalSender;
 use super::{StageConfig, batch_pool};
 use crate::PlanError;
 use crate::codec::{CorruptState, Reader, put_bytes, put_len};
@@ -109,7 +110,11 @@ impl Dataflow {
                 NodeKind::Exchange(distribution) => {
                     for (port, &input) in node.inputs.iter().enumerate() {
                         if graph.nodes[input].stage == config.stage {
-                            let sender = Box::new(Sender::new(config, id, port, distribution)?);
+                            let sender = Sender::new(config, id, port, distribution)?;
+                            let sender: Box<dyn Operator> = match graph.is_batch {
+                                true => Box::new(LocalSender::new(config, id, sender)),
+                                false => Box::new(sender),
+                            };
                             let vertex = Vertex { sent_port: Some(port), ..Vertex::new(config, id, Some(sender), 1) };
                             connect(&mut vertices, vertex, &[input])?;
                         }

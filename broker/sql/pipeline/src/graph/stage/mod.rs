@@ -6,6 +6,7 @@
 mod batch_pool;
 mod dataflow;
 mod exchange;
+mod local_exchange;
 mod message;
 mod migration;
 mod outcomes;
@@ -23,6 +24,7 @@ use leat_values::value::{Type, Value};
 
 use self::dataflow::{Call, Dataflow, Rewrite};
 use self::exchange::Route;
+pub(super) use self::local_exchange::LocalMessage;
 pub(crate) use self::migration::StageMigration;
 use self::receiver::{Fed, Receiver, WAITING_RECORDS};
 use self::scan::ScanInput;

@@ -6,9 +6,9 @@
 use leat_protocol::records::RecordIter;
 use leat_state::Store;
 
-use super::StageConfig;
 use super::dataflow::Dataflow;
 use super::message::{self, Body, Channel};
+use super::{LocalMessage, StageConfig};
 use crate::codec::{CorruptState, Reader, put_len, put_uint};
 use crate::graph::operator::{Flush, Progress, Table};
 use crate::graph::plan::{NodeKind, StageId, StageKind};
@@ -56,6 +56,7 @@ enum Alignment {
 enum Work {
     Idle,
     Entry(RecordIter),
+    Messages(std::vec::IntoIter<LocalMessage>),
     /// Processes the waiting records before this number.
     Drain(u64),
     /// Flushes the changes of the rows, so that no progress overtakes them.
@@ -118,6 +119,10 @@ impl Receiver {
         self.work = Work::Entry(records);
     }
 
+    pub(super) fn push_messages(&mut self, messages: Vec<LocalMessage>) {
+        self.work = Work::Messages(messages.into_iter());
+    }
+
     pub(super) fn push_flush(&mut self) {
         self.work = Work::Flush;
     }
@@ -169,6 +174,18 @@ impl Receiver {
                 }
                 None => self.end_input(dataflow),
             },
+            Work::Messages(mut messages) => {
+                let message = messages.next();
+                self.work = Work::Messages(messages);
+                match message {
+                    Some(LocalMessage::Record(value)) => self.receive(&value, dataflow, state)?,
+                    Some(LocalMessage::Rows(node, rows)) => {
+                        let vertex = self.vertices().find(|&vertex| dataflow.vertices[vertex].node == node);
+                        dataflow.send_rows(vertex.ok_or(CorruptState("rows are for another stage"))?, rows);
+                    }
+                    None => self.end_input(dataflow),
+                }
+            }
             Work::Drain(end) if self.waiting.start < end => {
                 let (group, number, mut value) =
                     (WAITING_RECORDS.group(&[]), self.waiting.start.to_be_bytes(), Vec::new());
