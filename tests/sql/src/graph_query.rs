@@ -79,8 +79,14 @@ impl Harness {
                 let index = self.schedule.as_mut().map_or(0, |schedule| schedule.below(inputs.len()));
                 let (input, entries) = &mut inputs[index];
                 match entries.next() {
-                    Some(entry) => {
+                    Some(mut entry) => {
                         stages.set_visible_schemas(*input, visible);
+                        // A broker may decode any entry ahead of its stage.
+                        if let Some(mut decoder) =
+                            stages.scan_decoder(*input).filter(|_| entries.len().is_multiple_of(2))
+                        {
+                            while decoder.step(std::slice::from_mut(&mut entry)) {}
+                        }
                         stages.push(*input, entry)?;
                         while stages.step(&mut emissions)? == RunOutcome::Paused {}
                     }

@@ -67,6 +67,13 @@ impl Warnings {
         counts.iter().for_each(|it| self.counter(it.kind, &it.name).add(it.count));
     }
 
+    /// Like [`Warnings::counts`], and continues from zero.
+    pub(crate) fn take(&self) -> Vec<Warning> {
+        let counts = self.counts();
+        counts.iter().for_each(|it| self.counter(it.kind, &it.name).0.total.store(0, Relaxed));
+        counts
+    }
+
     /// The counts above zero, by kind and name.
     pub fn counts(&self) -> Vec<Warning> {
         let counters = self.counters.lock().unwrap_or_else(PoisonError::into_inner);

@@ -10,7 +10,7 @@ use leat_state::{Backend, Store};
 
 use super::plan::{Graph, Layout, NodeId, StageId, StageKind};
 use super::stage::LocalMessage;
-use super::{GraphStage, RunOutcome, StageConfig};
+use super::{DecodedEntry, GraphStage, RunOutcome, ScanDecoder, StageConfig};
 use crate::PlanError;
 use crate::format::schema::{Schemas, VisibleSchemas};
 use crate::operator::emission_bytes;
@@ -27,6 +27,8 @@ pub enum ScanInput {
         batch: Bytes,
         first_offset: i64,
     },
+    /// What a [`ScanDecoder`] has made of a batch.
+    Decoded(DecodedEntry),
     Tick {
         elapsed_ms: i64,
         wall_ms: i64,
@@ -105,9 +107,9 @@ impl LocalGraph {
         Ok(local)
     }
 
-    fn new_stage(&self, stage: StageId, partition: i32) -> Result<GraphStage, PlanError> {
+    fn stage_config(&self, stage: StageId, partition: i32) -> StageConfig {
         let LocalConfig { flush_rows, wall_ms, scalar_json, .. } = self.config;
-        let config = StageConfig {
+        StageConfig {
             graph: self.graph.clone(),
             stage,
             partition,
@@ -117,8 +119,11 @@ impl LocalGraph {
             wall_ms,
             scalar_json,
             schemas: self.config.schemas.clone(),
-        };
-        let mut stage = GraphStage::new(config, Store::new(self.backend.clone()))?;
+        }
+    }
+
+    fn new_stage(&self, stage: StageId, partition: i32) -> Result<GraphStage, PlanError> {
+        let mut stage = GraphStage::new(self.stage_config(stage, partition), Store::new(self.backend.clone()))?;
         stage.use_short_runs();
         Ok(stage)
     }
@@ -167,12 +172,31 @@ impl LocalGraph {
         self.stages[self.exchange_count + input].set_visible_schemas(visible);
     }
 
+    /// A decoder for an input, if its entries can be decoded ahead.
+    pub fn scan_decoder(&self, input: usize) -> Option<ScanDecoder> {
+        let (scan, partition) = self.input(input).independent_scan()?;
+        Some(ScanDecoder::new(
+            self.stage_config(scan, partition),
+            self.input(input).visible_schemas(),
+            self.backend.clone(),
+        ))
+    }
+
+    /// For a batch query that has its last row: makes the running scan read no further records. So
+    /// the rejected ones that it still reports do not depend on what was decoded ahead.
+    pub fn skip_entry(&mut self) {
+        if let Some((index, _)) = self.stack.first().filter(|_| self.graph.is_batch) {
+            self.stages[*index].skip_entry();
+        }
+    }
+
     /// Feeds an input. The graph must be idle.
     pub fn push(&mut self, input: usize, entry: ScanInput) -> Result<(), StageError> {
         self.stack.push((self.exchange_count + input, None));
         let stage = &mut self.stages[self.exchange_count + input];
         match entry {
             ScanInput::Batch { batch, first_offset } => stage.push_batch(&batch, first_offset)?,
+            ScanInput::Decoded(entry) => stage.push_decoded(entry),
             ScanInput::Tick { elapsed_ms, wall_ms } => stage.push_tick(elapsed_ms, wall_ms),
             ScanInput::Advance(watermark) => stage.push_advance(watermark),
             ScanInput::Loaded => stage.push_start(),

@@ -34,5 +34,5 @@ pub use self::counts::NodeCounts;
 pub use self::failure::{FatalRows, side_header, side_state, state_header};
 pub use self::local::{LocalConfig, LocalGraph, ScanInput};
 pub use self::operators::decode_result;
-pub use self::stage::{GraphStage, RunOutcome, StageConfig};
+pub use self::stage::{DecodedEntry, GraphStage, RunOutcome, ScanDecoder, StageConfig};
 pub(crate) use self::stage::{StageMigration, StageUpgrade};

@@ -208,6 +208,11 @@ impl<'a> Cursors<'a> {
         Some(previous)
     }
 
+    /// Sets the size of a cursor's next reads. The caller reserves the memory for that.
+    pub fn set_read_bytes(&mut self, index: usize, bytes: u32) {
+        self.cursors[index].next.bytes_max = bytes;
+    }
+
     /// The next entries of a cursor, with their memory; `None` if there are none now.
     pub async fn read(&mut self, index: usize) -> Result<Option<(Vec<ScanInput>, Reservation)>, Error> {
         let (cursor, now) = (&mut self.cursors[index], Instant::now());

@@ -19,6 +19,9 @@ use crate::{Error, Pipelines, log, records_from};
 /// The index of a position that has only an offset. Compacted records have no Raft entries.
 pub(super) const UNKNOWN_INDEX: u64 = 0;
 
+/// The largest read that a query can request.
+const SCAN_BYTES_MAX: u32 = 2 << 20;
+
 /// A query's position in a partition, and the request for what follows it.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct Fetch {
@@ -46,6 +49,9 @@ pub(super) struct Fetch {
     /// The pipeline whose recorded watermarks the query takes, or 0.
     #[prost(uint64, tag = "10")]
     pub(super) writer: u64,
+    /// The size of a read, or 0 for the default.
+    #[prost(uint32, tag = "11")]
+    pub(super) bytes_max: u32,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -94,6 +100,10 @@ impl Fetch {
             || (self.offset >= self.end_offset && (self.index == UNKNOWN_INDEX || self.index >= self.end_index))
     }
 
+    fn read_bytes(&self) -> u32 {
+        if self.bytes_max == 0 { READ_BYTES_MAX } else { self.bytes_max.min(SCAN_BYTES_MAX) }
+    }
+
     pub(super) fn is_done(&self) -> bool {
         self.is_bounded && self.has_reached_end()
     }
@@ -130,7 +140,7 @@ impl FetchResponse {
         reader: &LogReader,
         (first_index, end_offset): (u64, i64),
     ) -> Result<(), Error> {
-        let read = log::batches_up_to(reader, self.next.offset, end_offset, READ_BYTES_MAX)?;
+        let read = log::batches_up_to(reader, self.next.offset, end_offset, self.next.read_bytes())?;
         let (mut batches, next_offset) = read.unwrap_or((Vec::new(), end_offset));
         batches.retain(|batch| BatchHeader::parse(batch).is_ok_and(|header| log::is_visible(partition, &header)));
         // Compaction may have removed a record in favor of one after the query's end.
@@ -143,9 +153,9 @@ impl FetchResponse {
     }
 
     fn read_entries(&mut self, partition: &Partition, tail: Tail) -> Result<(), Error> {
-        let index = self.next.index;
+        let (index, bytes_max) = (self.next.index, self.next.read_bytes());
         let entries =
-            log::read_stable(partition, index, |reader, end| reader.read_entries(index, end, READ_BYTES_MAX.into()))?;
+            log::read_stable(partition, index, |reader, end| reader.read_entries(index, end, bytes_max.into()))?;
         let is_blocked = entries.is_empty() && tail.unstable_offset < i64::MAX;
         for entry in entries {
             if self.next.is_done() {

@@ -5,11 +5,14 @@ use std::time::{Duration, Instant};
 use leat_node::clock::now_ms;
 use leat_pipeline::graph::ScanInput;
 use leat_pipeline::stage::TickDemand;
+use leat_sql_runtime::account::SpillPermit;
 use leat_sql_runtime::query::{Cursor, Cursors};
+use tokio::sync::mpsc::{self, UnboundedReceiver};
 
 use super::graph::GraphStages;
 use super::input::{Input, Priority};
 use super::queue::EntryQueue;
+use super::read_ahead::{Range, ReadAhead};
 use super::worker::Worker;
 use crate::{Event, Failure, ScriptError};
 
@@ -28,21 +31,21 @@ pub(super) struct Driver<'a> {
     pub(super) worker: Worker<'a, GraphStages>,
     /// When progress was last reported, if the client wants any.
     pub(super) progress_at: Option<Instant>,
+    pub(super) spill_permit: Option<SpillPermit>,
 }
 
 impl Driver<'_> {
     /// Runs until all inputs have ended, or the client needs no more rows.
     pub(super) async fn run(mut self) -> Result<(), ScriptError> {
         let cx = self.worker.cx;
-        let (is_bounded, mut spill_permit) = (self.inputs.iter().all(|input| input.scan.is_bounded), None);
+        let is_bounded = self.inputs.iter().all(|input| input.scan.is_bounded);
         if self.inputs.is_empty() {
             self.worker.run().await?;
         }
         let mut clock_set_at = self.worker.stages().reads_clock().then(Instant::now);
         while !self.worker.is_complete() && !self.inputs.iter().all(Input::is_done) {
-            self.report_progress().await?;
-            if is_bounded && spill_permit.is_none() {
-                spill_permit = cx.account.spill_permit().await;
+            if is_bounded {
+                self.before_bounded_read(self.progress()).await?;
             }
             if let Some(at) = clock_set_at.as_mut().filter(|at| at.elapsed() >= IDLE_INTERVAL / 2) {
                 *at = Instant::now();
@@ -68,11 +71,19 @@ impl Driver<'_> {
         self.worker.finish().await
     }
 
-    async fn report_progress(&mut self) -> Result<(), ScriptError> {
+    /// The number of offsets that have been read, and of all.
+    fn progress(&self) -> (u64, u64) {
+        let partitions = self.cursors.all().iter().map(Cursor::progress);
+        partitions.fold((0, 0), |sum, (read, total)| (sum.0 + read, sum.1 + total))
+    }
+
+    /// Waits for the query's turn to spill, and reports its progress.
+    async fn before_bounded_read(&mut self, (records, total): (u64, u64)) -> Result<(), ScriptError> {
+        if self.spill_permit.is_none() {
+            self.spill_permit = self.worker.cx.account.spill_permit().await;
+        }
         let Some(at) = self.progress_at.as_mut().filter(|at| at.elapsed() >= PROGRESS_INTERVAL) else { return Ok(()) };
         *at = Instant::now();
-        let partitions = self.cursors.all().iter().map(Cursor::progress);
-        let (records, total) = partitions.fold((0, 0), |sum, (read, total)| (sum.0 + read, sum.1 + total));
         self.worker.cx.out.send(Event::Progress { records, total }).await
     }
 
@@ -93,7 +104,7 @@ impl Driver<'_> {
             _ => None,
         });
         if let Some((_, index)) = sequential.min() {
-            return self.read(index).await;
+            return Box::pin(self.read_scan(self.inputs[index].scan.index)).await;
         }
         let has_read = self.read_each(self.select(|input| input.scan.priority != Priority::EventTime)).await?;
         // Rows wait in the state for the lowest watermark, so the input that has it is read first.
@@ -102,6 +113,50 @@ impl Driver<'_> {
         for index in by_watermark {
             if self.read(index).await? {
                 return Ok(true);
+            }
+        }
+        Ok(has_read)
+    }
+
+    /// Reads a scan of a batch query, until it ends or a partition is unavailable. Returns whether
+    /// there were any entries.
+    async fn read_scan(&mut self, scan: usize) -> Result<bool, ScriptError> {
+        let (cx, progress, indexes) = (self.worker.cx, self.progress(), self.select(|input| input.scan.index == scan));
+        let inputs = indexes.into_iter().map(|index| (index, self.worker.stages().scan_decoder(index))).collect();
+        let mut cursors = std::mem::replace(&mut self.cursors, Cursors::new(cx.pipelines, cx.account.clone()));
+        let (sender, ranges) = mpsc::unbounded_channel();
+        let read = async {
+            ReadAhead::new(cx, inputs).run(&mut cursors, sender).await;
+            std::future::pending::<Result<bool, ScriptError>>().await
+        };
+        let result = tokio::select! {
+            biased;
+            result = self.apply_ranges(ranges, progress) => result,
+            result = read => result,
+        };
+        self.cursors = cursors;
+        result
+    }
+
+    async fn apply_ranges(
+        &mut self,
+        mut ranges: UnboundedReceiver<Result<Range, Failure>>,
+        (mut records, total): (u64, u64),
+    ) -> Result<bool, ScriptError> {
+        let mut has_read = false;
+        while !self.worker.is_complete()
+            && let Some(range) = ranges.recv().await
+        {
+            let mut range = range?;
+            let (index, is_last) = (range.input, range.is_last);
+            self.before_bounded_read((records, total)).await?;
+            (has_read, records) = (true, total.min(records + range.offsets));
+            range.entries.extend(is_last.then_some(ScanInput::Loaded));
+            self.apply(index, std::mem::take(&mut range.entries)).await?;
+            drop(range);
+            if is_last {
+                self.inputs[index].is_loaded = true;
+                self.close(index).await?;
             }
         }
         Ok(has_read)

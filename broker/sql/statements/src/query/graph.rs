@@ -7,7 +7,7 @@ use leat_metadata::ErrorKind;
 use leat_node::clock::now_ms;
 use leat_pipeline::format::Warning;
 use leat_pipeline::graph::plan::{Graph, Limits, Node, NodeId, NodeKind, Phase};
-use leat_pipeline::graph::{GraphStage, LocalConfig, LocalGraph, RunOutcome};
+use leat_pipeline::graph::{GraphStage, LocalConfig, LocalGraph, RunOutcome, ScanDecoder};
 use leat_pipeline::plan::Source;
 use leat_pipeline::stage::{Emission, Target, TickDemand};
 use leat_planner::compile::GraphQuery;
@@ -171,6 +171,7 @@ impl Steps for GraphStages {
     }
 
     fn report_dropped(&mut self, out: &mut Vec<Emission>) {
+        self.graph.skip_entry();
         for _ in 0..REPORT_STEPS_MAX {
             let outcome = self.graph.step(out);
             out.retain(|emission| matches!(emission.target, Target::Late | Target::Rejected));
@@ -190,6 +191,11 @@ impl GraphStages {
     /// The result of `EXPLAIN ANALYZE`; empty for another query.
     pub(super) fn profile_events(&self) -> Vec<Event> {
         self.profile.as_ref().map_or_else(Vec::new, |profile| profile.events(&self.graph))
+    }
+
+    /// `EXPLAIN ANALYZE` has no decoders, since only the stages count and time their operators.
+    pub(super) fn scan_decoder(&self, input: usize) -> Option<ScanDecoder> {
+        self.graph.scan_decoder(input).filter(|_| self.profile.is_none())
     }
 
     /// Queues entries. The stages must be idle.

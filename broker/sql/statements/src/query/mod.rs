@@ -10,6 +10,7 @@ mod graph;
 mod input;
 mod profile;
 mod queue;
+mod read_ahead;
 mod results;
 mod worker;
 mod writer_watermark;
@@ -111,7 +112,8 @@ pub(super) async fn run(
     }
     let follow_writers = writer_watermark::follow(pipelines, &mut inputs, cursors.all());
     let worker = Worker::new(cx, stages, Results::new(format, limit, delay_ms, is_bounded, fatal_rows));
-    let driver = Driver { inputs, cursors, worker, progress_at: (is_bounded && reports_progress).then(Instant::now) };
+    let progress_at = (is_bounded && reports_progress).then(Instant::now);
+    let driver = Driver { inputs, cursors, worker, progress_at, spill_permit: None };
     tokio::select! {
         result = driver.run() => result,
         () = follow_writers => Ok(()),

@@ -139,6 +139,21 @@ impl Dataflow {
         self.vertices.iter_mut().filter_map(|vertex| vertex.operator.as_mut()).for_each(|it| it.use_short_runs());
     }
 
+    /// Disconnects all but the scan and the chain of `Calc` nodes that follows it, and returns the
+    /// last of those. Its output must be [taken](Dataflow::take_cut_rows) before each step.
+    pub(super) fn cut_after_calcs(&mut self) -> Option<usize> {
+        let mut pairs = self.vertices.windows(2).enumerate();
+        let last = pairs.position(|(index, pair)| pair[0].consumers != [(index + 1, 0)] || !pair[1].is_calc)?;
+        self.vertices.truncate(last + 2);
+        self.vertices[last].consumers = vec![(last + 1, 0)];
+        Some(last)
+    }
+
+    pub(super) fn take_cut_rows(&mut self) -> Option<Batch> {
+        let Event::Rows(_, rows) = self.vertices.last_mut()?.events.pop_front()? else { return None };
+        Some(Arc::unwrap_or_clone(rows))
+    }
+
     pub(super) fn set_clock(&mut self, wall_ms: i64) {
         self.vertices.iter_mut().filter_map(|vertex| vertex.operator.as_mut()).for_each(|it| it.set_clock(wall_ms));
     }

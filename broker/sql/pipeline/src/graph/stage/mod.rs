@@ -14,6 +14,7 @@ mod receiver;
 mod rejected_upserts;
 mod report;
 mod scan;
+mod scan_decoder;
 mod upgrade;
 
 use std::sync::Arc;
@@ -28,6 +29,7 @@ pub(super) use self::local_exchange::LocalMessage;
 pub(crate) use self::migration::StageMigration;
 use self::receiver::{Fed, Receiver, WAITING_RECORDS};
 use self::scan::ScanInput;
+pub use self::scan_decoder::{DecodedEntry, ScanDecoder};
 pub(crate) use self::upgrade::StageUpgrade;
 use super::plan::{Graph, Limits, NodeId, StageId, StageKind};
 use super::side_outputs::{Cause, OUTPUT_PORT, PAIR_PORT, SideOutputs, SideRow};

@@ -21,6 +21,22 @@ struct Flags {
     has_failed: bool,
 }
 
+/// Records that are not settled, on their way from a copy of the stage to the stage itself.
+#[derive(Debug, Clone)]
+pub(super) struct PendingOutcomes {
+    records: (RecordIter, i64),
+    flags: Vec<Flags>,
+    reports: Vec<(u16, Cause)>,
+}
+
+impl PendingOutcomes {
+    pub(super) fn memory_bytes(&self) -> usize {
+        let reason_bytes = |cause: &Cause| if let Cause::Rejected(reason) = cause { reason.0.len() } else { 0 };
+        let reports: usize = self.reports.iter().map(|report| size_of_val(report) + reason_bytes(&report.1)).sum();
+        size_of_val(self.flags.as_slice()) + reports
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Outcomes {
     partition: i32,
@@ -52,6 +68,17 @@ impl Outcomes {
 
     pub(super) fn start(&mut self, records: RecordIter, first_offset: i64) {
         self.records = Some((records, first_offset));
+    }
+
+    pub(super) fn take_pending(&mut self) -> Option<PendingOutcomes> {
+        let (records, flags) = (self.records.take()?, self.flags.clone());
+        self.flags.clear();
+        Some(PendingOutcomes { records, flags, reports: std::mem::take(&mut self.reports) })
+    }
+
+    /// Like [`Outcomes::start`], for records that were read elsewhere.
+    pub(super) fn resume(&mut self, PendingOutcomes { records, flags, reports }: PendingOutcomes) {
+        (self.records, self.flags, self.reports) = (Some(records), flags, reports);
     }
 
     pub(super) fn len(&self) -> usize {

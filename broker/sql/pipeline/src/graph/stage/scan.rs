@@ -12,6 +12,7 @@ use super::dataflow::Dataflow;
 use super::outcomes::Outcomes;
 use super::receiver::Fed;
 use super::rejected_upserts::RejectedUpserts;
+use super::scan_decoder::{Chunk, DecodedEntry};
 use super::upgrade::SourceHeader;
 use crate::PlanError;
 use crate::aggregate::{ArrivalOrder, RowPosition};
@@ -45,6 +46,7 @@ enum Work {
     Idle,
     /// Reads the records from this offset on.
     Entry(RecordIter, i64),
+    Decoded(DecodedEntry),
     /// Passes on the progress, and flushes everything.
     Flush,
     Savepoint,
@@ -112,7 +114,8 @@ impl ScanInput {
             is_loaded: false,
             has_buffers,
             is_watermark_awaited: graph.is_watermark_awaited(node),
-            flush_rows: config.flush_rows.max(1),
+            // A batch query has nothing to flush before its end.
+            flush_rows: if graph.is_batch { u64::MAX } else { config.flush_rows.max(1) },
             unflushed_rows: 0,
             savepoint: 0,
             work: Work::Idle,
@@ -158,6 +161,26 @@ impl ScanInput {
 
     pub(super) fn push_entry(&mut self, records: RecordIter, first_offset: i64) {
         self.work = Work::Entry(records, first_offset);
+    }
+
+    /// Whether earlier entries affect the rows of an entry only through their arrival order.
+    pub(super) fn has_independent_entries(&self) -> bool {
+        let has_limits = self.policy.idle_timeout_ms.is_some() || self.policy.max_future_ms.is_some();
+        self.graph.is_batch && !has_limits && !self.scan.source.uses_log_append_time
+    }
+
+    /// The largest event time since the previous call.
+    pub(super) fn take_max_event_time(&mut self) -> i64 {
+        let clock = WatermarkGenerator::new(self.clock.wall_ms());
+        std::mem::replace(&mut self.clock, clock).max_event_time()
+    }
+
+    pub(super) fn push_decoded(&mut self, entry: DecodedEntry) {
+        self.work = Work::Decoded(entry);
+    }
+
+    pub(super) fn skip_entry(&mut self) {
+        self.work = Work::Idle;
     }
 
     pub(super) fn push_tick(&mut self, elapsed_ms: i64, wall_ms: i64) {
@@ -221,6 +244,12 @@ impl ScanInput {
         store: &mut Store,
         out: &mut Vec<Emission>,
     ) -> Result<Fed, StageError> {
+        if let Work::Decoded(entry) = &mut self.work
+            && let Some(rows) = entry.rows.pop_front()
+        {
+            dataflow.send_rows(entry.vertex, rows);
+            return Ok(Fed::Events);
+        }
         self.outcomes.settle(&mut self.decoder, store, out)?;
         if self.awaiting_offset.is_some() {
             return Ok(Fed::AwaitsSchemas);
@@ -240,14 +269,33 @@ impl ScanInput {
                         Some(offset) => Work::Entry(start, offset),
                         None => Work::Entry(records, first_offset),
                     };
-                } else if self.has_buffers {
-                    dataflow.start_flush(Flush::Entry);
                 } else {
-                    self.flush(dataflow);
+                    self.end_entry(dataflow);
                 }
             }
+            Work::Decoded(mut entry) => match entry.chunks.pop_front() {
+                Some(Chunk { mut rows, max_event_time, outcomes, warnings }) => {
+                    let earlier_time = self.clock.max_event_time();
+                    for meta in rows.iter_mut().flat_map(Batch::metas_mut) {
+                        meta.arrival.max_event_time = meta.arrival.max_event_time.max(earlier_time);
+                    }
+                    self.clock.observe(max_event_time, &self.policy);
+                    self.outcomes.resume(outcomes);
+                    dataflow.warnings.add(&warnings);
+                    self.work = Work::Decoded(DecodedEntry { rows, ..entry });
+                }
+                None => self.end_entry(dataflow),
+            },
         }
         Ok(Fed::Events)
+    }
+
+    fn end_entry(&mut self, dataflow: &mut Dataflow) {
+        if self.has_buffers {
+            dataflow.start_flush(Flush::Entry);
+        } else {
+            self.flush(dataflow);
+        }
     }
 
     fn flush(&mut self, dataflow: &mut Dataflow) {
@@ -260,7 +308,7 @@ impl ScanInput {
     }
 
     /// Queues the rows of the next records. Returns false if there were none.
-    fn read(
+    pub(super) fn read(
         &mut self,
         records: &mut RecordIter,
         first_offset: i64,

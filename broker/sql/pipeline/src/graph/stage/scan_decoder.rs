@@ -1,0 +1,156 @@
+//! Decodes, filters and projects the entries of a batch query ahead of their stage, on any thread.
+//!
+//! A stage emits the same for a decoded entry as for its record batch. So nothing here fails: an
+//! entry that is corrupt, is too large or awaits a schema is left to the stage.
+
+use std::collections::VecDeque;
+use std::mem::take;
+use std::sync::Arc;
+
+use leat_protocol::records::RecordIter;
+use leat_state::{Backend, Store};
+
+use super::outcomes::PendingOutcomes;
+use super::{GraphStage, Input, StageConfig, batch_pool};
+use crate::format::Warning;
+use crate::format::schema::VisibleSchemas;
+use crate::graph::ScanInput;
+use crate::graph::plan::StageId;
+use crate::graph::row::Batch;
+use crate::operator::read_records;
+
+/// A record batch after its scan and the `Calc` nodes that follow it. Those do not count its rows.
+#[derive(Debug, Clone, Default)]
+pub struct DecodedEntry {
+    /// The vertex whose output the rows are.
+    pub(super) vertex: usize,
+    pub(super) chunks: VecDeque<Chunk>,
+    /// The rows of the chunk that is being decoded or applied.
+    pub(super) rows: VecDeque<Batch>,
+}
+
+/// The result of the records that a scan reads at once.
+#[derive(Debug, Clone)]
+pub(super) struct Chunk {
+    /// Their arrival order ignores the times of earlier chunks.
+    pub(super) rows: VecDeque<Batch>,
+    pub(super) max_event_time: i64,
+    pub(super) outcomes: PendingOutcomes,
+    pub(super) warnings: Vec<Warning>,
+}
+
+/// Decodes ranges of one partition's entries, in any order.
+#[derive(Debug)]
+pub struct ScanDecoder {
+    config: StageConfig,
+    visible: VisibleSchemas,
+    backend: Arc<Backend>,
+    /// A copy of the source stage, and its last vertex that runs here. The first step builds it.
+    stage: Option<(GraphStage, usize)>,
+    /// The current entry: its index in the range, its remaining records, and its result so far.
+    index: usize,
+    records: Option<RecordIter>,
+    entry: DecodedEntry,
+    bytes: usize,
+}
+
+impl ScanDecoder {
+    /// Decoding stops once it has added this much to the memory of a range.
+    pub const BYTES_MAX: usize = 16 << 20;
+
+    pub(in crate::graph) fn new(config: StageConfig, visible: VisibleSchemas, backend: Arc<Backend>) -> ScanDecoder {
+        let entry = DecodedEntry::default();
+        ScanDecoder { config, visible, backend, stage: None, index: 0, records: None, entry, bytes: 0 }
+    }
+
+    /// Another decoder for the same partition.
+    pub fn fork(&self) -> ScanDecoder {
+        ScanDecoder::new(self.config.clone(), self.visible, self.backend.clone())
+    }
+
+    /// Makes one call of an operator, and replaces an entry of the range once it is decoded. Returns
+    /// whether to continue.
+    pub fn step(&mut self, range: &mut [ScanInput]) -> bool {
+        self.bytes < ScanDecoder::BYTES_MAX && self.try_step(range).is_some()
+    }
+
+    /// Ends a range, even after a step that was interrupted. Returns the memory that it has gained.
+    pub fn finish(&mut self) -> usize {
+        if self.records.take().is_some() {
+            self.stage = None;
+        }
+        (self.index, self.entry) = (0, DecodedEntry::default());
+        take(&mut self.bytes)
+    }
+
+    fn build_stage(&self) -> Option<(GraphStage, usize)> {
+        let mut stage = GraphStage::new(self.config.clone(), Store::new(self.backend.clone())).ok()?;
+        stage.use_short_runs();
+        stage.set_visible_schemas(self.visible);
+        let vertex = stage.dataflow.cut_after_calcs()?;
+        Some((stage, vertex))
+    }
+
+    fn try_step(&mut self, range: &mut [ScanInput]) -> Option<()> {
+        let ScanInput::Batch { batch, first_offset } = range.get(self.index)? else {
+            self.index += 1;
+            return Some(());
+        };
+        let Some((stage, vertex)) = &mut self.stage else {
+            self.stage = Some(self.build_stage()?);
+            return Some(());
+        };
+        let Some(records) = &mut self.records else {
+            let records = read_records(batch).ok()?;
+            self.bytes += records.body().len().saturating_sub(batch.len());
+            self.records = Some(records);
+            return Some(());
+        };
+        while let Some(rows) = stage.dataflow.take_cut_rows() {
+            // The copy has no spare capacity.
+            let copy = rows.clone();
+            batch_pool::recycle(rows);
+            self.bytes += size_of::<Batch>() + copy.memory_bytes();
+            self.entry.rows.push_back(copy);
+        }
+        let mut emissions = Vec::new();
+        if let Some(call) = stage.dataflow.step(&mut stage.store, &mut stage.side, &mut emissions).ok()? {
+            stage.finish_call(call, &mut emissions).ok()?;
+            return emissions.is_empty().then_some(());
+        }
+        let Input::Scan(scan) = &mut stage.input else { return None };
+        if let Some(outcomes) = scan.outcomes.take_pending() {
+            self.bytes += size_of::<Chunk>() + outcomes.memory_bytes();
+            let (rows, warnings) = (take(&mut self.entry.rows), stage.dataflow.warnings.take());
+            self.entry.chunks.push_back(Chunk { rows, max_event_time: scan.take_max_event_time(), outcomes, warnings });
+        }
+        if !scan.read(records, *first_offset, &mut stage.dataflow).ok()? {
+            range[self.index] = ScanInput::Decoded(DecodedEntry { vertex: *vertex, ..take(&mut self.entry) });
+            (self.index, self.records) = (self.index + 1, None);
+            scan.outcomes.take_pending();
+        }
+        scan.awaiting_offset().is_none().then_some(())
+    }
+}
+
+impl GraphStage {
+    /// The stage and partition of a scan whose entries can be decoded independently of each other.
+    pub(in crate::graph) fn independent_scan(&self) -> Option<(StageId, i32)> {
+        let Input::Scan(scan) = &self.input else { return None };
+        scan.has_independent_entries().then_some((self.graph.nodes[scan.node].stage, scan.partition))
+    }
+
+    /// Like [`GraphStage::push_batch`].
+    pub(in crate::graph) fn push_decoded(&mut self, entry: DecodedEntry) {
+        if let Input::Scan(scan) = self.start_entry() {
+            scan.push_decoded(entry);
+        }
+    }
+
+    /// Makes a source stage read no further records of its entry, whether or not they are decoded.
+    pub(in crate::graph) fn skip_entry(&mut self) {
+        if let Input::Scan(scan) = &mut self.input {
+            scan.skip_entry();
+        }
+    }
+}
