@@ -470,3 +470,21 @@ async fn an_offline_partition_is_named() {
     let error = error_of(&mut sql, "DESCRIBE lone").await;
     assert!(error.contains("cannot sample topic lone: partition 0 is offline"), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repeated_statements_see_each_change_of_a_topic() {
+    if skip_unless_leat("repeated_statements_see_each_change_of_a_topic") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    fixture.fill("events", &[r#"{"a":1}"#]).await;
+    for _ in 0..2 {
+        assert_eq!(describe(&mut fixture.sql, "events").await.0, "a BIGINT");
+    }
+    fixture.send("events", 0, r#"{"b":true}"#).await;
+    assert_eq!(describe(&mut fixture.sql, "events").await.0, "a BIGINT, b BOOLEAN");
+    let admin = fixture.admin_client().await;
+    admin.delete_records(&[(TopicPartition::new("events", 0), 1)]).await.remove(0).expect("a log start offset");
+    assert_eq!(describe(&mut fixture.sql, "events").await.0, "b BOOLEAN");
+    fixture.stop();
+}

@@ -53,6 +53,7 @@ pub struct Pipelines {
     pub connectors: crate::connectors::Connectors,
     pub metadata_sync: MetadataSync,
     pub inferred_columns: crate::inferred_columns::InferredColumns,
+    pub sample_cache: Arc<crate::sample_cache::SampleCache>,
     /// By the numbers of their pipelines.
     pub upgrade_checks: Mutex<std::collections::BTreeMap<u64, crate::UpgradeCheck>>,
     pub(crate) holds: Arc<RetentionHolds>,
@@ -77,6 +78,7 @@ impl Pipelines {
             metadata_sync: MetadataSync::default(),
             connectors: Default::default(),
             inferred_columns: Default::default(),
+            sample_cache: Arc::default(),
             holds,
             scheduler: Scheduler::new(std::thread::available_parallelism().map_or(1, usize::from)),
             schemas: super::registry::schemas_of(&server),

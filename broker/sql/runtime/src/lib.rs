@@ -35,6 +35,7 @@ pub mod reports;
 mod retention_holds;
 mod run_files;
 mod sample;
+pub mod sample_cache;
 mod savepoints;
 pub mod scheduler;
 mod spill;

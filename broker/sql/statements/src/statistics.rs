@@ -13,6 +13,7 @@ use leat_planner::optimize::{SourceStatistics, Statistics};
 use leat_protocol::records;
 use leat_sql_runtime::account::Account;
 use leat_sql_runtime::query::Cursors;
+use leat_sql_runtime::sample_cache::SampleKey;
 use leat_sql_runtime::scheduler::Priority;
 use leat_sql_runtime::{Pipelines, sample_from};
 use leat_storage::GroupId;
@@ -58,6 +59,12 @@ async fn of_source(
     partitions.sort_unstable_by(|left, right| right.cmp(left));
     partitions.truncate(PARTITIONS_MAX);
 
+    let parameters = format!("statistics {bytes} {} {source:?}", pipelines.schemas.sequence());
+    let (cache, key) =
+        (pipelines.sample_cache.clone(), SampleKey::new(&pipelines.server, topic, parameters, offset_count).await);
+    if let Some(statistics) = cache.get::<SourceStatistics>(&key) {
+        return Some(statistics);
+    }
     let (_memory, mut batches) = (account.reserve(2 * bytes as u64).await.ok()?, Vec::new());
     for &(_, partition) in &partitions {
         let (group, share) = (GroupId { topic_id: topic.id, partition }, (bytes / partitions.len()) as u32);
@@ -74,7 +81,9 @@ async fn of_source(
             batches.iter().flat_map(|batch| batch.refs()).flatten().map(|it| (it.key, it.value)).collect();
         // Compaction leaves fewer records than offsets.
         let record_count = if is_whole { sample.len() as u64 } else { offset_count };
-        SourceStatistics::new(&source, &mut decoder, record_count, sample.into_iter())
+        let statistics = SourceStatistics::new(&source, &mut decoder, record_count, sample.into_iter());
+        cache.put(key, &statistics);
+        statistics
     };
     pipelines.scheduler.run(account, Priority::Normal, summarize).await.ok()
 }

@@ -12,6 +12,7 @@ use leat_pipeline::operator::BATCH_BYTES_MAX;
 use leat_planner::compile::SchemaSample;
 use leat_protocol::records::{self, BatchError, RecordIter};
 use leat_schema::framing::{KEY_HEADER, VALUE_HEADER};
+use leat_sql_runtime::sample_cache::SampleKey;
 use leat_sql_runtime::{Error, PartitionSample, sample_from};
 use leat_storage::GroupId;
 use leat_values::value::Type;
@@ -34,7 +35,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// What a sample of a topic contains.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Schema {
     pub(super) values: ValueSchema,
     /// The type of the values in the KAFKA format.
@@ -75,10 +76,18 @@ pub(super) async fn schema_of(cx: Context<'_>, name: &str, bytes: u32) -> Result
     let (server, image) = (cx.server(), cx.server().image());
     let Some(topic) = image.topic(name).filter(|_| cx.authorizer.can_read(name)) else { return Ok(None) };
     let end_offsets = end_offsets(server, topic).await?;
+    let offset_count: u64 = end_offsets.iter().map(|(_, end)| end.unsigned_abs()).sum();
+    let (cache, key) = (
+        cx.pipelines.sample_cache.clone(),
+        SampleKey::new(server, topic, format!("schema {bytes}"), offset_count).await,
+    );
+    if let Some(schema) = cache.get::<Schema>(&key) {
+        return Ok(Some(schema));
+    }
     let _memory = reserve(cx, bytes).await?;
     let (samples, is_whole) = sample_topic(server, topic, &end_offsets, bytes).await?;
-    let offset_count = end_offsets.iter().map(|(_, end)| end.unsigned_abs()).sum();
-    Ok(Some(compute(cx, move || infer_schema(&samples, is_whole, offset_count)).await?))
+    let work = move || infer_schema(&samples, is_whole, offset_count).inspect(|schema| cache.put(key, schema));
+    Ok(Some(compute(cx, work).await?))
 }
 
 /// Like [`schema_of`], for what `infer` finds in the sampled records, which include the latest ones.

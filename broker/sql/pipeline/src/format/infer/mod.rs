@@ -63,7 +63,7 @@ pub enum ValueSchema {
 }
 
 /// What has occurred in the record values so far.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct ValueProfile {
     fields: Fields,
     /// The types that headers declare, widened to hold the values.

@@ -70,7 +70,7 @@ impl Digits {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Shape {
     kinds: u16,
     digits: Digits,
@@ -221,7 +221,7 @@ fn number_kind(json: &str) -> u16 {
 }
 
 /// The members of objects, in the order of first occurrence.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Fields {
     shapes: Vec<(String, Shape)>,
     indexes: BTreeMap<String, usize>,
