@@ -147,3 +147,36 @@ async fn a_flink_stream_that_looks_up_a_ksql_table_stays_continuous() {
     assert_eq!(events.next().await.expect("an event"), Some(Event::Row(vec![json!(7)])));
     fixture.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scan_of_many_ranges_keeps_the_order_of_rows_and_rejections() {
+    if skip_unless_leat("a_scan_of_many_ranges_keeps_the_order_of_rows_and_rejections") {
+        return;
+    }
+    const ROWS: i64 = 3_000;
+    let mut fixture = Fixture::with(&[("log.retention.ms", "-1")]).await;
+    fixture.execute("CREATE STREAM s (v BIGINT) WITH (kafka_topic='s', value_format='JSON', partitions=1);").await;
+    let (padding, is_valid) = ("p".repeat(500), |index: &i64| index % 1_000 != 950);
+    for index in 0..ROWS {
+        let value = if is_valid(&index) { format!(r#"{{"v":{index},"p":"{padding}"}}"#) } else { "{".to_owned() };
+        // With falling timestamps, a row's place in the arrival order depends on the first record.
+        let record = ProducerRecord::to("s").partition(0).timestamp(DAY_MS - index).value(value);
+        drop(fixture.producer.send(record).await.expect("buffer space"));
+        if index % 100 == 99 {
+            fixture.producer.flush().await;
+        }
+    }
+    let expected: Vec<_> = (0..ROWS).filter(is_valid).map(|value| vec![json!(value)]).collect();
+    assert!(fixture.rows("SELECT v FROM s;").await == expected);
+    let query = "SELECT EARLIEST_BY_OFFSET(v), LATEST_BY_OFFSET(v), COUNT(*) FROM s;";
+    assert_eq!(json!(fixture.rows(query).await), json!([[0, ROWS - 1, ROWS - 3]]));
+    // The records that were read ahead of the last row are not reported.
+    for (limit, rejected) in [(800, 0), (1_800, 1), (2_990, 3)] {
+        let query = format!("SELECT v FROM s LIMIT {limit};");
+        assert!(fixture.rows(&query).await == expected[..limit]);
+        let notices = fixture.execute(&query).await;
+        let reported = notices.first().and_then(|notice| notice.split(' ').next()?.parse().ok()).unwrap_or(0);
+        assert_eq!(reported, rejected, "{query}: {notices:?}");
+    }
+    fixture.stop();
+}
