@@ -7,8 +7,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leat_pipeline::operator::{DeliveryOutcome, Outbox, sequence_after, sequence_distance};
+use bytes::BytesMut;
+use leat_pipeline::operator::{DeliveryOutcome, EmissionRun, Outbox, sequence_after, sequence_distance};
 use leat_pipeline::stage::{Emission, Target};
+use leat_protocol::records::BatchHeader;
 use leat_storage::GroupId;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
@@ -29,6 +31,9 @@ const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// That leaves fewer writes to compete with Produce requests for the disk.
 const LINGER: Duration = Duration::from_millis(500);
 const LINGER_BYTES_MAX: usize = 256 << 10;
+
+/// Building a batch of this size costs less than a switch to a background thread.
+const INLINE_BYTES_MAX: usize = 128 << 10;
 
 /// A partition lacks results that it had acknowledged, and so rejects the later ones.
 #[derive(Debug, Clone, Copy)]
@@ -74,10 +79,10 @@ impl OutputChannel {
         }))
     }
 
-    pub(crate) fn push(&self, emissions: impl Iterator<Item = Emission>) {
+    pub(crate) fn push(&self, run: EmissionRun) {
         let mut outbox = self.0.outbox.borrow_mut();
         let was_empty = outbox.is_empty();
-        emissions.for_each(|emission| outbox.push(emission));
+        outbox.push_run(run);
         self.0.memory.borrow_mut().set(outbox.bytes() as u64);
         if was_empty || !self.0.can_linger.get() || outbox.bytes() >= LINGER_BYTES_MAX {
             self.0.pushed.notify_one();
@@ -96,21 +101,15 @@ impl OutputChannel {
         self.0.is_background.set(is_background);
     }
 
-    /// Runs `work` on the outbox, either inline or on a background thread. An error means that it
-    /// panicked.
-    async fn work<R: Send + 'static>(
-        &self,
-        worker: &Worker,
-        work: impl FnOnce(&mut Outbox) -> R + Send + 'static,
-    ) -> io::Result<R> {
-        if !self.0.is_background.get() || self.is_empty() {
-            return Ok(work(&mut self.0.outbox.borrow_mut()));
+    /// Builds the next batch, either inline or on a background thread.
+    async fn next_batch(&self, worker: &Worker, producer_id: i64) -> io::Result<Option<(BytesMut, BatchHeader)>> {
+        if !self.0.is_background.get() || self.bytes() <= INLINE_BYTES_MAX {
+            return self.0.outbox.borrow().batch(producer_id).map_err(io::Error::other);
         }
-        let mut lent = self.0.outbox.borrow_mut().lend();
-        let work = move || (work(&mut lent), lent);
-        let (result, lent) = worker.run(Priority::Background, work).await?;
+        let lent = self.0.outbox.borrow_mut().lend();
+        let (batch, lent) = worker.run(Priority::Background, move || (lent.batch(producer_id), lent)).await?;
         self.0.outbox.borrow_mut().reclaim(lent);
-        Ok(result)
+        batch.map_err(io::Error::other)
     }
 
     /// Waits until there is enough to send, or the linger time has passed.
@@ -192,8 +191,7 @@ impl OutputChannel {
                 self.linger().await;
                 self.0.outbox.borrow_mut().limit_batches(max_message_bytes(server, group.topic_id));
             }
-            let next = self.work(worker, move |outbox| outbox.batch(producer_id)).await?;
-            let Some((batch, header)) = next.map_err(io::Error::other)? else {
+            let Some((batch, header)) = self.next_batch(worker, producer_id).await? else {
                 self.0.pushed.notified().await;
                 continue;
             };
@@ -206,8 +204,7 @@ impl OutputChannel {
                 peers::AppendOutcome::Failed(error) => DeliveryOutcome::Unknown(error.message),
             };
             tracing::trace!(?group, producer_id, base_sequence, record_count, ?outcome, "emissions");
-            let work = move |outbox: &mut Outbox| (outbox.on_delivery(record_count, &outcome), outcome);
-            let (is_acked, outcome) = self.work(worker, work).await?;
+            let is_acked = self.0.outbox.borrow_mut().on_delivery(record_count, &outcome);
             self.0.memory.borrow_mut().set(self.bytes() as u64);
             self.0.acked.notify_waiters();
             if outcome == DeliveryOutcome::Committed {

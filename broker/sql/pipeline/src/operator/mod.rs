@@ -14,6 +14,7 @@
 
 mod barrier_alignment;
 mod compacted;
+mod emission_run;
 mod entry;
 mod error;
 mod graph;
@@ -45,6 +46,7 @@ use crate::stage::{Barrier, Emission, LinearMerge, LinearSource, StageError, Tar
 
 use self::barrier_alignment::AlignedCopy;
 pub use self::compacted::CompactedInput;
+pub use self::emission_run::EmissionRun;
 pub use self::entry::{
     Advance, AlignmentAbort, Control, Delivered, PipelineStart, SavepointBarrier, SchemaDecision, SnapshotPart,
     SourcePartitions, Stage, Switch, Tick,
@@ -383,9 +385,9 @@ impl Operator {
     }
 
     fn advance_sequences(&mut self, out: &[Emission]) {
-        for emission in out {
-            let next_sequence = self.next_sequences.entry(emission.target).or_default();
-            *next_sequence = sequences::sequence_after(*next_sequence, 1);
+        for adjacent in out.chunk_by(|a, b| a.target == b.target) {
+            let next_sequence = self.next_sequences.entry(adjacent[0].target).or_default();
+            *next_sequence = sequences::sequence_after(*next_sequence, adjacent.len());
         }
     }
 }

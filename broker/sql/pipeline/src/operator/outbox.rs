@@ -8,15 +8,16 @@
 use std::collections::VecDeque;
 
 use bytes::BytesMut;
-use leat_protocol::records::{BatchError, BatchHeader, Builder, Compression};
+use leat_protocol::records::{BatchError, BatchHeader, Builder, Compression, Header};
 
+use super::emission_run::{EmissionRef, EmissionRun};
 use crate::stage::{Barrier, Emission};
 
 /// Maximum size of a batch, unless a single record is larger.
 const BATCH_TARGET_BYTES: usize = 512 << 10;
 
 /// The capacity that an empty queue keeps. A broker can have thousands.
-const IDLE_RECORDS_MAX: usize = 32;
+const IDLE_RUNS_MAX: usize = 16;
 
 /// Sequence numbers wrap to 0 after this one, like producer sequences.
 const SEQUENCE_MAX: u32 = i32::MAX as u32;
@@ -41,12 +42,11 @@ pub struct Outbox {
     /// The partition has everything before this sequence number. It can be ahead of the queue if
     /// another leader sent more.
     acked_end_sequence: u32,
-    records: VecDeque<Emission>,
+    runs: VecDeque<EmissionRun>,
+    /// The number and size of the pending records, including lent ones.
+    count: usize,
     bytes: usize,
     batch_bytes_max: usize,
-    /// The count and size of the records that `lend` handed to another thread, which precede
-    /// `records`. Their size is included in `bytes`.
-    lent: (usize, usize),
 }
 
 impl Outbox {
@@ -55,10 +55,10 @@ impl Outbox {
         Outbox {
             first_sequence: next_sequence,
             acked_end_sequence: next_sequence,
-            records: VecDeque::new(),
+            runs: VecDeque::new(),
+            count: 0,
             bytes: 0,
             batch_bytes_max: BATCH_TARGET_BYTES,
-            lent: (0, 0),
         }
     }
 
@@ -69,12 +69,37 @@ impl Outbox {
 
     /// Adds a record, unless the partition has it already.
     pub fn push(&mut self, emission: Emission) {
-        if self.is_empty() && distance(self.first_sequence, self.acked_end_sequence) > 0 {
-            self.first_sequence = sequence_after(self.first_sequence, 1);
-            return;
+        EmissionRun::pack(&mut vec![emission]).into_iter().for_each(|run| self.push_run(run));
+    }
+
+    /// Adds records, except for those that the partition has already.
+    pub fn push_run(&mut self, run: EmissionRun) {
+        self.count += run.count();
+        self.bytes += run.bytes();
+        self.runs.push_back(run);
+        self.remove_acked();
+    }
+
+    /// Returns how many records it has removed.
+    fn remove_acked(&mut self) -> usize {
+        let acked_count = self.count.min(distance(self.first_sequence, self.acked_end_sequence));
+        let mut remaining = acked_count;
+        while remaining > 0
+            && let Some(run) = self.runs.front_mut()
+        {
+            let count = remaining.min(run.count());
+            self.bytes -= run.remove_first(count);
+            remaining -= count;
+            if run.count() == 0 {
+                self.runs.pop_front();
+            }
         }
-        self.bytes += emission_bytes(&emission);
-        self.records.push_back(emission);
+        self.count -= acked_count;
+        self.first_sequence = sequence_after(self.first_sequence, acked_count);
+        if self.is_empty() {
+            self.runs.shrink_to(IDLE_RUNS_MAX);
+        }
+        acked_count
     }
 
     /// The partition has all records before this sequence number.
@@ -89,12 +114,12 @@ impl Outbox {
 
     /// Whether all records were acknowledged.
     pub fn is_empty(&self) -> bool {
-        self.lent.0 + self.records.len() == 0
+        self.count == 0
     }
 
     /// The sequence number that the next pushed record gets.
     pub fn end_sequence(&self) -> u32 {
-        sequence_after(self.first_sequence, self.lent.0 + self.records.len())
+        sequence_after(self.first_sequence, self.count)
     }
 
     /// Whether all records before a sequence number were acknowledged.
@@ -102,29 +127,27 @@ impl Outbox {
         self.first_sequence.wrapping_sub(sequence) & SEQUENCE_MAX <= SEQUENCE_MAX / 2
     }
 
-    /// Lends the pending records to another thread. More may be pushed meanwhile.
+    /// Lends the pending records to another thread, only to build a batch. More may be pushed meanwhile.
     pub fn lend(&mut self) -> Outbox {
-        self.lent = (self.records.len(), self.bytes);
-        Outbox { records: std::mem::take(&mut self.records), lent: (0, 0), ..*self }
+        Outbox { runs: std::mem::take(&mut self.runs), ..*self }
     }
 
     /// Takes back the outbox that [`Outbox::lend`] returned.
     pub fn reclaim(&mut self, mut lent: Outbox) {
-        lent.bytes += self.bytes - self.lent.1;
-        lent.records.append(&mut self.records);
-        *self = lent;
+        lent.runs.append(&mut self.runs);
+        self.runs = lent.runs;
     }
 
     /// The next batch to send; `None` if nothing is pending.
     pub fn batch(&self, producer_id: i64) -> Result<Option<(BytesMut, BatchHeader)>, BatchError> {
         let bytes_max = self.batch_bytes_max;
         let mut builder = Builder::with_capacity(Compression::None, None, self.bytes.min(bytes_max));
-        for emission in &self.records {
-            if !builder.is_empty() && builder.estimated_size() + emission_bytes(emission) > bytes_max {
+        for EmissionRef { timestamp, key, value, headers } in self.runs.iter().flat_map(|run| run.iter()) {
+            if !builder.is_empty() && builder.estimated_size() + record_bytes(key, value, headers) > bytes_max {
                 break;
             }
-            builder.push(emission.timestamp, emission.key.as_deref(), emission.value.as_deref(), &emission.headers);
-            if Barrier::parse(emission.value.as_deref()).is_some() {
+            builder.push(timestamp, key, value, headers);
+            if Barrier::parse(value).is_some() {
                 // The reader of a barrier saves its state before the next entry, so the barrier
                 // must be the last record of its entry.
                 break;
@@ -148,15 +171,8 @@ impl Outbox {
             DeliveryOutcome::ExpectedSequence(expected_sequence) => distance(self.first_sequence, *expected_sequence),
             DeliveryOutcome::Unknown(_) => 0,
         };
-        let acked_count = self.records.len().min(delivered_count);
         self.acked_end_sequence = sequence_after(self.first_sequence, delivered_count);
-        let bytes: usize = self.records.drain(..acked_count).map(|emission| emission_bytes(&emission)).sum();
-        self.bytes -= bytes;
-        if self.records.is_empty() {
-            self.records.shrink_to(IDLE_RECORDS_MAX);
-        }
-        self.first_sequence = sequence_after(self.first_sequence, acked_count);
-        acked_count > 0
+        self.remove_acked() > 0
     }
 }
 
@@ -178,9 +194,14 @@ pub(super) fn sequence_before(sequence: u32) -> u32 {
 
 #[inline]
 pub fn emission_bytes(emission: &Emission) -> usize {
-    let headers = emission.headers.iter().map(|it| it.key.len() + it.value.as_ref().map_or(0, |it| it.len()) + 8);
+    record_bytes(emission.key.as_deref(), emission.value.as_deref(), &emission.headers)
+}
+
+#[inline]
+pub(super) fn record_bytes(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header]) -> usize {
+    let headers = headers.iter().map(|it| it.key.len() + it.value.as_ref().map_or(0, |it| it.len()) + 8);
     let header_bytes: usize = headers.sum();
-    emission.key.as_ref().map_or(0, Vec::len) + emission.value.as_ref().map_or(0, Vec::len) + header_bytes + 64
+    key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len) + header_bytes + 64
 }
 
 /// At least the size of a batch with only this record. Which results are rejected depends on it, so
@@ -191,7 +212,9 @@ pub(crate) fn batch_bytes(emission: &Emission) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use crate::stage::Target;
+    use leat_protocol::records::records;
+
+    use crate::stage::{Target, header};
 
     use super::*;
 
@@ -207,17 +230,45 @@ mod tests {
             assert!(whole.on_delivery(2, &DeliveryOutcome::Committed));
 
             lender.push(emission());
-            let mut lent = lender.lend();
+            let lent = lender.lend();
             (0..2).for_each(|_| lender.push(emission()));
             assert!(!lender.is_empty());
-            lender.reclaim({
-                assert!(lent.on_delivery(1, &DeliveryOutcome::Committed));
-                lent
-            });
-            assert!(lender.on_delivery(1, &DeliveryOutcome::Committed));
+            lender.reclaim(lent);
+            assert!(lender.on_delivery(2, &DeliveryOutcome::Committed));
             assert_eq!(format!("{lender:?}"), format!("{whole:?}"));
         }
         assert_eq!((lender.end_sequence(), lender.bytes()), (11, 2 * emission_bytes(&emission())));
+    }
+
+    #[test]
+    fn batches_hold_the_emissions_of_their_target_in_order_however_they_are_packed() {
+        let part = |index: usize, kind: usize| [0, 1, 90, 2048, 70_000].get(kind).map(|&len| vec![index as u8; len]);
+        let emission = |index: usize| Emission {
+            target: Target::Output(i32::from(index % 5 < 2)),
+            timestamp: index as i64,
+            key: part(index, index % 7),
+            value: part(index + 1, index % 6),
+            headers: (0..index / 2 % 3).map(|at| header("name", at + index / 11)).collect(),
+        };
+        let (emissions, target): (Vec<_>, _) = ((0..210).map(emission).collect(), Target::Output(1));
+        let expected: Vec<_> = emissions.iter().filter(|it| it.target == target).cloned().collect();
+        for (run_len, known_count) in [(1, 0), (13, 7), (210, 30)] {
+            let (mut outbox, mut delivered) = (Outbox::new(0), expected[..known_count].to_vec());
+            outbox.limit_batches(100_000);
+            outbox.on_delivery(0, &DeliveryOutcome::ExpectedSequence(known_count as u32));
+            let runs = emissions.chunks(run_len).flat_map(|chunk| EmissionRun::pack(&mut chunk.to_vec()));
+            runs.filter(|run| run.target() == target).for_each(|run| outbox.push_run(run));
+            while let Some((batch, header)) = outbox.batch(7).unwrap() {
+                assert_eq!(header.base_sequence as usize, delivered.len());
+                assert_eq!(outbox.bytes(), expected[delivered.len()..].iter().map(emission_bytes).sum::<usize>());
+                delivered.extend(records(&batch.freeze(), 1 << 20).unwrap().map(Result::unwrap).map(|it| {
+                    let (key, value) = (it.key.map(Vec::from), it.value.map(Vec::from));
+                    Emission { target, timestamp: it.timestamp, key, value, headers: it.headers }
+                }));
+                assert!(outbox.on_delivery(header.records_count, &DeliveryOutcome::Committed));
+            }
+            assert!(delivered == expected && outbox.is_empty());
+        }
     }
 
     #[test]

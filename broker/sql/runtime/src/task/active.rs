@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::vec::IntoIter;
 
-use leat_pipeline::operator::{Control, Entry, NextAction, Operator, Stage, Switch, emission_bytes};
+use leat_pipeline::operator::{Control, EmissionRun, Entry, NextAction, Operator, Stage, Switch};
 use leat_pipeline::stage::{Emission, Target};
 use leat_storage::GroupId;
 use tokio::sync::Notify;
@@ -159,18 +159,18 @@ impl ActiveTask<'_> {
         self.task.has_lost_leadership(leader_epoch)
     }
 
-    pub(super) fn send(&mut self, emissions: Vec<Emission>) {
-        self.deliveries.emitted_bytes += emissions.iter().map(emission_bytes).sum::<usize>();
-        let mut emissions = emissions.into_iter();
-        while let [Emission { target, .. }, ..] = *emissions.as_slice() {
-            if !self.channels.contains_key(&target) {
-                self.open_channel(target, 0);
+    pub(super) fn send(&mut self, mut emissions: Vec<Emission>) {
+        self.send_runs(EmissionRun::pack(&mut emissions));
+    }
+
+    pub(super) fn send_runs(&mut self, runs: Vec<EmissionRun>) {
+        for run in runs {
+            self.deliveries.emitted_bytes += run.bytes();
+            if !self.channels.contains_key(&run.target()) {
+                self.open_channel(run.target(), 0);
             }
-            let count = emissions.as_slice().iter().take_while(|emission| emission.target == target).count();
-            let run = emissions.by_ref().take(count);
-            match self.channels.get(&target) {
-                Some(channel) => channel.push(run),
-                None => run.for_each(drop),
+            if let Some(channel) = self.channels.get(&run.target()) {
+                channel.push(run);
             }
         }
     }

@@ -9,8 +9,8 @@ use leat_disk::Pool;
 use leat_disk::background::Lendable;
 use leat_node::partition::Partition;
 use leat_node::peers::{SourceProgress, StagePartition};
-use leat_pipeline::operator::{Entry, NextAction, Operator, OperatorError, Pipeline, Stage, emission_bytes};
-use leat_pipeline::stage::{Emission, Target};
+use leat_pipeline::operator::{EmissionRun, Entry, NextAction, Operator, OperatorError, Pipeline, Stage, emission_bytes};
+use leat_pipeline::stage::Target;
 
 use super::admission::ReadAdmission;
 use super::{ActiveTask, Pace, Task, TaskExit, faults};
@@ -21,6 +21,9 @@ use crate::supervisor::InputCounts;
 /// A step ends within an entry after this many bytes of emissions, or this time.
 const STEP_OUTPUT_BYTES_MAX: usize = 1 << 20;
 const STEP_DURATION_MAX: Duration = Duration::from_secs(1);
+
+/// Emissions are packed once they take this much.
+const UNPACKED_BYTES_MAX: usize = 32 << 10;
 
 /// How long a stage stays on idle CPU time after it has caught up: the last results of a backfill
 /// come all at once, and there may be many.
@@ -36,7 +39,7 @@ struct Step {
     snapshot_interval_bytes: u64,
     input_bytes: usize,
     input_counts: InputCounts,
-    out: Vec<Emission>,
+    out: Vec<EmissionRun>,
     output_bytes: usize,
 }
 
@@ -44,16 +47,21 @@ impl Step {
     /// Runs one slice. `None` if the step needs another.
     fn run_slice(&mut self, operator: &mut Operator) -> Option<Result<NextAction, OperatorError>> {
         let (slice, is_finishing) = (Slice::start(), operator.is_paused());
-        loop {
-            let first_new = self.out.len();
+        let (mut out, mut packed_bytes) = (Vec::new(), self.output_bytes);
+        let action = loop {
+            let first_new = out.len();
             let action = if operator.is_paused() {
-                operator.resume(&mut self.out)
+                operator.resume(&mut out)
             } else if let Some(entry) = self.next_entry(operator.next_index()) {
-                operator.apply(&entry, &mut self.out)
+                operator.apply(&entry, &mut out)
             } else {
-                return Some(Ok(NextAction::Continue));
+                break Some(Ok(NextAction::Continue));
             };
-            self.output_bytes += self.out[first_new..].iter().map(emission_bytes).sum::<usize>();
+            self.output_bytes += out[first_new..].iter().map(emission_bytes).sum::<usize>();
+            if self.output_bytes - packed_bytes >= UNPACKED_BYTES_MAX {
+                self.out.extend(EmissionRun::pack(&mut out));
+                packed_bytes = self.output_bytes;
+            }
             let is_over = slice.is_over();
             if action != Ok(NextAction::Continue)
                 || self.output_bytes >= STEP_OUTPUT_BYTES_MAX
@@ -61,12 +69,14 @@ impl Step {
                 || operator.is_snapshot_due(self.snapshot_interval_bytes)
                 || (!operator.is_paused() && (is_finishing || is_over))
             {
-                return Some(action);
+                break Some(action);
             }
             if is_over {
-                return None;
+                break None;
             }
-        }
+        };
+        self.out.extend(EmissionRun::pack(&mut out));
+        action
     }
 
     fn next_entry(&mut self, index: u64) -> Option<Entry> {
@@ -185,7 +195,7 @@ impl ActiveTask<'_> {
             self.task.last_entry_at.set(self.last_data_at);
         }
         self.task.registry.check().map_err(TaskExit::Stopped)?;
-        self.send(out);
+        self.send_runs(out);
         let next_action = next_action.unwrap_or(Ok(NextAction::Continue))?;
         self.track_unflushed();
         self.update_delivered();
