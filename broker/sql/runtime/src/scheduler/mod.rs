@@ -65,6 +65,11 @@ impl Slice {
         background::maybe_yield();
         self.0.elapsed() >= SLICE_DURATION
     }
+
+    /// Whether the closure should return even if the rest of its step then needs a slice of its own.
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.0.elapsed() >= SLICE_DURATION * 5 / 4
+    }
 }
 
 impl Scheduler {

@@ -25,6 +25,9 @@ const NODE_QUEUE_BYTES_MAX: u64 = 128 << 20;
 /// How often a task that is always busy reports its progress.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long a task that is far behind reads and applies entries between two rounds of its checks.
+const READ_AHEAD_DURATION: Duration = Duration::from_millis(100);
+
 impl ActiveTask<'_> {
     /// Runs until the task has to exit.
     pub(super) async fn run(&mut self, leader_epoch: i32) -> Result<Infallible, TaskExit> {
@@ -82,6 +85,7 @@ impl ActiveTask<'_> {
         let pace = self.work_pace();
         // The end of the log is in the page cache, so reading it is cheaper than a switch of threads.
         let entries = match pace {
+            _ if self.operator.next_index() > applied_index => Ok(Vec::new()),
             Pace::CaughtUp => read(&mut self.operator),
             _ => self.task.work(&mut self.operator, pace, read).await?,
         };
@@ -100,7 +104,9 @@ impl ActiveTask<'_> {
             Err(error) => Err(error),
         };
         if pace != previous_pace {
-            self.task.work(&mut self.operator, previous_pace, Operator::finish_replay).await.flatten()?;
+            if !self.task.is_graph() {
+                self.task.work(&mut self.operator, previous_pace, Operator::finish_replay).await.flatten()?;
+            }
             self.report_status();
         }
         match entries {
@@ -119,8 +125,8 @@ impl ActiveTask<'_> {
 
     /// Applies the rest of a partly applied entry, and then `entries`.
     pub(super) async fn apply_all(&mut self, mut entries: IntoIter<Entry>, leader_epoch: i32) -> Result<(), TaskExit> {
-        // Read ahead only once: this loop must terminate, so that the checks around it run.
-        let mut read_ahead = self.pace == Pace::Behind;
+        // This loop must terminate, so that the checks around it run. Among them, a linear stage spills.
+        let (started_at, mut read_ahead) = (Instant::now(), self.pace == Pace::Behind && entries.len() > 0);
         while entries.len() > 0 || self.operator.is_paused() {
             if self.operator.is_paused() && self.has_lost_leadership(leader_epoch) {
                 return Err(TaskExit::LeadershipLost);
@@ -128,7 +134,7 @@ impl ActiveTask<'_> {
             self.provide_schemas(leader_epoch).await?;
             let next_action;
             if !self.check_stall() {
-                (next_action, entries) = self.apply(entries, std::mem::take(&mut read_ahead)).await?;
+                (next_action, entries) = self.apply(entries, read_ahead).await?;
             } else if !self.operator.is_paused() && !matches!(entries.as_slice(), [Entry::Batch(_), ..]) {
                 // An entry without records may close windows, and so free state.
                 (next_action, _) = self.apply(Vec::from_iter(entries.next()).into_iter(), false).await?;
@@ -148,6 +154,13 @@ impl ActiveTask<'_> {
             self.maintain().await?;
             self.apply_backpressure().await;
             self.confirm_delivery();
+            read_ahead &= self.task.is_graph()
+                && started_at.elapsed() < READ_AHEAD_DURATION
+                && self.task.source_partitions() <= self.announced_partitions
+                && !self.has_lost_leadership(leader_epoch);
+            if read_ahead {
+                self.record_output_watermark();
+            }
             if self.reported_at.elapsed() > REPORT_INTERVAL {
                 self.report_status();
             }

@@ -62,7 +62,7 @@ impl Step {
                 self.out.extend(EmissionRun::pack(&mut out));
                 packed_bytes = self.output_bytes;
             }
-            let is_over = slice.is_over();
+            let is_over = slice.is_over() || self.output_bytes >= STEP_OUTPUT_BYTES_MAX * 3 / 4;
             if action != Ok(NextAction::Continue)
                 || self.output_bytes >= STEP_OUTPUT_BYTES_MAX
                 || operator.awaiting_offset().is_some()
@@ -71,20 +71,32 @@ impl Step {
             {
                 break Some(action);
             }
-            if is_over {
+            if is_over && slice.is_overdue() {
                 break None;
             }
         };
         self.out.extend(EmissionRun::pack(&mut out));
+        if action == Some(Ok(NextAction::Continue)) && !operator.is_paused() {
+            // The next step then needs no slice for its first read.
+            self.read_ahead(operator.next_index());
+        }
         action
     }
 
-    fn next_entry(&mut self, index: u64) -> Option<Entry> {
+    /// Reads more entries if none are left. The task's next read reports an error, or waits for memory.
+    fn read_ahead(&mut self, index: u64) {
         if let Some((partition, pool)) = self.backlog.as_ref().filter(|_| self.entries.len() == 0) {
-            // The task's next read reports an error, or waits for memory.
-            let entries = log::read_chunk(partition, index, pool).ok()?;
-            self.entries = self.reads.try_admit_next(&entries).then_some(entries)?.into_iter();
+            match log::read_chunk(partition, index, pool) {
+                Ok(entries) if !entries.is_empty() && self.reads.try_admit_next(&entries) => {
+                    self.entries = entries.into_iter();
+                }
+                _ => self.backlog = None,
+            }
         }
+    }
+
+    fn next_entry(&mut self, index: u64) -> Option<Entry> {
+        self.read_ahead(index);
         let entry = self.entries.next()?;
         if let Entry::Batch(batch) = &entry {
             self.input_bytes += batch.len();
