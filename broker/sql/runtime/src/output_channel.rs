@@ -30,7 +30,7 @@ const BACKOFF_MAX: Duration = Duration::from_millis(500);
 /// While the stage is far behind, emissions linger this long, or until this many bytes are queued.
 /// That leaves fewer writes to compete with Produce requests for the disk.
 const LINGER: Duration = Duration::from_millis(500);
-const LINGER_BYTES_MAX: usize = 256 << 10;
+const LINGER_BYTES_MAX: usize = 512 << 10;
 
 /// Building a batch of this size costs less than a switch to a background thread.
 const INLINE_BYTES_MAX: usize = 128 << 10;

@@ -14,7 +14,7 @@ use super::emission_run::{EmissionRef, EmissionRun};
 use crate::stage::{Barrier, Emission};
 
 /// Maximum size of a batch, unless a single record is larger.
-const BATCH_TARGET_BYTES: usize = 512 << 10;
+const BATCH_TARGET_BYTES: usize = 896 << 10;
 
 /// The capacity that an empty queue keeps. A broker can have thousands.
 const IDLE_RUNS_MAX: usize = 16;
