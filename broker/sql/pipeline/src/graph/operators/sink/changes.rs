@@ -28,6 +28,8 @@ pub(super) struct ChangeBuffer {
     last_changes: HashTable<(u64, usize)>,
     hasher: RandomState,
     bytes: usize,
+    /// The number and size of the changes before the buffer was last freed.
+    previous_size: Option<(usize, usize)>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -62,6 +64,7 @@ impl ChangeBuffer {
             last_changes: HashTable::new(),
             hasher,
             bytes: 0,
+            previous_size: None,
         }
     }
 
@@ -74,6 +77,13 @@ impl ChangeBuffer {
     }
 
     pub(super) fn push(&mut self, row: Row<'_>, meta: &Meta) -> Result<(), CorruptState> {
+        if self.bytes > IDLE_BUFFER_BYTES_MAX
+            && let Some((count, row_bytes)) = self.previous_size.take()
+        {
+            self.rows.data_mut().reserve(row_bytes.min(BYTES_MAX));
+            self.links.reserve(count);
+            self.last_changes.reserve(count, |(hash, _)| *hash);
+        }
         // Readers of final results must see each one, even if it is deleted at once.
         let previous = self.replace_last_change(row).filter(|&index| !self.is_kept(index));
         if let Some(index) = previous {
@@ -133,6 +143,7 @@ impl ChangeBuffer {
 
     pub(super) fn clear(&mut self) {
         if self.bytes > IDLE_BUFFER_BYTES_MAX {
+            self.previous_size = Some((self.links.len(), self.rows.bytes()));
             (self.rows, self.links, self.last_changes) = (Batch::new(self.rows.arity()), Vec::new(), HashTable::new());
         }
         self.rows.reset(self.rows.arity());
