@@ -82,10 +82,30 @@ pub(crate) fn shared_len(left: &[u8], right: &[u8]) -> usize {
 }
 
 /// The order of slices. Most keys are so short that a call to `memcmp` costs more than this.
-#[inline]
+#[inline(always)]
 pub(crate) fn compare(left: &[u8], right: &[u8]) -> Ordering {
-    let shared = shared_len(left, right);
-    left.get(shared).cmp(&right.get(shared))
+    let (len, by_len) = (left.len().min(right.len()), left.len().cmp(&right.len()));
+    let (left, right) = (&left[..len], &right[..len]);
+    let (Some(left_end), Some(right_end)) = (left.last_chunk::<8>(), right.last_chunk::<8>()) else {
+        return head(left).cmp(&head(right)).then(by_len);
+    };
+    let mut words = left.as_chunks::<8>().0.iter().zip(right.as_chunks::<8>().0);
+    let (left, right) = words.find(|(left, right)| left != right).unwrap_or((left_end, right_end));
+    u64::from_be_bytes(*left).cmp(&u64::from_be_bytes(*right)).then(by_len)
+}
+
+/// The first eight bytes of a key, padded with zeros. For a full key, that is its group's id.
+#[inline(always)]
+pub(crate) fn head(key: &[u8]) -> u64 {
+    if let Some(word) = key.first_chunk() {
+        return u64::from_be_bytes(*word);
+    }
+    // Overlapping loads need no loop, whose length the CPU would have to predict.
+    if let (Some(first), Some(last)) = (key.first_chunk(), key.last_chunk()) {
+        return u64::from(u32::from_be_bytes(*first)) << 32 | u64::from(u32::from_be_bytes(*last)) << (64 - 8 * key.len());
+    }
+    let byte = |index: usize| u64::from(key[index]) << (56 - 8 * index);
+    if key.is_empty() { 0 } else { byte(0) | byte(key.len() / 2) | byte(key.len() - 1) }
 }
 
 /// Empties a reusable buffer, and frees it if an unusually large entry has inflated it.
@@ -95,4 +115,22 @@ pub(crate) fn recycle(buffer: &mut Vec<u8>, capacity_max: usize) {
         *buffer = Vec::new();
     }
     buffer.clear();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_compare_like_slices_wherever_they_differ() {
+        let key = |len: usize, at: usize, byte: u8| (0..len).map(|index| if index == at { byte } else { 0 }).collect::<Vec<u8>>();
+        let shapes = (0..20).flat_map(|len| (0..=len).map(move |at| (len, at)));
+        let keys: Vec<Vec<u8>> = shapes.flat_map(|(len, at)| [key(len, at, 1), key(len, at, 255)]).collect();
+        for left in &keys {
+            assert_eq!(head(left).to_be_bytes()[..], [left.as_slice(), &[0; 8]].concat()[..8]);
+            for right in &keys {
+                assert_eq!(compare(left, right), left.cmp(right), "{left:?}, {right:?}");
+            }
+        }
+    }
 }

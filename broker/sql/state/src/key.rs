@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use crate::encoding::{compare, push_bytes, shared_len, take_array, take_bytes};
+use crate::encoding::{compare, head, push_bytes, shared_len, take_array, take_bytes};
 
 /// A reusable buffer for keys is kept up to this capacity.
 pub(crate) const KEY_CAPACITY_MAX: usize = 1024;
@@ -37,7 +37,7 @@ fn hash(key: &[u8]) -> u32 {
     let (words, tail) = key.as_chunks();
     let start = mix(0x243f_6a88_85a3_08d3 ^ key.len() as u64);
     let state = words.iter().fold(start, |state, word| mix(state ^ u64::from_le_bytes(*word)));
-    let tail = tail.iter().rev().fold(0, |word, byte| word << 8 | u64::from(*byte));
+    let tail = head(tail).swap_bytes();
     (mix(mix(state ^ tail)) >> 32) as u32
 }
 
@@ -85,15 +85,6 @@ impl<'a> HashedGroup<'a> {
         let id = u64::from_be_bytes(take_array(&mut full_key)?);
         let key = take_bytes(&mut full_key)?;
         Some((HashedGroup { id, key }, full_key))
-    }
-}
-
-/// The first eight bytes of a key, padded with zeros. For a full key, that is its group's id.
-#[inline]
-pub(crate) fn head(key: &[u8]) -> u64 {
-    match key.first_chunk() {
-        Some(head) => u64::from_be_bytes(*head),
-        None => key.iter().enumerate().fold(0, |head, (index, byte)| head | u64::from(*byte) << (56 - 8 * index)),
     }
 }
 

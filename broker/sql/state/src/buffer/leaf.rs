@@ -5,8 +5,7 @@
 //! entry: key length, value tag, key, value
 //! ```
 
-use std::cmp::Ordering;
-use std::hint::black_box;
+use std::hint::{black_box, select_unpredictable};
 use std::mem;
 use std::ops::Range;
 
@@ -123,14 +122,18 @@ impl Leaf {
     /// The index of a key, or where it belongs. Tries the end first, where most keys are added.
     #[inline]
     pub(super) fn search(&self, key: &[u8]) -> Result<usize, usize> {
+        self.search_from(self.len().saturating_sub(1), key)
+    }
+
+    fn search_from(&self, mut probe: usize, key: &[u8]) -> Result<usize, usize> {
         let (mut low, mut high) = (0, self.len());
-        let mut probe = high.saturating_sub(1);
         while low < high {
-            match compare(self.entry(probe).0, key) {
-                Ordering::Less => low = probe + 1,
-                Ordering::Equal => return Ok(probe),
-                Ordering::Greater => high = probe,
+            let order = compare(self.entry(probe).0, key);
+            if order.is_eq() {
+                return Ok(probe);
             }
+            low = select_unpredictable(order.is_lt(), probe + 1, low);
+            high = select_unpredictable(order.is_lt(), high, probe);
             probe = (low + high) / 2;
         }
         Err(low)
@@ -178,8 +181,9 @@ impl Leaf {
         Ok(Some(kind))
     }
 
+    /// Tries the first entry first, where queues remove theirs.
     pub(super) fn remove(&mut self, key: &[u8], pool: &mut Pool) -> Option<Kind> {
-        let index = self.search(key).ok()?;
+        let index = self.search_from(0, key).ok()?;
         let (extent, kind) = self.extent(index);
         self.remove_at(index, extent);
         self.shrink(pool);

@@ -7,8 +7,7 @@ use super::file::Handle;
 use super::{Run, Segment, entry_cost, filter};
 use crate::Error;
 use crate::cache::{Block, Priority};
-use crate::encoding::compare;
-use crate::key::head;
+use crate::encoding::{compare, head};
 
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Access {

@@ -10,7 +10,8 @@ use super::block::BlockBuilder;
 use super::file::BlockFile;
 use super::{Partition, Run, Segment, filter};
 use crate::backend::Reservation;
-use crate::key::{Separator, head, shortest_between};
+use crate::encoding::head;
+use crate::key::{Separator, shortest_between};
 use crate::{Backend, Error};
 
 pub(crate) struct RunWriter {
