@@ -247,7 +247,16 @@ impl Leaf {
     }
 
     fn compact(&mut self, page_bytes: usize, pool: &mut Pool) {
-        let compacted = self.copy(self.label(), 0..self.len(), page_bytes, pool);
+        let compacted = if self.garbage == 0 {
+            let (entries, offsets) = (&self.page[..self.end as usize], &self.page[self.offsets_start(self.len())..]);
+            let mut page = pool.allocate(page_bytes);
+            let offsets_start = page.len() - offsets.len();
+            page[..entries.len()].copy_from_slice(entries);
+            page[offsets_start..].copy_from_slice(offsets);
+            Leaf { page, ..*self }
+        } else {
+            self.copy(self.label(), 0..self.len(), page_bytes, pool)
+        };
         mem::replace(self, compacted).release(pool);
     }
 
@@ -261,10 +270,11 @@ impl Leaf {
         copy
     }
 
-    /// Copies some entries into a leaf of their size, without a label.
-    pub(super) fn extract(&self, indexes: Range<usize>, pool: &mut Pool) -> Leaf {
-        let bytes: usize = indexes.clone().map(|index| self.extent(index).0.len() + OFFSET_BYTES).sum();
-        self.copy(&[], indexes, 1 + bytes, pool)
+    /// Copies some entries into a leaf without a label, which has free space only if it `grows`.
+    fn extract(&self, indexes: Range<usize>, grows: bool, pool: &mut Pool) -> Leaf {
+        let bytes = 1 + indexes.clone().map(|index| self.extent(index).0.len() + OFFSET_BYTES).sum::<usize>();
+        let grown_bytes = if grows { (bytes * 3 / 2).min(PAGE_BYTES_MAX) } else { 0 };
+        self.copy(&[], indexes, bytes.max(grown_bytes), pool)
     }
 
     /// Splits off the upper part of a leaf that is too full for `key`. A part is empty only if
@@ -279,7 +289,8 @@ impl Leaf {
         let middle = len / 2;
         let lower_key = middle.checked_sub(1).map_or(key, |index| self.entry(index).0);
         let separator = Separator::new(shortest_between(lower_key, self.entry(middle).0));
-        let (lower, upper) = (self.extract(0..middle, pool), self.extract(middle..len, pool));
+        let is_upper = separator.is_at_most(key);
+        let (lower, upper) = (self.extract(0..middle, !is_upper, pool), self.extract(middle..len, is_upper, pool));
         mem::replace(self, lower).release(pool);
         (separator, upper)
     }

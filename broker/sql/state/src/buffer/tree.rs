@@ -51,14 +51,14 @@ impl Tree {
         let mut tree = if group_key.len() <= LABEL_BYTES_MAX {
             Tree::Small(Leaf::for_entry(group_key, key, value, pool))
         } else {
-            Tree::large(group_key, Leaf::for_entry(&[], key, value, pool), pool)
+            Tree::large(group_key.into(), Leaf::for_entry(&[], key, value, pool), pool)
         };
         tree.put(key, value, pool);
         tree
     }
 
-    fn large(group_key: &[u8], leaf: Leaf, pool: &mut Pool) -> Tree {
-        let root = Root { group_key: group_key.into(), node: Node::Leaf(leaf) };
+    fn large(group_key: Box<[u8]>, leaf: Leaf, pool: &mut Pool) -> Tree {
+        let root = Root { group_key, node: Node::Leaf(leaf) };
         pool.resized(0, root.bytes());
         Tree::Large(Box::new(root))
     }
@@ -126,8 +126,8 @@ impl Tree {
                 Tree::Small(leaf) => match leaf.put(key, value, pool) {
                     Ok(replaced) => return replaced,
                     Err(Full) => {
-                        let large = Tree::large(leaf.label(), leaf.extract(0..leaf.len(), pool), pool);
-                        mem::replace(self, large).release(pool);
+                        let leaf = mem::take(leaf);
+                        *self = Tree::large(leaf.label().into(), leaf, pool);
                     }
                 },
                 Tree::Large(root) => match root.node.put(key, value, true, pool) {
