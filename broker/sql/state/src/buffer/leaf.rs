@@ -64,10 +64,11 @@ impl Leaf {
         &self.page[1..=usize::from(self.page[0])]
     }
 
-    /// Reads both ends of the page, to load them into the CPU's cache.
+    /// Reads both ends of the page and of its entries, to load them into the CPU's cache.
     #[inline]
     pub(super) fn touch(&self) -> u8 {
-        self.page.first().unwrap_or(&0) ^ self.page.last().unwrap_or(&0)
+        let Some(last) = self.page.len().checked_sub(1) else { return 0 };
+        self.page[0] ^ self.page[last.min(64)] ^ self.page[last.min(self.end as usize)] ^ self.page[last]
     }
 
     /// Loads the whole page into the CPU's cache. These misses overlap, while a search's do not.

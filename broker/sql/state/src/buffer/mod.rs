@@ -12,7 +12,7 @@ use std::hint::black_box;
 
 use self::pool::Pool;
 use self::shard::Shard;
-use self::tree::Tree;
+use self::tree::{Root, Tree};
 use crate::PREFETCH_GROUPS;
 use crate::key::HashedGroup;
 
@@ -98,6 +98,9 @@ impl Buffer {
         black_box(groups.iter().flatten().fold(0, |sum, (shard, id)| sum ^ shard.touch(*id)));
         let trees = groups.map(|group| group.and_then(|(shard, id)| shard.probable_tree(id)));
         black_box(trees.iter().flatten().fold(0, |sum, tree| sum ^ tree.touch()));
+        if trees.iter().flatten().any(|tree| tree.root().is_some()) {
+            Root::prefetch(&trees.map(|tree| tree?.root()));
+        }
     }
 
     pub(crate) fn put(&mut self, group: HashedGroup<'_>, key: &[u8], value: Option<&[u8]>) {

@@ -2,6 +2,7 @@
 //!
 //! Sparse nodes shrink and empty ones are removed, so nodes need not be merged.
 
+use std::hint::black_box;
 use std::mem;
 
 use super::Kind;
@@ -87,6 +88,11 @@ impl Tree {
         if let Tree::Small(leaf) = self { leaf.touch() } else { 0 }
     }
 
+    #[inline]
+    pub(super) fn root(&self) -> Option<&Root> {
+        if let Tree::Large(root) = self { Some(root) } else { None }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         match self {
             Tree::Small(leaf) => leaf.len() == 0,
@@ -148,6 +154,17 @@ impl Tree {
 }
 
 impl Root {
+    /// Loads the nodes at both ends of some trees into the CPU's cache, one level of all at a time.
+    pub(super) fn prefetch(roots: &[Option<&Root>]) {
+        let roots = roots.iter().flatten();
+        black_box(roots.clone().fold(0, |sum, root| sum ^ root.group_key.len()));
+        black_box(roots.clone().filter_map(|root| root.group_key.first()).fold(0_u8, |sum, byte| sum ^ byte));
+        let branches = roots.filter_map(|root| if let Node::Branch(branch) = &root.node { Some(branch) } else { None });
+        black_box(branches.clone().filter_map(|it| it.separators.last()).fold(0, |sum, it| sum ^ it.key().len()));
+        let ends = branches.flat_map(|branch| [branch.children.first(), branch.children.last()]).flatten();
+        black_box(ends.fold(0, |sum, node| if let Node::Leaf(leaf) = node { sum ^ leaf.touch() } else { sum }));
+    }
+
     fn bytes(&self) -> usize {
         size_of::<Root>() + self.group_key.len().next_multiple_of(16)
     }
