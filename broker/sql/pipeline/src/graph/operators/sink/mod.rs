@@ -185,7 +185,7 @@ impl SinkOperator {
 }
 
 /// Emits the record of a row, or rejects the row if the output's schema cannot hold it.
-#[inline]
+#[inline(always)]
 fn emit(
     record: Result<Emission, EncodeError>,
     row: Row<'_>,
@@ -235,6 +235,7 @@ impl RecordBuilder {
     }
 
     /// The record of an added row, or of any change in an envelope.
+    #[inline(always)]
     fn upsert(&mut self, row: Row<'_>, meta: &Meta) -> Result<Emission, EncodeError> {
         let mut record = match self.is_deleted(row) {
             true => self.with_key(row, meta.time)?,
@@ -272,6 +273,7 @@ impl RecordBuilder {
     }
 
     /// A record with the row's key, in that key's partition, without a value.
+    #[inline(always)]
     fn with_key(&mut self, row: Row<'_>, time: i64) -> Result<Emission, EncodeError> {
         let (key, without_window) = match &mut self.key {
             KeyEncoder::None => (None, None),
