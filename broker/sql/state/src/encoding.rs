@@ -102,7 +102,8 @@ pub(crate) fn head(key: &[u8]) -> u64 {
     }
     // Overlapping loads need no loop, whose length the CPU would have to predict.
     if let (Some(first), Some(last)) = (key.first_chunk(), key.last_chunk()) {
-        return u64::from(u32::from_be_bytes(*first)) << 32 | u64::from(u32::from_be_bytes(*last)) << (64 - 8 * key.len());
+        return u64::from(u32::from_be_bytes(*first)) << 32
+            | u64::from(u32::from_be_bytes(*last)) << (64 - 8 * key.len());
     }
     let byte = |index: usize| u64::from(key[index]) << (56 - 8 * index);
     if key.is_empty() { 0 } else { byte(0) | byte(key.len() / 2) | byte(key.len() - 1) }
@@ -123,7 +124,9 @@ mod tests {
 
     #[test]
     fn keys_compare_like_slices_wherever_they_differ() {
-        let key = |len: usize, at: usize, byte: u8| (0..len).map(|index| if index == at { byte } else { 0 }).collect::<Vec<u8>>();
+        let key = |len: usize, at: usize, byte: u8| {
+            (0..len).map(|index| if index == at { byte } else { 0 }).collect::<Vec<u8>>()
+        };
         let shapes = (0..20).flat_map(|len| (0..=len).map(move |at| (len, at)));
         let keys: Vec<Vec<u8>> = shapes.flat_map(|(len, at)| [key(len, at, 1), key(len, at, 255)]).collect();
         for left in &keys {
