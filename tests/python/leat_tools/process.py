@@ -6,6 +6,7 @@ import signal
 import subprocess
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 HZ = os.sysconf("SC_CLK_TCK")
@@ -71,6 +72,14 @@ class Server:
 
     def usage(self) -> Usage:
         return Usage(self.pid)
+
+    def has_deleted_segments(self) -> bool:
+        """Whether deleted segments are still open. Leat frees their space gradually."""
+        for descriptor in Path(f"/proc/{self.pid}/fd").iterdir():
+            with suppress(FileNotFoundError):
+                if descriptor.readlink().name.endswith(".log (deleted)"):
+                    return True
+        return False
 
     def stop(self, kill: bool = False, timeout_s: float = 120) -> int:
         """Sends SIGTERM or SIGKILL, and SIGKILL after the timeout. Returns the exit status."""

@@ -17,13 +17,13 @@ BUCKET, KEY, SECRET, REGION = "leat", "testkey", "testsecret", "us-east-1"
 CREDENTIALS = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET, "AWS_REGION": REGION, "AWS_EC2_METADATA_DISABLED": "true"}
 
 
-def signed_headers(method: str, path: str, port: int) -> dict[str, str]:
-    """The headers of a request without a body or a query, by AWS Signature Version 4."""
-    now = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ")
-    headers = {"host": f"127.0.0.1:{port}", "x-amz-content-sha256": sha256().hexdigest(), "x-amz-date": now}
+def signed_headers(method: str, path: str, port: int, body: bytes = b"") -> dict[str, str]:
+    """The headers of a request without a query, by AWS Signature Version 4."""
+    now, body_hash = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ"), sha256(body).hexdigest()
+    headers = {"host": f"127.0.0.1:{port}", "x-amz-content-sha256": body_hash, "x-amz-date": now}
     names, scope = ";".join(headers), f"{now[:8]}/{REGION}/s3/aws4_request"
     lines = "".join(f"{name}:{value}\n" for name, value in headers.items())
-    request = "\n".join([method, quote(path), "", lines, names, sha256().hexdigest()])
+    request = "\n".join([method, quote(path), "", lines, names, body_hash])
     key = f"AWS4{SECRET}".encode()
     for part in [*scope.split("/"), "\n".join(["AWS4-HMAC-SHA256", now, scope, sha256(request.encode()).hexdigest()])]:
         key = digest(key, part.encode(), "sha256")

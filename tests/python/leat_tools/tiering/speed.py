@@ -1,27 +1,36 @@
 """Compares a replay from MinIO with plain parallel GETs of the same objects, and the produce latency
-beside uploads and a replay with that without them, beside a replay of a local topic, and beside plain GETs."""
+beside a replay and beside uploads with that beside the same requests from another process."""
 
 import argparse
 import http.client
 import json
+import os
 import statistics
 import tempfile
 import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, nullcontext, suppress
-from os import environ
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from ..bench.steal import with_steal
 from ..leat import Leat
 from ..ports import free_port
 from ..wait import wait_until
+from ..workspace import leat_binary
 from . import minio
 
 RECORD_BYTES, PARTITIONS, PARALLEL_GETS = 1000, 4, 8
 TIERED = ["remote.storage.enable=true", "local.retention.bytes=1", "local.retention.ms=1000"]
+CHUNK_BYTES, UPLOAD_INTERVAL_S = 64 << 20, 2
+COMPARISONS = {
+    "replay / plain GETs, MB/s": ("replay_mb_per_s", "gets_mb_per_s"),
+    "produce p99 beside a replay / beside plain GETs, us": ("replay_p99_us", "gets_p99_us"),
+    "produce p99 beside uploads / beside plain PUTs, us": ("uploads_p99_us", "puts_p99_us"),
+    "produce p99 beside a replay / alone, us": ("replay_p99_us", "alone_p99_us"),
+}
 
 
 def bench(broker: Leat, *arguments: object) -> dict[str, Any]:
@@ -49,6 +58,16 @@ def get_rate(port: int, paths: list[str]) -> float:
         return sum(pool.map(get, paths)) / 1e6 / (time.monotonic() - started)
 
 
+def put_chunk(port: int, source: Path) -> None:
+    """Uploads a file under a new name, and waits for the rest of the upload interval."""
+    started, path, body = time.monotonic(), f"/{minio.BUCKET}/plain/{time.time_ns()}", source.read_bytes()
+    connection = http.client.HTTPConnection("127.0.0.1", port)
+    connection.request("PUT", path, body, minio.signed_headers("PUT", path, port, body))
+    if (status := connection.getresponse().status) != 200:
+        raise RuntimeError(f"PUT {path} returned {status}")
+    time.sleep(max(0, started + UPLOAD_INTERVAL_S - time.monotonic()))
+
+
 @contextmanager
 def repeating(work: Callable[[], object]) -> Iterator[None]:
     """Runs `work` again and again while the block runs."""
@@ -67,11 +86,30 @@ def repeating(work: Callable[[], object]) -> Iterator[None]:
         load.result()
 
 
-def produce_p99_ms(broker: Leat, kind: str, has_replay: bool, seconds: int) -> float:
-    """Beside 20 MB/s into one topic and optionally a replay of another, both of the given kind."""
-    with repeating(lambda: bench(broker, "produce", f"{kind}-writes", "--rate", 20_000, "--size", RECORD_BYTES, "--seconds", 2)):
-        with repeating(lambda: bench(broker, "consume", kind)) if has_replay else nullcontext():
-            return bench(broker, "produce", "probe", "--rate", 500, "--size", 100, "--seconds", seconds)["latency"]["p99_us"] / 1000
+def produce_p99_us(broker: Leat, seconds: int, *loads: Callable[[], object]) -> float:
+    with ExitStack() as stack:
+        for load in loads:
+            stack.enter_context(repeating(load))
+        return bench(broker, "produce", "probe", "--rate", 500, "--size", 100, "--seconds", seconds)["latency"]["p99_us"]
+
+
+def measure_round(broker: Leat, port: int, paths: list[str], chunk: Path, seconds: int) -> dict[str, float]:
+    def replay() -> float:
+        return bench(broker, "consume", "tiered")["mb_per_s"]
+
+    def write_chunk(topic: str) -> None:
+        rate = CHUNK_BYTES // RECORD_BYTES // UPLOAD_INTERVAL_S
+        bench(broker, "produce", topic, "--rate", rate, "--size", RECORD_BYTES, "--seconds", UPLOAD_INTERVAL_S)
+
+    return {
+        "replay_mb_per_s": replay(),
+        "gets_mb_per_s": get_rate(port, paths),
+        "alone_p99_us": produce_p99_us(broker, seconds),
+        "replay_p99_us": produce_p99_us(broker, seconds, replay),
+        "gets_p99_us": produce_p99_us(broker, seconds, lambda: get_rate(port, paths)),
+        "uploads_p99_us": produce_p99_us(broker, seconds, lambda: write_chunk("tiered-writes")),
+        "puts_p99_us": produce_p99_us(broker, seconds, lambda: write_chunk("local-writes"), lambda: put_chunk(port, chunk)),
+    }
 
 
 def local_bytes(data_dir: Path) -> int:
@@ -82,37 +120,36 @@ def local_bytes(data_dir: Path) -> int:
     return total
 
 
+def measure(directory: Path, binary: Path, gb: float = 1.0, rounds: int = 3, seconds: int = 5) -> list[dict[str, float]]:
+    """Returns the figures of each round. `directory` must be empty."""
+    port, chunk = free_port(), directory / "chunk"
+    os.environ.update(minio.CREDENTIALS)
+    settings = {"leat.remote.url": f"s3://{minio.BUCKET}", "leat.remote.endpoint": f"http://127.0.0.1:{port}",
+                "remote.log.manager.task.interval.ms": 500, "log.segment.bytes": CHUNK_BYTES}
+    with minio.running(directory, port) as bucket, Leat(directory / "data", settings=settings, binary=binary, own_session=True) as broker:
+        topics = [("probe", PARTITIONS, []), ("tiered", PARTITIONS, TIERED), ("local-writes", 1, []), ("tiered-writes", 1, TIERED[:1])]
+        for topic, partitions, configs in topics:
+            broker.command("topic", "create", topic, "-p", partitions, *(f"-c{config}" for config in configs))
+        bench(broker, "produce", "tiered", "--records", int(gb * 1e9 / RECORD_BYTES), "--size", RECORD_BYTES, "-X", "linger.ms=5")
+        chunk.write_bytes(os.urandom(CHUNK_BYTES))
+        wait_until("the local segments are deleted", lambda: local_bytes(directory / "data") <= 1 << 20, 300)
+        wait_until("their space is freed", lambda: not broker.has_deleted_segments(), 300)
+        os.sync()
+        paths = [f"/{path.relative_to(bucket.parent)}" for path in sorted(bucket.rglob("*.chunk"))]
+        # Otherwise, only the first replay would make MinIO read from the disk.
+        get_rate(port, paths)
+        return [with_steal(lambda: measure_round(broker, port, paths, chunk, seconds)) for _ in range(rounds)]
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--gb", type=float, default=2, help="size of the replayed topic")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=10, help="duration of each latency measurement")
-    options, port = parser.parse_args(), free_port()
-    environ.update(minio.CREDENTIALS)
-    with ExitStack() as stack:
-        root = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="leat-tiering-")))
-        bucket = stack.enter_context(minio.running(root, port))
-        settings = {"leat.remote.url": f"s3://{minio.BUCKET}", "leat.remote.endpoint": f"http://127.0.0.1:{port}",
-                    "remote.log.manager.task.interval.ms": 500, "log.segment.bytes": 64 << 20}
-        broker = stack.enter_context(Leat(root / "data", settings=settings, own_session=True))
-        topics = {"probe": [], "local": [], "local-writes": [], "tiered": TIERED, "tiered-writes": TIERED[:2]}
-        for topic, configs in topics.items():
-            broker.command("topic", "create", topic, "-p", PARTITIONS, *(f"-c{config}" for config in configs))
-        for topic in ("tiered", "local"):
-            bench(broker, "produce", topic, "--records", int(options.gb * 1e9 / RECORD_BYTES), "--size", RECORD_BYTES, "-X", "linger.ms=5")
-        wait_until("the local segments are deleted", lambda: local_bytes(root / "data") <= 1 << 20, 300)
-        paths = [f"/{path.relative_to(bucket.parent)}" for path in sorted(bucket.rglob("*.chunk"))]
-        rates = [(bench(broker, "consume", "tiered")["mb_per_s"], get_rate(port, paths)) for _ in range(options.rounds)]
-        loads = [("tiered", True), ("local", False), ("local", True)]
-        latencies = [[produce_p99_ms(broker, *load, options.seconds) for load in loads] for _ in range(options.rounds)]
-        with repeating(lambda: get_rate(port, paths)):
-            beside_gets = [(tiered, produce_p99_ms(broker, "local", False, options.seconds)) for tiered, _, _ in latencies]
-    comparisons = {
-        "replay / plain GETs, MB/s": rates,
-        "produce p99 beside uploads and a replay / without, ms": [(tiered, quiet) for tiered, quiet, _ in latencies],
-        "the same / beside a local replay, ms": [(tiered, local) for tiered, _, local in latencies],
-        "the same / beside plain GETs that bypass the broker, ms": beside_gets,
-    }
-    for title, samples in comparisons.items():
-        pairs = ", ".join(f"{measured:.1f} / {baseline:.1f}" for measured, baseline in samples)
-        print(f"{title}: {pairs}; median ratio {statistics.median(measured / baseline for measured, baseline in samples):.2f}")
+    options = parser.parse_args()
+    with tempfile.TemporaryDirectory(prefix="leat-tiering-") as directory:
+        rounds = measure(Path(directory), leat_binary(), options.gb, options.rounds, options.seconds)
+    for title, (measured, control) in COMPARISONS.items():
+        pairs = ", ".join(f"{figures[measured]:.0f} / {figures[control]:.0f}" for figures in rounds)
+        print(f"{title}: {pairs}; median ratio {statistics.median(figures[measured] / figures[control] for figures in rounds):.2f}")
+    print("steal time: " + ", ".join(f"{figures['stolen']:.1%}" for figures in rounds))

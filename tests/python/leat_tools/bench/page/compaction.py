@@ -1,13 +1,17 @@
-"""Measures the throughput of compaction, and the latency of synced produce requests beside it."""
+"""Measures the throughput of compaction, and the latency of synced produce requests beside it and
+beside another process with the same I/O."""
 
 import os
 import shutil
 import statistics
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 
+from ...wait import wait_until
 from ..machine import Finished, memory_held, run_client
 from ..steal import Figures, with_steal
 from ..wire import Connection, first_acknowledged
@@ -17,8 +21,8 @@ from .section import Peer, Section
 RECORDS_PER_KEY = 10
 VALUE = b"x" * 980
 RATE = 1000
-# The log beside the producer is this many times as large as the others, for enough samples.
-LONG_LOG_FACTOR = 4
+# A log beside the producer is this many times as large as the others, for enough samples.
+LONG_LOG_FACTOR = 2
 # A compaction has ended once the log has shrunk, and its size has not changed for this long.
 QUIET_S, TIMEOUT_S = 1.0, 60
 # The lag keeps the log from being compacted while it is written.
@@ -49,9 +53,12 @@ class Compactor:
     def start_compaction(self, topic: str) -> None:
         self.leat("topic", "alter", topic, "--config", "min.compaction.lag.ms=0")
 
+    def segments(self, topic: str) -> list[Path]:
+        return sorted(self.peer.root.glob(f"data/**/{topic}-0/*.log"))
+
     def log_bytes(self, topic: str) -> int:
         total = 0
-        for segment in self.peer.root.glob(f"data/**/{topic}-0/*.log"):
+        for segment in self.segments(topic):
             with suppress(FileNotFoundError):
                 total += segment.stat().st_size
         return total
@@ -77,6 +84,19 @@ class Compactor:
         return {name: latency[name] for name in ("p50_us", "p99_us", "count")}
 
 
+def imitate_compaction(segments: list[Path], seconds: float) -> None:
+    """Reads each file, writes and syncs the share that compaction retains, and deletes the file,
+    at an even pace."""
+    started, buffer = time.monotonic(), memoryview(bytearray(1 << 20))
+    for count, segment in enumerate(segments, 1):
+        with segment.open("rb", buffering=0) as source, segment.with_suffix(".cleaned").open("wb", buffering=0) as cleaned:
+            while size := source.readinto(buffer):
+                cleaned.write(buffer[:size // RECORDS_PER_KEY])
+            os.fdatasync(cleaned.fileno())
+        segment.unlink()
+        time.sleep(max(0, started + seconds * count / len(segments) - time.monotonic()))
+
+
 def measure_broker(section: Section, name: str, peer: Peer) -> None:
     sizes, compactor = section.sizes, Compactor(section, peer)
     first_acknowledged(peer.server, peer.port, [("first", 0)])
@@ -88,15 +108,32 @@ def measure_broker(section: Section, name: str, peer: Peer) -> None:
         compactor.produce(2 * RATE * sizes.latency_s, 4 * RATE)
     for turn in range(sizes.rounds):
         section.record(name, "compaction", compactor.compact(f"short-{turn}", sizes.compacted_records))
-    # The producer should stop before the compaction ends, which is faster per byte for a longer log.
-    seconds = 0.75 * LONG_LOG_FACTOR * statistics.median(figures["seconds"] for figures in section.figures[name]["compaction"])
-    produce = partial(compactor.produce, int(RATE * min(seconds, sizes.latency_s / 2)))
-    compactor.fill("long", LONG_LOG_FACTOR * sizes.compacted_records)
+    seconds = LONG_LOG_FACTOR * statistics.median(figures["seconds"] for figures in section.figures[name]["compaction"])
+    measure_latency(compactor, name, seconds)
+
+
+def measure_latency(compactor: Compactor, name: str, compaction_s: float) -> None:
+    section, peer, sizes = compactor.section, compactor.peer, compactor.section.sizes
+    produce = partial(compactor.produce, int(RATE * min(compaction_s, sizes.latency_s)))
+    copies: dict[str, list[Path]] = {}
+    for topic in (f"long-{turn}" for turn in range(sizes.rounds)):
+        compactor.fill(topic, LONG_LOG_FACTOR * sizes.compacted_records)
+        copies[topic] = [shutil.copyfile(segment, peer.root / f"{topic}-{segment.name}") for segment in compactor.segments(topic)[:-1]]
+    wait_until("the space of earlier compactions is freed", lambda: not peer.server.has_deleted_segments(), 300)
     wait_until_quiet(peer.root)
     compactor.produce(RATE // 2)
-    section.record(name, "alone", with_steal(produce))
-    compactor.start_compaction("long")
-    section.record(name, "beside", with_steal(produce))
+    # The rounds are not interleaved, because the effects of deletions outlast a round.
+    for _ in copies:
+        section.record(name, "alone", with_steal(produce))
+    with ThreadPoolExecutor(1) as pool:
+        for segments in copies.values():
+            load = pool.submit(imitate_compaction, segments, compaction_s)
+            section.record(name, "beside_unrelated", with_steal(produce))
+            load.result()
+    wait_until_quiet(peer.root)
+    for topic in copies:
+        compactor.start_compaction(topic)
+        section.record(name, "beside", with_steal(produce))
 
 
 def measure(section: Section) -> None:
