@@ -57,7 +57,9 @@ impl Harness {
     }
 
     fn query_emissions(&mut self, query: &GraphQuery) -> Result<Vec<Emission>, Box<dyn Error>> {
-        let graph = Arc::new(query.graph.clone());
+        let mut graph = query.graph.clone();
+        leat_planner::optimize::add_join_filters(&mut graph);
+        let graph = Arc::new(graph);
         let (mut scan_partitions, mut tables, mut streams) = (Vec::new(), Vec::new(), Vec::new());
         for (source, stage) in graph.sources().zip(&graph.stages) {
             let topic =

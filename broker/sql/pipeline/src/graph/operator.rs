@@ -11,7 +11,7 @@ use leat_values::value::Type;
 
 use super::NodeCounts;
 use super::operators::Version;
-use super::plan::Limits;
+use super::plan::{Limits, SharedKeys};
 use super::row::{Batch, Meta};
 use super::side_outputs::SideOutputs;
 use crate::codec::Reader;
@@ -192,6 +192,8 @@ pub(crate) struct Setup {
     pub(crate) schemas: Schemas,
     pub(crate) warnings: Warnings,
     pub(crate) limits: Limits,
+    /// Where the join of a batch query publishes the keys of each input.
+    pub(crate) join_keys: [SharedKeys; 2],
 }
 
 impl Setup {

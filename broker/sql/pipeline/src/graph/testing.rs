@@ -50,6 +50,7 @@ impl Driver {
             output_partitions: 4,
             schemas: crate::format::schema::Schemas::default(),
             limits: Limits::default(),
+            join_keys: Default::default(),
             warnings: crate::format::Warnings::default(),
         };
         Driver {

@@ -57,6 +57,7 @@ pub(super) async fn open(
     is_bounded: bool,
 ) -> Result<(Vec<Input>, Box<GraphStages>), ScriptError> {
     let pipelines = cx.pipelines;
+    leat_planner::optimize::add_join_filters(&mut graph);
     let buffers = limit_buffers(cx, &mut graph);
     let (server, graph) = (&pipelines.server, Arc::new(graph));
     let (mut inputs, mut scan_partitions) = (Vec::new(), Vec::new());
@@ -103,10 +104,13 @@ pub(super) async fn open(
     Ok((inputs, Box::new(stages)))
 }
 
-/// Sizes the buffers of aggregates. A batch query is faster with large ones, if memory is free.
+/// Sizes the buffers of aggregates and joins. A batch query is faster with large ones, if memory is free.
 fn limit_buffers(cx: Context<'_>, graph: &mut Graph) -> Reservation {
-    let is_partial = |kind: &NodeKind| matches!(kind, NodeKind::Aggregate(it) if it.phase == Phase::Partial);
-    let count = graph.nodes.iter().filter(|node| graph.is_batch && is_partial(&node.kind)).count();
+    let has_buffer = |kind: &NodeKind| match kind {
+        NodeKind::Aggregate(aggregate) => aggregate.phase == Phase::Partial,
+        kind => matches!(kind, NodeKind::Join(_)),
+    };
+    let count = graph.nodes.iter().filter(|node| graph.is_batch && has_buffer(&node.kind)).count();
     let reservation = cx.account.reserve_up_to((count * Limits::BATCH_BUFFER_BYTES) as u64);
     let bytes = match reservation.bytes().checked_div(count as u64) {
         Some(bytes) => bytes.max(BUFFER_BYTES_MIN),

@@ -10,7 +10,8 @@ use super::{Graph, NodeKind};
 /// The default is that of plans from before feature level 5.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
-    /// The size at which the partial phase of an aggregate emits its groups.
+    /// The size at which the partial phase of an aggregate emits its groups, and that of a batch
+    /// join's hash table.
     pub buffer_bytes: Option<usize>,
     /// The output's `max.message.bytes`. A larger result is rejected.
     pub record_bytes: Option<usize>,

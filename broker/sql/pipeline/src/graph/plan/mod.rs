@@ -8,6 +8,7 @@ mod aggregate;
 mod analytic;
 mod changelog;
 mod join;
+mod join_filter;
 mod layout;
 mod limits;
 mod migration;
@@ -26,6 +27,8 @@ pub use self::aggregate::{Aggregate, AggregateWindow, Over, Phase};
 pub use self::analytic::{Analytic, Exclusion, Reach, WindowBound, WindowCall, WindowFrame, WindowFunction};
 pub use self::changelog::Changelog;
 pub use self::join::{Expiry, Interval, Join, JoinKind, JoinMode, Lookup, Temporal, Wait};
+pub use self::join_filter::JoinFilter;
+pub(crate) use self::join_filter::{KeyFilter, SharedKeys};
 pub use self::layout::Layout;
 pub use self::limits::Limits;
 pub(crate) use self::migration::select_fields;
@@ -87,6 +90,9 @@ pub struct Graph {
     /// this, it plans the statement alike again.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub join_order: String,
+    /// Added when a batch query starts.
+    #[serde(skip)]
+    pub join_filters: Vec<JoinFilter>,
 }
 
 /// What a stage reads, and so on how many partitions it runs.

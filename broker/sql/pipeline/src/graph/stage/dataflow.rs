@@ -17,7 +17,7 @@ use crate::format::Warnings;
 use crate::graph::NodeCounts;
 use crate::graph::operator::{Context, Flush, Operator, Progress, Setup, Step};
 use crate::graph::operators;
-use crate::graph::plan::{NodeId, NodeKind};
+use crate::graph::plan::{JoinFilter, NodeId, NodeKind};
 use crate::graph::row::Batch;
 use crate::graph::side_outputs::SideOutputs;
 use crate::stage::{Emission, StageError};
@@ -46,6 +46,8 @@ pub(super) struct Vertex {
     arity: usize,
     /// The vertices that read the output, each with the index of that input.
     consumers: Vec<(usize, usize)>,
+    /// They apply to rows before those are queued here.
+    filters: Vec<JoinFilter>,
     events: VecDeque<Event>,
     inputs: Vec<Progress>,
     pub(super) output: Progress,
@@ -91,6 +93,7 @@ impl StageConfig {
                 output_partitions: config.output_partitions,
                 schemas: config.schemas.clone(),
                 limits: graph.limits,
+                join_keys: [0, 1].map(|port| graph.join_keys((id, port))),
                 warnings: Warnings::default(),
             }
         }
@@ -146,6 +149,7 @@ impl Dataflow {
         let last = pairs.position(|(index, pair)| pair[0].consumers != [(index + 1, 0)] || !pair[1].is_calc)?;
         self.vertices.truncate(last + 2);
         self.vertices[last].consumers = vec![(last + 1, 0)];
+        self.vertices[last + 1].filters.clear();
         Some(last)
     }
 
@@ -186,7 +190,18 @@ impl Dataflow {
             let (counts, side) = (&mut consumer.counts, consumer.sent_port.unwrap_or(port).min(1));
             counts.added_in[side] = counts.added_in[side].saturating_add(added);
             counts.retracted_in[side] = counts.retracted_in[side].saturating_add(retracted);
-            consumer.events.push_back(Event::Rows(port, batch.clone()));
+            let mut rows = batch.clone();
+            for filter in &consumer.filters {
+                if let Some(kept) = filter.apply(port, &rows, batch_pool::take) {
+                    rows = Arc::new(kept);
+                }
+            }
+            if !rows.is_empty() {
+                consumer.events.push_back(Event::Rows(port, rows));
+            }
+        }
+        if let Some(batch) = Arc::into_inner(batch) {
+            batch_pool::recycle(batch);
         }
     }
 
@@ -339,6 +354,7 @@ impl Vertex {
             is_calc: matches!(kind, NodeKind::Calc(_)),
             arity: config.graph.nodes[node].columns.len(),
             consumers: Vec::new(),
+            filters: config.graph.join_filters_of(node),
             events: VecDeque::new(),
             inputs: vec![Progress::START; input_count],
             output: Progress::START,

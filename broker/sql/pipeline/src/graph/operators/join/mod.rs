@@ -1,7 +1,7 @@
 //! Joins. Each mode decides what is stored and when a row is complete; all share the rest.
 //!
 //! ```text
-//!    batch                               batch:  the order in which a batch query joins its rows
+//!    batch                               batch:  the hash join of a batch query
 //!      |
 //!   regular  interval  lookup      temporal
 //!       \       |      /    \      /
@@ -14,14 +14,12 @@
 mod batch;
 mod interval;
 mod key;
-mod key_filter;
 mod lookup;
 pub(super) mod migration;
 mod output;
 mod regular;
 mod side;
 mod sides;
-mod spool;
 mod stream;
 mod temporal;
 #[cfg(test)]
@@ -37,7 +35,7 @@ use crate::graph::plan::{Join, JoinMode};
 const ROW_TABLES: [u8; 2] = [0, 1];
 const TIMER_TABLES: [u8; 2] = [2, 3];
 const BACKLOG_TABLE: u8 = 4;
-/// The rows of each input that wait until a batch query has chosen the build side.
+/// The rows that wait until a batch query has chosen the build side, and their partitions.
 const SPOOL_TABLES: [u8; 2] = [5, 6];
 
 pub(super) fn build(plan: &Join, setup: &Setup) -> Built {

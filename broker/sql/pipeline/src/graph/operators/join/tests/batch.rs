@@ -5,7 +5,7 @@ use leat_values::value::Type;
 use super::*;
 use crate::graph::operator::Progress;
 use crate::graph::operators::model::{for_seeds, ints};
-use crate::graph::plan::Expiry;
+use crate::graph::plan::{Expiry, Limits};
 use crate::graph::row::Meta;
 use crate::graph::testing::Driver;
 
@@ -21,12 +21,14 @@ fn start_batch(plan: &Join, is_changing: [bool; 2]) -> Driver {
 fn the_final_output_is_the_join_of_the_inputs_whichever_ends_first() {
     for_seeds(640, |random| {
         let plan = random_plan(random, &KINDS, JoinMode::Regular(Expiry::default()));
-        let (is_changing, key_count) = ([random.one_in(2), random.one_in(2)], 2 + random.below(20));
+        let (is_changing, key_count) = ([random.one_in(3), random.one_in(3)], 2 + random.below(20));
         let (mut run, mut inputs) = (start_batch(&plan, is_changing), [Rows::new(), Rows::new()]);
         let (mut open_ports, mut table) = (vec![0_usize, 1], Rows::new());
+        // Without memory, the hash join partitions its inputs, and loads frequent keys in blocks.
+        run.set_limits(Limits::new(if random.one_in(3) { 1 << 20 } else { 0 }, None));
         while !open_ports.is_empty() {
             let port = random.pick(&open_ports);
-            let output = if random.one_in(8) {
+            let output = if random.one_in(12) {
                 open_ports.retain(|&other| other != port);
                 run.progress(port, END)
             } else {

@@ -1,0 +1,106 @@
+//! The runtime filters of a batch query. Once an input of a join has ended, a Bloom filter of its keys
+//! drops rows without a match close to their scan. No result depends on whether a filter is applied.
+
+use std::hash::BuildHasher;
+use std::sync::{Arc, OnceLock};
+
+use foldhash::quality::FixedState;
+
+use super::{Graph, NodeId};
+use crate::graph::row::{Batch, Row};
+
+/// 16 bits per key, up to 1 MiB. More keys cause more false positives.
+const KEYS_PER_WORD: usize = 4;
+const WORDS_MAX: usize = 1 << 17;
+
+/// A batch is filtered if that drops a quarter of a sample of this many rows.
+const SAMPLE_ROWS: usize = 32;
+
+/// Applies the keys of one input of a join to the input of another node. It serves one execution.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct JoinFilter {
+    /// Each is a node and the index of its input.
+    source: (NodeId, usize),
+    target: (NodeId, usize),
+    /// The key, in the rows of the target.
+    columns: Vec<usize>,
+    keys: SharedKeys,
+}
+
+pub(crate) type SharedKeys = Arc<OnceLock<KeyFilter>>;
+
+impl Graph {
+    /// Adds a [`JoinFilter`]. The target must be append-only.
+    pub fn add_join_filter(&mut self, source: (NodeId, usize), target: (NodeId, usize), columns: Vec<usize>) {
+        let keys = self.join_keys(source);
+        self.join_filters.push(JoinFilter { source, target, columns, keys });
+    }
+
+    /// Where a join publishes the keys of an input.
+    pub(crate) fn join_keys(&self, source: (NodeId, usize)) -> SharedKeys {
+        self.join_filters.iter().find(|it| it.source == source).map(|it| it.keys.clone()).unwrap_or_default()
+    }
+
+    pub(crate) fn join_filters_of(&self, node: NodeId) -> Vec<JoinFilter> {
+        self.join_filters.iter().filter(|it| it.target.0 == node).cloned().collect()
+    }
+}
+
+impl JoinFilter {
+    /// The rows that may have a match; `None` if they are not worth a copy.
+    pub(crate) fn apply(&self, port: usize, rows: &Batch, new_batch: fn(usize) -> Batch) -> Option<Batch> {
+        let keys = self.keys.get().filter(|_| port == self.target.1 && rows.len() >= SAMPLE_ROWS)?;
+        let mut key = Vec::new();
+        let mut may_match = |row: Row<'_>| keys.may_contain(KeyFilter::hash(row.key_in(&self.columns, &mut key)));
+        let sample = (0..SAMPLE_ROWS).filter_map(|index| rows.get(index * rows.len() / SAMPLE_ROWS));
+        if sample.filter(|(row, _)| !may_match(*row)).count() < SAMPLE_ROWS / 4 {
+            return None;
+        }
+        let mut out = new_batch(rows.arity());
+        for (row, meta) in rows.iter() {
+            if may_match(row) {
+                out.push_row(row, *meta).ok()?;
+            }
+        }
+        Some(out)
+    }
+}
+
+/// A Bloom filter of the hashes of join keys. All bits of a hash are in one word.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct KeyFilter(Vec<u64>);
+
+impl KeyFilter {
+    pub(crate) fn new(key_count: usize) -> KeyFilter {
+        KeyFilter(vec![0; (key_count / KEYS_PER_WORD + 1).min(WORDS_MAX)])
+    }
+
+    /// The seed is fixed, so that a repeated query returns its rows in the same order.
+    #[inline]
+    pub(crate) fn hash(key: &[u8]) -> u32 {
+        FixedState::default().hash_one(key) as u32
+    }
+
+    /// The high bits of a hash select the word, and the low ones three of its bits.
+    #[inline]
+    fn locate(&self, hash: u32) -> (usize, u64) {
+        let bit = |shift: u32| 1_u64 << ((hash >> shift) % 64);
+        (((u64::from(hash) * self.0.len() as u64) >> 32) as usize, bit(0) | bit(6) | bit(12))
+    }
+
+    #[inline]
+    pub(crate) fn insert(&mut self, hash: u32) {
+        let (word, bits) = self.locate(hash);
+        self.0[word] |= bits;
+    }
+
+    #[inline]
+    pub(crate) fn may_contain(&self, hash: u32) -> bool {
+        let (word, bits) = self.locate(hash);
+        self.0[word] & bits == bits
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.0.len() * size_of::<u64>()
+    }
+}
