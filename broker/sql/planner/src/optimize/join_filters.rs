@@ -29,11 +29,8 @@ pub fn add_join_filters(graph: &mut Graph) {
             if filters.len() == FILTERS_MAX || columns.is_empty() {
                 continue;
             }
-            let path = std::iter::successors(Some(((id, port), columns)), |(edge, columns)| {
-                let input = graph.nodes[edge.0].inputs[edge.1];
-                if consumers[input] == 1 { push_down(graph, input, columns) } else { None }
-            });
-            let target = path.skip(1).filter(|(edge, _)| !changing[graph.nodes[edge.0].inputs[edge.1]]).last();
+            let path = path_to_scan(graph, &consumers, (id, port), columns);
+            let target = path.into_iter().rfind(|(edge, _)| !changing[graph.nodes[edge.0].inputs[edge.1]]);
             filters.extend(target.map(|(target, columns)| (source, target, columns)));
         }
     }
@@ -42,14 +39,28 @@ pub fn add_join_filters(graph: &mut Graph) {
     }
 }
 
-fn regular_join(node: &Node) -> Option<&Join> {
+/// The earlier edges to which a filter on some columns of an edge can move, with those columns there.
+pub(super) fn path_to_scan(
+    graph: &Graph,
+    consumers: &[usize],
+    edge: Edge,
+    columns: Vec<usize>,
+) -> Vec<(Edge, Vec<usize>)> {
+    let path = std::iter::successors(Some((edge, columns)), |(edge, columns)| {
+        let input = graph.nodes[edge.0].inputs[edge.1];
+        if consumers[input] == 1 { push_down(graph, input, columns) } else { None }
+    });
+    path.skip(1).collect()
+}
+
+pub(super) fn regular_join(node: &Node) -> Option<&Join> {
     let NodeKind::Join(join) = &node.kind else { return None };
     matches!(join.mode, JoinMode::Regular(_)).then_some(&**join)
 }
 
 /// The input, and the column there, that a column of a node is copied from in each row. An input row
 /// affects only output rows that have its value.
-fn origin(graph: &Graph, id: NodeId, column: usize) -> Option<(usize, usize)> {
+pub(super) fn origin(graph: &Graph, id: NodeId, column: usize) -> Option<(usize, usize)> {
     let node = &graph.nodes[id];
     match &node.kind {
         NodeKind::Exchange(_) if node.inputs.len() == 1 => Some((0, column)),

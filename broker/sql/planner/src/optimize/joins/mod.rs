@@ -7,6 +7,7 @@
 //!   tree          builds the joins in that order
 //!   disjunction   a join on one of several equalities becomes a join on each
 //!   key           equalities in the conditions of the remaining joins become keys
+//!   semi          the semi joins of a batch query move below inner joins
 //! ```
 
 mod disjunction;
@@ -14,6 +15,7 @@ mod join_graph;
 mod key;
 mod outer;
 mod search;
+mod semi;
 mod tree;
 
 use leat_pipeline::graph::plan::{Graph, JoinKind, JoinMode, NODES_MAX, Node, NodeId, NodeKind};
@@ -50,7 +52,7 @@ pub(super) fn plan(graph: Graph, options: &Options<'_>) -> (Graph, String) {
     let graph = rewrite(sorted_from(graph, root), |graph, id| disjunction::split(graph, id, options));
     let mut graph = rewrite(graph, |graph, id| key::extract(graph, id, options.is_strict));
     if options.is_strict && options.is_batch {
-        graph = rewrite(graph, await_final_rows);
+        graph = rewrite(semi::push_down(graph, options.statistics), await_final_rows);
     }
     (graph, chosen.join(";"))
 }

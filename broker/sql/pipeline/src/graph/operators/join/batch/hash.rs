@@ -185,7 +185,8 @@ impl HashJoin {
         let (is_last_block, mut budget) = (self.partition.spools[self.build_port].is_empty(), Budget::default());
         while let Some((row, meta)) = self.probe.rows.get(self.next_row) {
             let (tag, candidate) = (&mut self.probe.tags[self.next_row], &mut self.candidates[self.next_row]);
-            let (key, input) = (row.key_in(&self.probe_key, &mut self.key), Input { port, row, meta, is_resumed: false });
+            let (key, input) =
+                (row.key_in(&self.probe_key, &mut self.key), Input { port, row, meta, is_resumed: false });
             while let Some(entry) = self.table.get(*candidate) {
                 if budget.is_exhausted(cx) {
                     return Ok(());

@@ -95,7 +95,9 @@ impl Operator for BatchJoin {
     fn memory_bytes(&self) -> usize {
         let filters = self.setup.join_keys.iter().filter_map(|keys| keys.get()).map(KeyFilter::memory_bytes);
         let hash = if let Strategy::Hash(_, join) = &self.strategy { join.memory_bytes() } else { 0 };
-        filters.chain(self.spools.iter().map(Spool::memory_bytes)).sum::<usize>() + hash + self.current.rows.memory_bytes()
+        filters.chain(self.spools.iter().map(Spool::memory_bytes)).sum::<usize>()
+            + hash
+            + self.current.rows.memory_bytes()
     }
 }
 
@@ -177,7 +179,8 @@ impl BatchJoin {
         }
         let is_build_side = |&port: &usize| {
             let is_small = HashTable::bytes_for(&self.spools[port]) <= table_bytes_max(&self.setup) / 4;
-            self.spools[port].rows <= self.spools[1 - port].rows.max(EAGER_ROWS) || (is_small && self.can_hash(port, inputs))
+            self.spools[port].rows <= self.spools[1 - port].rows.max(EAGER_ROWS)
+                || (is_small && self.can_hash(port, inputs))
         };
         let Some(port) = ended.find(is_build_side) else { return Ok(Step::Done) };
         self.strategy = if self.can_hash(port, inputs) {
@@ -209,8 +212,9 @@ impl BatchJoin {
     /// Whether the hash join works with this build side.
     fn can_hash(&self, build: usize, inputs: &[Progress]) -> bool {
         let (kind, probe) = (self.plan.kind, 1 - build);
-        let can_retract =
-            |port: usize| self.has_retractions[port] || (self.setup.is_changing[port] && inputs[port].watermark < i64::MAX);
+        let can_retract = |port: usize| {
+            self.has_retractions[port] || (self.setup.is_changing[port] && inputs[port].watermark < i64::MAX)
+        };
         let tracks_matches = self.output.emits_alone(build, true) || self.output.emits_alone(build, false);
         // The condition of a semi or anti join would be tested again for each duplicate of a right row.
         let accepts_duplicates = kind.has_right_columns()
