@@ -15,7 +15,8 @@ pub(super) struct FairQueue<T> {
     flows: Vec<Flow<T>>,
     /// The virtual time of the latest slice to start. An account that was idle continues from here.
     now: Duration,
-    /// How many slices of one account run at normal priority at once.
+    /// How many slices of one account run at each priority at once. Backlogs that share a core
+    /// yield to each other so often that they evict each other's data from its cache.
     running_max: usize,
 }
 
@@ -58,7 +59,7 @@ impl<T> FairQueue<T> {
     /// The next slice of the account with the least CPU time. [`FairQueue::finish`] must follow.
     pub(super) fn pop(&mut self, priority: Priority) -> Option<(Key, T)> {
         let index = priority as usize;
-        let running_max = if priority == Priority::Normal { self.running_max } else { usize::MAX };
+        let running_max = self.running_max;
         let ready = self.flows.iter_mut().filter(|it| !it.waiting[index].is_empty() && it.running[index] < running_max);
         let flow = ready.min_by_key(|flow| flow.virtual_time)?;
         // Time that an account could not use is not saved up.
