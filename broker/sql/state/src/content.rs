@@ -123,9 +123,20 @@ impl Content {
             self.buffer.put(group, key, None);
             self.pay_for_write(group.key.len() + key.len())
         } else {
-            self.buffer.remove(group, key);
+            self.buffer.remove(group, key, |_| false);
             Ok(())
         }
+    }
+
+    pub(crate) fn delete_all(&mut self, group: HashedGroup<'_>, entries: &Entries) -> Result<(), Error> {
+        if self.run_count() > 0 {
+            return entries.iter().try_for_each(|(key, _)| self.delete(group, key));
+        }
+        let mut keys = entries.iter().map(|(key, _)| key).peekable();
+        while let Some(first) = keys.next() {
+            self.buffer.remove(group, first, |stored| keys.next_if(|key| compare(key, stored).is_eq()).is_some());
+        }
+        Ok(())
     }
 
     #[inline]

@@ -208,6 +208,13 @@ impl Store {
         self.with_content(|content| content.delete(HashedGroup::new(group), key))
     }
 
+    /// Deletes the keys that a scan has returned.
+    pub fn delete_all(&mut self, group: Group<'_>, entries: &Entries) -> Result<(), Error> {
+        entries.iter().try_for_each(|(key, _)| self.exports.before_write(group, key))?;
+        let group = HashedGroup::new(group);
+        self.with_content(|content| content.delete_all(group, entries))
+    }
+
     /// Replaces `entries` with a group's first entries whose keys are at least `from`, in key
     /// order: `limit` of them, or fewer once they hold 1 MiB. Returns false if the group ended
     /// before either bound was reached. To continue, append a zero byte to the last key.

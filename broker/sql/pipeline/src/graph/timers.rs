@@ -100,6 +100,6 @@ impl Timers {
         self.floor.clear();
         self.floor.extend_from_slice(due.get(count).or(due.last()).map_or(&[u8::MAX; 8], |(key, _)| key));
         due.truncate(count);
-        due.iter().try_for_each(|(key, _)| Ok(state.delete(group, key)?))
+        Ok(state.delete_all(group, due)?)
     }
 }

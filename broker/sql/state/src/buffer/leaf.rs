@@ -175,18 +175,26 @@ impl Leaf {
         } else if self.len > 1 && self.overflows(size, old.len() + OFFSET_BYTES) {
             return Err(Full);
         } else {
-            self.remove_at(index, old);
+            self.remove_at(index..index + 1, old.len());
             self.insert(index, key, value, pool);
             self.shrink(pool);
         }
         Ok(Some(kind))
     }
 
+    /// Removes a key, and the following values of this leaf for as long as `also` accepts their keys.
     /// Tries the first entry first, where queues remove theirs.
-    pub(super) fn remove(&mut self, key: &[u8], pool: &mut Pool) -> Option<Kind> {
+    pub(super) fn remove(&mut self, key: &[u8], also: &mut impl FnMut(&[u8]) -> bool, pool: &mut Pool) -> Option<Kind> {
         let index = self.search_from(0, key).ok()?;
         let (extent, kind) = self.extent(index);
-        self.remove_at(index, extent);
+        let (mut end, mut bytes) = (index + 1, extent.len());
+        while end < self.len()
+            && let (key, value @ Some(_)) = self.entry(end)
+            && also(key)
+        {
+            (end, bytes) = (end + 1, bytes + entry_size(key, value));
+        }
+        self.remove_at(index..end, bytes);
         self.shrink(pool);
         Some(kind)
     }
@@ -229,14 +237,14 @@ impl Leaf {
         self.len += 1;
     }
 
-    fn remove_at(&mut self, index: usize, extent: Range<usize>) {
-        let later = self.offsets_start(self.len())..self.offsets_start(index + 1);
-        self.page.copy_within(later.clone(), later.start + OFFSET_BYTES);
-        self.len -= 1;
+    fn remove_at(&mut self, indexes: Range<usize>, bytes: usize) {
+        let later = self.offsets_start(self.len())..self.offsets_start(indexes.end);
+        self.page.copy_within(later.clone(), later.start + indexes.len() * OFFSET_BYTES);
+        self.len -= indexes.len() as u16;
         if self.len == 0 {
             (self.end, self.garbage) = (1 + u32::from(self.page[0]), 0);
         } else {
-            self.garbage += extent.len() as u16;
+            self.garbage += bytes as u16;
         }
     }
 

@@ -124,12 +124,18 @@ impl Buffer {
         }
     }
 
-    /// Removes a value or a tombstone.
-    pub(crate) fn remove(&mut self, group: HashedGroup<'_>, key: &[u8]) {
+    /// Removes a value or a tombstone. Offers `also` the keys of some of the values that follow it,
+    /// and removes those too, until it declines one.
+    pub(crate) fn remove(&mut self, group: HashedGroup<'_>, key: &[u8], mut also: impl FnMut(&[u8]) -> bool) {
         let Ok(index) = self.shard_of(group.id) else { return };
         let shard = &mut self.shards[index];
         let Ok(slot) = shard.search(group) else { return };
-        let Some(removed) = shard.tree_mut(slot).remove(key, &mut self.pool) else { return };
+        let mut counting = |key: &[u8]| {
+            let is_removed = also(key);
+            self.counts.values -= u64::from(is_removed);
+            is_removed
+        };
+        let Some(removed) = shard.tree_mut(slot).remove(key, &mut counting, &mut self.pool) else { return };
         *self.counts.of_kind(removed) -= 1;
         if shard.tree(slot).is_empty() {
             let old_bytes = shard.bytes();

@@ -145,10 +145,10 @@ impl Tree {
         }
     }
 
-    pub(super) fn remove(&mut self, key: &[u8], pool: &mut Pool) -> Option<Kind> {
+    pub(super) fn remove(&mut self, key: &[u8], also: &mut impl FnMut(&[u8]) -> bool, pool: &mut Pool) -> Option<Kind> {
         match self {
-            Tree::Small(leaf) => leaf.remove(key, pool),
-            Tree::Large(root) => root.node.remove(key, pool),
+            Tree::Small(leaf) => leaf.remove(key, also, pool),
+            Tree::Large(root) => root.node.remove(key, also, pool),
         }
     }
 }
@@ -227,13 +227,13 @@ impl Node {
         }
     }
 
-    fn remove(&mut self, key: &[u8], pool: &mut Pool) -> Option<Kind> {
+    fn remove(&mut self, key: &[u8], also: &mut impl FnMut(&[u8]) -> bool, pool: &mut Pool) -> Option<Kind> {
         let branch = match self {
-            Node::Leaf(leaf) => return leaf.remove(key, pool),
+            Node::Leaf(leaf) => return leaf.remove(key, also, pool),
             Node::Branch(branch) => branch,
         };
         let index = branch.child_for(key);
-        let removed = branch.children[index].remove(key, pool);
+        let removed = branch.children[index].remove(key, also, pool);
         if branch.children[index].is_empty() {
             branch.remove_child(index, pool);
             if branch.children.len() == 1 {

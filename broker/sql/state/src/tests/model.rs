@@ -59,8 +59,8 @@ impl Subject {
                 assert!(entries.iter().eq(expected));
                 assert_eq!(has_more, entries.len() == limit);
                 if random.below(400) < delete_percent {
+                    self.store.delete_all(group, &entries).unwrap();
                     for (key, _) in entries.iter() {
-                        self.store.delete(group, key).unwrap();
                         model.remove(key);
                     }
                 }
