@@ -2,6 +2,7 @@
 //!
 //! Sparse nodes shrink and empty ones are removed, so nodes need not be merged.
 
+use std::cell::Cell;
 use std::hint::black_box;
 use std::mem;
 
@@ -32,6 +33,8 @@ struct Branch {
     /// Separator `i` is the lower bound of child `i + 1`.
     separators: Vec<Separator>,
     children: Vec<Node>,
+    /// The separator before the child that the last search by bisection found. It may be outdated.
+    recent: Cell<usize>,
 }
 
 /// The outcome of one attempt to put an entry. After a split, the next starts at the root.
@@ -177,7 +180,7 @@ impl Root {
 
 impl Node {
     fn branch(separators: Vec<Separator>, children: Vec<Node>, pool: &mut Pool) -> Node {
-        let branch = Branch { separators, children };
+        let branch = Branch { separators, children, recent: Cell::new(0) };
         pool.resized(0, branch.bytes());
         Node::Branch(Box::new(branch))
     }
@@ -253,14 +256,21 @@ impl Branch {
             + self.children.capacity() * size_of::<Node>()
     }
 
-    /// Tries both ends first, where queues are used. A leaf between them is probably cold.
+    /// Tries both ends first, where queues are used, and then the recent child. Any other leaf is
+    /// probably cold.
     #[inline]
     fn child_for(&self, key: &[u8]) -> usize {
         match &self.separators[..] {
             [.., last] if last.is_at_most(key) => self.separators.len(),
             [first, ..] if !first.is_at_most(key) => 0,
             separators => {
+                if let Some([lower, upper, ..]) = separators.get(self.recent.get()..)
+                    && lower.is_at_most(key) != upper.is_at_most(key)
+                {
+                    return self.recent.get() + 1;
+                }
                 let index = separators.partition_point(|separator| separator.is_at_most(key));
+                self.recent.set(index.saturating_sub(1));
                 if let Node::Leaf(leaf) = &self.children[index] {
                     leaf.prefetch();
                 }
