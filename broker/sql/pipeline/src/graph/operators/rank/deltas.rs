@@ -1,5 +1,7 @@
 //! The changes of the top since it was last emitted, in a bounded buffer.
 
+use std::cmp::Ordering;
+
 use super::ranking::TopChange;
 use crate::codec::sort_prefix;
 use crate::graph::row::Meta;
@@ -23,6 +25,14 @@ pub(crate) struct Delta {
 impl Delta {
     fn partition<'a>(&self, data: &'a [u8]) -> &'a [u8] {
         &data[self.bounds[0]..self.bounds[1]]
+    }
+
+    #[inline]
+    fn compare_partitions(&self, other: &Delta, data: &[u8]) -> Ordering {
+        self.partition_prefix.cmp(&other.partition_prefix).then_with(|| {
+            let (own, other) = (self.partition(data), other.partition(data));
+            if own.len() <= size_of::<u128>() { own.len().cmp(&other.len()) } else { own.cmp(other) }
+        })
     }
 
     fn key<'a>(&self, data: &'a [u8]) -> &'a [u8] {
@@ -69,14 +79,10 @@ impl Deltas {
         let data = &self.data[..];
         self.list.sort_unstable_by(|a, b| {
             let by_key = || b.key(data).cmp(a.key(data));
-            let by_partition = a.partition_prefix.cmp(&b.partition_prefix);
-            let by_partition = by_partition.then_with(|| a.partition(data).cmp(b.partition(data)));
-            by_partition.then_with(by_key).then(a.bounds[0].cmp(&b.bounds[0]))
+            a.compare_partitions(b, data).then_with(by_key).then(a.bounds[0].cmp(&b.bounds[0]))
         });
         self.list.dedup_by(|later, sum| {
-            let is_same_row = later.partition_prefix == sum.partition_prefix
-                && later.key(data) == sum.key(data)
-                && later.partition(data) == sum.partition(data);
+            let is_same_row = later.compare_partitions(sum, data).is_eq() && later.key(data) == sum.key(data);
             if is_same_row {
                 let meta = Meta { weight: sum.meta.weight + later.meta.weight, ..later.meta };
                 *sum = Delta { meta, size: sum.size + later.size, ..*later };
