@@ -40,15 +40,18 @@ struct WorkerGroup {
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
-#[derive(Default)]
 struct Queue {
     tasks: Mutex<Tasks>,
-    changed: Condvar,
+    /// One for each thread.
+    wakeups: Vec<Condvar>,
 }
 
 #[derive(Default)]
 struct Tasks {
     waiting: VecDeque<Task>,
+    /// The sleeping threads. The last one is woken first, so that a light load uses the stack and
+    /// the heap of a single thread.
+    idle_threads: Vec<usize>,
     /// No more tasks are accepted.
     shutdown: bool,
 }
@@ -104,11 +107,12 @@ impl Pool {
 
 impl WorkerGroup {
     fn start(name: &str, threads: usize) -> std::io::Result<WorkerGroup> {
-        let queue = Arc::new(Queue::default());
+        let wakeups = (0..threads).map(|_| Condvar::new()).collect();
+        let queue = Arc::new(Queue { tasks: Mutex::default(), wakeups });
         let threads = (0..threads)
             .map(|thread_index| {
                 let queue = queue.clone();
-                let run = move || std::iter::from_fn(|| queue.next()).for_each(|task| task());
+                let run = move || std::iter::from_fn(|| queue.next(thread_index)).for_each(|task| task());
                 thread::Builder::new().name(format!("leat-{name}-{thread_index}")).spawn(run)
             })
             .collect::<Result<_, _>>()?;
@@ -119,14 +123,19 @@ impl WorkerGroup {
         let mut tasks = self.queue.tasks.lock();
         if !tasks.shutdown {
             tasks.waiting.push_back(task);
+            let idle_thread = tasks.idle_threads.pop();
             drop(tasks);
-            self.queue.changed.notify_one();
+            if let Some(thread_index) = idle_thread {
+                self.queue.wakeups[thread_index].notify_one();
+            }
         }
     }
 
     fn stop(&self) {
         self.queue.tasks.lock().shutdown = true;
-        self.queue.changed.notify_all();
+        for wakeup in &self.queue.wakeups {
+            wakeup.notify_one();
+        }
         for thread in self.threads.lock().drain(..) {
             let _ = thread.join();
         }
@@ -135,10 +144,12 @@ impl WorkerGroup {
 
 impl Queue {
     /// Waits for a task; `None` once the queue is empty and shut down.
-    fn next(&self) -> Option<Task> {
+    fn next(&self, thread_index: usize) -> Option<Task> {
         let mut tasks = self.tasks.lock();
         while tasks.waiting.is_empty() && !tasks.shutdown {
-            self.changed.wait(&mut tasks);
+            // `parking_lot` has no spurious wakeups, so no thread is listed twice.
+            tasks.idle_threads.push(thread_index);
+            self.wakeups[thread_index].wait(&mut tasks);
         }
         tasks.waiting.pop_front()
     }
@@ -152,10 +163,35 @@ impl fmt::Debug for Queue {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::mpsc;
+    use std::collections::HashSet;
+    use std::sync::{Barrier, mpsc};
     use std::time::Duration;
 
     use super::*;
+
+    #[test]
+    fn tasks_use_only_as_many_threads_as_run_at_once() {
+        let group = WorkerGroup::start("test", 4).unwrap();
+        for concurrency in [1, 4, 2] {
+            let (barrier, (sender, ids)) = (Arc::new(Barrier::new(concurrency)), mpsc::channel());
+            let mut used = HashSet::new();
+            for _ in 0..5 {
+                while group.queue.tasks.lock().idle_threads.len() < 4 {
+                    thread::sleep(Duration::from_millis(1));
+                }
+                for _ in 0..concurrency {
+                    let (barrier, sender) = (barrier.clone(), sender.clone());
+                    group.run(Box::new(move || {
+                        barrier.wait();
+                        sender.send(thread::current().id()).unwrap();
+                    }));
+                }
+                used.extend((0..concurrency).map(|_| ids.recv_timeout(Duration::from_secs(60)).unwrap()));
+            }
+            assert_eq!(used.len(), concurrency);
+        }
+        group.stop();
+    }
 
     #[test]
     fn a_sync_is_not_blocked_by_reads() {
