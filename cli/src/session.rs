@@ -227,7 +227,16 @@ fn seconds(text: &str) -> Result<Duration, String> {
 
 /// Runs a command's future to completion.
 pub(crate) fn block_on<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
+    run_on(&mut tokio::runtime::Builder::new_multi_thread(), future)
+}
+
+/// Like [`block_on`], without idle threads, for a command that mostly waits.
+pub(crate) fn block_on_this_thread<T>(future: impl Future<Output = Result<T>>) -> Result<T> {
+    run_on(tokio::runtime::Builder::new_current_thread().thread_keep_alive(Duration::ZERO), future)
+}
+
+fn run_on<T>(builder: &mut tokio::runtime::Builder, future: impl Future<Output = Result<T>>) -> Result<T> {
+    let runtime = builder
         .enable_all()
         .build()
         .map_err(|error| Error::Failed(format!("failed to start the runtime: {error}")))?;

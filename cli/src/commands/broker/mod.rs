@@ -79,7 +79,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
         None => {}
     }
     logging::start("info", args.log_format)?;
-    session::block_on(async move {
+    session::block_on_this_thread(async move {
         // First, because PID 1 loses a signal for which it has no handler.
         let mut signals = Signals::catch()?;
         let (config, secure) = match args.secure {
