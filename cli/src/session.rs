@@ -236,10 +236,8 @@ pub(crate) fn block_on_this_thread<T>(future: impl Future<Output = Result<T>>) -
 }
 
 fn run_on<T>(builder: &mut tokio::runtime::Builder, future: impl Future<Output = Result<T>>) -> Result<T> {
-    let runtime = builder
-        .enable_all()
-        .build()
-        .map_err(|error| Error::Failed(format!("failed to start the runtime: {error}")))?;
+    let runtime =
+        builder.enable_all().build().map_err(|error| Error::Failed(format!("failed to start the runtime: {error}")))?;
     let result = runtime.block_on(future);
     // The command no longer needs any remaining tasks.
     runtime.shutdown_background();

@@ -7,6 +7,7 @@
 mod eviction;
 
 use std::collections::{HashMap, VecDeque};
+use std::hash::{Hash, Hasher};
 use std::ops::Range;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
@@ -37,12 +38,21 @@ const FAILURE_MEMORY: Duration = Duration::from_secs(60);
 const READ_AHEAD_PARTS_MAX: u32 = 8;
 
 /// Identifies a footer or a part.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Key {
     pub(super) group: GroupId,
     pub(super) chunk: Chunk,
     /// The part's blocks; `None` for the footer.
     pub(super) blocks: Option<Range<usize>>,
+}
+
+/// Each read looks up dozens of keys. The random nonce stands for the rest of the chunk.
+impl Hash for Key {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let first_block = self.blocks.as_ref().map_or(u64::MAX, |blocks| blocks.start as u64);
+        let partition = u64::from(self.group.partition.cast_unsigned());
+        u64::hash_slice(&[self.chunk.nonce, self.chunk.first_index, partition, first_block], state);
+    }
 }
 
 #[derive(Debug, Clone)]
