@@ -170,6 +170,8 @@ async fn a_scan_of_many_ranges_keeps_the_order_of_rows_and_rejections() {
     assert!(fixture.rows("SELECT v FROM s;").await == expected);
     let query = "SELECT EARLIEST_BY_OFFSET(v), LATEST_BY_OFFSET(v), COUNT(*) FROM s;";
     assert_eq!(json!(fixture.rows(query).await), json!([[0, ROWS - 1, ROWS - 3]]));
+    let rows = fixture.rows("SELECT v % 2, MIN(v), MAX(v), COUNT(*) FROM s GROUP BY v % 2 ORDER BY 1;").await;
+    assert_eq!(json!(rows), json!([[0, 0, ROWS - 2, ROWS / 2 - 3], [1, 1, ROWS - 1, ROWS / 2]]));
     // The records that were read ahead of the last row are not reported.
     for (limit, rejected) in [(800, 0), (1_800, 1), (2_990, 3)] {
         let query = format!("SELECT v FROM s LIMIT {limit};");

@@ -142,15 +142,23 @@ impl Dataflow {
         self.vertices.iter_mut().filter_map(|vertex| vertex.operator.as_mut()).for_each(|it| it.use_short_runs());
     }
 
-    /// Disconnects all but the scan and the chain of `Calc` nodes that follows it, and returns the
+    /// Disconnects all but the scan and the chain of selected nodes that follows it, and returns the
     /// last of those. Its output must be [taken](Dataflow::take_cut_rows) before each step.
-    pub(super) fn cut_after_calcs(&mut self) -> Option<usize> {
-        let mut pairs = self.vertices.windows(2).enumerate();
-        let last = pairs.position(|(index, pair)| pair[0].consumers != [(index + 1, 0)] || !pair[1].is_calc)?;
-        self.vertices.truncate(last + 2);
-        self.vertices[last].consumers = vec![(last + 1, 0)];
-        self.vertices[last + 1].filters.clear();
-        Some(last)
+    pub(super) fn cut_after(&mut self, is_selected: impl Fn(NodeId) -> bool) -> Option<usize> {
+        let is_chained = |index: usize| self.vertices[index].consumers == [(index + 1, 0)];
+        let end = (1..self.vertices.len())
+            .find(|&index| !is_chained(index - 1) || !is_selected(self.vertices[index].node))?;
+        if !is_chained(end - 1) {
+            self.vertices[end - 1].consumers = vec![(end, 0)];
+            self.vertices[end].filters.clear();
+        }
+        self.vertices.truncate(end + 1);
+        Some(end - 1)
+    }
+
+    /// Makes a partial aggregate emit its groups.
+    pub(super) fn drain_groups(&mut self, vertex: usize) {
+        self.vertices[vertex].events.push_back(Event::Progress(0, Progress { is_loaded: true, ..Progress::START }));
     }
 
     pub(super) fn take_cut_rows(&mut self) -> Option<Batch> {

@@ -169,6 +169,15 @@ impl ScanInput {
         self.graph.is_batch && !has_limits && !self.scan.source.uses_log_append_time
     }
 
+    /// Whether every row is later in the arrival order than those before it.
+    pub(super) fn has_ascending_arrivals(&self) -> bool {
+        let source = &self.scan.source;
+        self.scan.watermark_filter.is_none()
+            && source.deletion_column().is_none()
+            && source.schemas.envelope.is_none()
+            && !self.reads_tombstones
+    }
+
     /// The largest event time since the previous call.
     pub(super) fn take_max_event_time(&mut self) -> i64 {
         let clock = WatermarkGenerator::new(self.clock.wall_ms());
@@ -245,8 +254,11 @@ impl ScanInput {
         out: &mut Vec<Emission>,
     ) -> Result<Fed, StageError> {
         if let Work::Decoded(entry) = &mut self.work
-            && let Some(rows) = entry.rows.pop_front()
+            && let Some(mut rows) = entry.rows.pop_front()
         {
+            for meta in rows.metas_mut() {
+                meta.arrival.max_event_time = meta.arrival.max_event_time.max(self.clock.max_event_time());
+            }
             dataflow.send_rows(entry.vertex, rows);
             return Ok(Fed::Events);
         }
@@ -274,17 +286,15 @@ impl ScanInput {
                 }
             }
             Work::Decoded(mut entry) => match entry.chunks.pop_front() {
-                Some(Chunk { mut rows, max_event_time, outcomes, warnings }) => {
-                    let earlier_time = self.clock.max_event_time();
-                    for meta in rows.iter_mut().flat_map(Batch::metas_mut) {
-                        meta.arrival.max_event_time = meta.arrival.max_event_time.max(earlier_time);
-                    }
-                    self.clock.observe(max_event_time, &self.policy);
+                Some(Chunk { rows, outcomes, warnings }) => {
                     self.outcomes.resume(outcomes);
                     dataflow.warnings.add(&warnings);
                     self.work = Work::Decoded(DecodedEntry { rows, ..entry });
                 }
-                None => self.end_entry(dataflow),
+                None => {
+                    self.clock.observe(entry.max_event_time, &self.policy);
+                    self.end_entry(dataflow);
+                }
             },
         }
         Ok(Fed::Events)

@@ -1,6 +1,6 @@
-//! Decodes, filters and projects the entries of a batch query ahead of their stage, on any thread.
+//! Decodes, filters, projects and pre-aggregates the entries of a batch query, on any thread.
 //!
-//! A stage emits the same for a decoded entry as for its record batch. So nothing here fails: an
+//! A query returns the same for a decoded entry as for its record batch. So nothing here fails: an
 //! entry that is corrupt, is too large or awaits a schema is left to the stage.
 
 use std::collections::VecDeque;
@@ -12,18 +12,27 @@ use leat_state::{Backend, Store};
 
 use super::outcomes::PendingOutcomes;
 use super::{GraphStage, Input, StageConfig, batch_pool};
+use crate::aggregate::Accumulator;
 use crate::format::Warning;
 use crate::format::schema::VisibleSchemas;
 use crate::graph::ScanInput;
-use crate::graph::plan::StageId;
+use crate::graph::plan::{Aggregate, NodeId, NodeKind, Phase, StageId};
 use crate::graph::row::Batch;
 use crate::operator::read_records;
+use crate::plan::{AggregateCall, Window};
 
-/// A record batch after its scan and the `Calc` nodes that follow it. Those do not count its rows.
+/// Entries are aggregated separately only while they have this many rows for each group. Each entry
+/// costs the final phase about as much as a few more groups.
+const GROUP_ROWS_MIN: u64 = 16;
+const ENTRY_GROUPS: u64 = 8;
+
+/// A record batch after the first nodes of its stage. Those do not count its rows.
 #[derive(Debug, Clone, Default)]
 pub struct DecodedEntry {
     /// The vertex whose output the rows are.
     pub(super) vertex: usize,
+    /// The arrival order of the rows ignores the times of earlier entries.
+    pub(super) max_event_time: i64,
     pub(super) chunks: VecDeque<Chunk>,
     /// The rows of the chunk that is being decoded or applied.
     pub(super) rows: VecDeque<Batch>,
@@ -32,9 +41,7 @@ pub struct DecodedEntry {
 /// The result of the records that a scan reads at once.
 #[derive(Debug, Clone)]
 pub(super) struct Chunk {
-    /// Their arrival order ignores the times of earlier chunks.
     pub(super) rows: VecDeque<Batch>,
-    pub(super) max_event_time: i64,
     pub(super) outcomes: PendingOutcomes,
     pub(super) warnings: Vec<Warning>,
 }
@@ -52,6 +59,10 @@ pub struct ScanDecoder {
     records: Option<RecordIter>,
     entry: DecodedEntry,
     bytes: usize,
+    /// Whether the copy includes a partial aggregate, and has told it to emit the current entry.
+    aggregates: bool,
+    is_draining: bool,
+    group_count: u64,
 }
 
 impl ScanDecoder {
@@ -60,7 +71,19 @@ impl ScanDecoder {
 
     pub(in crate::graph) fn new(config: StageConfig, visible: VisibleSchemas, backend: Arc<Backend>) -> ScanDecoder {
         let entry = DecodedEntry::default();
-        ScanDecoder { config, visible, backend, stage: None, index: 0, records: None, entry, bytes: 0 }
+        ScanDecoder {
+            config,
+            visible,
+            backend,
+            stage: None,
+            index: 0,
+            records: None,
+            entry,
+            bytes: 0,
+            aggregates: true,
+            is_draining: false,
+            group_count: 0,
+        }
     }
 
     /// Another decoder for the same partition.
@@ -71,23 +94,32 @@ impl ScanDecoder {
     /// Makes one call of an operator, and replaces an entry of the range once it is decoded. Returns
     /// whether to continue.
     pub fn step(&mut self, range: &mut [ScanInput]) -> bool {
-        self.bytes < ScanDecoder::BYTES_MAX && self.try_step(range).is_some()
+        let buffer_bytes = self.stage.as_ref().map_or(0, |(stage, _)| stage.dataflow.memory_bytes());
+        self.bytes + buffer_bytes < ScanDecoder::BYTES_MAX && self.try_step(range).is_some()
     }
 
     /// Ends a range, even after a step that was interrupted. Returns the memory that it has gained.
     pub fn finish(&mut self) -> usize {
         if self.records.take().is_some() {
-            self.stage = None;
+            (self.stage, self.aggregates) = (None, false);
         }
         (self.index, self.entry) = (0, DecodedEntry::default());
         take(&mut self.bytes)
     }
 
-    fn build_stage(&self) -> Option<(GraphStage, usize)> {
+    fn build_stage(&mut self) -> Option<(GraphStage, usize)> {
         let mut stage = GraphStage::new(self.config.clone(), Store::new(self.backend.clone())).ok()?;
         stage.use_short_runs();
         stage.set_visible_schemas(self.visible);
-        let vertex = stage.dataflow.cut_after_calcs()?;
+        let nodes = &self.config.graph.nodes;
+        let may_aggregate =
+            self.aggregates && matches!(&stage.input, Input::Scan(scan) if scan.has_ascending_arrivals());
+        let aggregates = |node: NodeId| {
+            may_aggregate && matches!(&nodes[node].kind, NodeKind::Aggregate(plan) if is_divisible(plan))
+        };
+        let vertex =
+            stage.dataflow.cut_after(|node| matches!(nodes[node].kind, NodeKind::Calc(_)) || aggregates(node))?;
+        self.aggregates = aggregates(stage.dataflow.vertices[vertex].node);
         Some((stage, vertex))
     }
 
@@ -122,15 +154,42 @@ impl ScanDecoder {
         if let Some(outcomes) = scan.outcomes.take_pending() {
             self.bytes += size_of::<Chunk>() + outcomes.memory_bytes();
             let (rows, warnings) = (take(&mut self.entry.rows), stage.dataflow.warnings.take());
-            self.entry.chunks.push_back(Chunk { rows, max_event_time: scan.take_max_event_time(), outcomes, warnings });
+            self.entry.chunks.push_back(Chunk { rows, outcomes, warnings });
         }
-        if !scan.read(records, *first_offset, &mut stage.dataflow).ok()? {
-            range[self.index] = ScanInput::Decoded(DecodedEntry { vertex: *vertex, ..take(&mut self.entry) });
-            (self.index, self.records) = (self.index + 1, None);
-            scan.outcomes.take_pending();
+        if scan.read(records, *first_offset, &mut stage.dataflow).ok()? {
+            return scan.awaiting_offset().is_none().then_some(());
         }
-        scan.awaiting_offset().is_none().then_some(())
+        self.is_draining = self.aggregates && !self.is_draining;
+        if self.is_draining {
+            stage.dataflow.drain_groups(*vertex);
+            return Some(());
+        }
+        scan.outcomes.take_pending();
+        let entry =
+            DecodedEntry { vertex: *vertex, max_event_time: scan.take_max_event_time(), ..take(&mut self.entry) };
+        let rows: usize = entry.chunks.iter().flat_map(|chunk| &chunk.rows).map(Batch::len).sum();
+        range[self.index] = ScanInput::Decoded(entry);
+        (self.index, self.records) = (self.index + 1, None);
+        self.group_count += rows as u64 + ENTRY_GROUPS;
+        if self.aggregates && stage.dataflow.vertices[*vertex].counts.added_in[0] < self.group_count * GROUP_ROWS_MIN {
+            (self.stage, self.aggregates) = (None, false);
+        }
+        Some(())
     }
+}
+
+/// Whether the results and their order are the same however the rows are divided into partial aggregates.
+fn is_divisible(plan: &Aggregate) -> bool {
+    // `Accumulator::Rows` stores the arrival order, which only the stage knows.
+    let ignores_order = |call: &AggregateCall| {
+        !call.retracts && Accumulator::is_small(call) && !matches!(Accumulator::new(call), Accumulator::Rows(_))
+    };
+    // Without calls, a group is emitted as soon as it reaches the final phase.
+    plan.is_batch
+        && plan.phase == Phase::Partial
+        && !plan.calls.is_empty()
+        && plan.calls.iter().all(ignores_order)
+        && plan.window.as_ref().is_none_or(|it| matches!(it.window, Window::Hopping { .. }))
 }
 
 impl GraphStage {
