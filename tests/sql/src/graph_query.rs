@@ -114,7 +114,7 @@ fn scan_inputs(topic: &Topic, partition: usize, source: &Source, wall_ms: i64) -
         _ => 0,
     };
     let entries = topic.logs[partition].items.iter().filter_map(|item| match item {
-        Item::Batch(batch) => Some(ScanInput::Batch { batch: batch.clone(), first_offset }),
+        Item::Batch(batch) => Some(ScanInput::Batch { batch: batch.clone(), first_offset, is_verified: false }),
         Item::Control(Control::Tick(tick)) => {
             Some(ScanInput::Tick { elapsed_ms: tick.elapsed_ms, wall_ms: tick.wall_ms })
         }

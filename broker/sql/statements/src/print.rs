@@ -71,7 +71,7 @@ async fn send_records(
         Renderer { server: &pipelines.server, caller: out.caller(), topic: &print.topic, subjects: None };
     let mut reservation = account.reservation();
     for entry in entries {
-        let ScanInput::Batch { batch, first_offset } = entry else { continue };
+        let ScanInput::Batch { batch, first_offset, .. } = entry else { continue };
         let records = pipelines.scheduler.run(account, Priority::Normal, move || read_records(&batch)).await;
         let records = records.map_err(|reason| Failure::new(ErrorKind::Internal, reason.to_string()))??;
         reservation.set(records.body().len() as u64);

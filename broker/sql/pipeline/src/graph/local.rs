@@ -26,6 +26,8 @@ pub enum ScanInput {
     Batch {
         batch: Bytes,
         first_offset: i64,
+        /// This process has verified the checksum of these bytes.
+        is_verified: bool,
     },
     /// What a [`ScanDecoder`] has made of a batch.
     Decoded(DecodedEntry),
@@ -195,7 +197,9 @@ impl LocalGraph {
         self.stack.push((self.exchange_count + input, None));
         let stage = &mut self.stages[self.exchange_count + input];
         match entry {
-            ScanInput::Batch { batch, first_offset } => stage.push_batch(&batch, first_offset)?,
+            ScanInput::Batch { batch, first_offset, is_verified } => {
+                stage.push_records(&batch, first_offset, is_verified)?
+            }
             ScanInput::Decoded(entry) => stage.push_decoded(entry),
             ScanInput::Tick { elapsed_ms, wall_ms } => stage.push_tick(elapsed_ms, wall_ms),
             ScanInput::Advance(watermark) => stage.push_advance(watermark),

@@ -1,7 +1,7 @@
 //! What a stage reads from a partition's log: the entries, and its starting point.
 
 use bytes::Bytes;
-use leat_protocol::records::{BatchError, BatchHeader, Builder, Compression, Record, RecordIter, entry, records};
+use leat_protocol::records::{BatchError, BatchHeader, Builder, Compression, Record, RecordIter, check, entry};
 
 use super::entry::{Control, PipelineStart, SnapshotPart, Stage};
 use crate::EntryError;
@@ -35,9 +35,15 @@ pub struct RecoveryPoint {
 /// The records of a batch. Its size is unknown until it is decompressed, so an unusually large one
 /// is decompressed with a growing limit, each reported to the guard.
 pub fn read_records(batch: &Bytes) -> Result<RecordIter, BatchError> {
+    open_records(batch, false)
+}
+
+/// Like [`read_records`], but does not repeat the checksum of a batch that the log has just verified.
+pub(crate) fn open_records(batch: &Bytes, is_verified: bool) -> Result<RecordIter, BatchError> {
+    let header = if is_verified { BatchHeader::parse(batch)? } else { check(batch)? };
     let mut bytes_max = 8 << 20;
     loop {
-        match records(batch, bytes_max) {
+        match RecordIter::new(header, batch, bytes_max) {
             Err(BatchError::TooLarge { .. }) if bytes_max < BATCH_BYTES_MAX => bytes_max *= 2,
             result => return result,
         }

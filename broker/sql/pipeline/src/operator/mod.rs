@@ -52,6 +52,7 @@ pub use self::entry::{
     SourcePartitions, Stage, Switch, Tick,
 };
 pub use self::error::OperatorError;
+pub(crate) use self::log::open_records;
 pub use self::log::{BATCH_BYTES_MAX, Entry, RecoveryPoint, min_retained_offset, padding_batch, parse, read_records};
 use self::outbox as sequences;
 pub(crate) use self::outbox::batch_bytes;

@@ -16,7 +16,7 @@ use leat_pipeline::plan::StartPosition;
 use leat_storage::GroupId;
 use prost::Message as _;
 
-use super::fetch::{Fetch, FetchResponse, FetchedEntry};
+use super::fetch::{Fetch, FetchResponse};
 use super::replica::{self, OUTAGE_TIMEOUT, RETRY_BACKOFF, START_TIMEOUT, cannot_read};
 use super::seek::Seek;
 use super::watch::{Tail, Watch, WatchedPartition};
@@ -221,7 +221,7 @@ impl<'a> Cursors<'a> {
         }
         let mut reservation = replica::reserve(&self.account, cursor.watched.is_some()).await?;
         let result = replica::read(self.pipelines, &self.account, cursor.group, &cursor.next).await;
-        let (FetchResponse { entries, next, tail, deleted_offsets }, node) = match result {
+        let (FetchResponse { entries, next, tail, deleted_offsets, is_verified }, node) = match result {
             Ok(response) => response,
             Err(error) => {
                 self.notices.extend(cursor.on_error(error)?);
@@ -242,7 +242,8 @@ impl<'a> Cursors<'a> {
         }
         self.last_entry_at = now;
         reservation.set(entries.iter().map(|it| (size_of::<ScanInput>() + it.encoded_len()) as u64).sum());
-        Ok(Some((entries.into_iter().map(FetchedEntry::into_input).collect(), reservation)))
+        let is_verified = is_verified && node == self.pipelines.server.node_id;
+        Ok(Some((entries.into_iter().map(|entry| entry.into_input(is_verified)).collect(), reservation)))
     }
 
     /// Learns which partitions have new entries, without waiting. Returns the notices for the client.

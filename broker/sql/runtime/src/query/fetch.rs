@@ -66,6 +66,9 @@ pub(super) struct FetchResponse {
     /// The number of offsets that were deleted before the query reached them.
     #[prost(int64, tag = "4")]
     pub(super) deleted_offsets: i64,
+    /// The replica has verified the checksums of the batches in this read.
+    #[prost(bool, tag = "5")]
+    pub(super) is_verified: bool,
 }
 
 /// A batch, a watermark, or else a tick.
@@ -84,9 +87,9 @@ pub(super) struct FetchedEntry {
 }
 
 impl FetchedEntry {
-    pub(super) fn into_input(self) -> ScanInput {
+    pub(super) fn into_input(self, is_verified: bool) -> ScanInput {
         match (self.batch, self.watermark) {
-            (Some(batch), _) => ScanInput::Batch { batch, first_offset: self.first_offset },
+            (Some(batch), _) => ScanInput::Batch { batch, first_offset: self.first_offset, is_verified },
             (None, Some(watermark)) => ScanInput::Advance(watermark),
             (None, None) => ScanInput::Tick { elapsed_ms: self.elapsed_ms, wall_ms: self.wall_ms },
         }
@@ -156,6 +159,7 @@ impl FetchResponse {
         let (index, bytes_max) = (self.next.index, self.next.read_bytes());
         let entries =
             log::read_stable(partition, index, |reader, end| reader.read_entries(index, end, bytes_max.into()))?;
+        self.is_verified = true;
         let is_blocked = entries.is_empty() && tail.unstable_offset < i64::MAX;
         for entry in entries {
             if self.next.is_done() {

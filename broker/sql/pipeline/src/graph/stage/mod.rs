@@ -37,7 +37,7 @@ use crate::codec::{CorruptState, Reader, put_bytes};
 use crate::format::Warning;
 use crate::format::schema::{Schemas, VisibleSchemas};
 use crate::graph::failure::state_header;
-use crate::operator::{batch_bytes, emission_bytes, read_records};
+use crate::operator::{batch_bytes, emission_bytes, open_records};
 use crate::plan::{Format, TimestampFormat};
 use crate::stage::{Emission, StageError, Target, TickDemand, header};
 use crate::time::MIN_TIMESTAMP;
@@ -135,7 +135,16 @@ impl GraphStage {
     /// Queues the records of a batch from `first_offset` on. Like the other `push` functions, it
     /// requires an idle stage.
     pub fn push_batch(&mut self, batch: &Bytes, first_offset: i64) -> Result<(), StageError> {
-        let records = read_records(batch).map_err(|_| CorruptState("a record batch is invalid"))?;
+        self.push_records(batch, first_offset, false)
+    }
+
+    pub(super) fn push_records(
+        &mut self,
+        batch: &Bytes,
+        first_offset: i64,
+        is_verified: bool,
+    ) -> Result<(), StageError> {
+        let records = open_records(batch, is_verified).map_err(|_| CorruptState("a record batch is invalid"))?;
         self.decompressed_bytes = records.body().len().saturating_sub(batch.len());
         match self.start_entry() {
             Input::Scan(scan) => scan.push_entry(records, first_offset),

@@ -18,7 +18,7 @@ use crate::format::schema::VisibleSchemas;
 use crate::graph::ScanInput;
 use crate::graph::plan::{Aggregate, NodeId, NodeKind, Phase, StageId};
 use crate::graph::row::Batch;
-use crate::operator::read_records;
+use crate::operator::open_records;
 use crate::plan::{AggregateCall, Window};
 
 /// Entries are aggregated separately only while they have this many rows for each group. Each entry
@@ -124,7 +124,7 @@ impl ScanDecoder {
     }
 
     fn try_step(&mut self, range: &mut [ScanInput]) -> Option<()> {
-        let ScanInput::Batch { batch, first_offset } = range.get(self.index)? else {
+        let ScanInput::Batch { batch, first_offset, is_verified } = range.get(self.index)? else {
             self.index += 1;
             return Some(());
         };
@@ -133,7 +133,7 @@ impl ScanDecoder {
             return Some(());
         };
         let Some(records) = &mut self.records else {
-            let records = read_records(batch).ok()?;
+            let records = open_records(batch, *is_verified).ok()?;
             self.bytes += records.body().len().saturating_sub(batch.len());
             self.records = Some(records);
             return Some(());
