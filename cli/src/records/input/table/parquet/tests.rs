@@ -186,3 +186,15 @@ fn values_keep_their_meaning() {
         assert_eq!(file.load().unwrap(), [format!(r#"{{"v":{value}}}"#)]);
     }
 }
+
+#[test]
+fn deltas_that_were_calculated_in_64_bits_wrap() {
+    let zigzag = |number: i64| varint(((number << 1) ^ (number >> 63)).cast_unsigned());
+    for (converted_type, low, high) in [(13, 1_i64, 4_294_967_295_i64), (17, -2_147_483_648, 2_147_483_647)] {
+        let mut packed = (u128::from(high.abs_diff(low) * 2) << 33).to_le_bytes().to_vec();
+        packed.resize(32 * 33 / 8, 0);
+        let body = [varint(128), vec![4, 3], zigzag(high), zigzag(low - high), vec![33, 99, 0, 0], packed].concat();
+        let file = File { counts: [3; 3], encoding: 5, ..File::of([1, converted_type], &body) };
+        assert_eq!(file.load().unwrap(), [high, low, high].map(|value| format!(r#"{{"v":{value}}}"#)));
+    }
+}

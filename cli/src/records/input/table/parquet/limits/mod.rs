@@ -1,6 +1,7 @@
 //! Checks the sizes that the `parquet` crate takes on trust. It recurses as deep as a schema is, and
 //! allocates what headers and run lengths ask for, so a small file could abort the process.
 
+mod deltas;
 mod pages;
 mod runs;
 mod thrift;

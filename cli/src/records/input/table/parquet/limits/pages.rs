@@ -108,7 +108,7 @@ impl CheckedPages {
             if header.page_type == INDEX_PAGE {
                 continue;
             }
-            let page = self.pages.get_next_page()?.ok_or(Corrupt("a page is missing"))?;
+            let mut page = self.pages.get_next_page()?.ok_or(Corrupt("a page is missing"))?;
             let (count, bytes) = (u64::from(page.num_values()), page.buffer().len() as u64);
             if matches!(page, Page::DictionaryPage { .. }) {
                 if count > bytes * 8 {
@@ -126,7 +126,7 @@ impl CheckedPages {
             self.values_remaining = remaining.ok_or(Corrupt("a page has more values than its column"))?;
             // The decoder would take an empty page for the end.
             if count > 0 {
-                let bytes = bytes + runs::measure(&page, &self.column, &mut self.row_values)?;
+                let bytes = bytes + runs::prepare(&mut page, &self.column, &mut self.row_values)?;
                 if self.row_values <= count {
                     self.budget.fetch_sub(std::mem::take(&mut self.held_bytes), Ordering::Relaxed);
                 }

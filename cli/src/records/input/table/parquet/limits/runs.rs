@@ -1,22 +1,22 @@
 //! Measures what the runs in a page expand to. A few bytes can stand for billions of values.
 
-use parquet::basic::Encoding;
+use parquet::basic::{Encoding, Type as PhysicalType};
 use parquet::column::page::Page;
 use parquet::schema::types::ColumnDescriptor;
 
 use super::super::ParquetError::{self, Corrupt, Limit};
 use super::super::{ROW_LIMIT, ROW_VALUES_MAX};
-use super::{read_varint, read_zigzag, take};
+use super::{deltas, read_varint, read_zigzag, take};
 
 const DELTA_LENGTHS_MAX: u64 = 32 << 20;
 
-/// The memory that decoding a data page takes besides the page itself. `row_values` counts the
-/// values of the last row, which can continue in the next page.
-pub(super) fn measure(page: &Page, column: &ColumnDescriptor, row_values: &mut u64) -> Result<u64, ParquetError> {
+/// Makes a data page decodable, and returns the memory that this takes besides the page itself.
+/// `row_values` counts the values of the last row, which can continue in the next page.
+pub(super) fn prepare(page: &mut Page, column: &ColumnDescriptor, row_values: &mut u64) -> Result<u64, ParquetError> {
     let (mut data, count) = (&page.buffer()[..], u64::from(page.num_values()));
     let [repetition_width, definition_width] =
         [column.max_rep_level(), column.max_def_level()].map(|max| u64::from(i16::BITS - max.leading_zeros()));
-    let (repetitions, encoding) = match page {
+    let (repetitions, encoding) = match &*page {
         Page::DataPage { rep_level_encoding, def_level_encoding, .. } => {
             let repetitions = take_levels(&mut data, *rep_level_encoding, repetition_width, count)?;
             take_levels(&mut data, *def_level_encoding, definition_width, count)?;
@@ -34,6 +34,11 @@ pub(super) fn measure(page: &Page, column: &ColumnDescriptor, row_values: &mut u
     }
     match page.encoding() {
         _ if data.is_empty() => Ok(0),
+        Encoding::DELTA_BINARY_PACKED if column.physical_type() == PhysicalType::INT32 => {
+            let value_bytes = data.len();
+            deltas::narrow(page, value_bytes);
+            Ok(0)
+        }
         Encoding::DELTA_LENGTH_BYTE_ARRAY => sum_lengths(&mut data, count).map(|_| count * 4),
         Encoding::DELTA_BYTE_ARRAY => {
             let prefix_bytes = sum_lengths(&mut data, count)?;
@@ -108,7 +113,8 @@ fn sum_lengths(data: &mut &[u8], count_max: u64) -> Result<u64, ParquetError> {
 }
 
 /// The lowest 32 bits of a bit-packed number.
-fn unpack(packed: &[u8], index: u64, width: u64) -> u64 {
-    let bit = |at: u64| packed.get((at / 8) as usize).map_or(0, |byte| u64::from((byte >> (at % 8)) & 1));
-    (0..width.min(32)).map(|position| bit(index * width + position) << position).sum()
+pub(super) fn unpack(packed: &[u8], index: u64, width: u64) -> u64 {
+    let bytes = packed.get((index * width / 8) as usize..).unwrap_or_default();
+    let word = bytes.iter().take(5).rev().fold(0_u64, |word, &byte| (word << 8) | u64::from(byte));
+    (word >> (index * width % 8)) & ((1 << width.min(32)) - 1)
 }
