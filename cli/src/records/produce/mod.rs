@@ -5,7 +5,7 @@ pub(crate) mod input;
 pub(crate) mod limits;
 pub(crate) mod send;
 
-use leat_client::{Bytes, Header, ProducerRecord, Str};
+use leat_client::{Bytes, Header, ProducerRecord};
 
 use crate::records::record::InputRecord;
 
@@ -21,23 +21,21 @@ pub(crate) struct Destination {
 }
 
 impl Destination {
+    /// Sets everything but the topic.
     #[inline]
-    fn record(&self, topic: Str, input_record: InputRecord, value: Option<Bytes>) -> ProducerRecord {
+    fn fill(&self, record: &mut ProducerRecord, input_record: InputRecord, value: Option<Bytes>) {
         let InputRecord { partition, timestamp, key, headers: own_headers, .. } = input_record;
-        let mut headers = Vec::new();
+        let headers = &mut record.headers;
+        headers.clear();
         for (key, value) in own_headers {
             headers.push(Header { key: key.into(), value: value.map(Into::into) });
         }
         for (key, value) in &self.headers {
             headers.push(Header { key: key.as_str().into(), value: Some(Bytes::copy_from_slice(value.as_bytes())) });
         }
-        ProducerRecord {
-            topic,
-            partition: self.partition.or(partition),
-            timestamp,
-            key: key.map(Into::into),
-            value,
-            headers,
-        }
+        record.partition = self.partition.or(partition);
+        record.timestamp = timestamp;
+        record.key = key.map(Into::into);
+        record.value = value;
     }
 }

@@ -1,9 +1,10 @@
 //! The send loop: a thread reads the input, and deliveries are counted as they complete.
 
 use std::collections::VecDeque;
+use std::time::UNIX_EPOCH;
 
 use futures_util::FutureExt;
-use leat_client::{Bytes, Delivery, Producer, RecordMetadata, Str};
+use leat_client::{Bytes, Delivery, Producer, ProducerRecord, RecordMetadata, Str};
 use tokio::sync::{Notify, mpsc};
 
 use super::Destination;
@@ -24,6 +25,8 @@ const FILE_CHUNKS_MAX: usize = 4;
 const FILE_CHUNK_BYTES: usize = 256 << 10;
 /// The most chunks that are sent between two checks of the deliveries.
 const CHUNKS_PER_DELIVERY_CHECK: usize = 256;
+/// Records that are sent without waiting share a reading of the clock.
+const RECORDS_PER_CLOCK_READ: usize = 64;
 
 /// Consecutive records from the reader thread. Their values share a buffer, because memory is
 /// expensive to free on another thread.
@@ -202,13 +205,29 @@ impl<'a> ProduceRun<'a> {
             self.first_record.notify_one();
         }
         let mut values = Bytes::from(chunk.values);
-        for (line, input_record, value_bytes) in chunk.records {
+        let (topic, mut now) = (topic.clone(), None);
+        let mut record =
+            ProducerRecord { topic, partition: None, timestamp: None, key: None, value: None, headers: Vec::new() };
+        for (index, (line, input_record, value_bytes)) in chunk.records.into_iter().enumerate() {
+            if now.is_none() || index.is_multiple_of(RECORDS_PER_CLOCK_READ) {
+                now = i64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).ok();
+            }
             if let Some(timestamp) = input_record.timestamp {
                 self.min_timestamp = Some(self.min_timestamp.map_or(timestamp, |lowest| lowest.min(timestamp)));
             }
             let value = value_bytes.map(|length| values.split_to(length));
-            let sent = self.producer.send(self.destination.record(topic.clone(), input_record, value)).await;
-            let delivery = sent.map_err(|error| self.record_failure(line, error))?;
+            self.destination.fill(&mut record, input_record, value);
+            let timestamp = record.timestamp;
+            record.timestamp = timestamp.or(now);
+            let queued = self.producer.try_send(&record).ok();
+            let delivery = match queued {
+                Some(delivery) => delivery,
+                None => {
+                    now = None;
+                    let sent = self.producer.send(ProducerRecord { timestamp, ..record.clone() }).await;
+                    sent.map_err(|error| self.record_failure(line, error))?
+                }
+            };
             self.pending.push_back((line, delivery));
             self.last_sent_line = line;
         }
