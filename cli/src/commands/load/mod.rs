@@ -327,9 +327,10 @@ impl Args {
     /// Reads the files again if a record could exceed a limit. Returns a bound on the size of a
     /// batch with one record, which is exact if it is above `usual_batch_bytes`.
     fn check_limits(&self, table: &Table, limits: &Limits, usual_batch_bytes: usize) -> Result<usize> {
-        let bound = table.schema.value_bytes_max() + BATCH_OVERHEAD_BYTES;
+        // A key is a part of the value.
+        let bound = table.schema.value_bytes_max() * (1 + usize::from(self.key.is_some())) + BATCH_OVERHEAD_BYTES;
         let fits = bound <= usual_batch_bytes && limits.batch_bytes.as_ref().is_none_or(|(limit, _)| bound <= *limit);
-        if fits && self.key.is_none() && self.timestamp.is_none() && !limits.needs_key {
+        if fits && self.timestamp.is_none() && !limits.needs_key {
             return Ok(bound);
         }
         let mut largest = 0;
