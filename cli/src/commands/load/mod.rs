@@ -263,8 +263,6 @@ impl Args {
             orient: self.orient,
             sheet: self.sheet.clone(),
             fills_merged: self.fill_merged,
-            is_confined: false,
-            keeps_released_forms: false,
             decimal: self.decimal,
             all_strings: self.strings,
             nulls: self.null.clone(),
@@ -272,6 +270,7 @@ impl Args {
             time_parser: TimeParser { format: self.time_format.clone(), zone: self.time_zone.clone() },
             key: self.key.clone(),
             timestamp: self.timestamp.clone(),
+..TableOptions::default()
         }
     }
 

@@ -42,7 +42,6 @@ pub(super) fn for_table(parameters: &ImportParameters) -> Result<TableOptions, S
         sheet: parameters.sheet.clone(),
         fills_merged: parameters.fill_merged,
         is_confined: true,
-        keeps_released_forms: false,
         decimal: parse("decimal", &parameters.decimal, decimal)?,
         all_strings: parameters.strings,
         nulls: parameters.null.iter().cloned().collect(),
@@ -56,6 +55,7 @@ pub(super) fn for_table(parameters: &ImportParameters) -> Result<TableOptions, S
             list.split(';').map(str::trim).filter(|it| !it.is_empty()).map(declared_type).collect::<Result<Vec<_>, _>>()
         })?
         .unwrap_or_default(),
+..TableOptions::default()
     })
 }
 

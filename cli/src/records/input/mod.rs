@@ -14,6 +14,7 @@
 //! This module does not talk to a broker. Memory is bounded by the longest record. It reads no
 //! further than the next record needs, so that interactive input is produced line by line.
 
+mod chunk;
 pub(crate) mod csv;
 pub(crate) mod encode;
 mod head;
@@ -36,6 +37,7 @@ use encoding_rs::Encoding;
 
 use crate::records::record::InputRecord;
 use crate::terminal::table::escape_controls;
+pub(crate) use chunk::Chunk;
 pub(crate) use csv::options::CsvOptions;
 use encode::Encoders;
 pub(crate) use skipped::SkippedRows;
@@ -158,6 +160,11 @@ pub(crate) trait Source: Send {
     /// The next record and the line where it starts; `None` at the end.
     fn next(&mut self) -> Option<Result<(u64, InputRecord), BadInput>>;
 
+    /// The next records, until they take more than `bytes_min`. A caller uses this or [`Self::next`].
+    fn next_chunk(&mut self, bytes_min: usize) -> Chunk {
+        Chunk::read(self, bytes_min)
+    }
+
     /// Warnings about the input read so far.
     fn warnings(&self) -> Vec<InputWarning>;
 
@@ -215,6 +222,22 @@ fn truncate(cell: &str) -> String {
     match cell.char_indices().nth(40) {
         Some((end, _)) => format!("{}...", &cell[..end]),
         None => cell.to_owned(),
+    }
+}
+
+/// Up to this many bytes are copied without calling `memcpy`.
+const SHORT_COPY_BYTES: usize = 32;
+
+/// Appends the first `length` bytes of `source`, which is faster if further bytes follow them.
+#[inline(always)]
+fn append_prefix(into: &mut Vec<u8>, source: &[u8], length: usize) {
+    match source.first_chunk::<SHORT_COPY_BYTES>() {
+        Some(chunk) if length <= SHORT_COPY_BYTES => {
+            let end = into.len() + length;
+            into.extend(*chunk);
+            into.truncate(end);
+        }
+        _ => into.extend_from_slice(&source[..length]),
     }
 }
 

@@ -10,8 +10,7 @@ use tokio::sync::{Notify, mpsc};
 use super::Destination;
 use super::ack_counts::AckedRecordCounts;
 use super::input::Input;
-use crate::records::input::{BadInput, InputWarning, Source};
-use crate::records::record::InputRecord;
+use crate::records::input::{BadInput, Chunk, Source};
 use crate::terminal::error::{Error, Result};
 use crate::terminal::progress::Progress;
 use crate::terminal::report;
@@ -28,44 +27,6 @@ const CHUNKS_PER_DELIVERY_CHECK: usize = 256;
 /// Records that are sent without waiting share a reading of the clock.
 const RECORDS_PER_CLOCK_READ: usize = 64;
 
-/// Consecutive records from the reader thread. Their values share a buffer, because memory is
-/// expensive to free on another thread.
-#[derive(Debug, Default)]
-pub(crate) struct Chunk {
-    /// The line where each record starts, the record without its value, and the value's length.
-    records: Vec<(u64, InputRecord, Option<usize>)>,
-    values: Vec<u8>,
-    /// How the input ends after these records, if it does.
-    end: Option<Result<Vec<InputWarning>, BadInput>>,
-}
-
-impl Chunk {
-    /// Reads records until they take more than `bytes_min`.
-    fn read(source: &mut dyn Source, bytes_min: usize) -> Self {
-        const ENTRY_BYTES: usize = size_of::<InputRecord>();
-        let records = Vec::with_capacity(bytes_min / ENTRY_BYTES + 1);
-        let (mut chunk, mut bytes) = (Chunk { records, values: Vec::with_capacity(bytes_min), end: None }, 0);
-        while bytes <= bytes_min {
-            let (line, mut record) = match source.next() {
-                Some(Ok(read)) => read,
-                Some(Err(bad)) => return Chunk { end: Some(Err(bad)), ..chunk },
-                None => return Chunk { end: Some(Ok(source.warnings())), ..chunk },
-            };
-            let length = record.value.as_ref().map(Vec::len);
-            let headers = record.headers.iter().map(|(key, value)| key.len() + value.as_ref().map_or(0, Vec::len));
-            bytes +=
-                ENTRY_BYTES + length.unwrap_or(0) + record.key.as_ref().map_or(0, Vec::len) + headers.sum::<usize>();
-            match record.value.take() {
-                Some(value) if chunk.values.is_empty() && bytes > bytes_min => chunk.values = value,
-                Some(value) => chunk.values.extend_from_slice(&value),
-                None => {}
-            }
-            chunk.records.push((line, record, length));
-        }
-        chunk
-    }
-}
-
 /// Starts the reader thread, which calls `open`. It stops at the end of the input, at the first bad
 /// line, or when the receiver is dropped. A record of a stream never waits for the next one.
 pub(crate) fn read(
@@ -78,7 +39,7 @@ pub(crate) fn read(
         let mut source = open();
         loop {
             let chunk = match &mut source {
-                Ok(source) => Chunk::read(source.as_mut(), chunk_bytes),
+                Ok(source) => source.next_chunk(chunk_bytes),
                 Err(bad) => Chunk { end: Some(Err(bad.clone())), ..Chunk::default() },
             };
             let is_last = chunk.end.is_some();

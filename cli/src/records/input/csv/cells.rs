@@ -3,17 +3,12 @@
 //! A quote is data unless it opens a cell. Text after a closing quote is rejected, since it means
 //! that a quote is missing or was not doubled.
 
-pub(super) mod prefetch;
-
 use std::io::BufRead;
 
 use super::super::{BadInput, RECORD_BYTES_MAX, text};
 
 /// Each cell takes memory even if it is empty, so the size limit of a row does not suffice.
 const CELLS_MAX: usize = 1_000_000;
-
-/// A function with the contract of [`CsvRowReader::read`].
-pub(super) type ReadRow = Box<dyn FnMut(&mut Row) -> Result<bool, BadInput> + Send>;
 
 /// Splits text into rows.
 pub(super) struct CsvRowReader<R> {
@@ -23,17 +18,17 @@ pub(super) struct CsvRowReader<R> {
 
 /// Where a cell is in its row's text.
 #[derive(Clone, Copy, Debug)]
-struct CellSpan {
-    start: usize,
-    end: usize,
-    is_quoted: bool,
+pub(in crate::records::input) struct CellSpan {
+ pub start: usize,
+ pub end: usize,
+ pub is_quoted: bool,
 }
 
 /// A row, with at least one cell.
 #[derive(Debug, Default)]
 pub(super) struct Row {
-    text: String,
-    spans: Vec<CellSpan>,
+    pub(super) text: String,
+    pub(super) spans: Vec<CellSpan>,
     /// The line where the row starts.
     pub(super) line: u64,
     /// The number of line breaks inside its quoted cells.

@@ -6,7 +6,7 @@ use crate::terminal::output::format_count;
 
 use super::super::text::TextReader;
 use super::super::{BadInput, InputWarning, SkippedRows, head, names};
-use super::cells::{CsvRowReader, ReadRow, Row, prefetch};
+use super::cells::{CellSpan, CsvRowReader, Row};
 use super::dialect::{self, Dialect};
 use super::header::{self, FirstLine};
 use super::options::CsvOptions;
@@ -25,7 +25,7 @@ pub(in crate::records::input) enum HeaderDefault {
 
 /// A cursor over the rows of a CSV file.
 pub(in crate::records::input) struct CsvTable {
-    read_row: ReadRow,
+    reader: CsvRowReader<TextReader>,
     row: Row,
     options: CsvOptions,
     delimiter: u8,
@@ -113,7 +113,7 @@ impl CsvTable {
             header_line: has_header.then_some(row.line),
             is_row_pending: !has_header,
             next_row: None,
-            read_row: Box::new(move |row: &mut Row| reader.read(row)),
+            reader,
             row,
             options: options.clone(),
             delimiter: dialect.delimiter,
@@ -124,11 +124,6 @@ impl CsvTable {
             bad_rows: SkippedRows::default(),
             swallowed_rows: None,
         }))
-    }
-
-    /// Splits the remaining rows on another thread. That would delay the rows of a stream.
-    pub(in crate::records::input) fn prefetching(self) -> Self {
-        CsvTable { read_row: prefetch::spawn(self.read_row), ..self }
     }
 
     /// The names of the columns, which may be empty or repeated.
@@ -153,6 +148,11 @@ impl CsvTable {
         self.row.len()
     }
 
+    /// The text of the current row, and where its untrimmed cells are.
+    pub(in crate::records::input) fn spans(&self) -> (&str, &[CellSpan]) {
+        (&self.row.text, &self.row.spans)
+    }
+
     /// A cell of the current row, trimmed unless it is quoted.
     #[inline]
     pub(in crate::records::input) fn cell(&self, column: usize) -> &str {
@@ -163,10 +163,6 @@ impl CsvTable {
     #[inline]
     pub(in crate::records::input) fn raw(&self, column: usize) -> &str {
         self.row.raw(column)
-    }
-
-    pub(in crate::records::input) fn is_quoted(&self, column: usize) -> bool {
-        self.row.is_quoted(column)
     }
 
     pub(in crate::records::input) fn is_row_of_totals(&self) -> bool {
@@ -183,7 +179,7 @@ impl CsvTable {
         loop {
             if let Some(row) = self.next_row.take() {
                 self.row = row;
-            } else if !std::mem::take(&mut self.is_row_pending) && !(self.read_row)(&mut self.row)? {
+            } else if !std::mem::take(&mut self.is_row_pending) && !self.reader.read(&mut self.row)? {
                 return Ok(false);
             }
             let is_code_fence = self.row.len() < self.names.len() && self.row.cell(0).starts_with("```");
@@ -222,7 +218,7 @@ impl CsvTable {
     /// Reads the next line that is not empty into `next_row`; false at the end.
     fn read_ahead(&mut self) -> Result<bool, BadInput> {
         let mut row = Row::default();
-        while (self.read_row)(&mut row)? {
+        while self.reader.read(&mut row)? {
             if row.len() > 1 || !row.is_blank() {
                 self.next_row = Some(row);
                 return Ok(true);

@@ -11,6 +11,7 @@ use crate::terminal::instant::date::DayMonthOrder;
 use super::super::moment::{self, Moment};
 use super::super::time::Format;
 use super::super::{names, number, write_json_string};
+use super::block::Kind;
 use super::notes::Notes;
 use super::profile::{self, DECIMAL_MARKS, Example, Location, ORDERS, Profile, Readings};
 use super::value::Value;
@@ -174,6 +175,21 @@ impl Column {
         children.flat_map(|child| std::iter::once(child).chain(child.descendants())).collect()
     }
 
+    /// The fast path of [`Column::observe`]. If it returns false, it has changed nothing.
+    #[inline(always)]
+    pub(super) fn observe_usual(&mut self, kind: Kind, text: &str, options: &TableOptions) -> bool {
+        match (kind, self.declared) {
+            (Kind::Absent | Kind::Null, _) | (Kind::Bare | Kind::Quoted, None) | (_, Some(DeclaredType::Varchar)) => true,
+            (_, Some(DeclaredType::Decimal(_))) => false,
+            _ => options.nulls.iter().any(|null| null == text) || self.profile.observe_usual(kind, text, &options.time_parser),
+        }
+    }
+
+    /// The index of each of these fields.
+    pub(super) fn find_fields(&self, names: &[String]) -> Vec<Option<usize>> {
+        names.iter().enumerate().map(|(position, name)| self.field_index(position, name)).collect()
+    }
+
     /// Profiles a value.
     pub(super) fn observe(&mut self, value: &Value<'_>, pass: &mut Pass<'_>) -> Result<(), String> {
         if is_null(value, pass.options) || self.declared == Some(DeclaredType::Varchar) {
@@ -192,10 +208,7 @@ impl Column {
                 for (position, (name, value)) in fields.iter().enumerate() {
                     if let Some(field) = self.fields.get_mut(position)
                         && field.name == **name
-                        && field.declared.is_none()
-                        && (is_null(value, pass.options)
-                            || matches!(value, Value::Typed(_))
-                            || field.profile.observe_usual(value, &pass.options.time_parser))
+&& value.as_scalar().is_some_and(|(kind, text)| field.observe_usual(kind, text, pass.options))
                     {
                         continue;
                     }

@@ -65,8 +65,8 @@ impl ColumnsHeader {
         self.example.as_ref().map_or(0, |example| example.len() + OVERHEAD_BYTES)
     }
 
-    pub(super) fn add_if_due(&mut self, record: &mut InputRecord, is_last: bool) {
-        let value_bytes = record.value.as_ref().map_or(0, Vec::len);
+    #[inline]
+    pub(super) fn add_if_due(&mut self, record: &mut InputRecord, value_bytes: usize, is_last: bool) {
         self.bytes_until_next = self.bytes_until_next.saturating_sub(value_bytes);
         let Some(example) = self.example.as_deref().filter(|_| is_last || self.bytes_until_next == 0) else { return };
         let mut header = format!(r#"{{"value_bytes":{value_bytes},"example":"#).into_bytes();

@@ -1,19 +1,21 @@
 //! The rows of a CSV or TSV file, under column names that SQL can tell apart.
 
-use std::borrow::Cow;
+use std::sync::Arc;
 
 use crate::terminal::output::format_count;
 
 use super::super::csv::table::{CsvTable, HeaderDefault};
 use super::super::text::TextReader;
 use super::super::{BadInput, CsvOptions, InputWarning, SkippedRows, names};
-use super::value::{Fields, Value};
+use super::block::{Block, Kind, Scalar};
+use super::value::Fields;
 use super::{Rows, TableFormat, TableOptions};
 
 pub(super) struct DelimitedRows {
     /// `None` for an empty file.
     table: Option<CsvTable>,
-    names: Vec<String>,
+    names: Arc<[String]>,
+    single_row: Block,
     all_strings: bool,
     /// The first line with spaces around an unquoted cell.
     first_trimmed_line: Option<u64>,
@@ -37,11 +39,9 @@ impl DelimitedRows {
             ..options.csv.clone()
         };
         let table = CsvTable::open(input, &csv, HeaderDefault::Detected)?;
-        let prefetches =
-            !options.is_confined && std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1);
-        let table = if prefetches { table.map(CsvTable::prefetching) } else { table };
         Ok(DelimitedRows {
-            names: table.as_ref().map(|table| names::unique(table.names())).unwrap_or_default(),
+            names: table.as_ref().map(|table| names::unique(table.names())).unwrap_or_default().into(),
+single_row: Block::default(),
             table,
             all_strings: options.all_strings,
             first_trimmed_line: None,
@@ -49,11 +49,10 @@ impl DelimitedRows {
             repeated_headers: None,
         })
     }
-}
 
-impl Rows for DelimitedRows {
-    fn next(&mut self) -> Result<Option<(u64, Fields<'_>)>, BadInput> {
-        let Some(table) = &mut self.table else { return Ok(None) };
+    /// Appends the next row; false at the end.
+    fn read_row(&mut self, block: &mut Block) -> Result<bool, BadInput> {
+        let Some(table) = &mut self.table else { return Ok(false) };
         loop {
             let is_log = table.delimiter() == b' ';
             let advanced = table.advance().map_err(|mut bad| {
@@ -63,7 +62,7 @@ impl Rows for DelimitedRows {
                 bad
             });
             if !advanced? {
-                return Ok(None);
+                return Ok(false);
             }
             // A tab is rare in a cell, so such a cell is much more likely a stray quote.
             if let Some(swallowed) = table.swallowed_rows().filter(|_| table.delimiter() == b'\t') {
@@ -77,27 +76,46 @@ impl Rows for DelimitedRows {
             }
             self.repeated_headers.get_or_insert((table.line(), 0)).1 += 1;
         }
-        let table = &*table;
-        let mut fields = Vec::with_capacity(self.names.len());
-        for (index, name) in self.names.iter().enumerate() {
-            let raw = table.raw(index);
-            let cell = if self.all_strings { raw } else { table.cell(index) };
-            if cell.len() < raw.len() {
-                self.first_trimmed_line.get_or_insert(table.line());
+        let ((text, spans), line, base) = (table.spans(), table.line(), block.text.len());
+        block.text.push_str(text);
+        block.lines.push(line);
+        for (index, name) in table.names().iter().enumerate() {
+            let (mut start, mut end, is_quoted) =
+                spans.get(index).map_or((0, 0, false), |span| (span.start, span.end, span.is_quoted));
+            if matches!(text.as_bytes()[start..end], [b' ', ..] | [.., b' ']) && !is_quoted && !self.all_strings {
+                start = end - text[start..end].trim_start_matches(' ').len();
+                end = start + text[start..end].trim_end_matches(' ').len();
+                self.first_trimmed_line.get_or_insert(line);
             }
-            match cell {
+            block.cells.push(match start == end {
                 // A trailing delimiter creates an unnamed column.
-                "" if table.names()[index].is_empty() => {}
-                "" if !(self.all_strings && table.is_quoted(index)) => {
-                    if table.is_quoted(index) {
-                        self.first_quoted_null_line.get_or_insert(table.line());
+                true if name.is_empty() => Scalar::ABSENT,
+                true if !(self.all_strings && is_quoted) => {
+                    if is_quoted {
+                        self.first_quoted_null_line.get_or_insert(line);
                     }
-                    fields.push((Cow::Borrowed(name.as_str()), Value::Null));
+                    Scalar::NULL
                 }
-                cell => fields.push((Cow::Borrowed(name.as_str()), Value::Cell(cell))),
-            }
+                _ => Scalar::new(Kind::Cell, base + start..base + end),
+            });
         }
-        Ok(Some((table.line(), fields)))
+        Ok(true)
+    }
+}
+
+impl Rows for DelimitedRows {
+    fn next(&mut self) -> Result<Option<(u64, Fields<'_>)>, BadInput> {
+        let mut block = Block { names: self.names.clone(), ..Block::default() };
+        self.read_row(&mut block)?;
+        self.single_row = block;
+        let block = &self.single_row;
+        Ok(block.lines.first().map(|line| (*line, block.fields(0))))
+    }
+
+    fn read_block(&mut self, block: &mut Block) -> Result<(), BadInput> {
+        block.names = self.names.clone();
+        while !block.is_full() && self.read_row(block)? {}
+        Ok(())
     }
 
     fn describe(&self) -> String {

@@ -2,13 +2,17 @@
 //!
 //! ```text
 //! file    picks the format ──► delimited, documents, parquet/, workbook/, lines, log: rows of `value`s
+//! scan    reads them in `block`s where it can
 //! survey  first pass: `profile` counts what each `column` holds, then picks its type
-//! schema  second pass: writes each row as a JSON object
+//! records second pass: writes each row as a JSON object of the `schema`
 //! ```
 //!
 //! The broker infers SQL columns from a sample of the records, so every value is written in a form
 //! that shows its column's type. Whatever is converted or skipped is reported in `notes`.
 
+mod block;
+#[cfg(test)]
+mod block_tests;
 mod column;
 mod columns_header;
 mod delimited;
@@ -26,6 +30,8 @@ mod parquet;
 mod partition;
 mod profile;
 mod range;
+mod records;
+mod scan;
 mod schema;
 mod survey;
 #[cfg(test)]
@@ -38,6 +44,7 @@ use leat_values::logical::LogicalType;
 
 use super::time::TimeParser;
 use super::{BadInput, CsvOptions, InputWarning, SkippedRows};
+use block::Block;
 pub(crate) use digits::Digits;
 pub(crate) use file::{TableFile, TableFormat, looks_like_table};
 pub(crate) use frame::Orient;
@@ -67,6 +74,9 @@ pub(crate) struct TableOptions {
     pub fills_merged: bool,
     /// This process has limited memory, so it needs no other one to read a workbook.
     pub is_confined: bool,
+    /// No blocks are read, for comparison.
+    #[cfg(test)]
+    pub reads_single_rows: bool,
     /// Parquet is loaded as by release 0.3.0: its types are guessed, and some values have other forms.
     pub keeps_released_forms: bool,
     /// The decimal mark, `.` or `,`.
@@ -111,6 +121,14 @@ pub(crate) fn declared_type(text: &str) -> Result<(String, DeclaredType), String
 trait Rows: Send {
     /// The next row and the line where it starts; `None` at the end.
     fn next(&mut self) -> Result<Option<(u64, Fields<'_>)>, BadInput>;
+
+    /// Fills an empty block with the next rows. Those that do not suit it are left to [`Rows::next`].
+    fn read_block(&mut self, _block: &mut Block) -> Result<(), BadInput> {
+        Ok(())
+    }
+
+    /// Allows any text in the typed values of the columns that `is_unused` accepts, except in strings.
+    fn skip_formatting(&mut self, _is_unused: &dyn Fn(&str) -> bool) {}
 
     /// The columns as a struct, if the file declares their types.
     fn row_type(&self) -> Option<LogicalType> {

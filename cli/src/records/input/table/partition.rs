@@ -7,6 +7,7 @@ use leat_values::logical::LogicalType;
 
 use super::super::{BadInput, InputWarning, SkippedRows, moment};
 use super::Rows;
+use super::block::{Block, Kind, Scalar};
 use super::value::{Fields, Value};
 
 /// How Hive, Spark and pyarrow name the partition of nulls, and how DuckDB used to.
@@ -66,13 +67,45 @@ impl Rows for PartitionRows {
             match fields.iter().position(|(other, _)| other.eq_ignore_ascii_case(name)) {
                 None => fields.push((Cow::Borrowed(name.as_str()), value)),
                 Some(index) if self.conflict.is_none() && fields[index].1.text() != value.text() => {
-                    let reason = format!("the value in the file is loaded, and not its directory's `{text}`");
-                    self.conflict = Some(BadInput::new(line, reason).column(name));
+self.conflict = Some(conflict(line, name, text));
                 }
                 Some(_) => {}
             }
         }
         Ok(Some((line, fields)))
+    }
+
+    fn read_block(&mut self, block: &mut Block) -> Result<(), BadInput> {
+        self.rows.read_block(block)?;
+        if block.lines.is_empty() {
+            return Ok(());
+        }
+        for ((name, text), declared) in self.partition.0.iter().zip(&self.types) {
+            let value = read_value(text, declared.as_ref());
+            let (kind, value_text) = value.as_scalar().expect("a directory's value is a scalar");
+            let added = block.store(kind, value_text);
+            let matches: Vec<_> = (0..block.names.len()).filter(|&at| block.names[at].eq_ignore_ascii_case(name)).collect();
+            let mut cells = Vec::with_capacity(block.cells.len() + block.lines.len());
+            for (index, &line) in block.lines.iter().enumerate() {
+                let row = block.row(index);
+                let own = matches.iter().map(|&at| row[at]).find(|cell| cell.kind != Kind::Absent);
+                if self.conflict.as_ref().is_none_or(|first| line < first.line)
+                    && own.is_some_and(|cell| block.value(cell).text() != value.text())
+                {
+                    self.conflict = Some(conflict(line, name, text));
+                }
+                cells.extend_from_slice(row);
+                cells.push(if own.is_some() { Scalar::ABSENT } else { added });
+            }
+            block.cells = cells;
+            block.names = block.names.iter().chain([name]).cloned().collect();
+        }
+        Ok(())
+    }
+
+    fn skip_formatting(&mut self, is_unused: &dyn Fn(&str) -> bool) {
+        let partition = &self.partition;
+        self.rows.skip_formatting(&|name| is_unused(name) && !partition.names().any(|it| it.eq_ignore_ascii_case(name)));
     }
 
     fn row_type(&self) -> Option<LogicalType> {
@@ -102,6 +135,10 @@ impl Rows for PartitionRows {
         }
         warnings
     }
+}
+
+fn conflict(line: u64, name: &str, text: &str) -> BadInput {
+    BadInput::new(line, format!("the value in the file is loaded, and not its directory's `{text}`")).column(name)
 }
 
 /// Programs write these values, so only their canonical forms are anything but strings.

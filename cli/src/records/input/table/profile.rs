@@ -10,6 +10,7 @@ use super::super::moment::{self, Moment};
 use super::super::time::{self, Format, TimeParser};
 use super::super::{number, truncate};
 use super::DeclaredType;
+use super::block::Kind;
 use super::value::Value;
 
 /// A type is no longer tried once it has failed for most of this many values.
@@ -175,14 +176,14 @@ impl Profile {
         self.values == 0 && self.first_marker.is_none()
     }
 
-    /// The fast path of [`Profile::observe`] for a column without a declared type, once at most one
+    /// The fast path of [`Profile::observe`] for a column that is no declared decimal, once at most one
     /// type is still tried. If the value could be an example, it changes nothing and returns false.
-    #[inline]
-    pub(super) fn observe_usual(&mut self, value: &Value<'_>, parser: &TimeParser) -> bool {
-        let (text, is_cell, is_number): (&str, _, _) = match value {
-            Value::Cell(text) if self.has_cells => (*text, true, false),
-            Value::String(text) => (&**text, false, false),
-            Value::Number(text) if self.first_typed.is_some() => (&**text, false, true),
+    #[inline(always)]
+    pub(super) fn observe_usual(&mut self, kind: Kind, text: &str, parser: &TimeParser) -> bool {
+        let (is_cell, is_number) = match kind {
+            Kind::Cell if self.has_cells => (true, false),
+            Kind::String => (false, false),
+            Kind::Number if self.first_typed.is_some() => (false, true),
             _ => return false,
         };
         let values = self.values + 1;
@@ -194,7 +195,8 @@ impl Profile {
                 self.count_usual_moment(text)
             }
             (false, false) if !is_number => {
-                text.trim_ascii().len() > "false".len() || (!is_marker(value) && read_boolean(value).is_none())
+let text = text.trim_ascii();
+text.len() > "false".len() || (!number::is_null_marker(text) && read_boolean(&Value::Cell(text)).is_none())
             }
             _ => false,
         };
@@ -435,7 +437,8 @@ mod tests {
                     };
                     let at = Location { file: "FILE", line };
                     general.observe(&value, at, &parser, None);
-                    if !fast.observe_usual(&value, &parser) {
+                    let (kind, text) = value.as_scalar().unwrap();
+if !fast.observe_usual(kind, text, &parser) {
                         fast.observe(&value, at, &parser, None);
                     }
                 }

@@ -1,15 +1,16 @@
-//! The second pass: writes each row as a JSON object in which every value shows its column's type.
+//! Writes each row as a JSON object in which every value shows its column's type.
 
 use std::sync::Arc;
 
 use crate::terminal::progress::Progress;
 
-use super::super::{BadInput, InputWarning, Source, moment, number, truncate, write_json_string};
+use super::super::{BadInput, SHORT_COPY_BYTES, Source, append_prefix, moment, number, write_json_string};
+use super::block::{Block, Kind};
 use super::column::{self, Column, Type};
 use super::columns_header::ColumnsHeader;
-use super::value::Value;
-use super::{Rows, TableFile, TableOptions, profile};
-use crate::records::record::InputRecord;
+use super::records::Records;
+use super::value::{Value, parser};
+use super::{TableFile, TableOptions, profile};
 
 /// The columns of the files, with their types.
 #[derive(Debug)]
@@ -49,96 +50,101 @@ impl Schema {
 
     /// The records of one of the surveyed files.
     pub(crate) fn records(self: Arc<Self>, file: &TableFile, progress: &Progress) -> Result<Box<dyn Source>, BadInput> {
-        let (rows, header) = (file.rows(&self.options, progress)?, ColumnsHeader::new(&self.row, &self.options));
-        Ok(Box::new(Records { rows, schema: self, last_bytes: 0, header, lookahead: None }))
+        let rows = file.rows(&self.options, progress)?;
+        Ok(Box::new(Records::new(self, rows)))
     }
 }
 
-struct Records {
-    schema: Arc<Schema>,
-    rows: Box<dyn Rows>,
-    /// The size of the previous value, as an estimate for the next.
-    last_bytes: usize,
-    header: ColumnsHeader,
-    /// The next record is read early, to tell whether there is one.
-    lookahead: Option<Result<Option<(u64, InputRecord)>, BadInput>>,
+/// Appends values to `json`, and finds the key and the timestamp among them.
+pub(super) struct Writer<'a> {
+    pub(super) options: &'a TableOptions,
+    pub(super) json: Vec<u8>,
+    pub(super) key: Option<Vec<u8>>,
+    pub(super) timestamp: Option<i64>,
 }
 
-impl Records {
-    fn read(&mut self) -> Result<Option<(u64, InputRecord)>, BadInput> {
-        let Some((line, fields)) = self.rows.next()? else { return Ok(None) };
-        let options = &self.schema.options;
-        let mut writer = Writer { options, json: Vec::with_capacity(self.last_bytes + 32), key: None, timestamp: None };
-        let row = Value::Object(fields);
-        let changed = || BadInput::new(line, "the file has changed since its columns were typed");
-        writer.write(&self.schema.row, &row).ok_or_else(changed)?;
-        if let Some(name) = options.timestamp.as_ref().filter(|_| writer.timestamp.is_none_or(|millis| millis < 0)) {
-            let reason = format!(
-                "a record timestamp cannot be null or before 1970: replace --timestamp with --type '{}=timestamp'",
-                truncate(name)
-            );
-            return Err(BadInput::new(line, reason).column(name));
-        }
-        self.last_bytes = writer.json.len();
-        let Writer { json, key, timestamp, .. } = writer;
-        Ok(Some((line, InputRecord { key, timestamp, value: Some(json), ..InputRecord::default() })))
-    }
-}
-
-impl Source for Records {
-    fn next(&mut self) -> Option<Result<(u64, InputRecord), BadInput>> {
-        let mut current = self.lookahead.take().unwrap_or_else(|| self.read());
-        if let Ok(Some((_, record))) = &mut current {
-            let next = self.read();
-            self.header.add_if_due(record, matches!(next, Ok(None)));
-            self.lookahead = Some(next);
-        }
-        current.transpose()
-    }
-
-    /// The first pass has reported them.
-    fn warnings(&self) -> Vec<InputWarning> {
-        Vec::new()
-    }
-}
-
-/// The record of one row.
-struct Writer<'a> {
-    options: &'a TableOptions,
-    json: Vec<u8>,
-    key: Option<Vec<u8>>,
-    timestamp: Option<i64>,
+/// What is the same for all cells under one name of a block.
+pub(super) struct BlockField {
+    index: usize,
+    /// A comma, the column's key, and [`SHORT_COPY_BYTES`] of padding.
+    prefix: Vec<u8>,
+    is_named: bool,
 }
 
 impl Writer<'_> {
+    /// Whether a column is the key or the timestamp.
+    fn is_named(&self, column: &Column) -> bool {
+        self.options.key.as_ref() == Some(&column.path) || self.options.timestamp.as_ref() == Some(&column.path)
+    }
+
+    pub(super) fn block_fields(&self, row: &Column, block: &Block) -> Vec<Option<BlockField>> {
+        let field = |index: usize| {
+            let column = &row.fields[index];
+            let prefix = [&b","[..], &column.json_key[..], &[0; SHORT_COPY_BYTES][..]].concat();
+            BlockField { index, prefix, is_named: self.is_named(column) }
+        };
+        row.find_fields(&block.names).into_iter().map(|index| index.map(field)).collect()
+    }
+
+    /// Like [`Writer::write`], for a row of a block.
+    pub(super) fn write_block_row(&mut self, row: &Column, fields: &[Option<BlockField>], block: &Block, index: usize) -> Option<()> {
+        let start = self.json.len();
+        for (&cell, field) in block.row(index).iter().zip(fields) {
+            if cell.kind == Kind::Absent {
+                continue;
+            }
+            let field = field.as_ref()?;
+            append_prefix(&mut self.json, &field.prefix, field.prefix.len() - SHORT_COPY_BYTES);
+            let (column, source) = (&row.fields[field.index], &block.text.as_bytes()[cell.range().start..]);
+            if field.is_named || self.copy_scalar(column, cell.kind, &block.text[cell.range()], source).is_none() {
+                self.write(column, &block.value(cell))?;
+            }
+        }
+        match self.json.get_mut(start) {
+            Some(comma) => *comma = b'{',
+            None => self.json.push(b'{'),
+        }
+        self.json.push(b'}');
+        Some(())
+    }
+
     /// The fast path of [`Writer::write`], for a scalar that needs no conversion and that no option
     /// applies to. For any other value, it writes nothing and returns `None`.
     #[inline]
     fn copy(&mut self, column: &Column, value: &Value<'_>) -> Option<()> {
+        let (kind, text) = value.as_scalar().filter(|_| !self.is_named(column))?;
+        self.copy_scalar(column, kind, text, text.as_bytes())
+    }
+
+    /// `source` starts with `text`.
+    #[inline(always)]
+    fn copy_scalar(&mut self, column: &Column, kind: Kind, text: &str, source: &[u8]) -> Option<()> {
         let (options, json) = (self.options, &mut self.json);
-        let is_named = |path: &Option<String>| path.as_ref() == Some(&column.path);
-        if column::is_null(value, options) || is_named(&options.key) || is_named(&options.timestamp) {
-            return None;
+        if kind == Kind::Null || options.nulls.iter().any(|null| null == text) {
+            json.extend(*b"null");
+            return Some(());
         }
-        match (column.data_type, value) {
-            (Type::Varchar, _) => write_json_string(json, value.text()?),
-            (_, Value::Typed(_)) if column.declared.is_none() => value.write_json(json),
-            (Type::Bigint { .. }, Value::Cell(_) | Value::Number(_)) => {
-                let text = value.text().filter(|&text| number::json_decimal_scale(text) == Some(0) && text != "-0")?;
-                json.extend_from_slice(text.as_bytes());
+        match (column.data_type, kind) {
+            (Type::Varchar, _) => copy_string(json, text, source),
+            (_, Kind::Quoted) if column.declared.is_none() => copy_string(json, text, source),
+            (_, Kind::Bare) if column.declared.is_none() => append_prefix(json, source, text.len()),
+            (Type::Boolean, Kind::Cell | Kind::Boolean) if matches!(text, "true" | "false") => {
+                append_prefix(json, source, text.len());
             }
-            (Type::Double { decimal: '.' }, Value::Cell(_) | Value::Number(_)) => {
-                let text = value.text()?;
+            (Type::Bigint { .. }, Kind::Cell | Kind::Number) if number::json_decimal_scale(text) == Some(0) && text != "-0" => {
+                append_prefix(json, source, text.len());
+            }
+            (Type::Double { decimal: '.' }, Kind::Cell | Kind::Number) => {
                 let scale = number::json_decimal_scale(text)?;
-                json.extend_from_slice(text.as_bytes());
+                append_prefix(json, source, text.len());
                 if scale == 0 {
-                    json.extend_from_slice(b".0");
+                    json.extend(*b".0");
                 }
             }
-            (Type::Date { .. } | Type::Timestamp { .. }, Value::Cell(_) | Value::String(_))
+            (Type::Date { .. } | Type::Timestamp { .. }, Kind::Cell | Kind::String)
                 if options.time_parser.format.is_none() && options.time_parser.zone.is_none() =>
             {
-                moment::copy_as_json(value.text()?, matches!(column.data_type, Type::Timestamp { .. }), json)?;
+                moment::copy_as_json(text, matches!(column.data_type, Type::Timestamp { .. }), json)?;
             }
             _ => return None,
         }
@@ -146,7 +152,7 @@ impl Writer<'_> {
     }
 
     /// Writes a value; `None` if it does not fit the column.
-    fn write(&mut self, column: &Column, value: &Value<'_>) -> Option<()> {
+    pub(super) fn write(&mut self, column: &Column, value: &Value<'_>) -> Option<()> {
         let cell = value.string_as_cell().filter(|_| matches!(column.data_type, Type::Decimal { .. }));
         let value = cell.as_ref().unwrap_or(value);
         let keeps_type = matches!(value, Value::Typed(_)) && column.declared.is_none();
@@ -230,6 +236,18 @@ impl Writer<'_> {
         }
         Some(())
     }
+}
+
+/// Like [`write_json_string`]. `source` starts with `text`.
+#[inline(always)]
+fn copy_string(json: &mut Vec<u8>, text: &str, source: &[u8]) {
+    let words = source.get(..text.len().next_multiple_of(8)).unwrap_or(source);
+    if parser::find_special(words, 0).is_some_and(|position| position < text.len()) {
+        return write_json_string(json, text);
+    }
+    json.push(b'"');
+    append_prefix(json, source, text.len());
+    json.push(b'"');
 }
 
 #[cfg(test)]

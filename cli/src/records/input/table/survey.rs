@@ -10,10 +10,12 @@ use crate::terminal::table::escape_controls;
 use super::super::moment::Moment;
 use super::super::time::Format;
 use super::super::{BadInput, InputWarning, SkippedRows, names};
+use super::block::{Block, Kind};
 use super::column::{Column, Locale, Messages, Pass, Totals, Type};
 use super::columns_header::ColumnsHeader;
 use super::profile::{Location, ORDERS, Profile, Readings};
-use super::value::Value;
+use super::scan::{Part, Scan};
+use super::value::{ESCAPE_BYTES_MAX, Fields, VALUE_BYTES_MAX, Value};
 use super::{DeclaredType, Schema, TableFile, TableOptions};
 
 /// The days that spreadsheets count for the years 1970 to 2064.
@@ -74,23 +76,20 @@ impl Survey {
     /// Reads all of `file`.
     pub(crate) fn read(&mut self, file: &TableFile, progress: &Progress) -> Result<FileSummary, BadInput> {
         let mut rows = file.rows(&self.options, progress)?;
-        let (mut row_count, known_columns) = (0, self.row.fields.len());
+        let (mut row_count, known_columns) = (0_u64, self.row.fields.len());
         if let Some(row_type) = rows.row_type() {
             self.declare(&row_type, &file.name).map_err(BadInput::for_whole_input)?;
         }
-        while let Some((line, fields)) = rows.next()? {
-            let (row, at) = (Value::Object(fields), Location { file: &file.name, line });
-            for name in self.options.types.iter().map(|(name, _)| name).chain(&self.options.timestamp) {
-                if !self.exact_names.contains(name) && row.has_path(name) {
-                    self.exact_names.insert(name.clone());
-                }
-            }
-            let mut pass =
-                Pass { options: &self.options, at, totals: &mut self.totals, exact_names: &self.exact_names };
-            self.row.observe(&row, &mut pass).map_err(|reason| BadInput::new(line, reason))?;
-            self.value_bytes_max = self.value_bytes_max.max(row.bytes_max());
-            row_count += 1;
+        let row = &self.row;
+        rows.skip_formatting(&|name| row.field_index(0, name).is_some_and(|at| row.fields[at].declared.is_none()));
+        let (mut scan, mut block) = (Scan::new(rows, &self.options), Block::default());
+        while let Some(part) = scan.next(&mut block)? {
+            row_count += match part {
+                Part::Block => self.observe_block(&block, &file.name).map(|()| block.lines.len() as u64)?,
+                Part::Row(line, fields) => self.observe_row(fields, &file.name, line).map(|()| 1)?,
+            };
         }
+        let rows = scan.rows()?;
         self.delimiters.extend(rows.delimiter());
         let mut warnings = rows.warnings();
         warnings.extend(file.encoding_note(&self.options).map(BadInput::for_whole_input).map(InputWarning::note));
@@ -100,6 +99,49 @@ impl Survey {
             warnings.push(InputWarning::note(BadInput::for_whole_input(note)));
         }
         Ok(FileSummary { format: rows.describe(), rows: row_count, skipped: rows.skipped(), warnings })
+    }
+
+    fn observe_row(&mut self, fields: Fields<'_>, file: &str, line: u64) -> Result<(), BadInput> {
+            let (row, at) = (Value::Object(fields), Location { file, line });
+            for name in self.options.types.iter().map(|(name, _)| name).chain(&self.options.timestamp) {
+                if !self.exact_names.contains(name) && row.has_path(name) {
+                    self.exact_names.insert(name.clone());
+                }
+            }
+            let mut pass =
+                Pass { options: &self.options, at, totals: &mut self.totals, exact_names: &self.exact_names };
+            self.row.observe(&row, &mut pass).map_err(|reason| BadInput::new(line, reason))?;
+            self.value_bytes_max = self.value_bytes_max.max(row.bytes_max());
+Ok(())
+    }
+
+    fn observe_block(&mut self, block: &Block, file: &str) -> Result<(), BadInput> {
+        let mut indexes = self.row.find_fields(&block.names);
+        let (has_new_names, mut text_bytes_max) = (indexes.contains(&None), 0_usize);
+        for (row, &line) in block.lines.iter().enumerate() {
+            let cells = block.row(row);
+            if has_new_names && cells.iter().zip(&indexes).any(|(cell, at)| at.is_none() && cell.kind != Kind::Absent) {
+                self.observe_row(block.fields(row), file, line)?;
+                indexes = self.row.find_fields(&block.names);
+                continue;
+            }
+            let mut text_bytes = 0;
+            for (&cell, &index) in cells.iter().zip(&indexes) {
+                let Some(index) = index else { continue };
+                let (column, text) = (&mut self.row.fields[index], &block.text[cell.range()]);
+                text_bytes += text.len();
+                if !column.observe_usual(cell.kind, text, &self.options) {
+                    let (options, at) = (&self.options, Location { file, line });
+                    let mut pass = Pass { options, at, totals: &mut self.totals, exact_names: &self.exact_names };
+                    column.observe(&block.value(cell), &mut pass).map_err(|reason| BadInput::new(line, reason))?;
+                }
+            }
+            text_bytes_max = text_bytes_max.max(text_bytes);
+        }
+        let name_bytes: usize = block.names.iter().map(String::len).sum();
+        let bound = VALUE_BYTES_MAX * (block.names.len() + 1) + ESCAPE_BYTES_MAX * (name_bytes + text_bytes_max);
+        self.value_bytes_max = self.value_bytes_max.max(bound);
+        Ok(())
     }
 
     fn declare(&mut self, row_type: &LogicalType, file: &str) -> Result<(), String> {

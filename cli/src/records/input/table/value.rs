@@ -5,6 +5,12 @@ pub(super) mod parser;
 use std::borrow::Cow;
 
 use super::super::write_json_string;
+use super::block::Kind;
+
+/// What a value can take in a record besides its text, as a converted date does.
+pub(super) const VALUE_BYTES_MAX: usize = 48;
+/// The size of an escape in a string within a string.
+pub(super) const ESCAPE_BYTES_MAX: usize = 7;
 
 /// The named values of a row or an object.
 pub(super) type Fields<'a> = Vec<(Cow<'a, str>, Value<'a>)>;
@@ -94,6 +100,23 @@ impl<'a> Value<'a> {
         self.text().filter(|_| matches!(self, Value::String(_) | Value::Text(_))).map(Value::Cell)
     }
 
+    /// The value as a cell of a block, if it can be one.
+    #[inline]
+    pub(super) fn as_scalar(&self) -> Option<(Kind, &str)> {
+        let scalar: (Kind, &str) = match self {
+            Value::Null => (Kind::Null, ""),
+            Value::Cell(text) => (Kind::Cell, *text),
+            Value::Boolean(_) => (Kind::Boolean, self.text()?),
+            Value::Number(text) => (Kind::Number, &**text),
+            Value::String(text) => (Kind::String, &**text),
+            Value::Text(text) => (Kind::Text, &**text),
+            Value::Typed(Typed { text, form: JsonForm::Bare }) => (Kind::Bare, &**text),
+            Value::Typed(Typed { text, form: JsonForm::Quoted }) => (Kind::Quoted, &**text),
+            _ => return None,
+        };
+        Some(scalar)
+    }
+
     /// The text of a scalar.
     pub(super) fn text(&self) -> Option<&str> {
         match self {
@@ -117,13 +140,12 @@ impl<'a> Value<'a> {
 
     /// An upper bound on the size of the value in a record, whatever its column's type.
     pub(super) fn bytes_max(&self) -> usize {
-        // An escape in a string within a string takes 7 bytes, and a converted date under 48.
-        48 + match self {
+VALUE_BYTES_MAX + match self {
             Value::Array(elements) => elements.iter().map(Value::bytes_max).sum(),
             Value::Object(fields) | Value::Map(fields) => {
-                fields.iter().map(|(name, value)| 7 * name.len() + value.bytes_max()).sum()
+                fields.iter().map(|(name, value)| ESCAPE_BYTES_MAX * name.len() + value.bytes_max()).sum()
             }
-            scalar => 7 * scalar.text().map_or(0, str::len),
+            scalar => ESCAPE_BYTES_MAX * scalar.text().map_or(0, str::len),
         }
     }
 

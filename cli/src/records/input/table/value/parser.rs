@@ -154,8 +154,8 @@ impl<'a> Parser<'a> {
 }
 
 /// The position of the next quote, backslash or control character. Tests eight bytes at a time.
-#[inline]
-fn find_special(text: &[u8], mut at: usize) -> Option<usize> {
+#[inline(always)]
+pub(in super::super) fn find_special(text: &[u8], mut at: usize) -> Option<usize> {
     let repeat = |byte: u8| u64::from_le_bytes([byte; 8]);
     // A borrow can mark further bytes, but only after the first match.
     let below = |word: u64, limit: u8| word.wrapping_sub(repeat(limit)) & !word & repeat(0x80);
