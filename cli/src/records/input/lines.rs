@@ -24,6 +24,18 @@ impl Lines {
         Ok(Lines { input, terminator: terminator.unwrap_or(b'\n'), line_number: 0 })
     }
 
+    /// The next bytes of the input; none unless its lines end with LF.
+    pub(super) fn peek(&mut self) -> Result<&[u8], BadInput> {
+        let bytes = self.input.fill_buf().map_err(|error| BadInput::new(self.line_number + 1, error))?;
+        Ok(if self.terminator == b'\n' { bytes } else { &[] })
+    }
+
+    /// Advances past whole lines of [`Lines::peek`].
+    pub(super) fn consume(&mut self, bytes: usize, lines: usize) {
+        self.input.consume(bytes);
+        self.line_number += lines as u64;
+    }
+
     /// Reads the next line into `line` and returns its number, starting at 1; `None` at the end.
     pub(super) fn read(&mut self, line: &mut Vec<u8>) -> Result<Option<u64>, BadInput> {
         line.clear();

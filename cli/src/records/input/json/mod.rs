@@ -76,6 +76,11 @@ impl Documents {
         matches!(self.layout, Layout::Lines(_))
     }
 
+    /// The unread lines, if each is a document.
+    pub(super) fn lines(&mut self) -> Option<&mut Lines> {
+        if let Layout::Lines(lines) = &mut self.layout { Some(lines) } else { None }
+    }
+
     fn detect(
         input: TextReader,
         options: Options,

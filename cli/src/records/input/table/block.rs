@@ -58,6 +58,8 @@ pub(super) struct Block {
     /// Row by row, one for each name.
     pub(super) cells: Vec<Scalar>,
     pub(super) text: String,
+    /// How much of `text` belongs to no row.
+    pub(super) unused_bytes: usize,
 }
 
 impl Block {
@@ -65,12 +67,13 @@ impl Block {
         self.lines.clear();
         self.cells.clear();
         self.text.clear();
+self.unused_bytes = 0;
         self.text.shrink_to(4 * BYTES_MAX);
     }
 
     #[inline]
     pub(super) fn bytes(&self) -> usize {
-        self.text.len() + size_of_val(self.cells.as_slice())
+        self.text.len() - self.unused_bytes + size_of_val(self.cells.as_slice())
     }
 
     #[inline]

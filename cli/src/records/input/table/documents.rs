@@ -6,7 +6,9 @@ use super::super::json::wrapper::Array;
 use super::super::json::{Documents, layout, non_finite};
 use super::super::text::TextReader;
 use super::super::{BadInput, InputWarning, SkippedRows, Source, names};
+use super::block::Block;
 use super::frame::{self, Frame, Orient};
+use super::value::parser::template::Template;
 use super::value::{Fields, Value, parser};
 use super::{Rows, TableOptions};
 
@@ -138,6 +140,23 @@ impl Rows for DocumentRows {
         let fields = to_fields(value, line, &mut reader.first_array_line);
         self.field_count = fields.len();
         Ok(Some((line, fields)))
+    }
+
+    fn read_block(&mut self, block: &mut Block) -> Result<(), BadInput> {
+        let documents = &mut self.reader.documents;
+        if self.reader.may_be_frame || self.reader.orient.is_some() || !documents.is_json_lines() {
+            return Ok(());
+        }
+        let Some(line) = documents.read_raw(&mut self.raw)? else { return Ok(()) };
+        let template = str::from_utf8(&self.raw).ok().and_then(|text| Template::new(text, line, block));
+        if let Some((template, lines)) = template.zip(documents.lines()) {
+            let bytes = template.read_lines(lines.peek()?, block);
+            lines.consume(bytes, block.lines.len() - 1);
+        } else {
+            block.clear();
+            documents.unread(line, &self.raw);
+        }
+        Ok(())
     }
 
     fn describe(&self) -> String {

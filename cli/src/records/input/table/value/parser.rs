@@ -1,6 +1,8 @@
 //! Validates and parses a JSON document in one pass. `NaN` and `Infinity` are accepted too.
 //! Syntax errors are only detected here; `json::Documents` describes them.
 
+pub(in super::super) mod template;
+
 use std::borrow::Cow;
 
 use super::Value;
@@ -10,7 +12,7 @@ const DEPTH_MAX: usize = 100;
 
 /// The value, and whether it has a `NaN`. The outermost object is allocated for `field_count` fields.
 pub(in super::super) fn parse(text: &str, field_count: usize) -> Result<(Value<'_>, bool), String> {
-    let mut parser = Parser { text, at: 0, field_count, has_nan: false, error: None };
+    let mut parser = Parser::new(text, field_count);
     match parser.value(0) {
         Some(value) if parser.peek_token().is_none() => Ok((value, parser.has_nan)),
         _ => Err(parser.error.unwrap_or_else(|| "not JSON: expected a value".to_owned())),
@@ -27,6 +29,10 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
+    fn new(text: &'a str, field_count: usize) -> Self {
+Parser { text, at: 0, field_count, has_nan: false, error: None }
+}
+
     #[inline(always)]
     fn value(&mut self, depth: usize) -> Option<Value<'a>> {
         if depth > DEPTH_MAX {
@@ -93,6 +99,7 @@ impl<'a> Parser<'a> {
         string.inspect_err(|error| self.error = Some(format!("a string is not Unicode: {error}"))).ok()
     }
 
+    #[inline(always)]
     fn number(&mut self) -> Option<&'a str> {
         let start = self.at;
         self.byte(b'-');
