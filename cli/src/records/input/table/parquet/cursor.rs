@@ -9,13 +9,14 @@ use parquet::column::reader::{ColumnReader, ColumnReaderImpl, get_column_reader}
 use parquet::data_type::{DataType, Int96};
 use parquet::schema::types::ColumnDescPtr;
 
+use super::super::block::{Block, Scalar};
 use super::super::value::Typed;
 use super::ParquetError::{self, Corrupt};
 use super::limits::CheckedPages;
 use super::texts::{Format, Texts};
 
 /// The values in a batch of one column, and in those of all columns.
-const BATCH_VALUES_MAX: usize = 256;
+const BATCH_VALUES_MAX: usize = 1_024;
 const TOTAL_VALUES_MAX: usize = 16_384;
 /// The buffers of a longer row are released after it.
 const RETAINED_VALUES_MAX: usize = 4_096;
@@ -45,7 +46,9 @@ pub(super) struct Cursor {
     repetitions: Vec<i16>,
     is_list: bool,
     format: Option<Format>,
-    texts: Texts,
+    pub(super) texts: Texts,
+    /// Every entry of the batch is null or in `texts`.
+    is_formatted: bool,
     batchable_rows: Arc<AtomicUsize>,
     batch_values_max: usize,
     /// The number of values and nulls in the batch, and up to the end of the current row.
@@ -78,6 +81,7 @@ impl Cursor {
             is_list,
             format,
             texts: Texts::default(),
+is_formatted: false,
             batchable_rows,
             batch_values_max: (TOTAL_VALUES_MAX / column_count).clamp(1, BATCH_VALUES_MAX),
             entry_count: 0,
@@ -110,9 +114,32 @@ impl Cursor {
         self.entry_count = self.decoder.read_rows(rows, &mut self.definitions, &mut self.repetitions)?;
         (self.row_end, self.next_entry, self.next_value) = (0, Cell::new(0), Cell::new(0));
         if let Some(format) = self.format {
-            self.texts.fill(format, (0..self.batch_values_max).map_while(|index| self.decoder.value(index)));
+let level_max = self.definitions.iter().copied().fold(0, i16::max);
+self.is_formatted = self.decoder.format(format, &mut self.texts) && level_max <= self.definition_max;
         }
         Ok(())
+    }
+
+    /// How many rows after the current one [`Cursor::read_cells`] can take.
+    pub(super) fn formatted_rows(&self) -> usize {
+        if self.is_formatted { self.entry_count - self.row_end } else { 0 }
+    }
+
+    /// Consumes rows of a column that is not nested, and sets their cells from `first_cell` down.
+    pub(super) fn read_cells(&mut self, rows: usize, block: &mut Block, first_cell: usize) {
+        // A required column has no levels.
+        let levels = self.definitions.get(self.row_end..self.row_end + rows).unwrap_or_default();
+        let nulls = levels.iter().filter(|&&level| level < self.definition_max).count();
+        let values = self.next_value.get()..self.next_value.get() + rows - nulls;
+        self.row_end += rows;
+        self.next_entry.set(self.row_end);
+        self.next_value.set(values.end);
+        let mut values = self.texts.store(values, block);
+        for (row, cell) in block.cells[first_cell..].iter_mut().step_by(block.names.len()).enumerate() {
+            if nulls == 0 || levels[row] == self.definition_max {
+                *cell = values.next().unwrap_or(Scalar::NULL);
+            }
+        }
     }
 
     /// The levels of the row's next entry.
@@ -155,19 +182,22 @@ trait Decoder: Send {
     ) -> Result<usize, ParquetError>;
 
     fn value(&self, index: usize) -> Option<Stored<'_>>;
+
+    /// Calls [`Texts::fill`].
+    fn format(&self, format: Format, texts: &mut Texts) -> bool;
 }
 
-struct TypedDecoder<T: DataType> {
+struct TypedDecoder<T: DataType, F> {
     reader: ColumnReaderImpl<T>,
     values: Vec<T::T>,
-    wrap: fn(&T::T) -> Stored<'_>,
+    wrap: F,
 }
 
-fn decoder<T: DataType>(reader: ColumnReaderImpl<T>, wrap: fn(&T::T) -> Stored<'_>) -> Box<dyn Decoder> {
+fn decoder<T: DataType>(reader: ColumnReaderImpl<T>, wrap: impl Fn(&T::T) -> Stored<'_> + Send + 'static) -> Box<dyn Decoder> {
     Box::new(TypedDecoder { reader, values: Vec::new(), wrap })
 }
 
-impl<T: DataType> Decoder for TypedDecoder<T> {
+impl<T: DataType, F: Fn(&T::T) -> Stored<'_> + Send> Decoder for TypedDecoder<T, F> {
     fn read_rows(
         &mut self,
         rows: usize,
@@ -181,7 +211,11 @@ impl<T: DataType> Decoder for TypedDecoder<T> {
     }
 
     fn value(&self, index: usize) -> Option<Stored<'_>> {
-        self.values.get(index).map(self.wrap)
+        self.values.get(index).map(&self.wrap)
+    }
+
+    fn format(&self, format: Format, texts: &mut Texts) -> bool {
+        texts.fill(format, self.values.iter().map(&self.wrap))
     }
 }
 

@@ -36,6 +36,7 @@ use self::loss::{Loss, Losses};
 use self::pandas::Pandas;
 use self::texts::Format;
 use super::super::{BadInput, InputWarning, RECORD_BYTES_MAX};
+use super::block::{Block, Scalar};
 use super::value::{Fields, Value};
 use super::{FileRange, Rows, TableOptions, panics};
 
@@ -88,6 +89,8 @@ pub(super) struct ParquetRows {
     /// The unread rows of the current row group.
     rows_remaining: u64,
     cursors: Vec<Cursor>,
+    /// The leaves whose values are only checked.
+    unformatted_leaves: Vec<usize>,
     assembler: Assembler,
 }
 
@@ -120,6 +123,7 @@ impl ParquetRows {
             next_row_group: 0,
             rows_remaining: 0,
             cursors: Vec::new(),
+unformatted_leaves: Vec::new(),
             assembler,
         })
     }
@@ -143,12 +147,37 @@ impl ParquetRows {
                 let pages = CheckedPages::new(&self.file, chunk, budget.clone(), self.progress.clone())?;
                 self.cursors.push(Cursor::new(chunk.column_descr_ptr(), pages, format, group.num_columns()));
             }
+            for &leaf in &self.unformatted_leaves {
+                self.cursors[leaf].texts.skips_formatting = true;
+            }
             (self.rows_remaining, self.next_row_group) = (group.num_rows().cast_unsigned(), self.next_row_group + 1);
         }
         self.rows_remaining -= 1;
         (assembler.row_number, assembler.row_bytes) = (assembler.row_number + 1, 0);
         decode_row(&mut self.cursors).map(|_| true)
     }
+
+    /// Appends the rows that every column has formatted already.
+    fn read_formatted_rows(&mut self, block: &mut Block) -> Result<(), ParquetError> {
+        let rows = self.cursors.iter().map(|cursor| cursor.formatted_rows() as u64).fold(self.rows_remaining, u64::min);
+        if rows == 0 {
+            return Ok(());
+        }
+        let (first_cell, first_row) = (block.cells.len(), self.assembler.row_number + 1);
+        block.lines.extend(first_row..first_row + rows);
+        block.cells.resize(block.lines.len() * block.names.len(), Scalar::NULL);
+        for (column, cursor) in self.cursors.iter_mut().enumerate() {
+            cursor.read_cells(rows as usize, block, first_cell + column);
+        }
+        self.rows_remaining -= rows;
+        self.assembler.row_number += rows;
+        Ok(())
+    }
+}
+
+/// Whether a column of the row has a scalar type that `texts` formats.
+fn has_format(field: &Field) -> bool {
+    !field.is_repeated && matches!(&field.shape, Shape::Leaf(leaf) if Format::of(leaf).is_some())
 }
 
 impl Rows for ParquetRows {
@@ -160,6 +189,29 @@ impl Rows for ParquetRows {
         let mut row = guarded(|| assembler.read_fields(cursors, fields, None))?;
         row.extend(self.pandas.index.as_ref().map(|index| index.field(assembler.row_number)));
         Ok(Some((assembler.row_number, row)))
+    }
+
+    fn read_block(&mut self, block: &mut Block) -> Result<(), BadInput> {
+        if self.pandas.index.is_some() || !self.fields.iter().all(has_format) {
+            return Ok(());
+        }
+        block.names = self.fields.iter().map(|field| field.name.clone()).collect();
+        while !block.is_full() {
+            let Some((line, fields)) = self.next()? else { break };
+            for (_, value) in fields {
+                let (kind, text) = value.as_scalar().expect("only binary values and intervals are encoded");
+                let cell = block.store(kind, text);
+                block.cells.push(cell);
+            }
+            block.lines.push(line);
+            guarded(|| self.read_formatted_rows(block))?;
+        }
+        Ok(())
+    }
+
+    fn skip_formatting(&mut self, is_unused: &dyn Fn(&str) -> bool) {
+        let unused = self.fields.iter().filter(|field| has_format(field) && is_unused(&field.name));
+        self.unformatted_leaves = unused.map(|field| field.leaves.start).collect();
     }
 
     fn row_type(&self) -> Option<LogicalType> {

@@ -2,9 +2,11 @@
 //! It leaves rare types, long strings and every value with a loss to `logical`.
 
 use std::io::Write;
+use std::ops::Range;
 
 use leat_values::logical::LogicalType;
 
+use super::super::block::{Block, Kind, Scalar};
 use super::super::value::Typed;
 use super::cursor::Stored;
 use super::leaf::Leaf;
@@ -46,32 +48,44 @@ impl Format {
         })
     }
 
-    /// Writes nothing for a value that is left to `logical`.
-    fn write(self, stored: Stored<'_>, into: &mut Vec<u8>) -> Option<()> {
-        match (self, stored) {
-            (Format::Boolean, Stored::Boolean(value)) => into.extend_from_slice(if value { b"true" } else { b"false" }),
-            (Format::Integer { min, max }, Stored::Integer(value)) if (min..=max).contains(&value) => {
-                write_decimal(value, 0, into);
+    /// Writes nothing for a value that is left to `logical`. Without `FORMATS`, any other value but
+    /// a string is only checked, and becomes a placeholder.
+    #[inline(always)]
+    fn write<const FORMATS: bool>(self, stored: Stored<'_>, into: &mut Vec<u8>) -> Option<()> {
+        let written = match (self, stored) {
+            (Format::Boolean, Stored::Boolean(value)) => {
+                FORMATS.then(|| into.extend_from_slice(if value { b"true" } else { b"false" }))
             }
-            (Format::Float, Stored::Float(value)) if value.is_finite() => write!(into, "{value:?}").ok()?,
-            (Format::Float, Stored::Double(value)) if value.is_finite() => write_double(value, into)?,
+            (Format::Integer { min, max }, Stored::Integer(value)) if (min..=max).contains(&value) => {
+                FORMATS.then(|| write_decimal(value, 0, into))
+            }
+            (Format::Float, Stored::Float(value)) if value.is_finite() => FORMATS.then(|| write_debug(value, into)),
+            (Format::Float, Stored::Double(value)) if value.is_finite() => FORMATS.then(|| write_double(value, into)),
             (Format::Decimal { precision, scale }, _) => {
                 let fits = |value: &i64| value.unsigned_abs().checked_ilog10().unwrap_or(0) < u32::from(precision);
-                write_decimal(unscaled(stored).filter(fits)?, usize::from(scale), into);
+                let value = unscaled(stored).filter(fits)?;
+                FORMATS.then(|| write_decimal(value, u32::from(scale), into))
             }
             (Format::String, Stored::Bytes(bytes))
                 if bytes.len() <= STRING_BYTES_MAX && (bytes.is_ascii() || str::from_utf8(bytes).is_ok()) =>
             {
                 into.extend_from_slice(bytes);
+                Some(())
             }
-            (Format::Date, Stored::Integer(days)) => write_date(days, into)?,
+            (Format::Date, Stored::Integer(days)) if DAYS.contains(&days) => FORMATS.then(|| write_date(days, into)),
             (Format::Timestamp { unit_nanos, is_utc }, Stored::Integer(value)) => {
+                // Nanoseconds of 64 bits are within `DAYS`.
                 let micros = value.checked_mul(unit_nanos).filter(|nanos| nanos % 1_000 == 0)? / 1_000;
-                write_date(micros.div_euclid(DAY_MICROS), into)?;
-                write_time(micros.rem_euclid(DAY_MICROS), into);
-                into.extend(is_utc.then_some(b'Z'));
+                FORMATS.then(|| {
+                    write_date(micros.div_euclid(DAY_MICROS), into);
+                    write_time(micros.rem_euclid(DAY_MICROS), into);
+                    into.extend(is_utc.then_some(b'Z'));
+                })
             }
             _ => return None,
+        };
+        if written.is_none() {
+            into.push(b'0');
         }
         Some(())
     }
@@ -83,20 +97,36 @@ pub(super) struct Texts {
     /// Where each value starts, and where the last one ends.
     offsets: Vec<usize>,
     is_quoted: bool,
+    pub(super) skips_formatting: bool,
 }
 
 impl Texts {
-    pub(super) fn fill<'a>(&mut self, format: Format, values: impl Iterator<Item = Stored<'a>>) {
-        let mut text = std::mem::take(&mut self.text).into_bytes();
+    /// Returns whether no value is left to `logical`.
+    pub(super) fn fill<'a>(&mut self, format: Format, values: impl Iterator<Item = Stored<'a>>) -> bool {
+        let (mut text, mut is_complete) = (std::mem::take(&mut self.text).into_bytes(), true);
         text.clear();
         self.offsets.clear();
         self.offsets.push(0);
         for value in values {
-            format.write(value, &mut text);
+            is_complete &= match self.skips_formatting {
+                true => format.write::<false>(value, &mut text).is_some(),
+                false => format.write::<true>(value, &mut text).is_some(),
+            };
             self.offsets.push(text.len());
         }
         self.text = String::from_utf8(text).expect("each value is UTF-8");
         self.is_quoted = matches!(format, Format::String | Format::Date | Format::Timestamp { .. });
+        is_complete
+    }
+
+    /// Copies the text of some values to `block`, and returns their cells.
+    #[inline]
+    pub(super) fn store<'a>(&'a self, values: Range<usize>, block: &mut Block) -> impl Iterator<Item = Scalar> + use<'a> {
+        let (first, base) = (self.offsets[values.start], block.text.len());
+        let kind = if self.is_quoted { Kind::Quoted } else { Kind::Bare };
+        block.text.push_str(&self.text[first..self.offsets[values.end]]);
+        let bounds = self.offsets[values.start..=values.end].windows(2);
+        bounds.map(move |bounds| Scalar::new(kind, base + bounds[0] - first..base + bounds[1] - first))
     }
 
     #[inline]
@@ -119,33 +149,49 @@ fn unscaled(stored: Stored<'_>) -> Option<i64> {
 }
 
 /// `scale` is at most 18.
-fn write_decimal(value: i64, scale: usize, into: &mut Vec<u8>) {
-    let (mut digits, mut start, mut rest) = ([b'0'; 20], 20_usize, value.unsigned_abs());
-    while rest > 0 {
-        start -= 1;
-        digits[start] = b'0' + (rest % 10) as u8;
-        rest /= 10;
-    }
+#[inline(always)]
+fn write_decimal(value: i64, scale: u32, into: &mut Vec<u8>) {
     if value < 0 {
         into.push(b'-');
     }
-    let point = digits.len() - scale;
-    into.extend_from_slice(&digits[start.min(point - 1)..point]);
+    let (magnitude, unit) = (value.unsigned_abs(), 10_u64.pow(scale));
+    write_digits(magnitude / unit, 1, into);
     if scale > 0 {
         into.push(b'.');
-        into.extend_from_slice(&digits[point..]);
+        write_digits(magnitude % unit, scale, into);
     }
 }
 
+/// Pads `number` with zeros to `width`, which is not 0.
+fn write_digits(mut number: u64, mut width: u32, into: &mut Vec<u8>) {
+    const EIGHT_DIGITS: u64 = 100_000_000;
+    if number >= EIGHT_DIGITS || width > 8 {
+        write_digits(number / EIGHT_DIGITS, width.max(9) - 8, into);
+        (number, width) = (number % EIGHT_DIGITS, 8);
+    }
+    // Each step halves the lanes of a word, and divides all of them with one multiplication.
+    let fours = (number / 10_000) | ((number % 10_000) << 32);
+    let hundreds = ((fours * 10_486) >> 20) & 0x0000_007f_0000_007f;
+    let pairs = hundreds | ((fours - hundreds * 100) << 16);
+    let tens = ((pairs * 103) >> 10) & 0x000f_000f_000f_000f;
+    let digits = tens | ((pairs - tens * 10) << 8);
+    let skipped = (digits.trailing_zeros() / 8).min(8 - width);
+    into.extend(((digits | u64::from_le_bytes([b'0'; 8])) >> (skipped * 8)).to_le_bytes());
+    into.truncate(into.len() - skipped as usize);
+}
+
+fn write_debug(value: impl std::fmt::Debug, into: &mut Vec<u8>) {
+    write!(into, "{value:?}").expect("writing to memory cannot fail");
+}
+
 /// No two decimals of up to 15 digits round to the same double, so one that does is its shortest form.
-fn write_double(value: f64, into: &mut Vec<u8>) -> Option<()> {
+fn write_double(value: f64, into: &mut Vec<u8>) {
     let millionths = (value * 1e6 + 0.5_f64.copysign(value)) as i64;
     if !(1e-3..1e9).contains(&value.abs()) || millionths as f64 / 1e6 != value {
-        return write!(into, "{value:?}").ok();
+        return write_debug(value, into);
     }
     write_decimal(millionths, 6, into);
     trim_fraction(into);
-    Some(())
 }
 
 /// Removes the trailing zeros of a fraction of six digits, but keeps one digit.
@@ -155,34 +201,25 @@ fn trim_fraction(text: &mut Vec<u8>) {
 }
 
 /// Counts in years that start in March, so that the leap day is last (Neri and Schneider, 2022).
-fn write_date(days: i64, into: &mut Vec<u8>) -> Option<()> {
-    if !DAYS.contains(&days) {
-        return None;
-    }
+fn write_date(days: i64, into: &mut Vec<u8>) {
     let quarter_days = (days + 719_468) as u32 * 4 + 3;
     let (century, in_century) = (quarter_days / 146_097, (quarter_days % 146_097) | 3);
     let (year, fifth_days) = (century * 100 + in_century / 1_461, in_century % 1_461 / 4 * 5 + 461);
     let (month, day) = (fifth_days / 153, fifth_days % 153 / 5 + 1);
     let (year, month) = if month > 12 { (year + 1, month - 12) } else { (year, month) };
-    into.extend_from_slice([pair(year / 100), pair(year % 100)].as_flattened());
-    into.extend_from_slice([part(b'-', month), part(b'-', day)].as_flattened());
-    Some(())
+    let ([a, b], [c, d], [e, f], [g, h]) = (pair(year / 100), pair(year % 100), pair(month), pair(day));
+    into.extend([a, b, c, d, b'-', e, f, b'-', g, h]);
 }
 
 fn write_time(micros: i64, into: &mut Vec<u8>) {
     let (seconds, fraction) = ((micros / MILLION) as u32, (micros % MILLION) as u32);
-    let parts = [part(b'T', seconds / 3_600), part(b':', seconds / 60 % 60), part(b':', seconds % 60)];
-    into.extend_from_slice(parts.as_flattened());
+    let ([a, b], [c, d], [e, f]) = (pair(seconds / 3_600), pair(seconds / 60 % 60), pair(seconds % 60));
+    into.extend([b'T', a, b, b':', c, d, b':', e, f]);
     if fraction > 0 {
         into.push(b'.');
-        into.extend_from_slice([fraction / 10_000, fraction / 100 % 100, fraction % 100].map(pair).as_flattened());
+write_digits(u64::from(fraction), 6, into);
         trim_fraction(into);
     }
-}
-
-fn part(separator: u8, number: u32) -> [u8; 3] {
-    let [tens, ones] = pair(number);
-    [separator, tens, ones]
 }
 
 fn pair(number: u32) -> [u8; 2] {
