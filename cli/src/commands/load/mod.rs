@@ -270,7 +270,7 @@ impl Args {
             time_parser: TimeParser { format: self.time_format.clone(), zone: self.time_zone.clone() },
             key: self.key.clone(),
             timestamp: self.timestamp.clone(),
-..TableOptions::default()
+            ..TableOptions::default()
         }
     }
 

@@ -55,7 +55,7 @@ pub(super) fn for_table(parameters: &ImportParameters) -> Result<TableOptions, S
             list.split(';').map(str::trim).filter(|it| !it.is_empty()).map(declared_type).collect::<Result<Vec<_>, _>>()
         })?
         .unwrap_or_default(),
-..TableOptions::default()
+        ..TableOptions::default()
     })
 }
 

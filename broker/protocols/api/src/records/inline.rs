@@ -5,12 +5,85 @@ use std::fmt;
 use serde::de::{MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
+/// Deeper nesting and longer numbers are left to serde_json.
+const USUAL_DEPTH_MAX: usize = 32;
+const USUAL_DIGITS_MAX: usize = 100;
+
 /// Whether `text` is a JSON object or array that can be part of a line as it is.
 pub(super) fn can_inline(text: &str) -> bool {
     let is_enclosed = matches!(text.as_bytes(), [b'{', .., b'}'] | [b'[', .., b']']);
+    is_enclosed && (skip_usual(text.as_bytes(), 0).is_some_and(<[u8]>::is_empty) || is_portable(text))
+}
+
+fn is_portable(text: &str) -> bool {
     // Without an early exit, the loop is vectorized.
-    let has_line_break = || text.bytes().fold(false, |found, byte| found | matches!(byte, b'\n' | b'\r'));
-    is_enclosed && !has_line_break() && serde_json::from_str::<PortableJson>(text).is_ok()
+    let has_line_break = text.bytes().fold(false, |found, byte| found | matches!(byte, b'\n' | b'\r'));
+    !has_line_break && serde_json::from_str::<PortableJson>(text).is_ok()
+}
+
+/// The fast path of [`is_portable`]: returns what follows a value that has no exponents, no
+/// surrogates, and spaces only after commas and colons.
+#[inline(always)]
+fn skip_usual(json: &[u8], depth: usize) -> Option<&[u8]> {
+    match json {
+        [b'"', rest @ ..] => skip_string(rest),
+        [b'{', rest @ ..] => skip_members(rest, b'}', depth),
+        [b'[', rest @ ..] => skip_members(rest, b']', depth),
+        [b't', ..] => json.strip_prefix(b"true"),
+        [b'f', ..] => json.strip_prefix(b"false"),
+        [b'n', ..] => json.strip_prefix(b"null"),
+        _ => {
+            let digits = json.strip_prefix(b"-").unwrap_or(json);
+            let rest = digits.strip_prefix(b"0").or_else(|| skip_digits(digits))?;
+            rest.strip_prefix(b".").map_or(Some(rest), skip_digits)
+        }
+    }
+}
+
+fn skip_members(mut json: &[u8], closing: u8, depth: usize) -> Option<&[u8]> {
+    if depth == USUAL_DEPTH_MAX || json.first() == Some(&closing) {
+        return json.strip_prefix(&[closing]);
+    }
+    loop {
+        if closing == b'}' {
+            json = skip_string(json.strip_prefix(b"\"")?)?.strip_prefix(b":")?;
+            json = json.strip_prefix(b" ").unwrap_or(json);
+        }
+        json = match skip_usual(json, depth + 1)? {
+            [b',', b' ', rest @ ..] | [b',', rest @ ..] => rest,
+            rest => return rest.strip_prefix(&[closing]),
+        };
+    }
+}
+
+#[inline(always)]
+fn skip_digits(json: &[u8]) -> Option<&[u8]> {
+    let count = json.iter().position(|byte| !byte.is_ascii_digit())?;
+    (1..=USUAL_DIGITS_MAX).contains(&count).then(|| &json[count..])
+}
+
+#[inline(always)]
+fn skip_string(mut json: &[u8]) -> Option<&[u8]> {
+    let repeat = |byte: u8| u64::from_le_bytes([byte; 8]);
+    // A borrow can mark further bytes, but only after the first match.
+    let below = |word: u64, limit: u8| word.wrapping_sub(repeat(limit)) & !word & repeat(0x80);
+    loop {
+        if let Some(word) = json.first_chunk::<8>().copied().map(u64::from_le_bytes) {
+            let marks = below(word, b' ') | below(word ^ repeat(b'"'), 1) | below(word ^ repeat(b'\\'), 1);
+            if marks == 0 {
+                json = &json[8..];
+                continue;
+            }
+            json = &json[marks.trailing_zeros() as usize / 8..];
+        }
+        json = match json {
+            [b'"', rest @ ..] => return Some(rest),
+            [b'\\', b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't', rest @ ..] => rest,
+            [b'\\', b'u', b'0'..=b'9', rest @ ..] if rest.iter().take(3).all(u8::is_ascii_hexdigit) => rest,
+            [] | [b'\\' | 0..b' ', ..] => return None,
+            [_, rest @ ..] => rest,
+        };
+    }
 }
 
 /// Unlike `IgnoredAny`, it excludes what many parsers refuse: deep nesting, lone surrogates and
@@ -77,6 +150,21 @@ mod tests {
         assert!(!can_inline(&nested(128)));
         for text in ["1", " []", "[\n]", "[\r]", "[][]", "[1,]", "[1e999]", r#"["\ud83d"]"#, r#"{"\ud83d":1}"#] {
             assert!(!can_inline(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_fast_path_accepts_no_edit_that_serde_json_rejects() {
+        let sample = r#"{"a":[0,-10.5,true,{}], "longer näme": "é\"\u0800\\","":[null,false,[],"\n"]}"#;
+        let is_usual = |text: &str| skip_usual(text.as_bytes(), 0).is_some_and(<[u8]>::is_empty);
+        assert!(is_usual(sample));
+        for (at, old) in sample.char_indices() {
+            for new in "\"\\,:[]{}01.de- \n\r\x1fé".split("") {
+                for rest in [&sample[at..], &sample[at + old.len_utf8()..], ""] {
+                    let text = [&sample[..at], new, rest].concat();
+                    assert!(!is_usual(&text) || is_portable(&text), "{text}");
+                }
+            }
         }
     }
 }

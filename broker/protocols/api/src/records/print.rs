@@ -153,14 +153,14 @@ fn print_bytes(name: &str, bytes: Option<&[u8]>, format: RecordFormat, out: &mut
 }
 
 /// For the fields that every record has, since it is cheaper than formatting.
-#[inline]
+#[inline(always)]
 fn put_all<const N: usize>(out: &mut Vec<u8>, parts: [&str; N]) {
     for part in parts {
         out.extend_from_slice(part.as_bytes());
     }
 }
 
-#[inline]
+#[inline(always)]
 fn put_member(out: &mut Vec<u8>, name: &str, value: &(impl Serialize + ?Sized)) {
     put_all(out, [",\"", name, "\":"]);
     put_json(out, value);

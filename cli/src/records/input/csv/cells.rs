@@ -19,9 +19,9 @@ pub(super) struct CsvRowReader<R> {
 /// Where a cell is in its row's text.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::records::input) struct CellSpan {
- pub start: usize,
- pub end: usize,
- pub is_quoted: bool,
+    pub start: usize,
+    pub end: usize,
+    pub is_quoted: bool,
 }
 
 /// A row, with at least one cell.

@@ -67,7 +67,7 @@ impl Block {
         self.lines.clear();
         self.cells.clear();
         self.text.clear();
-self.unused_bytes = 0;
+        self.unused_bytes = 0;
         self.text.shrink_to(4 * BYTES_MAX);
     }
 

@@ -179,9 +179,14 @@ impl Column {
     #[inline(always)]
     pub(super) fn observe_usual(&mut self, kind: Kind, text: &str, options: &TableOptions) -> bool {
         match (kind, self.declared) {
-            (Kind::Absent | Kind::Null, _) | (Kind::Bare | Kind::Quoted, None) | (_, Some(DeclaredType::Varchar)) => true,
+            (Kind::Absent | Kind::Null, _) | (Kind::Bare | Kind::Quoted, None) | (_, Some(DeclaredType::Varchar)) => {
+                true
+            }
             (_, Some(DeclaredType::Decimal(_))) => false,
-            _ => options.nulls.iter().any(|null| null == text) || self.profile.observe_usual(kind, text, &options.time_parser),
+            _ => {
+                options.nulls.iter().any(|null| null == text)
+                    || self.profile.observe_usual(kind, text, &options.time_parser)
+            }
         }
     }
 
@@ -208,7 +213,7 @@ impl Column {
                 for (position, (name, value)) in fields.iter().enumerate() {
                     if let Some(field) = self.fields.get_mut(position)
                         && field.name == **name
-&& value.as_scalar().is_some_and(|(kind, text)| field.observe_usual(kind, text, pass.options))
+                        && value.as_scalar().is_some_and(|(kind, text)| field.observe_usual(kind, text, pass.options))
                     {
                         continue;
                     }

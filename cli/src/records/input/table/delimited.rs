@@ -41,7 +41,7 @@ impl DelimitedRows {
         let table = CsvTable::open(input, &csv, HeaderDefault::Detected)?;
         Ok(DelimitedRows {
             names: table.as_ref().map(|table| names::unique(table.names())).unwrap_or_default().into(),
-single_row: Block::default(),
+            single_row: Block::default(),
             table,
             all_strings: options.all_strings,
             first_trimmed_line: None,

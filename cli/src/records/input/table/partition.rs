@@ -67,7 +67,7 @@ impl Rows for PartitionRows {
             match fields.iter().position(|(other, _)| other.eq_ignore_ascii_case(name)) {
                 None => fields.push((Cow::Borrowed(name.as_str()), value)),
                 Some(index) if self.conflict.is_none() && fields[index].1.text() != value.text() => {
-self.conflict = Some(conflict(line, name, text));
+                    self.conflict = Some(conflict(line, name, text));
                 }
                 Some(_) => {}
             }
@@ -84,7 +84,8 @@ self.conflict = Some(conflict(line, name, text));
             let value = read_value(text, declared.as_ref());
             let (kind, value_text) = value.as_scalar().expect("a directory's value is a scalar");
             let added = block.store(kind, value_text);
-            let matches: Vec<_> = (0..block.names.len()).filter(|&at| block.names[at].eq_ignore_ascii_case(name)).collect();
+            let matches: Vec<_> =
+                (0..block.names.len()).filter(|&at| block.names[at].eq_ignore_ascii_case(name)).collect();
             let mut cells = Vec::with_capacity(block.cells.len() + block.lines.len());
             for (index, &line) in block.lines.iter().enumerate() {
                 let row = block.row(index);
@@ -105,7 +106,8 @@ self.conflict = Some(conflict(line, name, text));
 
     fn skip_formatting(&mut self, is_unused: &dyn Fn(&str) -> bool) {
         let partition = &self.partition;
-        self.rows.skip_formatting(&|name| is_unused(name) && !partition.names().any(|it| it.eq_ignore_ascii_case(name)));
+        self.rows
+            .skip_formatting(&|name| is_unused(name) && !partition.names().any(|it| it.eq_ignore_ascii_case(name)));
     }
 
     fn row_type(&self) -> Option<LogicalType> {

@@ -195,8 +195,9 @@ impl Profile {
                 self.count_usual_moment(text)
             }
             (false, false) if !is_number => {
-let text = text.trim_ascii();
-text.len() > "false".len() || (!number::is_null_marker(text) && read_boolean(&Value::Cell(text)).is_none())
+                let text = text.trim_ascii();
+                text.len() > "false".len()
+                    || (!number::is_null_marker(text) && read_boolean(&Value::Cell(text)).is_none())
             }
             _ => false,
         };
@@ -438,7 +439,7 @@ mod tests {
                     let at = Location { file: "FILE", line };
                     general.observe(&value, at, &parser, None);
                     let (kind, text) = value.as_scalar().unwrap();
-if !fast.observe_usual(kind, text, &parser) {
+                    if !fast.observe_usual(kind, text, &parser) {
                         fast.observe(&value, at, &parser, None);
                     }
                 }

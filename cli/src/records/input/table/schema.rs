@@ -87,7 +87,13 @@ impl Writer<'_> {
     }
 
     /// Like [`Writer::write`], for a row of a block.
-    pub(super) fn write_block_row(&mut self, row: &Column, fields: &[Option<BlockField>], block: &Block, index: usize) -> Option<()> {
+    pub(super) fn write_block_row(
+        &mut self,
+        row: &Column,
+        fields: &[Option<BlockField>],
+        block: &Block,
+        index: usize,
+    ) -> Option<()> {
         let start = self.json.len();
         for (&cell, field) in block.row(index).iter().zip(fields) {
             if cell.kind == Kind::Absent {
@@ -131,7 +137,9 @@ impl Writer<'_> {
             (Type::Boolean, Kind::Cell | Kind::Boolean) if matches!(text, "true" | "false") => {
                 append_prefix(json, source, text.len());
             }
-            (Type::Bigint { .. }, Kind::Cell | Kind::Number) if number::json_decimal_scale(text) == Some(0) && text != "-0" => {
+            (Type::Bigint { .. }, Kind::Cell | Kind::Number)
+                if number::json_decimal_scale(text) == Some(0) && text != "-0" =>
+            {
                 append_prefix(json, source, text.len());
             }
             (Type::Double { decimal: '.' }, Kind::Cell | Kind::Number) => {

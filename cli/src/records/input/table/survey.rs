@@ -102,17 +102,16 @@ impl Survey {
     }
 
     fn observe_row(&mut self, fields: Fields<'_>, file: &str, line: u64) -> Result<(), BadInput> {
-            let (row, at) = (Value::Object(fields), Location { file, line });
-            for name in self.options.types.iter().map(|(name, _)| name).chain(&self.options.timestamp) {
-                if !self.exact_names.contains(name) && row.has_path(name) {
-                    self.exact_names.insert(name.clone());
-                }
+        let (row, at) = (Value::Object(fields), Location { file, line });
+        for name in self.options.types.iter().map(|(name, _)| name).chain(&self.options.timestamp) {
+            if !self.exact_names.contains(name) && row.has_path(name) {
+                self.exact_names.insert(name.clone());
             }
-            let mut pass =
-                Pass { options: &self.options, at, totals: &mut self.totals, exact_names: &self.exact_names };
-            self.row.observe(&row, &mut pass).map_err(|reason| BadInput::new(line, reason))?;
-            self.value_bytes_max = self.value_bytes_max.max(row.bytes_max());
-Ok(())
+        }
+        let mut pass = Pass { options: &self.options, at, totals: &mut self.totals, exact_names: &self.exact_names };
+        self.row.observe(&row, &mut pass).map_err(|reason| BadInput::new(line, reason))?;
+        self.value_bytes_max = self.value_bytes_max.max(row.bytes_max());
+        Ok(())
     }
 
     fn observe_block(&mut self, block: &Block, file: &str) -> Result<(), BadInput> {

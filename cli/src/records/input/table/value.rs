@@ -140,13 +140,14 @@ impl<'a> Value<'a> {
 
     /// An upper bound on the size of the value in a record, whatever its column's type.
     pub(super) fn bytes_max(&self) -> usize {
-VALUE_BYTES_MAX + match self {
-            Value::Array(elements) => elements.iter().map(Value::bytes_max).sum(),
-            Value::Object(fields) | Value::Map(fields) => {
-                fields.iter().map(|(name, value)| ESCAPE_BYTES_MAX * name.len() + value.bytes_max()).sum()
+        VALUE_BYTES_MAX
+            + match self {
+                Value::Array(elements) => elements.iter().map(Value::bytes_max).sum(),
+                Value::Object(fields) | Value::Map(fields) => {
+                    fields.iter().map(|(name, value)| ESCAPE_BYTES_MAX * name.len() + value.bytes_max()).sum()
+                }
+                scalar => ESCAPE_BYTES_MAX * scalar.text().map_or(0, str::len),
             }
-            scalar => ESCAPE_BYTES_MAX * scalar.text().map_or(0, str::len),
-        }
     }
 
     pub(super) fn write_json(&self, into: &mut Vec<u8>) {

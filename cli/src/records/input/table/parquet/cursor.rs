@@ -81,7 +81,7 @@ impl Cursor {
             is_list,
             format,
             texts: Texts::default(),
-is_formatted: false,
+            is_formatted: false,
             batchable_rows,
             batch_values_max: (TOTAL_VALUES_MAX / column_count).clamp(1, BATCH_VALUES_MAX),
             entry_count: 0,
@@ -114,8 +114,8 @@ is_formatted: false,
         self.entry_count = self.decoder.read_rows(rows, &mut self.definitions, &mut self.repetitions)?;
         (self.row_end, self.next_entry, self.next_value) = (0, Cell::new(0), Cell::new(0));
         if let Some(format) = self.format {
-let level_max = self.definitions.iter().copied().fold(0, i16::max);
-self.is_formatted = self.decoder.format(format, &mut self.texts) && level_max <= self.definition_max;
+            let level_max = self.definitions.iter().copied().fold(0, i16::max);
+            self.is_formatted = self.decoder.format(format, &mut self.texts) && level_max <= self.definition_max;
         }
         Ok(())
     }
@@ -193,7 +193,10 @@ struct TypedDecoder<T: DataType, F> {
     wrap: F,
 }
 
-fn decoder<T: DataType>(reader: ColumnReaderImpl<T>, wrap: impl Fn(&T::T) -> Stored<'_> + Send + 'static) -> Box<dyn Decoder> {
+fn decoder<T: DataType>(
+    reader: ColumnReaderImpl<T>,
+    wrap: impl Fn(&T::T) -> Stored<'_> + Send + 'static,
+) -> Box<dyn Decoder> {
     Box::new(TypedDecoder { reader, values: Vec::new(), wrap })
 }
 

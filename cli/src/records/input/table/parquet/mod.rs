@@ -123,7 +123,7 @@ impl ParquetRows {
             next_row_group: 0,
             rows_remaining: 0,
             cursors: Vec::new(),
-unformatted_leaves: Vec::new(),
+            unformatted_leaves: Vec::new(),
             assembler,
         })
     }

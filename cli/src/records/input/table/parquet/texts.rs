@@ -121,7 +121,11 @@ impl Texts {
 
     /// Copies the text of some values to `block`, and returns their cells.
     #[inline]
-    pub(super) fn store<'a>(&'a self, values: Range<usize>, block: &mut Block) -> impl Iterator<Item = Scalar> + use<'a> {
+    pub(super) fn store<'a>(
+        &'a self,
+        values: Range<usize>,
+        block: &mut Block,
+    ) -> impl Iterator<Item = Scalar> + use<'a> {
         let (first, base) = (self.offsets[values.start], block.text.len());
         let kind = if self.is_quoted { Kind::Quoted } else { Kind::Bare };
         block.text.push_str(&self.text[first..self.offsets[values.end]]);
@@ -217,7 +221,7 @@ fn write_time(micros: i64, into: &mut Vec<u8>) {
     into.extend([b'T', a, b, b':', c, d, b':', e, f]);
     if fraction > 0 {
         into.push(b'.');
-write_digits(u64::from(fraction), 6, into);
+        write_digits(u64::from(fraction), 6, into);
         trim_fraction(into);
     }
 }

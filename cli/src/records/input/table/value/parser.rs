@@ -30,8 +30,8 @@ struct Parser<'a> {
 
 impl<'a> Parser<'a> {
     fn new(text: &'a str, field_count: usize) -> Self {
-Parser { text, at: 0, field_count, has_nan: false, error: None }
-}
+        Parser { text, at: 0, field_count, has_nan: false, error: None }
+    }
 
     #[inline(always)]
     fn value(&mut self, depth: usize) -> Option<Value<'a>> {
