@@ -1,7 +1,9 @@
 //! What a stage reads from a partition's log: the entries, and its starting point.
 
 use bytes::Bytes;
-use leat_protocol::records::{BatchError, BatchHeader, Builder, Compression, Record, RecordIter, check, entry};
+use leat_protocol::records::{
+    BatchError, BatchHeader, Builder, Compression, Record, RecordIter, check, entry, records,
+};
 
 use super::entry::{Control, PipelineStart, SnapshotPart, Stage};
 use crate::EntryError;

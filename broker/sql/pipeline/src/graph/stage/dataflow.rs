@@ -148,7 +148,8 @@ impl Dataflow {
         let is_chained = |index: usize| self.vertices[index].consumers == [(index + 1, 0)];
         let end = (1..self.vertices.len())
             .find(|&index| !is_chained(index - 1) || !is_selected(self.vertices[index].node))?;
-        if !is_chained(end - 1) {
+        // The stage applies the filters again, and only a single one then drops no further rows.
+        if !is_chained(end - 1) || self.vertices[end].filters.len() > 1 {
             self.vertices[end - 1].consumers = vec![(end, 0)];
             self.vertices[end].filters.clear();
         }
