@@ -22,6 +22,9 @@ use crate::task::faults;
 /// How often the slices in progress are checked.
 const WATCH_INTERVAL: Duration = Duration::from_millis(10);
 
+/// Counting page faults is expensive, so it starts only when unaccounted memory grows this much.
+const GROWTH_BYTES_MIN: u64 = 1 << 20;
+
 /// How often a broker that has just started checks whether it has the metadata.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -128,7 +131,7 @@ impl Quarantine {
 
     /// Finds the slice that is aborting the process, or filling its memory.
     async fn watch_slices(&self) -> Infallible {
-        let mut long_slices = Vec::new();
+        let (mut long_slices, mut baseline_bytes) = (Vec::new(), 0);
         loop {
             if long_slices.is_empty() {
                 let _ = timeout(IDLE_WATCH_INTERVAL, self.pipelines.scheduler.wait_until_busy()).await;
@@ -137,18 +140,23 @@ impl Quarantine {
             if let Some(pipeline) = abort::aborting_owner() {
                 self.record_abort(pipeline as u64).await;
             }
-            self.charge_long_slices(&mut long_slices);
+            self.charge_long_slices(&mut long_slices, &mut baseline_bytes);
         }
     }
 
     /// Charges slices with their memory, so that the right account is cancelled. That may come too
     /// late to be saved, so a pipeline whose slice takes more than any may reserve is saved before.
-    fn charge_long_slices(&self, long_slices: &mut Vec<SliceMemory>) {
+    fn charge_long_slices(&self, long_slices: &mut Vec<SliceMemory>, baseline_bytes: &mut u64) {
         let (pool, mut running) = (&self.pipelines.memory, self.pipelines.scheduler.running_slices());
         long_slices.retain(|known| running.iter().any(|slice| Arc::ptr_eq(slice, &known.slice)));
         running.retain(|slice| slice.started_at.elapsed() >= WATCH_INTERVAL);
         running.retain(|slice| !long_slices.iter().any(|known| Arc::ptr_eq(slice, &known.slice)));
-        long_slices.extend(running.into_iter().map(SliceMemory::new));
+        let unaccounted_bytes = pool.unaccounted_bytes();
+        *baseline_bytes = unaccounted_bytes.min(*baseline_bytes);
+        if !running.is_empty() && unaccounted_bytes >= *baseline_bytes + GROWTH_BYTES_MIN {
+            *baseline_bytes = unaccounted_bytes;
+            long_slices.extend(running.into_iter().map(SliceMemory::new));
+        }
         let (node, mut suspects) = (self.pipelines.server.node_id, Reasons::new());
         for memory in long_slices {
             if memory.update() > pool.request_bytes_max()

@@ -1,6 +1,8 @@
 //! Compares the process's anonymous and kernel memory, which cannot be reclaimed, with its limit.
 
-use std::fs;
+use std::cell::RefCell;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
 use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -116,7 +118,18 @@ fn purge_from(threshold_bytes: u64) -> u64 {
 
 /// The second and third fields of `statm` are the resident pages, and those of them that files back.
 pub(super) fn anonymous_bytes() -> Option<u64> {
-    let statm = fs::read_to_string("/proc/self/statm").ok()?;
+    thread_local! {
+        // Opening costs more than reading. A shared file would have a lock in the kernel.
+        static STATM: RefCell<Option<File>> = const { RefCell::new(None) };
+    }
+    let mut buffer = [0; 160];
+    let len = STATM.with_borrow_mut(|file| {
+        if file.is_none() {
+            *file = File::open("/proc/self/statm").ok();
+        }
+        file.as_ref()?.read_at(&mut buffer, 0).ok()
+    })?;
+    let statm = str::from_utf8(&buffer[..len]).ok()?;
     let mut pages = statm.split(' ').skip(1).map_while(|field| field.parse::<u64>().ok());
     Some(pages.next()?.saturating_sub(pages.next()?) * rustix::param::page_size() as u64)
 }
