@@ -1,5 +1,8 @@
 //! Regular expressions and `LIKE` patterns, which are compiled once.
 
+mod literals;
+
+use self::literals::Literals;
 use super::EvalError;
 use crate::SqlState;
 use crate::guard;
@@ -13,7 +16,7 @@ const COMPILED_REGEX_BYTES_MAX: usize = 1 << 20;
 
 /// A regular expression, compared by its source.
 #[derive(Debug, Clone)]
-pub struct Pattern(Regex);
+pub struct Pattern(Regex, Option<Box<Literals>>);
 
 impl PartialEq for Pattern {
     fn eq(&self, other: &Pattern) -> bool {
@@ -29,7 +32,7 @@ impl Pattern {
     /// Fails if the expression is invalid.
     pub fn new(text: &str) -> Result<Pattern, EvalError> {
         let built = regex::RegexBuilder::new(text).size_limit(COMPILED_REGEX_BYTES_MAX).build();
-        built.map(Pattern).map_err(|error| {
+        built.map(|regex| Pattern(regex, Literals::from_regex(text).map(Box::new))).map_err(|error| {
             EvalError::of(SqlState::INVALID_REGULAR_EXPRESSION, format!("not a regular expression: {error}"))
         })
     }
@@ -69,7 +72,17 @@ impl Pattern {
 
     /// Whether the pattern matches anywhere in a string.
     pub fn is_match(&self, text: &str) -> bool {
-        self.0.is_match(text)
+        self.is_match_in_bytes(text.as_bytes()).unwrap_or_else(|| self.0.is_match(text))
+    }
+
+    /// Like [`Pattern::is_match`], without validating UTF-8; `None` unless [`Pattern::is_literal`].
+    pub fn is_match_in_bytes(&self, text: &[u8]) -> Option<bool> {
+        self.1.as_ref().map(|literals| literals.is_match(text))
+    }
+
+    /// Whether it is a `LIKE` pattern that is matched by substring search.
+    pub fn is_literal(&self) -> bool {
+        self.1.is_some()
     }
 
     pub(super) fn regex(&self) -> &Regex {
