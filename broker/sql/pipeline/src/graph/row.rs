@@ -3,6 +3,8 @@
 //! A row is its fields one after another, each encoded as a value of [`crate::codec`]. Equal values
 //! have equal bytes, so rows and keys are compared, hashed, exchanged and stored without decoding.
 
+pub(crate) mod chunk;
+
 use std::ops::Range;
 
 use leat_values::guard;

@@ -23,28 +23,33 @@ pub(super) struct Call {
 
 impl Call {
     pub(super) fn eval(&self, scope: &Scope<'_>) -> Result<Value, EvalError> {
-        self.eval_with(|_, argument| argument.value(scope))
+        self.eval_with(|argument| argument.known_value(scope), |_, argument| argument.value(scope))
     }
 
-    /// `value` evaluates the argument at an index.
+    /// `value` evaluates the argument at an index, unless `known` has it.
     #[inline(always)]
     fn eval_with<'a>(
         &'a self,
+        known: impl Fn(&'a Node) -> Option<&'a Value>,
         value: impl Fn(usize, &'a Node) -> Result<Cow<'a, Value>, EvalError>,
     ) -> Result<Value, EvalError> {
         match self.arguments.len() {
-            ..=FEW_ARGUMENTS => self.eval_in::<FEW_ARGUMENTS>(value),
-            _ => self.eval_in::<ARGUMENTS_MAX>(value),
+            ..=FEW_ARGUMENTS => self.eval_in::<FEW_ARGUMENTS>(known, value),
+            _ => self.eval_in::<ARGUMENTS_MAX>(known, value),
         }
     }
 
     fn eval_in<'a, const CAPACITY: usize>(
         &'a self,
+        known: impl Fn(&'a Node) -> Option<&'a Value>,
         value: impl Fn(usize, &'a Node) -> Result<Cow<'a, Value>, EvalError>,
     ) -> Result<Value, EvalError> {
         let mut values = [const { Cow::Borrowed(&Value::Null) }; CAPACITY];
         for (index, (slot, argument)) in values.iter_mut().zip(&self.arguments).enumerate() {
-            *slot = value(index, argument)?;
+            match known(argument) {
+                Some(known) => *slot = Cow::Borrowed(known),
+                None => *slot = value(index, argument)?,
+            }
             if slot.is_null() && !self.function.takes_null {
                 return Ok(Value::Null);
             }
@@ -98,10 +103,13 @@ impl TimeCall {
 
     #[inline(never)]
     fn evaluate(&self, time: Option<i64>, scope: &Scope<'_>, result: &mut TimeResult) -> Result<(), EvalError> {
-        result.value = self.call.eval_with(|index, other| match index == self.resolution.argument {
-            true => Ok(Cow::Owned(time.map_or(Value::Null, Value::Int))),
-            false => other.value(scope),
-        })?;
+        result.value = self.call.eval_with(
+            |_| None,
+            |index, other| match index == self.resolution.argument {
+                true => Ok(Cow::Owned(time.map_or(Value::Null, Value::Int))),
+                false => other.value(scope),
+            },
+        )?;
         result.times = time.map_or(0..0, |time| self.resolution.interval(time));
         result.encoded.clear();
         put_value(&mut result.encoded, &result.value);

@@ -2,42 +2,65 @@
 //!
 //! Columns, parts of columns, logic, arithmetic and comparisons of scalars allocate nothing. Values
 //! are built only for the arguments of functions and casts. The operations themselves are those of
-//! [`Expr`], so the two cannot disagree about a result.
+//! [`Expr`], so the two cannot disagree about a result. Predicates and arithmetic also have kernels
+//! for the rows of a chunk, which leave every unusual row to the scalar evaluator.
 
 mod call;
+mod chunk;
 mod common;
 mod condition;
 mod node;
 mod operand;
 mod projection;
+mod vector;
 
 use leat_values::expr::{EvalError, Expr, SuppressedFailures};
 
+pub(crate) use self::chunk::ChunkScope;
 use self::common::CommonCalls;
 pub(crate) use self::condition::Condition;
 use self::node::{Node, Scope};
-pub(crate) use self::projection::Projection;
+pub(crate) use self::projection::{ChunkResults, Projection};
+pub(crate) use self::vector::{NumberKind, Vector};
 use super::row::Row;
+use super::row::chunk::Selection;
 
 /// An expression, prepared for binary rows. Its results equal those of [`Expr::eval_with`].
 #[derive(Debug)]
-pub(crate) struct Evaluator(Node);
+pub(crate) struct Evaluator {
+    node: Node,
+    has_kernels: bool,
+}
 
 impl Evaluator {
     pub(crate) fn new(expr: &Expr) -> Evaluator {
-        Evaluator(Node::new(expr, &CommonCalls::default()))
+        let node = Node::new(expr, &CommonCalls::default());
+        Evaluator { has_kernels: node.has_kernels(), node }
+    }
+
+    /// The selected rows for which the result is true.
+    pub(crate) fn select<'a>(&'a self, scope: &mut ChunkScope<'a>, selection: Selection) -> Selection {
+        match self.has_kernels {
+            true => scope.truths(&self.node, selection).trues,
+            false => scope.truths_by_row(&self.node, selection).trues,
+        }
+    }
+
+    /// The results for the selected rows, if they are numbers that kernels compute.
+    pub(crate) fn vector<'a>(&'a self, scope: &mut ChunkScope<'a>, selection: Selection) -> Option<Vector> {
+        if self.has_kernels { scope.vector(&self.node, selection) } else { None }
     }
 
     /// The result if it is an integer or a time.
     #[inline]
     pub(crate) fn int(&self, row: Row<'_>, failures: &SuppressedFailures) -> Result<Option<i64>, EvalError> {
-        self.0.int(&Scope { row, failures, common: &[] })
+        self.node.int(&Scope { row, failures, common: &[] })
     }
 
     /// Whether the result is true; null is not.
     #[inline]
     pub(crate) fn is_true(&self, row: Row<'_>, failures: &SuppressedFailures) -> Result<bool, EvalError> {
-        Ok(self.0.truth(&Scope { row, failures, common: &[] })? == Some(true))
+        Ok(self.node.truth(&Scope { row, failures, common: &[] })? == Some(true))
     }
 
     /// Appends the result to `out` as an encoded field. After a failure, a part of it may remain.
@@ -48,7 +71,7 @@ impl Evaluator {
         failures: &SuppressedFailures,
         out: &mut Vec<u8>,
     ) -> Result<(), EvalError> {
-        self.0.write(&Scope { row, failures, common: &[] }, out)
+        self.node.write(&Scope { row, failures, common: &[] }, out)
     }
 }
 

@@ -15,7 +15,7 @@ use leat_values::value::{Type, Value};
 use super::call::{Call, TimeCall};
 use super::common::CommonCalls;
 use super::operand::{Operand, compare_with_constant, struct_fields_from};
-use crate::codec::{Reader, tag};
+use crate::codec::{Reader, put_value, tag};
 use crate::graph::row::{NULL, Row};
 
 /// What the expressions of one row are evaluated with.
@@ -82,14 +82,19 @@ pub(super) enum Predicate {
 
 #[derive(Debug)]
 pub(super) struct Cast {
-    operand: Node,
-    from: Type,
-    to: Type,
+    pub(super) operand: Node,
+    pub(super) from: Type,
+    pub(super) to: Type,
     lenient: bool,
     casts: CastRules,
 }
 
 impl Path {
+    #[inline(always)]
+    pub(super) fn is_null(&self, row: Row<'_>) -> bool {
+        matches!(self.starting_at(row), [] | [tag::NULL, ..])
+    }
+
     #[inline(always)]
     fn ordinal(&self, row: Row<'_>) -> Option<i64> {
         let [tag::DOUBLE, double @ ..] = self.starting_at(row) else { return None };
@@ -220,9 +225,7 @@ impl Node {
             Node::CompareOrdinal(op, path, constant) => {
                 Ok(path.ordinal(scope.row).map(|ordinal| op.accepts(ordinal.cmp(constant))))
             }
-            Node::IsNull(is_null, path) => {
-                Ok(Some(matches!(path.starting_at(scope.row), [] | [tag::NULL, ..]) == *is_null))
-            }
+            Node::IsNull(is_null, path) => Ok(Some(path.is_null(scope.row) == *is_null)),
             Node::Predicate(predicate) => predicate.eval(scope),
             _ => Ok(if let Operand::Bool(bool) = self.eval_operation(scope)? { Some(bool) } else { None }),
         }
@@ -244,6 +247,11 @@ impl Node {
         match self {
             Node::Case(branches, otherwise) => case(branches, otherwise, scope)?.write(scope, out),
             Node::TimeCall(call) => call.with_result(scope, |result| result.write(out)),
+            Node::Call(call) => call.eval(scope).map(|value| put_value(out, &value)),
+            _ if let Some(value) = self.known_value(scope) => {
+                put_value(out, value);
+                Ok(())
+            }
             _ => self.eval(scope).map(|operand| operand.write(out)),
         }
     }
@@ -267,9 +275,41 @@ impl Node {
         })
     }
 
-    #[inline]
+    #[inline(always)]
     pub(super) fn value<'a>(&'a self, scope: &Scope<'a>) -> Result<Cow<'a, Value>, EvalError> {
-        self.eval(scope).map(Operand::into_value)
+        match self.known_value(scope) {
+            Some(value) => Ok(Cow::Borrowed(value)),
+            None => self.compute_value(scope),
+        }
+    }
+
+    /// The result if it needs no evaluation.
+    #[inline(always)]
+    pub(super) fn known_value<'a>(&'a self, scope: &Scope<'a>) -> Option<&'a Value> {
+        match self {
+            Node::Constant(value) => Some(value),
+            Node::Common(index, _) => scope.common[*index].get(),
+            _ => None,
+        }
+    }
+
+    fn compute_value<'a>(&'a self, scope: &Scope<'a>) -> Result<Cow<'a, Value>, EvalError> {
+        match self {
+            Node::Path(path) if let [tag::STRING, text @ ..] = path.starting_at(scope.row) => {
+                Ok(Cow::Owned(Reader::new(text).string().map_or(Value::Null, Value::string)))
+            }
+            Node::Call(call) => call.eval(scope).map(Cow::Owned),
+            Node::Common(index, operand) => operand.common_value(&scope.common[*index], scope).map(Cow::Borrowed),
+            _ => self.eval(scope).map(Operand::into_value),
+        }
+    }
+
+    fn common_value<'a>(&self, result: &'a OnceCell<Value>, scope: &Scope<'_>) -> Result<&'a Value, EvalError> {
+        if let Some(value) = result.get() {
+            return Ok(value);
+        }
+        let value = self.compute_value(scope)?.into_owned();
+        Ok(result.get_or_init(|| value))
     }
 
     fn eval_operation<'a>(&'a self, scope: &Scope<'a>) -> Result<Operand<'a>, EvalError> {
@@ -313,13 +353,8 @@ impl Node {
             }
             Node::Call(call) => call.eval(scope).map(Operand::from_value),
             Node::TimeCall(call) => call.with_result(scope, |result| Operand::from_value(result.value.clone())),
-            Node::Common(index, call) => {
-                let result = &scope.common[*index];
-                if let Some(value) = result.get() {
-                    return Ok(Operand::from_constant(value));
-                }
-                let value = call.value(scope)?.into_owned();
-                Ok(Operand::from_constant(result.get_or_init(|| value)))
+            Node::Common(index, operand) => {
+                operand.common_value(&scope.common[*index], scope).map(Operand::from_constant)
             }
             Node::General(expr, columns) => {
                 let values: Vec<Value> = columns.iter().map(|&column| scope.row.value(column)).collect();
@@ -389,6 +424,9 @@ impl Cast {
 impl Predicate {
     fn eval(&self, scope: &Scope<'_>) -> Result<Option<bool>, EvalError> {
         match self {
+            Predicate::Compare(op, left, Node::Constant(right)) if let Some(left) = left.known_value(scope) => {
+                Ok(operations::compare(left, right).map(|order| op.accepts(order)))
+            }
             Predicate::Compare(op, left, right) => {
                 let (left, right) = (left.eval(scope)?, right.eval(scope)?);
                 Ok(left.compare(&right).map(|order| op.accepts(order)))
@@ -405,9 +443,7 @@ impl Predicate {
             Predicate::Distinct(left, right) => is_distinct(left, right, scope).map(Some),
             Predicate::Between(operand, low, high) => is_between([operand, low, high], scope),
             Predicate::In(operand, items) => is_in(operand, items, scope),
-            Predicate::Matches(operand, pattern) => {
-                operand.eval_operation(scope).map(|operand| operand.as_str().map(|text| pattern.is_match(text)))
-            }
+            Predicate::Matches(operand, pattern) => operand.eval(scope).map(|operand| operand.matches(pattern)),
         }
     }
 }
@@ -427,7 +463,11 @@ fn is_in(operand: &Node, items: &[Node], scope: &Scope<'_>) -> Result<Option<boo
     let value = operand.eval(scope)?;
     let mut has_null = value.is_null();
     for item in items {
-        match value.compare(&item.eval(scope)?) {
+        let order = match item {
+            Node::Constant(constant) => value.compare(&Operand::from_constant(constant)),
+            _ => value.compare(&item.eval(scope)?),
+        };
+        match order {
             Some(Ordering::Equal) => return Ok(Some(true)),
             Some(_) => {}
             None => has_null = true,

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-use leat_values::expr::operations;
+use leat_values::expr::{Pattern, operations};
 use leat_values::value::Value;
 
 use crate::codec::{Reader, put_tagged_int, put_value, tag};
@@ -85,6 +85,9 @@ impl<'a> Operand<'a> {
             Operand::Encoded([tag::STRING, text @ ..]) => {
                 Cow::Owned(Reader::new(text).string().map_or(Value::Null, Value::string))
             }
+            Operand::Encoded([tag::DECIMAL, decimal @ ..]) => {
+                Cow::Owned(Reader::new(decimal).decimal().map_or(Value::Null, Value::from))
+            }
             Operand::Encoded(field) => Cow::Owned(Reader::new(field).value().unwrap_or_default()),
             Operand::Constant(value) => Cow::Borrowed(value),
             Operand::Computed(value) => Cow::Borrowed(value),
@@ -111,6 +114,11 @@ impl<'a> Operand<'a> {
     pub(super) fn as_str(&self) -> Option<&str> {
         let (tag::STRING, text) = self.content()? else { return None };
         str::from_utf8(text).ok()
+    }
+
+    pub(super) fn matches(&self, pattern: &Pattern) -> Option<bool> {
+        let (tag::STRING, text) = self.content()? else { return None };
+        pattern.is_match_in_bytes(text).or_else(|| Some(pattern.is_match(self.as_str()?)))
     }
 
     /// See [`operations::compare`].

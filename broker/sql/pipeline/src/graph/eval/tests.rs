@@ -145,9 +145,9 @@ fn results_and_failures_equal_those_of_expressions() {
 fn a_constant_is_folded_unless_it_fails() {
     let int = |int| Box::new(Expr::Literal(Value::Int(int)));
     let quotient = |divisor| Expr::Arithmetic(Operator::Divide, NumericType::Int64, int(6), int(divisor));
-    assert!(matches!(Evaluator::new(&quotient(2)).0, Node::Constant(Value::Int(3))));
-    assert!(matches!(Evaluator::new(&quotient(0)).0, Node::Arithmetic(..)));
-    assert!(matches!(Evaluator::new(&Expr::OrNull(quotient(0).into())).0, Node::OrNull(_)));
+    assert!(matches!(Evaluator::new(&quotient(2)).node, Node::Constant(Value::Int(3))));
+    assert!(matches!(Evaluator::new(&quotient(0)).node, Node::Arithmetic(..)));
+    assert!(matches!(Evaluator::new(&Expr::OrNull(quotient(0).into())).node, Node::OrNull(_)));
 }
 
 /// The filters and columns are drawn from a few expressions, so that calls recur and paths are
@@ -231,7 +231,7 @@ fn a_reused_result_equals_that_of_the_call() {
             calls.push(call("FORMAT_TIMESTAMP", vec![Expr::Column(0), text(&pattern), text(zone)], 0));
         }
     }
-    assert!(calls.iter().filter(|call| matches!(Evaluator::new(call).0, Node::TimeCall(_))).count() > 100);
+    assert!(calls.iter().filter(|call| matches!(Evaluator::new(call).node, Node::TimeCall(_))).count() > 100);
     let (mut samples, failures) = (Samples(1), SuppressedFailures::default());
     for call in calls {
         let evaluator = Evaluator::new(&call);
@@ -246,5 +246,43 @@ fn a_reused_result_equals_that_of_the_call() {
                 assert_eq!((written, field), (expected, expected_field), "{call:?} of {values:?}");
             }
         }
+    }
+}
+
+#[test]
+fn a_projection_of_a_chunk_equals_that_of_each_row() {
+    for seed in leat_tests::tier::seeds(6_000) {
+        let mut generator = Generator { samples: Samples(seed), columns: Vec::new() };
+        let depth = generator.samples.below(3);
+        let filters: Vec<_> = (0..generator.samples.below(3)).map(|_| generator.predicate(depth)).collect();
+        let [a, b] = [(); 2].map(|()| generator.samples.pick(&SCALARS[1..5]));
+        let (op, scale) = (generator.samples.pick(&[Operator::Subtract, Operator::Multiply]), seed as u8 % 3 * 2);
+        let (left, right) = (generator.leaf(&a), generator.leaf(&b));
+        let mixed =
+            Expr::Arithmetic(op, NumericType::CheckedDecimal(9, scale), left.clone().into(), right.clone().into());
+        let computed = [mixed, generator.expr(&a, depth + 1), left.clone()];
+        let columns = [right, generator.samples.pick(&computed), left];
+        let mut input = Batch::new(generator.columns.len());
+        for time in 0..generator.samples.pick(&[8, 13, 64]) {
+            generator.columns.iter().for_each(|of| input.push_value(&generator.samples.value(of)));
+            input.finish_row(Meta::new(1, time)).unwrap();
+        }
+        let (mut projection, failures) = (Projection::new(&filters, &columns), SuppressedFailures::default());
+        let chunk = input.chunk(0).unwrap();
+        let (results, mut gathered) = (projection.evaluate(chunk), Batch::new(columns.len()));
+        let is_gathered = projection.gather(chunk, &results, &mut gathered);
+        let mut gathered = gathered.iter().map(|(row, meta)| (row.bytes().to_vec(), *meta));
+        for (index, (row, meta)) in input.iter().enumerate() {
+            let [actual, expected] = [&results, &ChunkResults::NONE].map(|results| {
+                let mut out = Batch::new(columns.len());
+                let passes = projection.apply_with(results, index, row, &failures, &mut out);
+                (passes.map(|passes| passes.then(|| (out.pending().bytes().to_vec(), *meta))), failures.take())
+            });
+            assert_eq!(actual, expected, "seed {seed}, row {index}: {filters:?} {columns:?}");
+            if is_gathered && expected != (Ok(None), false) {
+                assert_eq!((Ok(gathered.next()), false), expected, "seed {seed}, row {index}");
+            }
+        }
+        assert_eq!(gathered.next(), None, "seed {seed}");
     }
 }

@@ -3,14 +3,15 @@
 use leat_values::expr::SuppressedFailures;
 
 use crate::codec::{CorruptState, tag};
-use crate::graph::eval::Projection;
+use crate::graph::eval::{ChunkResults, Projection};
 use crate::graph::operator::{Context, Operator, Setup, Step, StepResult};
 use crate::graph::plan::Calc;
+use crate::graph::row::chunk::{CHUNK_ROWS, indexes};
 use crate::graph::row::{Batch, Meta, Row};
 use crate::graph::side_outputs::Cause;
 
 /// Expressions can be arbitrarily slow, so a short run evaluates no more rows than this.
-const SHORT_RUN_ROWS: usize = 64;
+const SHORT_RUN_ROWS: usize = CHUNK_ROWS;
 
 #[derive(Debug)]
 struct CalcOperator {
@@ -61,7 +62,9 @@ impl CalcOperator {
 
 impl Operator for CalcOperator {
     fn use_short_runs(&mut self) {
-        self.call_rows_max = SHORT_RUN_ROWS;
+        if self.projection.can_be_slow() {
+            self.call_rows_max = SHORT_RUN_ROWS;
+        }
     }
 
     fn on_rows(&mut self, port: usize, rows: &Batch, cx: &mut Context<'_>) -> StepResult {
@@ -69,6 +72,7 @@ impl Operator for CalcOperator {
             *cx.out = unfinished;
         }
         let end_row = self.next_row.saturating_add(self.call_rows_max);
+        let (mut results, mut index) = (ChunkResults::NONE, CHUNK_ROWS);
         while let Some((row, meta)) = rows.get(self.next_row) {
             if cx.out.is_full() {
                 return Ok(Step::Yield);
@@ -77,9 +81,22 @@ impl Operator for CalcOperator {
                 self.unfinished = Some(std::mem::replace(cx.out, Batch::new(self.arity)));
                 return Ok(Step::Yield);
             }
+            if index == CHUNK_ROWS {
+                let chunk = rows.chunk(self.next_row);
+                results = chunk.map_or(ChunkResults::NONE, |chunk| self.projection.evaluate(chunk));
+                if let Some(chunk) = chunk
+                    && self.projection.gather(chunk, &results, cx.out)
+                {
+                    let weights = indexes(chunk.all() & !results.passing).map(|index| chunk.metas[index].weight);
+                    cx.counts.filtered[0] += weights.map(|weight| weight.max(0).unsigned_abs()).sum::<u64>();
+                    self.next_row += chunk.metas.len();
+                    continue;
+                }
+                index = 0;
+            }
             self.next_row += 1;
             let added = meta.weight.max(0).unsigned_abs();
-            match self.projection.apply(row, &self.failures, cx.out) {
+            match self.projection.apply_with(&results, index, row, &self.failures, cx.out) {
                 Ok(true) => cx.out.finish_row(*meta)?,
                 Ok(false) => cx.counts.filtered[0] += added,
                 Err(reason) => {
@@ -92,6 +109,7 @@ impl Operator for CalcOperator {
                     self.emit_deletion(row, meta, cx.out)?;
                 }
             }
+            index += 1;
             if self.failures.take() {
                 cx.side.failed(meta);
             }
