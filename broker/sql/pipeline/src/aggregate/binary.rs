@@ -21,6 +21,12 @@ impl AggregateCall {
         }
     }
 
+    /// How a value compares with the minimum or maximum that it replaces.
+    #[inline(always)]
+    fn better(&self) -> Ordering {
+        if let Function::Min = self.function { Ordering::Less } else { Ordering::Greater }
+    }
+
     fn ignores_columns(&self, columns: &[u8]) -> bool {
         let mut columns = Reader::new(columns);
         let count = columns.len().unwrap_or(0);
@@ -40,37 +46,25 @@ impl Accumulator {
         weight: i64,
         arrival: &ArrivalOrder,
     ) -> Result<(), AggregateOverflow> {
-        let better = if let Function::Min = call.function { Ordering::Less } else { Ordering::Greater };
-        match (&mut *self, field) {
-            (Accumulator::Count(count), _) => *count += weight,
-            (Accumulator::IntegerSum { count, sum }, [INT, int @ ..]) => {
+        let is_added = match (&mut *self, field) {
+            (Accumulator::Count(count), _) => {
                 *count += weight;
-                *sum += i128::from(Reader::new(int).int().unwrap_or(0)) * i128::from(weight);
+                true
             }
-            (Accumulator::DoubleSum { count, sum }, [DOUBLE, double @ ..]) if weight == 1 => {
-                *count += 1;
-                super::add_double(sum, call, Reader::new(double).double().unwrap_or(0.0), false);
+            (_, [INT, int @ ..]) => Reader::new(int).int().is_ok_and(|int| self.try_add_int(call, int, weight)),
+            (_, [DOUBLE, double @ ..]) => {
+                Reader::new(double).double().is_ok_and(|double| self.try_add_double(call, double, weight))
             }
-            (Accumulator::Decimals(sum), [DECIMAL, _, unscaled @ ..])
-                if let Ok(unscaled) = Reader::new(unscaled).int() =>
-            {
-                sum.add_small(unscaled, weight);
+            (_, [DECIMAL, _, unscaled @ ..]) => {
+                Reader::new(unscaled).int().is_ok_and(|unscaled| self.try_add_unscaled(unscaled, weight))
             }
-            (Accumulator::MinOrMax(Value::Int(current)), [INT, int @ ..]) => {
-                let int = Reader::new(int).int().unwrap_or(*current);
-                if int.cmp(current) == better {
-                    *current = int;
-                }
-            }
-            (Accumulator::MinOrMax(Value::Double(current)), [DOUBLE, double @ ..]) => {
-                let double = Reader::new(double).double().unwrap_or(*current);
-                if double.total_cmp(current) == better {
-                    *current = double;
-                }
-            }
+            _ => false,
+        };
+        match (&mut *self, field) {
+            _ if is_added => {}
             (Accumulator::MinOrMax(Value::String(current)), [STRING, text @ ..]) => {
                 let text = Reader::new(text).bytes().unwrap_or_default();
-                if text.cmp(current.as_bytes()) == better {
+                if text.cmp(current.as_bytes()) == call.better() {
                     // A string of the same length, such as a formatted time, reuses the allocation.
                     let mut replaced = String::from(std::mem::take(current));
                     replaced.clear();
@@ -84,6 +78,51 @@ impl Accumulator {
             _ => return self.add_weighted(call, &Reader::new(field).value().unwrap_or_default(), weight, arrival),
         }
         Ok(())
+    }
+
+    /// Whether the call skips nulls, and adding numbers to it takes no memory.
+    pub(crate) fn takes_numbers(call: &AggregateCall) -> bool {
+        Accumulator::is_fixed_size(call) || matches!(Accumulator::new(call), Accumulator::MinOrMax(_))
+    }
+
+    /// Returns false if the number needs [`Accumulator::add_encoded`], as do the next two.
+    #[inline(always)]
+    pub(crate) fn try_add_int(&mut self, call: &AggregateCall, int: i64, weight: i64) -> bool {
+        match self {
+            Accumulator::IntegerSum { count, sum } => {
+                *count += weight;
+                *sum += i128::from(int) * i128::from(weight);
+            }
+            Accumulator::MinOrMax(Value::Int(current)) => {
+                *current = if call.better().is_lt() { int.min(*current) } else { int.max(*current) };
+            }
+            Accumulator::MinOrMax(current @ Value::Null) => *current = Value::Int(int),
+            _ => return false,
+        }
+        true
+    }
+
+    #[inline(always)]
+    pub(crate) fn try_add_double(&mut self, call: &AggregateCall, double: f64, weight: i64) -> bool {
+        match self {
+            Accumulator::DoubleSum { count, sum } if weight == 1 => {
+                *count += 1;
+                super::add_double(sum, call, double, false);
+            }
+            Accumulator::MinOrMax(Value::Double(current)) => {
+                *current = if double.total_cmp(current) == call.better() { double } else { *current };
+            }
+            Accumulator::MinOrMax(current @ Value::Null) => *current = Value::Double(double),
+            _ => return false,
+        }
+        true
+    }
+
+    #[inline(always)]
+    pub(crate) fn try_add_unscaled(&mut self, unscaled: i64, weight: i64) -> bool {
+        let Accumulator::Decimals(sum) = self else { return false };
+        sum.add_small(unscaled, weight);
+        true
     }
 
     /// Multiplies by doubling, which is exact for sums of doubles too.

@@ -1,9 +1,13 @@
 //! Evaluates the filters and arguments of aggregate calls, each expression at most once per row.
 
+mod chunk;
+
 use std::ops::Range;
 
 use leat_values::expr::{EvalError, Expr, SuppressedFailures};
 
+pub(crate) use self::chunk::ChunkArguments;
+use crate::aggregate::Accumulator;
 use crate::codec::tag;
 use crate::graph::eval::Evaluator;
 use crate::graph::operator::Context;
@@ -17,6 +21,7 @@ const WHOLE_ROW: &[u8] = &[tag::TRUE];
 #[derive(Debug)]
 struct Call {
     call: AggregateCall,
+    takes_numbers: bool,
     filter: Option<usize>,
     argument: Option<usize>,
     /// Without a filter, an argument that is just a column is read from the row.
@@ -59,6 +64,7 @@ impl Arguments {
         let (mut filters, mut arguments) = (Vec::new(), Vec::new());
         let calls = calls.iter().map(|call| Call {
             call: call.clone(),
+            takes_numbers: Accumulator::takes_numbers(call),
             filter: call.filter.as_ref().map(|filter| intern(&mut filters, filter)),
             argument: call.argument.as_ref().map(|argument| intern(&mut arguments, argument)),
             column: argument_column(call).filter(|_| call.filter.is_none()),
@@ -116,11 +122,6 @@ impl Arguments {
             }
         }
         Ok(())
-    }
-
-    /// The column that is a call's argument, whatever its filter.
-    pub(crate) fn column(&self, call: usize) -> Option<usize> {
-        argument_column(&self.calls[call].call)
     }
 
     /// A call's encoded argument; empty if the call skips the current row.

@@ -1,15 +1,14 @@
 //! The groups of the partial phase. They live in a few vectors that are reused, so neither a row
 //! nor a new group allocates, and they are emitted in the order in which they were created.
 
+mod chunk;
 mod index;
 mod keys;
-mod prefetch;
 
 use std::num::NonZeroU32;
 
 use self::index::Index;
 use self::keys::{Key, Keys, StoredKey};
-pub(super) use self::prefetch::PREFETCH_ROWS;
 use super::arguments::Arguments;
 use super::calls::{Calls, SetKind};
 use super::header::Header;
@@ -36,7 +35,7 @@ const VALUE_BYTES: usize = 64;
 
 /// Tells apart the groups of a key: their slice and their number of windows. It is the same for all
 /// groups of an aggregation without windows, whose number is 0.
-type Slot = (i64, u64);
+pub(super) type Slot = (i64, u64);
 
 /// What every row of a group reads or changes, in one cache line.
 #[derive(Debug)]
@@ -94,10 +93,6 @@ pub(super) struct Buffer {
     keys: Keys,
     group_index: Index,
     value_index: Index,
-    /// The slot of the latest row, which the next rows probably have too.
-    latest_slot: Slot,
-    /// The probable group of each prefetched row; empty if the rows were not prefetched.
-    predicted_groups: Vec<usize>,
     bytes: usize,
     /// The most that the vectors have held since they were allocated.
     peak_bytes: usize,
@@ -123,8 +118,6 @@ impl Buffer {
             keys: Keys::default(),
             group_index: Index::default(),
             value_index: Index::default(),
-            latest_slot: (0, 0),
-            predicted_groups: Vec::new(),
             bytes: 0,
             peak_bytes: 0,
             previous_size: (0, 0),
@@ -154,7 +147,6 @@ impl Buffer {
     pub(super) fn clear(&mut self) {
         self.previous_size = (self.groups.len(), self.bytes);
         self.groups.clear();
-        self.predicted_groups.clear();
         self.details.clear();
         self.accumulators.clear();
         self.values.clear();
@@ -176,32 +168,37 @@ impl Buffer {
         (self.keys, self.scratch, self.group_index, self.value_index) = Default::default();
     }
 
-    /// Adds a row to the group of its key and slice, whose first window grows to include that of
-    /// the row.
+    /// Adds a row to the group of its key and slice.
     #[inline]
     pub(super) fn add(
         &mut self,
         key: &[u8],
         (slice, windows): (i64, WindowRange),
-        (row_index, row, meta): (usize, Row<'_>, &Meta),
+        (row, meta): (Row<'_>, &Meta),
         arguments: &Arguments,
     ) -> Result<(), StageError> {
-        let mut growth = 0;
-        let (slot, has_windows) = ((slice, windows.count), windows.count > 0);
-        self.latest_slot = slot;
-        let lookup = Key::new(key);
-        let found = match self.predicted_groups.get(row_index % PREFETCH_ROWS) {
-            Some(&at) if self.is_group(at, lookup, slot) => Some(at),
-            _ => self.group_index.find(self.keys.hash(group_scope(slot), lookup), |at| self.is_group(at, lookup, slot)),
-        };
-        let index = match found {
-            Some(index) => index,
-            None => {
-                growth = GROUP_BYTES + key.len() + self.push_accumulators();
-                self.push_group(key, slice, Header { windows, added: 0, retracted: 0 }, meta.time, meta.arrival)
-            }
-        };
-        if has_windows {
+        let group = self.find_or_create(key, (slice, windows), meta);
+        self.count_row(group, windows, meta);
+        self.add_arguments(group, (row, meta), 0..self.grows.len(), |call| arguments.get(row, call))
+    }
+
+    /// The index of the group of a key and slice.
+    pub(super) fn find_or_create(&mut self, key: &[u8], (slice, windows): (i64, WindowRange), meta: &Meta) -> usize {
+        let (slot, lookup) = ((slice, windows.count), Key::new(key));
+        let hash = self.keys.hash(group_scope(slot), lookup);
+        self.group_index.find(hash, |at| self.is_group(at, lookup, slot)).unwrap_or_else(|| {
+            let growth = GROUP_BYTES + key.len() + self.push_accumulators();
+            let index =
+                self.push_group(key, slice, Header { windows, added: 0, retracted: 0 }, meta.time, meta.arrival);
+            self.grow(index, growth);
+            index
+        })
+    }
+
+    /// Counts a row in a group, whose first window grows to include that of the row.
+    #[inline(always)]
+    pub(super) fn count_row(&mut self, index: usize, windows: WindowRange, meta: &Meta) {
+        if windows.count > 0 {
             let first = &mut self.details[index].first_window;
             *first = Span { start: first.start.min(windows.first.start), end: first.end.max(windows.first.end) };
         }
@@ -211,11 +208,21 @@ impl Buffer {
         if meta.arrival > group.arrival {
             group.arrival = meta.arrival;
         }
+    }
 
-        growth += self.add_to_accumulators(index, (row, meta), arguments)?;
+    /// Adds a row to a group's sets, and to its accumulators at these positions.
+    #[inline(never)]
+    pub(super) fn add_arguments<'a>(
+        &mut self,
+        index: usize,
+        (row, meta): (Row<'_>, &Meta),
+        positions: impl Iterator<Item = usize>,
+        argument: impl Fn(usize) -> &'a [u8] + Copy,
+    ) -> Result<(), StageError> {
+        let mut growth = self.add_to_accumulators(index, meta, positions, argument)?;
         for set_index in 0..self.calls.sets.len() {
             let set = &self.calls.sets[set_index];
-            let Some((value, amount)) = set.contribution(|call| arguments.get(row, call), meta.weight) else {
+            let Some((value, amount)) = set.contribution(argument, meta.weight) else {
                 continue;
             };
             growth += if let SetKind::ByArrival { .. } = set.kind {
@@ -280,16 +287,18 @@ impl Buffer {
 
     /// Returns an estimate of the additional memory.
     #[inline]
-    fn add_to_accumulators(
+    fn add_to_accumulators<'a>(
         &mut self,
         group: usize,
-        (row, meta): (Row<'_>, &Meta),
-        arguments: &Arguments,
+        meta: &Meta,
+        positions: impl Iterator<Item = usize>,
+        argument: impl Fn(usize) -> &'a [u8],
     ) -> Result<usize, StageError> {
         let mut growth = 0;
         let accumulators = &mut self.accumulators[group * self.grows.len()..];
-        for ((accumulator, &call), &grows) in accumulators.iter_mut().zip(&self.calls.inline).zip(&self.grows) {
-            let field = arguments.get(row, call);
+        for at in positions {
+            let (accumulator, call, grows) = (&mut accumulators[at], self.calls.inline[at], self.grows[at]);
+            let field = argument(call);
             if field.is_empty() {
                 continue;
             }

@@ -3,7 +3,7 @@
 use leat_state::Store;
 
 use super::arguments::{Arguments, event_time};
-use super::buffer::{Buffer, PREFETCH_ROWS};
+use super::buffer::{Buffer, Slot};
 use super::calls::Calls;
 use super::header::NO_WINDOWS;
 use super::open_sessions::OpenSessions;
@@ -12,6 +12,7 @@ use crate::PlanError;
 use crate::codec::{Reader, put_int};
 use crate::graph::operator::{Context, Flush, Operator, Setup, Step, StepResult};
 use crate::graph::plan::Aggregate;
+use crate::graph::row::chunk::{CHUNK_ROWS, Chunk, Selection, is_selected};
 use crate::graph::row::{Batch, Meta, Row};
 use crate::graph::side_outputs::Cause;
 use crate::plan::Emit;
@@ -40,9 +41,13 @@ pub(super) struct PartialPhase {
     sessions: OpenSessions,
     /// The slice of the previous row, and its windows.
     slice: (Span, WindowRange),
+    /// The slot of the latest row, which the next rows probably have too.
+    slot: Slot,
     key: Vec<u8>,
     /// Where to continue after yielding.
     next_row: usize,
+    /// The rows before this one are added one by one.
+    next_chunk: usize,
     next_group: usize,
 }
 
@@ -63,8 +68,10 @@ impl PartialPhase {
             first_end: i64::MAX,
             sessions: OpenSessions::new(setup),
             slice: (Span { start: 0, end: 0 }, NO_WINDOWS),
+            slot: (0, 0),
             key: Vec::new(),
             next_row: 0,
+            next_chunk: 0,
             next_group: 0,
         })
     }
@@ -162,6 +169,69 @@ impl PartialPhase {
         })
     }
 
+    /// The windows of all rows of a chunk, if they are those of the previous row and none has fired.
+    fn common_windows(&self, chunk: Chunk<'_>, input_watermark: i64) -> Option<(i64, WindowRange)> {
+        if !self.windowing.has_windows() {
+            return Some((0, NO_WINDOWS));
+        }
+        let (slice, windows) = self.slice;
+        let watermark = chunk.metas.iter().fold(input_watermark, |watermark, meta| watermark.max(meta.watermark));
+        let is_in_slice =
+            |index| chunk.row(index).int(self.time).is_some_and(|time| (slice.start..slice.end).contains(&time));
+        let is_open = windows.count > 0 && self.windowing.fired_until(watermark) < windows.first.end;
+        (is_open && (0..chunk.metas.len()).all(is_in_slice)).then_some((slice.start, windows))
+    }
+
+    /// Adds the rows of a chunk until the buffer must be emitted, and returns their number.
+    #[inline(never)]
+    fn add_chunk(&mut self, chunk: Chunk<'_>, cx: &mut Context<'_>) -> Result<usize, StageError> {
+        let Some(arguments) = self.arguments.of_chunk(chunk) else { return Ok(0) };
+        let input_watermark = cx.watermark();
+        let common = self.common_windows(chunk, input_watermark);
+        let slot = common.map_or(self.slot, |(slice, windows)| (slice, windows.count));
+        let (found, mut groups) = self.buffer.find_groups(chunk, &self.keys, slot);
+        self.buffer.prefetch_values(&arguments, &groups);
+        let row_accumulators = self.buffer.row_accumulators(&arguments);
+        let (mut count, mut added): (usize, Selection) = (0, 0);
+        for (index, meta) in chunk.metas.iter().enumerate() {
+            if self.buffer.is_full() {
+                break;
+            }
+            let assigned = match common {
+                Some(_) => common,
+                None if self.has_exact_triggers && self.follows_trigger(chunk.row(index), meta, cx)? => break,
+                None => self.assign(chunk.row(index), meta, input_watermark, cx)?,
+            };
+            count += 1;
+            let Some((slice, windows)) = assigned else { continue };
+            if !is_selected(found, index) || (slice, windows.count) != slot {
+                let key = chunk.row(index).key_in(&self.keys, &mut self.key);
+                groups[index] = self.buffer.find_or_create(key, (slice, windows), meta);
+            }
+            self.slot = (slice, windows.count);
+            added |= 1 << index;
+            self.buffer.count_row(groups[index], windows, meta);
+            if let Some(positions) = &row_accumulators {
+                let argument = |call| arguments.field(index, call);
+                self.buffer.add_arguments(
+                    groups[index],
+                    (chunk.row(index), meta),
+                    positions.iter().copied(),
+                    argument,
+                )?;
+            }
+        }
+        if let Some((_, windows)) = common {
+            let rows: u64 = chunk.metas[..count].iter().map(|meta| meta.weight.max(0).unsigned_abs()).sum();
+            cx.counts.assigned += rows * windows.count.max(1);
+            if windows.count > 0 {
+                self.first_end = self.first_end.min(windows.first.end);
+            }
+        }
+        self.buffer.add_columns(&arguments, added, &groups)?;
+        Ok(count)
+    }
+
     /// Emits the whole buffer.
     fn drain(&mut self, out: &mut Batch) -> StepResult {
         while self.next_group < self.buffer.len() {
@@ -192,9 +262,16 @@ impl Operator for PartialPhase {
                 return Ok(Step::Yield);
             }
             let Some((row, meta)) = rows.get(self.next_row) else {
-                self.next_row = 0;
+                (self.next_row, self.next_chunk) = (0, 0);
                 return Ok(Step::Done);
             };
+            if self.next_row == self.next_chunk {
+                self.next_chunk += CHUNK_ROWS;
+                if let Some(chunk) = rows.chunk(self.next_row) {
+                    self.next_row += self.add_chunk(chunk, cx)?;
+                    continue;
+                }
+            }
             if self.has_exact_triggers
                 && self.early_watermark.take().is_none()
                 && self.follows_trigger(row, meta, cx)?
@@ -202,15 +279,12 @@ impl Operator for PartialPhase {
                 self.early_watermark = (self.drain(cx.out)? == Step::Done).then(|| cx.watermark_at(meta));
                 return Ok(Step::Yield);
             }
-            if self.next_row.is_multiple_of(PREFETCH_ROWS) {
-                self.buffer.prefetch((rows, self.next_row), &self.keys, &self.arguments);
-            }
             self.next_row += 1;
             if self.arguments.load(row, meta, cx)
                 && let Some(windows) = self.assign(row, meta, input_watermark, cx)?
             {
                 let key = row.key_in(&self.keys, &mut self.key);
-                self.buffer.add(key, windows, (self.next_row - 1, row, meta), &self.arguments)?;
+                self.buffer.add(key, windows, (row, meta), &self.arguments)?;
             }
         }
     }
