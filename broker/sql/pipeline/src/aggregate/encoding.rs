@@ -8,8 +8,8 @@ use super::exact_sum::ExactSum;
 use super::quantile::DdSketch;
 use super::rows::{FirstDistinct, OrderedRows};
 use super::variance::{Correlation, Moments};
-use super::{Accumulator, RowPosition};
-use crate::codec::{CorruptState, Reader, put_int, put_len, put_uint, put_value};
+use super::{Accumulator, AggregateOverflow, RowPosition};
+use crate::codec::{CorruptState, Reader, load_first, put_int, put_len, put_uint, put_value};
 use crate::plan::AggregateCall;
 
 impl Accumulator {
@@ -75,6 +75,29 @@ impl Accumulator {
             }
             _ => Accumulator::decode(call, reader).map(drop),
         }
+    }
+
+    /// Merges an encoded accumulator. Counts and sums are added in place.
+    #[inline]
+    pub(crate) fn merge_encoded(
+        &mut self,
+        call: &AggregateCall,
+        reader: &mut Reader<'_>,
+    ) -> Result<Result<(), AggregateOverflow>, CorruptState> {
+        match self {
+            Accumulator::Count(count) => *count += reader.int()?,
+            Accumulator::IntegerSum { count, sum } => {
+                *count += reader.int()?;
+                *sum += load_first(reader.take(16)?).cast_signed();
+            }
+            Accumulator::DoubleSum { count, sum } => {
+                *count += reader.int()?;
+                sum.merge(&ExactSum::decode(reader)?);
+            }
+            Accumulator::Decimals(sum) => sum.merge(&DecimalSum::decode(reader)?),
+            _ => return Ok(self.merge(call, &Accumulator::decode(call, reader)?)),
+        }
+        Ok(Ok(()))
     }
 
     pub fn decode(call: &AggregateCall, reader: &mut Reader<'_>) -> Result<Accumulator, CorruptState> {

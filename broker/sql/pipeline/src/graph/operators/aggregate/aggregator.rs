@@ -20,6 +20,9 @@ use crate::stage::StageError;
 /// which then visits each page once.
 const SORTED_BYTES_MIN: usize = 64 << 10;
 
+/// The set, [`sort_prefix`], value and amount of an entry of a [`SetKind::Distinct`] set.
+pub(super) type DistinctValue<'a> = (usize, u128, &'a [u8], i64);
+
 /// The state of all calls for one group, without the entries of its sets.
 #[derive(Debug, Default)]
 pub(crate) struct Aggregates {
@@ -138,25 +141,51 @@ impl Aggregator {
         &mut self,
         state: &mut Store,
         aggregates: &mut Aggregates,
-        mut partial: Reader<'_>,
+        partial: Reader<'_>,
     ) -> Result<(), StageError> {
-        for (accumulator, call) in aggregates.accumulators.iter_mut().zip(self.calls.inline()) {
-            accumulator.merge(call, &Accumulator::decode(call, &mut partial)?)?;
+        if partial.remaining() < SORTED_BYTES_MIN {
+            return self.add_partial_except(state, aggregates, partial, None);
         }
-        // A partial aggregate has each distinct value once, so a new group need not look them up.
-        let (is_sorted, is_new) = (partial.remaining() >= SORTED_BYTES_MIN, aggregates.id == 0);
-        let mut distinct = Vec::new();
-        while !partial.is_empty() {
-            let (set, value, amount) = self.calls.read_value(&mut partial)?;
-            if is_sorted && self.calls.sets[set].kind == SetKind::Distinct {
-                distinct.push((set, sort_prefix(value), value, amount));
-            } else {
-                self.add_value(state, aggregates, (set, value, amount), is_new)?;
-            }
-        }
+        let (is_new, mut distinct) = (aggregates.id == 0, Vec::new());
+        self.add_partial_except(state, aggregates, partial, Some(&mut distinct))?;
         distinct.sort_unstable();
         let mut values = distinct.into_iter().map(|(set, _, value, amount)| (set, value, amount));
         values.try_for_each(|value| self.add_value(state, aggregates, value, is_new))
+    }
+
+    /// Like [`Aggregator::add_partial`], but appends the distinct values to a list if one is given.
+    pub(super) fn add_partial_except<'a>(
+        &mut self,
+        state: &mut Store,
+        aggregates: &mut Aggregates,
+        mut partial: Reader<'a>,
+        mut distinct: Option<&mut Vec<DistinctValue<'a>>>,
+    ) -> Result<(), StageError> {
+        for (accumulator, call) in aggregates.accumulators.iter_mut().zip(self.calls.inline()) {
+            accumulator.merge_encoded(call, &mut partial)??;
+        }
+        // A partial aggregate has each distinct value once, so a new group need not look them up.
+        let is_new = aggregates.id == 0;
+        while !partial.is_empty() {
+            let (set, value, amount) = self.calls.read_value(&mut partial)?;
+            match &mut distinct {
+                Some(distinct) if self.calls.sets[set].kind == SetKind::Distinct => {
+                    distinct.push((set, sort_prefix(value), value, amount))
+                }
+                _ => self.add_value(state, aggregates, (set, value, amount), is_new)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts all distinct values of a group without storing them.
+    pub(super) fn count_distinct(&self, aggregates: &mut Aggregates, values: &mut [DistinctValue<'_>]) {
+        values.sort_unstable();
+        for equal in values.chunk_by(|a, b| (a.0, a.1, a.2) == (b.0, b.1, b.2)) {
+            let (calls, bits) =
+                (&self.calls.sets[equal[0].0].calls, equal.iter().fold(0_i64, |bits, value| bits | value.3));
+            calls.iter().enumerate().for_each(|(bit, &call)| aggregates.lens[call] += bits >> bit & 1);
+        }
     }
 
     /// Adds a row of an append-only input. A call skips it if its argument is empty.

@@ -6,7 +6,8 @@ use leat_state::Store;
 use super::deadlines::Deadline;
 use super::groups::Groups;
 use super::header::Header;
-use super::pending::{Pending, Target};
+use super::pending::{self, Pending, Target};
+use super::runs::Runs;
 use super::windowing::Shape;
 use crate::PlanError;
 use crate::codec::{CorruptState, Reader, put_int};
@@ -21,9 +22,14 @@ use crate::window::GLOBAL_WINDOW;
 /// A call yields after this many groups or entries, even if it has emitted nothing.
 const WORK_MAX: usize = 4096;
 
+/// Sorted partials of this size count as another entry.
+const WORK_BYTES: usize = 64;
+
 #[derive(Debug)]
 pub(super) struct FinalPhase {
     pending: Pending,
+    /// Only for groups that are emitted at the end of the input, and until they are drained.
+    runs: Option<Runs>,
     limits: Limits,
     groups: Groups,
     due: Deadline,
@@ -40,7 +46,10 @@ pub(super) struct FinalPhase {
 impl FinalPhase {
     pub(super) fn new(plan: &Aggregate, setup: &Setup) -> Result<FinalPhase, PlanError> {
         let groups = Groups::new(plan, setup)?;
+        let has_groups = !plan.keys.is_empty() && !plan.calls.is_empty() && plan.window.is_none();
+        let sorts = plan.is_batch && has_groups;
         Ok(FinalPhase {
+            runs: sorts.then(|| Runs::new(setup.table(7), pending::bytes_max(&setup.limits))),
             applies_each_partial: setup.is_lowered && groups.windowing.emit == Emit::OnTime,
             pending: Pending::default(),
             limits: setup.limits,
@@ -100,6 +109,15 @@ impl FinalPhase {
                 if let Some(upcoming) = self.pending.upcoming() {
                     cx.state.prefetch(upcoming.map(|(target, key)| self.groups.id_of(target, key)));
                 }
+            } else if let Some(runs) = &mut self.runs
+                && (runs.is_draining() || watermark == Some(i64::MAX))
+            {
+                let Some(group) = runs.pop(cx.state)? else {
+                    self.runs = None;
+                    continue;
+                };
+                work += group.records.remaining() / WORK_BYTES;
+                self.groups.add_sorted(group, cx)?;
             } else {
                 let Some(watermark) = watermark else { return Ok(Step::Done) };
                 self.groups.watermark = self.groups.watermark.max(watermark);
@@ -123,6 +141,14 @@ impl Operator for FinalPhase {
                 self.next_row = 0;
                 return Ok(Step::Done);
             };
+            if let Some(runs) = &mut self.runs {
+                if runs.push(cx.state, row, meta)? {
+                    cx.counts.assigned += meta.weight.unsigned_abs();
+                    self.next_row += 1;
+                }
+                self.is_applying = runs.is_draining();
+                continue;
+            }
             let header = self.pending.push(row, meta)?;
             self.route(header, cx.counts)?;
             self.is_applying = self.applies_each_partial || self.pending.is_full(&self.limits);
@@ -155,6 +181,6 @@ impl Operator for FinalPhase {
     }
 
     fn memory_bytes(&self) -> usize {
-        self.pending.bytes() + self.groups.scratch_bytes()
+        self.pending.bytes() + self.runs.as_ref().map_or(0, Runs::bytes) + self.groups.scratch_bytes()
     }
 }

@@ -20,6 +20,7 @@ mod open_sessions;
 mod partial_phase;
 mod pending;
 mod results;
+mod runs;
 mod spilled_sessions;
 #[cfg(test)]
 pub(super) mod tests;

@@ -19,6 +19,18 @@ const BYTES_MAX: usize = 8 << 20;
 const PARTIAL_BYTES: usize = 112;
 const UPDATE_BYTES: usize = 48;
 
+pub(super) fn bytes_max(limits: &Limits) -> usize {
+    limits.buffer_bytes.map_or(BYTES_MAX, |bytes| BYTES_MAX.min(2 * bytes))
+}
+
+/// The key and the partial aggregate in a row of the partial phase.
+#[inline]
+pub(super) fn split_row(row: Row<'_>) -> Result<(&[u8], &[u8]), CorruptState> {
+    let (bytes, field) = (row.bytes(), row.field(row.arity().saturating_sub(1)));
+    let [tag::BYTES, partial @ ..] = field else { return Err(CorruptState("a row is no partial aggregate")) };
+    Ok((&bytes[..bytes.len() - field.len()], Reader::new(partial).bytes()?))
+}
+
 #[derive(Debug)]
 pub(super) struct Partial {
     pub(super) header: Header,
@@ -67,7 +79,7 @@ impl Pending {
     }
 
     pub(super) fn is_full(&self, limits: &Limits) -> bool {
-        self.bytes() >= limits.buffer_bytes.map_or(BYTES_MAX, |bytes| BYTES_MAX.min(2 * bytes))
+        self.bytes() >= bytes_max(limits)
     }
 
     /// Frees the memory once all partials are applied, unless it is little.
@@ -80,14 +92,13 @@ impl Pending {
 
     /// Adds a row of the partial phase, so far without a target.
     pub(super) fn push(&mut self, row: Row<'_>, meta: &Meta) -> Result<Header, CorruptState> {
-        let field = row.field(row.arity().saturating_sub(1));
-        let [tag::BYTES, partial @ ..] = field else { return Err(CorruptState("a row is no partial aggregate")) };
-        let mut partial = Reader::new(Reader::new(partial).bytes()?);
+        let (key, partial) = split_row(row)?;
+        let mut partial = Reader::new(partial);
         let header = Header::decode(&mut partial)?;
         let start = self.data.len();
         self.data.extend_from_slice(row.bytes());
         let end = self.data.len();
-        let (key, body) = (start..end - field.len(), end - partial.remaining()..end);
+        let (key, body) = (start..start + key.len(), end - partial.remaining()..end);
         self.partials.push(Partial { header, time: meta.time, arrival: meta.arrival, key, body });
         Ok(header)
     }

@@ -18,6 +18,7 @@ use super::deadlines::{Deadline, Deadlines};
 use super::group::Group;
 use super::pending::{Target, Updates};
 use super::results::{GroupRow, Results, retract};
+use super::runs::SortedGroup;
 use super::windowing::{Windowing, before};
 use crate::PlanError;
 use crate::codec::CorruptState;
@@ -169,6 +170,31 @@ impl Groups {
             cx.state.delete(self.windows.group(key), &[])?;
         }
         Ok(())
+    }
+
+    /// Emits a group of a batch query at once if it is complete, and otherwise adds to the stored one.
+    pub(super) fn add_sorted(&mut self, mut sorted: SortedGroup<'_>, cx: &mut Context<'_>) -> Result<(), StageError> {
+        let SortedGroup { key, is_complete, .. } = sorted;
+        if is_complete {
+            self.group.reset(&self.aggregator);
+            cx.counts.kept[0] += 1;
+        } else if !self.load(cx.state, self.windows.group(key), &[])? {
+            self.closing.set(cx.state, (0, 0), key, &[])?;
+            cx.counts.kept[0] += 1;
+        }
+        let (group, mut distinct) = (&mut self.group, Vec::new());
+        while !sorted.records.is_empty() {
+            let (meta, partial) = sorted.read_partial()?;
+            group.rows = group.rows.saturating_add(meta.weight.unsigned_abs());
+            (group.time, group.arrival) = (group.time.max(meta.time), group.arrival.max(meta.arrival));
+            let deferred = is_complete.then_some(&mut distinct);
+            self.aggregator.add_partial_except(cx.state, &mut group.aggregates, partial, deferred)?;
+        }
+        if !is_complete {
+            return self.store(cx.state, self.windows.group(key), &[]);
+        }
+        self.aggregator.count_distinct(&mut group.aggregates, &mut distinct);
+        self.results.update((key, None), group, false, &mut self.aggregator, cx)
     }
 
     fn update_window(

@@ -2,6 +2,7 @@
 
 mod limits;
 mod model;
+mod paths;
 
 use std::collections::BTreeMap;
 
