@@ -1,7 +1,7 @@
 //! Parses dates and timestamps in the extended format of ISO 8601, without allocating. Every reader
 //! and the inference of types use it, so they accept the same strings.
 
-use leat_values::expr::time::{DAY_MS, days_from_civil, fraction_digits, join_micros, micros_of_ms};
+use leat_values::expr::time::{DAY_MS, fraction_digits, join_micros, micros_of_ms};
 
 /// Parses `yyyy-MM-dd[(T| )HH:mm[:ss[.S...]][zone]]` to milliseconds since 1970. Without a zone,
 /// the time is in UTC. Fractions of a millisecond are dropped.
@@ -34,25 +34,25 @@ pub(crate) fn split_expanded_year(text: &str) -> Option<(String, i64)> {
     Some((format!("{}{rest}", 2000 + year.rem_euclid(400)), (year.div_euclid(400) - 5) * CYCLE_DAYS))
 }
 
-/// Parses like [`timestamp`], but converts a date only if it differs from the previous one.
+/// Parses like [`timestamp`], but converts a minute only if it differs from the previous one.
 #[derive(Debug)]
 pub(crate) struct TimestampParser {
-    date: [u8; 10],
-    midnight_ms: i64,
+    minute: [u8; 16],
+    minute_ms: i64,
 }
 
 impl TimestampParser {
     pub(crate) fn new() -> TimestampParser {
-        TimestampParser { date: *b"1970-01-01", midnight_ms: 0 }
+        TimestampParser { minute: *b"1970-01-01T00:00", minute_ms: 0 }
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn parse(&mut self, text: &[u8]) -> Option<i64> {
-        let (date, rest) = text.split_first_chunk()?;
-        if *date != self.date {
-            (self.midnight_ms, self.date) = (days(date)? * DAY_MS, *date);
+        let Some((minute, rest)) = text.split_first_chunk::<16>() else { return timestamp(text) };
+        if *minute != self.minute {
+            (self.minute_ms, self.minute) = (timestamp(minute)?, *minute);
         }
-        time_after(self.midnight_ms, rest)
+        seconds_after(self.minute_ms, rest)
     }
 }
 
@@ -63,6 +63,12 @@ fn time_after(midnight_ms: i64, rest: &[u8]) -> Option<i64> {
         return rest.is_empty().then_some(midnight_ms);
     };
     let minutes = two_digits(h1, h2, 23)? * 60 + two_digits(m1, m2, 59)?;
+    seconds_after(midnight_ms + minutes * 60_000, rest)
+}
+
+/// Parses what follows the minute.
+#[inline(always)]
+fn seconds_after(minute_ms: i64, rest: &[u8]) -> Option<i64> {
     let (ms, zone) = match *rest {
         [b':', s1, s2, b'.' | b',', ref rest @ ..] => {
             let (fraction_ms, zone) = fraction_ms(rest)?;
@@ -71,7 +77,7 @@ fn time_after(midnight_ms: i64, rest: &[u8]) -> Option<i64> {
         [b':', s1, s2, ref zone @ ..] => (two_digits(s1, s2, 59)? * 1_000, zone),
         _ => (0, rest),
     };
-    Some(midnight_ms + (minutes - offset_minutes(zone)?) * 60_000 + ms)
+    Some(minute_ms - offset_minutes(zone)? * 60_000 + ms)
 }
 
 /// Parses a date to days since 1970. A timestamp is a date only if it is midnight in UTC, so that
@@ -84,26 +90,33 @@ pub(crate) fn date(text: &[u8]) -> Option<i64> {
     }
 }
 
+/// Parses `yyyy-MM-dd`. A branch on the month would be mispredicted.
 #[inline(always)]
-fn days(text: &[u8; 10]) -> Option<i64> {
-    let &[y1, y2, y3, y4, b'-', m1, m2, b'-', d1, d2] = text else { return None };
-    let year = two_digits(y1, y2, 99)? * 100 + two_digits(y3, y4, 99)?;
-    let (month, day) = (two_digits(m1, m2, 12)?, two_digits(d1, d2, 31)?);
-    if !(1..=days_in_month(year, month)).contains(&day) {
+pub(crate) fn days(text: &[u8; 10]) -> Option<i64> {
+    const LENGTHS: [u8; 13] = [0, 31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31];
+    const DAYS_SINCE_MARCH: [u32; 13] = [0, 306, 337, 0, 31, 61, 92, 122, 153, 184, 214, 245, 275];
+    const DASHES: u64 = 0xff00_00ff_0000_0000;
+    const ONES: u64 = u64::MAX / 0xff;
+    let first = u64::from_le_bytes(*text.first_chunk()?) ^ u64::from_le_bytes(*b"0000-00-");
+    let last = u64::from(u16::from_le_bytes(*text.last_chunk()?) ^ u16::from_le_bytes(*b"00"));
+    let digits = (first & 0xffff_ffff) | (first >> 40 << 32) | (last << 48);
+    if (first & DASHES) | ((digits | digits.wrapping_add(0x76 * ONES)) & (0x80 * ONES)) != 0 {
         return None;
     }
-    Some(days_from_civil(year, month, day))
+    let [century, _, year, _, month, _, day, _] = (digits * 10 + (digits >> 8)).to_le_bytes();
+    let year = u32::from(century) * 100 + u32::from(year);
+    if day.wrapping_sub(1) >= *LENGTHS.get(usize::from(month))? && !is_leap_day(year, month, day) {
+        return None;
+    }
+    // Years begin in March, and count from the year -400.
+    let year = year + 400 - u32::from(month <= 2);
+    let days = year * 365 + year / 4 - year / 100 + year / 400 + DAYS_SINCE_MARCH[usize::from(month)] + u32::from(day);
+    Some(i64::from(days) - 865_566)
 }
 
-/// 0 if there is no such month.
-#[inline(always)]
-fn days_in_month(year: i64, month: i64) -> i64 {
-    match month {
-        1 | 3 | 5 | 7 | 8 | 10 | 12 => 31,
-        4 | 6 | 9 | 11 => 30,
-        2 => 28 + i64::from(year % 4 == 0 && (year % 100 != 0 || year % 400 == 0)),
-        _ => 0,
-    }
+#[cold]
+fn is_leap_day(year: u32, month: u8, day: u8) -> bool {
+    (month, day) == (2, 29) && year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
 }
 
 /// Reads the digits after the decimal sign, and returns their milliseconds and the rest.
@@ -183,6 +196,23 @@ mod tests {
         for text in dates.map(str::to_owned).into_iter().chain(times.map(|time| format!("2025-01-15T{time}"))) {
             assert_eq!(timestamp(text.as_bytes()), None, "{text}");
             assert_eq!([(); 2].map(|()| parser.parse(text.as_bytes())), [None; 2], "{text}");
+        }
+    }
+
+    #[test]
+    fn only_the_days_of_the_calendar_are_dates() {
+        use leat_values::expr::time::{civil_from_days, days_from_civil};
+        for year in [0, 1, 1900, 1969, 1970, 2000, 2023, 2024, 9999] {
+            for (month, day) in (0..14).flat_map(|month| (0..33).map(move |day| (month, day))) {
+                let expected = Some(days_from_civil(year, month, day)).filter(|&it| civil_from_days(it) == (year, month, day));
+                assert_eq!(date(format!("{year:04}-{month:02}-{day:02}").as_bytes()), expected);
+            }
+        }
+        for (index, byte) in (0..10_usize).flat_map(|index| (0..=u8::MAX).map(move |byte| (index, byte))) {
+            let mut text = *b"2001-01-01";
+            let is_alike = if text[index] == b'-' { byte == b'-' } else { byte.is_ascii_digit() };
+            text[index] = byte;
+            assert!(is_alike || date(&text).is_none(), "{text:?}");
         }
     }
 
