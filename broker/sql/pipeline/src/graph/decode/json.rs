@@ -61,6 +61,11 @@ impl DocumentReader {
         DocumentReader { object, wrapping, unescaped: Vec::new() }
     }
 
+    /// False if the columns had every member of every document so far.
+    pub(super) fn may_skip(&self) -> bool {
+        self.object.may_skip
+    }
+
     /// Reads a document from the first `len` bytes of `padded`; it is faster if more follow. Appends
     /// the columns to `out`, and sets their spans, which must be empty.
     #[inline]
@@ -90,6 +95,8 @@ struct ObjectReader {
     /// The members of earlier objects, by position. A producer mostly writes the same ones in the
     /// same order, so one comparison replaces scanning and looking up a name.
     predictions: Vec<Prediction>,
+    /// Whether a field is nested, or any object so far had a member without a field.
+    may_skip: bool,
 }
 
 #[derive(Debug)]
@@ -118,8 +125,9 @@ impl ObjectReader {
             slot,
             value: ValueReader::new(source, data_type, dropped_digits(name)),
         };
-        let (fields, ignore_case) = (fields.map(field).collect(), source.case_insensitive_fields);
-        ObjectReader { fields, ignore_case, predictions: Vec::new() }
+        let fields: Vec<FieldReader> = fields.map(field).collect();
+        let may_skip = fields.iter().any(|it| matches!(it.value.data_type, Type::Struct(_) | Type::Map(..) | Type::Array(_)));
+        ObjectReader { fields, ignore_case: source.case_insensitive_fields, predictions: Vec::new(), may_skip }
     }
 
     /// Appends the fields to `out` in the order in which they occur, and sets their spans.
@@ -195,6 +203,7 @@ impl ObjectReader {
         if field.is_none() && self.ignore_case {
             field = names().position(|other| other.eq_ignore_ascii_case(name));
         }
+        self.may_skip |= field.is_none();
         scanner.expect(b':')?;
         scanner.peek()?;
         let prediction = Prediction { prefix: simd::Prefix::new(scanner.since(start)), field };

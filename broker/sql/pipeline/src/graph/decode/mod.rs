@@ -196,6 +196,12 @@ enum PartReader {
 }
 
 impl PartReader {
+    /// Whether the part that was read last can have fields without a column.
+    #[inline]
+    fn may_skip(&self) -> bool {
+        !matches!(self, PartReader::Json(reader) | PartReader::FramedJson(reader) if !reader.may_skip())
+    }
+
     #[inline(never)]
     fn read<'a>(
         &mut self,
@@ -291,7 +297,7 @@ impl DirectDecoder {
                 part.read(value, || schema_header(record, VALUE_HEADER), value_reader, out, spans)?
             }
         }
-        if let Some(key) = record.key {
+        if let Some(key) = record.key && self.key.may_skip() {
             general.check_key(key, || schema_header(record, KEY_HEADER));
         }
         for (index, origin, data_type) in &self.metadata {
