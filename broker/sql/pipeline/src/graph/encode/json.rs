@@ -12,14 +12,15 @@ use crate::codec::{CorruptState, Reader, SHORT_BYTES_MAX, put_first, tag};
 use crate::format::{micros, simd};
 use crate::plan::TimestampFormat;
 
+const ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
+
 /// What JSON needs to know about a type. The encoding tells the rest.
 #[derive(Debug)]
 pub(super) enum JsonWriter {
     Scalar,
     /// With the number of places that are always written.
     PaddedDecimal(u8),
-    /// With the character between the date and the time.
-    Timestamp(u8),
+    Timestamp(TimestampWriter),
     Date,
     Time,
     /// Microseconds as text, with the writer of their milliseconds.
@@ -46,6 +47,40 @@ impl MemberPrefix {
     }
 }
 
+#[derive(Debug)]
+pub(super) struct TimestampWriter {
+    /// Between the date and the time.
+    separator: u8,
+}
+
+impl TimestampWriter {
+    #[inline(never)]
+    fn write(&self, ms: i64, out: &mut Vec<u8>) {
+        thread_local! {
+            /// The minute that was written last, which most rows share, and a timestamp within it.
+            static LATEST: Cell<(i64, [u8; 25])> = const { Cell::new((0, *b"\"1970-01-01 00:00:00.000\"")) };
+        }
+        let (start, minute, (latest_minute, text)) = (out.len(), ms.div_euclid(60_000), LATEST.get());
+        if minute == latest_minute {
+            let digits = eight_digits(ms.rem_euclid(60_000).cast_unsigned()) | ZEROS;
+            let [_, _, _, s1, s2, f1, f2, f3] = digits.to_le_bytes();
+            out.extend_from_slice(&text);
+            let written = &mut out[start..];
+            written[18..24].copy_from_slice(&[s1, s2, b'.', f1, f2, f3]);
+            written[11] = self.separator;
+            return;
+        }
+        out.push(b'"');
+        write_date(ms.div_euclid(time::DAY_MS), out);
+        out.push(self.separator);
+        write_time(ms, out);
+        out.push(b'"');
+        if let Ok(text) = <[u8; 25]>::try_from(&out[start..]) {
+            LATEST.set((minute, text));
+        }
+    }
+}
+
 impl JsonWriter {
     pub(super) fn new(data_type: &Type, timestamps: TimestampFormat) -> JsonWriter {
         match (data_type, timestamps) {
@@ -59,8 +94,8 @@ impl JsonWriter {
                 text => JsonWriter::MicrosText(Box::new(text)),
             },
             (_, TimestampFormat::Number) => JsonWriter::Scalar,
-            (Type::Timestamp, TimestampFormat::Sql) => JsonWriter::Timestamp(b' '),
-            (Type::Timestamp, TimestampFormat::Iso) => JsonWriter::Timestamp(b'T'),
+            (Type::Timestamp, TimestampFormat::Sql) => JsonWriter::Timestamp(TimestampWriter { separator: b' ' }),
+            (Type::Timestamp, TimestampFormat::Iso) => JsonWriter::Timestamp(TimestampWriter { separator: b'T' }),
             (Type::Date, _) => JsonWriter::Date,
             (Type::Time, _) => JsonWriter::Time,
             _ => JsonWriter::Scalar,
@@ -86,6 +121,7 @@ impl JsonWriter {
     pub(super) fn write_first(&self, encoded: &[u8], out: &mut Vec<u8>) -> Result<(), CorruptState> {
         match (encoded, self) {
             ([tag::INT, int @ ..], JsonWriter::Scalar) => write_int(Reader::new(int).int()?, out),
+            ([tag::INT, int @ ..], JsonWriter::Timestamp(writer)) => writer.write(Reader::new(int).int()?, out),
             ([tag::STRING, string @ ..], _) => {
                 let mut reader = Reader::new(string);
                 let len = reader.len()?;
@@ -142,12 +178,7 @@ impl JsonWriter {
     #[inline]
     fn write_int(&self, int: i64, out: &mut Vec<u8>) {
         match self {
-            JsonWriter::Timestamp(separator) => {
-                out.push(b'"');
-                write_date(int.div_euclid(time::DAY_MS), out);
-                out.push(*separator);
-                write_time(int, out);
-            }
+            JsonWriter::Timestamp(writer) => return writer.write(int, out),
             JsonWriter::Date => {
                 out.push(b'"');
                 write_date(int, out);
@@ -181,14 +212,29 @@ fn write_separator(index: usize, out: &mut Vec<u8>) {
 
 #[inline(always)]
 fn write_int(int: i64, out: &mut Vec<u8>) {
-    let Ok(small @ ..100_000_000) = u64::try_from(int) else {
+    match int {
+        0..100_000_000 => write_small_int(int.cast_unsigned(), out),
+        _ => write_large_int(int, out),
+    }
+}
+
+#[inline(never)]
+fn write_large_int(int: i64, out: &mut Vec<u8>) {
+    if !(0..10_000_000_000_000_000).contains(&int) {
         return out.extend_from_slice(itoa::Buffer::new().format(int).as_bytes());
-    };
+    }
+    write_small_int(int.cast_unsigned() / 100_000_000, out);
+    out.extend_from_slice(&(eight_digits(int.cast_unsigned() % 100_000_000) | ZEROS).to_le_bytes());
+}
+
+/// Writes a number below 10^8.
+#[inline(always)]
+fn write_small_int(small: u64, out: &mut Vec<u8>) {
     let digits = eight_digits(small);
     // The last digit stays even if it is 0.
     let zeros = (digits | 1 << 56).trailing_zeros() as usize / 8;
     let end = out.len() + 8 - zeros;
-    out.extend_from_slice(&((digits | u64::from_le_bytes([b'0'; 8])) >> (8 * zeros)).to_le_bytes());
+    out.extend_from_slice(&((digits | ZEROS) >> (8 * zeros)).to_le_bytes());
     out.truncate(end);
 }
 
@@ -249,6 +295,15 @@ fn write_double(double: f64, out: &mut Vec<u8>) {
 fn write_decimal(decimal: Decimal, out: &mut Vec<u8>) {
     let (mut buffer, scale) = (itoa::Buffer::new(), usize::from(decimal.scale()));
     let magnitude = decimal.unscaled().unsigned_abs();
+    if let (Ok(small @ ..100_000_000), 1..=7) = (u64::try_from(decimal.unscaled()), scale) {
+        let (digits, whole_len) = (eight_digits(small), 8 - scale);
+        let zeros = (digits.trailing_zeros() as usize / 8).min(whole_len - 1);
+        let point = out.len() + whole_len - zeros;
+        out.extend_from_slice(&((digits | ZEROS) >> (8 * zeros)).to_le_bytes());
+        out.truncate(point);
+        out.extend_from_slice(&(((digits | ZEROS) >> (8 * whole_len) << 8) | u64::from(b'.')).to_le_bytes());
+        return out.truncate(point + 1 + scale);
+    }
     // Dividing 64 bits is several times faster.
     let digits = match u64::try_from(magnitude) {
         Ok(small) => buffer.format(small),
@@ -307,10 +362,22 @@ mod tests {
     #[test]
     fn integers_have_the_digits_of_the_standard_library() {
         let halves = (0..10_000).flat_map(|half| [half, half * 10_000, half * 10_001, half * 10_000 + 9_999]);
-        for int in halves.chain([100_000_000, -1, i64::MIN, i64::MAX]) {
+        for int in halves.chain([100_000_000, 1_700_000_000_012, 10_i64.pow(16) - 1, 10_i64.pow(16), -1, i64::MIN, i64::MAX]) {
             let mut out = vec![b' '];
             write_int(int, &mut out);
             assert_eq!(out, format!(" {int}").into_bytes());
+        }
+    }
+
+    #[test]
+    fn decimals_and_successive_timestamps_have_their_usual_text() {
+        let numbers = [0, 7, 120, 59_999, 60_000, 61_001, -1, -60_000, 99_999_999, 100_000_000, 1 << 50, -(1_i64 << 46)];
+        for (int, scale) in numbers.into_iter().flat_map(|int| (0..10_u8).map(move |scale| (int, scale))) {
+            let (decimal, separator) = (Decimal::new(int.into(), scale).unwrap(), if scale < 5 { b' ' } else { b'T' });
+            let mut out = Vec::new();
+            write_decimal(decimal, &mut out);
+            TimestampWriter { separator }.write(int, &mut out);
+            assert_eq!(out, format!("{decimal}\"{}\"", time::format_timestamp(int, separator.into())).into_bytes());
         }
     }
 
