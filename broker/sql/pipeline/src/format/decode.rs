@@ -186,6 +186,11 @@ impl Decoder {
         typed.is_some_and(|(types, value)| types.skips(schema_header(record, VALUE_HEADER), value))
     }
 
+    /// Whether the type of each record is looked up.
+    pub(crate) fn reads_record_types(&self) -> bool {
+        self.types.is_some()
+    }
+
     /// The value of a [`ColumnOrigin::RowType`].
     pub(crate) fn record_type(&mut self, record: &RecordRef<'_>) -> Option<&str> {
         self.types.as_mut()?.name(schema_header(record, VALUE_HEADER), record.value?)

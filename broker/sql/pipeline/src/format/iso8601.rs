@@ -204,7 +204,8 @@ mod tests {
         use leat_values::expr::time::{civil_from_days, days_from_civil};
         for year in [0, 1, 1900, 1969, 1970, 2000, 2023, 2024, 9999] {
             for (month, day) in (0..14).flat_map(|month| (0..33).map(move |day| (month, day))) {
-                let expected = Some(days_from_civil(year, month, day)).filter(|&it| civil_from_days(it) == (year, month, day));
+                let expected =
+                    Some(days_from_civil(year, month, day)).filter(|&it| civil_from_days(it) == (year, month, day));
                 assert_eq!(date(format!("{year:04}-{month:02}-{day:02}").as_bytes()), expected);
             }
         }

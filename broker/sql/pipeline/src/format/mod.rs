@@ -13,6 +13,7 @@ pub(crate) mod iso8601;
 mod json;
 mod kafka;
 mod key_check;
+pub(crate) mod lockstep;
 pub(crate) mod micros;
 mod object;
 mod push_result;

@@ -5,6 +5,7 @@ use std::ops::Neg;
 
 use wide::{CmpEq as _, CmpLt as _, i8x16, u8x16};
 
+use super::lockstep::Window;
 use crate::codec::load_first;
 
 /// Maximum number of digits parsed here. A double represents all such numbers exactly, as well as
@@ -39,7 +40,7 @@ fn load_short(text: &[u8]) -> u128 {
 }
 
 /// A short text without zero bytes that input is expected to start with.
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Prefix {
     /// Padded with zeros.
     lanes: [u8x16; 3],
@@ -69,6 +70,24 @@ impl Prefix {
         self.strip_from_any(text)
     }
 
+    /// At most 48; 0 if it matches nothing.
+    #[inline(always)]
+    pub(crate) fn byte_count(&self) -> usize {
+        self.len.min(48)
+    }
+
+    #[inline(always)]
+    pub(crate) fn starts(&self, window: &Window) -> bool {
+        let parts = window.as_chunks::<16>().0;
+        if self.len <= 16 {
+            return equal_bytes(parts[0], self.lanes[0]) as u32 & self.mask == self.mask;
+        }
+        let equal = equal_bytes(parts[0], self.lanes[0])
+            | (equal_bytes(parts[1], self.lanes[1]) << 16)
+            | (equal_bytes(parts[2], self.lanes[2]) << 32);
+        equal.trailing_ones() as usize >= self.len
+    }
+
     /// For a mismatch, a long prefix, or near the end of the text.
     #[inline(never)]
     fn strip_from_any<'a>(&self, text: &'a [u8]) -> Option<&'a [u8]> {
@@ -85,6 +104,26 @@ impl Prefix {
         }
         None
     }
+}
+
+#[inline(always)]
+fn equal_bytes(bytes: [u8; 16], other: u8x16) -> u64 {
+    u8x16::from(bytes).cmp_eq(other).move_mask().cast_unsigned().into()
+}
+
+/// Whether the first `len` bytes are ASCII. False unless they are at most 32, and `text` has 32.
+#[inline(always)]
+pub(crate) fn starts_with_short_ascii(text: &[u8], len: usize) -> bool {
+    let [first, second, ..] = *text.as_chunks::<16>().0 else { return false };
+    let high_bits = u8x16::from(first).move_mask() | (u8x16::from(second).move_mask() << 16);
+    high_bits.trailing_zeros() as usize >= len
+}
+
+/// The number of ASCII characters before the first that a string would escape, up to 32.
+#[inline(always)]
+pub(crate) fn plain_len(text: &[u8; 32]) -> usize {
+    let parts = text.as_chunks::<16>().0;
+    (not_plain(&parts[0]) | (not_plain(&parts[1]) << 16) | (1 << 32)).trailing_zeros() as usize
 }
 
 /// Returns the index of the first quote, backslash or control character, and whether everything
@@ -131,8 +170,9 @@ pub(crate) fn plain_string_len(text: &[u8]) -> Option<usize> {
         // The end of a string is hard to predict, so long ones take few steps.
         (special, next) = match rest.first_chunk::<64>() {
             Some(block) => {
-                let parts = block.as_chunks().0.iter().rev();
-                (parts.fold(0, |bits, part| bits << 16 | not_plain(part)), next + 64)
+                let parts = block.as_chunks::<16>().0;
+                let low = not_plain(&parts[0]) | (not_plain(&parts[1]) << 16);
+                (low | (not_plain(&parts[2]) << 32) | (not_plain(&parts[3]) << 48), next + 64)
             }
             None => (not_plain(rest.first_chunk()?), next + 16),
         };
@@ -205,6 +245,81 @@ impl Digits {
     fn integer_digits(&self) -> Option<usize> {
         let (count, first) = (self.count(), self.lanes.to_array()[0]);
         (count.wrapping_sub(1) < DIGITS_MAX && (first != 0 || count == 1)).then_some(count)
+    }
+}
+
+/// A whole JSON number without an exponent, of at most 15 characters after its sign.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ShortNumber<'a> {
+    unsigned: &'a [u8; 32],
+    is_negative: bool,
+    integer_len: usize,
+    end: usize,
+}
+
+impl<'a> ShortNumber<'a> {
+    /// Finds the number that `text` starts with. No branch depends on its sign or length.
+    #[inline(always)]
+    pub(crate) fn find(text: &'a [u8; 48]) -> Option<ShortNumber<'a>> {
+        let is_negative = text[0] == b'-';
+        let unsigned = text[usize::from(is_negative)..].first_chunk::<32>()?;
+        let non_digits = Digits::load(unsigned).non_digits | (3 << 16);
+        let integer_len = non_digits.trailing_zeros() as usize;
+        let has_point = u32::from(unsigned[integer_len % 32] == b'.');
+        let end = (non_digits & (non_digits - has_point)).trailing_zeros() as usize;
+        let has_leading_zero = (0x3030..=0x3039).contains(&u16::from_be_bytes([unsigned[0], unsigned[1]]));
+        if integer_len == 0 || end > DIGITS_MAX || end == integer_len + 1 || has_leading_zero {
+            return None;
+        }
+        (unsigned[end] | 0x20 != b'e').then_some(ShortNumber { unsigned, is_negative, integer_len, end })
+    }
+
+    #[inline(always)]
+    pub(crate) fn byte_count(self) -> usize {
+        usize::from(self.is_negative) + self.end
+    }
+
+    /// The number of digits after the point.
+    #[inline(always)]
+    pub(crate) fn scale(self) -> usize {
+        (self.end - self.integer_len).saturating_sub(1)
+    }
+
+    /// `None` for a fraction, and for -0.
+    #[inline(always)]
+    pub(crate) fn int(self) -> Option<i64> {
+        if self.end != self.integer_len {
+            return None;
+        }
+        self.with_sign(parse_digits(Digits::load(self.unsigned).lanes, self.end))
+    }
+
+    /// The digits as an integer; `None` for -0.
+    #[inline(always)]
+    pub(crate) fn unscaled(self) -> Option<i64> {
+        let (digits, scale) = (Digits::load(self.unsigned).lanes, self.scale());
+        self.with_sign(if self.end <= 8 {
+            let (word, integer_mask) =
+                (u128::from_le_bytes(digits.to_array()) as u64, u64::MAX >> (64 - 8 * self.integer_len));
+            parse_up_to_eight_digits((word & integer_mask) | ((word >> 8) & !integer_mask), self.integer_len + scale)
+        } else if scale == 0 {
+            parse_digits(digits, self.end)
+        } else {
+            let fraction = Digits::load(&self.unsigned[self.integer_len % 16 + 1..]).lanes;
+            parse_digits(digits, self.integer_len) * POWERS_OF_TEN[scale % 16].0 + parse_digits(fraction, scale)
+        })
+    }
+
+    /// The dividend and the divisor are both exact, so the quotient is the nearest double.
+    #[inline(always)]
+    pub(crate) fn double(self) -> Option<f64> {
+        Some(self.unscaled()? as f64 / POWERS_OF_TEN[self.scale() % 16].1)
+    }
+
+    #[inline(always)]
+    fn with_sign(self, magnitude: i64) -> Option<i64> {
+        let sign = i64::from(self.is_negative);
+        (magnitude >= sign).then_some((magnitude ^ -sign) + sign)
     }
 }
 
@@ -331,6 +446,10 @@ mod tests {
             let is_short = number.bytes().filter(u8::is_ascii_digit).count() <= DIGITS_MAX;
             let is_read = is_short && !(number.starts_with('-') && number.parse() == Ok(0.0));
             prop_assert_eq!(double(text), is_read.then(|| (number.parse().unwrap(), rest)));
+            let padded = [text, &[0; 48]].concat();
+            let short = ShortNumber::find(padded.first_chunk().unwrap()).and_then(|it| Some((it.double()?, it.byte_count())));
+            let fits = is_read && number.trim_start_matches('-').len() <= DIGITS_MAX;
+            prop_assert_eq!(short, fits.then(|| (number.parse().unwrap(), number.len())));
             if after.is_empty() {
                 prop_assert_eq!(int(text), is_read.then(|| (number.parse().unwrap(), rest)));
             }

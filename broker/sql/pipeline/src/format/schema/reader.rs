@@ -13,6 +13,7 @@ use super::registry::{Schemas, message_indexes, other_type};
 use super::type_names::TypeSchemas;
 use super::{Lineage, Mapping, ReadColumn, ancestors, avro, protobuf};
 use crate::format::Warnings;
+use crate::format::lockstep::{Cells, Input, Lane};
 use crate::plan::{Encoding, PayloadSchema, SchemaFormat};
 
 /// The oldest readers are dropped while there are more than this many, and their schemas exceed
@@ -187,6 +188,24 @@ impl PayloadReader {
         match &mut self.cache[self.current].reader {
             Ok((reader, _)) => reader.read(payload, out, spans),
             Err(error) => Err(error.clone()),
+        }
+    }
+
+    /// Reads the values that have the schema of the previous record, and no header that names one.
+    /// `None` if they all need [`PayloadReader::read`].
+    pub(crate) fn read_lanes(&self, input: Input<'_>, lanes: &mut Vec<Lane>, columns: &mut [Cells]) -> Option<()> {
+        let (reader, _) = match &self.unframed {
+            Some(only) => only,
+            None => {
+                let prefix = self.prefix?;
+                input.advance(lanes, move |_, bytes| prefix.strip_from(bytes).map(|_| prefix.len));
+                self.cache[self.current].reader.as_ref().ok()?
+            }
+        };
+        match reader {
+            CompiledReader::Avro(reader) => reader.read_lanes(input, lanes, columns),
+            CompiledReader::Protobuf(reader) => reader.read_lanes(input, lanes, columns),
+            CompiledReader::Several(_) => None,
         }
     }
 

@@ -3,6 +3,7 @@
 //! Valid records in JSON, Avro, Protobuf and the KAFKA format are read without building values. The
 //! general [`Decoder`] reads all others again, so only it has to explain errors.
 
+mod chunk;
 mod envelope;
 mod events;
 mod json;
@@ -15,6 +16,8 @@ use leat_protocol::records::RecordRef;
 use leat_schema::framing::{Frame, KEY_HEADER, VALUE_HEADER};
 use leat_values::value::{Type, Value};
 
+pub(crate) use self::chunk::Chunk;
+use self::chunk::ChunkPolicy;
 pub(crate) use self::envelope::Change;
 use self::envelope::EnvelopeReader;
 use self::events::{Columns, EventDecoder};
@@ -33,6 +36,7 @@ use crate::stage::utf8_headers;
 #[derive(Debug)]
 pub(crate) struct RowDecoder {
     direct: Option<DirectDecoder>,
+    chunks: Option<ChunkPolicy>,
     pub(crate) general: Decoder,
     /// For change events, of which `general` reads only the record's metadata.
     events: Option<Box<EventDecoder>>,
@@ -65,6 +69,7 @@ impl RowDecoder {
         let general = Decoder::with_warnings(records.as_ref().unwrap_or(source), schemas, warnings)?;
         let direct = DirectDecoder::new(source, warnings).filter(|_| !scalar_json && records.is_none());
         Ok(RowDecoder {
+            chunks: direct.as_ref().and_then(|direct| ChunkPolicy::new(source, direct, &general)),
             direct,
             general,
             envelope,
@@ -297,7 +302,9 @@ impl DirectDecoder {
                 part.read(value, || schema_header(record, VALUE_HEADER), value_reader, out, spans)?
             }
         }
-        if let Some(key) = record.key && self.key.may_skip() {
+        if let Some(key) = record.key
+            && self.key.may_skip()
+        {
             general.check_key(key, || schema_header(record, KEY_HEADER));
         }
         for (index, origin, data_type) in &self.metadata {

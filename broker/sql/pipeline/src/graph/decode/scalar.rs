@@ -5,6 +5,7 @@ use leat_values::value::Value;
 
 use super::scanner::whole_number;
 use crate::codec::{put_int, put_value, tag};
+use crate::format::lockstep::Cell;
 use crate::format::simd;
 
 #[derive(Debug)]
@@ -20,14 +21,20 @@ impl DecimalReader {
         DecimalReader { precision, scale, limit: 10_u64.saturating_pow(precision.into()) }
     }
 
+    /// `None` unless the number fits the type and 64 bits without rounding.
+    #[inline(always)]
+    pub(super) fn cell(&self, digits: i64, scale: u8) -> Option<Cell> {
+        let unscaled = digits.checked_mul(10_i64.checked_pow(self.scale.checked_sub(scale)?.into())?)?;
+        (unscaled.unsigned_abs() < self.limit).then_some(Cell::Decimal { scale: self.scale, unscaled })
+    }
+
     /// Encodes the number at the start of `text`, and returns the rest. Writes nothing if it has an
     /// exponent, or does not fit the type without rounding.
     #[inline(never)]
     pub(super) fn read<'a>(&self, text: &'a [u8], out: &mut Vec<u8>) -> Option<&'a [u8]> {
         let ((digits, scale), rest) = whole_number(simd::decimal(text)?)?;
-        let factor = 10_i64.checked_pow(self.scale.checked_sub(scale)?.into());
-        match factor.and_then(|factor| digits.checked_mul(factor)) {
-            Some(unscaled) if unscaled.unsigned_abs() < self.limit => {
+        match self.cell(digits, scale) {
+            Some(Cell::Decimal { unscaled, .. }) => {
                 out.extend_from_slice(&[tag::DECIMAL, self.scale]);
                 put_int(out, unscaled);
             }

@@ -3,6 +3,7 @@ use leat_protocol::records::{self, Builder, Compression, Header};
 use leat_values::expr::CastRules;
 
 use super::*;
+use crate::format::schema::{Conventions, ProtobufNulls, avro, protobuf};
 use crate::graph::samples::{NAMES, Samples};
 use crate::plan::{Column, TimestampFormat};
 
@@ -143,6 +144,10 @@ fn part(samples: &mut Samples, source: &Source, is_key: bool) -> Option<Vec<u8>>
             format::encode(&fields, &values, format, source.timestamps, &mut bytes);
         }
     }
+    Some(mutate(samples, bytes))
+}
+
+fn mutate(samples: &mut Samples, mut bytes: Vec<u8>) -> Vec<u8> {
     let (at, byte) = (samples.below(bytes.len() + 1), samples.pick(b"\0\x0c \"\\,:{}[]-.e019\x80\xff"));
     match samples.below(24) {
         0 if at < bytes.len() => bytes[at] = byte,
@@ -151,7 +156,7 @@ fn part(samples: &mut Samples, source: &Source, is_key: bool) -> Option<Vec<u8>>
         3 => bytes.truncate(at),
         _ => {}
     }
-    Some(bytes)
+    bytes
 }
 
 fn with_record<T>(key: Option<&[u8]>, value: Option<&[u8]>, read: impl FnOnce(&RecordRef<'_>) -> T) -> T {
@@ -227,4 +232,130 @@ fn deep_nesting_in_an_unused_field_is_left_to_the_general_decoder() {
     let text = format!("{{\"x\":{}{}}}", "[".repeat(100_000), "]".repeat(100_000));
     let mut decoder = RowDecoder::new(&source, &Schemas::default(), 0, false, &Warnings::default()).unwrap();
     assert_eq!(with_record(None, Some(text.as_bytes()), |record| decode(&mut decoder, record)), Ok(Vec::new()));
+}
+
+/// Compares the rows of chunks with the general decoder's, and returns their number.
+fn check_chunks(source: &Source, builder: Builder, seed: u64) -> usize {
+    let warnings = [Warnings::default(), Warnings::default()];
+    let new = |at: usize| RowDecoder::new(source, &Schemas::default(), 3, at == 1, &warnings[at]);
+    let (Ok(mut decoder), Ok(mut general)) = (new(0), new(1)) else { return 0 };
+    let records = records::records(&builder.finish().unwrap(), usize::MAX).unwrap();
+    let (mut ahead, mut chunk, mut refs, mut count) = (records.clone(), Chunk::default(), records.refs(), 0);
+    loop {
+        warnings[0].next_record();
+        let before = warnings[0].counts();
+        decoder.decode_chunk(&mut ahead, 0, 8, &mut chunk);
+        assert_eq!(warnings[0].counts(), before, "seed {seed}");
+        if chunk.record_count() == 0 {
+            return count;
+        }
+        for index in 0..chunk.record_count() {
+            let (record, mut out) = (refs.next().unwrap().unwrap(), Batch::new(0));
+            if chunk
+                .decoded(index)
+                .and_then(|_| decoder.push_decoded(&mut chunk, records.body(), index, 7, &mut out))
+                .is_none()
+            {
+                _ = decode(&mut decoder, &record);
+                continue;
+            }
+            let row: Vec<_> = (0..out.pending().arity()).map(|column| out.pending().field(column).to_vec()).collect();
+            assert_eq!(Ok(row), decode(&mut general, &record), "seed {seed}: {}", record.value.unwrap().escape_ascii());
+            count += 1;
+        }
+    }
+}
+
+#[test]
+fn json_in_lockstep_gives_the_rows_of_the_general_decoder() {
+    let (mut batches, mut rows) = (0, 0);
+    for seed in leat_tests::tier::seeds(3_200) {
+        let samples = &mut Samples(seed);
+        let mut source = Source { value_format: Format::Json, ..source(samples) };
+        let mut builder = Builder::new(Compression::None, None);
+        let mut value = None;
+        for _ in 0..32 {
+            if value.is_none() || samples.one_in(8) {
+                value = part(samples, &source, false);
+            }
+            let (key, value) = (part(samples, &source, true), value.clone().map(|it| mutate(samples, it)));
+            builder.push(5, key.as_deref(), value.as_deref(), &[]);
+        }
+        source.columns.retain(|_| !samples.one_in(4));
+        (batches, rows) = (batches + 1, rows + check_chunks(&source, builder, seed));
+    }
+    assert!(rows > batches, "only {rows} rows of {batches} batches were decoded in lockstep");
+}
+
+#[test]
+fn avro_and_protobuf_in_lockstep_give_the_rows_of_the_general_decoder() {
+    let types = [Type::BigInt, Type::Integer, Type::Double, Type::String, Type::Boolean, Type::Bytes];
+    for seed in leat_tests::tier::seeds(1_600) {
+        let samples = &mut Samples(seed);
+        let format = SchemaFormat {
+            encoding: samples.pick(&[Encoding::Avro, Encoding::Protobuf]),
+            is_framed: false,
+            conventions: Conventions::Ksql,
+            protobuf_nulls: samples.pick(&[ProtobufNulls::Default, ProtobufNulls::Optional]),
+            resolves: false,
+        };
+        let fields: Vec<_> = (0..=samples.below(18)).map(|at| (format!("c{at}"), samples.pick(&types))).collect();
+        let (mapping, logical) = (format.mapping(false, true), leat_values::logical::logical_types(&fields));
+        let is_avro = format.encoding == Encoding::Avro;
+        let text =
+            if is_avro { avro::derive(&logical, None, mapping) } else { protobuf::derive(&logical, None, mapping) };
+        let text = text.unwrap();
+        let schema = leat_schema::Schema::parse(format.schema_type(), &text, &[]).unwrap();
+        let mut builder = Builder::new(Compression::None, None);
+        for _ in 0..32 {
+            let row = crate::graph::samples::batch_of(&Vec::from_iter(fields.iter().map(|it| samples.value(&it.1))));
+            let (row, mut out) =
+                (Vec::from_iter((0..fields.len()).map(|at| row.get(0).unwrap().0.field(at))), Vec::new());
+            match &schema {
+                leat_schema::Schema::Avro(it) => avro::Writer::new(it, &fields, mapping, &Warnings::default())
+                    .unwrap()
+                    .write(&row, &mut out)
+                    .unwrap(),
+                leat_schema::Schema::Protobuf(it) => {
+                    protobuf::Writer::new(it, &[0], &fields, mapping).unwrap().write(&row, &mut out).unwrap()
+                }
+                _ => unreachable!(),
+            }
+            let value = out.repeat(1 + usize::from(samples.one_in(16)));
+            builder.push(5, None, Some(&mutate(samples, value)), &[]);
+        }
+        let mut columns = Vec::from_iter(
+            fields.iter().zip(0..).map(|(it, at)| (it.0.as_str(), it.1.clone(), ColumnOrigin::Value(at))),
+        );
+        columns.retain(|_| samples.one_in(2));
+        shuffle(samples, &mut columns);
+        let mut source = format::tests::source(Format::Schema(format), TimestampFormat::Number, &columns);
+        source.schemas.value.text = Some(text);
+        assert!(check_chunks(&source, builder, seed) > 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn long_doubles_round_as_in_the_general_decoder() {
+    let source =
+        format::tests::source(Format::Json, TimestampFormat::Sql, &[("x", Type::Double, ColumnOrigin::Value(0))]);
+    let new = |is_general| RowDecoder::new(&source, &Schemas::default(), 0, is_general, &Warnings::default()).unwrap();
+    let (mut direct, mut general) = (new(false), new(true));
+    for seed in leat_tests::tier::seeds(3_200) {
+        let samples = &mut Samples(seed);
+        // From 2^52 on, the doubles are the integers, so these are at or next to a tie.
+        let (integer, zeros) = ((1_u64 << 52) + samples.below(1 << 30) as u64, "0".repeat(samples.below(40)));
+        let exponent = samples.below(660) as i64 - 350;
+        for fraction in [
+            format!("5{zeros}"),
+            format!("5{zeros}1"),
+            format!("4{}", zeros.replace('0', "9")),
+            format!("5e{exponent}"),
+        ] {
+            let text = format!("{{\"x\":{integer}.{fraction}}}");
+            with_record(None, Some(text.as_bytes()), |it| {
+                assert_eq!(decode(&mut direct, it), decode(&mut general, it), "{text}")
+            });
+        }
+    }
 }

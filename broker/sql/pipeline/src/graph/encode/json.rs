@@ -362,7 +362,9 @@ mod tests {
     #[test]
     fn integers_have_the_digits_of_the_standard_library() {
         let halves = (0..10_000).flat_map(|half| [half, half * 10_000, half * 10_001, half * 10_000 + 9_999]);
-        for int in halves.chain([100_000_000, 1_700_000_000_012, 10_i64.pow(16) - 1, 10_i64.pow(16), -1, i64::MIN, i64::MAX]) {
+        for int in
+            halves.chain([100_000_000, 1_700_000_000_012, 10_i64.pow(16) - 1, 10_i64.pow(16), -1, i64::MIN, i64::MAX])
+        {
             let mut out = vec![b' '];
             write_int(int, &mut out);
             assert_eq!(out, format!(" {int}").into_bytes());
@@ -371,7 +373,8 @@ mod tests {
 
     #[test]
     fn decimals_and_successive_timestamps_have_their_usual_text() {
-        let numbers = [0, 7, 120, 59_999, 60_000, 61_001, -1, -60_000, 99_999_999, 100_000_000, 1 << 50, -(1_i64 << 46)];
+        let numbers =
+            [0, 7, 120, 59_999, 60_000, 61_001, -1, -60_000, 99_999_999, 100_000_000, 1 << 50, -(1_i64 << 46)];
         for (int, scale) in numbers.into_iter().flat_map(|int| (0..10_u8).map(move |scale| (int, scale))) {
             let (decimal, separator) = (Decimal::new(int.into(), scale).unwrap(), if scale < 5 { b' ' } else { b'T' });
             let mut out = Vec::new();

@@ -7,6 +7,7 @@ mod alignment;
 mod compile;
 mod conversion;
 mod json;
+mod lockstep;
 mod nested;
 mod renames;
 mod resolve;

@@ -11,6 +11,8 @@ use leat_schema::limits::DEPTH_MAX;
 use super::compile::split_nullable;
 use super::json::Object;
 use super::{NullBranch, split_len};
+use crate::codec;
+use crate::format::lockstep::{Input, Lane};
 use crate::format::schema::avro::types::Budget;
 
 /// Skips a value of one type.
@@ -42,6 +44,28 @@ pub(super) struct Skipper {
 }
 
 impl Skip {
+    /// Drops the lanes with a nested value.
+    pub(super) fn skip_lanes(&self, input: Input<'_>, lanes: &mut Vec<Lane>) {
+        let branch = self.null_branch;
+        match self.layout {
+            Layout::Varint => branch.each(
+                input,
+                lanes,
+                #[inline(always)]
+                |_, value| {
+                    let mut reader = codec::Reader::new(value);
+                    reader.uint().ok()?;
+                    reader.take(reader.remaining()).ok()
+                },
+            ),
+            Layout::Bytes => {
+                branch.each(input, lanes, |_, value| split_len(value).and_then(|(len, content)| content.get(len..)))
+            }
+            Layout::Fixed(size) => branch.each(input, lanes, move |_, value| value.get(size..)),
+            _ => branch.each(input, lanes, |_, _| None),
+        }
+    }
+
     /// See [`Step::read_plain`](super::Step::read_plain).
     #[inline(always)]
     pub(super) fn skip_plain<'a>(&self, payload: &'a [u8]) -> Option<&'a [u8]> {

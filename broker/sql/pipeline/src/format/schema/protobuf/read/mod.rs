@@ -7,6 +7,7 @@
 mod alignment;
 mod compile;
 mod index;
+mod lockstep;
 mod resolve;
 mod scalar;
 

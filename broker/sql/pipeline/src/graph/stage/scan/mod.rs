@@ -1,11 +1,11 @@
 //! The input of a source stage: turns records into rows, and keeps the partition's watermark.
 
+mod records;
+
 use std::sync::Arc;
 
-use leat_protocol::records::{RecordIter, RecordRef};
+use leat_protocol::records::RecordIter;
 use leat_state::Store;
-use leat_values::expr::SuppressedFailures;
-use leat_values::value::Value;
 
 use super::StageConfig;
 use super::dataflow::Dataflow;
@@ -15,25 +15,19 @@ use super::rejected_upserts::RejectedUpserts;
 use super::scan_decoder::{Chunk, DecodedEntry};
 use super::upgrade::SourceHeader;
 use crate::PlanError;
-use crate::aggregate::{ArrivalOrder, RowPosition};
 use crate::codec::{CorruptState, Reader, put_uint};
-use crate::format::DecodeError;
 use crate::format::schema::VisibleSchemas;
-use crate::graph::decode::{Change, RowDecoder};
+use crate::graph::decode::RowDecoder;
 use crate::graph::eval::Evaluator;
 use crate::graph::operator::{Flush, Progress};
 use crate::graph::plan::{Graph, NodeId, NodeKind, Scan};
-use crate::graph::row::{Batch, Meta};
-use crate::graph::side_outputs::Cause;
-use crate::plan::{ColumnOrigin, TombstonePolicy};
-use crate::stage::{Emission, SourceCounts, StageError, TickDemand, is_final};
+use crate::graph::row::Batch;
+use crate::plan::ColumnOrigin;
+use crate::stage::{Emission, SourceCounts, StageError, TickDemand};
 use crate::time::{MIN_TIMESTAMP, WatermarkGenerator, WatermarkPolicy};
 
 /// The scan is the first vertex of its stage.
 const VERTEX: usize = 0;
-
-/// The most records that are read at once. Their indexes must fit [`Meta::record`].
-const RECORDS_MAX: usize = 1024;
 
 /// While idleness advances the watermark, ticks are at least this far apart. The interval grows
 /// with the idle time, since a window may have a grace period of a day.
@@ -317,165 +311,6 @@ impl ScanInput {
         dataflow.start_flush(Flush::All);
     }
 
-    /// Queues the rows of the next records. Returns false if there were none.
-    pub(super) fn read(
-        &mut self,
-        records: &mut RecordIter,
-        first_offset: i64,
-        dataflow: &mut Dataflow,
-    ) -> Result<bool, StageError> {
-        let (mut batch, mut has_read) = (dataflow.batch_for(VERTEX), false);
-        self.outcomes.start(records.clone(), first_offset);
-        while !batch.is_full()
-            && self.outcomes.len() < RECORDS_MAX
-            && self.unflushed_rows < self.flush_rows
-            && let Some(record) = records.next_ref()
-        {
-            let mut record = record.map_err(|_| CorruptState("a record of the source is invalid"))?;
-            if self.decoder.general.is_deletion_event(record.value) {
-                record.value = None;
-            }
-            has_read = true;
-            if record.offset < first_offset {
-                continue;
-            }
-            if self.decoder.awaits_schemas(&record) {
-                self.awaiting_offset = Some(record.offset);
-                break;
-            }
-            let index = self.outcomes.add();
-            dataflow.warnings.next_record();
-            self.unflushed_rows += u64::from(self.has_buffers);
-            let counts = &mut dataflow.vertices[VERTEX].counts;
-            counts.added_in[0] += 1;
-            if self.is_skipped(&record) || self.decoder.general.skips_record(&record) {
-                counts.filtered[0] += 1;
-                continue;
-            }
-            let watermark = self.watermark();
-            let decoded = match self.scan.source.schemas.envelope {
-                None => self.decode(&record, &mut batch).map(|time| (time, None)),
-                Some(_) => self.decode_change(&record).map(|(time, change)| (time, Some(change))),
-            };
-            match decoded {
-                Ok((time, None)) => batch.finish_row(self.meta(&record, index, time, watermark))?,
-                Ok((time, Some(change))) => {
-                    push_change(&change, self.meta(&record, index, time, watermark), &mut batch)?;
-                }
-                Err(DecodeError(reason)) => {
-                    batch.discard_row();
-                    counts.rejected += 1;
-                    // The side topic has the records of all sources.
-                    let is_first_scan = self.graph.nodes[self.node].stage == 0;
-                    let reason = if is_first_scan { reason } else { format!("{}: {reason}", self.scan.source.name) };
-                    self.outcomes.report(index, Cause::rejected(reason));
-                    let timestamp = self.timestamp(&record);
-                    let deletions = self.decoder.decode_change_as_deletions(&record, timestamp);
-                    push_change(&deletions, self.meta(&record, index, timestamp, watermark), &mut batch)?;
-                    if let Some(time) = self.decode_as_deletion(&record, &mut batch) {
-                        batch.finish_row(self.meta(&record, index, time, watermark))?;
-                    } else if self.graph.fails_on_rejection && record.value.is_some() {
-                        // The error must precede the later rows.
-                        break;
-                    }
-                }
-            }
-        }
-        dataflow.send_rows(VERTEX, batch);
-        Ok(has_read)
-    }
-
-    #[inline]
-    fn meta(&self, record: &RecordRef<'_>, index: u16, time: i64, watermark: i64) -> Meta {
-        let position = RowPosition { partition: self.partition, offset: record.offset, element: 0 };
-        let arrival = ArrivalOrder { max_event_time: self.clock.max_event_time().max(time), position };
-        Meta { weight: 1, time, arrival, watermark, record: Some(index) }
-    }
-
-    /// A rejected record of a table still replaces the row of its key, as it does in compaction.
-    #[cold]
-    fn decode_as_deletion(&mut self, record: &RecordRef<'_>, batch: &mut Batch) -> Option<i64> {
-        let source = &self.scan.source;
-        source.deletion_column().filter(|_| self.graph.reconciles_tables && source.schemas.envelope.is_none())?;
-        let timestamp = self.timestamp(record);
-        let decoded = self.decoder.decode(&RecordRef { value: None, ..*record }, timestamp, batch);
-        decoded.inspect_err(|_| batch.discard_row()).ok()?;
-        batch.push_int(timestamp);
-        Some(timestamp)
-    }
-
-    /// Whether a record is no row, and does not advance the watermark either.
-    #[inline]
-    fn is_skipped(&self, record: &RecordRef<'_>) -> bool {
-        let source = &self.scan.source;
-        (source.final_results_only && !is_final(record))
-            || (record.value.is_none() && source.tombstones != TombstonePolicy::Reject && !self.reads_tombstones)
-    }
-
-    /// Appends the fields of a record's row, advances the watermark, and returns the event time.
-    #[inline]
-    fn decode(&mut self, record: &RecordRef<'_>, batch: &mut Batch) -> Result<i64, DecodeError> {
-        let timestamp = self.timestamp(record);
-        self.decoder.decode(record, timestamp, batch)?;
-        let time = match self.event_time.as_ref().filter(|_| record.value.is_some()) {
-            None => timestamp,
-            Some(event_time) => {
-                let time = event_time.int(batch.pending(), &SuppressedFailures::default())?;
-                time.ok_or_else(|| DecodeError("the event time is null".to_owned()))?
-            }
-        };
-        let passes = |it: &Evaluator| it.is_true(batch.pending(), &SuppressedFailures::default()).unwrap_or(false);
-        self.observe(record, time, self.watermark_filter.as_ref().is_none_or(passes))?;
-        batch.push_int(time);
-        Ok(time)
-    }
-
-    /// Like [`ScanInput::decode`], for a change event. Both of its rows have the same time.
-    #[inline(never)]
-    fn decode_change(&mut self, record: &RecordRef<'_>) -> Result<(i64, Box<Change>), DecodeError> {
-        let timestamp = self.timestamp(record);
-        let change = Box::new(self.decoder.decode_change(record, timestamp)?);
-        let event_time = |row: &[Value]| match &self.scan.source.event_time {
-            None => Ok(Some(timestamp)),
-            Some(expr) => expr.eval(row).map(|time| time.as_int()),
-        };
-        let time = match (&change.added, &change.deleted) {
-            (Some(row), _) => event_time(row)?.ok_or_else(|| DecodeError("the event time is null".to_owned()))?,
-            // A deletion may have only the key, and its record may be far ahead of the event times.
-            (None, deleted) => match deleted.as_ref().and_then(|row| event_time(row).ok()?) {
-                Some(time) => time,
-                None => return Ok((timestamp, change)),
-            },
-        };
-        self.observe(record, time, true)?;
-        Ok((time, change))
-    }
-
-    #[inline]
-    fn timestamp(&self, record: &RecordRef<'_>) -> i64 {
-        match self.scan.source.uses_log_append_time {
-            true => record.timestamp.max(self.clock.max_event_time()).max(self.clock.watermark()),
-            false => record.timestamp,
-        }
-    }
-
-    /// Checks the event time of a record, and advances the watermark.
-    #[inline(always)]
-    fn observe(&mut self, record: &RecordRef<'_>, time: i64, advances: bool) -> Result<(), DecodeError> {
-        if self.scan.source.min_event_time_ms.is_some_and(|earliest| time < earliest) && record.value.is_some() {
-            return Err(DecodeError(format!("the event time {time} is before 1970")));
-        }
-        if self.clock.is_too_far_ahead(time, &self.policy) {
-            if self.scan.rejects_future {
-                return Err(DecodeError(format!("the event time {time} is too far ahead of {}", self.clock.wall_ms())));
-            }
-        } else if advances && (record.value.is_some() || self.event_time.is_none()) {
-            // A tombstone has no time column, and its timestamp may be far ahead of the event times.
-            self.clock.observe(time, &self.policy);
-        }
-        Ok(())
-    }
-
     /// Continues where a linear stage has stopped. The next tick sends what that had not.
     pub(super) fn upgrade(&mut self, SourceHeader { counts, clock, is_loaded, schemas }: SourceHeader) {
         (self.outcomes.counts, self.clock, self.is_loaded, self.unflushed_rows) = (counts, clock, is_loaded, 1);
@@ -496,14 +331,4 @@ impl ScanInput {
         (self.unflushed_rows, self.savepoint, self.is_loaded) = (reader.uint()?, reader.uint()?, reader.uint()? != 0);
         Ok(())
     }
-}
-
-fn push_change(change: &Change, mut meta: Meta, batch: &mut Batch) -> Result<(), CorruptState> {
-    for row in change.deleted.iter().chain(&change.added) {
-        row.iter().for_each(|value| batch.push_value(value));
-        batch.push_int(meta.time);
-        batch.finish_row(meta)?;
-        meta.arrival.position.element += 1;
-    }
-    Ok(())
 }

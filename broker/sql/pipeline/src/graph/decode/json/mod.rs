@@ -3,11 +3,14 @@
 //! A value in an unusual form, such as a number in quotes, is converted by the general reader.
 //! `None` leaves the whole record to it: for an error, or for a name that occurs twice.
 
+mod lockstep;
+
 use std::ops::Range;
 
 use leat_values::expr::time;
 use leat_values::value::Type;
 
+use self::lockstep::Members;
 use super::scalar::DecimalReader;
 use super::scanner::{Scanner, plain_string, skip_plain, whole_number};
 use super::{put_tagged_bytes, put_tagged_double};
@@ -97,6 +100,7 @@ struct ObjectReader {
     predictions: Vec<Prediction>,
     /// Whether a field is nested, or any object so far had a member without a field.
     may_skip: bool,
+    members: Members,
 }
 
 #[derive(Debug)]
@@ -107,7 +111,7 @@ struct FieldReader {
     value: ValueReader,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone, Copy)]
 struct Prediction {
     /// The text from the end of the previous value to the start of this one, such as `,"name":`.
     prefix: simd::Prefix,
@@ -126,8 +130,15 @@ impl ObjectReader {
             value: ValueReader::new(source, data_type, dropped_digits(name)),
         };
         let fields: Vec<FieldReader> = fields.map(field).collect();
-        let may_skip = fields.iter().any(|it| matches!(it.value.data_type, Type::Struct(_) | Type::Map(..) | Type::Array(_)));
-        ObjectReader { fields, ignore_case: source.case_insensitive_fields, predictions: Vec::new(), may_skip }
+        let may_skip =
+            fields.iter().any(|it| matches!(it.value.data_type, Type::Struct(_) | Type::Map(..) | Type::Array(_)));
+        ObjectReader {
+            fields,
+            ignore_case: source.case_insensitive_fields,
+            predictions: Vec::new(),
+            may_skip,
+            members: Members::default(),
+        }
     }
 
     /// Appends the fields to `out` in the order in which they occur, and sets their spans.
@@ -203,6 +214,7 @@ impl ObjectReader {
         if field.is_none() && self.ignore_case {
             field = names().position(|other| other.eq_ignore_ascii_case(name));
         }
+        self.members.are_current = false;
         self.may_skip |= field.is_none();
         scanner.expect(b':')?;
         scanner.peek()?;
