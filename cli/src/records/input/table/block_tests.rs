@@ -14,13 +14,14 @@ use super::{DeclaredType, TableOptions};
 fn compare(name: &str, bytes: &[u8]) -> Result<usize, String> {
     let types = vec![("day".to_owned(), DeclaredType::Timestamp)];
     let named = TableOptions { key: Some("n".to_owned()), nulls: vec!["7".to_owned()], types, ..Default::default() };
-    let [result, _] = [TableOptions::default(), named].map(|options| {
+    let timed = TableOptions { timestamp: Some("day".to_owned()), ..Default::default() };
+    let [result, ..] = [TableOptions::default(), named, timed].map(|options| {
         let [blocks, rows] = [false, true].map(|reads_single_rows| {
             let loaded = try_load(name, bytes, TableOptions { reads_single_rows, ..options.clone() });
-            loaded.map(|loaded| (loaded.columns, loaded.notes, loaded.records))
+            loaded.map(|loaded| (loaded.columns, loaded.notes, loaded.keys_and_timestamps, loaded.records))
         });
         assert_eq!(blocks, rows);
-        blocks.map(|(_, _, records)| records.len())
+        blocks.map(|(.., records)| records.len())
     });
     result
 }

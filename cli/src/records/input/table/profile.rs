@@ -183,6 +183,7 @@ impl Profile {
         let (is_cell, is_number) = match kind {
             Kind::Cell if self.has_cells => (true, false),
             Kind::String => (false, false),
+            Kind::Quoted if self.first_typed.is_some() => (false, false),
             Kind::Number if self.first_typed.is_some() => (false, true),
             _ => return false,
         };

@@ -102,8 +102,11 @@ impl Writer<'_> {
             let field = field.as_ref()?;
             append_prefix(&mut self.json, &field.prefix, field.prefix.len() - SHORT_COPY_BYTES);
             let (column, source) = (&row.fields[field.index], &block.text.as_bytes()[cell.range().start..]);
-            if field.is_named || self.copy_scalar(column, cell.kind, &block.text[cell.range()], source).is_none() {
+            let text = &block.text[cell.range()];
+            if self.copy_scalar(column, cell.kind, text, source).is_none() {
                 self.write(column, &block.value(cell))?;
+            } else if field.is_named && !column::is_null(&block.value(cell), self.options) {
+                self.set_key_and_timestamp(column, text);
             }
         }
         match self.json.get_mut(start) {
@@ -112,6 +115,16 @@ impl Writer<'_> {
         }
         self.json.push(b'}');
         Some(())
+    }
+
+    /// For a value that was copied.
+    fn set_key_and_timestamp(&mut self, column: &Column, text: &str) {
+        if self.options.key.as_ref() == Some(&column.path) {
+            self.key = Some(text.as_bytes().to_vec());
+        }
+        if self.options.timestamp.as_ref() == Some(&column.path) && matches!(column.data_type, Type::Timestamp { .. }) {
+            self.timestamp = moment::Moment::read_rfc_3339(text).and_then(moment::Moment::millis);
+        }
     }
 
     /// The fast path of [`Writer::write`], for a scalar that needs no conversion and that no option
@@ -149,7 +162,7 @@ impl Writer<'_> {
                     json.extend(*b".0");
                 }
             }
-            (Type::Date { .. } | Type::Timestamp { .. }, Kind::Cell | Kind::String)
+            (Type::Date { .. } | Type::Timestamp { .. }, Kind::Cell | Kind::String | Kind::Quoted)
                 if options.time_parser.format.is_none() && options.time_parser.zone.is_none() =>
             {
                 moment::copy_as_json(text, matches!(column.data_type, Type::Timestamp { .. }), json)?;

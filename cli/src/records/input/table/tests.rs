@@ -10,6 +10,7 @@ use super::*;
 #[derive(Debug, Default)]
 pub(super) struct Loaded {
     pub(super) records: Vec<String>,
+    pub(super) keys_and_timestamps: Vec<(Option<Vec<u8>>, Option<i64>)>,
     pub(super) columns: String,
     pub(super) notes: String,
 }
@@ -30,7 +31,9 @@ pub(super) fn try_load(name: &str, bytes: &[u8], options: TableOptions) -> Resul
     let mut loaded = Loaded { columns: columns.join(", "), notes: notes.join("\n"), ..Loaded::default() };
     let mut records = schema.records(&file, &progress).map_err(describe)?;
     while let Some(read) = records.next() {
-        loaded.records.push(String::from_utf8(read.map_err(describe)?.1.value.unwrap()).unwrap());
+        let (_, record) = read.map_err(describe)?;
+        loaded.keys_and_timestamps.push((record.key, record.timestamp));
+        loaded.records.push(String::from_utf8(record.value.unwrap()).unwrap());
     }
     Ok(loaded)
 }
