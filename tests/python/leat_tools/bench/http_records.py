@@ -3,19 +3,20 @@
 import argparse
 import json
 import random
-import resource
 import statistics
 import subprocess
 import tempfile
-from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from http.client import HTTPConnection
 from pathlib import Path
 
 from ..leat import ANY_PORT, Leat
+from .machine import children_cpu
 
 TIMEOUT_S = 600
+BATCH, PARTITIONS = 5_000, 4
+COMMANDS = ("produce --input records", "produce --input keyed", "consume --json")
 
 
 def generate(count: int) -> list[tuple[bytes, bytes]]:
@@ -44,8 +45,7 @@ def measure(broker: Leat, records: list[tuple[bytes, bytes]], batch: int, partit
     seconds = {}
 
     def cpu_s() -> float:
-        commands = resource.getrusage(resource.RUSAGE_CHILDREN)
-        return broker.usage().cpu + commands.ru_utime + commands.ru_stime
+        return broker.usage().cpu + children_cpu()
 
     @contextmanager
     def step(name: str) -> Iterator[None]:
@@ -76,20 +76,23 @@ def measure(broker: Leat, records: list[tuple[bytes, bytes]], batch: int, partit
     return seconds
 
 
+def rounds(turns: int, count: int, batch: int = BATCH, partitions: int = PARTITIONS) -> Iterator[dict[str, float]]:
+    """Yields CPU seconds per million records."""
+    records = generate(count)
+    for _ in range(turns):
+        with tempfile.TemporaryDirectory(prefix="leat-http-") as directory, Leat(Path(directory, "data"), http=ANY_PORT, log_level="warn") as broker:
+            yield {name: seconds / count * 1e6 for name, seconds in measure(broker, records, batch, partitions).items()}
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--records", type=int, default=1_000_000, help="records of each round")
-    parser.add_argument("--batch", type=int, default=5_000, help="records of each produce request")
-    parser.add_argument("--partitions", type=int, default=4, help="partitions of each topic")
+    parser.add_argument("--batch", type=int, default=BATCH, help="records of each produce request")
+    parser.add_argument("--partitions", type=int, default=PARTITIONS, help="partitions of each topic")
     parser.add_argument("--rounds", type=int, default=3, help="measurements, each with a new broker")
     options = parser.parse_args()
-    records = generate(options.records)
-    costs: dict[str, list[float]] = defaultdict(list)
-    for _ in range(options.rounds):
-        with tempfile.TemporaryDirectory(prefix="leat-http-") as directory, Leat(Path(directory, "data"), http=ANY_PORT, log_level="warn") as broker:
-            for name, seconds in measure(broker, records, options.batch, options.partitions).items():
-                costs[name].append(seconds / options.records * 1e6)
+    costs = list(rounds(options.rounds, options.records, options.batch, options.partitions))
     print("| CPU s per million records | HTTP | command line and broker | ratio |\n|---|--:|--:|--:|")
-    for command in ("produce --input records", "produce --input keyed", "consume --json"):
-        http, cli = statistics.median(costs[command.split()[0]]), statistics.median(costs[command])
+    for command in COMMANDS:
+        http, cli = (statistics.median(cost[name] for cost in costs) for name in (command.split()[0], command))
         print(f"| `{command}` | {http:.2f} | {cli:.2f} | {http / cli:.2f} |")

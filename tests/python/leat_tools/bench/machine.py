@@ -1,15 +1,17 @@
 """Controls the machine for benchmarks: CPU pinning, client resource usage, and free memory."""
 
 import json
+import mmap
 import os
 import resource
 import subprocess
 import sys
 import time
-from contextlib import contextmanager
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from ..cache import user_cache
+from ..cache import Unavailable, user_cache
 from ..process import pinned
 
 MIB = 1 << 20
@@ -26,6 +28,34 @@ def cache_dir() -> Path:
 
 def log_progress(text):
     print(f"{time.strftime('%H:%M:%S')} {text}", file=sys.stderr, flush=True)
+
+
+@contextmanager
+def limited_to(cores: int) -> Iterator[None]:
+    """Pins this thread, and thus the threads and processes that it starts."""
+    available = os.sched_getaffinity(0)
+    if len(available) < cores:
+        raise Unavailable(f"needs {cores} cores, but may use only {len(available)}")
+    os.sched_setaffinity(0, sorted(available)[-cores:])
+    try:
+        yield
+    finally:
+        os.sched_setaffinity(0, available)
+
+
+def children_cpu() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+def prefault(size: int) -> None:
+    """Touches and frees memory, so that the next allocations get pages that the host of a virtual
+    machine has already mapped. Other pages cost several times as much."""
+    with mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE) as memory:
+        # Huge pages only make this faster.
+        with suppress(OSError):
+            memory.madvise(mmap.MADV_HUGEPAGE)
+        memory[:: mmap.PAGESIZE] = bytes(len(range(0, size, mmap.PAGESIZE)))
 
 
 def reset_peak(pid):

@@ -38,6 +38,11 @@ def install():
     return binary
 
 
+def version() -> str:
+    usage = run_client([install()], check=False)
+    return re.findall(r"librdkafka version (\d[\d.]*)", usage.out + usage.err)[0]
+
+
 def letters(size):
     """Returns random letters from a fixed seed."""
     return "".join(random.Random(7).choices(string.ascii_uppercase, k=size))

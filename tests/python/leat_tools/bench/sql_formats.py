@@ -18,8 +18,13 @@ from ..wait import wait_until
 
 FORMATS = ("JSON", "AVRO", "PROTOBUF")
 COLUMNS = "id BIGINT, userid VARCHAR, pageid VARCHAR, amount DOUBLE, referrer VARCHAR, at BIGINT"
-WINDOW = ("SELECT userid, COUNT(*) AS n, SUM(amount) AS total FROM {} "
-          "WINDOW TUMBLING (SIZE 1 MINUTE, GRACE PERIOD 1 SECOND) GROUP BY userid EMIT FINAL")
+QUERY = "SELECT userid, COUNT(*) AS n, SUM(amount) AS total FROM {} WINDOW {} GROUP BY userid EMIT FINAL"
+# Name: the clause, and the number of windows that contain a row.
+WINDOWS = {
+    "tumbling": ("TUMBLING (SIZE 1 MINUTE, GRACE PERIOD 1 SECOND)", 1),
+    "hopping": ("HOPPING (SIZE 5 MINUTES, ADVANCE BY 1 MINUTE, GRACE PERIOD 1 SECOND)", 5),
+    "session": ("SESSION (1 MINUTE, GRACE PERIOD 1 SECOND)", 1),
+}
 USERS = 1000
 ROWS_PER_MS = 2
 TIMEOUT_S = 600
@@ -47,9 +52,9 @@ def has_offset(broker: Leat, topic: str, offset: int) -> bool:
     return bool(sql(broker, f"SELECT id FROM {topic} WHERE ROWOFFSET >= {offset};"))
 
 
-def fill(broker: Leat, rows: int) -> None:
+def fill(broker: Leat, rows: int, formats: tuple[str, ...] = FORMATS) -> None:
     """Writes the same rows to the topic `events_FORMAT` of each format."""
-    sql(broker, declare("events", "JSON") + "".join(declare(f"events_{name}", name) for name in FORMATS))
+    sql(broker, declare("events", "JSON") + "".join(declare(f"events_{name}", name) for name in formats))
     with subprocess.Popen([broker.binary, "produce", "events", "-q", "-b", broker.bootstrap], stdin=subprocess.PIPE, text=True) as producer:
         assert producer.stdin is not None
         producer.stdin.writelines(
@@ -57,30 +62,30 @@ def fill(broker: Leat, rows: int) -> None:
             f'"referrer":"https://example.com/{row % 13}","at":{1_700_000_000_000 + row // ROWS_PER_MS}}}\n' for row in range(rows))
     if producer.returncode != 0:
         raise RuntimeError("the rows were not produced")
-    for name in FORMATS:
+    for name in formats:
         sql(broker, f"INSERT INTO events_{name} SELECT * FROM events;")
         wait_until("the rows are copied", partial(has_offset, broker, f"events_{name}", rows - 1), TIMEOUT_S)
     sql(broker, "TERMINATE ALL;")
 
 
-def measure(broker: Leat, value_format: str, rows: int) -> tuple[float, list[list[Any]]]:
+def measure(broker: Leat, value_format: str, rows: int, window: str = "tumbling") -> tuple[float, list[list[Any]]]:
     """Returns the CPU seconds for a million rows, and the results."""
-    source = f"events_{value_format}"
+    source, (clause, overlap) = f"events_{value_format}", WINDOWS[window]
 
     def is_settled() -> bool:
         stages = [row for row in sql(broker, "DESCRIBE sums EXTENDED;") if len(row) > 6]
         return bool(stages) and all(row[2].startswith("2100-") and int(row[4]) == 0 for row in stages)
 
     before = broker.usage().cpu
-    sql(broker, f"CREATE TABLE sums WITH (value_format='JSON') AS {WINDOW.format(source)}; "
+    sql(broker, f"CREATE TABLE sums WITH (value_format='JSON') AS {QUERY.format(source, clause)}; "
                 f"ADVANCE {source} TO TIMESTAMP '2100-01-01 00:00:00';")
     wait_until("the pipeline finishes", is_settled, TIMEOUT_S, interval_s=0.1)
     seconds = broker.usage().cpu - before
     # The pipeline has finished, but its output may not have been written yet.
-    wait_until("all windows are written", lambda: sum(n for (n,) in sql(broker, "SELECT n FROM sums;")) >= rows)
+    wait_until("all windows are written", lambda: sum(n for (n,) in sql(broker, "SELECT n FROM sums;")) >= overlap * rows)
     results = sql(broker, "SELECT n, total FROM sums; DROP TABLE sums DELETE TOPIC;")
-    if (counted := sum(row[0] for row in results)) != rows:
-        raise RuntimeError(f"{value_format}: the windows have {counted} of {rows} rows")
+    if (counted := sum(row[0] for row in results)) != overlap * rows:
+        raise RuntimeError(f"{value_format}: the windows have {counted} of {overlap * rows} rows")
     return seconds / rows * 1e6, results
 
 

@@ -1,18 +1,17 @@
 """Measures the CPU time of batch queries over a topic, beside DuckDB's over the same JSON Lines file."""
 
 import argparse
-import json
-import resource
-import signal
-import statistics
 import sys
 import tempfile
 import time
 from pathlib import Path
+from typing import Any
 
 import duckdb
 
+from ..bench.machine import children_cpu, limited_to
 from ..leat import ANY_PORT, Leat
+from .rounds import Rounds, generated, parse_arguments
 from .rows import difference, query_rows
 
 RECORDS = """
@@ -38,48 +37,51 @@ QUERIES = {
 }
 
 
-def children_cpu() -> float:
-    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return usage.ru_utime + usage.ru_stime
+def in_duckdb(database: duckdb.DuckDBPyConnection, query: str) -> tuple[list[Any], dict[str, float]]:
+    before = time.process_time()
+    return database.execute(query).fetchall(), {"cpu_s": time.process_time() - before}
 
 
-def measure(broker: Leat, database: duckdb.DuckDBPyConnection, query: str) -> tuple[float, float]:
-    """The CPU seconds of the broker with its client, and of DuckDB. Fails if their results differ."""
-    before = broker.usage().cpu + children_cpu()
-    ours = query_rows(broker, query)
-    our_cpu, before = broker.usage().cpu + children_cpu() - before, time.process_time()
-    theirs = database.execute(query).fetchall()
-    their_cpu = time.process_time() - before
-    if problem := difference(ours, theirs, "ORDER BY" in query):
-        raise SystemExit(f"{query}: {problem}")
-    return our_cpu, their_cpu
+def in_leat(broker: Leat, query: str, expected: list[Any]) -> dict[str, float]:
+    """The CPU time is that of the broker with its client. Fails unless the rows are the expected ones."""
+    before, started = broker.usage().cpu + children_cpu(), time.monotonic()
+    rows = query_rows(broker, query)
+    figures = {"cpu_s": broker.usage().cpu + children_cpu() - before, "seconds": time.monotonic() - started}
+    if problem := difference(rows, expected, "ORDER BY" in query):
+        raise RuntimeError(f"{query}: {problem}")
+    return figures
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="leat_tools bench-queries", description=__doc__)
     parser.add_argument("--records", type=int, default=10_000_000)
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--output", type=Path, metavar="FILE", help="also write the figures as JSON, after each query")
-    args = parser.parse_args()
-    # Unwind on a signal, so that the broker is stopped.
-    signal.signal(signal.SIGTERM, lambda received, _: sys.exit(128 + received))
+    parser.add_argument("--cores", type=int, nargs="+", default=[1, 2], help="for the broker and its client")
+    args = parse_arguments(parser)
+    file, rounds = generated("queries.jsonl", RECORDS, args.records), Rounds(args.output)
     # One thread is DuckDB's lowest CPU time.
-    database = duckdb.connect(config={"threads": 1})
-    with tempfile.TemporaryDirectory(prefix="leat-queries-") as name, Leat(Path(name, "data"), http=ANY_PORT, log_level="warn") as broker:
-        file = Path(name, "events.jsonl")
-        database.execute(f"COPY ({RECORDS}) TO '{file}' (FORMAT json)", [args.records])
-        database.execute(f"CREATE VIEW events AS FROM read_json('{file}', columns = {COLUMNS})")
-        broker.command("load", "events", file)
-        record_bytes, figures = file.stat().st_size // args.records, {}
-        print(f"{args.records:,} records of {record_bytes} bytes, DuckDB {duckdb.__version__}\n")
-        print("| query | Leat | DuckDB | Leat / DuckDB |\n|---|--:|--:|--:|")
-        for label, query in QUERIES.items():
-            rounds = [measure(broker, database, query) for _ in range(args.rounds)]
-            ours, theirs = (statistics.median(side) for side in zip(*rounds, strict=True))
-            print(f"| {label} | {ours:.2f} | {theirs:.2f} | {ours / theirs:.2f} |", flush=True)
-            figures[label] = {"leat": ours, "duckdb": theirs}
-            if args.output:
-                args.output.write_text(json.dumps({"record_bytes": record_bytes, "duckdb": duckdb.__version__, "queries": figures}))
+    database, expected = duckdb.connect(config={"threads": 1}), {}
+    database.execute(f"CREATE VIEW events AS FROM read_json('{file}', columns = {COLUMNS})")
+    with tempfile.TemporaryDirectory(prefix="leat-queries-") as name:
+        with Leat(Path(name, "data"), http=ANY_PORT, log_level="warn") as broker:
+            broker.command("load", "events", file)
+            broker.stop()
+        for cores in args.rounds * args.cores:
+            # A broker sizes its thread pools when it starts.
+            with limited_to(cores), Leat(Path(name, "data"), http=ANY_PORT, log_level="warn") as broker:
+                query_rows(broker, "SELECT id FROM events LIMIT 1")
+                for label, query in QUERIES.items():
+                    if cores == args.cores[0]:
+                        expected[label], figures = in_duckdb(database, query)
+                        rounds.record(label, "duckdb", figures)
+                    rounds.record(label, f"cores={cores}", in_leat(broker, query, expected[label]))
+                broker.stop()
+    print(f"Seconds for {args.records:,} records of {file.stat().st_size // args.records} bytes, DuckDB {duckdb.__version__}\n")
+    print("| query | cores | Leat CPU | DuckDB CPU | Leat / DuckDB | Leat elapsed |\n|---|--:|--:|--:|--:|--:|")
+    for label in QUERIES:
+        theirs = rounds.median(label, "duckdb", "cpu_s")
+        for cores in args.cores:
+            ours, seconds = (rounds.median(label, f"cores={cores}", figure) for figure in ("cpu_s", "seconds"))
+            print(f"| {label} | {cores} | {ours:.2f} | {theirs:.2f} | {ours / theirs:.2f} | {seconds:.2f} |")
     return 0
 
 

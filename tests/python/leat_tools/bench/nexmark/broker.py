@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ...leat import ANY_PORT, Leat
+from ..machine import prefault
 from .generator import PARTITIONS, Input
 from .query import AVRO, DIRECTORY, JSON, Query, Record
 
@@ -46,13 +47,6 @@ def running_broker(binary: Path, data_dir: Path, cpu: str | None = None, setting
     return Broker(data_dir, http=ANY_PORT, settings=settings, binary=binary, log_level="warn", cpu=cpu, own_session=True)
 
 
-def copy_synced(source: str, target: str) -> None:
-    """Syncs the copy, so that its writeback does not delay the broker's syncs."""
-    shutil.copy2(source, target)
-    with open(target, "rb") as file:
-        os.fsync(file.fileno())
-
-
 @dataclass(frozen=True)
 class Dataset:
     """The data directory of a stopped broker that holds an input."""
@@ -62,8 +56,8 @@ class Dataset:
     data_dir: Path
 
     @classmethod
-    def load(cls, binary: Path, source: Input, format: str = JSON) -> "Dataset":
-        data_dir = source.events_file.with_suffix(f".{format}.data")
+    def load(cls, binary: Path, source: Input, directory: Path | None = None, format: str = JSON) -> "Dataset":
+        data_dir = (directory or source.events_file.parent) / f"{source.events_file.stem}.{format}.data"
         with running_broker(binary, data_dir) as broker:
             for topic in ("results", "events", "labels"):
                 broker.create_topic(topic)
@@ -78,7 +72,23 @@ class Dataset:
 
     @contextmanager
     def broker(self, cpu: str | None = None) -> Iterator[Broker]:
+        """Links the large files, since copying them takes longer than a query. The broker only appends
+        to segments, so truncation restores them."""
+        sizes = {str(file): file.stat().st_size for pattern in ("events-*/*.log", "reserve") for file in self.data_dir.glob(pattern)}
+
+        def copy(source: str, target: str) -> None:
+            if source in sizes:
+                os.link(source, target)
+            else:
+                shutil.copy2(source, target)
+
         with tempfile.TemporaryDirectory(dir=self.data_dir.parent) as directory:
-            data_dir = shutil.copytree(self.data_dir, Path(directory, "data"), copy_function=copy_synced)
-            with running_broker(self.binary, data_dir, cpu) as broker:
-                yield broker
+            data_dir = shutil.copytree(self.data_dir, Path(directory, "data"), copy_function=copy)
+            try:
+                with running_broker(self.binary, data_dir, cpu) as broker:
+                    # For the state, the exchanges and the results.
+                    prefault(4 * self.source.events_file.stat().st_size)
+                    yield broker
+            finally:
+                for file, size in sizes.items():
+                    os.truncate(file, size)

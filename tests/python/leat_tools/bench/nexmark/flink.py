@@ -3,7 +3,10 @@
 import json
 import os
 import select
+import signal
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from ...java import flink_classpath
@@ -64,6 +67,17 @@ class Flink:
             self.process.communicate()
             self.process = None
 
+    @contextmanager
+    def suspended(self) -> Iterator[None]:
+        """Keeps the JIT compiler, which continues after a job, from competing with another measurement."""
+        if self.process:
+            self.process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            if self.process:
+                self.process.send_signal(signal.SIGCONT)
+
     def request(self, *words: str) -> None:
         process = self.started()
         assert process.stdin and process.stdout
@@ -95,8 +109,8 @@ class Flink:
             for thread in self.threads(*COMPILER_THREADS):
                 os.sched_setaffinity(thread, others)
 
-    def run(self, query: Query, dataset: Dataset) -> tuple[float, list[Record]]:
-        """Returns the CPU seconds and the final results."""
+    def run(self, query: Query, dataset: Dataset, reads_results: bool = True) -> tuple[float, list[Record]]:
+        """Returns the CPU seconds and, if requested, the final results."""
         source = dataset.source
         with dataset.broker() as broker:
             create_events, *others = query.statements(broker.bootstrap, f"'connector' = 'lookup-file', 'path' = '{source.labels_file}'")
@@ -114,7 +128,7 @@ class Flink:
                 else:
                     self.request("submit", create_events, "ALTER TABLE events SET ('scan.bounded.mode' = 'latest-offset')", *others)
                     self.request("await")
-                return self.cpu_s() - before, broker.results(query)
+                return self.cpu_s() - before, broker.results(query) if reads_results else []
             except (Failure, CommandError, Timeout):
                 self.stop()
                 raise

@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from pathlib import Path
 
+from ...cache import stamped
+
 PARTITIONS = 4
 PERSON, AUCTION, BID, END = range(4)
 CYCLE = [PERSON] + 3 * [AUCTION] + 46 * [BID]
@@ -123,8 +125,8 @@ class Generator:
             yield end_ms, END, {"ts": timestamp(end_ms)}
 
 
-def generate(directory: Path, count: int, seed: int) -> Input:
-    events_file, labels_file = directory / f"events-{count}.jsonl", directory / "labels.jsonl"
+def write(events_file: Path, labels_file: Path, count: int, seed: int) -> tuple[int, str]:
+    """Returns the number of bids, and the digest of both files."""
     digest, bids = hashlib.sha256(), 0
     with events_file.open("w") as file:
         for n, (ms, kind, row) in enumerate(Generator(seed).events(count)):
@@ -139,4 +141,13 @@ def generate(directory: Path, count: int, seed: int) -> Input:
         for n in range(LABELS))
     labels_file.write_text(labels)
     digest.update(labels.encode())
-    return Input(events_file, labels_file, bids, digest.hexdigest())
+    return bids, digest.hexdigest()
+
+
+def generate(directory: Path, count: int, seed: int) -> Input:
+    """Reuses the files if the directory already has them."""
+    events_file, labels_file, summary = (directory / f"nexmark-{count}-{name}" for name in ("events.jsonl", "labels.jsonl", "summary.json"))
+    with stamped(events_file, Path(__file__), str(seed)) as is_stale:
+        if is_stale:
+            summary.write_text(json.dumps(write(events_file, labels_file, count, seed)))
+    return Input(events_file, labels_file, *json.loads(summary.read_text()))

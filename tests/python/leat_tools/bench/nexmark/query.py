@@ -60,6 +60,9 @@ class Query:
         self.templates = [source, *(view for view in views if re.search(rf"\b{view.split()[2]}\b", text)), *own]
         self.is_updating = "$upsert" in text
         self.has_processing_time_windows = "DESCRIPTOR(arrived)" in text
+        if is_only_counted and self.has_processing_time_windows:
+            # Each run waits for its last window.
+            self.templates[-1] = self.templates[-1].replace("'10' SECOND", "'1' SECOND")
         # Reading the values of the results takes about as long as the query.
         self.needs_values = not is_only_counted or self.has_processing_time_windows
 

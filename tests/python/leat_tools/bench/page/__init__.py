@@ -1,7 +1,8 @@
-"""The one run behind bench/README.md and the headline of README.md.
+"""Measures and writes the results in bench/README.md, and the headline of README.md.
 
-    runner                                     runs the sections, and saves their results
-    section                                    what a section receives and records
-    nexmark, join, batch, compaction, log      the sections
-    tables, chart                              render the saved results, and measure nothing
+    runner                                       runs sections, and saves each in bench/results
+    section                                      what a section receives and records
+    nexmark, join, compaction, log, adapters     the sections
+    figure, tables                               derive the rows from saved rounds
+    markdown, chart                              render the rows
 """

@@ -49,16 +49,17 @@ def run(section: Section, memory_bytes: int) -> dict[str, float]:
             pipeline.sql(sources + JOIN.format(options=topic_options("results", broker.bootstrap, False)))
             cpu_s = pipeline.wait_until_quiet(3 * QUIET_S) - before
             state, spilled = map(sum, pipeline.metrics("leat_pipeline_state_bytes", "leat_pipeline_spilled_bytes"))
-        if (count := len(broker.command("consume", "results", "--until", "latest", "--format", r"\n"))) != events // 2:
-            raise Failure(f"{count} results instead of {events // 2}")
+            if (count := pipeline.written()) != events // 2:
+                raise Failure(f"{count} results instead of {events // 2}")
     return {"cpu_s_per_million": cpu_s / events * 1e6, "memory_bytes": memory_bytes, "state_bytes": state, "spilled_bytes": spilled}
 
 
 def measure(section: Section) -> None:
     for name in STREAMS:
         write_stream(section.directory / name, section.sizes.join_events // 2)
-    fits = run(section, AMPLE_MEMORY_BYTES)
-    if fits["spilled_bytes"]:
-        raise Failure(f"the join spilled {fits['spilled_bytes']:.0f} bytes although its state fits")
-    section.record("leat", "fits", fits)
-    section.record("leat", "spills", run(section, int(fits["state_bytes"] / STATE_TO_MEMORY)))
+    for _ in range(section.sizes.rounds):
+        fits = run(section, AMPLE_MEMORY_BYTES)
+        if fits["spilled_bytes"]:
+            raise Failure(f"the join spilled {fits['spilled_bytes']:.0f} bytes although its state fits")
+        section.record("leat", "fits", fits)
+        section.record("leat", "spills", run(section, int(fits["state_bytes"] / STATE_TO_MEMORY)))

@@ -9,7 +9,7 @@ from typing import Any
 from .. import replicas
 from ..clusters import KafkaCluster, LeatCluster
 from ..kafka import KafkaPeer
-from ..machine import memory_held, run_client
+from ..machine import memory_held, prefault, run_client
 from ..session import FLAT, PARTITIONS, SYNCED
 from ..steal import Figures, with_steal
 from ..wire import Connection, first_acknowledged
@@ -18,7 +18,7 @@ from .section import Peer, Section
 
 IDLE_S = 3
 # Kafka starts and serves requests so much slower that the same counts would take minutes.
-LEAT_STARTS, KAFKA_REQUESTS_DIVISOR, KAFKA_ROUNDS_DIVISOR = 15, 4, 3
+LEAT_STARTS, KAFKA_REQUESTS_DIVISOR, KAFKA_ROUNDS_DIVISOR = 15, 4, 2
 TIMEOUT_S = 120
 
 
@@ -39,6 +39,8 @@ def bench(section: Section, peer: Peer, *words: object) -> Any:
 
 
 def load(section: Section, peer: Peer, *words: object) -> Figures:
+    if words[0] == "produce":
+        prefault(1200 * section.sizes.load_records)
     before = peer.server.usage().cpu
     report = bench(section, peer, *words)
     cpu_s = peer.server.usage().cpu - before
@@ -58,18 +60,16 @@ def loads(section: Section, peer: Peer, turn: int) -> dict[str, Figures]:
     return figures
 
 
-def latency(section: Section, peer: Peer) -> Figures:
-    def interval(topic: str, rate: int) -> Figures:
-        found = bench(section, peer, "latency", topic, "--rate", rate, "--seconds", section.sizes.latency_s)["latency"]
+def latency(section: Section, peer: Peer, turn: int) -> Figures:
+    def interval(topic: str, rate: int, seconds: int) -> Figures:
+        found = bench(section, peer, "latency", topic, "--rate", rate, "--seconds", seconds)["latency"]
         return {name: found[name] for name in ("p50_us", "p99_us", "count")}
 
-    with new_topic(peer, "latency", partitions=1) as topic:
-        # Writeback of earlier loads would delay the records.
-        wait_until_quiet(peer.root)
-        if isinstance(peer, KafkaPeer):
+    with new_topic(peer, f"latency-{turn}", partitions=1) as topic:
+        if turn == 0 and isinstance(peer, KafkaPeer):
             # The JVM recompiles the path for small records, on the core that serves them.
-            interval(topic, 4000)
-        return with_steal(partial(interval, topic, 1000))
+            interval(topic, 4000, section.sizes.latency_s)
+        return with_steal(partial(interval, topic, 1000, section.sizes.latency_s // 2))
 
 
 def in_turn(peers: dict[str, Peer], turn: int) -> list[tuple[str, Peer]]:
@@ -99,9 +99,9 @@ def start(section: Section, peers: dict[str, Peer], running: ExitStack) -> dict[
     return started
 
 
-def one_broker(section: Section, peers: dict[str, Peer]) -> None:
-    with ExitStack() as running:
-        started = start(section, peers, running)
+def one_broker(section: Section) -> None:
+    with memory_held(), ExitStack() as running:
+        started = start(section, section.peers(), running)
         # The rounds below zero warm up the JVM and the page cache.
         for turn in range(-2, section.sizes.load_rounds):
             for name, peer in in_turn(started, turn):
@@ -109,23 +109,21 @@ def one_broker(section: Section, peers: dict[str, Peer]) -> None:
                     with section.attempt(f"loads on {name}"):
                         for what, figures in loads(section, peer, turn + 2).items():
                             section.record(name, what if turn >= 0 else f"warm_up_{what}", figures)
-        for name, peer in started.items():
-            with section.attempt(f"latency of {name}"):
-                section.record(name, "latency", latency(section, peer))
+        # Writeback of the loads would delay the records.
+        wait_until_quiet(section.directory)
+        for turn in range(section.sizes.rounds):
+            for name, peer in in_turn(started, turn):
+                with section.attempt(f"latency of {name}"):
+                    section.record(name, "latency", latency(section, peer, turn))
 
 
-def three_brokers(section: Section, peers: dict[str, Peer]) -> None:
-    for turn in range(section.sizes.cluster_rounds):
-        for name, peer in in_turn(peers, turn):
-            with section.attempt(f"three replicas of {name}"):
-                if not isinstance(peer, KafkaPeer):
-                    section.record(name, "replicas", replicas.synced(partial(LeatCluster, binary=peer.binary), section.sizes.replicated_records))
-                elif turn == 0:
-                    section.record(name, "replicas", replicas.synced(KafkaCluster, 2 * section.sizes.replicated_records))
-
-
-def measure(section: Section) -> None:
-    peers = section.peers()
+def three_brokers(section: Section) -> None:
+    peers, records = section.peers(), section.sizes.replicated_records
     with memory_held():
-        one_broker(section, peers)
-        three_brokers(section, peers)
+        for turn in range(section.sizes.rounds):
+            for name, peer in in_turn(peers, turn):
+                with section.attempt(f"three replicas of {name}"):
+                    if not isinstance(peer, KafkaPeer):
+                        section.record(name, "replicas", replicas.synced(partial(LeatCluster, binary=peer.binary), records))
+                    elif turn == section.sizes.rounds - 1:
+                        section.record(name, "replicas", replicas.synced(KafkaCluster, 2 * records))

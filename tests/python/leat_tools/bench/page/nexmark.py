@@ -1,11 +1,17 @@
 """Runs each Nexmark query in Flink, and in Leat with JSON, with Avro and on two cores."""
 
-from ..machine import CPUS
+from collections.abc import Callable
+from contextlib import nullcontext
+from functools import partial
+from statistics import fmean
+
+from ..machine import CPUS, cache_dir
 from ..nexmark import pipeline
 from ..nexmark.broker import Dataset
 from ..nexmark.flink import Flink
-from ..nexmark.generator import generate
-from ..nexmark.query import AVRO, Failure, Query
+from ..nexmark.generator import Input, generate
+from ..nexmark.query import AVRO, JSON, Failure, Query
+from ..steal import Figures
 from .section import Section
 
 SEED = 1
@@ -21,57 +27,62 @@ def per_million(section: Section, small: float, large: float) -> float:
     return (large - small) / (many - few) * 1e6
 
 
-def in_flink(section: Section, flink: Flink, query: Query, datasets: list[Dataset]) -> list[int]:
-    """Returns the number of results for each input."""
-    # Lets the JIT compiler optimize the query's operators.
-    flink.run(query, datasets[0])
-    (small_s, few), (large_s, many) = (flink.run(query, dataset) for dataset in datasets)
-    section.record(query.name, "flink", {"cpu_s_per_million": per_million(section, small_s, large_s), "results": query.count(many)})
-    return [query.count(few), query.count(many)]
+class Rounds:
+    """The runs of one query. Flink's first round, or else Leat's, gives the expected number of results for each input."""
 
+    def __init__(self, section: Section, name: str, small: Dataset, large: Dataset) -> None:
+        self.section, self.query, self.small, self.large = section, Query(name, is_only_counted=True), small, large
+        self.counts: dict[Input, int] = {}
+        self.verified: dict[Input, pipeline.Run] = {}
 
-def in_leat(section: Section, name: str, cpu: str, query: Query, datasets: list[Dataset], expected: list[int] | None) -> list[int]:
-    """Returns the number of results for each input. Fails if they are not the expected ones."""
+    def flink_cpu_s(self, flink: Flink, dataset: Dataset) -> float:
+        cpu_s, records = flink.run(self.query, dataset, reads_results=dataset.source not in self.counts)
+        self.counts.setdefault(dataset.source, self.query.count(records))
+        return cpu_s
 
-    def run(index: int) -> pipeline.Run:
-        return pipeline.run(datasets[index], cpu, TIMEOUT_S, query, lambda records: bool(expected and query.count(records) == expected[index]))
+    def in_flink(self, flink: Flink) -> Figures:
+        if not self.counts:
+            # Lets the JIT compiler optimize the query's operators.
+            self.flink_cpu_s(flink, self.small)
+        return {"cpu_s_per_million": per_million(self.section, self.flink_cpu_s(flink, self.small), self.flink_cpu_s(flink, self.large))}
 
-    small, large = run(0), run(1)
-    counts = [query.count(small.records), query.count(large.records)]
-    if expected and counts != expected:
-        raise Failure(f"{counts} results instead of {expected}")
-    figures = {"cpu_s_per_million": per_million(section, small.cpu_s, large.cpu_s), "results": counts[1]}
-    figures |= {"small_run_s": small.seconds, "large_run_s": large.seconds}
-    # The clock, not the engine, decides when a window of processing time closes.
-    if not query.has_processing_time_windows:
-        with section.attempt(f"events per second of {query.name}, {name}"):
-            figures["events_per_s"] = 1e6 / per_million(section, small.seconds, large.seconds)
-    section.record(query.name, name, figures)
-    return counts
+    def leat_run(self, dataset: Dataset, cpu: str = ONE_CORE, format: str = JSON) -> Figures:
+        query, source = Query(self.query.name, format, is_only_counted=True), dataset.source
+        run = pipeline.run(dataset, cpu, TIMEOUT_S, query, lambda records: query.count(records) == self.counts.get(source), self.verified.get(source))
+        if (count := query.count(run.records)) != self.counts.setdefault(source, count):
+            raise Failure(f"{count} results instead of {self.counts[source]}")
+        self.verified[source] = run
+        return {"cpu_s": run.cpu_s, "seconds": run.seconds}
+
+    def in_leat(self) -> Figures:
+        small, runs = self.leat_run(self.small), [self.leat_run(self.large)]
+        while sum(run["cpu_s"] for run in runs) < self.section.sizes.nexmark_round_cpu_s:
+            runs.append(self.leat_run(self.large))
+        large = {figure: fmean(run[figure] for run in runs) for figure in small}
+        return large | {"cpu_s_per_million": per_million(self.section, small["cpu_s"], large["cpu_s"])}
 
 
 def measure(section: Section) -> None:
-    inputs = [generate(section.directory, count, SEED) for count in section.sizes.nexmark_events]
-    json, avro = [Dataset.load(section.binary, source) for source in inputs], []
-    with section.attempt("loading Avro"):
-        avro = [Dataset.load(section.binary, source, AVRO) for source in inputs]
+    inputs = [generate(cache_dir(), count, SEED) for count in section.sizes.nexmark_events]
+    small, large = (Dataset.load(section.binary, source, section.directory) for source in inputs)
+    avro = Dataset.load(section.binary, large.source, section.directory, AVRO)
     flink = Flink(section.directory, ONE_CORE, TIMEOUT_S)
     try:
         with section.attempt("warming up Flink"):
             # Lets the JIT compiler optimize the code that all queries share.
-            flink.run(Query("q0", is_only_counted=True), json[1])
-            section.figures["flink_version"] = flink.version()
+            flink.run(Query("q0"), large, reads_results=False)
+            section.versions["flink"] = flink.version()
         for name in section.queries:
-            query, counts = Query(name, is_only_counted=True), None
-            with section.attempt(f"{name} in Flink"):
-                counts = in_flink(section, flink, query, json)
-            with section.attempt(f"{name} with JSON"):
-                counts = in_leat(section, "json", ONE_CORE, query, json, counts)
-            if avro:
-                with section.attempt(f"{name} with Avro"):
-                    in_leat(section, "avro", ONE_CORE, Query(name, AVRO, is_only_counted=True), avro, counts)
-            if len(CPUS) > 1 and not query.has_processing_time_windows:
-                with section.attempt(f"{name} on two cores"):
-                    in_leat(section, "two_cores", TWO_CORES, query, json, counts)
+            rounds = Rounds(section, name, small, large)
+            variants: dict[str, Callable[[], Figures]] = {"flink": partial(rounds.in_flink, flink), "json": rounds.in_leat}
+            # The clock, not the engine, decides when a window of processing time closes.
+            if not rounds.query.has_processing_time_windows:
+                variants |= {"avro": partial(rounds.leat_run, avro, format=AVRO), "two_cores": partial(rounds.leat_run, large, TWO_CORES)}
+            for turn in range(section.sizes.rounds):
+                for variant, run in variants.items():
+                    # After two failures, another round might only wait for the timeout again.
+                    if turn < 2 or variant in section.figures.get(name, {}):
+                        with section.attempt(f"{name}, {variant}"), nullcontext() if variant == "flink" else flink.suspended():
+                            section.record(name, variant, run())
     finally:
         flink.stop()

@@ -1,8 +1,9 @@
-"""Measures every figure of bench/README.md in one run, and writes its tables, its chart and the
-headline of README.md. A run with --quick, --only or --query prints its tables and writes no page."""
+"""Measures sections of bench/README.md. After each, it saves the rounds in bench/results, and writes the page, its
+chart and the headline of README.md from all saved sections. A run with --quick or --query only prints."""
 
 import argparse
 import dataclasses
+import fcntl
 import json
 import os
 import shutil
@@ -10,22 +11,45 @@ import signal
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
 from ...leat import require_binary
+from ...process import HZ
 from ...workspace import ROOT
-from .. import kafka
-from ..machine import cache_dir, describe, log_progress
+from ..machine import children_cpu, describe, limited_to, log_progress
 from ..nexmark.query import NAMES
 from ..steal import stolen_s
-from . import batch, compaction, join, log, nexmark, tables
+from . import adapters, compaction, join, log, markdown, nexmark, tables
 from .chart import chart
 from .section import Section, Sizes
+from .tables import Results, Table
 
-SECTIONS: dict[str, Callable[[Section], None]] = {
-    "nexmark": nexmark.measure, "join": join.measure, "batch": batch.measure, "compaction": compaction.measure, "log": log.measure,
+RESULTS = ROOT / "bench/results"
+
+
+@dataclasses.dataclass(frozen=True)
+class Definition:
+    title: str
+    measure: Callable[[Section], None]
+    tables: Callable[[Results], Iterator[Table]]
+    cores: int = 2
+
+
+SECTIONS = {
+    "nexmark": Definition("Nexmark", nexmark.measure, tables.nexmark),
+    "windows": Definition("Windows and formats", adapters.windows, tables.windows, cores=1),
+    "join": Definition("A join that spills", join.measure, tables.join, cores=1),
+    "tpch": Definition("TPC-H", adapters.tpch, tables.tpch, cores=1),
+    "batch": Definition("Queries of one table", adapters.batch, tables.batch),
+    "load": Definition("Loading files", adapters.load, tables.load),
+    "log": Definition("The log", log.one_broker, tables.log),
+    "replicas": Definition("Three replicas", log.three_brokers, tables.replicas),
+    "compaction": Definition("Compaction", compaction.measure, tables.compaction),
+    "tiering": Definition("Tiered storage", adapters.tiering, tables.tiering),
+    "client": Definition("The client crate", adapters.client, tables.client),
+    "http": Definition("HTTP", adapters.http, tables.http, cores=1),
 }
 
 
@@ -37,14 +61,20 @@ def raise_timeout(*_: object) -> None:
     raise SectionTimeout("the section exceeded --timeout")
 
 
+def other_cpu_s() -> float:
+    """The CPU time of the machine, without that of this process and of its descendants that have ended."""
+    return sum(map(int, Path("/proc/stat").read_text().split()[1:4])) / HZ - time.process_time() - children_cpu()
+
+
 def run_section(name: str, section: Section, timeout_s: int) -> dict[str, Any]:
     log_progress(f"section {name}")
     os.sync()
-    started, stolen_before_s = time.monotonic(), stolen_s()
+    started, stolen_before_s, other_before_s = time.monotonic(), stolen_s(), other_cpu_s()
     signal.signal(signal.SIGALRM, raise_timeout)
     signal.alarm(timeout_s)
     try:
-        SECTIONS[name](section)
+        with limited_to(SECTIONS[name].cores):
+            SECTIONS[name].measure(section)
     except (Exception, SectionTimeout) as error:
         section.fail(name, error)
     finally:
@@ -52,7 +82,11 @@ def run_section(name: str, section: Section, timeout_s: int) -> dict[str, Any]:
         shutil.rmtree(section.directory, ignore_errors=True)
     seconds = time.monotonic() - started
     log_progress(f"section {name} took {seconds:.0f} s")
-    return {"figures": section.figures, "failures": section.failures, "seconds": seconds, "stolen_s": stolen_s() - stolen_before_s}
+    return {
+        "date": time.strftime("%Y-%m-%d"), "versions": section.versions, "machine": describe() | {"cores": os.cpu_count()}, "seconds": seconds,
+        "stolen": (stolen_s() - stolen_before_s) / seconds, "other_cores": max(0, other_cpu_s() - other_before_s) / seconds,
+        "sizes": dataclasses.asdict(section.sizes), "queries": section.queries, "failures": section.failures, "figures": section.figures,
+    }
 
 
 def private_copy(binary: Path, target: Path) -> Path:
@@ -69,25 +103,30 @@ def version(binary: Path) -> str:
     return subprocess.check_output([binary, "version"], text=True).split()[1]
 
 
-def measure(args: argparse.Namespace) -> dict[str, Any]:
+def measure(args: argparse.Namespace) -> Iterator[tuple[str, dict[str, Any]]]:
     sizes = Sizes.quick() if args.quick else Sizes()
-    is_full = not (args.quick or args.only or args.query)
-    saved = args.output or cache_dir() / ("page.json" if is_full else "page-trial.json")
+    sizes = dataclasses.replace(sizes, rounds=args.rounds or sizes.rounds)
+    commit = subprocess.check_output(["git", "rev-parse", "--short", args.commit], cwd=ROOT, text=True).strip()
     with tempfile.TemporaryDirectory(prefix="leat-page-") as root:
         binary = private_copy(require_binary(), Path(root, "leat"))
         baseline = private_copy(require_binary(args.baseline), Path(root, "baseline")) if args.baseline else None
         os.environ["LEAT_BIN"] = str(binary)
-        versions = {"leat": version(binary), "kafka": kafka.VERSION} | ({"baseline": version(baseline)} if baseline else {})
-        results: dict[str, Any] = {
-            "is_full": is_full, "date": time.strftime("%Y-%m-%d"), "machine": describe(), "versions": versions,
-            "sizes": dataclasses.asdict(sizes), "queries": args.query or NAMES, "sections": {},
-        }
+        versions = {"leat": f"{version(binary)} ({commit})"} | ({"baseline": f"{version(baseline)} ({args.baseline.name})"} if baseline else {})
         for name in args.only or SECTIONS:
-            section = Section(sizes, Path(tempfile.mkdtemp(dir=root)), binary, baseline, results["queries"])
-            results["sections"][name] = run_section(name, section, args.timeout)
-            saved.write_text(json.dumps(results, indent=1) + "\n")
-    log_progress(f"the results are in {saved}")
-    return results
+            section = Section(sizes, Path(tempfile.mkdtemp(dir=root)), binary, baseline, args.query or NAMES, versions=dict(versions))
+            yield name, run_section(name, section, args.timeout)
+
+
+def save(file: Path, saved: dict[str, Any]) -> None:
+    """Writes five significant digits, and a line for each key."""
+    rounded = json.loads(json.dumps(saved), parse_float=lambda text: float(f"{float(text):.5g}"))
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.with_suffix(".new").write_text("{\n" + ",\n".join(f' "{key}": {json.dumps(value)}' for key, value in rounded.items()) + "\n}\n")
+    file.with_suffix(".new").replace(file)
+
+
+def part(name: str, saved: dict[str, Any]) -> markdown.Part:
+    return markdown.Part(name, SECTIONS[name].title, saved, list(SECTIONS[name].tables(Results(saved))))
 
 
 def replace_block(page: Path, name: str, content: str) -> None:
@@ -96,29 +135,43 @@ def replace_block(page: Path, name: str, content: str) -> None:
     page.write_text(f"{before}{begin}{content}\n{end}{rest.split(end)[1]}")
 
 
-def render(results: dict[str, Any]) -> None:
-    page = tables.Page(results)
-    print(page.headline(), page.body(), sep="\n\n")
-    if results["is_full"]:
-        replace_block(ROOT / "bench/README.md", "results", page.body())
-        replace_block(ROOT / "README.md", "headline", page.headline())
-        (ROOT / "bench/peers.svg").write_text(chart(page.bars()))
-        log_progress("wrote README.md, bench/README.md and bench/peers.svg")
+def write_pages() -> None:
+    # Another run may be measuring on the other core.
+    with (ROOT / "bench/README.md").open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        files = {name: RESULTS / f"{name}.json" for name in SECTIONS}
+        if not (parts := [part(name, json.loads(file.read_text())) for name, file in files.items() if file.exists()]):
+            raise SystemExit(f"{RESULTS} has no results; measure a section first")
+        missing = [SECTIONS[name].title for name, file in files.items() if not file.exists()]
+        replace_block(ROOT / "bench/README.md", "results", markdown.body(parts, missing))
+        replace_block(ROOT / "README.md", "headline", markdown.headline(parts))
+        (ROOT / "bench/peers.svg").write_text(chart(markdown.bars(parts)))
+    log_progress("wrote README.md, bench/README.md and bench/peers.svg")
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--baseline", type=Path, metavar="BINARY", help="an earlier release of `leat`, for the compaction and log tables")
-    parser.add_argument("--only", choices=SECTIONS, action="append", help="run only this section; repeatable")
-    parser.add_argument("--query", choices=NAMES, action="append", metavar="QUERY", help="run only this Nexmark query; repeatable")
+    parser.add_argument("--baseline", type=Path, metavar="BINARY", help="an earlier release of `leat`; the page shows the file's name")
+    parser.add_argument("--only", choices=SECTIONS, action="extend", nargs="+", metavar="SECTION", help="of %(choices)s")
+    parser.add_argument("--query", choices=NAMES, action="extend", nargs="+", metavar="QUERY", help="run only these Nexmark queries")
     parser.add_argument("--quick", action="store_true", help="tiny sizes, to test the benchmark itself")
-    parser.add_argument("--timeout", type=int, default=1200, metavar="SECONDS", help="limit for one section (default: %(default)s)")
-    parser.add_argument("--output", type=Path, metavar="FILE", help="where the results are saved after each section (default: in the cache)")
-    parser.add_argument("--render", type=Path, metavar="FILE", help="measure nothing, and render these saved results")
-    args = parser.parse_args()
-    results = json.loads(args.render.read_text()) if args.render else measure(args)
-    render(results)
-    failures = [failure for section in results["sections"].values() for failure in section["failures"]]
+    parser.add_argument("--rounds", type=int, help="default: 3, or 1 with --quick")
+    parser.add_argument("--commit", default="HEAD", help="the commit from which the binary was built (default: %(default)s)")
+    parser.add_argument("--timeout", type=int, default=1800, metavar="SECONDS", help="limit for one section (default: %(default)s)")
+    parser.add_argument("--output", type=Path, metavar="DIRECTORY", help="save the rounds here instead, and write no page")
+    parser.add_argument("--render", action="store_true", help="measure nothing, and write the pages from the saved sections")
+    args, failures = parser.parse_args(), []
+    if args.render:
+        write_pages()
+        return 0
+    for name, saved in measure(args):
+        failures += saved["failures"]
+        if args.output:
+            save(args.output / f"{name}.json", saved)
+        elif saved["figures"] and not (args.quick or args.query):
+            save(RESULTS / f"{name}.json", saved)
+            write_pages()
+        print(*map(markdown.render, part(name, saved).tables), sep="\n\n", end="\n\n", flush=True)
     for failure in failures:
         log_progress(f"FAILED {failure}")
     return 1 if failures else 0

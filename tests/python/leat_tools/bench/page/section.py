@@ -18,7 +18,14 @@ class Sizes:
     # The figures of Nexmark are the difference between these two inputs.
     nexmark_events: tuple[int, int] = (50_000, 400_000)
     join_events: int = 1_000_000
+    # A round repeats a Nexmark query in Leat until it has taken this much CPU time.
+    nexmark_round_cpu_s: float = 1.0
+    tpch_scales: tuple[float, float] = (0.1, 1)
     batch_records: int = 10_000_000
+    file_rows: int = 3_000_000
+    window_rows: int = 4_000_000
+    http_records: int = 1_000_000
+    tiered_gb: float = 1.0
     # Records of 1 kB in a log that is compacted, in a load on one broker, and in a load on three.
     compacted_records: int = 500_000
     load_records: int = 1_000_000
@@ -26,13 +33,15 @@ class Sizes:
     requests: int = 200_000
     latency_s: int = 10
     rounds: int = 3
-    # On a virtual machine, the CPU time of one load varies by a factor of three with the cost of new pages.
-    load_rounds: int = 12
-    cluster_rounds: int = 6
+    # A load on the log takes only about a second.
+    load_rounds: int = 6
 
     @classmethod
     def quick(cls) -> "Sizes":
-        return cls((5000, 50_000), 100_000, 200_000, 50_000, 50_000, 30_000, 10_000, latency_s=1, rounds=1, load_rounds=1, cluster_rounds=1)
+        return cls(
+            nexmark_events=(2000, 50_000), join_events=100_000, nexmark_round_cpu_s=0.01, tpch_scales=(0.002, 0.02), batch_records=200_000,
+            file_rows=50_000, window_rows=100_000, http_records=50_000, tiered_gb=0.1, compacted_records=50_000, load_records=50_000,
+            replicated_records=30_000, requests=10_000, latency_s=2, rounds=1, load_rounds=1)
 
 
 @dataclass
@@ -46,6 +55,7 @@ class Section:
     queries: list[str]
     # A section adds each figure as soon as it has it, so that a later failure does not lose it.
     figures: dict[str, Any] = field(default_factory=dict)
+    versions: dict[str, str] = field(default_factory=dict)
     failures: list[str] = field(default_factory=list)
 
     def fail(self, what: str, error: BaseException) -> None:
@@ -70,6 +80,7 @@ class Section:
         peers: dict[str, Peer] = {}
         with self.attempt("kafka"):
             peers["kafka"] = KafkaPeer(self.directory, cpu=cpu)
+            self.versions["kafka"] = KafkaPeer.version
         if self.baseline:
             peers["baseline"] = LeatPeer(self.directory / "baseline", binary=self.baseline, cpu=cpu)
         return peers | {"leat": LeatPeer(self.directory, binary=self.binary, cpu=cpu)}

@@ -1,191 +1,214 @@
-"""Renders saved results as Markdown. A figure that is missing or invalid is never estimated: its
-cell names the reason, and so does every ratio and mean that depends on it."""
+"""The tables of each section, from its saved rounds."""
 
-import statistics
-import textwrap
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
 from typing import Any
 
+from ..clients import RECORDS
+from ..http_records import COMMANDS
 from ..nexmark.query import Query
-from ..report import number
-from ..steal import STEAL_MAX
+from ..sql_formats import WINDOWS
+from .figure import Cell, Figure, combine, geometric_mean, median, ratio
 
-# A figure, or the reason why there is none.
-Cell = float | str
-NOT_MEASURED, NOISY = "not measured", "host too noisy"
+PEERS = {"flink": "Flink", "duckdb": "DuckDB", "kafka": "Apache Kafka", "librdkafka": "librdkafka", "baseline": "Leat"}
 
 
 @dataclass(frozen=True)
 class Row:
+    title: str
+    first: Cell
+    second: Cell
+    is_higher_better: bool = False
+    # Its title in README.md and in the chart, if they have it.
+    headline: str = ""
+
+    @property
+    def ratio(self) -> Cell:
+        return ratio(self.second, self.first) if self.is_higher_better else ratio(self.first, self.second)
+
+
+@dataclass(frozen=True)
+class Table:
+    """Compares a peer with Leat, unless the second column has another name."""
+
+    title: str
+    rows: list[Row]
+    first: str
+    second: str = "Leat"
+
+    @property
+    def has_peer(self) -> bool:
+        return self.second == "Leat"
+
+
+class Results:
+    """What one run of a section has saved."""
+
+    def __init__(self, saved: dict[str, Any]) -> None:
+        self.saved, self.sizes, self.figures = saved, saved["sizes"], saved["figures"]
+
+    def cell(self, subject: str, variant: str, figure: str) -> Cell:
+        return median(self.figures.get(subject, {}).get(variant, []), figure)
+
+    def title(self, peer: str) -> str:
+        return f"{PEERS[peer]} {self.saved['versions'].get(peer, '')}".strip()
+
+    def with_baseline(self, *peers: str) -> list[str]:
+        return [*peers, *({"baseline"} & self.saved["versions"].keys())]
+
+
+def mean(rows: list[Row], title: str = "geometric mean") -> Row:
+    return Row(title, geometric_mean(row.first for row in rows), geometric_mean(row.second for row in rows))
+
+
+def worst(rows: list[Row], sign: int = 1) -> Row:
+    """The row with the lowest ratio, or for a negative `sign` the highest. A missing ratio is worse than any other."""
+    row = min(rows, key=lambda row: sign * times.value if isinstance(times := row.ratio, Figure) else float("-inf"))
+    return replace(row, title=f"worst query, {row.title}")
+
+
+def summarized(rows: list[Row], name: str, unit: str) -> list[Row]:
+    return [*(replace(row, headline=f"{name}, {row.title} ({unit})") for row in (mean(rows), worst(rows))), *rows]
+
+
+def nexmark(results: Results) -> Iterator[Table]:
+    def rows(queries: list[str], first: str, second: str, figure: str) -> list[Row]:
+        return [Row(query, results.cell(query, first, figure), results.cell(query, second, figure)) for query in queries]
+
+    queries, unit = results.saved["queries"], "CPU s per million events"
+    yield Table(unit, summarized(rows(queries, "flink", "json", "cpu_s_per_million"), "Nexmark", unit), results.title("flink"))
+    queries, events = [query for query in queries if not Query(query).has_processing_time_windows], results.sizes["nexmark_events"][1]
+    yield Table(f"CPU s for {events:,} events", [mean(rows(queries, "avro", "json", "cpu_s"))], "Avro", "JSON")
+    yield Table(f"elapsed s for {events:,} events", [mean(rows(queries, "json", "two_cores", "seconds"))], "one core", "two cores")
+
+
+def windows(results: Results) -> Iterator[Table]:
+    def cpu(build: str, window: str, value_format: str = "JSON") -> Cell:
+        return results.cell(build, f"{window} {value_format.upper()}", "cpu_s_per_million")
+
+    for peer in results.with_baseline():
+        yield Table("CPU s per million rows", [Row(name, cpu(peer, name), cpu("leat", name)) for name in WINDOWS], results.title(peer))
+    rows = [Row(name, cpu("leat", "tumbling", name), cpu("leat", "tumbling")) for name in ("Avro", "Protobuf")]
+    yield Table("tumbling, CPU s per million rows", rows, "this format", "JSON")
+
+
+def join(results: Results) -> Iterator[Table]:
+    spills, fits = (results.cell("leat", run, "cpu_s_per_million") for run in ("spills", "fits"))
+    yield Table("CPU s per million events", [Row("two streams", spills, fits)], "a tenth of the state fits", "all of it fits")
+
+
+def tpch(results: Results) -> Iterator[Table]:
+    def cpu(query: str, scale: float, engine: str = "leat") -> Cell:
+        return results.cell(query, f"scale={scale:g}", engine)
+
+    (small, large), queries = results.sizes["tpch_scales"], [f"q{number}" for number in range(1, 23)]
+    rows = [Row(query, cpu(query, large, "duckdb"), cpu(query, large)) for query in queries]
+    yield Table(f"CPU s at scale {large:g}", summarized(rows, "TPC-H over JSON", "CPU s"), results.title("duckdb"))
+    rows = [Row(query, cpu(query, large), cpu(query, small)) for query in queries]
+    yield Table("growth, CPU s", [mean(rows), worst(rows, -1)], f"scale {large:g}", f"scale {small:g}")
+
+
+def by_cores(results: Results, figure: str) -> list[Row]:
+    return [Row(name, results.cell(name, "cores=1", figure), results.cell(name, "cores=2", figure)) for name in results.figures]
+
+
+def batch(results: Results) -> Iterator[Table]:
+    rows = [Row(query, results.cell(query, "duckdb", "cpu_s"), results.cell(query, "cores=1", "cpu_s")) for query in results.figures]
+    summary = replace(mean(rows), headline="queries of one table, geometric mean (CPU s)")
+    yield Table(f"CPU s for {results.sizes['batch_records']:,} records", [summary, *rows], results.title("duckdb"))
+    rows = by_cores(results, "seconds")
+    yield Table("elapsed s", [mean(rows), *rows, mean(by_cores(results, "cpu_s"), "CPU s, geometric mean")], "one core", "two cores")
+
+
+def load(results: Results) -> Iterator[Table]:
+    def cpu(name: str, process: str = "command") -> Cell:
+        return results.cell(name, "cores=1", f"{process}_cpu")
+
+    rows = [Row(name, cpu(name, "duckdb"), cpu(name), headline=f"load {name}, without the broker (CPU s)") for name in results.figures]
+    rows += [Row(f"{name}, with the broker", cpu(name, "duckdb"), combine(sum, (cpu(name), cpu(name, "broker")))) for name in results.figures]
+    yield Table(f"CPU s for {results.sizes['file_rows']:,} rows", rows, results.title("duckdb"))
+    yield Table("CPU s", [Row("the command", cpu("Parquet"), cpu("CSV"))], "Parquet", "CSV")
+    yield Table("elapsed s", by_cores(results, "leat_elapsed"), "one core", "two cores")
+
+
+@dataclass(frozen=True)
+class BrokerRow:
     """A figure that all brokers have."""
 
     title: str
-    unit: str
-    section: str
-    measurement: str
+    variant: str
     figure: str
     is_higher_better: bool = False
-    # Whether README.md and the chart have it too.
-    is_headline: bool = False
+    is_headline: bool = True
+
+    def beside(self, results: Results, peer: str) -> Row:
+        theirs, ours = (results.cell(name, self.variant, self.figure) for name in (peer, "leat"))
+        return Row(self.title, theirs, ours, self.is_higher_better, self.title if self.is_headline and peer == "kafka" else "")
 
 
-BROKER_ROWS = [
-    Row("produce 1 KB records", "CPU s/GB", "log", "produce", "cpu_s_per_gb", is_headline=True),
-    Row("produce, synced before every response", "MB/s", "log", "synced", "mb_per_s", is_higher_better=True, is_headline=True),
-    Row("fetch", "CPU s/GB", "log", "fetch", "cpu_s_per_gb", is_headline=True),
-    Row("one-record requests", "per CPU s", "log", "requests", "records_per_cpu_s", is_higher_better=True, is_headline=True),
-    Row("three replicas, synced", "CPU s/GB", "log", "replicas", "CPU s/GB", is_headline=True),
-    Row("end-to-end latency, p50", "us", "log", "latency", "p50_us"),
-    Row("end-to-end latency, p99", "us", "log", "latency", "p99_us", is_headline=True),
-    Row("start to the first acknowledged record", "ms", "log", "start", "ms", is_headline=True),
-    Row("idle memory, RSS", "MiB", "log", "idle", "rss_mib", is_headline=True),
-    Row("idle memory, without mapped files", "MiB", "log", "idle", "anonymous_mib"),
-    Row("compaction", "MB/s", "compaction", "compaction", "mb_per_s", is_higher_better=True, is_headline=True),
-    Row("compaction", "CPU s/GB", "compaction", "compaction", "cpu_s_per_gb"),
-    Row("synced produce without compaction, p99", "us", "compaction", "alone", "p99_us"),
-    Row("synced produce beside compaction, p99", "us", "compaction", "beside", "p99_us"),
-]
+def brokers(results: Results, *rows: BrokerRow) -> Iterator[Table]:
+    for peer in results.with_baseline("kafka"):
+        yield Table("", [row.beside(results, peer) for row in rows], results.title(peer))
 
 
-def combine(function: Callable[[list[float]], float], cells: Iterable[Cell]) -> Cell:
-    figures = []
-    for cell in cells:
-        if isinstance(cell, str):
-            return cell
-        figures.append(cell)
-    return function(figures) if figures else NOT_MEASURED
+def log(results: Results) -> Iterator[Table]:
+    return brokers(
+        results,
+        BrokerRow("produce 1 KB records (CPU s/GB)", "produce", "cpu_s_per_gb"),
+        BrokerRow("produce, synced before every response (MB/s)", "synced", "mb_per_s", is_higher_better=True),
+        BrokerRow("fetch (CPU s/GB)", "fetch", "cpu_s_per_gb"),
+        BrokerRow("one-record requests (per CPU s)", "requests", "records_per_cpu_s", is_higher_better=True),
+        BrokerRow("end-to-end latency, p50 (us)", "latency", "p50_us", is_headline=False),
+        BrokerRow("end-to-end latency, p99 (us)", "latency", "p99_us"),
+        BrokerRow("start to the first acknowledged record (ms)", "start", "ms"),
+        BrokerRow("idle memory, RSS (MiB)", "idle", "rss_mib"),
+        BrokerRow("idle memory, without mapped files (MiB)", "idle", "anonymous_mib", is_headline=False))
 
 
-def ratio(dividend: Cell, divisor: Cell) -> Cell:
-    return combine(lambda pair: pair[0] / pair[1], (dividend, divisor))
+def replicas(results: Results) -> Iterator[Table]:
+    return brokers(results, BrokerRow("three replicas, synced (CPU s/GB)", "replicas", "CPU s/GB"))
 
 
-def text(cell: Cell) -> str:
-    return cell if isinstance(cell, str) else number(cell)
+def interference(*rows: Row) -> Table:
+    return Table("synced produce, p99 (us)", list(rows), "beside this work", "control")
 
 
-def table(header: Sequence[str], rows: Iterable[Sequence[Cell]]) -> str:
-    lines = [f"| {' | '.join(map(text, row))} |" for row in (header, *rows)]
-    return "\n".join([lines[0], "|---|" + "--:|" * (len(header) - 1), *lines[1:]])
+def compaction(results: Results) -> Iterator[Table]:
+    yield from brokers(
+        results,
+        BrokerRow("compaction (MB/s)", "compaction", "mb_per_s", is_higher_better=True),
+        BrokerRow("compaction (CPU s/GB)", "compaction", "cpu_s_per_gb", is_headline=False),
+        BrokerRow("synced produce without compaction, p99 (us)", "alone", "p99_us", is_headline=False),
+        BrokerRow("synced produce beside compaction, p99 (us)", "beside", "p99_us", is_headline=False))
+    beside, unrelated, alone = (results.cell("leat", variant, "p99_us") for variant in ("beside", "beside_unrelated", "alone"))
+    yield interference(Row("compaction, against another process with the same I/O", beside, unrelated), Row("compaction, against idle", beside, alone))
 
 
-def paragraph(prose: str) -> str:
-    return textwrap.fill(prose, 120, break_on_hyphens=False)
+def tiering(results: Results) -> Iterator[Table]:
+    def row(title: str, first: str, second: str) -> Row:
+        return Row(title, results.cell("leat", "tiering", first), results.cell("leat", "tiering", second))
+
+    yield Table("MB/s", [replace(row("replay", "gets_mb_per_s", "replay_mb_per_s"), is_higher_better=True)], "plain GETs")
+    yield interference(
+        row("a replay, against another process's GETs", "replay_p99_us", "gets_p99_us"),
+        row("a replay, against idle", "replay_p99_us", "alone_p99_us"),
+        row("uploads, against another process's PUTs", "uploads_p99_us", "puts_p99_us"),
+        row("uploads, against idle", "uploads_p99_us", "alone_p99_us"))
 
 
-class Page:
-    def __init__(self, results: dict[str, Any]) -> None:
-        self.results, self.sizes, self.versions, self.queries = results, results["sizes"], results["versions"], results["queries"]
-        self.flink = f"Flink {self.figures('nexmark').get('flink_version', 'SQL')}"
-        self.duckdb = f"DuckDB {self.figures('batch').get('duckdb', '')}".strip()
-        self.kafka = f"Apache Kafka {self.versions['kafka']}"
+def client(results: Results) -> Iterator[Table]:
+    def row(peer: str, what: str, size: int) -> Row:
+        theirs, ours = (results.cell("clients", "cpu_s_per_gb", f"{what} {size} {name}") for name in (peer, "leat"))
+        title = f"{what} records of {size} bytes"
+        return Row(title, theirs, ours, headline=f"client: {title} (CPU s/GB)" if (peer, size) == ("librdkafka", 1024) else "")
 
-    def figures(self, section: str) -> dict[str, Any]:
-        return dict(self.results["sections"].get(section, {}).get("figures", {}))
+    for peer in results.with_baseline("librdkafka"):
+        yield Table("CPU s/GB", [row(peer, what, size) for what in ("produce", "consume") for size in RECORDS], results.title(peer))
 
-    def cell(self, section: str, subject: str, measurement: str, figure: str) -> Cell:
-        """The median of the rounds."""
-        rounds = self.figures(section).get(subject, {}).get(measurement, [])
-        if any(one.get("stolen", 0) > STEAL_MAX for one in rounds):
-            return NOISY
-        return combine(statistics.median, (one.get(figure, NOT_MEASURED) for one in rounds))
 
-    def broker(self, row: Row, name: str) -> Cell:
-        return self.cell(row.section, name, row.measurement, row.figure)
+def http(results: Results) -> Iterator[Table]:
+    def cpu(name: str) -> Cell:
+        return results.cell("leat", "cpu_s_per_million", name)
 
-    def times_better(self, row: Row, peer: str) -> Cell:
-        ours, theirs = self.broker(row, "leat"), self.broker(row, peer)
-        return ratio(ours, theirs) if row.is_higher_better else ratio(theirs, ours)
-
-    def cpu(self, query: str, run: str) -> Cell:
-        return self.cell("nexmark", query, run, "cpu_s_per_million")
-
-    def mean_cpu(self, run: str) -> Cell:
-        return combine(statistics.geometric_mean, (self.cpu(query, run) for query in self.queries))
-
-    def worst_query(self) -> tuple[str, Cell, Cell]:
-        """The title, and the CPU time in Flink and in Leat, of the query with the lowest ratio."""
-        ratios = [ratio(self.cpu(query, "flink"), self.cpu(query, "json")) for query in self.queries]
-        if isinstance(lowest := combine(min, ratios), str):
-            return "worst query", lowest, lowest
-        query = self.queries[ratios.index(lowest)]
-        return f"worst query ({query})", self.cpu(query, "flink"), self.cpu(query, "json")
-
-    def nexmark(self) -> str:
-        def row(query: str) -> list[Cell]:
-            flink, json, avro = (self.cpu(query, run) for run in ("flink", "json", "avro"))
-            one, two = (self.cell("nexmark", query, run, "events_per_s") for run in ("json", "two_cores"))
-            rates = ["", ""] if Query(query).has_processing_time_windows else [one, ratio(two, one)]
-            return [flink, json, ratio(flink, json), avro, ratio(json, avro), *rates]
-
-        rows = {query: row(query) for query in self.queries}
-        means = [combine(statistics.geometric_mean, (cell for cell in column if cell != "")) for column in zip(*rows.values(), strict=True)]
-        title, flink, leat = self.worst_query()
-        header = ["query", self.flink, "Leat", "Flink / Leat", "Leat, Avro", "JSON / Avro", "events/s, one core", "two cores / one"]
-        summary: list[list[Cell]] = [["**geometric mean**", *means], [f"**{title}**", flink, leat, ratio(flink, leat), "", "", "", ""]]
-        few, many = self.sizes["nexmark_events"]
-        intro = f"**Nexmark**, in CPU seconds per million events on one core, with JSON unless stated; {many:,} less {few:,} events."
-        return f"{paragraph(intro)}\n\n{table(header, [*summary, *([query, *cells] for query, cells in rows.items())])}"
-
-    def join(self) -> str:
-        fits, spills = (self.cell("join", "leat", run, "cpu_s_per_million") for run in ("fits", "spills"))
-        if isinstance(times := ratio(spills, fits), str):
-            return f"**A join whose state is ten times its memory limit**: {times}."
-        state_mb = text(ratio(self.cell("join", "leat", "fits", "state_bytes"), 1e6))
-        return paragraph(
-            f"**A join whose state is ten times its memory limit** takes {text(times)} times the CPU time of one that fits: {text(spills)} "
-            f"against {text(fits)} seconds per million events, for {self.sizes['join_events']:,} events and {state_mb} MB of state.")
-
-    def batch_cpu(self) -> dict[str, tuple[float, float]]:
-        """The CPU seconds of DuckDB and of Leat."""
-        return {query: (cpu["duckdb"], cpu["leat"]) for query, cpu in self.figures("batch").get("queries", {}).items()}
-
-    def batch(self) -> str:
-        if not self.batch_cpu():
-            return f"**Batch queries**: {NOT_MEASURED}."
-        intro = f"**Batch queries** over {self.sizes['batch_records']:,} JSON records of {self.figures('batch')['record_bytes']} bytes, in CPU seconds."
-        rows: list[list[Cell]] = [[query, duckdb, leat, duckdb / leat] for query, (duckdb, leat) in self.batch_cpu().items()]
-        if self.results["sections"]["batch"]["failures"]:
-            rows.append(["the other queries", *3 * [NOT_MEASURED]])
-        return f"{intro}\n\n{table(['query', self.duckdb, 'Leat', 'DuckDB / Leat'], rows)}"
-
-    def brokers(self) -> str:
-        peers = {"kafka": self.kafka} | ({"baseline": f"Leat {self.versions['baseline']}"} if "baseline" in self.versions else {})
-        header = ["the log", *peers.values(), "Leat", *(f"times better than {title.replace(self.kafka, 'Kafka')}" for title in peers.values())]
-        return table(header, (
-            [f"{row.title} ({row.unit})", *(self.broker(row, name) for name in (*peers, "leat")), *(self.times_better(row, name) for name in peers)]
-            for row in BROKER_ROWS))
-
-    def run(self) -> str:
-        machine, sections = self.results["machine"], self.results["sections"].values()
-        seconds, stolen_s = (sum(section[key] for section in sections) for key in ("seconds", "stolen_s"))
-        return (
-            f"Leat {self.versions['leat']}, in one run of {seconds / 60:.0f} minutes on {self.results['date']}: {machine['cpu']}, "
-            f"{machine['cores']} cores, {machine['memory_gb']} GB, Linux {machine['kernel']}, {100 * stolen_s / seconds:.1f} % steal time.")
-
-    def body(self) -> str:
-        """The results in bench/README.md."""
-        parts = [paragraph(self.run()), "![Leat against its peers](peers.svg)", self.nexmark(), self.join(), self.batch(), self.brokers()]
-        return "\n\n".join(parts)
-
-    def comparisons(self) -> list[tuple[str, str, str, Cell, Cell, Cell]]:
-        """The title, unit, peer, the peer's figure, Leat's figure and their ratio, for each headline row."""
-        is_complete = not self.results["sections"].get("batch", {}).get("failures")
-        batch = [combine(statistics.geometric_mean, (cpu[side] for cpu in self.batch_cpu().values() if is_complete)) for side in (0, 1)]
-        worst, *worst_cpu = self.worst_query()
-        sql = [
-            (f"Nexmark, geometric mean of {len(self.queries)} queries", "CPU s per million events", self.flink, self.mean_cpu("flink"), self.mean_cpu("json")),
-            (f"Nexmark, {worst}", "CPU s per million events", self.flink, worst_cpu[0], worst_cpu[1]),
-            ("batch queries, geometric mean", "CPU s", self.duckdb, batch[0], batch[1]),
-        ]
-        return [(*row, ratio(row[3], row[4])) for row in sql] + [
-            (row.title, row.unit, self.kafka, self.broker(row, "kafka"), self.broker(row, "leat"), self.times_better(row, "kafka"))
-            for row in BROKER_ROWS if row.is_headline]
-
-    def headline(self) -> str:
-        rows = ([f"{title} ({unit})", *cells] for title, unit, *cells in self.comparisons())
-        return f"{paragraph(self.run())}\n\n{table(['', 'peer', 'its figure', 'Leat', 'times better'], rows)}"
-
-    def bars(self) -> list[tuple[str, float]]:
-        return [(f"{title} ({peer})", times) for title, _, peer, _, _, times in self.comparisons() if not isinstance(times, str)]
+    rows = [Row(f"`{command}`", cpu(command.split()[0]), cpu(command)) for command in COMMANDS]
+    yield Table("CPU s per million records", rows, "HTTP", "command line and broker")
