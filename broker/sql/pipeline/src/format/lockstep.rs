@@ -3,6 +3,8 @@
 //! Within a record, each field's position depends on the one before, so the CPU would mostly wait.
 //! Nothing here reports an error or counts a warning: such a record loses its lane, and is read alone.
 
+use std::hint::cold_path;
+
 use super::simd;
 use crate::codec::{put_first, put_int, put_small, put_tagged_int, put_tagged_len, tag};
 
@@ -30,18 +32,19 @@ impl<'a> Input<'a> {
     /// Advances each lane by the bytes that `step` consumes of the input from there on, or drops it.
     // Each instance is a small loop with all registers to itself.
     #[inline(never)]
-    pub(crate) fn advance(self, lanes: &mut Vec<Lane>, mut step: impl FnMut(Lane, &'a [u8]) -> Option<usize>) {
-        let mut has_dropped = false;
+    pub(crate) fn advance(self, lanes: &mut Vec<Lane>, mut step: impl FnMut(&Lane, &'a [u8]) -> Option<usize>) {
+        let mut dropped = 0_usize;
         for lane in lanes.iter_mut() {
             if let Some(rest) = self.0.get(lane.at as usize..)
-                && let Some(len) = step(*lane, rest)
+                && let Some(len) = step(lane, rest)
             {
                 lane.at += len as u32;
             } else {
-                (lane.at, has_dropped) = (u32::MAX, true);
+                cold_path();
+                (lane.at, dropped) = (u32::MAX, dropped + 1);
             }
         }
-        if has_dropped {
+        if dropped > 0 {
             lanes.retain(|lane| lane.at != u32::MAX);
         }
     }
@@ -54,7 +57,7 @@ impl<'a> Input<'a> {
 
     /// The first `len` bytes of a suffix of the input, if they are UTF-8 and within the record.
     #[inline(always)]
-    pub(crate) fn string(self, lane: Lane, rest: &[u8], len: usize) -> Option<Cell> {
+    pub(crate) fn string(self, lane: &Lane, rest: &[u8], len: usize) -> Option<Cell> {
         let start = self.position(rest);
         let is_valid = simd::starts_with_short_ascii(rest, len)
             || (len <= lane.end.saturating_sub(start) as usize && is_utf8(rest.get(..len)?));
@@ -185,7 +188,14 @@ impl Cells {
             }
             Cell::String { start, len } => {
                 put_tagged_len(out, tag::STRING, len as usize);
-                put_first(out, &input.0[start as usize..], len as usize);
+                let (source, end) = (&input.0[start as usize..], out.len() + len as usize);
+                match source.first_chunk::<128>() {
+                    // `memcpy` would mispredict the length.
+                    Some(block) if len <= 32 => out.extend_from_slice(&block[..32]),
+                    Some(block) if len <= 128 => out.extend_from_slice(block),
+                    _ => out.extend_from_slice(&source[..len as usize]),
+                }
+                out.truncate(end);
             }
             Cell::Encoded { start, len } => put_first(out, &self.encoded[start as usize..], len as usize),
             Cell::Struct => self.write_struct(index, input, out),

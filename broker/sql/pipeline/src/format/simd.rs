@@ -1,6 +1,7 @@
 //! JSON scanning primitives that process 16 bytes at a time with SIMD. On CPUs without such
 //! instructions, the same code compares single bytes.
 
+use std::hint::cold_path;
 use std::ops::Neg;
 
 use wide::{CmpEq as _, CmpLt as _, i8x16, u8x16};
@@ -162,8 +163,19 @@ fn not_plain(bytes: &[u8; 16]) -> u64 {
 /// byte comes first, and possibly if fewer than 16 bytes follow the quote.
 #[inline(always)]
 pub(crate) fn plain_string_len(text: &[u8]) -> Option<usize> {
-    let (mut start, mut special) = (0, not_plain(text.first_chunk()?));
-    let mut next = 16;
+    continue_string(text, not_plain(text.first_chunk()?), 16)
+}
+
+/// Like [`plain_string_len`], for a string that is probably long.
+#[inline(always)]
+pub(crate) fn long_string_len(text: &[u8]) -> Option<usize> {
+    continue_string(text, 0, 0)
+}
+
+/// `special` has the bits of [`not_plain`] for the first `next` bytes.
+#[inline(always)]
+fn continue_string(text: &[u8], mut special: u64, mut next: usize) -> Option<usize> {
+    let mut start = 0;
     while special == 0 {
         let rest = text.get(next..)?;
         start = next;
@@ -210,9 +222,9 @@ fn parse_up_to_eight_digits(digits: u64, count: usize) -> i64 {
 /// Parses eight digits, the first in the lowest byte, by combining neighbours in three rounds.
 #[inline(always)]
 fn parse_eight_digits(digits: u64) -> i64 {
-    let pairs = (digits * 10 + (digits >> 8)) & (u64::MAX / 0xFFFF * 0xFF);
-    let fours = (pairs * 100 + (pairs >> 16)) & (u64::MAX / 0xFFFF_FFFF * 0xFFFF);
-    ((fours * 10_000 + (fours >> 32)) & 0xFFFF_FFFF).cast_signed()
+    let pairs = (digits.wrapping_mul((10 << 8) + 1) >> 8) & (u64::MAX / 0xFFFF * 0xFF);
+    let fours = (pairs.wrapping_mul((100 << 16) + 1) >> 16) & (u64::MAX / 0xFFFF_FFFF * 0xFFFF);
+    (fours.wrapping_mul((10_000 << 32) + 1) >> 32).cast_signed()
 }
 
 /// Parses a number, and returns it with the rest of the input.
@@ -258,25 +270,37 @@ pub(crate) struct ShortNumber<'a> {
 }
 
 impl<'a> ShortNumber<'a> {
-    /// Finds the number that `text` starts with. No branch depends on its sign or length.
+    /// Converts the number that `text` starts with, and also returns its length.
     #[inline(always)]
-    pub(crate) fn find(text: &'a [u8; 48]) -> Option<ShortNumber<'a>> {
-        let is_negative = text[0] == b'-';
-        let unsigned = text[usize::from(is_negative)..].first_chunk::<32>()?;
-        let non_digits = Digits::load(unsigned).non_digits | (3 << 16);
-        let integer_len = non_digits.trailing_zeros() as usize;
-        let has_point = u32::from(unsigned[integer_len % 32] == b'.');
-        let end = (non_digits & (non_digits - has_point)).trailing_zeros() as usize;
-        let has_leading_zero = (0x3030..=0x3039).contains(&u16::from_be_bytes([unsigned[0], unsigned[1]]));
-        if integer_len == 0 || end > DIGITS_MAX || end == integer_len + 1 || has_leading_zero {
-            return None;
+    pub(crate) fn read<T>(text: &'a [u8; 48], convert: impl Fn(Self) -> Option<T>) -> Option<(T, usize)> {
+        if text[0] == b'-' {
+            cold_path();
+            return Self::read_unsigned(text[1..].first_chunk()?, true, convert).map(|(it, len)| (it, len + 1));
         }
-        (unsigned[end] | 0x20 != b'e').then_some(ShortNumber { unsigned, is_negative, integer_len, end })
+        Self::read_unsigned(text.first_chunk()?, false, convert)
     }
 
     #[inline(always)]
-    pub(crate) fn byte_count(self) -> usize {
-        usize::from(self.is_negative) + self.end
+    fn read_unsigned<T>(
+        unsigned: &'a [u8; 32],
+        is_negative: bool,
+        convert: impl Fn(Self) -> Option<T>,
+    ) -> Option<(T, usize)> {
+        let non_digits = Digits::load(unsigned).non_digits | (3 << 16);
+        let integer_len = non_digits.trailing_zeros() as usize;
+        let has_leading_zero = (0x3030..=0x3039).contains(&u16::from_be_bytes([unsigned[0], unsigned[1]]));
+        if integer_len.wrapping_sub(1) >= DIGITS_MAX || has_leading_zero {
+            return None;
+        }
+        let number = ShortNumber { unsigned, is_negative, integer_len, end: integer_len };
+        if unsigned[integer_len] != b'.' {
+            return if unsigned[integer_len] | 0x20 == b'e' { None } else { Some((convert(number)?, integer_len)) };
+        }
+        let end = (non_digits & (non_digits - 1)).trailing_zeros() as usize;
+        if end > DIGITS_MAX || end <= integer_len + 1 || unsigned[end] | 0x20 == b'e' {
+            return None;
+        }
+        Some((convert(ShortNumber { end, ..number })?, end))
     }
 
     /// The number of digits after the point.
@@ -318,8 +342,7 @@ impl<'a> ShortNumber<'a> {
 
     #[inline(always)]
     fn with_sign(self, magnitude: i64) -> Option<i64> {
-        let sign = i64::from(self.is_negative);
-        (magnitude >= sign).then_some((magnitude ^ -sign) + sign)
+        if self.is_negative { (magnitude > 0).then_some(-magnitude) } else { Some(magnitude) }
     }
 }
 
@@ -447,7 +470,7 @@ mod tests {
             let is_read = is_short && !(number.starts_with('-') && number.parse() == Ok(0.0));
             prop_assert_eq!(double(text), is_read.then(|| (number.parse().unwrap(), rest)));
             let padded = [text, &[0; 48]].concat();
-            let short = ShortNumber::find(padded.first_chunk().unwrap()).and_then(|it| Some((it.double()?, it.byte_count())));
+            let short = ShortNumber::read(padded.first_chunk().unwrap(), ShortNumber::double);
             let fits = is_read && number.trim_start_matches('-').len() <= DIGITS_MAX;
             prop_assert_eq!(short, fits.then(|| (number.parse().unwrap(), number.len())));
             if after.is_empty() {

@@ -1,6 +1,8 @@
 //! Reads JSON objects in [lockstep](crate::format::lockstep), with the members that earlier records
 //! had. Any member but the first may be absent.
 
+use std::hint::cold_path;
+
 use leat_values::expr::time;
 use leat_values::value::Type;
 
@@ -44,7 +46,9 @@ impl Members {
 /// A lane at the start of a value.
 #[derive(Clone, Copy)]
 struct Token<'a> {
-    lane: Lane,
+    lane: &'a Lane,
+    /// The position of the value.
+    at: u32,
     /// Padded with zeros at the end of the input.
     head: &'a [u8; 48],
     input: Input<'a>,
@@ -59,14 +63,17 @@ impl Token<'_> {
         }
         match simd::plain_len(self.head[1..].first_chunk()?) {
             len @ ..32 => (self.head[1 + len] == b'"').then_some(len),
-            _ => Some(32 + simd::plain_string_len(self.input.0.get(self.lane.at as usize + 33..)?)?),
+            _ => Some(32 + simd::long_string_len(self.input.0.get(self.at as usize + 33..)?)?),
         }
     }
 
     #[inline(always)]
     fn int(self) -> Option<(Cell, usize)> {
-        let number = ShortNumber::find(self.head)?;
-        Some((Cell::Int(number.int()?), number.byte_count()))
+        ShortNumber::read(
+            self.head,
+            #[inline(always)]
+            |number| number.int().map(Cell::Int),
+        )
     }
 }
 
@@ -95,11 +102,12 @@ impl Member<'_> {
                     &padded
                 };
                 if !prefix.starts(window) {
+                    cold_path();
                     return (!is_first || window[0] == b'}').then_some(0);
                 }
                 let len = prefix.byte_count();
-                let lane = Lane { at: lane.at + len as u32, ..lane };
-                Some(len + read(Token { lane, head: window[len..].first_chunk()?, input })?)
+                let at = lane.at + len as u32;
+                Some(len + read(Token { lane, at, head: window[len..].first_chunk()?, input })?)
             },
         );
     }
@@ -119,7 +127,10 @@ impl Member<'_> {
                     cells.set(token.lane.index, cell);
                     Some(len)
                 }
-                None => skip_null(token, unusual),
+                None => {
+                    cold_path();
+                    skip_null(token, unusual)
+                }
             },
         );
     }
@@ -129,8 +140,11 @@ impl Member<'_> {
             #[inline(always)]
             move |token| match token.head[0] {
                 b'"' if let Some(len) = token.string_len() => Some(len + 2),
-                ..=b'9' if let Some(number) = ShortNumber::find(token.head) => Some(number.byte_count()),
-                _ => skip_null(token, unusual),
+                ..=b'9' if let Some(((), len)) = ShortNumber::read(token.head, |_| Some(())) => Some(len),
+                _ => {
+                    cold_path();
+                    skip_null(token, unusual)
+                }
             },
         );
     }
@@ -142,12 +156,12 @@ fn skip_null(token: Token<'_>, others: &mut Vec<Lane>) -> Option<usize> {
     if token.head.starts_with(b"null") {
         return Some(4);
     }
-    others.push(token.lane);
+    others.push(Lane { at: token.at, ..*token.lane });
     None
 }
 
 /// Advances each lane by what `read` consumes.
-fn scan(input: Input<'_>, lanes: &mut Vec<Lane>, mut read: impl FnMut(Lane, &mut Scanner<'_, '_>) -> Option<()>) {
+fn scan(input: Input<'_>, lanes: &mut Vec<Lane>, mut read: impl FnMut(&Lane, &mut Scanner<'_, '_>) -> Option<()>) {
     let mut unescaped = Vec::new();
     input.advance(lanes, |lane, rest| {
         let rest = rest.get(..lane.end.checked_sub(lane.at)? as usize + PADDING_BYTES).unwrap_or(rest);
@@ -265,8 +279,11 @@ impl ValueReader {
                 others,
                 #[inline(always)]
                 |token| {
-                    let number = ShortNumber::find(token.head)?;
-                    Some((Cell::Double(number.double()?), number.byte_count()))
+                    ShortNumber::read(
+                        token.head,
+                        #[inline(always)]
+                        |number| number.double().map(Cell::Double),
+                    )
                 },
             ),
             Form::Decimal(reader) => member.parse(
@@ -274,8 +291,11 @@ impl ValueReader {
                 others,
                 #[inline(always)]
                 |token| {
-                    let number = ShortNumber::find(token.head)?;
-                    Some((reader.cell(number.unscaled()?, number.scale() as u8)?, number.byte_count()))
+                    ShortNumber::read(
+                        token.head,
+                        #[inline(always)]
+                        |number| reader.cell(number.unscaled()?, number.scale() as u8),
+                    )
                 },
             ),
             Form::String => member.parse(
@@ -284,7 +304,7 @@ impl ValueReader {
                 #[inline(always)]
                 |token| {
                     let len = token.string_len()?;
-                    Some((Cell::String { start: token.lane.at + 1, len: len as u32 }, len + 2))
+                    Some((Cell::String { start: token.at + 1, len: len as u32 }, len + 2))
                 },
             ),
             Form::Date(has_numbers) => member.parse(
@@ -319,7 +339,9 @@ impl ValueReader {
                     (!iso8601::has_more_digits(text, 6)).then_some((Cell::Int(micros), text.len() + 2))
                 },
             ),
-            Form::Array(_) | Form::Map(..) | Form::Struct(..) | Form::Other => member.parse(cells, others, |_| None),
+            Form::Array(_) | Form::Map(..) | Form::Struct(..) | Form::Other => {
+                member.each(|token| skip_null(token, others))
+            }
         }
     }
 

@@ -34,7 +34,7 @@ impl NullBranch {
         self,
         input: Input<'a>,
         lanes: &mut Vec<Lane>,
-        mut read: impl FnMut(Lane, &'a [u8]) -> Option<&'a [u8]>,
+        mut read: impl FnMut(&Lane, &'a [u8]) -> Option<&'a [u8]>,
     ) {
         let (index_len, null_index): (usize, u8) = match self {
             NullBranch::None => (0, 0),

@@ -119,7 +119,7 @@ impl<'a> WantedField<'a> {
 
     /// `read` gets what follows the tag, and returns how much of that remains.
     #[inline(always)]
-    fn each(self, mut read: impl FnMut(Lane, &'a [u8], &mut Cells) -> Option<usize>) {
+    fn each(self, mut read: impl FnMut(&Lane, &'a [u8], &mut Cells) -> Option<usize>) {
         let WantedField { input, lanes, tag, absent, cells } = self;
         input.advance(
             lanes,
