@@ -114,8 +114,18 @@ impl<'a> ChunkScope<'a> {
         }
         let (chunk, column) = (self.chunk, path.column);
         let vector = match path.fields.is_empty() {
-            true => Vector::decode(selection, move |index| chunk.row(index).starting_at(column), &mut self.failed)?,
-            false => Vector::decode(selection, move |index| path.starting_at(chunk.row(index)), &mut self.failed)?,
+            true => Vector::decode(
+                selection,
+                #[inline(always)]
+                move |index| chunk.row(index).starting_at(column),
+                &mut self.failed,
+            )?,
+            false => Vector::decode(
+                selection,
+                #[inline(always)]
+                move |index| path.starting_at(chunk.row(index)),
+                &mut self.failed,
+            )?,
         };
         if self.columns.len() < CACHED_COLUMNS_MAX {
             self.columns.push((path, selection, vector.clone()));
