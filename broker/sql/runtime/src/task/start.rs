@@ -72,7 +72,7 @@ impl Task {
     }
 
     /// The current number of partitions of the topic that this task reads.
-    fn source_partitions(&self) -> i32 {
+    pub(super) fn source_partitions(&self) -> i32 {
         let count = self.server.image().topic_by_id(self.partition.group.topic_id).map(|it| it.partition_count());
         count.unwrap_or(0).max(self.role.partition + 1)
     }
