@@ -118,7 +118,9 @@ def measure_latency(compactor: Compactor, name: str, compaction_s: float) -> Non
     copies: dict[str, list[Path]] = {}
     for topic in (f"long-{turn}" for turn in range(sizes.rounds)):
         compactor.fill(topic, LONG_LOG_FACTOR * sizes.compacted_records)
-        copies[topic] = [shutil.copyfile(segment, peer.root / f"{topic}-{segment.name}") for segment in compactor.segments(topic)[:-1]]
+        # Only Leat is compared with the other process.
+        segments = compactor.segments(topic)[:-1] if name == "leat" else []
+        copies[topic] = [shutil.copyfile(segment, peer.root / f"{topic}-{segment.name}") for segment in segments]
     wait_until("the space of earlier compactions is freed", lambda: not peer.server.has_deleted_segments(), 300)
     wait_until_quiet(peer.root)
     compactor.produce(RATE // 2)
@@ -126,7 +128,7 @@ def measure_latency(compactor: Compactor, name: str, compaction_s: float) -> Non
     for _ in copies:
         section.record(name, "alone", with_steal(produce))
     with ThreadPoolExecutor(1) as pool:
-        for segments in copies.values():
+        for segments in filter(None, copies.values()):
             load = pool.submit(imitate_compaction, segments, compaction_s)
             section.record(name, "beside_unrelated", with_steal(produce))
             load.result()

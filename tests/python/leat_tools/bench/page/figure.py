@@ -1,5 +1,5 @@
-"""A median with its rounds. A figure that is missing or invalid is never estimated: its cell names
-the reason, and so does every ratio and mean that depends on it."""
+"""A median with its rounds. A missing figure is never estimated. Its cell says so, as does that of a
+latency on a noisy host, and so does every ratio and mean that depends on either."""
 
 import statistics
 from collections.abc import Callable, Iterable, Sequence
@@ -9,18 +9,20 @@ from itertools import product
 from ..report import number
 from ..steal import STEAL_MAX, Figures
 
-NOT_MEASURED, NOISY = "not measured", "host too noisy"
+NOT_MEASURED = "not measured"
 
 
 @dataclass(frozen=True)
 class Figure:
     value: float
     rounds: list[float]
+    is_noisy: bool
 
     def __str__(self) -> str:
         # A mean of medians can lie outside the means of the rounds.
         low, high = min(self.value, *self.rounds), max(self.value, *self.rounds)
-        return number(self.value) + (f" ({number(low)} to {number(high)})" if len(self.rounds) > 1 else "")
+        spread = f" ({number(low)} to {number(high)})" if len(self.rounds) > 1 else ""
+        return number(self.value) + spread + (", noisy host" if self.is_noisy else "")
 
 
 # A figure, or the reason why there is none.
@@ -30,14 +32,14 @@ Cell = Figure | str
 def median(rounds: list[Figures], name: str) -> Cell:
     if not (values := [figures[name] for figures in rounds if name in figures]):
         return NOT_MEASURED
-    if statistics.median(figures.get("stolen", 0) for figures in rounds) > STEAL_MAX:
-        return NOISY
-    return Figure(statistics.median(values), values)
+    is_noisy = name.endswith("_us") and statistics.median(figures.get("stolen", 0) for figures in rounds) > STEAL_MAX
+    return Figure(statistics.median(values), values, is_noisy)
 
 
 def ratio(dividend: Cell, divisor: Cell) -> Cell:
     if isinstance(dividend, Figure) and isinstance(divisor, Figure) and len(dividend.rounds) != len(divisor.rounds):
-        return Figure(dividend.value / divisor.value, [one / other for one, other in product(dividend.rounds, divisor.rounds)])
+        rounds = [one / other for one, other in product(dividend.rounds, divisor.rounds)]
+        return Figure(dividend.value / divisor.value, rounds, dividend.is_noisy or divisor.is_noisy)
     return combine(lambda pair: pair[0] / pair[1], (dividend, divisor))
 
 
@@ -55,4 +57,4 @@ def combine(function: Callable[[Sequence[float]], float], cells: Iterable[Cell])
     if not figures:
         return NOT_MEASURED
     rounds = zip(*(figure.rounds for figure in figures), strict=False)
-    return Figure(function([figure.value for figure in figures]), list(map(function, rounds)))
+    return Figure(function([figure.value for figure in figures]), list(map(function, rounds)), any(figure.is_noisy for figure in figures))

@@ -2,10 +2,9 @@
 
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
-from ..report import number
 from .figure import Cell, Figure
 from .tables import Row, Table
 
@@ -30,7 +29,7 @@ def paragraph(prose: str, indent: str = "") -> str:
 
 
 def without_range(cell: Cell) -> str:
-    return cell if isinstance(cell, str) else number(cell.value)
+    return cell if isinstance(cell, str) else str(replace(cell, rounds=[cell.value]))
 
 
 def is_behind(table: Table, row: Row) -> bool:
@@ -83,5 +82,6 @@ def headline(parts: list[Part]) -> str:
 
 
 def bars(parts: list[Part]) -> list[tuple[str, float]]:
-    rows = headline_rows(parts)
-    return [(f"{row.headline.rpartition(' (')[0]} ({peer})", times.value) for peer, row in rows if isinstance(times := row.ratio, Figure)]
+    return [
+        (f"{row.headline.rpartition(' (')[0]} ({peer})", times.value)
+        for peer, row in headline_rows(parts) if isinstance(times := row.ratio, Figure) and not times.is_noisy]

@@ -35,20 +35,21 @@ class Definition:
     measure: Callable[[Section], None]
     tables: Callable[[Results], Iterator[Table]]
     cores: int = 2
+    has_baseline: bool = False
 
 
 SECTIONS = {
     "nexmark": Definition("Nexmark", nexmark.measure, tables.nexmark),
-    "windows": Definition("Windows and formats", adapters.windows, tables.windows, cores=1),
+    "windows": Definition("Windows and formats", adapters.windows, tables.windows, cores=1, has_baseline=True),
     "join": Definition("A join that spills", join.measure, tables.join, cores=1),
     "tpch": Definition("TPC-H", adapters.tpch, tables.tpch, cores=1),
     "batch": Definition("Queries of one table", adapters.batch, tables.batch),
     "load": Definition("Loading files", adapters.load, tables.load),
-    "log": Definition("The log", log.one_broker, tables.log),
-    "replicas": Definition("Three replicas", log.three_brokers, tables.replicas),
+    "log": Definition("The log", log.one_broker, tables.log, has_baseline=True),
+    "replicas": Definition("Three replicas", log.three_brokers, tables.replicas, has_baseline=True),
     "compaction": Definition("Compaction", compaction.measure, tables.compaction),
     "tiering": Definition("Tiered storage", adapters.tiering, tables.tiering),
-    "client": Definition("The client crate", adapters.client, tables.client),
+    "client": Definition("The client crate", adapters.client, tables.client, has_baseline=True),
     "http": Definition("HTTP", adapters.http, tables.http, cores=1),
 }
 
@@ -111,9 +112,11 @@ def measure(args: argparse.Namespace) -> Iterator[tuple[str, dict[str, Any]]]:
         binary = private_copy(require_binary(), Path(root, "leat"))
         baseline = private_copy(require_binary(args.baseline), Path(root, "baseline")) if args.baseline else None
         os.environ["LEAT_BIN"] = str(binary)
-        versions = {"leat": f"{version(binary)} ({commit})"} | ({"baseline": f"{version(baseline)} ({args.baseline.name})"} if baseline else {})
         for name in args.only or SECTIONS:
-            section = Section(sizes, Path(tempfile.mkdtemp(dir=root)), binary, baseline, args.query or NAMES, versions=dict(versions))
+            section = Section(sizes, Path(tempfile.mkdtemp(dir=root)), binary, None, args.query or NAMES)
+            section.versions["leat"] = f"{version(binary)} ({commit})"
+            if baseline and SECTIONS[name].has_baseline:
+                section.baseline, section.versions["baseline"] = baseline, f"{version(baseline)} ({args.baseline.name})"
             yield name, run_section(name, section, args.timeout)
 
 
