@@ -21,7 +21,6 @@ use crate::graph::decode::RowDecoder;
 use crate::graph::eval::Evaluator;
 use crate::graph::operator::{Flush, Progress};
 use crate::graph::plan::{Graph, NodeId, NodeKind, Scan};
-use crate::graph::row::Batch;
 use crate::plan::ColumnOrigin;
 use crate::stage::{Emission, SourceCounts, StageError, TickDemand};
 use crate::time::{MIN_TIMESTAMP, WatermarkGenerator, WatermarkPolicy};
