@@ -67,8 +67,12 @@ impl OpenSessions {
                 if count == 0 && session.end <= closed_until {
                     return Ok(false);
                 }
-                session = sessions.drain(first..first + count).fold(session, union);
-                sessions.insert(first, session);
+                if count == 1 {
+                    sessions[first] = union(sessions[first], session);
+                } else {
+                    session = sessions.drain(first..first + count).fold(session, union);
+                    sessions.insert(first, session);
+                }
                 self.bytes = self.bytes + size(key) - count * size(key);
             }
             None if session.end <= closed_until => return Ok(false),
@@ -85,6 +89,9 @@ impl OpenSessions {
 
     /// Whether a session of the key ends within these times.
     pub(super) fn any_ends(&mut self, state: &mut Store, key: &[u8], from: i64, to: i64) -> Result<bool, StageError> {
+        if from > to {
+            return Ok(false);
+        }
         let sessions = self.keys.get(key).map_or(&[][..], Vec::as_slice);
         let in_memory = sessions.get(sessions.partition_point(|session| session.end < from)).copied();
         Ok([in_memory, self.spilled.first(state, key, from)?].iter().flatten().any(|session| session.end <= to))
