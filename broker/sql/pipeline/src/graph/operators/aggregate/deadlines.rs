@@ -1,6 +1,6 @@
 //! A queue of windows and keys that wait for the watermark, which is consumed one at a time.
 
-use leat_state::{Entries, Store};
+use leat_state::{Entries, PREFETCH_GROUPS, Store};
 
 use crate::graph::operator::Table;
 use crate::graph::timers::{Timers, sortable, split_time};
@@ -81,5 +81,14 @@ impl Deadlines {
         key.clone_into(&mut deadline.key);
         payload.clone_into(&mut deadline.payload);
         Ok(true)
+    }
+
+    /// Prefetches the next keys in a table, once for every [`PREFETCH_GROUPS`] deadlines.
+    #[inline]
+    pub(super) fn prefetch(&self, state: &mut Store, table: Table) {
+        if self.next % PREFETCH_GROUPS == 1 && self.next < self.page.len() {
+            let keys = (self.next..).map_while(|index| self.page.get(index)?.0.get(2 * size_of::<i64>()..));
+            state.prefetch(keys.map(|key| table.group(key).id()));
+        }
     }
 }

@@ -243,11 +243,13 @@ impl Groups {
         let window = |&Deadline { bounds: (end, start), .. }: &Deadline| Span { start, end };
         let fired_until = self.windowing.fired_until(self.watermark);
         if self.uses_panes() && self.assembling.pop(cx.state, fired_until, due)? {
+            self.assembling.prefetch(cx.state, self.panes);
             self.assemble(&due.key, window(due), cx)?;
         } else if self.windowing.emit == Emit::OnTime && self.ending.pop(cx.state, fired_until, due)? {
             self.load_open(cx.state, &due.key, window(due))?;
             self.finish_update(&due.key, window(due), cx)?;
         } else if self.closing.pop(cx.state, self.windowing.closed_until(self.watermark), due)? {
+            self.closing.prefetch(cx.state, self.windows);
             self.close(&due.key, window(due), cx)?;
         } else if let Some(retention_ms) = self.windowing.retention_ms
             && self.retained.pop(cx.state, before(self.watermark, retention_ms), due)?
