@@ -15,8 +15,9 @@ const DELTA_COST_BYTES: usize = 96;
 pub(crate) struct Delta {
     /// Where the partition and the key start and end in the data. Later changes start later.
     bounds: [usize; 3],
-    /// The [`sort_prefix`] of the partition.
+    /// The [`sort_prefix`] of the partition, and that of the key.
     partition_prefix: u128,
+    key_prefix: u128,
     /// The weight of the change, with the time and arrival of the input row that caused it.
     pub(crate) meta: Meta,
     pub(super) size: i64,
@@ -56,6 +57,7 @@ impl Deltas {
         self.list.push(Delta {
             bounds: [start, start + change.partition.len(), self.data.len()],
             partition_prefix: sort_prefix(change.partition),
+            key_prefix: sort_prefix(change.key),
             meta,
             size: change.size,
         });
@@ -78,11 +80,13 @@ impl Deltas {
     pub(crate) fn consolidate(&mut self) {
         let data = &self.data[..];
         self.list.sort_unstable_by(|a, b| {
-            let by_key = || b.key(data).cmp(a.key(data));
+            let by_key = || b.key_prefix.cmp(&a.key_prefix).then_with(|| b.key(data).cmp(a.key(data)));
             a.compare_partitions(b, data).then_with(by_key).then(a.bounds[0].cmp(&b.bounds[0]))
         });
         self.list.dedup_by(|later, sum| {
-            let is_same_row = later.compare_partitions(sum, data).is_eq() && later.key(data) == sum.key(data);
+            let is_same_row = later.key_prefix == sum.key_prefix
+                && later.compare_partitions(sum, data).is_eq()
+                && later.key(data) == sum.key(data);
             if is_same_row {
                 let meta = Meta { weight: sum.meta.weight + later.meta.weight, ..later.meta };
                 *sum = Delta { meta, size: sum.size + later.size, ..*later };
@@ -101,7 +105,14 @@ impl Deltas {
     /// The changes from an index on, with their keys, as far as they have the same partition.
     pub(super) fn partition_from(&self, index: usize) -> impl Iterator<Item = (&Delta, &[u8])> {
         let (data, rest) = (&self.data[..], self.list.get(index..).unwrap_or_default());
-        let partition = rest.first().map(|first| first.partition(data));
-        rest.iter().take_while(move |it| Some(it.partition(data)) == partition).map(move |it| (it, it.key(data)))
+        rest.iter()
+            .take_while(move |it| it.compare_partitions(&rest[0], data).is_eq())
+            .map(move |it| (it, it.key(data)))
+    }
+
+    /// The distinct partitions of the changes from an index on.
+    pub(super) fn partitions_from(&self, index: usize) -> impl Iterator<Item = &[u8]> {
+        let (data, rest) = (&self.data[..], self.list.get(index..).unwrap_or_default());
+        rest.chunk_by(move |a, b| a.compare_partitions(b, data).is_eq()).map(move |it| it[0].partition(data))
     }
 }

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use leat_state::Store;
+use leat_state::{PREFETCH_GROUPS, Store};
 
 use super::deltas::Deltas;
 use super::limit;
@@ -31,6 +31,8 @@ pub(super) struct Renumbering {
     /// The deltas of the current partition that are ahead, and the sum of their sizes.
     ahead: Range<usize>,
     shift: i64,
+    /// The number of partitions that this pass over the deltas has started.
+    partition_count: usize,
     /// Its size is reduced by the rows that were passed.
     summary: Summary,
     cursor: Cursor,
@@ -61,6 +63,7 @@ impl Renumbering {
             tables: Tables::new(setup),
             ahead: 0..0,
             shift: 0,
+            partition_count: 0,
             summary: Summary::default(),
             cursor: Cursor::default(),
             peers: None,
@@ -94,7 +97,7 @@ impl Renumbering {
                 self.next_row(deltas, partition, sign, cx.state)?;
                 budget.spend(self.key.len());
             } else {
-                self.ahead = 0..0;
+                (self.ahead, self.partition_count) = (0..0, 0);
                 return Ok(Step::Done);
             }
         }
@@ -102,6 +105,12 @@ impl Renumbering {
     }
 
     fn start_partition(&mut self, deltas: &Deltas, partition: &[u8], state: &mut Store) -> Result<(), StageError> {
+        if self.partition_count.is_multiple_of(PREFETCH_GROUPS) {
+            for table in [self.tables.summaries, self.tables.top] {
+                state.prefetch(deltas.partitions_from(self.ahead.start).map(|it| table.group(it).id()));
+            }
+        }
+        self.partition_count += 1;
         (self.shift, self.peers) = (0, None);
         for (delta, _) in deltas.partition_from(self.ahead.start) {
             if self.ahead.is_empty() || delta.meta.time > self.cause.time {
