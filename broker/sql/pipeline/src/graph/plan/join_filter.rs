@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use foldhash::quality::FixedState;
 
 use super::{Graph, NodeId};
-use crate::graph::row::{Batch, Row};
+use crate::graph::row::Batch;
 
 /// 16 bits per key, up to 1 MiB. More keys cause more false positives.
 const KEYS_PER_WORD: usize = 4;
@@ -50,17 +50,13 @@ impl JoinFilter {
     /// The rows that may have a match; `None` if they are not worth a copy.
     pub(crate) fn apply(&self, port: usize, rows: &Batch, new_batch: fn(usize) -> Batch) -> Option<Batch> {
         let keys = self.keys.get().filter(|_| port == self.target.1 && rows.len() >= SAMPLE_ROWS)?;
-        let mut key = Vec::new();
-        let mut may_match = |row: Row<'_>| keys.may_contain(KeyFilter::hash(row.key_in(&self.columns, &mut key)));
-        let sample = (0..SAMPLE_ROWS).filter_map(|index| rows.get(index * rows.len() / SAMPLE_ROWS));
-        if sample.filter(|(row, _)| !may_match(*row)).count() < SAMPLE_ROWS / 4 {
+        if !keys.is_selective(rows, &self.columns) {
             return None;
         }
         let mut out = new_batch(rows.arity());
-        for (row, meta) in rows.iter() {
-            if may_match(row) {
-                out.push_row(row, *meta).ok()?;
-            }
+        for index in keys.select(&KeyFilter::hash_all(rows, &self.columns)) {
+            let (row, meta) = rows.get(index)?;
+            out.push_row(row, *meta).ok()?;
         }
         Some(out)
     }
@@ -76,9 +72,40 @@ impl KeyFilter {
     }
 
     /// The seed is fixed, so that a repeated query returns its rows in the same order.
-    #[inline]
-    pub(crate) fn hash(key: &[u8]) -> u32 {
+    #[inline(always)]
+    fn hash(key: &[u8]) -> u32 {
         FixedState::default().hash_one(key) as u32
+    }
+
+    /// The hash of each row's key.
+    pub(crate) fn hash_all(rows: &Batch, columns: &[usize]) -> Vec<u32> {
+        let (mut hashes, mut key) = (vec![0; rows.len()], Vec::new());
+        for (hash, (row, _)) in hashes.iter_mut().zip(rows.iter()) {
+            *hash = KeyFilter::hash(row.key_in(columns, &mut key));
+        }
+        hashes
+    }
+
+    /// Whether it drops enough of a sample to be worth applying.
+    pub(crate) fn is_selective(&self, rows: &Batch, columns: &[usize]) -> bool {
+        let (mut hashes, mut key) = ([0; SAMPLE_ROWS], Vec::new());
+        for (index, hash) in hashes.iter_mut().enumerate() {
+            let Some((row, _)) = rows.get(index * rows.len() / SAMPLE_ROWS) else { return false };
+            *hash = KeyFilter::hash(row.key_in(columns, &mut key));
+        }
+        hashes.into_iter().filter(|&hash| !self.may_contain(hash)).count() >= SAMPLE_ROWS / 4
+    }
+
+    /// The indexes of the hashes that it may contain. The loop is short and does not branch on a result,
+    /// so its cache misses overlap.
+    pub(crate) fn select(&self, hashes: &[u32]) -> Vec<usize> {
+        let (mut indexes, mut count) = (vec![0; hashes.len()], 0);
+        for (index, &hash) in hashes.iter().enumerate() {
+            indexes[count] = index;
+            count += usize::from(self.may_contain(hash));
+        }
+        indexes.truncate(count);
+        indexes
     }
 
     /// The high bits of a hash select the word, and the low ones three of its bits.

@@ -33,13 +33,7 @@ impl Output {
         cx: &mut Context<'_>,
     ) -> Result<bool, CorruptState> {
         self.pair.discard_row();
-        if input.port == 0 {
-            self.pair.push_fields(input.row);
-            self.pair.push_encoded(stored)?;
-        } else {
-            self.pair.push_encoded(stored)?;
-            self.pair.push_fields(input.row);
-        }
+        push_pair(&mut self.pair, input, stored)?;
         let Some(condition) = &self.condition else { return Ok(true) };
         Ok(condition.test(self.pair.pending()).unwrap_or_else(|reason| {
             let meta = Meta { weight: input.meta.weight.saturating_mul(stored_weight), ..*input.meta };
@@ -82,6 +76,19 @@ impl Output {
         }
         out.finish_row(meta)
     }
+}
+
+/// Appends the fields of a row of an input and of a stored row of the other one.
+#[inline(always)]
+pub(super) fn push_pair(out: &mut Batch, input: Input<'_>, stored: &[u8]) -> Result<(), CorruptState> {
+    if input.port == 0 {
+        out.push_fields(input.row);
+        out.push_encoded(stored)?;
+    } else {
+        out.push_encoded(stored)?;
+        out.push_fields(input.row);
+    }
+    Ok(())
 }
 
 /// The weight, time and arrival of the pair of a row of an input and a row of the other one.

@@ -8,7 +8,7 @@ use super::entry::{Entry, TaggedRows};
 use super::spool::{CHUNK_BYTES, Spool, SpoolFactory};
 use super::table::HashTable;
 use crate::graph::operator::{Context, Setup, Step, StepResult};
-use crate::graph::operators::join::output::{Output, pair_meta};
+use crate::graph::operators::join::output::{Output, pair_meta, push_pair};
 use crate::graph::operators::paging::{Budget, Input};
 use crate::graph::plan::{Join, KeyFilter, Limits};
 use crate::graph::row::Meta;
@@ -49,6 +49,7 @@ pub(super) struct HashJoin {
     probe_key: Vec<usize>,
     probe_arity: usize,
     output: Output,
+    has_condition: bool,
     bytes_max: usize,
     factory: SpoolFactory,
     partition: Partition,
@@ -79,6 +80,7 @@ impl HashJoin {
             probe_key: plan.keys[1 - build_port].clone(),
             probe_arity: setup.inputs[1 - build_port].len(),
             output: Output::new(plan, setup),
+            has_condition: plan.condition.is_some(),
             bytes_max: table_bytes_max(setup),
             deferred: factory.create(),
             factory,
@@ -195,7 +197,10 @@ impl HashJoin {
                 let (offset, stored_tag) = (std::mem::replace(candidate, entry.next_offset()), entry.tag());
                 let (stored_key, stored_meta, stored) = entry.decode()?;
                 let is_new = !(tag.is_eager && stored_tag.is_eager);
-                if stored_key != key || (is_new && !self.output.test_pair(input, (stored, stored_meta.weight), cx)?) {
+                let needs_test = is_new && self.has_condition;
+                if stored_key != key
+                    || (needs_test && !self.output.test_pair(input, (stored, stored_meta.weight), cx)?)
+                {
                     continue;
                 }
                 tag.is_matched = true;
@@ -203,7 +208,10 @@ impl HashJoin {
                     // Without a condition, an earlier right row has matched all left rows of this key.
                     (false, 1) if stored_tag.is_matched => break,
                     _ if !is_new => {}
-                    (true, _) => self.output.emit_pair(cx.out, pair_meta(port, meta, &stored_meta)?)?,
+                    (true, _) => {
+                        push_pair(cx.out, input, stored)?;
+                        cx.out.finish_row(pair_meta(port, meta, &stored_meta)?)?;
+                    }
                     (false, 0) => self.output.emit_alone(cx.out, 0, true, row.bytes(), *meta)?,
                     (false, _) => {
                         let time = meta.time.max(stored_meta.time);

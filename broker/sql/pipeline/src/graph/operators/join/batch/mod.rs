@@ -115,31 +115,55 @@ impl BatchJoin {
             && self.spools[port].rows < EAGER_ROWS;
         self.current.reset(rows.arity());
         self.current_port = port;
-        let (mut spool, mut joined) = match &mut self.strategy {
+        let hashes = KeyFilter::hash_all(rows, &self.plan.keys[port]);
+        let selected = self.select(port, rows, &hashes, cx)?;
+        let (spool, joined) = match &mut self.strategy {
             Strategy::Undecided => (Some(&mut self.spools[port]), is_eager.then_some(&mut self.current)),
             Strategy::Hash(_, join) => join.inbox(),
             Strategy::Regular(_) => (None, Some(&mut self.current)),
         };
-        let (columns, filter, mut key) = (&self.plan.keys[port], self.setup.join_keys[1 - port].get(), Vec::new());
-        for (row, meta) in rows.iter() {
-            let key = row.key_in(columns, &mut key);
-            let tag = Tag { hash: KeyFilter::hash(key), is_eager, is_matched: false };
-            if filter.is_some_and(|filter| !filter.may_contain(tag.hash)) {
-                continue;
-            }
-            if columns.iter().zip(&self.plan.nulls_match).any(|(&column, &matches)| !matches && row.is_null(column)) {
-                cx.counts.filtered[port] += meta.weight.max(0).unsigned_abs();
-                self.output.emit_alone(cx.out, port, false, row.bytes(), *meta)?;
-                continue;
-            }
-            if let Some(spool) = &mut spool {
-                spool.push(cx.state, tag, key, row, *meta)?;
-            }
-            if let Some(joined) = &mut joined {
-                joined.push(tag, row, *meta)?;
+        let tag = |index: usize| Tag { hash: hashes[index], is_eager, is_matched: false };
+        let selected_rows = || selected.iter().filter_map(|&index| Some((tag(index), rows.get(index)?)));
+        if let Some(spool) = spool {
+            let (columns, mut key) = (&self.plan.keys[port], Vec::new());
+            for (tag, (row, meta)) in selected_rows() {
+                spool.push(cx.state, tag, row.key_in(columns, &mut key), row, *meta)?;
             }
         }
+        match joined {
+            Some(joined) if selected.len() == rows.len() => {
+                joined.rows.append(rows);
+                joined.tags.extend((0..rows.len()).map(tag));
+            }
+            Some(joined) => selected_rows().try_for_each(|(tag, (row, meta))| joined.push(tag, row, *meta))?,
+            None => {}
+        }
         Ok(())
+    }
+
+    /// The indexes of the rows that may have a match. Emits those with a null key, if the join keeps them.
+    fn select(
+        &self,
+        port: usize,
+        rows: &Batch,
+        hashes: &[u32],
+        cx: &mut Context<'_>,
+    ) -> Result<Vec<usize>, CorruptState> {
+        let columns = &self.plan.keys[port];
+        // The regular join must not get the retraction of a row that was dropped.
+        let is_optional = matches!(self.strategy, Strategy::Hash(..));
+        let mut selected = match self.setup.join_keys[1 - port].get() {
+            Some(filter) if !is_optional || filter.is_selective(rows, columns) => filter.select(hashes),
+            _ => (0..rows.len()).collect(),
+        };
+        for (&column, _) in columns.iter().zip(&self.plan.nulls_match).filter(|(_, nulls_match)| !**nulls_match) {
+            let is_null = |index: &mut usize| rows.get(*index).is_some_and(|(row, _)| row.is_null(column));
+            for (row, meta) in selected.extract_if(.., is_null).filter_map(|index| rows.get(index)) {
+                cx.counts.filtered[port] += meta.weight.max(0).unsigned_abs();
+                self.output.emit_alone(cx.out, port, false, row.bytes(), *meta)?;
+            }
+        }
+        Ok(selected)
     }
 
     fn advance(&mut self, cx: &mut Context<'_>) -> StepResult {
