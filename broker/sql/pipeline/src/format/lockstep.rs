@@ -6,7 +6,7 @@
 use std::hint::cold_path;
 
 use super::simd;
-use crate::codec::{put_first, put_int, put_small, put_tagged_int, put_tagged_len, tag};
+use crate::codec::{SHORT_BYTES_MAX, put_first, put_int, put_small, put_tagged_int, put_tagged_len, tag};
 
 /// The most records that are read together.
 pub(crate) const LANES_MAX: usize = 64;
@@ -188,14 +188,8 @@ impl Cells {
             }
             Cell::String { start, len } => {
                 put_tagged_len(out, tag::STRING, len as usize);
-                let (source, end) = (&input.0[start as usize..], out.len() + len as usize);
-                match source.first_chunk::<128>() {
-                    // `memcpy` would mispredict the length.
-                    Some(block) if len <= 32 => out.extend_from_slice(&block[..32]),
-                    Some(block) if len <= 128 => out.extend_from_slice(block),
-                    _ => out.extend_from_slice(&source[..len as usize]),
-                }
-                out.truncate(end);
+                let (source, len) = (&input.0[start as usize..], len as usize);
+                if len <= SHORT_BYTES_MAX { put_first(out, source, len) } else { put_long(out, source, len) }
             }
             Cell::Encoded { start, len } => put_first(out, &self.encoded[start as usize..], len as usize),
             Cell::Struct => self.write_struct(index, input, out),
@@ -208,5 +202,19 @@ impl Cells {
         for field in &self.fields {
             field.write(index, input, out);
         }
+    }
+}
+
+/// Like [`put_first`], with a larger block.
+// Inlined, both blocks would be copied by one call of `memcpy`, which mispredicts the length.
+#[inline(never)]
+fn put_long(out: &mut Vec<u8>, source: &[u8], len: usize) {
+    match source.first_chunk::<128>() {
+        Some(block) if len <= block.len() => {
+            let end = out.len() + len;
+            out.extend_from_slice(block);
+            out.truncate(end);
+        }
+        _ => out.extend_from_slice(&source[..len]),
     }
 }
