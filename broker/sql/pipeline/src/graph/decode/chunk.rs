@@ -3,14 +3,13 @@
 
 use std::ops::Range;
 
-use leat_protocol::records::RecordIter;
+use leat_protocol::records::{HeaderRefs, RecordIter};
 use leat_schema::framing::{Frame, KEY_HEADER, VALUE_HEADER};
 use leat_values::value::Type;
 
 use super::{DirectDecoder, PartReader, RowDecoder, put_primitive};
 use crate::format::Decoder;
 use crate::format::lockstep::{Cell, Cells, Input, LANES_MAX, Lane};
-use crate::format::schema::schema_header;
 use crate::graph::row::Batch;
 use crate::plan::{ColumnOrigin, Source, TombstonePolicy};
 
@@ -105,11 +104,12 @@ impl Chunk {
             let (offset, timestamp) = (record.offset, record.timestamp);
             self.records.push(ChunkRecord { offset, timestamp, key: record.key.map(span), is_decoded: false });
             let Some(value) = record.value else { continue };
+            // Their count follows the value. Asking the iterator for it would take a call.
+            let has_no_headers = record.from_value.get(value.len()) == Some(&0);
             if offset >= first_offset
                 && value.len() <= CHUNK_BYTES
                 && (!needs_key || record.key.is_some())
-                && schema_header(&record, KEY_HEADER).is_none()
-                && schema_header(&record, VALUE_HEADER).is_none()
+                && (has_no_headers || !names_schema(record.headers))
             {
                 let Range { start, end } = span(value);
                 self.lanes.push(Lane { at: start, end, index });
@@ -130,6 +130,11 @@ impl Chunk {
             );
         }
     }
+}
+
+#[inline(never)]
+fn names_schema(mut headers: HeaderRefs<'_>) -> bool {
+    headers.any(|header| header.key == KEY_HEADER.as_bytes() || header.key == VALUE_HEADER.as_bytes())
 }
 
 impl RowDecoder {
