@@ -91,6 +91,7 @@ impl Chunk {
         self.lanes.clear();
         self.lanes.reserve(count_max);
         let (base, mut bytes) = (records.body().as_ptr().addr(), 0);
+        let record_bytes = records.body().len() / records.header().records_count.max(1) as usize;
         let span = |part: &[u8]| {
             let start = (part.as_ptr().addr() - base) as u32;
             start..start + part.len() as u32
@@ -101,6 +102,9 @@ impl Chunk {
                 Some(Err(_)) => return self.records.push(ChunkRecord::default()),
                 None => return,
             };
+            if index == 0 {
+                prefetch(record.from_value, CHUNK_BYTES.min(record_bytes.saturating_mul(count_max)));
+            }
             let (offset, timestamp) = (record.offset, record.timestamp);
             self.records.push(ChunkRecord { offset, timestamp, key: record.key.map(span), is_decoded: false });
             let Some(value) = record.value else { continue };
@@ -130,6 +134,14 @@ impl Chunk {
             );
         }
     }
+}
+
+/// Loads the first `len` bytes into the CPU's cache. These misses overlap, whereas those of going from
+/// one record to the next would each wait for the one before.
+#[inline(never)]
+fn prefetch(bytes: &[u8], len: usize) {
+    let lines = bytes[..len.min(bytes.len())].as_chunks::<64>().0;
+    std::hint::black_box(lines.iter().fold(0, |sum, line| sum ^ line[0]));
 }
 
 #[inline(never)]
