@@ -5,7 +5,8 @@ use leat_values::expr::Expr;
 use leat_values::value::Type;
 use serde::{Deserialize, Serialize};
 
-use super::{Graph, NodeKind};
+use super::{Aggregate, Graph, NodeKind};
+use crate::plan::Emit;
 
 /// The default is that of plans from before feature level 5.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,6 +21,10 @@ pub struct Limits {
     /// Open sessions that do not fit in memory move to the store, instead of being forgotten.
     #[serde(default)]
     pub spills_sessions: bool,
+    /// Windows with `EMIT FINAL` keep their partial aggregates until a tick, or until they are due or
+    /// fill the buffer, however many rows arrive.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub defers_final_windows: bool,
 }
 
 impl Limits {
@@ -34,7 +39,12 @@ impl Limits {
 
     /// The limits of a new plan.
     pub fn new(buffer_bytes: usize, record_bytes: Option<usize>) -> Limits {
-        Limits { buffer_bytes: Some(buffer_bytes), record_bytes, late_windows: Some(256), spills_sessions: true }
+        Limits { buffer_bytes: Some(buffer_bytes), record_bytes, late_windows: Some(256), spills_sessions: true, defers_final_windows: true }
+    }
+
+    /// Whether [`Limits::defers_final_windows`] applies to an aggregate.
+    pub(crate) fn defers(&self, aggregate: &Aggregate) -> bool {
+        self.defers_final_windows && !aggregate.is_batch && aggregate.window.as_ref().is_some_and(|window| window.emit == Emit::Final)
     }
 
     pub(super) fn is_default(&self) -> bool {

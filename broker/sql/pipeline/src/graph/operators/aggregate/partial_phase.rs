@@ -32,6 +32,8 @@ pub(super) struct PartialPhase {
     late_windows_max: u64,
     /// No row is late, and the buffer is emitted only when it is full or the input ends.
     is_batch: bool,
+    /// Open windows have no results, so progress alone does not emit the buffer.
+    is_deferred: bool,
     /// Windows fire and close between the same rows, wherever the flushes are.
     has_exact_triggers: bool,
     /// The watermark that was sent ahead of the next row.
@@ -63,6 +65,7 @@ impl PartialPhase {
             buffer: Buffer::new(Calls::new(&plan.calls)?, plan.is_batch, setup.limits),
             late_windows_max: setup.limits.late_windows.unwrap_or(u64::MAX),
             is_batch: plan.is_batch,
+            is_deferred: setup.limits.defers(plan),
             has_exact_triggers: setup.is_lowered && has_triggers,
             early_watermark: None,
             first_end: i64::MAX,
@@ -296,7 +299,7 @@ impl Operator for PartialPhase {
         if self.sessions.expire(cx.state, closed_until)? == Step::Yield {
             return Ok(Step::Yield);
         }
-        let is_needed = !self.windowing.has_windows() || cx.inputs[0].is_loaded || self.is_due(cx);
+        let is_needed = !self.windowing.has_windows() || (cx.inputs[0].is_loaded && !self.is_deferred) || self.is_due(cx);
         let step = if is_needed { self.drain(cx.out)? } else { Step::Done };
         if self.is_batch {
             self.buffer.release();

@@ -63,6 +63,8 @@ pub(super) struct ScanInput {
     has_buffers: bool,
     is_watermark_awaited: bool,
     flush_rows: u64,
+    /// What follows the progress after `flush_rows`.
+    row_count_flush: Flush,
     unflushed_rows: u64,
     savepoint: u64,
     work: Work,
@@ -83,6 +85,11 @@ impl ScanInput {
             NodeKind::Exchange(_) => graph.needs_watermark(vertex.node),
             _ => false,
         });
+        let deferrals = dataflow.vertices.iter().filter_map(|vertex| match &graph.nodes[vertex.node].kind {
+            NodeKind::Aggregate(aggregate) => Some(graph.limits.defers(aggregate)),
+            _ => None,
+        });
+        let defers_all = config.flush_rows > 1 && deferrals.min() == Some(true);
         let decoder =
             RowDecoder::new(source, &config.schemas, config.partition, config.scalar_json, &dataflow.warnings)?;
         Ok(ScanInput {
@@ -109,6 +116,7 @@ impl ScanInput {
             is_watermark_awaited: graph.is_watermark_awaited(node),
             // A batch query has nothing to flush before its end.
             flush_rows: if graph.is_batch { u64::MAX } else { config.flush_rows.max(1) },
+            row_count_flush: if defers_all { Flush::Entry } else { Flush::All },
             unflushed_rows: 0,
             savepoint: 0,
             work: Work::Idle,
@@ -262,9 +270,9 @@ impl ScanInput {
         match std::mem::replace(&mut self.work, Work::Idle) {
             Work::Idle => return Ok(Fed::Nothing),
             Work::Savepoint => return Ok(Fed::Savepoint(self.savepoint)),
-            Work::Flush => self.flush(dataflow),
+            Work::Flush => self.flush(Flush::All, dataflow),
             Work::Entry(records, first_offset) if self.unflushed_rows >= self.flush_rows => {
-                self.flush(dataflow);
+                self.flush(self.row_count_flush, dataflow);
                 self.work = Work::Entry(records, first_offset);
             }
             Work::Entry(mut records, first_offset) => {
@@ -297,17 +305,18 @@ impl ScanInput {
         if self.has_buffers {
             dataflow.start_flush(Flush::Entry);
         } else {
-            self.flush(dataflow);
+            self.flush(Flush::All, dataflow);
         }
     }
 
-    fn flush(&mut self, dataflow: &mut Dataflow) {
-        self.unflushed_rows = 0;
+    fn flush(&mut self, flush: Flush, dataflow: &mut Dataflow) {
+        // What stays buffered still needs a tick.
+        self.unflushed_rows = u64::from(flush == Flush::Entry);
         let watermark = self.watermark();
         // The table of a batch query can come from operators that wait for the end.
         let is_loaded = if self.graph.is_batch { watermark == i64::MAX } else { self.is_loaded };
         dataflow.send_progress(VERTEX, Progress { watermark, is_loaded });
-        dataflow.start_flush(Flush::All);
+        dataflow.start_flush(flush);
     }
 
     /// Continues where a linear stage has stopped. The next tick sends what that had not.

@@ -78,3 +78,23 @@ fn a_batch_query_emits_the_final_rows_of_a_pipeline_once_in_key_order() {
         assert_eq!(rows, Vec::from_iter(pipeline.table.into_values()));
     });
 }
+
+#[test]
+fn a_new_plan_sends_the_partials_of_a_final_window_once_it_is_due() {
+    let tumbling = Window::Hopping { size_ms: 10, advance_ms: 10, offset_ms: 0 };
+    let plan = plan(vec![call(Function::Sum, Some(INT))], Some(window(tumbling, Emit::Final)));
+    let [old, new] = [Limits::default(), Limits::new(Limits::BUFFER_BYTES, None)].map(|limits| {
+        let mut phases = Phases::new(&plan);
+        phases.partials[0].set_limits(limits);
+        for time in 0..30 {
+            phases.rows(0, &[change(simple_row(1, time, time), 1, time)]);
+            let partials = phases.partials[0].progress(0, Progress { watermark: time + 1, is_loaded: true });
+            phases.send(partials);
+            phases.advance_all(time + 1);
+            phases.flush(Flush::Entry);
+        }
+        (phases.sent.len(), phases.output)
+    });
+    assert_eq!((old.0, new.0, new.1.len()), (30, 3, 3));
+    assert_eq!(old.1, new.1);
+}
