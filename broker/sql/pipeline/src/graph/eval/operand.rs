@@ -198,6 +198,9 @@ pub(super) fn compare_with_constant(field: &[u8], constant: &Value) -> Option<Or
         ([tag::STRING, text @ ..], Value::String(constant)) => {
             Some(Reader::new(text).bytes().ok()?.cmp(constant.as_bytes()))
         }
+        ([tag::DECIMAL, decimal @ ..], Value::Decimal(..)) => {
+            Some(Reader::new(decimal).decimal().ok()?.cmp(&constant.as_decimal()?))
+        }
         _ => compare_other_with_constant(field, constant),
     }
 }

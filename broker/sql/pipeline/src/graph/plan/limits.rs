@@ -39,12 +39,20 @@ impl Limits {
 
     /// The limits of a new plan.
     pub fn new(buffer_bytes: usize, record_bytes: Option<usize>) -> Limits {
-        Limits { buffer_bytes: Some(buffer_bytes), record_bytes, late_windows: Some(256), spills_sessions: true, defers_final_windows: true }
+        Limits {
+            buffer_bytes: Some(buffer_bytes),
+            record_bytes,
+            late_windows: Some(256),
+            spills_sessions: true,
+            defers_final_windows: true,
+        }
     }
 
     /// Whether [`Limits::defers_final_windows`] applies to an aggregate.
     pub(crate) fn defers(&self, aggregate: &Aggregate) -> bool {
-        self.defers_final_windows && !aggregate.is_batch && aggregate.window.as_ref().is_some_and(|window| window.emit == Emit::Final)
+        self.defers_final_windows
+            && !aggregate.is_batch
+            && aggregate.window.as_ref().is_some_and(|window| window.emit == Emit::Final)
     }
 
     pub(super) fn is_default(&self) -> bool {

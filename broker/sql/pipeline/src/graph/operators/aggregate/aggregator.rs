@@ -214,7 +214,9 @@ impl Aggregator {
             }
         }
         for set in 0..self.calls.sets.len() {
-            if let Some((value, amount)) = self.calls.sets[set].contribution(&argument, weight) {
+            if let Some((value, amount)) =
+                self.calls.sets[set].contribution(|call| !argument(call).is_empty(), &argument, weight)
+            {
                 self.add_value(state, aggregates, (set, value, amount), false)?;
             }
         }

@@ -48,6 +48,17 @@ struct Group {
     arrival: ArrivalOrder,
 }
 
+impl Group {
+    #[inline(always)]
+    fn count(&mut self, meta: &Meta) {
+        *(if meta.weight > 0 { &mut self.added } else { &mut self.retracted }) += meta.weight.unsigned_abs();
+        self.time = self.time.max(meta.time);
+        if meta.arrival > self.arrival {
+            self.arrival = meta.arrival;
+        }
+    }
+}
+
 /// The rest of a group.
 #[derive(Debug)]
 struct Details {
@@ -91,6 +102,8 @@ pub(super) struct Buffer {
     /// For each value, the next one of its group.
     next_values: Vec<Option<NonZeroU32>>,
     keys: Keys,
+    /// The slot of all groups, if they have the same.
+    only_slot: Option<Slot>,
     group_index: Index,
     value_index: Index,
     bytes: usize,
@@ -116,6 +129,7 @@ impl Buffer {
             values: Vec::new(),
             next_values: Vec::new(),
             keys: Keys::default(),
+            only_slot: None,
             group_index: Index::default(),
             value_index: Index::default(),
             bytes: 0,
@@ -179,7 +193,8 @@ impl Buffer {
     ) -> Result<(), StageError> {
         let group = self.find_or_create(key, (slice, windows), meta);
         self.count_row(group, windows, meta);
-        self.add_arguments(group, (row, meta), 0..self.grows.len(), |call| arguments.get(row, call))
+        let argument = |call: usize| arguments.get(row, call);
+        self.add_arguments(group, (row, meta), 0..self.grows.len(), |call| !argument(call).is_empty(), argument)
     }
 
     /// The index of the group of a key and slice.
@@ -202,12 +217,7 @@ impl Buffer {
             let first = &mut self.details[index].first_window;
             *first = Span { start: first.start.min(windows.first.start), end: first.end.max(windows.first.end) };
         }
-        let group = &mut self.groups[index];
-        *(if meta.weight > 0 { &mut group.added } else { &mut group.retracted }) += meta.weight.unsigned_abs();
-        group.time = group.time.max(meta.time);
-        if meta.arrival > group.arrival {
-            group.arrival = meta.arrival;
-        }
+        self.groups[index].count(meta);
     }
 
     /// Adds a row to a group's sets, and to its accumulators at these positions.
@@ -217,12 +227,13 @@ impl Buffer {
         index: usize,
         (row, meta): (Row<'_>, &Meta),
         positions: impl Iterator<Item = usize>,
+        takes_row: impl Fn(usize) -> bool + Copy,
         argument: impl Fn(usize) -> &'a [u8] + Copy,
     ) -> Result<(), StageError> {
         let mut growth = self.add_to_accumulators(index, meta, positions, argument)?;
         for set_index in 0..self.calls.sets.len() {
             let set = &self.calls.sets[set_index];
-            let Some((value, amount)) = set.contribution(argument, meta.weight) else {
+            let Some((value, amount)) = set.contribution(takes_row, argument, meta.weight) else {
                 continue;
             };
             growth += if let SetKind::ByArrival { .. } = set.kind {
@@ -274,6 +285,7 @@ impl Buffer {
         let Header { windows, added, retracted } = header;
         let (index, slot, key) = (self.groups.len(), (slice, windows.count), Key::new(key));
         self.group_index.insert(self.keys.hash(group_scope(slot), key), index as u32);
+        self.only_slot = (index == 0 || self.only_slot == Some(slot)).then_some(slot);
         self.groups.push(Group { key: self.keys.store(key), added, retracted, time, arrival });
         self.details.push(Details { slot, first_window: windows.first, bytes: 0, values: None });
         index

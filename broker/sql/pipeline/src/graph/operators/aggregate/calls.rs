@@ -101,22 +101,21 @@ impl Set {
         self.calls.partition_point(|other| *other < call)
     }
 
-    /// The value and amount that a row contributes, given each call's argument; `None` if all of
-    /// the set's calls skip the row.
-    #[inline]
+    /// The value and amount that a row contributes, given which calls take it and each call's
+    /// argument; `None` if all of the set's calls skip the row.
+    #[inline(always)]
     pub(super) fn contribution<'a>(
         &self,
+        takes_row: impl Fn(usize) -> bool,
         argument: impl Fn(usize) -> &'a [u8],
         weight: i64,
     ) -> Option<(&'a [u8], i64)> {
-        let (mut value, mut bits) = (None, 0);
-        for (bit, &call) in self.calls.iter().enumerate() {
-            let field = argument(call);
-            if !field.is_empty() {
-                (value, bits) = (Some(field), bits | 1 << bit);
-            }
+        let mut bits = 0_i64;
+        for &call in self.calls.iter().rev() {
+            bits = bits << 1 | i64::from(takes_row(call));
         }
-        Some((value?, if self.kind == SetKind::Distinct { bits } else { weight }))
+        let value = argument(*self.calls.get(bits.trailing_zeros() as usize)?);
+        Some((value, if self.kind == SetKind::Distinct { bits } else { weight }))
     }
 }
 

@@ -12,7 +12,7 @@ use crate::PlanError;
 use crate::codec::{Reader, put_int};
 use crate::graph::operator::{Context, Flush, Operator, Setup, Step, StepResult};
 use crate::graph::plan::Aggregate;
-use crate::graph::row::chunk::{CHUNK_ROWS, Chunk, Selection, is_selected};
+use crate::graph::row::chunk::{CHUNK_ROWS, Chunk, Selection, indexes, is_selected};
 use crate::graph::row::{Batch, Meta, Row};
 use crate::graph::side_outputs::Cause;
 use crate::plan::Emit;
@@ -195,43 +195,51 @@ impl PartialPhase {
         let (found, mut groups) = self.buffer.find_groups(chunk, &self.keys, slot);
         self.buffer.prefetch_values(&arguments, &groups);
         let row_accumulators = self.buffer.row_accumulators(&arguments);
-        let (mut count, mut added): (usize, Selection) = (0, 0);
-        for (index, meta) in chunk.metas.iter().enumerate() {
-            if self.buffer.is_full() {
-                break;
-            }
+        let (mut count, mut added) = (chunk.metas.len(), chunk.all());
+        // Only these rows can be late or fill the buffer.
+        let is_uniform = common.is_some() && row_accumulators.is_none();
+        for index in indexes(if is_uniform { chunk.all() & !found } else { chunk.all() }) {
+            let (row, meta) = (chunk.row(index), &chunk.metas[index]);
             let assigned = match common {
                 Some(_) => common,
-                None if self.has_exact_triggers && self.follows_trigger(chunk.row(index), meta, cx)? => break,
-                None => self.assign(chunk.row(index), meta, input_watermark, cx)?,
+                None if self.has_exact_triggers && self.follows_trigger(row, meta, cx)? => {
+                    count = index;
+                    break;
+                }
+                None => self.assign(row, meta, input_watermark, cx)?,
             };
-            count += 1;
-            let Some((slice, windows)) = assigned else { continue };
-            if !is_selected(found, index) || (slice, windows.count) != slot {
-                let key = chunk.row(index).key_in(&self.keys, &mut self.key);
-                groups[index] = self.buffer.find_or_create(key, (slice, windows), meta);
-            }
+            let Some((slice, windows)) = assigned else {
+                added &= !(1 << index);
+                continue;
+            };
             self.slot = (slice, windows.count);
-            added |= 1 << index;
-            self.buffer.count_row(groups[index], windows, meta);
+            if !is_selected(found, index) || self.slot != slot {
+                groups[index] =
+                    self.buffer.find_or_create(row.key_in(&self.keys, &mut self.key), (slice, windows), meta);
+            }
+            if common.is_none() {
+                self.buffer.count_row(groups[index], windows, meta);
+            }
             if let Some(positions) = &row_accumulators {
-                let argument = |call| arguments.field(index, call);
-                self.buffer.add_arguments(
-                    groups[index],
-                    (chunk.row(index), meta),
-                    positions.iter().copied(),
-                    argument,
-                )?;
+                let takes_row = |call| is_selected(arguments.rows(call), index);
+                let (positions, argument) = (positions.iter().copied(), |call| arguments.field(index, call));
+                self.buffer.add_arguments(groups[index], (row, meta), positions, takes_row, argument)?;
+            }
+            if self.buffer.is_full() {
+                count = index + 1;
+                break;
             }
         }
         if let Some((_, windows)) = common {
-            let rows: u64 = chunk.metas[..count].iter().map(|meta| meta.weight.max(0).unsigned_abs()).sum();
+            let metas = &chunk.metas[..count];
+            self.buffer.count_rows(metas, &groups);
+            let rows: u64 = metas.iter().map(|meta| meta.weight.max(0).unsigned_abs()).sum();
             cx.counts.assigned += rows * windows.count.max(1);
             if windows.count > 0 {
                 self.first_end = self.first_end.min(windows.first.end);
             }
         }
-        self.buffer.add_columns(&arguments, added, &groups)?;
+        self.buffer.add_columns(&arguments, added & !Selection::MAX.unbounded_shl(count as u32), &groups)?;
         Ok(count)
     }
 
@@ -299,7 +307,8 @@ impl Operator for PartialPhase {
         if self.sessions.expire(cx.state, closed_until)? == Step::Yield {
             return Ok(Step::Yield);
         }
-        let is_needed = !self.windowing.has_windows() || (cx.inputs[0].is_loaded && !self.is_deferred) || self.is_due(cx);
+        let is_needed =
+            !self.windowing.has_windows() || (cx.inputs[0].is_loaded && !self.is_deferred) || self.is_due(cx);
         let step = if is_needed { self.drain(cx.out)? } else { Step::Done };
         if self.is_batch {
             self.buffer.release();

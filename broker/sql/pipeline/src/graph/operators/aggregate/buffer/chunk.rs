@@ -11,8 +11,8 @@ use super::{Buffer, Slot, group_scope, value_scope};
 use crate::aggregate::Accumulator;
 use crate::graph::eval::NumberKind;
 use crate::graph::operators::aggregate::arguments::ChunkArguments;
-use crate::graph::row::Row;
 use crate::graph::row::chunk::{CHUNK_ROWS, Chunk, Selection, indexes, select};
+use crate::graph::row::{Meta, Row};
 use crate::plan::Function;
 use crate::stage::StageError;
 
@@ -48,7 +48,20 @@ impl Buffer {
         if self.groups.len() >= GROUPS_MIN {
             touch(&groups[..count], |index| self.groups[index].added as usize);
         }
-        (select(chunk.all(), |index| self.is_group(groups[index], keys[index], slot)), groups)
+        let found = match self.only_slot == Some(slot) {
+            true => select(chunk.all(), |index| self.keys.is_equal(&self.groups[groups[index]].key, keys[index])),
+            false => select(chunk.all(), |index| self.is_group(groups[index], keys[index], slot)),
+        };
+        (found, groups)
+    }
+
+    /// Like [`Buffer::count_row`], for rows that have the windows of their groups.
+    #[inline(never)]
+    pub(in super::super) fn count_rows(&mut self, metas: &[Meta], indexes: &GroupIndexes) {
+        let groups = self.groups.as_mut_slice();
+        for (meta, &index) in metas.iter().zip(indexes) {
+            groups[index].count(meta);
+        }
     }
 
     /// Loads the set values that the rows will update into the CPU's cache.
