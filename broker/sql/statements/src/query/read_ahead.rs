@@ -92,6 +92,10 @@ impl<'a> ReadAhead<'a> {
                 if count == 1 {
                     permits.add_permits(self.ranges_max - 1);
                 }
+                if count > 0 && self.is_memory_short() {
+                    // Waits until the stages have applied all earlier ranges.
+                    drop(permits.acquire_many(self.ranges_max as u32 - 1).await);
+                }
                 let (before, mut read) = (cursors.all()[input].progress().0, Some((Vec::new(), account.reservation())));
                 if !cursors.all()[input].has_reached_end() {
                     let memory = account.reserve_up_to(self.read_bytes.get().into());
@@ -124,7 +128,7 @@ impl<'a> ReadAhead<'a> {
         if self.ranges_max > 1
             && !range.is_first
             && read_bytes > range.entries.len() as u64 * BATCH_BYTES_MIN
-            && account.pool().free_bytes() >= 2 * ScanDecoder::BYTES_MAX as u64
+            && !self.is_memory_short()
             && let Some(mut decoder) = self.take_decoder(range.input)
         {
             range.memory.set(read_bytes + ScanDecoder::BYTES_MAX as u64);
@@ -142,6 +146,13 @@ impl<'a> ReadAhead<'a> {
         let bytes = (fitting_bytes as u32).min(2 * self.read_bytes.get());
         self.read_bytes.set(bytes.clamp(READ_BYTES_MIN, READ_BYTES_MAX));
         Ok(range)
+    }
+
+    /// A query keeps its ranges while it waits for its client or its turn to spill. So all queries
+    /// together leave a quarter of the pool to work that cannot do without.
+    fn is_memory_short(&self) -> bool {
+        let pool = self.cx.account.pool();
+        pool.free_bytes() < pool.limit_bytes() / 4 + ScanDecoder::BYTES_MAX as u64
     }
 
     fn take_decoder(&self, input: usize) -> Option<Box<ScanDecoder>> {
