@@ -180,16 +180,14 @@ impl<'a> ProduceRun<'a> {
             self.destination.fill(&mut record, input_record, value);
             let timestamp = record.timestamp;
             record.timestamp = timestamp.or(now);
-            let queued = self.producer.try_send(&record).ok();
-            let delivery = match queued {
-                Some(delivery) => delivery,
-                None => {
-                    now = None;
-                    let sent = self.producer.send(ProducerRecord { timestamp, ..record.clone() }).await;
-                    sent.map_err(|error| self.record_failure(line, error))?
-                }
-            };
-            self.pending.push_back((line, delivery));
+            if let Ok(delivery) = self.producer.try_send(&record) {
+                self.pending.push_back((line, delivery));
+            } else {
+                now = None;
+                let sent = self.producer.send(ProducerRecord { timestamp, ..record.clone() }).await;
+                let delivery = sent.map_err(|error| self.record_failure(line, error))?;
+                self.pending.push_back((line, delivery));
+            }
             self.last_sent_line = line;
         }
         Ok(())

@@ -10,8 +10,9 @@ use super::value::{Fields, Typed, Value};
 /// A block ends with the rows that reach this size. Since rows are limited too, offsets fit 32 bits.
 const BYTES_MAX: usize = 256 << 10;
 
-/// The variant of [`Value`] that a cell stands for.
+/// The variant of [`Value`] that a cell stands for. Its size avoids padding, which is slow to copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u32)]
 pub(super) enum Kind {
     /// The row lacks this field.
     Absent,

@@ -9,7 +9,7 @@ use parquet::column::reader::{ColumnReader, ColumnReaderImpl, get_column_reader}
 use parquet::data_type::{DataType, Int96};
 use parquet::schema::types::ColumnDescPtr;
 
-use super::super::block::{Block, Scalar};
+use super::super::block::Block;
 use super::super::value::Typed;
 use super::ParquetError::{self, Corrupt};
 use super::limits::CheckedPages;
@@ -134,12 +134,12 @@ impl Cursor {
         self.row_end += rows;
         self.next_entry.set(self.row_end);
         self.next_value.set(values.end);
-        let mut values = self.texts.store(values, block);
-        for (row, cell) in block.cells[first_cell..].iter_mut().step_by(block.names.len()).enumerate() {
-            if nulls == 0 || levels[row] == self.definition_max {
-                *cell = values.next().unwrap_or(Scalar::NULL);
-            }
+        let cells = block.cells[first_cell..].chunks_mut(block.names.len()).map(|rest| &mut rest[0]);
+        if nulls == 0 {
+            return self.texts.store(values, &mut block.text, cells);
         }
+        let present = cells.zip(levels).filter(|(_, level)| **level == self.definition_max);
+        self.texts.store(values, &mut block.text, present.map(|(cell, _)| cell));
     }
 
     /// The levels of the row's next entry.

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use leat_values::logical::LogicalType;
 
-use super::super::block::{Block, Kind, Scalar};
+use super::super::block::{Kind, Scalar};
 use super::super::value::Typed;
 use super::cursor::Stored;
 use super::leaf::Leaf;
@@ -119,18 +119,17 @@ impl Texts {
         is_complete
     }
 
-    /// Copies the text of some values to `block`, and returns their cells.
-    #[inline]
-    pub(super) fn store<'a>(
-        &'a self,
-        values: Range<usize>,
-        block: &mut Block,
-    ) -> impl Iterator<Item = Scalar> + use<'a> {
-        let (first, base) = (self.offsets[values.start], block.text.len());
+    /// Appends some values to the `text` of a block, and sets one of `cells` for each.
+    pub(super) fn store<'a>(&self, values: Range<usize>, text: &mut String, cells: impl Iterator<Item = &'a mut Scalar>) {
+        let (first, base) = (self.offsets[values.start], text.len());
         let kind = if self.is_quoted { Kind::Quoted } else { Kind::Bare };
-        block.text.push_str(&self.text[first..self.offsets[values.end]]);
-        let bounds = self.offsets[values.start..=values.end].windows(2);
-        bounds.map(move |bounds| Scalar::new(kind, base + bounds[0] - first..base + bounds[1] - first))
+        text.push_str(&self.text[first..self.offsets[values.end]]);
+        let mut start = base;
+        for (cell, offset) in cells.zip(&self.offsets[values.start + 1..]) {
+            let end = base + offset - first;
+            *cell = Scalar::new(kind, start..end);
+            start = end;
+        }
     }
 
     #[inline]
