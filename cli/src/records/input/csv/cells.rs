@@ -199,13 +199,16 @@ impl Splitter {
         let skipped = usize::from(self.after_cr && chunk[0] == b'\n');
         // A line of this length exceeds no limit.
         let bytes = &chunk[skipped..chunk.len().min(CELLS_MAX)];
-        let mut position = 0;
+        let (mut position, mut specials) = (0, SpecialBytes { bytes, delimiter, quote, group_end: 0, mask: 0 });
         loop {
             let is_quoted = Some(*bytes.get(position)?) == self.quote;
             let start = position + usize::from(is_quoted);
-            let end = find_any(bytes, start, [if is_quoted { quote } else { delimiter }, quote, b'\n', b'\r'])?;
-            if is_quoted && bytes[end] != quote {
-                return None;
+            let mut end = specials.next()?;
+            if is_quoted {
+                end = specials.find(|&at| bytes[at] != delimiter)?;
+                if bytes[end] != quote || specials.next()? != end + 1 {
+                    return None;
+                }
             }
             self.spans.push(CellSpan { start, end, is_quoted });
             position = end + usize::from(is_quoted);
@@ -356,23 +359,36 @@ impl Splitter {
     }
 }
 
-/// Finds the first of `needles` from `position` on, a word at a time. A partial word at the end is
-/// not searched.
-#[inline]
-fn find_any(bytes: &[u8], mut position: usize, needles: [u8; 4]) -> Option<usize> {
-    const ONES: u64 = u64::from_le_bytes([1; 8]);
-    loop {
-        let word = u64::from_le_bytes(*bytes.get(position..)?.first_chunk()?);
-        // Sets the high bit of the first equal byte, and of none before it.
-        let equal = |needle: u8| {
-            let difference = word ^ (ONES * u64::from(needle));
-            difference.wrapping_sub(ONES) & !difference
-        };
-        let found = (equal(needles[0]) | equal(needles[1]) | equal(needles[2]) | equal(needles[3])) & (ONES << 7);
-        if found != 0 {
-            return Some(position + found.trailing_zeros() as usize / 8);
+/// The positions of delimiters, quotes and line breaks, found in groups of 32 bytes. A partial group
+/// at the end is not searched.
+struct SpecialBytes<'a> {
+    bytes: &'a [u8],
+    delimiter: u8,
+    quote: u8,
+    group_end: usize,
+    /// A bit for each remaining position in the current group.
+    mask: u32,
+}
+
+impl Iterator for SpecialBytes<'_> {
+    type Item = usize;
+
+    #[inline(always)]
+    fn next(&mut self) -> Option<usize> {
+        while self.mask == 0 {
+            let group = self.bytes.get(self.group_end..)?.first_chunk::<32>()?;
+            let (delimiter, quote, mut flags) = (self.delimiter, self.quote, [0_u8; 32]);
+            // This loop is vectorized, and the multiplication gathers eight flags in one byte.
+            for (flag, &byte) in flags.iter_mut().zip(group) {
+                *flag = u8::from((byte == delimiter) | (byte == quote) | (byte == b'\n') | (byte == b'\r'));
+            }
+            let gather = |word: &[u8; 8]| (u64::from_le_bytes(*word).wrapping_mul(0x0102_0408_1020_4080) >> 56) as u32;
+            self.mask = flags.as_chunks::<8>().0.iter().rev().fold(0, |mask, word| (mask << 8) | gather(word));
+            self.group_end += 32;
         }
-        position += 8;
+        let position = self.group_end - 32 + self.mask.trailing_zeros() as usize;
+        self.mask &= self.mask - 1;
+        Some(position)
     }
 }
 
@@ -437,9 +453,9 @@ mod tests {
         let cells: &[&str] =
             &["", "a", " b ", "\u{e9}123456789", "\"\"", "\" c,\"", "\"d\"\"\"", " \"e\" ", "\"\r\n\"", "5\""];
         let separators: &[&str] = &[",", ",", "\n", "\r\n", "\r"];
-        let parts = [cells, separators].repeat(10);
+        let parts = [cells, separators].repeat(20);
         for text in crate::records::input::tests::random_texts(&parts).take(1_000) {
-            for size in [23, 1_000] {
+            for size in [41, 1_000] {
                 assert_eq!(rows(&text, size), rows(&text, 1), "{text:?}");
             }
         }

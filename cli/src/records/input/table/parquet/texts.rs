@@ -120,7 +120,12 @@ impl Texts {
     }
 
     /// Appends some values to the `text` of a block, and sets one of `cells` for each.
-    pub(super) fn store<'a>(&self, values: Range<usize>, text: &mut String, cells: impl Iterator<Item = &'a mut Scalar>) {
+    pub(super) fn store<'a>(
+        &self,
+        values: Range<usize>,
+        text: &mut String,
+        cells: impl Iterator<Item = &'a mut Scalar>,
+    ) {
         let (first, base) = (self.offsets[values.start], text.len());
         let kind = if self.is_quoted { Kind::Quoted } else { Kind::Bare };
         text.push_str(&self.text[first..self.offsets[values.end]]);
