@@ -8,6 +8,7 @@ use leat_schema::framing::{Frame, KEY_HEADER, VALUE_HEADER};
 use leat_values::value::Type;
 
 use super::{DirectDecoder, PartReader, RowDecoder, put_primitive};
+use crate::codec::put_tagged_int;
 use crate::format::Decoder;
 use crate::format::lockstep::{Cell, Cells, Input, LANES_MAX, Lane};
 use crate::graph::row::Batch;
@@ -125,6 +126,24 @@ impl Chunk {
         }
     }
 
+    /// Appends the fields of the first records, which are decoded, each followed by its time. Returns
+    /// how many fit in the batch.
+    #[inline(never)]
+    pub(crate) fn write_rows(&self, body: &[u8], times: &[i64], out: &mut Batch) -> usize {
+        let columns = self.columns.as_slice();
+        if out.arity() != columns.len() + 1 {
+            return 0;
+        }
+        out.write_rows(times.len(), |index, data, ends| {
+            for (column, end) in columns.iter().zip(ends.iter_mut()) {
+                column.write(index as u32, Input(body), data);
+                *end = data.len();
+            }
+            put_tagged_int(data, times[index]);
+            ends[columns.len()] = data.len();
+        })
+    }
+
     #[inline(never)]
     fn write_row(&self, index: u32, input: Input<'_>, out: &mut Batch) {
         for column in &self.columns {
@@ -201,6 +220,13 @@ impl RowDecoder {
         }
     }
 
+    /// Whether [`RowDecoder::decode_chunk`] fills all columns.
+    #[inline(always)]
+    pub(crate) fn reads_only_values(&self) -> bool {
+        self.tombstones != TombstonePolicy::Delete
+            && self.direct.as_ref().is_some_and(|it| matches!(it.key, PartReader::Ignored) && it.metadata.is_empty())
+    }
+
     /// Like [`RowDecoder::decode`], for a decoded record of a chunk of `body`. Appends nothing if its
     /// key needs that method.
     #[inline(always)]
@@ -212,11 +238,7 @@ impl RowDecoder {
         timestamp: i64,
         out: &mut Batch,
     ) -> Option<()> {
-        let direct = self.direct.as_ref()?;
-        if !matches!(direct.key, PartReader::Ignored)
-            || !direct.metadata.is_empty()
-            || self.tombstones == TombstonePolicy::Delete
-        {
+        if !self.reads_only_values() {
             self.read_key_and_metadata(chunk, body, index, timestamp)?;
         }
         chunk.write_row(index, Input(body), out);

@@ -72,6 +72,32 @@ impl Batch {
         })
     }
 
+    /// Appends up to `count` rows until the batch is full, and returns their number. `write` gets a
+    /// row's index, appends its fields, and sets where each ends. [`Batch::finish_rows`] must follow.
+    #[inline(always)]
+    pub(crate) fn write_rows(&mut self, count: usize, mut write: impl FnMut(usize, &mut Vec<u8>, &mut [usize])) -> usize {
+        let (first_bound, mut written) = (self.bounds.len(), 0);
+        let count = count.min(BATCH_ROWS_MAX.saturating_sub(self.len()));
+        self.bounds.resize(first_bound + count * self.arity, 0);
+        for ends in self.bounds[first_bound..].chunks_exact_mut(self.arity.max(1)) {
+            if self.data.len() >= BATCH_BYTES_MAX {
+                break;
+            }
+            write(written, &mut self.data, ends);
+            written += 1;
+        }
+        self.bounds.truncate(first_bound + written * self.arity);
+        written
+    }
+
+    /// Completes the rows of [`Batch::write_rows`].
+    #[inline(always)]
+    pub(crate) fn finish_rows(&mut self, metas: impl Iterator<Item = Meta>) {
+        self.metas.extend(metas);
+        debug_assert_eq!(self.bounds.len(), self.len() * self.arity + 1);
+        self.check_size();
+    }
+
     /// Appends some columns of the selected rows, none of them more than `copies` times. Does nothing
     /// and returns false if the batch could be full before the chunk's last row.
     pub(crate) fn gather(&mut self, chunk: Chunk<'_>, selection: Selection, columns: &[usize], copies: usize) -> bool {

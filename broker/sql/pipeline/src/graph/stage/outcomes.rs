@@ -1,6 +1,8 @@
 //! What became of the records that a source stage is processing: their counts, and their copies in
 //! the side topics.
 
+use std::ops::Range;
+
 use leat_protocol::records::RecordIter;
 use leat_state::Store;
 
@@ -90,6 +92,13 @@ impl Outcomes {
     pub(super) fn add(&mut self) -> u16 {
         self.flags.push(Flags::default());
         (self.flags.len() - 1) as u16
+    }
+
+    /// Adds the next records, and returns their indexes.
+    pub(super) fn add_many(&mut self, count: usize) -> Range<u16> {
+        let first = self.flags.len();
+        self.flags.resize(first + count, Flags::default());
+        first as u16..self.flags.len() as u16
     }
 
     /// Notes that these rows have left the stage or were aggregated, unless they were reported.

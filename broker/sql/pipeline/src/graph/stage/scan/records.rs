@@ -8,6 +8,7 @@ use super::{ScanInput, VERTEX};
 use crate::aggregate::{ArrivalOrder, RowPosition};
 use crate::codec::CorruptState;
 use crate::format::DecodeError;
+use crate::format::lockstep::LANES_MAX;
 use crate::graph::decode::{Change, Chunk};
 use crate::graph::eval::Evaluator;
 use crate::graph::row::{Batch, Meta};
@@ -70,9 +71,11 @@ impl ScanInput {
         self.decoder.decode_chunk(&mut ahead, first_offset, count_max as usize, chunk);
         let time_column =
             if let Some(Expr::Column(column)) = self.scan.source.event_time { Some(column) } else { None };
+        let body: &[u8] = ahead.body();
+        let first = self.push_leading_rows(chunk, body, time_column, dataflow, batch);
         // `records` catches up only if it is needed.
-        let (body, mut lag): (&[u8], u32) = (ahead.body(), 0);
-        for index in 0..chunk.record_count() {
+        let mut lag = first;
+        for index in first..chunk.record_count() {
             if batch.is_full() {
                 skip(records, lag);
                 return Ok(Step::Stop);
@@ -100,6 +103,47 @@ impl ScanInput {
         }
         *records = ahead;
         Ok(if chunk.record_count() == 0 { Step::End } else { Step::Continue })
+    }
+
+    /// Appends the rows of a chunk up to the first that needs more than its decoded value, or whose
+    /// time is out of range. Returns their number.
+    #[inline(never)]
+    fn push_leading_rows(
+        &mut self,
+        chunk: &Chunk,
+        body: &[u8],
+        time_column: Option<usize>,
+        dataflow: &mut Dataflow,
+        batch: &mut Batch,
+    ) -> u32 {
+        let has_times = time_column.is_some() || (self.event_time.is_none() && !self.scan.source.uses_log_append_time);
+        if !has_times || self.watermark_filter.is_some() || !self.decoder.reads_only_values() {
+            return 0;
+        }
+        let earliest = self.scan.source.min_event_time_ms.unwrap_or(i64::MIN);
+        let (mut offsets, mut times, mut count) = ([0_i64; LANES_MAX], [0_i64; LANES_MAX], 0_usize);
+        while let Some((offset, timestamp)) = chunk.decoded(count as u32)
+            && let Some(time) = time_column.map_or(Some(timestamp), |column| chunk.int(count as u32, column))
+            && time >= earliest
+            && !self.clock.is_too_far_ahead(time, &self.policy)
+        {
+            (offsets[count], times[count]) = (offset, time);
+            count += 1;
+        }
+        let count = chunk.write_rows(body, &times[..count], batch);
+        if count == 0 {
+            return 0;
+        }
+        dataflow.warnings.next_record();
+        dataflow.vertices[VERTEX].counts.added_in[0] += count as u64;
+        self.unflushed_rows += u64::from(self.has_buffers) * count as u64;
+        let rows = self.outcomes.add_many(count).zip(offsets.iter().zip(&times));
+        batch.finish_rows(rows.map(|(record, (&offset, &time))| {
+            let watermark = self.watermark();
+            self.clock.observe(time, &self.policy);
+            self.meta(offset, record, time, watermark)
+        }));
+        count as u32
     }
 
     #[inline(never)]
