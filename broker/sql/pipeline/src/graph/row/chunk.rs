@@ -75,7 +75,11 @@ impl Batch {
     /// Appends up to `count` rows until the batch is full, and returns their number. `write` gets a
     /// row's index, appends its fields, and sets where each ends. [`Batch::finish_rows`] must follow.
     #[inline(always)]
-    pub(crate) fn write_rows(&mut self, count: usize, mut write: impl FnMut(usize, &mut Vec<u8>, &mut [usize])) -> usize {
+    pub(crate) fn write_rows(
+        &mut self,
+        count: usize,
+        mut write: impl FnMut(usize, &mut Vec<u8>, &mut [usize]),
+    ) -> usize {
         let (first_bound, mut written) = (self.bounds.len(), 0);
         let count = count.min(BATCH_ROWS_MAX.saturating_sub(self.len()));
         self.bounds.resize(first_bound + count * self.arity, 0);

@@ -187,8 +187,8 @@ impl Dataflow {
         }
         let (mut added, mut retracted) = (0_u64, 0_u64);
         for meta in batch.metas() {
-            let count = if meta.weight > 0 { &mut added } else { &mut retracted };
-            *count = count.saturating_add(meta.weight.unsigned_abs());
+            added = added.saturating_add(meta.weight.max(0).unsigned_abs());
+            retracted = retracted.saturating_add(meta.weight.min(0).unsigned_abs());
         }
         let (before, after) = self.vertices.split_at_mut(vertex + 1);
         let (producer, batch) = (&mut before[vertex], Arc::new(batch));
