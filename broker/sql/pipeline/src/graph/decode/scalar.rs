@@ -38,6 +38,7 @@ impl DecimalReader {
                 out.extend_from_slice(&[tag::DECIMAL, self.scale]);
                 put_int(out, unscaled);
             }
+            _ if scale > self.scale => return None,
             _ => put_value(out, &Value::from(Decimal::new(digits.into(), scale)?.fit(self.precision, self.scale)?)),
         }
         Some(rest)

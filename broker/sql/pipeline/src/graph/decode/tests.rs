@@ -359,3 +359,21 @@ fn long_doubles_round_as_in_the_general_decoder() {
         }
     }
 }
+
+#[test]
+fn a_decimal_with_too_many_places_is_rounded_only_under_the_rules_of_flink() {
+    let columns = [("x", Type::Decimal(4, 2), ColumnOrigin::Value(0))];
+    for (casts, exact_numbers, rounds) in
+        [(CastRules::Ksql, false, false), (CastRules::Flink, true, false), (CastRules::Flink, false, true)]
+    {
+        let source =
+            Source { casts, exact_numbers, ..format::tests::source(Format::Json, TimestampFormat::Sql, &columns) };
+        let mut decoder = RowDecoder::new(&source, &Schemas::default(), 0, false, &Warnings::default()).unwrap();
+        let mut read = |number: &str| {
+            with_record(None, Some(format!("{{\"x\":{number}}}").as_bytes()), |it| decode(&mut decoder, it)).ok()
+        };
+        let exact = read("1.24").unwrap();
+        assert_eq!(read("1.2400").as_ref(), Some(&exact));
+        assert_eq!(read("1.239"), rounds.then_some(exact), "{casts:?}");
+    }
+}
