@@ -14,9 +14,14 @@ use leat_pipeline::operator::*;
 fn role() -> Role {
     let text =
         "CREATE STREAM a (v VARCHAR) WITH (kafka_topic='a', value_format='KAFKA'); CREATE STREAM b AS SELECT v FROM a;";
+    role_of(text, &compile::Session::default(), 1, false)
+}
+
+/// The source stage of the first pipeline in a script.
+pub(super) fn role_of(text: &str, session: &compile::Session, flush_rows: u64, scalar_json: bool) -> Role {
     let mut catalog = compile::Catalog::new();
     let mut plans = sql::parse(text).unwrap().into_iter().filter_map(|statement| {
-        match compile::compile(&statement, &catalog, &compile::Session::default()).unwrap().action {
+        match compile::compile(&statement, &catalog, session).unwrap().action {
             Action::Create { plan, .. } => Some(plan),
             Action::Define { definition, .. } => {
                 catalog.put(definition);
@@ -41,8 +46,8 @@ fn role() -> Role {
         paused: false,
         savepoint: 0,
         lineage: Vec::new(),
-        flush_rows: 1,
-        scalar_json: false,
+        flush_rows,
+        scalar_json,
         linear: &leat_linear::Engine,
         linear_entry_bytes_max: usize::MAX,
         schemas: leat_pipeline::format::schema::Schemas::default(),
