@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use leat_pipeline::graph::plan::Limits;
 use leat_pipeline::plan::Format;
 use leat_planner::compile::Definition;
 use leat_protocol::records::Header;
@@ -222,6 +223,9 @@ fn compare_engines(seed: u64) -> Result<(), String> {
     let mut graph = Harness::new(NOW_MS);
     if is_seeded {
         graph.flush_rows = 1_000;
+        if random.one_in(2) {
+            (graph.flush_rows, graph.limits) = (pick(random, &[2, 5]), Limits::new(Limits::BUFFER_BYTES, None));
+        }
         graph = graph.with_seed(seed);
     }
     let [linear, graph] = [Harness::new(NOW_MS).with_released_plans(), graph]
@@ -243,6 +247,30 @@ fn compare_engines(seed: u64) -> Result<(), String> {
 fn a_lowered_graph_writes_the_records_of_its_linear_plan() {
     let failures: Vec<String> = (0..tier::pick(120, 1_000)).filter_map(|seed| compare_engines(seed).err()).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+}
+
+#[test]
+fn a_new_plan_exchanges_a_backlog_of_one_final_window_like_a_single_row() {
+    let exchanged_count = |limits: Limits, rows: usize| {
+        let mut harness = Harness::new(NOW_MS);
+        (harness.flush_rows, harness.limits) = (10, limits);
+        let query = "SELECT k, COUNT(*) AS `C` FROM s WINDOW TUMBLING (SIZE 4 SECONDS) GROUP BY k EMIT FINAL";
+        harness.run(&format!("{SOURCES} CREATE TABLE o AS {query};")).unwrap();
+        let value = json!({"k": "a", "t": 1_000}).to_string().into_bytes();
+        harness.produce_all("in", vec![Record { value: Some(value), ..Record::default() }; rows]).unwrap();
+        let count = harness.records(&format!("o-partials-{}", harness.running[0].pipeline.number)).len();
+        harness.advance("in", i64::MAX);
+        harness.settle().unwrap();
+        let [result] = harness.records("o") else { panic!("{:?}", harness.records("o")) };
+        let result: serde_json::Value = serde_json::from_slice(result.value.as_deref().unwrap()).unwrap();
+        assert_eq!(result["C"], rows);
+        count
+    };
+    let new = Limits::new(Limits::BUFFER_BYTES, None);
+    let single = exchanged_count(new, 1);
+    // A backlog that ends exactly at `flush_rows` still needs its tick.
+    assert_eq!([10, 100].map(|rows| exchanged_count(new, rows)), [single; 2]);
+    assert_eq!(exchanged_count(Limits::default(), 100), single + 9);
 }
 
 #[test]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use leat_metadata::PipelineTopicIds;
+use leat_pipeline::graph::plan::{Graph, Limits};
 use leat_pipeline::operator::{Backend, Pipeline};
 use leat_pipeline::plan::PhysicalPlan;
 use leat_planner::compile::{
@@ -51,6 +52,8 @@ pub struct Harness {
     /// The views that have no pipeline yet, with the sessions that defined them.
     views: BTreeMap<String, (sql::Statement, Session)>,
     pub(crate) schedule: Option<Schedule>,
+    /// The limits that are stored with the graphs of pipelines.
+    pub(crate) limits: Limits,
     /// Number of rows after which a source flushes its changes.
     pub flush_rows: u64,
     /// Notices from the compiler, and about rows that were late for a query.
@@ -238,7 +241,7 @@ impl Harness {
 
     /// Starts a pipeline, and returns its number.
     pub(crate) fn start_pipeline(&mut self, name: &str, plan: impl Into<PhysicalPlan>) -> Result<u64, String> {
-        let plan = as_stored(plan.into())?;
+        let plan = as_stored(plan.into(), self.limits)?;
         plan.sources().try_for_each(|source| self.request_topic(&source.topic))?;
         self.catalog.put_counts(name);
         let output = plan.output();
@@ -304,11 +307,12 @@ impl Harness {
 }
 
 /// The plan that brokers run: a graph is read back from its stored form, which must not change it.
-fn as_stored(plan: PhysicalPlan) -> Result<PhysicalPlan, String> {
+fn as_stored(plan: PhysicalPlan, limits: Limits) -> Result<PhysicalPlan, String> {
     let Some(graph) = plan.graph() else { return Ok(plan) };
+    let graph = Graph { limits, ..Graph::clone(graph) };
     let stored =
-        optimize::encode(graph).and_then(|bytes| optimize::decode(&bytes)).map_err(|error| error.to_string())?;
-    if stored != **graph {
+        optimize::encode(&graph).and_then(|bytes| optimize::decode(&bytes)).map_err(|error| error.to_string())?;
+    if stored != graph {
         return Err(format!("the stored plan differs: {stored:?}, not {graph:?}"));
     }
     Ok(stored.into())
