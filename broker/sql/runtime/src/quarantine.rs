@@ -16,14 +16,11 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::Pipelines;
-use crate::scheduler::SliceMemory;
+use crate::scheduler::WatchedSlices;
 use crate::task::faults;
 
 /// How often the slices in progress are checked.
 const WATCH_INTERVAL: Duration = Duration::from_millis(10);
-
-/// Counting page faults is expensive, so it starts only when unaccounted memory grows this much.
-const GROWTH_BYTES_MIN: u64 = 1 << 20;
 
 /// How often a broker that has just started checks whether it has the metadata.
 const CATCH_UP_INTERVAL: Duration = Duration::from_millis(200);
@@ -131,7 +128,7 @@ impl Quarantine {
 
     /// Finds the slice that is aborting the process, or filling its memory.
     async fn watch_slices(&self) -> Infallible {
-        let (mut long_slices, mut baseline_bytes) = (Vec::new(), 0);
+        let mut long_slices = WatchedSlices::default();
         loop {
             if long_slices.is_empty() {
                 let _ = timeout(IDLE_WATCH_INTERVAL, self.pipelines.scheduler.wait_until_busy()).await;
@@ -140,25 +137,17 @@ impl Quarantine {
             if let Some(pipeline) = abort::aborting_owner() {
                 self.record_abort(pipeline as u64).await;
             }
-            self.charge_long_slices(&mut long_slices, &mut baseline_bytes);
+            self.charge_long_slices(&mut long_slices);
         }
     }
 
     /// Charges slices with their memory, so that the right account is cancelled. That may come too
     /// late to be saved, so a pipeline whose slice takes more than any may reserve is saved before.
-    fn charge_long_slices(&self, long_slices: &mut Vec<SliceMemory>, baseline_bytes: &mut u64) {
+    fn charge_long_slices(&self, long_slices: &mut WatchedSlices) {
         let (pool, mut running) = (&self.pipelines.memory, self.pipelines.scheduler.running_slices());
-        long_slices.retain(|known| running.iter().any(|slice| Arc::ptr_eq(slice, &known.slice)));
         running.retain(|slice| slice.started_at.elapsed() >= WATCH_INTERVAL);
-        running.retain(|slice| !long_slices.iter().any(|known| Arc::ptr_eq(slice, &known.slice)));
-        let unaccounted_bytes = pool.unaccounted_bytes();
-        *baseline_bytes = unaccounted_bytes.min(*baseline_bytes);
-        if !running.is_empty() && unaccounted_bytes >= *baseline_bytes + GROWTH_BYTES_MIN {
-            *baseline_bytes = unaccounted_bytes;
-            long_slices.extend(running.into_iter().map(SliceMemory::new));
-        }
         let (node, mut suspects) = (self.pipelines.server.node_id, Reasons::new());
-        for memory in long_slices {
+        for memory in long_slices.select(running, pool.unaccounted_bytes()) {
             if memory.update() > pool.request_bytes_max()
                 && let Some(pipeline) = memory.slice.account.pipeline()
             {

@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use leat_disk::background;
 use tokio::sync::oneshot;
 
-pub(crate) use self::slice_memory::SliceMemory;
+pub(crate) use self::slice_memory::WatchedSlices;
 pub use self::threads::Scheduler;
 use crate::account::{Account, Cancellation};
 

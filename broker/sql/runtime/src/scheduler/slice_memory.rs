@@ -11,6 +11,9 @@ use std::time::Instant;
 
 use crate::account::{Account, Reservation};
 
+/// Counting page faults is expensive, so it starts only when unaccounted memory grows this much.
+const GROWTH_BYTES_MIN: u64 = 1 << 20;
+
 thread_local! {
     static STAT_PATH: Arc<PathBuf> = Arc::new(fs::canonicalize("/proc/thread-self/stat").unwrap_or_default());
 }
@@ -53,7 +56,7 @@ pub(crate) struct SliceMemory {
 }
 
 impl SliceMemory {
-    pub(crate) fn new(slice: Arc<RunningSlice>) -> SliceMemory {
+    fn new(slice: Arc<RunningSlice>) -> SliceMemory {
         SliceMemory { charge: slice.account.reservation(), slice, first_sample: None }
     }
 
@@ -68,6 +71,32 @@ impl SliceMemory {
     }
 }
 
+/// The slices whose page faults are counted.
+#[derive(Debug, Default)]
+pub(crate) struct WatchedSlices {
+    slices: Vec<SliceMemory>,
+    /// The least unaccounted memory since slices were last added.
+    baseline_bytes: u64,
+}
+
+impl WatchedSlices {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.slices.is_empty()
+    }
+
+    /// Drops the slices that have ended, and adds the running ones if the process's memory has grown.
+    pub(crate) fn select(&mut self, mut running: Vec<Arc<RunningSlice>>, unaccounted_bytes: u64) -> &mut [SliceMemory] {
+        self.slices.retain(|known| running.iter().any(|slice| Arc::ptr_eq(slice, &known.slice)));
+        running.retain(|slice| !self.slices.iter().any(|known| Arc::ptr_eq(slice, &known.slice)));
+        self.baseline_bytes = self.baseline_bytes.min(unaccounted_bytes);
+        if !running.is_empty() && unaccounted_bytes >= self.baseline_bytes + GROWTH_BYTES_MIN {
+            self.baseline_bytes = unaccounted_bytes;
+            self.slices.extend(running.into_iter().map(SliceMemory::new));
+        }
+        &mut self.slices
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::hint::black_box;
@@ -76,6 +105,20 @@ mod tests {
 
     use super::*;
     use crate::account::MemoryPool;
+
+    #[test]
+    fn a_slice_is_watched_from_the_growth_of_the_process_until_it_ends() {
+        let account = MemoryPool::new(1 << 40, Backend::in_memory(0), 0).query();
+        let slices = [(); 3].map(|()| RunningSlice::new(account.clone()));
+        let mut watched = WatchedSlices::default();
+        let mut count = |running: &[Arc<RunningSlice>], quarters: u64| {
+            watched.select(running.to_vec(), quarters * GROWTH_BYTES_MIN / 4).len()
+        };
+        assert_eq!([400, 800].map(|it| count(&slices[..1], it)), [1, 1]);
+        assert_eq!(count(&[], 400), 0);
+        assert_eq!([400, 402, 403, 404].map(|it| count(&slices[1..2], it)), [0, 0, 0, 1], "slow growth adds up");
+        assert_eq!([404, 8, 12].map(|it| count(&slices[1..], it)), [1, 1, 2], "growth below an earlier peak counts");
+    }
 
     #[test]
     fn only_the_thread_that_allocates_is_charged() {
