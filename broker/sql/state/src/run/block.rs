@@ -140,8 +140,12 @@ impl BlockCursor {
         let Some(rest) = rest else { return Err(MALFORMED) };
         (self.block, self.rest, self.value) = (Some(block), rest, None);
         self.key.clear();
-        while self.advance()? {
-            if compare(&self.key, key).is_ge() {
+        let mut matched = 0;
+        while let Some(shared) = self.read_entry()? {
+            // Thousands of entries can share a long prefix, so it is compared only once.
+            matched = shared.min(matched);
+            matched += shared_len(&self.key[matched..], &key[matched..]);
+            if self.key.get(matched) >= key.get(matched) {
                 return Ok(true);
             }
         }
@@ -151,7 +155,13 @@ impl BlockCursor {
     /// Moves to the next entry. Returns false at the end of the block.
     #[inline]
     pub(super) fn advance(&mut self) -> Result<bool, Error> {
-        let Some(block) = self.block.as_ref().filter(|_| !self.rest.is_empty()) else { return Ok(false) };
+        Ok(self.read_entry()?.is_some())
+    }
+
+    /// Moves to the next entry, and returns how many bytes of the previous key it reuses.
+    #[inline]
+    fn read_entry(&mut self) -> Result<Option<usize>, Error> {
+        let Some(block) = self.block.as_ref().filter(|_| !self.rest.is_empty()) else { return Ok(None) };
         let mut input = &block[self.rest.clone()];
         let Some((shared, suffix, tag)) = take_key(&mut input) else { return Err(MALFORMED) };
         let value_len = tag.saturating_sub(1);
@@ -163,12 +173,37 @@ impl BlockCursor {
         let value_start = self.rest.end - input.len();
         self.rest.start = value_start + value_len;
         self.value = (tag > 0).then_some(value_start..self.rest.start);
-        Ok(true)
+        Ok(Some(shared))
     }
 
     /// Lets go of the block.
     pub(super) fn release(&mut self) {
         self.block = None;
         recycle(&mut self.key, KEY_CAPACITY_MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn seek_finds_the_lower_bound_among_keys_with_a_shared_prefix() {
+        for prefix_len in [0, 7, 300] {
+            let prefix = "x".repeat(prefix_len);
+            let mut keys: Vec<String> = (0..600).map(|number| format!("{prefix}{number}")).collect();
+            keys.sort();
+            let stored: Vec<&[u8]> = keys.iter().step_by(2).map(String::as_bytes).collect();
+            let mut builder = BlockBuilder::default();
+            for key in &stored {
+                builder.add(key, None);
+            }
+            let block = Block::from(builder.finish().to_vec());
+            let mut cursor = BlockCursor::default();
+            for key in keys.iter().map(String::as_str).chain(["", "x", "y"]).map(str::as_bytes) {
+                let is_found = cursor.seek(Block::clone(&block), key).unwrap();
+                assert_eq!(is_found.then_some(cursor.key()), stored.iter().copied().find(|it| *it >= key));
+            }
+        }
     }
 }
