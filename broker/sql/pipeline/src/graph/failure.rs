@@ -75,6 +75,7 @@ fn query_failure(emission: &Emission) -> Option<String> {
         Target::Merge(_) | Target::Output(_) => return None,
     };
     let value = emission.value.as_deref()?;
+    let is_aggregate_overflow = reason.starts_with("the result of ") && reason.contains(" is out of range for ");
     let row = match (header("leat.topic").zip(header("leat.partition")), header("leat.offset")) {
         (Some((topic, partition)), Some(offset)) => format!("topic {topic}, partition {partition}, offset {offset}"),
         (Some((topic, partition)), None) => {
@@ -84,8 +85,9 @@ fn query_failure(emission: &Emission) -> Option<String> {
             let json = INTERNAL_FIELDS
                 .iter()
                 .fold(String::from_utf8_lossy(value).into_owned(), |json, field| json.replace(field, ""));
-            // The count and the values of the subquery follow the outer row.
-            match json.split_once(r#""aggregate_0":"#).filter(|_| reason.starts_with(SEVERAL_ROWS)) {
+            // Internal values follow the key of the group, or the outer row of the subquery.
+            let hides_aggregates = is_aggregate_overflow || reason.starts_with(SEVERAL_ROWS);
+            match json.split_once(r#""aggregate_0":"#).filter(|_| hides_aggregates) {
                 Some(("{", _)) => return Some(reason.to_owned()),
                 Some((outer, _)) => format!("the row {}}}", shown(outer.trim_end_matches(',').as_bytes())),
                 None => format!("the row {}", shown(json.as_bytes())),
@@ -102,6 +104,7 @@ fn query_failure(emission: &Emission) -> Option<String> {
         None if decode_error.is_some() => {
             (reason.to_owned(), "Declare a format and types that fit, and convert values with TRY_CAST")
         }
+        None if is_aggregate_overflow => return Some(format!("{reason} ({row})")),
         None if let Some((cause, remedy)) = reason.split_once("; use ") => {
             return Some(format!("{cause} ({row}); use {remedy}"));
         }
