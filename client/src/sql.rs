@@ -458,6 +458,7 @@ async fn forward_lines(
 ) -> Result<(), Error> {
     let corrupt =
         |error: serde_json::Error| Error::Corrupt { context: "/v1/sql".to_owned(), reason: error.to_string() };
+    let truncated = || connection_error("the connection was lost, so the response is truncated".to_owned());
     let mut buffer = BytesMut::new();
     let mut is_query = false;
     loop {
@@ -466,13 +467,9 @@ async fn forward_lines(
             () = chunks.closed(), if is_query => return Ok(()),
         };
         let Some(frame) = frame else {
-            return if buffer.is_empty() {
-                Ok(())
-            } else {
-                Err(connection_error("the response is truncated".to_owned()))
-            };
+            return if buffer.is_empty() { Ok(()) } else { Err(truncated()) };
         };
-        if let Some(data) = frame.map_err(|error| connection_error(error.to_string()))?.data_ref() {
+        if let Some(data) = frame.map_err(|_| truncated())?.data_ref() {
             buffer.extend_from_slice(data);
         }
         let mut lines = Lines::new();

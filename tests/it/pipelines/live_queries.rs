@@ -65,7 +65,10 @@ async fn a_query_returns_each_row_once_through_moves_elections_and_added_partiti
     send_and_expect(&cluster, 5, 8..18, &mut queries).await;
     cluster.cli(1, "cluster move events --replicas 2,3,4 --execute").ok();
     send_and_expect(&cluster, 5, 18..28, &mut queries).await;
+    let mut on_killed = Sql::new(cluster.http_address(2));
+    let mut lost = start(&mut on_killed, "SELECT v FROM events WHERE v < 0 EMIT CHANGES;").await;
     cluster.kill(2);
+    assert!(next_cell(&mut lost).await.expect_err("the end").contains("the connection was lost"));
     send_and_expect(&cluster, 5, 28..38, &mut queries).await;
     assert_eq!(json!(Fixture::rows_of(&mut sql, "SELECT COUNT(*) FROM events;").await), json!([[38]]));
 
