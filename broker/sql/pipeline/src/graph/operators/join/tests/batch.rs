@@ -46,9 +46,12 @@ fn the_final_output_is_the_join_of_the_inputs_whichever_ends_first() {
 }
 
 #[test]
-fn only_the_smaller_input_is_indexed() {
-    for sizes in [[20, 200], [200, 20]] {
+fn a_larger_input_is_indexed_only_if_it_ends_first_and_easily_fits_in_memory() {
+    for (sizes, buffer_bytes, indexed) in
+        [([20, 200], 1 << 20, 20), ([200, 20], 8 << 10, 20), ([200, 20], 1 << 20, 200)]
+    {
         let mut run = start_batch(&plan(JoinKind::Inner, JoinMode::Regular(Expiry::default())), [false; 2]);
+        run.set_limits(Limits::new(buffer_bytes, None));
         let mut pairs = 0;
         for (port, size) in sizes.into_iter().enumerate() {
             for value in 0..size {
@@ -57,6 +60,6 @@ fn only_the_smaller_input_is_indexed() {
             pairs += run.progress(port, END).len();
         }
         assert_eq!(pairs, 200);
-        assert_eq!(run.counts.kept.into_iter().max(), Some(20));
+        assert_eq!(run.counts.kept.into_iter().max(), Some(indexed));
     }
 }
