@@ -331,8 +331,8 @@ fn avro_and_protobuf_in_lockstep_give_the_rows_of_the_general_decoder() {
         shuffle(samples, &mut columns);
         let mut source = format::tests::source(Format::Schema(format), TimestampFormat::Number, &columns);
         source.schemas.value.text = Some(text);
-        // Without columns, values are not decoded at all.
-        assert_eq!(check_chunks(&source, builder, seed) == 0, columns.is_empty(), "seed {seed}");
+        // Without columns, an Avro record is skipped as one nested value.
+        assert_eq!(check_chunks(&source, builder, seed) == 0, is_avro && columns.is_empty(), "seed {seed}");
     }
 }
 
