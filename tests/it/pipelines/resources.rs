@@ -98,6 +98,37 @@ async fn concurrent_aggregations_spill_and_all_finish() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_scans_read_ahead_within_the_memory_and_skip_aborted_rows() {
+    if skip_unless_leat("concurrent_scans_read_ahead_within_the_memory_and_skip_aborted_rows") {
+        return;
+    }
+    let (cluster, sql) = small_broker(0..1).await;
+    let builder = Producer::builder().bootstrap(cluster.bootstrap()).transactional_id("s".to_owned());
+    let (producer, padding) = (builder.build().await.expect("a producer"), "p".repeat(20_000));
+    // Each transaction has 2 MB, so it spans several reads.
+    for k in 1..=6 {
+        producer.begin_transaction().expect("a transaction");
+        let value = json!({ "k": k, "v": padding }).to_string();
+        for _ in 0..100 {
+            drop(producer.send(ProducerRecord::to("s").value(value.clone())).await.expect("buffer space"));
+        }
+        producer.flush().await;
+        let end = if k % 3 == 2 { producer.abort_transaction().await } else { producer.commit_transaction().await };
+        end.expect("EndTxn succeeds");
+    }
+    let (query, expected) = ("SELECT COUNT(*), SUM(k), COUNT(DISTINCT v) FROM s;", json!([[401, 1_400, 2]]));
+    expect_rows(&sql, query, expected.clone()).await;
+    let start = |_| {
+        let mut sql = sql.clone();
+        tokio::spawn(async move { Fixture::rows_of(&mut sql, query).await })
+    };
+    for query in Vec::from_iter((0..pick(30, 100)).map(start)) {
+        assert_eq!(json!(query.await.expect("a result")), expected);
+    }
+    assert_within_memory(&cluster);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_list_that_outgrows_the_memory_fails_its_query() {
     if skip_unless_leat("a_list_that_outgrows_the_memory_fails_its_query") {
         return;
