@@ -115,7 +115,8 @@ impl Cursor {
         (self.row_end, self.next_entry, self.next_value) = (0, Cell::new(0), Cell::new(0));
         if let Some(format) = self.format {
             let level_max = self.definitions.iter().copied().fold(0, i16::max);
-            self.is_formatted = self.decoder.format(format, &mut self.texts) && level_max <= self.definition_max;
+            self.is_formatted =
+                self.decoder.format(format, self.batch_values_max, &mut self.texts) && level_max <= self.definition_max;
         }
         Ok(())
     }
@@ -184,7 +185,7 @@ trait Decoder: Send {
     fn value(&self, index: usize) -> Option<Stored<'_>>;
 
     /// Calls [`Texts::fill`].
-    fn format(&self, format: Format, texts: &mut Texts) -> bool;
+    fn format(&self, format: Format, count_max: usize, texts: &mut Texts) -> bool;
 }
 
 struct TypedDecoder<T: DataType, F> {
@@ -217,8 +218,8 @@ impl<T: DataType, F: Fn(&T::T) -> Stored<'_> + Send> Decoder for TypedDecoder<T,
         self.values.get(index).map(&self.wrap)
     }
 
-    fn format(&self, format: Format, texts: &mut Texts) -> bool {
-        texts.fill(format, self.values.iter().map(&self.wrap))
+    fn format(&self, format: Format, count_max: usize, texts: &mut Texts) -> bool {
+        texts.fill(format, self.values.iter().map(&self.wrap), count_max)
     }
 }
 

@@ -101,13 +101,19 @@ pub(super) struct Texts {
 }
 
 impl Texts {
-    /// Returns whether no value is left to `logical`.
-    pub(super) fn fill<'a>(&mut self, format: Format, values: impl Iterator<Item = Stored<'a>>) -> bool {
-        let (mut text, mut is_complete) = (std::mem::take(&mut self.text).into_bytes(), true);
+    /// Returns whether no value is left to `logical`. All after the first `count_max` are, because
+    /// a list can repeat a dictionary's string millions of times before its row's size is checked.
+    pub(super) fn fill<'a>(
+        &mut self,
+        format: Format,
+        values: impl ExactSizeIterator<Item = Stored<'a>>,
+        count_max: usize,
+    ) -> bool {
+        let (mut text, mut is_complete) = (std::mem::take(&mut self.text).into_bytes(), values.len() <= count_max);
         text.clear();
         self.offsets.clear();
         self.offsets.push(0);
-        for value in values {
+        for value in values.take(count_max) {
             is_complete &= match self.skips_formatting {
                 true => format.write::<false>(value, &mut text).is_some(),
                 false => format.write::<true>(value, &mut text).is_some(),
@@ -241,6 +247,16 @@ mod tests {
     use super::{Format, Leaf, LogicalType as L, Stored, Texts};
 
     #[test]
+    fn only_the_start_of_a_long_list_is_formatted() {
+        let mut texts = Texts::default();
+        for (count, is_complete) in [(2, true), (1_000, false)] {
+            assert_eq!(texts.fill(Format::String, std::iter::repeat_n(Stored::Bytes(b"ab"), count), 2), is_complete);
+            assert_eq!(texts.text, "abab");
+            assert!(texts.get(2).is_none());
+        }
+    }
+
+    #[test]
     fn random_values_are_formatted_as_by_the_general_conversion() {
         let numbers = [L::TinyInt, L::BigInt, L::UnsignedInteger, L::UnsignedBigInt, L::Float, L::Double];
         let decimals = [L::Decimal(4, 4), L::Decimal(9, 0), L::Decimal(38, 18)];
@@ -262,7 +278,7 @@ mod tests {
                     Stored::Double(f64::from_bits(integer.cast_unsigned())),
                     Stored::Bytes(&bytes[round as usize % 9..]),
                 ];
-                texts.fill(Format::of(&leaf).unwrap(), values.into_iter());
+                texts.fill(Format::of(&leaf).unwrap(), values.into_iter(), usize::MAX);
                 for (index, stored) in values.into_iter().enumerate() {
                     let Some(typed) = texts.get(index) else { continue };
                     assert_eq!((Value::Typed(typed), None), logical::convert(&leaf, stored), "{leaf:?}");
