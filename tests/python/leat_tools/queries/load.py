@@ -10,6 +10,7 @@ from pathlib import Path
 import duckdb
 
 from ..bench.machine import children_cpu, limited_to, prefault
+from ..bench.page_cache import resident
 from ..leat import ANY_PORT, Leat
 from .rounds import Rounds, generated, parse_arguments
 from .rows import difference, query_rows
@@ -29,6 +30,7 @@ def measure(file: Path, cores: int, compares: bool) -> dict[str, float]:
     """The seconds of one round. If it `compares` the topic and the table, it fails unless they are equal."""
     with (
         limited_to(cores),
+        resident(file),
         tempfile.TemporaryDirectory(prefix="leat-load-") as name,
         Leat(Path(name, "data"), http=ANY_PORT, log_level="warn") as broker,
         duckdb.connect(config={"threads": cores}) as database,
@@ -55,9 +57,6 @@ def main() -> int:
     if min(args.records, *args.cores) < 1:
         parser.error("--records and --cores must be at least 1")
     files = {label: generated(f"load.{extension}", ROWS, args.records) for label, extension in FORMATS.items()}
-    for file in files.values():
-        # Brings it into the page cache.
-        file.read_bytes()
     rounds = Rounds(args.output)
     for turn, label, cores in product(range(args.rounds), files, args.cores):
         rounds.record(label, f"cores={cores}", measure(files[label], cores, compares=turn == 0))

@@ -4,12 +4,14 @@ import argparse
 import sys
 import tempfile
 import time
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 import duckdb
 
 from ..bench.machine import children_cpu, limited_to
+from ..bench.page_cache import resident, segments
 from ..leat import ANY_PORT, Leat
 from .rounds import Rounds, generated, parse_arguments
 from .rows import difference, query_rows
@@ -61,10 +63,11 @@ def main() -> int:
     # One thread is DuckDB's lowest CPU time.
     database, expected = duckdb.connect(config={"threads": 1}), {}
     database.execute(f"CREATE VIEW events AS FROM read_json('{file}', columns = {COLUMNS})")
-    with tempfile.TemporaryDirectory(prefix="leat-queries-") as name:
+    with tempfile.TemporaryDirectory(prefix="leat-queries-") as name, ExitStack() as inputs:
         with Leat(Path(name, "data"), http=ANY_PORT, log_level="warn") as broker:
             broker.command("load", "events", file)
             broker.stop()
+        inputs.enter_context(resident(file, *segments(Path(name, "data"))))
         for cores in args.rounds * args.cores:
             # A broker sizes its thread pools when it starts.
             with limited_to(cores), Leat(Path(name, "data"), http=ANY_PORT, log_level="warn") as broker:

@@ -7,12 +7,14 @@ import argparse
 import statistics
 import sys
 import tempfile
+from contextlib import ExitStack
 from importlib import resources
 from pathlib import Path
 
 import duckdb
 
 from ..bench.machine import cache_dir, log_progress
+from ..bench.page_cache import resident, segments
 from ..cache import stamped
 from ..leat import ANY_PORT, Leat
 from .rounds import Rounds, parse_arguments
@@ -47,9 +49,14 @@ def main() -> int:
     args = parse_arguments(parser)
     (files, queries), variant = generate(args.scale), f"scale={args.scale:g}"
     database, rounds, has_failed = duckdb.connect(config={"threads": 1}), Rounds(args.output), False
-    with tempfile.TemporaryDirectory(prefix="leat-tpch-") as name, Leat(Path(name, "data"), http=ANY_PORT, log_level="warn") as broker:
+    with (
+        tempfile.TemporaryDirectory(prefix="leat-tpch-") as name,
+        Leat(Path(name, "data"), http=ANY_PORT, log_level="warn") as broker,
+        ExitStack() as inputs,
+    ):
         for file in files:
             load(file, broker, database)
+        inputs.enter_context(resident(*files, *segments(broker.data_dir)))
         for number in args.rounds * list(args.queries or queries):
             expected, duckdb_figures = in_duckdb(database, queries[number])
             try:

@@ -15,6 +15,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from ..bench.page_cache import resident
 from ..bench.steal import with_steal
 from ..leat import Leat
 from ..ports import free_port
@@ -136,9 +137,10 @@ def measure(directory: Path, binary: Path, gb: float = 1.0, rounds: int = 3, sec
         wait_until("their space is freed", lambda: not broker.has_deleted_segments(), 300)
         os.sync()
         paths = [f"/{path.relative_to(bucket.parent)}" for path in sorted(bucket.rglob("*.chunk"))]
-        # Otherwise, only the first replay would make MinIO read from the disk.
-        get_rate(port, paths)
-        return [with_steal(lambda: measure_round(broker, port, paths, chunk, seconds)) for _ in range(rounds)]
+        with resident(*filter(Path.is_file, bucket.glob("**/*.chunk/**/*"))):
+            # Warms up MinIO.
+            get_rate(port, paths)
+            return [with_steal(lambda: measure_round(broker, port, paths, chunk, seconds)) for _ in range(rounds)]
 
 
 def main() -> None:

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from ...leat import ANY_PORT, Leat
 from ..machine import prefault
+from ..page_cache import resident, segments
 from .generator import PARTITIONS, Input
 from .query import AVRO, DIRECTORY, JSON, Query, Record
 
@@ -85,7 +86,7 @@ class Dataset:
         with tempfile.TemporaryDirectory(dir=self.data_dir.parent) as directory:
             data_dir = shutil.copytree(self.data_dir, Path(directory, "data"), copy_function=copy)
             try:
-                with running_broker(self.binary, data_dir, cpu) as broker:
+                with resident(*segments(data_dir, "events")), running_broker(self.binary, data_dir, cpu) as broker:
                     # For the state, the exchanges and the results.
                     prefault(4 * self.source.events_file.stat().st_size)
                     yield broker

@@ -9,6 +9,7 @@ from itertools import product
 from ...leat import ANY_PORT, Leat
 from ...tiering import speed
 from .. import clients, http_records, rdkafka, sql_formats
+from ..page_cache import resident, segments
 from .section import Section
 
 
@@ -49,6 +50,7 @@ def windows(section: Section) -> None:
             if binary:
                 brokers[name] = running.enter_context(Leat(section.directory / name, http=ANY_PORT, binary=binary, log_level="warn"))
                 sql_formats.fill(brokers[name], rows, formats)
+                running.enter_context(resident(*segments(brokers[name].data_dir, "events_*")))
         cases = [("tumbling", "leat", "AVRO"), ("tumbling", "leat", "PROTOBUF"), *product(sql_formats.WINDOWS, brokers, ["JSON"])]
         for window, name, value_format in section.sizes.rounds * cases:
             cpu_s, _ = sql_formats.measure(brokers[name], value_format, rows, window)
