@@ -78,3 +78,38 @@ async fn queries_that_end_see_only_committed_records_and_do_not_wait_for_open_tr
     producer.close().await;
     fixture.stop();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_results_of_a_committed_transaction_do_not_wait_for_the_next_one() {
+    if skip_unless_leat("the_results_of_a_committed_transaction_do_not_wait_for_the_next_one") {
+        return;
+    }
+    let mut fixture = Fixture::with(&[("log.retention.ms", "-1")]).await;
+    let options = "kafka_topic='s', value_format='JSON', partitions=1, timestamp='t', idle='never'";
+    fixture.execute(&format!("CREATE STREAM s (g INT, t BIGINT) WITH ({options});")).await;
+    let builder = Producer::builder().bootstrap(fixture.broker.bootstrap()).transactional_id("s".to_owned());
+    let producer = builder.build().await.expect("a producer");
+    let begin_and_send = async |minutes: &[i64]| {
+        producer.begin_transaction().expect("a transaction");
+        for minute in minutes {
+            let record = ProducerRecord::to("s").value(json!({ "g": 1, "t": minute * 60_000 }).to_string());
+            producer.send(record).await.expect("buffer space").await.expect("an acknowledgement");
+        }
+    };
+    begin_and_send(&[1, 1, 5]).await;
+    producer.commit_transaction().await.expect("EndTxn succeeds");
+    begin_and_send(&[9]).await;
+    let query = "SELECT g, COUNT(*) AS n FROM s WINDOW TUMBLING (SIZE 1 MINUTE) GROUP BY g EMIT FINAL";
+    fixture.execute(&format!("CREATE TABLE w AS {query};")).await;
+    let counts = async |bootstrap: &str, count: usize| {
+        let records = read(bootstrap, "w", |records| records.len() >= count).await;
+        Vec::from_iter(records.iter().map(|record| text(record.value.as_ref())))
+    };
+    assert_eq!(counts(&fixture.broker.bootstrap(), 1).await, [r#"{"n":2}"#]);
+    let notices = fixture.execute("SET 'wait' = '1 s'; SELECT n FROM w;").await.concat();
+    assert!(notices.contains("a transaction is open at offset 4 of partition 0"), "{notices}");
+    producer.commit_transaction().await.expect("EndTxn succeeds");
+    assert_eq!(counts(&fixture.broker.bootstrap(), 2).await, [r#"{"n":2}"#, r#"{"n":1}"#]);
+    producer.close().await;
+    fixture.stop();
+}

@@ -48,8 +48,6 @@ mod tick_intervals;
 mod usage;
 mod watermark_routes;
 
-use leat_metadata::PipelineTopicIds;
-use leat_pipeline::operator::OperatorId;
 pub use leat_pipeline::operator::inputs;
 pub use leat_sql_catalog::{Catalog, CatalogEntry, ORPHANED_SETTING, TYPE_PREFIX, types_of};
 
@@ -65,8 +63,6 @@ pub use self::sample::PartitionSample;
 pub use self::status::{StageStatus, UpgradeCheck};
 pub use self::task::faults::has_fault;
 
-use leat_node::server::Server;
-
 /// The stack size of threads that compile SQL. The planner recurses, and needs about 50 KiB per
 /// level of nesting in a debug build. Only the pages that are touched take memory.
 pub const PLANNER_STACK_BYTES: usize = 64 << 20;
@@ -75,12 +71,4 @@ pub const PLANNER_STACK_BYTES: usize = 64 << 20;
 /// environment variable `SCALAR_JSON` selects it, so that the same tests run with both readers.
 pub fn scalar_json() -> bool {
     cfg!(debug_assertions) && std::env::var_os("SCALAR_JSON").is_some()
-}
-
-/// The number of input records that a stage has not applied, based on this node's view of the
-/// input.
-fn lag(server: &Server, topics: &PipelineTopicIds, id: OperatorId, status: &StageStatus) -> i64 {
-    let input = inputs(topics).find(|(stage, _)| *stage == id.stage);
-    let partition = input.and_then(|(_, topic)| server.partitions.get(topic, id.partition));
-    partition.map_or(0, |partition| (partition.high_watermark() - status.next_offset).max(0))
 }

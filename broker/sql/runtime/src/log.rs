@@ -121,6 +121,12 @@ pub(crate) fn read_stable(
     frames.into_iter().take_while(is_stable).map(to_entry).collect()
 }
 
+/// Whether the record at an offset exists, but an open transaction holds it back.
+pub(crate) fn is_unstable(partition: &Partition, offset: i64) -> bool {
+    // In this order, an append between the two reads is not taken for a transaction.
+    offset < partition.high_watermark() && offset >= partition.last_stable_offset()
+}
+
 /// Whether a batch's records are visible to pipelines. Those of an aborted transaction are not. The
 /// batch's transaction must have completed.
 pub fn is_visible(partition: &Partition, header: &BatchHeader) -> bool {

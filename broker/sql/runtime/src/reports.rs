@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use leat_metadata::{INTEGRITY_LEVEL, Statement};
+use leat_metadata::{INTEGRITY_LEVEL, PipelineTopicIds, Statement};
 use leat_pipeline::format::Warning;
 use leat_pipeline::graph::NodeCounts;
 use leat_pipeline::graph::plan::NodeId;
@@ -14,7 +14,7 @@ use leat_pipeline::operator::{OperatorId, Stage};
 use leat_pipeline::stage::{MergeCounts, SourceCounts};
 use prost::Message as _;
 
-use super::{Pipelines, StageStatus, lag};
+use super::{Pipelines, StageStatus, inputs, log};
 use crate::Error;
 use leat_node::peers::{PeerRequest, PeerResponse, PipelineUsage, ReportedNode, ReportedStage, Stages, StagesRequest};
 use leat_node::server::Server;
@@ -28,7 +28,10 @@ const CACHE_RENEWAL_TIMEOUT: Duration = Duration::from_millis(200);
 pub struct StageReport {
     pub id: OperatorId,
     pub status: StageStatus,
+    /// The number of input records that the stage has not applied.
     pub lag: i64,
+    /// Whether the next record is in an open transaction.
+    pub awaits_transaction: bool,
 }
 
 /// What one node, or all of them, report about some pipelines.
@@ -52,7 +55,7 @@ impl Reports {
         for statement in image.statements().filter(|it| pipeline.is_none_or(|number| number == it.number)) {
             let Some(topics) = &statement.topics else { continue };
             for (id, status) in board.stages_of(statement.number) {
-                reports.stages.push(StageReport { id, lag: lag(&pipelines.server, topics, id, &status), status });
+                reports.stages.push(local_report(&pipelines.server, topics, id, status));
             }
             reports.stalls.extend(board.stalls.lock().get(&statement.number).map(|it| (statement.number, it.clone())));
             reports.usage.push(local_usage(pipelines, statement));
@@ -166,6 +169,14 @@ async fn request_from(server: &Server, node: i32, pipeline: Option<u64>) -> Resu
     Ok(Reports { stages, usage, stalls, ..Reports::default() })
 }
 
+fn local_report(server: &Server, topics: &PipelineTopicIds, id: OperatorId, status: StageStatus) -> StageReport {
+    let input = inputs(topics).find(|(stage, _)| *stage == id.stage);
+    let partition = input.and_then(|(_, topic)| server.partitions.get(topic, id.partition));
+    let lag = partition.as_ref().map_or(0, |partition| (partition.high_watermark() - status.next_offset).max(0));
+    let awaits_transaction = partition.is_some_and(|partition| log::is_unstable(&partition, status.next_offset));
+    StageReport { id, status, lag, awaits_transaction }
+}
+
 /// Handles a report request from another node.
 pub fn handle_request(pipelines: &Pipelines, request: StagesRequest) -> PeerResponse {
     let Reports { stages, usage, stalls, .. } = Reports::local(pipelines, request.pipeline);
@@ -174,7 +185,7 @@ pub fn handle_request(pipelines: &Pipelines, request: StagesRequest) -> PeerResp
     if !has_level {
         for stage in &mut response.stages {
             stage.records_by_writer.clear();
-            stage.lacks_counts = false;
+            (stage.lacks_counts, stage.awaits_transaction) = (false, false);
         }
         response = Stages { stages: response.stages, ..Stages::default() };
     }
@@ -182,7 +193,7 @@ pub fn handle_request(pipelines: &Pipelines, request: StagesRequest) -> PeerResp
 }
 
 fn to_wire(report: &StageReport, has_unstored_counts: bool) -> ReportedStage {
-    let StageReport { id, status, lag } = report;
+    let StageReport { id, status, lag, awaits_transaction } = report;
     let SourceCounts { rows, applied, late, filtered, rejected, assigned, window_late, failed } = status.counts;
     let merge_counts = status.merge_counts;
     ReportedStage {
@@ -193,6 +204,7 @@ fn to_wire(report: &StageReport, has_unstored_counts: bool) -> ReportedStage {
         next_offset: status.next_offset,
         delivered_offset: status.delivered_offset,
         lag: *lag,
+        awaits_transaction: *awaits_transaction,
         // Brokers of the previous release expect exactly seven counts, and have no count of failed
         // rows.
         row_counters: [rows, applied, late, filtered, rejected, assigned, window_late]
@@ -262,6 +274,7 @@ fn from_wire(reported: &ReportedStage) -> Option<StageReport> {
         id: OperatorId { pipeline: reported.pipeline, stage, partition: reported.partition },
         status,
         lag: reported.lag,
+        awaits_transaction: reported.awaits_transaction,
     })
 }
 

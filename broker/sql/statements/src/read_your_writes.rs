@@ -256,7 +256,11 @@ impl Waiter<'_> {
             }
             if Instant::now() > self.deadline.at {
                 let seconds = self.deadline.timeout.as_secs();
-                return Err(Failure::new(ErrorKind::Retriable, format!("{lagging} within {seconds} s")));
+                let cause = reports.iter().find(|it| it.awaits_transaction).map_or_else(String::new, |it| {
+                    let (offset, partition) = (it.status.next_offset, it.id.partition);
+                    format!(": a transaction is open at offset {offset} of partition {partition}; commit or abort it")
+                });
+                return Err(Failure::new(ErrorKind::Retriable, format!("{lagging} within {seconds} s{cause}")));
             }
             tokio::time::sleep((started.elapsed() / 16).clamp(POLL_INTERVAL, POLL_INTERVAL_MAX)).await;
         }

@@ -286,6 +286,9 @@ pub struct ReportedStage {
     /// The encoded warnings about records. Earlier releases skip them.
     #[prost(bytes = "vec", repeated, tag = "41")]
     pub warnings: Vec<Vec<u8>>,
+    /// The record at `next_offset` is in an open transaction. From feature level 5.
+    #[prost(bool, tag = "42")]
+    pub awaits_transaction: bool,
 }
 
 /// The counters of one node of a graph, in the order in which the graph defines them.

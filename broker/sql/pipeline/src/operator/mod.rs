@@ -250,6 +250,12 @@ impl Operator {
                 self.apply_batch(batch, self.restart_offset, out)?
             }
             Entry::Skipped(next_offset) => {
+                if let StageState::Graph(stage) = &mut self.stage
+                    && stage.push_marker()
+                {
+                    self.paused_end_offset = Some(*next_offset);
+                    return self.resume(out);
+                }
                 self.next_offset = *next_offset;
                 NextAction::Continue
             }

@@ -87,7 +87,7 @@ impl Bucket {
     /// Returns whether the cycle may continue.
     fn admit(&mut self, cycle: &BTreeSet<u64>, reports: &[StageReport], ratio: u64) -> bool {
         let (worth, mut capacity) = (|records: u64| i128::from(records.saturating_mul(ratio)), 0);
-        for StageReport { id, status, lag } in reports {
+        for StageReport { id, status, lag, .. } in reports {
             let is_source = id.stage != Stage::Merge;
             let counts = status.records_by_writer.iter().filter(|_| is_source);
             let entered: u64 = counts.clone().filter(|it| !cycle.contains(&(*it.0 & !BACKLOG))).map(|it| it.1).sum();
@@ -187,7 +187,7 @@ mod tests {
     fn admit(bucket: &mut Bucket, counts: &[(u64, u64)], lag: i64) -> bool {
         let status = StageStatus { records_by_writer: counts.iter().copied().collect(), ..StageStatus::default() };
         let id = OperatorId { pipeline: 1, stage: Stage::Source, partition: 0 };
-        bucket.admit(&BTreeSet::from([1]), &[StageReport { id, status, lag }], 100)
+        bucket.admit(&BTreeSet::from([1]), &[StageReport { id, status, lag, awaits_transaction: false }], 100)
     }
 
     #[test]
@@ -231,6 +231,7 @@ mod tests {
     #[test]
     fn the_counts_of_a_paused_stage_are_not_credited_again() {
         let report = |pipeline: u64, status: StageStatus| StageReport {
+            awaits_transaction: false,
             id: OperatorId { pipeline, stage: Stage::Source, partition: 0 },
             status,
             lag: 0,

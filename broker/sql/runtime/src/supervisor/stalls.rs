@@ -9,7 +9,7 @@ use leat_node::server::Server;
 use leat_pipeline::operator::{OperatorId, inputs};
 use leat_storage::GroupId;
 
-use crate::{Pipelines, StageStatus};
+use crate::{Pipelines, StageStatus, log};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -123,7 +123,7 @@ fn waits_of(server: &Server, group: GroupId, status: Option<&StageStatus>) -> [O
         status.is_delivering.then_some(delivery),
         (offset < stable_offset)
             .then(|| Wait::Input { offset, work: rows.fold(status.long_steps, u64::saturating_add) }),
-        (stable_offset..partition.high_watermark()).contains(&offset).then_some(Wait::Transaction { offset }),
+        log::is_unstable(&partition, offset).then_some(Wait::Transaction { offset }),
     ]
 }
 

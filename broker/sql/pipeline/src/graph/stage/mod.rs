@@ -175,6 +175,13 @@ impl GraphStage {
         self.dataflow.clock_deadline()
     }
 
+    /// Queues a transaction marker or an aborted batch. Returns whether the stage must run.
+    pub(crate) fn push_marker(&mut self) -> bool {
+        let has_work = if let Input::Scan(scan) = self.start_entry() { scan.push_marker() } else { false };
+        self.is_idle = !has_work;
+        has_work
+    }
+
     /// Queues a watermark. An exchange stage ignores it.
     pub fn push_advance(&mut self, watermark: i64) {
         if let Input::Scan(scan) = self.start_entry() {

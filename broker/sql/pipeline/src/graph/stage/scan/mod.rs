@@ -198,6 +198,15 @@ impl ScanInput {
         self.work = Work::Flush;
     }
 
+    /// Returns whether it has queued a flush.
+    pub(super) fn push_marker(&mut self) -> bool {
+        let flushes = self.graph.limits.flushes_at_markers && self.unflushed_rows > 0;
+        if flushes {
+            self.work = Work::Flush;
+        }
+        flushes
+    }
+
     pub(super) fn push_advance(&mut self, watermark: i64) {
         if !self.graph.is_batch {
             self.clock.advance(watermark);
