@@ -364,7 +364,7 @@ impl<'a> JoinScopes<'a> {
             let error = Error::of(
                 SqlState::AMBIGUOUS_COLUMN,
                 first.at,
-                format!("both sides of the join have a '{}'", first.text),
+                format!("both sides of the join have a column '{}'", first.text),
             );
             return Err(error.expected("a qualified name, like source.column"));
         }

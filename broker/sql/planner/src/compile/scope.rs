@@ -428,7 +428,7 @@ impl Scope {
                 let error = Error::of(
                     SqlState::AMBIGUOUS_COLUMN,
                     name.at,
-                    format!("both sides of the join have a '{}'", name.text),
+                    format!("both sides of the join have a column '{}'", name.text),
                 );
                 return Err(error.expected("a qualified name, like source.column"));
             }
@@ -446,7 +446,7 @@ impl Scope {
             let error = Error::of(
                 SqlState::AMBIGUOUS_COLUMN,
                 name.at,
-                format!("both sides of the join have a '{}'", name.text),
+                format!("both sides of the join have a column '{}'", name.text),
             );
             return Err(error.expected("a qualified name, like source.column"));
         }

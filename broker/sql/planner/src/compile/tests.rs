@@ -715,7 +715,7 @@ fn unsupported_joins_are_reported_with_their_position() {
         (join("v.viewtime = p.id"), "column 50: this is a BIGINT, but the table's key is a"),
         (join("v.userid = p.name"), "column 61: this is not the table's key"),
         (join("v.userid = v.pageid"), "this column belongs to the other side of the join"),
-        (join("pageid = p.id"), "both sides of the join have a 'pageid'"),
+        (join("pageid = p.id"), "both sides of the join have a column 'pageid'"),
     ] {
         assert!(actual.contains(expected), "{actual}\n{expected}");
     }
@@ -743,7 +743,7 @@ fn grouped_join_compiles_to_two_plans() {
     }
     assert!(first.filter.is_some() && plan.filter.is_none(), "WHERE, before anything is joined");
     let ambiguous = message(&script_for(&format!("pageid, COUNT(*) AS n {from} GROUP BY pageid")));
-    assert!(ambiguous.contains("both sides of the join have a 'pageid'"), "{ambiguous}");
+    assert!(ambiguous.contains("both sides of the join have a column 'pageid'"), "{ambiguous}");
 }
 
 #[test]

@@ -174,7 +174,7 @@ fn unsupported_forms_are_refused_by_name() {
         ("SELECT /*+ STATE_TTL('a' = '1 d') */ COUNT(*) FROM a", "no input of a regular join"),
         ("INSERT INTO b /*+ OPTIONS('topic' = 'c') */ SELECT k, v, t FROM a", "a hint cannot set 'topic'"),
         ("SELECT a.k FROM a JOIN b ON a.k = b.k START FROM OFFSET 0:1", "START FROM OFFSET is ambiguous"),
-        ("SELECT k FROM a JOIN b ON a.k = b.k", "both sides of the join have a 'k'"),
+        ("SELECT k FROM a JOIN b ON a.k = b.k", "both sides of the join have a column 'k'"),
         ("CREATE VIEW v AS SELECT k FROM a; INSERT INTO v VALUES ('x')", "'v' is a view"),
         (&format!("WITH a AS (SELECT a.t FROM a JOIN b ON a.k = b.k) SELECT * FROM TABLE({tumble})"), "no watermark"),
         (
