@@ -129,6 +129,7 @@ def load(results: Results) -> Iterator[Table]:
     yield Table(f"CPU s for {results.sizes['file_rows']:,} rows", rows, results.title("duckdb"))
     yield Table("CPU s", [Row("the command", cpu("Parquet"), cpu("CSV"))], "Parquet", "CSV")
     yield Table("elapsed s", by_cores(results, "leat_elapsed"), "one core", "two cores")
+    yield Table("DuckDB, elapsed s", by_cores(results, "duckdb_elapsed"), "one core", "two cores")
 
 
 @dataclass(frozen=True)
