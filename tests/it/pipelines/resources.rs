@@ -105,12 +105,12 @@ async fn concurrent_scans_read_ahead_within_the_memory_and_skip_aborted_rows() {
     let (cluster, sql) = small_broker(0..1).await;
     let builder = Producer::builder().bootstrap(cluster.bootstrap()).transactional_id("s".to_owned());
     let (producer, padding) = (builder.build().await.expect("a producer"), "p".repeat(20_000));
-    // Each transaction has 2 MB, so it spans several reads.
+    // Each transaction has 2 MB, so it spans several reads. Keys are read, but not parsed.
     for k in 1..=6 {
         producer.begin_transaction().expect("a transaction");
-        let value = json!({ "k": k, "v": padding }).to_string();
+        let record = ProducerRecord::to("s").key(padding.clone()).value(json!({ "k": k, "v": "v" }).to_string());
         for _ in 0..100 {
-            drop(producer.send(ProducerRecord::to("s").value(value.clone())).await.expect("buffer space"));
+            drop(producer.send(record.clone()).await.expect("buffer space"));
         }
         producer.flush().await;
         let end = if k % 3 == 2 { producer.abort_transaction().await } else { producer.commit_transaction().await };
