@@ -483,6 +483,16 @@ pub enum Emit {
     OnTime,
 }
 
+impl std::fmt::Display for Emit {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Emit::Changes => "EMIT CHANGES",
+            Emit::Final => "EMIT FINAL",
+            Emit::OnTime => "EMIT ON TIME",
+        })
+    }
+}
+
 /// Where results go.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Output {

@@ -499,7 +499,7 @@ fn emit(
         return Ok(if windowed && rules.emits_final_by_default { Emit::Final } else { Emit::Changes });
     };
     if !windowed && emit != Emit::Changes {
-        return Err(Error::at(at, format!("EMIT {emit:?} needs a window")).expected("EMIT CHANGES, or a WINDOW"));
+        return Err(Error::at(at, format!("{emit} needs a window")).expected("EMIT CHANGES, or a WINDOW"));
     }
     let is_grace_given = query.window.as_ref().is_some_and(|window| window.grace_ms.is_some());
     if emit == Emit::Final && grace_ms > 0 && !is_grace_given {

@@ -124,7 +124,7 @@ pub(super) fn check_ungrouped(query: &Query, suggested_clause: &str) -> Result<(
             .expected(suggested_clause));
     }
     match query.emit.filter(|(emit, _)| *emit != leat_pipeline::plan::Emit::Changes) {
-        Some((emit, at)) => Err(Error::at(at, format!("EMIT {emit:?} needs a window")).expected("EMIT CHANGES")),
+        Some((emit, at)) => Err(Error::at(at, format!("{emit} needs a window")).expected("EMIT CHANGES")),
         None => Ok(()),
     }
 }

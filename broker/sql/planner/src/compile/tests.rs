@@ -324,7 +324,7 @@ fn invalid_over_clauses_are_reported() {
             "SELECT userid, COUNT(*) OVER (ORDER BY ROWTIME) FROM page_views GROUP BY userid EMIT CHANGES",
             "without GROUP BY",
         ),
-        ("SELECT COUNT(*) OVER (ORDER BY ROWTIME) FROM page_views EMIT FINAL", "needs a window"),
+        ("SELECT COUNT(*) OVER (ORDER BY ROWTIME) FROM page_views EMIT FINAL", "EMIT FINAL needs a window"),
         ("SELECT userid FROM page_views WINDOW w AS (ORDER BY ROWTIME) EMIT CHANGES", "WINDOW without OVER"),
         ("SELECT userid FROM page_views QUALIFY userid = 'a' EMIT CHANGES", "QUALIFY without OVER"),
     ] {

@@ -85,7 +85,7 @@ impl Binder<'_> {
         let earlier_count = self.windowed_aggregate_count;
         let result = bind(self, &query, cx)?;
         match own_emit.filter(|_| self.windowed_aggregate_count == earlier_count && !self.is_materialized_view) {
-            Some((emit, at)) => Err(Error::at(at, format!("EMIT {emit:?} needs a window")).expected("EMIT CHANGES")),
+            Some((emit, at)) => Err(Error::at(at, format!("{emit} needs a window")).expected("EMIT CHANGES")),
             None => Ok(result),
         }
     }
