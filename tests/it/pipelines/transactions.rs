@@ -80,6 +80,42 @@ async fn queries_that_end_see_only_committed_records_and_do_not_wait_for_open_tr
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rows_before_an_open_transaction_get_their_results() {
+    if skip_unless_leat("rows_before_an_open_transaction_get_their_results") {
+        return;
+    }
+    // Without the transactions, nothing would flush for an hour.
+    let mut fixture = Fixture::with(&[("leat.pipeline.flush.ms", "3600000")]).await;
+    let options = "kafka_topic='s', value_format='JSON', partitions=1, idle='never', future='never'";
+    let table = "CREATE TABLE counts AS SELECT g, COUNT(*) AS n FROM s GROUP BY g";
+    fixture.execute(&format!("CREATE STREAM s (g INT) WITH ({options}); {table}; SELECT n FROM counts;")).await;
+    let bootstrap = fixture.broker.bootstrap();
+    let builder = || Producer::builder().bootstrap(bootstrap.clone());
+    let send = async |producer: &Producer| {
+        let record = ProducerRecord::to("s").value(r#"{"g":1}"#);
+        producer.send(record).await.expect("buffer space").await.expect("an acknowledgement");
+    };
+    let open_transaction = async |id: &str| {
+        let producer = builder().transactional_id(id.to_owned()).build().await.expect("a producer");
+        producer.begin_transaction().expect("a transaction");
+        send(&producer).await;
+        producer
+    };
+    let counts = async |count: usize| {
+        let records = read(&bootstrap, "counts", |records| records.len() >= count).await;
+        Vec::from_iter(records.iter().map(|record| text(record.value.as_ref())))
+    };
+    send(&builder().build().await.expect("a producer")).await;
+    let (first, second) = (open_transaction("first").await, open_transaction("second").await);
+    assert_eq!(counts(1).await, [r#"{"n":1}"#]);
+    // Its marker is behind the second transaction.
+    first.commit_transaction().await.expect("EndTxn succeeds");
+    assert_eq!(counts(2).await, [r#"{"n":1}"#, r#"{"n":2}"#]);
+    second.abort_transaction().await.expect("EndTxn succeeds");
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_results_of_a_committed_transaction_do_not_wait_for_the_next_one() {
     if skip_unless_leat("the_results_of_a_committed_transaction_do_not_wait_for_the_next_one") {
         return;

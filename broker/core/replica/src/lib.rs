@@ -114,6 +114,8 @@ pub struct Replica<T> {
     campaign_retry_ticks: usize,
     write_progress: WriteProgress,
     backlog: Backlog<T>,
+    /// See [`Replica::set_transaction_tick`].
+    transaction_tick: Option<[u8; 16]>,
     pending_proposals: PendingProposals<T>,
     high_watermark: i64,
     /// Whether this replica leads and has committed an entry of its own term. Only then does it
@@ -210,6 +212,7 @@ impl<T> Replica<T> {
             campaign_retry_ticks: 0,
             write_progress: WriteProgress::new(initial.replica_id, last_index),
             backlog: Backlog::default(),
+            transaction_tick: None,
             pending_proposals: PendingProposals::default(),
             high_watermark: initial.applied_end_offset,
             has_committed_in_term: false,

@@ -52,6 +52,14 @@ impl<T> Replica<T> {
                 return;
             }
         }
+        if let Some(tick) = self.transaction_tick
+            && header.is_transactional()
+            && marker.is_none()
+            && self.producers.open_transaction(header.producer_id).is_none()
+        {
+            // If this fails, so does the append of the batch.
+            self.append(entry::frame(EntryKind::Tick, base_offset, self.term(), &tick));
+        }
         records::set_base_offset(&mut batch, base_offset);
         records::set_leader_epoch(&mut batch, self.term());
         let end_offset = base_offset + i64::from(header.last_offset_delta) + 1;
@@ -69,6 +77,12 @@ impl<T> Replica<T> {
         }
         self.producers_last_index = index;
         self.complete_when_acked(index, acks, token, ProposalOutcome::Appended { base_offset, index });
+    }
+
+    /// Sets the payload of a tick that precedes the first batch of each transaction. Pipelines flush
+    /// the earlier rows at it, since they cannot reach a tick behind an open transaction.
+    pub fn set_transaction_tick(&mut self, payload: Option<[u8; 16]>) {
+        self.transaction_tick = payload;
     }
 
     pub(super) fn propose_control(&mut self, kind: EntryKind, payload: &[u8], token: T, effects: &mut Effects<T>) {

@@ -166,6 +166,31 @@ fn unapplied_bytes_are_bounded_and_the_backlog_drains_when_followers_catch_up() 
     assert_eq!(group.replicas[0].node.store().unapplied_bytes(), 0);
 }
 
+#[test]
+fn a_queued_transaction_gets_one_tick_directly_before_it() {
+    let mut group = Group::with_leader();
+    group.replicas[0].set_transaction_tick(Some([0; 16]));
+    (1..3).for_each(|at| group.slow_down(at));
+    (0..50).for_each(|token| group.propose(token, 10_000, Acks::Leader));
+    assert!(group.replicas[0].has_backlog());
+    for base_sequence in 0..2 {
+        let mut builder = Builder::new(Compression::None, None);
+        builder.push(1, None, None, &[]);
+        let batch = BytesMut::from(builder.finish().unwrap());
+        let plain = BatchHeader::parse(&batch).unwrap();
+        let header = BatchHeader { attributes: 1 << 4, producer_id: 7, producer_epoch: 0, base_sequence, ..plain };
+        let (acks, token) = (Acks::Leader, 50);
+        group.step(0, Event::Propose { batch, header, first_sequence_max: None, marker_check: None, acks, token });
+    }
+    group.speed_up(1);
+    (0..20).for_each(|_| group.tick());
+    let indexes = Vec::from_iter(group.responses[48..].iter().map(|(_, response)| match response {
+        ProposalOutcome::Appended { index, .. } => *index,
+        other => panic!("{other:?}"),
+    }));
+    assert_eq!(Vec::from_iter(indexes.iter().map(|index| index - indexes[0])), [0, 1, 3, 4]);
+}
+
 /// A response to the final heartbeat, or to an earlier one, would wake the leader again.
 #[test]
 fn an_idle_group_quiesces() {

@@ -401,8 +401,10 @@ impl StateMachine for MetadataMachine {
 
 /// Covers the batches that a pipeline's source gets before the pipeline sets its own interval.
 fn require_ticks(partitions: &partition::LocalPartitions) {
-    for replica in partitions.iter().flatten().filter(|replica| replica.tick_interval_ms().is_none()) {
-        replica.set_tick_interval_ms(Some(partition::DEFAULT_TICK_INTERVAL_MS));
+    for replica in partitions.iter().flatten() {
+        if matches!(replica.tick_interval_ms(), None | Some(partition::NO_PERIODIC_TICKS)) {
+            replica.set_tick_interval_ms(Some(partition::DEFAULT_TICK_INTERVAL_MS));
+        }
     }
 }
 

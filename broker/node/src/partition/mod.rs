@@ -56,6 +56,9 @@ const UNKNOWN_REPLICAS_MAX: usize = 16;
 /// The tick interval of a partition whose pipelines are not compiled, as just after a start.
 pub const DEFAULT_TICK_INTERVAL_MS: u64 = 1_000;
 
+/// The tick interval of a source that needs ticks only before transactions.
+pub const NO_PERIODIC_TICKS: u64 = u64::MAX;
+
 /// The node id that means no leader, as in Kafka.
 pub const NO_LEADER: i32 = -1;
 

@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use leat_metadata::Image;
-use leat_node::partition::DEFAULT_TICK_INTERVAL_MS;
+use leat_node::partition::{DEFAULT_TICK_INTERVAL_MS, NO_PERIODIC_TICKS};
 use leat_node::server::Server;
 use leat_pipeline::operator::{Pipeline, Stage, inputs};
 use leat_protocol::Uuid;
@@ -19,9 +19,8 @@ pub(crate) fn update(server: &Server, image: &Image, compiled: &[Arc<Pipeline>])
         let pipeline = compiled.get(&statement.number);
         for (stage, topic) in statement.topics.iter().flat_map(inputs) {
             let default_ms = (stage != Stage::Merge).then_some(DEFAULT_TICK_INTERVAL_MS);
-            if let Some(ms) = pipeline.map_or(default_ms, |it| it.tick_interval_ms(stage)) {
-                intervals.entry(topic).and_modify(|other| *other = ms.min(*other)).or_insert(ms);
-            }
+            let ms = pipeline.map_or(default_ms, |it| it.tick_interval_ms(stage)).unwrap_or(NO_PERIODIC_TICKS);
+            intervals.entry(topic).and_modify(|other| *other = ms.min(*other)).or_insert(ms);
         }
     }
     // A topic that is newer than the image may already be a source.

@@ -6,23 +6,25 @@ use leat_replica::Event;
 
 use super::{Phase, ReplicaDriver};
 use crate::clock::now_ms;
+use crate::partition::NO_PERIODIC_TICKS;
 use crate::shard::Ticket;
 
 impl ReplicaDriver {
     /// Call this before a batch is proposed.
     pub(in crate::shard) fn tick_if_due(&mut self) {
-        let (Some(interval_ms), Phase::Open(open)) = (self.partition.tick_interval_ms(), &mut self.phase) else {
-            return;
-        };
-        let (replica, wall_ms) = (&mut open.replica, now_ms());
+        let Phase::Open(open) = &mut self.phase else { return };
+        let replica = &mut open.replica;
+        let Some(interval_ms) = self.partition.tick_interval_ms() else { return replica.set_transaction_tick(None) };
+        // The elapsed time, which comes first, is 0: only pipelines measure idle time.
+        let (mut payload, wall_ms) = ([0; 16], now_ms());
+        payload[8..].copy_from_slice(&wall_ms.to_be_bytes());
+        replica.set_transaction_tick(Some(payload));
         // The tick of an earlier term may have been truncated.
-        if open.last_tick.is_some_and(|(term, ms)| term == replica.current_term() && wall_ms.abs_diff(ms) < interval_ms)
-        {
+        let is_recent = |(term, ms): (u64, i64)| term == replica.current_term() && wall_ms.abs_diff(ms) < interval_ms;
+        if interval_ms == NO_PERIODIC_TICKS || open.last_tick.is_some_and(is_recent) {
             return;
         }
-        // Only pipelines measure idle time.
-        let elapsed_ms = 0_i64;
-        let payload = [elapsed_ms.to_be_bytes(), wall_ms.to_be_bytes()].concat().into();
+        let payload = payload.to_vec().into();
         replica.step(Event::Control { kind: EntryKind::Tick, payload, token: Ticket::new().0 }, &mut self.effects);
         let is_appended = replica.is_leader() && !replica.is_transferring_leadership();
         open.last_tick = is_appended.then(|| (replica.current_term(), wall_ms));
