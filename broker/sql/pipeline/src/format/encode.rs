@@ -2,6 +2,7 @@
 
 use super::{delimited, kafka, scalar};
 use crate::plan::{Format, TimestampFormat};
+use leat_json::write_string;
 use leat_values::value::{Type, Value};
 
 /// Appends the fields' values to `out`.
@@ -54,16 +55,11 @@ fn write_json_object(fields: &[(String, Type)], values: &[Value], timestamps: Ti
         if index > 0 {
             out.push(b',');
         }
-        write_json_string(name, out);
+        write_string(name, out);
         out.push(b':');
         write_json(value, data_type, timestamps, out);
     }
     out.push(b'}');
-}
-
-pub(super) fn write_json_string(text: &str, out: &mut Vec<u8>) {
-    // Writing to a vector does not fail.
-    drop(serde_json::to_writer(out, text));
 }
 
 fn write_json_array(values: &[Value], data_type: &Type, timestamps: TimestampFormat, out: &mut Vec<u8>) {
@@ -81,7 +77,7 @@ fn write_json_array(values: &[Value], data_type: &Type, timestamps: TimestampFor
 pub(super) fn write_json(value: &Value, data_type: &Type, timestamps: TimestampFormat, out: &mut Vec<u8>) {
     match (value, data_type) {
         (Value::Null, _) => out.extend_from_slice(b"null"),
-        (Value::String(text), _) => write_json_string(text, out),
+        (Value::String(text), _) => write_string(text, out),
         (Value::Array(values), Type::Array(data_type)) => write_json_array(values, data_type, timestamps, out),
         (Value::Struct(values), Type::Struct(fields)) => write_json_object(fields, values, timestamps, out),
         (Value::Map(entries), Type::Map(_, data_type)) => {
@@ -90,7 +86,7 @@ pub(super) fn write_json(value: &Value, data_type: &Type, timestamps: TimestampF
                 if index > 0 {
                     out.push(b',');
                 }
-                write_json_string(name, out);
+                write_string(name, out);
                 out.push(b':');
                 write_json(value, data_type, timestamps, out);
             }
@@ -100,7 +96,7 @@ pub(super) fn write_json(value: &Value, data_type: &Type, timestamps: TimestampF
         (Value::Array(_) | Value::Map(_) | Value::Struct(_), _) => out.extend_from_slice(b"null"),
         // JSON has no number for NaN or infinity, so write a string as Java does.
         (Value::Double(double), _) if !double.is_finite() => {
-            write_json_string(&leat_values::expr::format_double(*double), out)
+            write_string(&leat_values::expr::format_double(*double), out)
         }
         _ if scalar::is_json_string(data_type, timestamps) => {
             out.push(b'"');

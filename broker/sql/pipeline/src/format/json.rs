@@ -3,6 +3,7 @@
 use super::error::FormatError;
 use super::scalar::{self, ReadOptions};
 use super::{WarningCounter, WarningKind, Warnings, micros};
+use leat_json::compact;
 use leat_values::decimal::Decimal;
 use leat_values::expr::CastRules;
 use leat_values::value::{Type, Value};
@@ -503,7 +504,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
                     text.push(if text.is_empty() { '{' } else { ',' });
                     text.push_str(&serde_json::to_string(&name).unwrap_or_default());
                     text.push(':');
-                    text.push_str(&minify(value.get()));
+                    text.push_str(&compact(value.get()));
                 }
                 Ok(Value::string(&if text.is_empty() { "{}".to_owned() } else { text + "}" }))
             }
@@ -518,27 +519,15 @@ const ARRAY_DEPTH_MAX: usize = 16;
 /// Renders an array for a string column: as JSON, or for ksqlDB as a list of its elements' strings.
 fn array_to_string(elements: &[&str], casts: CastRules, depth: usize) -> String {
     if casts == CastRules::Flink {
-        return format!("[{}]", elements.iter().map(|element| minify(element)).collect::<Vec<_>>().join(","));
+        return format!("[{}]", elements.iter().map(|element| compact(element)).collect::<Vec<_>>().join(","));
     }
     let element_to_string = |element: &&str| match serde_json::from_str::<Vec<&RawValue>>(element) {
         Ok(inner) if depth < ARRAY_DEPTH_MAX => {
             array_to_string(&inner.iter().map(|element| element.get()).collect::<Vec<_>>(), casts, depth + 1)
         }
-        _ => serde_json::from_str::<String>(element).unwrap_or_else(|_| minify(element)),
+        _ => serde_json::from_str::<String>(element).unwrap_or_else(|_| compact(element)),
     };
     format!("[{}]", elements.iter().map(element_to_string).collect::<Vec<_>>().join(", "))
-}
-
-/// Removes insignificant whitespace from JSON.
-fn minify(json: &str) -> String {
-    let (mut is_in_string, mut is_escaped) = (false, false);
-    let keep = |char: &char| {
-        let is_quote = *char == '"' && !is_escaped;
-        is_escaped = is_in_string && *char == '\\' && !is_escaped;
-        is_in_string ^= is_quote;
-        is_in_string || !char.is_ascii_whitespace()
-    };
-    json.chars().filter(keep).collect()
 }
 
 /// Renders an array or object for a string column, as JSON.

@@ -5,7 +5,8 @@
 
 use std::hint::cold_path;
 
-use super::simd;
+use leat_json::string;
+
 use crate::codec::{SHORT_BYTES_MAX, put_first, put_int, put_small, put_tagged_int, put_tagged_len, tag};
 
 /// The most records that are read together.
@@ -59,7 +60,7 @@ impl<'a> Input<'a> {
     #[inline(always)]
     pub(crate) fn string(self, lane: &Lane, rest: &[u8], len: usize) -> Option<Cell> {
         let start = self.position(rest);
-        let is_valid = simd::starts_with_short_ascii(rest, len)
+        let is_valid = string::starts_with_short_ascii(rest, len)
             || (len <= lane.end.saturating_sub(start) as usize && is_utf8(rest.get(..len)?));
         is_valid.then_some(Cell::String { start, len: len as u32 })
     }

@@ -19,7 +19,6 @@ mod object;
 mod push_result;
 mod scalar;
 pub mod schema;
-pub(crate) mod simd;
 mod transcoder;
 mod warning;
 mod warnings;

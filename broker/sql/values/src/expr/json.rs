@@ -119,18 +119,6 @@ pub(crate) fn string(json: &str) -> Option<String> {
     if json.starts_with('"') { serde_json::from_str(json).ok() } else { None }
 }
 
-/// Removes the whitespace between JSON tokens.
-pub(super) fn compact(json: &str) -> String {
-    let (mut is_in_string, mut is_escaped) = (false, false);
-    let keep = |char: &char| {
-        let is_significant = is_in_string || !char.is_ascii_whitespace();
-        is_in_string ^= *char == '"' && !is_escaped;
-        is_escaped = is_in_string && *char == '\\' && !is_escaped;
-        is_significant
-    };
-    json.chars().filter(keep).collect()
-}
-
 #[derive(Deserialize)]
 struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
 

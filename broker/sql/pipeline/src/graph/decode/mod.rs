@@ -8,7 +8,6 @@ mod envelope;
 mod events;
 mod json;
 mod scalar;
-mod scanner;
 
 use std::ops::Range;
 

@@ -1,12 +1,11 @@
 //! Parses the usual form of decimals. `None` leaves a value to the general reader.
 
+use leat_json::number;
 use leat_values::decimal::Decimal;
 use leat_values::value::Value;
 
-use super::scanner::whole_number;
 use crate::codec::{put_int, put_value, tag};
 use crate::format::lockstep::Cell;
-use crate::format::simd;
 
 #[derive(Debug)]
 pub(super) struct DecimalReader {
@@ -32,7 +31,7 @@ impl DecimalReader {
     /// exponent, or does not fit the type without rounding.
     #[inline(never)]
     pub(super) fn read<'a>(&self, text: &'a [u8], out: &mut Vec<u8>) -> Option<&'a [u8]> {
-        let ((digits, scale), rest) = whole_number(simd::decimal(text)?)?;
+        let ((digits, scale), rest) = number::whole(number::decimal(text)?)?;
         match self.cell(digits, scale) {
             Some(Cell::Decimal { unscaled, .. }) => {
                 out.extend_from_slice(&[tag::DECIMAL, self.scale]);

@@ -4,12 +4,13 @@ use std::cell::Cell;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use leat_json::string;
 use leat_values::decimal::Decimal;
 use leat_values::expr::{format_double, time};
 use leat_values::value::Type;
 
 use crate::codec::{CorruptState, Reader, SHORT_BYTES_MAX, put_first, tag};
-use crate::format::{micros, simd};
+use crate::format::micros;
 use crate::plan::TimestampFormat;
 
 const ZEROS: u64 = u64::from_le_bytes([b'0'; 8]);
@@ -107,7 +108,7 @@ impl JsonWriter {
         let member = |(index, (name, data_type)): (usize, &(String, Type))| {
             let mut prefix = Vec::new();
             write_separator(index, &mut prefix);
-            write_string(name.as_bytes(), &mut prefix);
+            string::write(name.as_bytes(), &mut prefix);
             prefix.push(b':');
             let len = prefix.len();
             prefix.resize(len.max(SHORT_BYTES_MAX), 0);
@@ -142,8 +143,8 @@ impl JsonWriter {
             (tag::DOUBLE, _) => write_double(reader.double()?, out),
             (tag::DECIMAL, JsonWriter::PaddedDecimal(scale)) => write_decimal(reader.decimal()?.trimmed(*scale), out),
             (tag::DECIMAL, _) => write_decimal(reader.decimal()?, out),
-            (tag::STRING, _) => write_string(reader.bytes()?, out),
-            (tag::BYTES, _) => write_string(BASE64.encode(reader.bytes()?).as_bytes(), out),
+            (tag::STRING, _) => string::write(reader.bytes()?, out),
+            (tag::BYTES, _) => string::write(BASE64.encode(reader.bytes()?).as_bytes(), out),
             (tag::ARRAY, JsonWriter::Collection(item)) => {
                 out.push(b'[');
                 for index in 0..reader.len()? {
@@ -156,7 +157,7 @@ impl JsonWriter {
                 out.push(b'{');
                 for index in 0..reader.len()? {
                     write_separator(index, out);
-                    write_string(reader.bytes()?, out);
+                    string::write(reader.bytes()?, out);
                     out.push(b':');
                     item.write(reader, out)?;
                 }
@@ -249,36 +250,14 @@ fn eight_digits(number: u64) -> u64 {
     tens | (pairs - tens * 10) << 8
 }
 
-/// Like [`write_string`], for the first `len` bytes of `source`.
+/// Like [`string::write`], for the first `len` bytes of `source`.
 #[inline(always)]
 fn write_first_as_string(source: &[u8], len: usize, out: &mut Vec<u8>) {
-    if !simd::starts_with_plain(source, len) {
-        return write_string(&source[..len], out);
+    if !string::starts_with_plain(source, len) {
+        return string::write(&source[..len], out);
     }
     out.push(b'"');
     put_first(out, source, len);
-    out.push(b'"');
-}
-
-/// Quotes UTF-8, with the escapes that `serde_json` chooses.
-fn write_string(mut text: &[u8], out: &mut Vec<u8>) {
-    const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
-    out.push(b'"');
-    while let Some((index, _)) = simd::find_string_delimiter(text) {
-        out.extend_from_slice(&text[..index]);
-        out.push(b'\\');
-        match text[index] {
-            byte @ (b'"' | b'\\') => out.push(byte),
-            0x08 => out.push(b'b'),
-            0x0c => out.push(b'f'),
-            b'\n' => out.push(b'n'),
-            b'\r' => out.push(b'r'),
-            b'\t' => out.push(b't'),
-            byte => out.extend_from_slice(&[b'u', b'0', b'0', b'0' + (byte >> 4), HEX_DIGITS[usize::from(byte & 15)]]),
-        }
-        text = &text[index + 1..];
-    }
-    out.extend_from_slice(text);
     out.push(b'"');
 }
 
@@ -288,7 +267,7 @@ fn write_double(double: f64, out: &mut Vec<u8>) {
         drop(serde_json::to_writer(out, &double));
     } else {
         // JSON has no number for NaN or infinity, so write a string as Java does.
-        write_string(format_double(double).as_bytes(), out);
+        string::write(format_double(double).as_bytes(), out);
     }
 }
 

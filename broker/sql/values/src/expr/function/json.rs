@@ -5,10 +5,11 @@ use super::{
     Arguments, Eval, EvalResult, Function, Returns, count_result, function, function_with, str_arg, string_result,
 };
 use crate::SqlState;
-use crate::expr::json::{compact, entries, first, items, string};
+use crate::expr::json::{entries, first, items, string};
 use crate::expr::{EvalError, format_value, time};
 use crate::value::{Type, Value};
 use base64::Engine as _;
+use leat_json::compact;
 use std::borrow::Cow;
 
 pub(super) static FUNCTIONS: &[Function] = &[

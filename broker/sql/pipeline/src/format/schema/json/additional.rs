@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use leat_json::write_string;
 use leat_schema::Schema;
 use leat_values::logical::LogicalType;
 use leat_values::value::Type;
@@ -10,7 +11,6 @@ use serde_json::value::RawValue;
 
 use super::ADDITIONAL;
 use super::infer::{ADDITIONAL_IN_PLACE, encoded_type};
-use crate::format::encode::write_json_string;
 use crate::format::schema::{Conventions, Schemas};
 use crate::plan::{PayloadSchema, SchemaFormat};
 
@@ -93,7 +93,7 @@ fn put_object<'a>(
     out.push(b'{');
     for (index, (name, json, within)) in members.enumerate() {
         out.extend((index > 0).then_some(b','));
-        write_json_string(name, out);
+        write_string(name, out);
         out.push(b':');
         match within {
             Some(within) => within.gather(json, out),

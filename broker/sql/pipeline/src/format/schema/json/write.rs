@@ -1,5 +1,6 @@
 //! Writes rows as JSON in the form that a schema asks for, and validates them.
 
+use leat_json::write_string;
 use leat_schema::InvalidPayload;
 use leat_schema::json::Schema;
 use leat_values::expr::time::split_micros;
@@ -9,7 +10,7 @@ use serde_json::value::RawValue;
 
 use super::ADDITIONAL;
 use super::infer::{ADDITIONAL_IN_PLACE, encoded_type};
-use crate::format::encode::{write_json, write_json_string};
+use crate::format::encode::write_json;
 use crate::format::schema::{Conventions, Mapping};
 use crate::format::{WarningCounter, WarningKind, Warnings};
 use crate::plan::TimestampFormat;
@@ -157,7 +158,7 @@ impl Form {
             }
             (Form::Document, Value::String(text)) => match serde_json::from_str::<&RawValue>(text) {
                 Ok(json) if json.get().starts_with(['[', '{']) => out.extend_from_slice(json.get().as_bytes()),
-                _ => write_json_string(text, out),
+                _ => write_string(text, out),
             },
             (Form::Array(item), Value::Array(items)) => {
                 out.push(b'[');
@@ -198,7 +199,7 @@ impl Form {
         if out.last() != Some(&b'{') {
             out.push(b',');
         }
-        write_json_string(name, out);
+        write_string(name, out);
         out.push(b':');
         self.write(value, has_nulls, out);
     }

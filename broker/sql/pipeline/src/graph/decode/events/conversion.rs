@@ -3,6 +3,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use leat_json::Scanner;
 use leat_values::decimal::Decimal;
 use leat_values::expr::shorten;
 use leat_values::value::{Type, Value};
@@ -11,7 +12,6 @@ use super::json::{members, value_len};
 use crate::format::debezium::{ConnectSchema, PLACEHOLDER, is_json_placeholder};
 use crate::format::schema::connect::{self, Converted, Semantic};
 use crate::format::{ReadOptions, WarningCounter, WarningKind, Warnings, read_json_value};
-use crate::graph::decode::scanner::Scanner;
 
 /// The year 10000. Without a schema, a later timestamp is taken to have a finer unit.
 const END_MS: u64 = 253_402_300_800_000;

@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use leat_json::Scanner;
 use leat_values::value::{Type, Value};
 use serde::de::IgnoredAny;
 
@@ -10,7 +11,6 @@ use super::conversion::{Compiler, Fields};
 use super::{Columns, Image, Metadata, SOURCE_FIELDS, invalid};
 use crate::format::debezium::ConnectSchema;
 use crate::format::{DecodeError, ReadOptions, Warnings, read_json_value};
-use crate::graph::decode::scanner::Scanner;
 use crate::plan::{ColumnOrigin, Envelope, Source};
 
 /// The most schemas of keys, or of values, that are cached, and their total size beyond the latest.

@@ -3,14 +3,14 @@
 
 use std::hint::cold_path;
 
+use leat_json::number::ShortNumber;
+use leat_json::{Prefix, Scanner, string};
 use leat_values::expr::time;
 use leat_values::value::Type;
 
 use super::{DocumentReader, Form, ObjectReader, PADDING_BYTES, Prediction, ValueReader, Wrapping};
 use crate::format::iso8601;
 use crate::format::lockstep::{Cell, Cells, Input, Lane, padded_window};
-use crate::format::simd::{self, Prefix, ShortNumber};
-use crate::graph::decode::scanner::Scanner;
 
 /// The members that objects have had, in their order. Only the first has no comma in its prefix, and
 /// no two have the same field.
@@ -61,9 +61,9 @@ impl Token<'_> {
         if self.head[0] != b'"' {
             return None;
         }
-        match simd::plain_len(self.head[1..].first_chunk()?) {
+        match string::plain_len(self.head[1..].first_chunk()?) {
             len @ ..32 => (self.head[1 + len] == b'"').then_some(len),
-            _ => Some(32 + simd::long_string_len(self.input.0.get(self.at as usize + 33..)?)?),
+            _ => Some(32 + string::long_string_len(self.input.0.get(self.at as usize + 33..)?)?),
         }
     }
 

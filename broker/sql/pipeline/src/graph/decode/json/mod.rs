@@ -7,18 +7,18 @@ mod lockstep;
 
 use std::ops::Range;
 
+use leat_json::{Prefix, Scanner, number, plain_string, skip_plain};
 use leat_values::expr::time;
 use leat_values::value::Type;
 
 use self::lockstep::Members;
 use super::scalar::DecimalReader;
-use super::scanner::{Scanner, plain_string, skip_plain, whole_number};
 use super::{put_tagged_bytes, put_tagged_double};
 use crate::codec::{
     Reader, arrange, put_bytes, put_first, put_len, put_tagged_int, put_tagged_len, put_value, set_count, tag,
 };
 use crate::format::iso8601::TimestampParser;
-use crate::format::{self, ReadOptions, WarningCounter, WarningKind, Warnings, iso8601, simd};
+use crate::format::{self, ReadOptions, WarningCounter, WarningKind, Warnings, iso8601};
 use crate::plan::{ColumnOrigin, Source, TimestampFormat};
 
 /// The number of members of an object whose names are remembered.
@@ -114,7 +114,7 @@ struct FieldReader {
 #[derive(Debug, Clone, Copy)]
 struct Prediction {
     /// The text from the end of the previous value to the start of this one, such as `,"name":`.
-    prefix: simd::Prefix,
+    prefix: Prefix,
     field: Option<usize>,
 }
 
@@ -218,7 +218,7 @@ impl ObjectReader {
         self.may_skip |= field.is_none();
         scanner.expect(b':')?;
         scanner.peek()?;
-        let prediction = Prediction { prefix: simd::Prefix::new(scanner.since(start)), field };
+        let prediction = Prediction { prefix: Prefix::new(scanner.since(start)), field };
         match self.predictions.get_mut(position) {
             Some(earlier) => *earlier = prediction,
             None if position < PREDICTED_MEMBERS_MAX => self.predictions.push(prediction),
@@ -341,8 +341,8 @@ impl ValueReader {
     #[inline(always)]
     fn read_plain<'a>(&mut self, text: &'a [u8], out: &mut Vec<u8>) -> Option<&'a [u8]> {
         let (int, rest) = match &mut self.form {
-            Form::Int64 => whole_number(simd::int(text)?)?,
-            Form::Int32 => whole_number(simd::int(text)?).filter(|(int, _)| i32::try_from(*int).is_ok())?,
+            Form::Int64 => number::whole(number::int(text)?)?,
+            Form::Int32 => number::whole(number::int(text)?).filter(|(int, _)| i32::try_from(*int).is_ok())?,
             Form::Timestamp(_, parser) => {
                 let (string, rest) = plain_string(text)?;
                 let ms = parser.parse(string)?;
@@ -365,7 +365,7 @@ impl ValueReader {
             }
             Form::Decimal(reader) => return reader.read(text, out),
             Form::Double => {
-                let (double, rest) = whole_number(simd::double(text)?)?;
+                let (double, rest) = number::whole(number::double(text)?)?;
                 put_tagged_double(out, double);
                 return Some(rest);
             }

@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use leat_json::write_string;
 use leat_schema::InvalidPayload;
 use leat_schema::avro::LogicalType;
 use leat_schema::avro::binary::{Cursor, Malformed};
@@ -20,7 +21,7 @@ use super::scalar::{self, Symbol};
 use super::skip::{Skip, Skipper};
 use super::{Absent, check_size};
 use crate::codec::{arrange, set_count, tag};
-use crate::format::encode::{write_json, write_json_string};
+use crate::format::encode::write_json;
 use crate::format::schema::connect;
 use crate::plan::TimestampFormat;
 
@@ -172,7 +173,7 @@ impl Printer<'_> {
 }
 
 fn put_name(name: &str, out: &mut Vec<u8>) {
-    write_json_string(name, out);
+    write_string(name, out);
     out.push(b':');
 }
 
@@ -188,21 +189,21 @@ fn put_scalar(shape: &Shape, cursor: &mut Cursor<'_>, out: &mut Vec<u8>) -> Resu
         Shape::Integer(logical_type) => {
             let value = cursor.long()?;
             match logical_type.and_then(|it| it.format_time(value)) {
-                Some(text) => write_json_string(&text, out),
+                Some(text) => write_string(&text, out),
                 None => drop(write!(out, "{value}")),
             }
         }
-        Shape::String => write_json_string(cursor.string()?, out),
+        Shape::String => write_string(cursor.string()?, out),
         Shape::Bytes(size) => drop(write!(out, "\"{}\"", Base64Display::new(scalar::bytes(cursor, *size)?, &BASE64))),
         Shape::Decimal(size, scale) => match connect::decimal_text(scalar::bytes(cursor, *size)?, *scale) {
             Some(text) if text.bytes().filter(u8::is_ascii_digit).count() > DOUBLE_EXACT_DIGITS => {
-                write_json_string(&text, out)
+                write_string(&text, out)
             }
             Some(text) => out.extend_from_slice(text.as_bytes()),
             None => return Err(InvalidPayload::new("the decimal has more than 1000 digits")),
         },
         Shape::Uuid => drop(write!(out, "\"{}\"", scalar::uuid(cursor)?)),
-        Shape::Enum(symbols) => write_json_string(cursor.select(symbols)?.read(), out),
+        Shape::Enum(symbols) => write_string(cursor.select(symbols)?.read(), out),
         Shape::Null | Shape::Union(_) | Shape::Blocks(..) | Shape::Object(..) => out.extend_from_slice(b"null"),
     }
     Ok(())

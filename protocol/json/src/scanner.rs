@@ -1,22 +1,23 @@
 //! Splits JSON into tokens. Whatever it accepts is valid; it may refuse valid JSON that is unusual.
 
-use crate::format::simd;
+use crate::{number, string};
 
 /// How deeply a skipped value may be nested.
 const DEPTH_MAX: usize = 32;
 
+/// Reads bytes that need not be UTF-8. `None` leaves them to a parser that can explain errors.
 #[derive(Debug)]
-pub(super) struct Scanner<'a, 'b> {
+pub struct Scanner<'a, 'b> {
     /// The unread input.
-    pub(super) rest: &'a [u8],
+    pub rest: &'a [u8],
     /// Holds the last string if that had escapes.
-    pub(super) unescaped: &'b mut Vec<u8>,
+    pub unescaped: &'b mut Vec<u8>,
 }
 
 impl<'a> Scanner<'a, '_> {
     /// Skips whitespace, and returns the next byte.
     #[inline(always)]
-    pub(super) fn peek(&mut self) -> Option<u8> {
+    pub fn peek(&mut self) -> Option<u8> {
         loop {
             match *self.rest {
                 [byte @ b'!'..=0xff, ..] => return Some(byte),
@@ -28,7 +29,7 @@ impl<'a> Scanner<'a, '_> {
 
     /// Consumes `byte` if it is the next one after whitespace.
     #[inline(always)]
-    pub(super) fn take(&mut self, byte: u8) -> bool {
+    pub fn take(&mut self, byte: u8) -> bool {
         let is_next = self.peek() == Some(byte);
         if is_next {
             self.rest = &self.rest[1..];
@@ -37,34 +38,34 @@ impl<'a> Scanner<'a, '_> {
     }
 
     #[inline(always)]
-    pub(super) fn expect(&mut self, byte: u8) -> Option<()> {
+    pub fn expect(&mut self, byte: u8) -> Option<()> {
         self.take(byte).then_some(())
     }
 
     #[inline(always)]
-    pub(super) fn literal(&mut self, text: &[u8]) -> Option<()> {
+    pub fn literal(&mut self, text: &[u8]) -> Option<()> {
         self.rest = self.rest.strip_prefix(text)?;
         Some(())
     }
 
     /// The input that was consumed since `rest` was `earlier`.
     #[inline(always)]
-    pub(super) fn since(&self, earlier: &'a [u8]) -> &'a [u8] {
+    pub fn since(&self, earlier: &'a [u8]) -> &'a [u8] {
         &earlier[..earlier.len() - self.rest.len()]
     }
 
     /// Within an array or object: consumes the comma before an item, or the closing bracket.
     /// Returns whether an item follows.
     #[inline(always)]
-    pub(super) fn next_item(&mut self, is_first: bool, closing: u8) -> Option<bool> {
+    pub fn next_item(&mut self, is_first: bool, closing: u8) -> Option<bool> {
         if self.take(closing) { Some(false) } else { (is_first || self.take(b',')).then_some(true) }
     }
 
     /// Reads a string, and returns it as valid UTF-8.
     #[inline(always)]
-    pub(super) fn string(&mut self) -> Option<&[u8]> {
+    pub fn string(&mut self) -> Option<&[u8]> {
         self.expect(b'"')?;
-        let (len, is_ascii) = simd::find_string_delimiter(self.rest)?;
+        let (len, is_ascii) = string::find_delimiter(self.rest)?;
         let (text, [b'"', rest @ ..]) = self.rest.split_at(len) else { return self.escaped_string() };
         self.rest = rest;
         (is_ascii || str::from_utf8(text).is_ok()).then_some(text)
@@ -74,7 +75,7 @@ impl<'a> Scanner<'a, '_> {
     fn escaped_string(&mut self) -> Option<&[u8]> {
         self.unescaped.clear();
         loop {
-            let (text, rest) = self.rest.split_at(simd::find_string_delimiter(self.rest)?.0);
+            let (text, rest) = self.rest.split_at(string::find_delimiter(self.rest)?.0);
             self.unescaped.extend_from_slice(text);
             let char;
             (char, self.rest) = match rest {
@@ -90,21 +91,22 @@ impl<'a> Scanner<'a, '_> {
     }
 
     #[inline(always)]
-    pub(super) fn int(&mut self) -> Option<i64> {
-        self.number(simd::int(self.rest)?)
+    pub fn int(&mut self) -> Option<i64> {
+        self.number(number::int(self.rest)?)
     }
 
     #[inline(always)]
-    pub(super) fn int32(&mut self) -> Option<i64> {
+    pub fn int32(&mut self) -> Option<i64> {
         self.int().filter(|int| i32::try_from(*int).is_ok())
     }
 
     #[inline(always)]
-    pub(super) fn double(&mut self) -> Option<f64> {
-        simd::double(self.rest).and_then(|parsed| self.number(parsed)).or_else(|| self.long_double())
+    pub fn double(&mut self) -> Option<f64> {
+        number::double(self.rest).and_then(|parsed| self.number(parsed)).or_else(|| self.long_double())
     }
 
     /// Reads a fraction with many digits or an exponent, as most computed doubles have.
+    #[inline]
     fn long_double(&mut self) -> Option<f64> {
         let start = self.rest;
         self.skip_any_number()?;
@@ -115,21 +117,21 @@ impl<'a> Scanner<'a, '_> {
     #[inline(always)]
     fn number<T>(&mut self, parsed: (T, &'a [u8])) -> Option<T> {
         let number;
-        (number, self.rest) = whole_number(parsed)?;
+        (number, self.rest) = number::whole(parsed)?;
         Some(number)
     }
 
     /// Consumes a number without an exponent and of moderate length, and returns its text.
     #[inline(always)]
-    pub(super) fn plain_number(&mut self) -> Option<&'a [u8]> {
+    pub fn plain_number(&mut self) -> Option<&'a [u8]> {
         let start = self.rest;
-        self.number(((), simd::skip_number(start)?))?;
+        self.number(((), number::skip_plain(start)?))?;
         Some(self.since(start))
     }
 
     /// Consumes a value of any kind.
     #[inline]
-    pub(super) fn skip(&mut self) -> Option<()> {
+    pub fn skip(&mut self) -> Option<()> {
         self.literal(b"null").or_else(|| self.skip_at_depth(0))
     }
 
@@ -155,23 +157,11 @@ impl<'a> Scanner<'a, '_> {
         }
     }
 
+    #[inline]
     fn skip_any_number(&mut self) -> Option<()> {
-        let skip_digits = |text: &'a [u8]| {
-            let count = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
-            (count > 0).then(|| &text[count..])
-        };
-        let mut rest = match self.rest.strip_prefix(b"-").unwrap_or(self.rest) {
-            [b'0', b'0'..=b'9', ..] => return None,
-            digits => skip_digits(digits)?,
-        };
-        if let [b'.', digits @ ..] = rest {
-            rest = skip_digits(digits)?;
-        }
-        if let [b'e' | b'E', b'+' | b'-', digits @ ..] | [b'e' | b'E', digits @ ..] = rest {
-            rest = skip_digits(digits)?;
-        }
-        self.rest = rest;
-        Some(())
+        let rest = &self.rest[number::end(self.rest, 0).ok()?..];
+        // Only a leading zero can be followed by a digit.
+        (!matches!(rest, [b'0'..=b'9', ..])).then(|| self.rest = rest)
     }
 }
 
@@ -179,25 +169,19 @@ impl<'a> Scanner<'a, '_> {
 // return the rest of the input, since the position of a `Scanner` is in memory.
 
 #[inline(always)]
-pub(super) fn skip_plain(text: &[u8]) -> Option<&[u8]> {
+pub fn skip_plain(text: &[u8]) -> Option<&[u8]> {
     match text {
         [b'"', ..] => plain_string(text).map(|(_, rest)| rest),
         [b'n', b'u', b'l', b'l', rest @ ..] => Some(rest),
-        _ => whole_number(((), simd::skip_number(text)?)).map(|((), rest)| rest),
+        _ => number::whole(((), number::skip_plain(text)?)).map(|((), rest)| rest),
     }
 }
 
 #[inline(always)]
-pub(super) fn plain_string(text: &[u8]) -> Option<(&[u8], &[u8])> {
+pub fn plain_string(text: &[u8]) -> Option<(&[u8], &[u8])> {
     let content = text.strip_prefix(b"\"")?;
-    let (string, rest) = content.split_at_checked(simd::plain_string_len(content)?)?;
+    let (string, rest) = content.split_at_checked(string::plain_string_len(content)?)?;
     Some((string, rest.get(1..)?))
-}
-
-/// Accepts a number if one of the parsers in `simd` has read all of it.
-#[inline(always)]
-pub(super) fn whole_number<T>((number, rest): (T, &[u8])) -> Option<(T, &[u8])> {
-    (!matches!(rest, [b'.' | b'e' | b'E' | b'0'..=b'9', ..])).then_some((number, rest))
 }
 
 /// Reads what follows a backslash, and returns the character and the rest of the input.
