@@ -16,4 +16,10 @@ pub enum Expected {
     Digit,
     #[error("an exponent")]
     Exponent,
+    #[error("a string")]
+    String,
+    #[error("the end of the string")]
+    StringEnd,
+    #[error("valid escapes in the string that ends")]
+    ValidEscapes,
 }

@@ -3,14 +3,14 @@
 use std::hint::cold_path;
 use std::ops::Neg;
 
-use wide::{CmpEq as _, u8x16};
+use wide::u8x16;
 
 use crate::error::{Error, Expected};
 use crate::load::load16;
 
 /// Maximum number of digits parsed here. A double represents all such numbers exactly, as well as
 /// the powers of ten up to this exponent.
-const DIGITS_MAX: usize = 15;
+pub(crate) const DIGITS_MAX: usize = 15;
 
 /// Powers of ten, each as an integer and as a double.
 const POWERS_OF_TEN: [(i64, f64); 16] = {
@@ -26,14 +26,21 @@ const POWERS_OF_TEN: [(i64, f64); 16] = {
 /// The position after the number that starts at `start`.
 #[inline(always)]
 pub fn end(text: &[u8], start: usize) -> Result<usize, Error> {
+    let mut at = mantissa_end(text, start)?;
+    if let Some(b'e' | b'E') = text.get(at) {
+        let sign_len = usize::from(matches!(text.get(at + 1), Some(b'+' | b'-')));
+        at = digits_end(text, at + 1 + sign_len, Expected::Exponent)?;
+    }
+    Ok(at)
+}
+
+/// Like [`end`], but stops before an exponent.
+#[inline(always)]
+pub fn mantissa_end(text: &[u8], start: usize) -> Result<usize, Error> {
     let mut at = start + usize::from(text.get(start) == Some(&b'-'));
     at = if text.get(at) == Some(&b'0') { at + 1 } else { digits_end(text, at, Expected::Digit)? };
     if text.get(at) == Some(&b'.') {
         at = digits_end(text, at + 1, Expected::Digit)?;
-    }
-    if let Some(b'e' | b'E') = text.get(at) {
-        let sign_len = usize::from(matches!(text.get(at + 1), Some(b'+' | b'-')));
-        at = digits_end(text, at + 1 + sign_len, Expected::Exponent)?;
     }
     Ok(at)
 }

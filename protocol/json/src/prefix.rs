@@ -1,6 +1,6 @@
 //! Compares the names and punctuation that an earlier document had, instead of parsing them.
 
-use wide::{CmpEq as _, u8x16};
+use wide::u8x16;
 
 use crate::load::load16;
 

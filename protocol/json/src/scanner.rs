@@ -74,20 +74,8 @@ impl<'a> Scanner<'a, '_> {
     #[inline(never)]
     fn escaped_string(&mut self) -> Option<&[u8]> {
         self.unescaped.clear();
-        loop {
-            let (text, rest) = self.rest.split_at(string::find_delimiter(self.rest)?.0);
-            self.unescaped.extend_from_slice(text);
-            let char;
-            (char, self.rest) = match rest {
-                [b'\\', escape @ ..] => unescape(escape)?,
-                [b'"', rest @ ..] => {
-                    self.rest = rest;
-                    return str::from_utf8(self.unescaped).ok().map(str::as_bytes);
-                }
-                _ => return None,
-            };
-            self.unescaped.extend_from_slice(char.encode_utf8(&mut [0; 4]).as_bytes());
-        }
+        self.rest = string::read(self.rest, |part| self.unescaped.extend_from_slice(part))?;
+        str::from_utf8(self.unescaped).ok().map(str::as_bytes)
     }
 
     #[inline(always)]
@@ -182,34 +170,4 @@ pub fn plain_string(text: &[u8]) -> Option<(&[u8], &[u8])> {
     let content = text.strip_prefix(b"\"")?;
     let (string, rest) = content.split_at_checked(string::plain_string_len(content)?)?;
     Some((string, rest.get(1..)?))
-}
-
-/// Reads what follows a backslash, and returns the character and the rest of the input.
-fn unescape(escape: &[u8]) -> Option<(char, &[u8])> {
-    let (first, rest) = escape.split_first()?;
-    let char = match first {
-        b'"' | b'\\' | b'/' => char::from(*first),
-        b'b' => '\u{8}',
-        b'f' => '\u{c}',
-        b'n' => '\n',
-        b'r' => '\r',
-        b't' => '\t',
-        b'u' => {
-            let (unit, rest) = code_unit(rest)?;
-            if let Some(char) = char::from_u32(unit.into()) {
-                return Some((char, rest));
-            }
-            let (low_surrogate, rest) = code_unit(rest.strip_prefix(b"\\u")?)?;
-            return Some((char::decode_utf16([unit, low_surrogate]).next()?.ok()?, rest));
-        }
-        _ => return None,
-    };
-    Some((char, rest))
-}
-
-/// Reads four hexadecimal digits.
-fn code_unit(text: &[u8]) -> Option<(u16, &[u8])> {
-    let (digits, rest) = text.split_first_chunk::<4>()?;
-    let unit = digits.iter().try_fold(0, |unit, &digit| Some(unit << 4 | char::from(digit).to_digit(16)? as u16))?;
-    Some((unit, rest))
 }

@@ -1,4 +1,4 @@
-//! Finds the ends of strings, and writes strings.
+//! Finds the ends of strings, and reads and writes their escapes.
 
 use wide::{CmpEq as _, CmpLt as _, i8x16, u8x16};
 
@@ -92,6 +92,55 @@ pub fn starts_with_plain(text: &[u8], len: usize) -> bool {
     let Some(chunks) = text.as_chunks().0.get(..=len / 16) else { return false };
     let Some((last, whole)) = chunks.split_last() else { return false };
     whole.iter().fold(not_plain(last) & ((1 << (len % 16)) - 1), |bits, chunk| bits | not_plain(chunk)) == 0
+}
+
+/// Reads a string from after its opening quote, passes its unescaped parts to `put`, and returns what
+/// follows it. Does not validate UTF-8.
+#[inline(always)]
+pub fn read(mut text: &[u8], mut put: impl FnMut(&[u8])) -> Option<&[u8]> {
+    loop {
+        let (part, rest) = text.split_at(find_delimiter(text)?.0);
+        put(part);
+        let char;
+        (char, text) = match rest {
+            [b'"', rest @ ..] => return Some(rest),
+            [b'\\', escape @ ..] => unescape(escape)?,
+            _ => return None,
+        };
+        put(char.encode_utf8(&mut [0; 4]).as_bytes());
+    }
+}
+
+/// Reads what follows a backslash, and returns the character and the rest of the input.
+#[inline]
+fn unescape(escape: &[u8]) -> Option<(char, &[u8])> {
+    let (first, rest) = escape.split_first()?;
+    let char = match first {
+        b'"' | b'\\' | b'/' => char::from(*first),
+        b'b' => '\u{8}',
+        b'f' => '\u{c}',
+        b'n' => '\n',
+        b'r' => '\r',
+        b't' => '\t',
+        b'u' => {
+            let (unit, rest) = code_unit(rest)?;
+            if let Some(char) = char::from_u32(unit.into()) {
+                return Some((char, rest));
+            }
+            let (low_surrogate, rest) = code_unit(rest.strip_prefix(b"\\u")?)?;
+            return Some((char::decode_utf16([unit, low_surrogate]).next()?.ok()?, rest));
+        }
+        _ => return None,
+    };
+    Some((char, rest))
+}
+
+/// Reads four hexadecimal digits.
+#[inline]
+fn code_unit(text: &[u8]) -> Option<(u16, &[u8])> {
+    let (digits, rest) = text.split_first_chunk::<4>()?;
+    let unit = digits.iter().try_fold(0, |unit, &digit| Some(unit << 4 | char::from(digit).to_digit(16)? as u16))?;
+    Some((unit, rest))
 }
 
 /// Quotes UTF-8, with the escapes that `serde_json` chooses.

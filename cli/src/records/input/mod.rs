@@ -241,18 +241,5 @@ fn append_prefix(into: &mut Vec<u8>, source: &[u8], length: usize) {
     }
 }
 
-fn write_json_string(into: &mut Vec<u8>, text: &str) {
-    // Without an early exit, the loop is vectorized.
-    if !text.bytes().fold(false, |has_escape, byte| has_escape | (byte < b' ') | (byte == b'"') | (byte == b'\\')) {
-        into.reserve(text.len() + 2);
-        into.push(b'"');
-        into.extend_from_slice(text.as_bytes());
-        into.push(b'"');
-        return;
-    }
-    let written = serde_json::to_writer(into, text);
-    debug_assert!(written.is_ok(), "serializing a string to memory cannot fail");
-}
-
 #[cfg(test)]
 pub(crate) mod tests;

@@ -3,6 +3,9 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
+use std::fmt::Display;
+
+use leat_json::{Cursor, Expected};
 
 use super::decimal::Decimal;
 use super::node::JsonType;
@@ -36,9 +39,9 @@ pub(super) struct Member<'a> {
 impl<'a> Json<'a> {
     /// The error is a predicate, such as "is not JSON: ...".
     pub(super) fn parse(text: &'a str, depth_max: usize) -> Result<Json<'a>, String> {
-        let mut parser = Parser { text, offset: 0, values: 0, depth_max };
+        let mut parser = Parser { cursor: Cursor::new(text), values: 0, depth_max };
         let value = parser.value(0)?;
-        match parser.peek() {
+        match parser.cursor.peek_token() {
             None => Ok(value),
             Some(_) => Err(parser.expected("the end")),
         }
@@ -208,9 +211,13 @@ fn print_string(text: &str, out: &mut String) {
     out.push_str(&serde_json::to_string(text).expect("every string has a JSON form"));
 }
 
+#[cold]
+fn not_json(expected: impl Display, at: usize) -> String {
+    format!("is not JSON: expected {expected} at byte {at}")
+}
+
 struct Parser<'a> {
-    text: &'a str,
-    offset: usize,
+    cursor: Cursor<'a>,
     values: usize,
     depth_max: usize,
 }
@@ -218,32 +225,7 @@ struct Parser<'a> {
 impl<'a> Parser<'a> {
     #[cold]
     fn expected(&self, what: &str) -> String {
-        format!("is not JSON: expected {what} at byte {}", self.offset)
-    }
-
-    fn byte(&self) -> Option<u8> {
-        self.text.as_bytes().get(self.offset).copied()
-    }
-
-    /// The next byte that is not whitespace.
-    fn peek(&mut self) -> Option<u8> {
-        while let Some(b' ' | b'\t' | b'\n' | b'\r') = self.byte() {
-            self.offset += 1;
-        }
-        self.byte()
-    }
-
-    /// Consumes `token` if it is next.
-    fn accept(&mut self, token: &str) -> bool {
-        let is_next = self.text.as_bytes()[self.offset..].starts_with(token.as_bytes());
-        self.offset += if is_next { token.len() } else { 0 };
-        is_next
-    }
-
-    /// Consumes whitespace, and then `token` if it is next.
-    fn punctuation(&mut self, token: &str) -> bool {
-        self.peek();
-        self.accept(token)
+        not_json(what, self.cursor.at)
     }
 
     fn value(&mut self, depth: usize) -> Result<Json<'a>, String> {
@@ -251,40 +233,40 @@ impl<'a> Parser<'a> {
         if self.values > VALUES_MAX {
             return Err(format!("has more than {VALUES_MAX} values"));
         }
-        match self.peek() {
+        match self.cursor.peek_token() {
             Some(b'[' | b'{') if depth == self.depth_max => Err(format!("is nested more than {depth} levels deep")),
             Some(b'[') => self.array(depth + 1),
             Some(b'{') => self.object(depth + 1),
             Some(b'"') => self.string().map(Json::String),
             Some(b'-' | b'0'..=b'9') => self.number(),
-            _ if self.accept("null") => Ok(Json::Null),
-            _ if self.accept("true") => Ok(Json::Boolean(true)),
-            _ if self.accept("false") => Ok(Json::Boolean(false)),
+            _ if self.cursor.word("null") => Ok(Json::Null),
+            _ if self.cursor.word("true") => Ok(Json::Boolean(true)),
+            _ if self.cursor.word("false") => Ok(Json::Boolean(false)),
             _ => Err(self.expected("a value")),
         }
     }
 
     fn array(&mut self, depth: usize) -> Result<Json<'a>, String> {
-        let (start, mut elements) = (self.offset, Vec::new());
-        self.offset += 1;
-        while !self.punctuation("]") {
-            if !elements.is_empty() && !self.accept(",") {
+        let (start, mut elements) = (self.cursor.at, Vec::new());
+        self.cursor.at += 1;
+        while !self.cursor.token(b']') {
+            if !elements.is_empty() && !self.cursor.byte(b',') {
                 return Err(self.expected("',' or ']'"));
             }
             elements.push(self.value(depth)?);
         }
-        Ok(Json::Array(elements, self.offset - start))
+        Ok(Json::Array(elements, self.cursor.at - start))
     }
 
     fn object(&mut self, depth: usize) -> Result<Json<'a>, String> {
-        let (start, mut members) = (self.offset, Vec::new());
-        self.offset += 1;
-        while !self.punctuation("}") {
-            if !members.is_empty() && !self.accept(",") {
+        let (start, mut members) = (self.cursor.at, Vec::new());
+        self.cursor.at += 1;
+        while !self.cursor.token(b'}') {
+            if !members.is_empty() && !self.cursor.byte(b',') {
                 return Err(self.expected("',' or '}'"));
             }
             let name = self.string()?;
-            if !self.punctuation(":") {
+            if !self.cursor.token(b':') {
                 return Err(self.expected("':'"));
             }
             members.push(Member { name, value: self.value(depth)?, position: members.len() });
@@ -297,51 +279,28 @@ impl<'a> Parser<'a> {
             }
             is_repeated
         });
-        Ok(Json::Object(members, self.offset - start))
+        Ok(Json::Object(members, self.cursor.at - start))
     }
 
     fn string(&mut self) -> Result<Cow<'a, str>, String> {
-        if !self.punctuation("\"") {
-            return Err(self.expected("a string"));
-        }
-        let (start, mut has_escapes) = (self.offset, false);
-        loop {
-            match self.byte() {
-                Some(b'"') => break,
-                Some(b'\\') => (self.offset, has_escapes) = (self.offset + 2, true),
-                Some(b' '..) => self.offset += 1,
-                _ => return Err(self.expected("the end of the string")),
-            }
-        }
-        self.offset += 1;
-        if !has_escapes {
-            return Ok(Cow::Borrowed(&self.text[start..self.offset - 1]));
-        }
-        let unescaped = serde_json::from_str(&self.text[start - 1..self.offset]);
-        unescaped.map(Cow::Owned).map_err(|_| self.expected("valid escapes in the string that ends"))
-    }
-
-    fn digits(&mut self) -> usize {
-        let count = self.text.as_bytes()[self.offset..].iter().take_while(|byte| byte.is_ascii_digit()).count();
-        self.offset += count;
-        count
+        self.cursor.peek_token();
+        self.cursor.string().map_err(|error| not_json(error.expected, error.at))
     }
 
     fn number(&mut self) -> Result<Json<'a>, String> {
-        let start = self.offset;
-        self.accept("-");
-        if !(self.accept("0") || self.digits() > 0) || (self.accept(".") && self.digits() == 0) {
-            return Err(self.expected("a digit"));
+        const EXPONENT: &str = "an exponent of one to nine digits";
+        let start = self.cursor.at;
+        let number = self.cursor.number().map_err(|error| match error.expected {
+            Expected::Exponent => not_json(EXPONENT, error.at),
+            expected => not_json(expected, error.at),
+        })?;
+        if number.split_once(['e', 'E']).is_some_and(|(_, exponent)| exponent.trim_start_matches(['+', '-']).len() > 9)
+        {
+            return Err(self.expected(EXPONENT));
         }
-        if self.accept("e") || self.accept("E") {
-            self.offset += usize::from(matches!(self.byte(), Some(b'+' | b'-')));
-            if !(1..=9).contains(&self.digits()) {
-                return Err(self.expected("an exponent of one to nine digits"));
-            }
-        }
-        if self.offset - start > NUMBER_BYTES_MAX {
+        if number.len() > NUMBER_BYTES_MAX {
             return Err(format!("has a number of more than {NUMBER_BYTES_MAX} characters at byte {start}"));
         }
-        Ok(Json::Number(Cow::Borrowed(&self.text[start..self.offset])))
+        Ok(Json::Number(Cow::Borrowed(number)))
     }
 }

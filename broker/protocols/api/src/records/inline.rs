@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use leat_json::{number, string};
 use serde::de::{MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
@@ -21,22 +22,18 @@ fn is_portable(text: &str) -> bool {
     !has_line_break && serde_json::from_str::<PortableJson>(text).is_ok()
 }
 
-/// The fast path of [`is_portable`]: returns what follows a value that has no exponents, no
-/// surrogates, and spaces only after commas and colons.
+/// The fast path of [`is_portable`]: returns what follows a value that has no exponents, and
+/// spaces only after commas and colons.
 #[inline(always)]
 fn skip_usual(json: &[u8], depth: usize) -> Option<&[u8]> {
     match json {
-        [b'"', rest @ ..] => skip_string(rest),
+        [b'"', rest @ ..] => string::read(rest, |_| ()),
         [b'{', rest @ ..] => skip_members(rest, b'}', depth),
         [b'[', rest @ ..] => skip_members(rest, b']', depth),
         [b't', ..] => json.strip_prefix(b"true"),
         [b'f', ..] => json.strip_prefix(b"false"),
         [b'n', ..] => json.strip_prefix(b"null"),
-        _ => {
-            let digits = json.strip_prefix(b"-").unwrap_or(json);
-            let rest = digits.strip_prefix(b"0").or_else(|| skip_digits(digits))?;
-            rest.strip_prefix(b".").map_or(Some(rest), skip_digits)
-        }
+        _ => json.get(number::mantissa_end(json, 0).ok().filter(|len| *len <= USUAL_DIGITS_MAX)?..),
     }
 }
 
@@ -46,42 +43,12 @@ fn skip_members(mut json: &[u8], closing: u8, depth: usize) -> Option<&[u8]> {
     }
     loop {
         if closing == b'}' {
-            json = skip_string(json.strip_prefix(b"\"")?)?.strip_prefix(b":")?;
+            json = string::read(json.strip_prefix(b"\"")?, |_| ())?.strip_prefix(b":")?;
             json = json.strip_prefix(b" ").unwrap_or(json);
         }
         json = match skip_usual(json, depth + 1)? {
             [b',', b' ', rest @ ..] | [b',', rest @ ..] => rest,
             rest => return rest.strip_prefix(&[closing]),
-        };
-    }
-}
-
-#[inline(always)]
-fn skip_digits(json: &[u8]) -> Option<&[u8]> {
-    let count = json.iter().position(|byte| !byte.is_ascii_digit())?;
-    (1..=USUAL_DIGITS_MAX).contains(&count).then(|| &json[count..])
-}
-
-#[inline(always)]
-fn skip_string(mut json: &[u8]) -> Option<&[u8]> {
-    let repeat = |byte: u8| u64::from_le_bytes([byte; 8]);
-    // A borrow can mark further bytes, but only after the first match.
-    let below = |word: u64, limit: u8| word.wrapping_sub(repeat(limit)) & !word & repeat(0x80);
-    loop {
-        if let Some(word) = json.first_chunk::<8>().copied().map(u64::from_le_bytes) {
-            let marks = below(word, b' ') | below(word ^ repeat(b'"'), 1) | below(word ^ repeat(b'\\'), 1);
-            if marks == 0 {
-                json = &json[8..];
-                continue;
-            }
-            json = &json[marks.trailing_zeros() as usize / 8..];
-        }
-        json = match json {
-            [b'"', rest @ ..] => return Some(rest),
-            [b'\\', b'"' | b'\\' | b'/' | b'b' | b'f' | b'n' | b'r' | b't', rest @ ..] => rest,
-            [b'\\', b'u', b'0'..=b'9', rest @ ..] if rest.iter().take(3).all(u8::is_ascii_hexdigit) => rest,
-            [] | [b'\\' | 0..b' ', ..] => return None,
-            [_, rest @ ..] => rest,
         };
     }
 }

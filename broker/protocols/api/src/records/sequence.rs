@@ -5,6 +5,7 @@
 
 use std::io::BufRead as _;
 
+use leat_json::Quoting;
 use serde_json::Deserializer;
 use serde_json::value::RawValue;
 
@@ -145,17 +146,9 @@ fn indent(line: &[u8]) -> usize {
 
 /// The brackets that a line opens, less those that it closes. No string continues on the next line.
 fn depth_change(line: &[u8]) -> isize {
-    let (mut change, mut is_in_string, mut bytes) = (0, false, line.iter());
-    while let Some(byte) = bytes.next() {
-        match (byte, is_in_string) {
-            (b'"', _) => is_in_string = !is_in_string,
-            (b'\\', true) => _ = bytes.next(),
-            (b'{' | b'[', false) => change += 1,
-            (b'}' | b']', false) => change -= 1,
-            _ => {}
-        }
-    }
-    change
+    let mut quoting = Quoting::default();
+    let unquoted = line.iter().filter(|byte| !quoting.step(**byte));
+    unquoted.map(|byte| isize::from(matches!(byte, b'{' | b'[')) - isize::from(matches!(byte, b'}' | b']'))).sum()
 }
 
 #[cfg(test)]

@@ -15,13 +15,14 @@ pub(super) mod table;
 
 use std::collections::HashSet;
 
+use leat_json::write_string;
 use serde_json::Value;
 
 use self::columns::Column;
 use self::table::{CsvTable, HeaderDefault};
 use super::number::CellValue;
 use super::text::TextReader;
-use super::{BadInput, InputWarning, Options, SkippedRows, Source, names, write_json_string};
+use super::{BadInput, InputWarning, Options, SkippedRows, Source, names};
 use crate::records::record::InputRecord;
 
 /// The rows of a CSV file.
@@ -53,7 +54,7 @@ impl CsvRecordSource {
         };
         let json_key = |name: &String| {
             let mut key = Vec::new();
-            write_json_string(&mut key, name);
+            write_string(name, &mut key);
             key.push(b':');
             key
         };
@@ -131,12 +132,12 @@ impl CsvRecordSource {
             json_object.extend_from_slice(&self.json_keys[index]);
             match cell {
                 None => json_object.extend_from_slice(b"null"),
-                Some(cell) if self.options.all_strings => write_json_string(&mut json_object, cell),
+                Some(cell) if self.options.all_strings => write_string(cell, &mut json_object),
                 Some(_) => {
                     let cell = self.table.cell(index);
                     match self.columns[index].read(self.table.line(), cell, self.options.decimal) {
                         CellValue::Number(number) => json_object.extend_from_slice(number.as_bytes()),
-                        CellValue::Ambiguous | CellValue::Text => write_json_string(&mut json_object, cell),
+                        CellValue::Ambiguous | CellValue::Text => write_string(cell, &mut json_object),
                     }
                 }
             }

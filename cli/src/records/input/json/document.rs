@@ -2,6 +2,8 @@
 
 use std::io::BufRead;
 
+use leat_json::Quoting;
+
 use super::super::text::TextReader;
 use super::super::{BadInput, RECORD_BYTES_MAX};
 
@@ -20,8 +22,7 @@ pub(super) struct MultilineReader {
 #[derive(Default)]
 struct DocumentScanner {
     depth: u32,
-    in_string: bool,
-    escaped: bool,
+    quoting: Quoting,
     /// Whitespace was skipped since the last byte.
     skipped_whitespace: bool,
 }
@@ -100,7 +101,7 @@ impl MultilineReader {
     /// Handles the end of the input, or a document that is too long.
     fn end(&self, scan: &DocumentScanner, start_line: Option<u64>, document: &[u8]) -> Result<Option<u64>, BadInput> {
         let unclosed = match (start_line, self.array_start_line) {
-            (Some(line), _) if scan.depth > 0 || scan.in_string => Some((line, char::from(document[0]))),
+            (Some(line), _) if scan.depth > 0 || scan.quoting.is_open() => Some((line, char::from(document[0]))),
             (None, Some(line)) => Some((line, '[')),
             _ => None,
         };
@@ -116,15 +117,10 @@ impl MultilineReader {
 
 impl DocumentScanner {
     fn step(&mut self, byte: u8, document: &mut Vec<u8>) -> Step {
-        if self.in_string {
+        if self.quoting.is_open() {
             document.push(byte);
-            match byte {
-                _ if self.escaped => self.escaped = false,
-                b'\\' => self.escaped = true,
-                b'"' => self.in_string = false,
-                _ => {}
-            }
-            return if self.in_string || self.depth > 0 { Step::More } else { Step::EndsWithByte };
+            self.quoting.step(byte);
+            return if self.quoting.is_open() || self.depth > 0 { Step::More } else { Step::EndsWithByte };
         }
         match byte {
             b' ' | b'\t' | b'\r' | b'\n' if self.depth == 0 => return Step::EndsWithByte,
@@ -133,7 +129,7 @@ impl DocumentScanner {
                 return Step::More;
             }
             b',' | b']' | b'}' if self.depth == 0 => return Step::EndedBeforeByte,
-            b'"' => self.in_string = true,
+            b'"' => _ = self.quoting.step(byte),
             b'{' | b'[' => self.depth += 1,
             b'}' | b']' => self.depth -= 1,
             _ => {}

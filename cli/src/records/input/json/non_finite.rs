@@ -2,16 +2,16 @@
 
 use std::borrow::Cow;
 
+use leat_json::Quoting;
+
 /// Replaces each with a zero and spaces, so that a JSON parser accepts it and positions stay.
 pub(in crate::records::input) fn mask(document: &[u8]) -> Cow<'_, [u8]> {
     let mut masked = Cow::Borrowed(document);
-    let (mut in_string, mut escaped) = (false, false);
+    let mut quoting = Quoting::default();
     for (at, &byte) in document.iter().enumerate() {
         match byte {
-            _ if escaped => escaped = false,
-            b'\\' => escaped = in_string,
-            b'"' => in_string = !in_string,
-            b'N' | b'I' | b'-' if !in_string => {
+            _ if quoting.step(byte) => {}
+            b'N' | b'I' | b'-' => {
                 let starts_value = at == 0 || b"[:, \t\r\n".contains(&document[at - 1]);
                 let mut words = ["NaN", "Infinity", "-Infinity"].into_iter();
                 if let Some(word) = words.find(|word| starts_value && document[at..].starts_with(word.as_bytes())) {

@@ -5,6 +5,8 @@
 
 use std::io::BufRead;
 
+use leat_json::Quoting;
+
 use super::super::text::TextReader;
 use super::super::{BadInput, names};
 
@@ -68,8 +70,7 @@ struct Scanner<'a> {
     line: u64,
     depth: usize,
     has_started: bool,
-    in_string: bool,
-    escaped: bool,
+    quoting: Quoting,
     /// The start of the last string outside of arrays. Before a bracket, that is a field name.
     name: Vec<u8>,
     /// The names of the open objects.
@@ -85,10 +86,9 @@ impl Scanner<'_> {
     fn step(&mut self, byte: u8) -> bool {
         self.offset += 1;
         self.line += u64::from(byte == b'\n');
-        if self.in_string {
-            self.in_string = self.escaped || byte != b'"';
-            self.escaped = !self.escaped && byte == b'\\';
-            if self.in_string && self.open_array.is_none() && self.name.len() < NAME_BYTES_MAX {
+        if self.quoting.is_open() {
+            self.quoting.step(byte);
+            if self.quoting.is_open() && self.open_array.is_none() && self.name.len() < NAME_BYTES_MAX {
                 self.name.push(byte);
             }
             return true;
@@ -98,7 +98,7 @@ impl Scanner<'_> {
             b'{' if !self.has_started => (self.has_started, self.depth) = (true, 1),
             _ if self.depth == 0 => return false,
             b'"' => {
-                self.in_string = true;
+                self.quoting.step(byte);
                 self.name.clear();
             }
             b'{' | b'[' => self.open(byte),

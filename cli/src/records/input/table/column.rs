@@ -4,13 +4,14 @@ mod file_type;
 
 use std::collections::{HashMap, HashSet};
 
+use leat_json::write_string;
 use leat_values::logical::LogicalType;
 
 use crate::terminal::instant::date::DayMonthOrder;
 
 use super::super::moment::{self, Moment};
 use super::super::time::Format;
-use super::super::{names, number, write_json_string};
+use super::super::{names, number};
 use super::block::Kind;
 use super::notes::Notes;
 use super::profile::{self, DECIMAL_MARKS, Example, Location, ORDERS, Profile, Readings};
@@ -118,7 +119,7 @@ impl Column {
 
     fn new(name: &str, path: String, declared: Option<DeclaredType>) -> Self {
         let mut json_key = Vec::new();
-        write_json_string(&mut json_key, name);
+        write_string(name, &mut json_key);
         json_key.push(b':');
         Column {
             name: name.to_owned(),

@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
+use leat_json::{string, write_string};
+
 use crate::terminal::progress::Progress;
 
-use super::super::{BadInput, SHORT_COPY_BYTES, Source, append_prefix, moment, number, write_json_string};
+use super::super::{BadInput, SHORT_COPY_BYTES, Source, append_prefix, moment, number};
 use super::block::{Block, Kind};
 use super::column::{self, Column, Type};
 use super::columns_header::ColumnsHeader;
 use super::records::Records;
-use super::value::{Value, parser};
+use super::value::Value;
 use super::{TableFile, TableOptions, profile};
 
 /// The columns of the files, with their types.
@@ -186,10 +188,10 @@ impl Writer<'_> {
             self.key = Some(value.to_text().into_owned().into_bytes());
         }
         match (column.data_type, value) {
-            (Type::Varchar, _) => write_json_string(&mut self.json, &value.to_text()),
+            (Type::Varchar, _) => write_string(&value.to_text(), &mut self.json),
             _ if keeps_type => value.write_json(&mut self.json),
             (Type::Double { .. }, Value::Number(name)) if !profile::is_finite(name) => {
-                write_json_string(&mut self.json, name)
+                write_string(name, &mut self.json)
             }
             (Type::Boolean, _) => {
                 self.json.extend_from_slice(if profile::read_boolean(value)? { b"true" } else { b"false" });
@@ -208,7 +210,7 @@ impl Writer<'_> {
                 let number = profile::read_number(value, decimal)?;
                 self.json.extend_from_slice(digits.fit(&number)?.as_bytes());
             }
-            (Type::Time, Value::Clock { text, .. }) => write_json_string(&mut self.json, text),
+            (Type::Time, Value::Clock { text, .. }) => write_string(text, &mut self.json),
             (Type::Interval, Value::Clock { millis, .. }) => self.json.extend_from_slice(millis.to_string().as_bytes()),
             (Type::Date { order } | Type::Timestamp { order }, _) => {
                 let (parser, has_time) = (&self.options.time_parser, column.data_type == Type::Timestamp { order });
@@ -247,7 +249,7 @@ impl Writer<'_> {
                 self.json.push(b'{');
                 for (position, (key, value)) in entries.iter().enumerate() {
                     self.json.extend((position > 0).then_some(b','));
-                    write_json_string(&mut self.json, key);
+                    write_string(key, &mut self.json);
                     self.json.push(b':');
                     self.write(column.element.as_ref()?, value)?;
                 }
@@ -259,12 +261,11 @@ impl Writer<'_> {
     }
 }
 
-/// Like [`write_json_string`]. `source` starts with `text`.
+/// Like [`write_string`]. `source` starts with `text`.
 #[inline(always)]
 fn copy_string(json: &mut Vec<u8>, text: &str, source: &[u8]) {
-    let words = source.get(..text.len().next_multiple_of(8)).unwrap_or(source);
-    if parser::find_special(words, 0).is_some_and(|position| position < text.len()) {
-        return write_json_string(json, text);
+    if !string::starts_with_plain(source, text.len()) {
+        return write_string(text, json);
     }
     json.push(b'"');
     append_prefix(json, source, text.len());

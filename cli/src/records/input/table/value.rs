@@ -4,7 +4,8 @@ pub(super) mod parser;
 
 use std::borrow::Cow;
 
-use super::super::write_json_string;
+use leat_json::write_string;
+
 use super::block::Kind;
 
 /// What a value can take in a record besides its text, as a converted date does.
@@ -152,11 +153,11 @@ impl<'a> Value<'a> {
 
     pub(super) fn write_json(&self, into: &mut Vec<u8>) {
         match self {
-            Value::Cell(text) | Value::Clock { text, .. } => write_json_string(into, text),
-            Value::String(text) | Value::Text(text) => write_json_string(into, text),
+            Value::Cell(text) | Value::Clock { text, .. } => write_string(text, into),
+            Value::String(text) | Value::Text(text) => write_string(text, into),
             Value::Typed(typed) => match typed.json() {
                 Some(json) => into.extend_from_slice(json.as_bytes()),
-                None => write_json_string(into, &typed.text),
+                None => write_string(&typed.text, into),
             },
             Value::Null | Value::Boolean(_) | Value::Number(_) => {
                 into.extend_from_slice(self.text().unwrap_or("null").as_bytes());
@@ -173,7 +174,7 @@ impl<'a> Value<'a> {
                 into.push(b'{');
                 for (index, (name, value)) in fields.iter().enumerate() {
                     into.extend((index > 0).then_some(b','));
-                    write_json_string(into, name);
+                    write_string(name, into);
                     into.push(b':');
                     value.write_json(into);
                 }

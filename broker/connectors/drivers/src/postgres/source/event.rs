@@ -2,8 +2,9 @@
 //! and leaves the table, so that no earlier version of it remains there.
 
 use leat_connector_api::{Record, SourceOutput, Table};
+use leat_json::write_string;
 
-use super::json::{Converter, write_string};
+use super::json::Converter;
 use super::pgoutput::{Field, Transaction};
 
 /// A larger update of a table without a key becomes two events, each of which fits if its row does.

@@ -3,6 +3,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use leat_json::write_string;
 use leat_values::logical::LogicalType;
 
 /// Writes the values of one type.
@@ -122,11 +123,6 @@ impl Converter {
         }
         Some(())
     }
-}
-
-pub(super) fn write_string(text: &str, out: &mut Vec<u8>) {
-    // Writing to a vector does not fail.
-    drop(serde_json::to_writer(out, text));
 }
 
 fn is_digits(text: &str) -> bool {

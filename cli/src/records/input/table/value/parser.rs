@@ -5,6 +5,8 @@ pub(in super::super) mod template;
 
 use std::borrow::Cow;
 
+use leat_json::{Cursor, Error, Expected};
+
 use super::Value;
 
 /// Values are processed recursively, so their nesting is limited.
@@ -14,14 +16,13 @@ const DEPTH_MAX: usize = 100;
 pub(in super::super) fn parse(text: &str, field_count: usize) -> Result<(Value<'_>, bool), String> {
     let mut parser = Parser::new(text, field_count);
     match parser.value(0) {
-        Some(value) if parser.peek_token().is_none() => Ok((value, parser.has_nan)),
+        Some(value) if parser.cursor.peek_token().is_none() => Ok((value, parser.has_nan)),
         _ => Err(parser.error.unwrap_or_else(|| "not JSON: expected a value".to_owned())),
     }
 }
 
 struct Parser<'a> {
-    text: &'a str,
-    at: usize,
+    cursor: Cursor<'a>,
     field_count: usize,
     has_nan: bool,
     /// Why a method has returned `None`, unless it is the syntax.
@@ -30,7 +31,7 @@ struct Parser<'a> {
 
 impl<'a> Parser<'a> {
     fn new(text: &'a str, field_count: usize) -> Self {
-        Parser { text, at: 0, field_count, has_nan: false, error: None }
+        Parser { cursor: Cursor::new(text), field_count, has_nan: false, error: None }
     }
 
     #[inline(always)]
@@ -39,41 +40,41 @@ impl<'a> Parser<'a> {
             self.error = Some(format!("the document is nested more than {DEPTH_MAX} levels deep"));
             return None;
         }
-        match self.peek_token()? {
+        match self.cursor.peek_token()? {
             b'"' => self.string().map(Value::String),
             b'{' => self.object(depth),
             b'[' => self.array(depth),
-            b't' => self.word("true").then_some(Value::Boolean(true)),
-            b'f' => self.word("false").then_some(Value::Boolean(false)),
-            b'n' => self.word("null").then_some(Value::Null),
+            b't' => self.cursor.word("true").then_some(Value::Boolean(true)),
+            b'f' => self.cursor.word("false").then_some(Value::Boolean(false)),
+            b'n' => self.cursor.word("null").then_some(Value::Null),
             // pandas marks a missing value of any type with NaN.
             b'N' => {
                 self.has_nan = true;
-                self.word("NaN").then_some(Value::Null)
+                self.cursor.word("NaN").then_some(Value::Null)
             }
-            _ => self.number().map(|number| Value::Number(Cow::Borrowed(number))),
+            _ => number(&mut self.cursor).map(|number| Value::Number(Cow::Borrowed(number))),
         }
     }
 
     fn object(&mut self, depth: usize) -> Option<Value<'a>> {
-        self.at += 1;
+        self.cursor.at += 1;
         let mut fields = Vec::with_capacity(std::mem::take(&mut self.field_count));
-        while !self.token(b'}') {
-            if !(fields.is_empty() || self.token(b',')) || self.peek_token()? != b'"' {
+        while !self.cursor.token(b'}') {
+            if !(fields.is_empty() || self.cursor.token(b',')) || self.cursor.peek_token()? != b'"' {
                 return None;
             }
             let name = self.string()?;
-            self.token(b':').then_some(())?;
+            self.cursor.token(b':').then_some(())?;
             fields.push((name, self.value(depth + 1)?));
         }
         Some(Value::Object(fields))
     }
 
     fn array(&mut self, depth: usize) -> Option<Value<'a>> {
-        self.at += 1;
+        self.cursor.at += 1;
         let mut elements = Vec::new();
-        while !self.token(b']') {
-            (elements.is_empty() || self.token(b',')).then_some(())?;
+        while !self.cursor.token(b']') {
+            (elements.is_empty() || self.cursor.token(b',')).then_some(())?;
             elements.push(self.value(depth + 1)?);
         }
         Some(Value::Array(elements))
@@ -81,100 +82,21 @@ impl<'a> Parser<'a> {
 
     #[inline(always)]
     fn string(&mut self) -> Option<Cow<'a, str>> {
-        let start = self.at;
-        self.at = find_special(self.text.as_bytes(), start + 1)?;
-        match self.byte(b'"') {
-            true => self.text.get(start + 1..self.at - 1).map(Cow::Borrowed),
-            false => self.escaped_string(start).map(Cow::Owned),
+        self.cursor.string().map_err(|error| self.describe_string(error)).ok()
+    }
+
+    #[cold]
+    fn describe_string(&mut self, error: Error) {
+        if error.expected == Expected::ValidEscapes {
+            let string = serde_json::from_str::<String>(&self.cursor.text[self.cursor.at..error.at]);
+            self.error = string.err().map(|error| format!("a string is not Unicode: {error}"));
         }
-    }
-
-    /// Continues the string whose opening quote is at `start`.
-    fn escaped_string(&mut self, start: usize) -> Option<String> {
-        while self.byte(b'\\') {
-            self.at = find_special(self.text.as_bytes(), self.at + 1)?;
-        }
-        self.byte(b'"').then_some(())?;
-        let string = serde_json::from_str::<String>(self.text.get(start..self.at)?);
-        string.inspect_err(|error| self.error = Some(format!("a string is not Unicode: {error}"))).ok()
-    }
-
-    #[inline(always)]
-    fn number(&mut self) -> Option<&'a str> {
-        let start = self.at;
-        self.byte(b'-');
-        if self.byte(b'0') || self.digits() {
-            if self.byte(b'.') && !self.digits() {
-                return None;
-            }
-            if self.byte(b'e') || self.byte(b'E') {
-                self.at += usize::from(matches!(self.peek(), Some(b'+' | b'-')));
-                self.digits().then_some(())?;
-            }
-        } else if !self.word("Infinity") {
-            return None;
-        }
-        self.text.get(start..self.at)
-    }
-
-    /// Like the methods below, this consumes what it names if that is next, and returns whether it was.
-    #[inline]
-    fn digits(&mut self) -> bool {
-        let count = self.text.as_bytes()[self.at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
-        self.at += count;
-        count > 0
-    }
-
-    #[inline]
-    fn word(&mut self, word: &str) -> bool {
-        let is_next = self.text.as_bytes()[self.at..].starts_with(word.as_bytes());
-        self.at += if is_next { word.len() } else { 0 };
-        is_next
-    }
-
-    #[inline]
-    fn byte(&mut self, byte: u8) -> bool {
-        let is_next = self.peek() == Some(byte);
-        self.at += usize::from(is_next);
-        is_next
-    }
-
-    #[inline]
-    fn token(&mut self, byte: u8) -> bool {
-        self.peek_token();
-        self.byte(byte)
-    }
-
-    /// Skips whitespace.
-    #[inline]
-    fn peek_token(&mut self) -> Option<u8> {
-        while matches!(self.peek(), Some(b' ' | b'\t' | b'\r' | b'\n')) {
-            self.at += 1;
-        }
-        self.peek()
-    }
-
-    #[inline]
-    fn peek(&self) -> Option<u8> {
-        self.text.as_bytes().get(self.at).copied()
     }
 }
 
-/// The position of the next quote, backslash or control character. Tests eight bytes at a time.
 #[inline(always)]
-pub(in super::super) fn find_special(text: &[u8], mut at: usize) -> Option<usize> {
-    let repeat = |byte: u8| u64::from_le_bytes([byte; 8]);
-    // A borrow can mark further bytes, but only after the first match.
-    let below = |word: u64, limit: u8| word.wrapping_sub(repeat(limit)) & !word & repeat(0x80);
-    while let Some(chunk) = text.get(at..)?.first_chunk::<8>() {
-        let word = u64::from_le_bytes(*chunk);
-        let marks = below(word, b' ') | below(word ^ repeat(b'"'), 1) | below(word ^ repeat(b'\\'), 1);
-        if marks != 0 {
-            return Some(at + marks.trailing_zeros() as usize / 8);
-        }
-        at += 8;
-    }
-    text[at..].iter().position(|byte| matches!(byte, b'"' | b'\\' | 0..0x20)).map(|offset| at + offset)
+fn number<'a>(cursor: &mut Cursor<'a>) -> Option<&'a str> {
+    cursor.number().ok().or_else(|| ["Infinity", "-Infinity"].into_iter().find(|word| cursor.word(word)))
 }
 
 #[cfg(test)]

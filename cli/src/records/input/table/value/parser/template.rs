@@ -1,7 +1,11 @@
 //! Reads JSON Lines that differ from an earlier line only in their scalars into a block.
 //! Names and punctuation are compared instead of parsed.
 
-use super::{Parser, find_special};
+use std::borrow::Cow;
+
+use leat_json::Cursor;
+
+use super::number;
 use crate::records::input::table::block::{Block, Kind, Scalar};
 
 /// About this much text is validated and copied before it is known to match.
@@ -17,18 +21,18 @@ impl<'a> Template<'a> {
     /// Makes `text` the first row of `block`, if it is an object of scalars. Otherwise the caller
     /// must clear the block.
     pub(in crate::records::input::table) fn new(text: &'a str, line: u64, block: &mut Block) -> Option<Self> {
-        let (mut parser, mut names, mut prefixes, mut end) = (Parser::new(text, 0), Vec::new(), Vec::new(), 0);
+        let (mut cursor, mut names, mut prefixes, mut end) = (Cursor::new(text), Vec::new(), Vec::new(), 0);
         block.text.push_str(text);
-        while parser.token(if names.is_empty() { b'{' } else { b',' }) {
-            parser.peek_token().filter(|&byte| byte == b'"')?;
-            names.push(parser.string()?.into_owned());
-            parser.token(b':').then_some(())?;
-            parser.peek_token()?;
-            prefixes.push(Literal::new(&text.as_bytes()[end..parser.at]));
-            read_scalar(&mut parser, 0, block)?;
-            end = parser.at;
+        while cursor.token(if names.is_empty() { b'{' } else { b',' }) {
+            cursor.peek_token()?;
+            names.push(cursor.string().ok()?.into_owned());
+            cursor.token(b':').then_some(())?;
+            cursor.peek_token()?;
+            prefixes.push(Literal::new(&text.as_bytes()[end..cursor.at]));
+            read_scalar(&mut cursor, 0, block)?;
+            end = cursor.at;
         }
-        (!names.is_empty() && parser.token(b'}') && parser.peek_token().is_none()).then_some(())?;
+        (!names.is_empty() && cursor.token(b'}') && cursor.peek_token().is_none()).then_some(())?;
         block.names = names.into();
         block.lines.push(line);
         Some(Template { prefixes, suffix: Literal::new(&text.as_bytes()[end..]) })
@@ -38,52 +42,46 @@ impl<'a> Template<'a> {
     pub(in crate::records::input::table) fn read_lines(&self, input: &[u8], block: &mut Block) -> usize {
         let window = if input.len() < 2 * WINDOW_BYTES { input } else { &input[..WINDOW_BYTES] };
         let text = str::from_utf8(window).or_else(|error| str::from_utf8(&window[..error.valid_up_to()]));
-        let (mut parser, base, mut end) = (Parser::new(text.unwrap_or_default(), 0), block.text.len(), 0);
-        block.text.push_str(parser.text);
-        while self.read_line(&mut parser, base, block).is_some() {
+        let (mut cursor, base, mut end) = (Cursor::new(text.unwrap_or_default()), block.text.len(), 0);
+        block.text.push_str(cursor.text);
+        while self.read_line(&mut cursor, base, block).is_some() {
             block.lines.push(block.lines[0] + block.lines.len() as u64);
-            end = parser.at;
+            end = cursor.at;
         }
         block.cells.truncate(block.lines.len() * self.prefixes.len());
-        block.unused_bytes = parser.text.len() - end;
+        block.unused_bytes = cursor.text.len() - end;
         end
     }
 
     #[inline(always)]
-    fn read_line(&self, parser: &mut Parser<'_>, base: usize, block: &mut Block) -> Option<()> {
+    fn read_line(&self, cursor: &mut Cursor<'_>, base: usize, block: &mut Block) -> Option<()> {
         for prefix in &self.prefixes {
-            prefix.consume(parser)?;
-            read_scalar(parser, base, block)?;
+            prefix.consume(cursor)?;
+            read_scalar(cursor, base, block)?;
         }
-        self.suffix.consume(parser)?;
-        parser.byte(b'\r');
-        parser.byte(b'\n').then_some(())
+        self.suffix.consume(cursor)?;
+        cursor.byte(b'\r');
+        cursor.byte(b'\n').then_some(())
     }
 }
 
-/// `block` has a copy of the parser's text at `base`.
+/// `block` has a copy of the cursor's text at `base`.
 #[inline(always)]
-fn read_scalar(parser: &mut Parser<'_>, base: usize, block: &mut Block) -> Option<()> {
-    let start = parser.at;
-    let cell = match parser.peek()? {
-        b'"' => {
-            let end = find_special(parser.text.as_bytes(), start + 1)?;
-            if parser.text.as_bytes()[end] == b'"' {
-                parser.at = end + 1;
-                Scalar::new(Kind::String, base + start + 1..base + end)
-            } else {
-                parser.at = end;
-                block.store(Kind::String, &parser.escaped_string(start)?)
-            }
-        }
-        b'n' => parser.word("null").then_some(Scalar::NULL)?,
+fn read_scalar(cursor: &mut Cursor<'_>, base: usize, block: &mut Block) -> Option<()> {
+    let start = cursor.at;
+    let cell = match cursor.peek()? {
+        b'"' => match cursor.string().ok()? {
+            Cow::Borrowed(_) => Scalar::new(Kind::String, base + start + 1..base + cursor.at - 1),
+            Cow::Owned(unescaped) => block.store(Kind::String, &unescaped),
+        },
+        b'n' => cursor.word("null").then_some(Scalar::NULL)?,
         b't' | b'f' => {
-            (parser.word("true") || parser.word("false")).then_some(())?;
-            Scalar::new(Kind::Boolean, base + start..base + parser.at)
+            (cursor.word("true") || cursor.word("false")).then_some(())?;
+            Scalar::new(Kind::Boolean, base + start..base + cursor.at)
         }
         _ => {
-            parser.number()?;
-            Scalar::new(Kind::Number, base + start..base + parser.at)
+            number(cursor)?;
+            Scalar::new(Kind::Number, base + start..base + cursor.at)
         }
     };
     block.cells.push(cell);
@@ -105,12 +103,12 @@ impl<'a> Literal<'a> {
     }
 
     #[inline(always)]
-    fn consume(&self, parser: &mut Parser<'_>) -> Option<()> {
-        let rest = &parser.text.as_bytes()[parser.at..];
+    fn consume(&self, cursor: &mut Cursor<'_>) -> Option<()> {
+        let rest = &cursor.text.as_bytes()[cursor.at..];
         let is_next = match rest.first_chunk::<16>() {
             Some(head) if self.bytes.len() <= 16 => u128::from_le_bytes(*head) & self.mask == self.head,
             _ => rest.starts_with(self.bytes),
         };
-        is_next.then(|| parser.at += self.bytes.len())
+        is_next.then(|| cursor.at += self.bytes.len())
     }
 }
