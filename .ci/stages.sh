@@ -148,7 +148,7 @@ stage_codecs() { cargo test --locked -p leat-tests --features kafka-protocol --t
 stage_external_crate() {
   local clone=$CI_WORK/external/leat example
   git clone --quiet . "$clone"
-  cargo package --locked -p leat-protocol -p leat-cluster-api -p leat-schema -p leat-security -p leat-client --no-verify --allow-dirty --quiet
+  cargo package --locked -p leat-protocol -p leat-cluster-api -p leat-http-client -p leat-schema -p leat-security -p leat-client --no-verify --allow-dirty --quiet
   example=$(awk '/^```/ { inside = /rust/; next } inside' README.md)
   cargo new --quiet --vcs none "$CI_WORK/external/program"
   cd "$CI_WORK/external/program" || return
