@@ -8,7 +8,7 @@ use super::http;
 use crate::secure;
 
 /// Size limit of a scrape, large enough for a broker with very many partitions.
-const RESPONSE_BYTES_MAX: u64 = 256 << 20;
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// What a broker reports about itself and its followers.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -28,11 +28,12 @@ pub(crate) struct BrokerStatus {
 
 /// Scrapes a broker of the cluster in `cluster_dir`. `None` if that fails.
 pub(crate) fn status(http_port: u16, cluster_dir: &Path) -> Option<BrokerStatus> {
-    let auth_header = secure::http_auth_header(&secure_dir(cluster_dir)).unwrap_or_default();
+    let auth_header = secure::http_auth_header(&secure_dir(cluster_dir));
     let mut parsed = BrokerStatus::default();
     let mut has_samples = false;
-    for line in http::get(http_port, "/metrics", &auth_header, RESPONSE_BYTES_MAX).ok()? {
-        has_samples |= parsed.apply_sample(&line.ok()?).is_some();
+    let (_, body) = http::get(http_port, "/metrics", auth_header, RESPONSE_BYTES_MAX).ok()?;
+    for line in body.lines() {
+        has_samples |= parsed.apply_sample(line).is_some();
     }
     has_samples.then_some(parsed)
 }

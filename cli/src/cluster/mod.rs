@@ -12,7 +12,7 @@
 
 mod broker_status;
 mod directory;
-mod http;
+pub(crate) mod http;
 mod node;
 mod ports;
 mod process;

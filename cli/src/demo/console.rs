@@ -1,12 +1,15 @@
 //! What `leat demo --live` creates for the console's pages: a dashboard, a user and a quota.
 
 use std::hash::{BuildHasher as _, RandomState};
+use std::time::Duration;
 
+use hyper::{Method, Request};
 use serde_json::{Value as Json, json};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
+use crate::cluster::http::{self, Limits};
 use crate::terminal::error::{Error, Result};
+
+const LIMITS: Limits = Limits { timeout: Duration::from_secs(60), bytes_max: 64 << 10 };
 
 /// The title, kind and query of each chart.
 const CHARTS: [(&str, &str, &str); 4] = [
@@ -36,25 +39,19 @@ const CHARTS: [(&str, &str, &str); 4] = [
 pub(crate) async fn populate(http: &str) -> Result<()> {
     let charts = CHARTS
         .map(|(title, kind, sql)| json!({ "title": title, "sql": sql, "options": { "view": "chart", "kind": kind } }));
-    send(http, "PUT /v1/dashboards/home", json!({ "name": "Shop", "shared": true, "charts": charts })).await?;
+    send(http, Method::PUT, "/v1/dashboards/home", json!({ "name": "Shop", "shared": true, "charts": charts })).await?;
     // No listener of the demo asks for a password.
     let password = format!("{:016x}", RandomState::new().hash_one(0));
-    send(http, "PUT /v1/users/analyst", json!({ "password": password })).await?;
+    send(http, Method::PUT, "/v1/users/analyst", json!({ "password": password })).await?;
     let quota = json!({ "entity": { "user": { "name": "analyst" } }, "values": { "consumer_byte_rate": 1_048_576 } });
-    send(http, "PATCH /v1/quotas", quota).await
+    send(http, Method::PATCH, "/v1/quotas", quota).await
 }
 
-async fn send(http: &str, request: &str, body: Json) -> Result<()> {
-    let (body, mut response) = (body.to_string(), String::new());
-    let message = format!("{request} HTTP/1.0\r\nHost: {http}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-    let exchange = async {
-        let mut stream = TcpStream::connect(http).await?;
-        stream.write_all(message.as_bytes()).await?;
-        stream.read_to_string(&mut response).await
-    };
-    exchange.await.map_err(|error| Error::Failed(format!("{request}: {error}")))?;
-    match response.split(' ').nth(1) {
-        Some("200" | "204") => Ok(()),
-        _ => Err(Error::Failed(format!("{request}: {}", response.lines().last().unwrap_or("no response")))),
+async fn send(address: &str, method: Method, path: &str, body: Json) -> Result<()> {
+    let request = Request::builder().method(&method).uri(path);
+    match http::send(address, request, body.to_string(), LIMITS).await {
+        Ok((status, _)) if status.is_success() => Ok(()),
+        Ok((status, body)) => Err(Error::Failed(format!("{method} {path}: {status}: {}", body.trim()))),
+        Err(error) => Err(Error::Failed(format!("{method} {path}: {error}"))),
     }
 }

@@ -164,7 +164,7 @@ fn load_ca(directory: &Path) -> Result<CertificateAuthority> {
 /// The HTTP `Authorization` header of the admin user, if the directory has its credentials.
 pub(crate) fn http_auth_header(directory: &Path) -> Option<String> {
     let password = password(&fs::read_to_string(directory.join(CLIENT_PROPERTIES_FILE)).ok()?)?;
-    Some(format!("Authorization: Basic {}\r\n", BASE64.encode(format!("{ADMIN}:{password}"))))
+    Some(format!("Basic {}", BASE64.encode(format!("{ADMIN}:{password}"))))
 }
 
 /// Generates a random secret.

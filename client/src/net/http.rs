@@ -6,12 +6,10 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Incoming;
-use hyper::client::conn::http1;
 use hyper::header::{AUTHORIZATION, HeaderValue};
 use hyper::{Request, Response};
-use hyper_util::rt::TokioIo;
+use leat_http_client::{Connection, Route};
 use tokio::net::{TcpStream, lookup_host};
-use tokio::task::JoinSet;
 
 use super::{ConnectionSecurity, ReadHalf, WriteHalf, connection_error, host};
 use crate::Error;
@@ -25,6 +23,8 @@ pub(crate) struct Endpoint {
     pub(crate) server_name: Option<String>,
     pub(crate) bootstrap_servers: Vec<String>,
     pub(crate) cleartext: CleartextPolicy,
+    /// Set if connections go through a proxy.
+    pub(crate) proxy_route: Option<Box<Route>>,
 }
 
 /// Whether credentials may go unencrypted to another machine.
@@ -49,23 +49,14 @@ impl Default for CleartextPolicy {
 #[derive(Debug)]
 pub(crate) struct HttpConnection {
     address: String,
-    sender: http1::SendRequest<Full<Bytes>>,
-    task: JoinSet<hyper::Result<()>>,
+    connection: Connection<Full<Bytes>>,
 }
 
 impl HttpConnection {
     /// Sends a request and waits for the head of its response.
     pub(crate) async fn send(&mut self, request: Request<Full<Bytes>>) -> Result<Response<Incoming>, Error> {
-        let sent = match self.sender.ready().await {
-            Ok(()) => self.sender.send_request(request).await,
-            Err(error) => Err(error),
-        };
-        let error = match sent {
+        let error = match self.connection.send(request).await {
             Ok(response) => return Ok(response),
-            // If the connection fails before the request is sent, only its task has the cause.
-            Err(error) if error.is_canceled() || error.is_closed() => {
-                self.task.join_next().await.and_then(Result::ok).and_then(Result::err).unwrap_or(error)
-            }
             Err(error) => error,
         };
         // In TLS 1.3, only here does a client learn that its certificate was rejected.
@@ -95,19 +86,17 @@ impl Endpoint {
 
     pub(crate) async fn open(&self) -> Result<HttpConnection, Error> {
         let (reader, writer) = self.connect().await?;
-        let (address, stream) = (self.address.clone(), TokioIo::new(tokio::io::join(reader, writer)));
-        let (sender, driver) = match http1::handshake(stream).await {
-            Ok(halves) => halves,
-            Err(error) => return Err(Error::Connection { address, reason: error.to_string() }),
-        };
-        let mut task = JoinSet::new();
-        task.spawn(driver);
-        Ok(HttpConnection { address, sender, task })
+        let connection = Connection::handshake(tokio::io::join(reader, writer), self.proxy_route.as_deref()).await;
+        let connection = connection.map_err(|error| connection_error(&self.address, &error))?;
+        Ok(HttpConnection { address: self.address.clone(), connection })
     }
 
     async fn connect(&self) -> Result<(ReadHalf, WriteHalf), Error> {
-        let resolved = lookup_host(&self.address).await.map_err(|error| connection_error(&self.address, &error))?;
-        let mut resolved: Vec<SocketAddr> = resolved.collect();
+        // A proxy resolves the name itself, so no address is known to be local.
+        let mut resolved: Vec<SocketAddr> = Vec::new();
+        if self.proxy_route.is_none() {
+            resolved.extend(lookup_host(&self.address).await.map_err(|error| connection_error(&self.address, &error))?);
+        }
         match self.cleartext {
             CleartextPolicy::Refuse(remedy) if self.security.login.is_some() && !self.security.uses_tls() => {
                 resolved.retain(is_local);
@@ -120,6 +109,13 @@ impl Endpoint {
                 }
             }
             _ => {}
+        }
+        if let Some(route) = &self.proxy_route {
+            let stream = route.connect().await.map_err(|error| Error::Connection {
+                address: self.address.clone(),
+                reason: format!("cannot connect to {route}: {error}"),
+            })?;
+            return self.security.wrap_stream(stream, &self.address).await;
         }
         let expected_name = self.server_name.as_deref().unwrap_or(host(&self.address));
         let error = match self.connect_as(&resolved, expected_name).await {

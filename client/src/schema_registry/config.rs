@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use leat_http_client::{Origin, Proxy, Route};
 use leat_protocol::properties;
 
 use super::SchemaRegistry;
@@ -17,13 +18,14 @@ use crate::{AdminConfig, Error, Login, SecurityProtocol};
 /// The prefix that Confluent's serializers accept before each property.
 const PREFIX: &str = "schema.registry.";
 
-const KEYS: [&str; 8] = [
+const KEYS: [&str; 9] = [
     "url",
     "basic.auth.user.info",
     "basic.auth.credentials.source",
     "bearer.auth.token",
     "bearer.auth.credentials.source",
     "allow.cleartext.credentials",
+    "proxy.url",
     "max.retries",
     "request.timeout.ms",
 ];
@@ -37,6 +39,7 @@ const KEYS: [&str; 8] = [
 /// | `bearer.auth.token` | a token; [`Login::token`] fetches one for each request |
 /// | `ssl.*` | as for the other clients |
 /// | `allow.cleartext.credentials` | whether credentials may go to another machine without TLS; `false` |
+/// | `proxy.url` | `http://[USER:PASSWORD@]HOST:PORT`, for each `url` except loopback; `HTTP_PROXY` is not read |
 /// | `request.timeout.ms` | the limit of one attempt, including its connection; 30000 |
 /// | `max.retries` | how often all URLs are tried again after transient errors; 3 |
 #[derive(Debug, Clone)]
@@ -44,6 +47,7 @@ pub struct RegistryConfig {
     location: Location,
     common: CommonConfig,
     allows_cleartext: bool,
+    proxy: Option<Proxy>,
     retries_max: u32,
 }
 
@@ -57,7 +61,13 @@ enum Location {
 impl Default for RegistryConfig {
     fn default() -> Self {
         let location = Location::Urls(Secret::default());
-        RegistryConfig { location, common: CommonConfig::default(), allows_cleartext: false, retries_max: 3 }
+        RegistryConfig {
+            location,
+            common: CommonConfig::default(),
+            allows_cleartext: false,
+            proxy: None,
+            retries_max: 3,
+        }
     }
 }
 
@@ -127,6 +137,10 @@ impl RegistryConfig {
             "allow.cleartext.credentials" => {
                 self.allows_cleartext = value.parse().map_err(|_| invalid("true or false"))?;
             }
+            "proxy.url" => {
+                let proxy = (!value.is_empty()).then(|| Proxy::parse(value, None)).transpose();
+                self.proxy = proxy.map_err(|error| Error::Config(format!("{key} is invalid: {error}")))?;
+            }
             "max.retries" => self.retries_max = value.parse().map_err(|_| invalid("a whole number of at least 0"))?,
             _ if is_known(name) => self.common.put(name, value).map_err(|error| error.unwrap_or_else(unknown))?,
             _ => return Err(unknown()),
@@ -188,7 +202,11 @@ impl RegistryConfig {
             false => CleartextPolicy::Refuse("Use an https URL, or set allow.cleartext.credentials = true"),
         };
         let bootstrap_servers = common.bootstrap_servers;
-        let endpoint = Endpoint { address: url.address, security, server_name: None, bootstrap_servers, cleartext };
+        let uri = format!("{}://{}", if url.uses_tls { "https" } else { "http" }, url.address).parse().ok();
+        let route = uri.as_ref().and_then(Origin::of).map(|origin| Route::new(origin, self.proxy.as_ref()));
+        let proxy_route = route.filter(Route::is_proxied).map(Box::new);
+        let endpoint =
+            Endpoint { address: url.address, security, server_name: None, bootstrap_servers, cleartext, proxy_route };
         Ok(Server { endpoint, host: url.host, base_path: url.base_path })
     }
 }

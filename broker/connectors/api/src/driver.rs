@@ -1,7 +1,7 @@
 //! What a driver implements, and what it is given.
 //!
 //! Any future of a driver can be dropped at any time, and a successor can run before that happens.
-//! Tasks share threads, so a driver never blocks. It spawns nothing.
+//! Tasks share threads, so a driver never blocks. It spawns nothing that outlives it.
 
 use std::fmt::Debug;
 

@@ -10,17 +10,12 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use futures_util::future::join;
 use http_body_util::{BodyExt as _, Empty, Limited};
-use hyper::client::conn::http1;
-use hyper::header::{ACCEPT, CONNECTION, HOST};
+use hyper::header::{ACCEPT, CONNECTION};
 use hyper::{Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
+use leat_http_client::{Connection, Origin, Proxy, Route};
 use leat_security::oauth::{Bearer, KeySet, KeySetError, Token, TokenError, TokenValidator};
-use leat_security::rustls::pki_types::ServerName;
 use leat_security::tls::Settings;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio_rustls::TlsConnector;
 
@@ -34,6 +29,8 @@ pub(super) enum JwksError {
     InvalidUrl { url: String, error: hyper::http::uri::InvalidUri },
     #[error("{url} is none of https://HOST/PATH, http://HOST/PATH and file:///PATH")]
     UnsupportedScheme { url: String },
+    #[error("cannot connect to {route}: {error}")]
+    Connect { route: String, error: std::io::Error },
     #[error("no response within {FETCH_TIMEOUT:?}")]
     Timeout,
     #[error("the issuer responded with {}", .status)]
@@ -84,7 +81,7 @@ pub struct Issuer {
 
 enum KeySource {
     File(PathBuf),
-    Http { address: Uri, tls: Option<TlsConnector> },
+    Http { address: Uri, route: Box<Route>, tls: Option<TlsConnector> },
 }
 
 #[derive(Default)]
@@ -109,8 +106,12 @@ impl Issuer {
         };
         let config_duration =
             |key: &str| value(key).and_then(|ms| ms.parse().ok()).map_or(Duration::ZERO, Duration::from_millis);
+        let key = "leat.oauthbearer.jwks.proxy.url";
+        let proxy = value(key).map(str::trim).filter(|url| !url.is_empty()).map(|url| Proxy::parse(url, None));
+        let proxy =
+            proxy.transpose().map_err(|error| SaslConfigError::Jwks { key, reason: JwksError::transport(error) })?;
         let key = "sasl.oauthbearer.jwks.endpoint.url";
-        let source = KeySource::parse(required(key, "the keys that sign tokens")?)
+        let source = KeySource::parse(required(key, "the keys that sign tokens")?, proxy.as_ref())
             .map_err(|reason| SaslConfigError::Jwks { key, reason })?;
         let audiences = required("sasl.oauthbearer.expected.audience", "which tokens are for these brokers")?;
         let validator = TokenValidator {
@@ -195,20 +196,15 @@ impl Issuer {
 }
 
 impl KeySource {
-    fn parse(url: &str) -> Result<Self, JwksError> {
+    fn parse(url: &str, proxy: Option<&Proxy>) -> Result<Self, JwksError> {
         if let Some(path) = url.strip_prefix("file:") {
             return Ok(Self::File(path.trim_start_matches("//").into()));
         }
         let address: Uri = url.parse().map_err(|error| JwksError::InvalidUrl { url: url.to_owned(), error })?;
-        let tls = match (address.scheme_str(), address.host()) {
-            (Some("https"), Some(_)) => {
-                let config = Settings::new(|_| None).and_then(|settings| settings.load()?.client());
-                Some(TlsConnector::from(config?))
-            }
-            (Some("http"), Some(_)) => None,
-            _ => return Err(JwksError::UnsupportedScheme { url: url.to_owned() }),
-        };
-        Ok(Self::Http { address, tls })
+        let origin = Origin::of(&address).ok_or_else(|| JwksError::UnsupportedScheme { url: url.to_owned() })?;
+        let config = origin.is_tls.then(|| Settings::new(|_| None).and_then(|settings| settings.load()?.client()));
+        let tls = config.transpose()?.map(TlsConnector::from);
+        Ok(Self::Http { address, route: Box::new(Route::new(origin, proxy)), tls })
     }
 
     async fn fetch(&self) -> Result<KeySet, JwksError> {
@@ -217,8 +213,8 @@ impl KeySource {
                 let path = path.clone();
                 tokio::task::spawn_blocking(move || read(&path)).await.map_err(JwksError::transport)?
             }
-            Self::Http { address, tls } => {
-                let fetched = tokio::time::timeout(FETCH_TIMEOUT, fetch(address, tls.as_ref())).await;
+            Self::Http { address, route, tls } => {
+                let fetched = tokio::time::timeout(FETCH_TIMEOUT, fetch(address, route, tls.as_ref())).await;
                 let fetched = fetched.unwrap_or(Err(JwksError::Timeout));
                 let keys = fetched.and_then(|json| Ok(KeySet::parse(&json)?));
                 keys.map_err(|reason| JwksError::WithLocation {
@@ -237,34 +233,17 @@ fn read(path: &PathBuf) -> Result<KeySet, JwksError> {
     keys.map_err(|reason| JwksError::WithLocation { location: path.display().to_string(), reason: Box::new(reason) })
 }
 
-async fn fetch(address: &Uri, tls: Option<&TlsConnector>) -> Result<Bytes, JwksError> {
-    let host = address.host().unwrap_or_default();
-    // An IPv6 address is enclosed in brackets.
-    let name = host.trim_start_matches('[').trim_end_matches(']');
-    let port = address.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });
-    let stream = TcpStream::connect((name, port)).await?;
-    let Some(tls) = tls else { return http_get(stream, address).await };
-    let name = ServerName::try_from(name.to_owned()).map_err(JwksError::transport)?;
-    let stream = tls.connect(name, stream).await?;
-    http_get(stream, address).await
-}
-
-async fn http_get(stream: impl AsyncRead + AsyncWrite + Unpin, address: &Uri) -> Result<Bytes, JwksError> {
-    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(JwksError::transport)?;
-    let host = address.authority().map_or("", |authority| authority.as_str());
-    let path = address.path_and_query().map_or("/", |path| path.as_str());
-    let request = Request::get(path).header(HOST, host).header(ACCEPT, "application/json").header(CONNECTION, "close");
+async fn fetch(address: &Uri, route: &Route, tls: Option<&TlsConnector>) -> Result<Bytes, JwksError> {
+    let connection = Connection::open(route, tls).await;
+    let mut connection = connection.map_err(|error| JwksError::Connect { route: route.to_string(), error })?;
+    let request = Request::get(address).header(ACCEPT, "application/json").header(CONNECTION, "close");
     let request = request.body(Empty::<Bytes>::new()).map_err(JwksError::transport)?;
-    let exchange = async move {
-        let response = sender.send_request(request).await.map_err(JwksError::transport)?;
-        if response.status() != StatusCode::OK {
-            return Err(JwksError::Status { status: response.status() });
-        }
-        let body = Limited::new(response.into_body(), KEY_SET_BYTES_MAX).collect().await;
-        body.map(|body| body.to_bytes()).map_err(JwksError::Transport)
-    };
-    // The connection closes after its single response.
-    join(exchange, connection).await.0
+    let response = connection.send(request).await.map_err(JwksError::transport)?;
+    if response.status() != StatusCode::OK {
+        return Err(JwksError::Status { status: response.status() });
+    }
+    let body = Limited::new(response.into_body(), KEY_SET_BYTES_MAX).collect().await;
+    body.map(|body| body.to_bytes()).map_err(JwksError::Transport)
 }
 
 impl fmt::Debug for Issuer {

@@ -1,16 +1,19 @@
 //! `leat broker probe`: a health check for images without an HTTP client.
 
-use std::io::{self, Read as _, Write as _};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
+use hyper::{Request, StatusCode};
+
+use crate::cluster::http::{self, Limits};
 use crate::terminal::error::{Error, Result};
 use crate::terminal::output::Out;
 
 /// Longer than the 5 s after which the broker itself reports a hung shard.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
-const RESPONSE_BYTES_MAX: u64 = 64 << 10;
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 /// Check that a broker is ready, as a container's health check
 #[derive(Debug, clap::Args)]
@@ -46,14 +49,15 @@ pub(super) fn run(args: &Args) -> Result<()> {
         _ => "/readyz",
     };
     let failed = |reason: &str| Error::Failed(format!("http://{address}{path}: {reason}"));
-    let response = get(address, path).map_err(|error| match error.kind() {
-        io::ErrorKind::WouldBlock => failed(&format!("no response within {} s", TIMEOUT.as_secs())),
-        _ => failed(&error.to_string()),
-    })?;
-    let Some((head, body)) = response.split_once("\r\n\r\n").filter(|_| response.starts_with("HTTP/")) else {
-        return Err(failed("the response is not HTTP; use the address of leat.http.listen"));
-    };
-    if head.split(' ').nth(1) != Some("200") {
+    // The port serves the health checks in plain HTTP even if it has a certificate.
+    let limits = Limits { timeout: TIMEOUT, bytes_max: RESPONSE_BYTES_MAX };
+    let (status, body) =
+        http::send_blocking(address, Request::get(path), limits).map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidData => failed("the response is not HTTP; use the address of leat.http.listen"),
+            io::ErrorKind::TimedOut => failed(&format!("no response within {} s", TIMEOUT.as_secs())),
+            _ => failed(&error.to_string()),
+        })?;
+    if status != StatusCode::OK {
         return Err(failed(body.trim()));
     }
     let mut out = Out::stdout();
@@ -68,14 +72,4 @@ fn local_address(list: &str) -> Option<SocketAddr> {
         address.set_ip(if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
     }
     Some(address)
-}
-
-/// The port serves the health checks in plain HTTP even if it has a certificate.
-fn get(address: SocketAddr, path: &str) -> io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
-    let mut response = Vec::new();
-    stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response)?;
-    Ok(String::from_utf8_lossy(&response).into_owned())
 }

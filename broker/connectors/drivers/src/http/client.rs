@@ -1,19 +1,15 @@
-//! An HTTP/1.1 client with one persistent connection. It follows no redirects and uses no proxy.
+//! Posts to a webhook on one persistent connection. It follows no redirects and uses no proxy: either
+//! would reach an address that the dialer has not checked.
 
-use std::error::Error as _;
-use std::future::poll_fn;
-use std::pin::{Pin, pin};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::StatusCode;
-use hyper::client::conn::http1;
 use hyper::header::RETRY_AFTER;
-use hyper_util::rt::TokioIo;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
-use leat_connector_api::{Dialer, Error, Result, Stream, Verification};
+use leat_connector_api::{Dialer, Error, Result, Verification};
 use tokio::time::timeout;
 
 use super::webhook::Webhook;
@@ -28,25 +24,7 @@ pub(super) struct Response {
     pub(super) body: Bytes,
 }
 
-/// Does the I/O of a connection; `None` once that is closed.
-struct Dispatcher(Option<http1::Connection<TokioIo<Stream>, Full<Bytes>>>);
-
-impl Dispatcher {
-    /// Polls the connection beside `future`, which sees its errors.
-    async fn drive<T>(&mut self, future: impl Future<Output = T>) -> T {
-        let mut future = pin!(future);
-        poll_fn(|cx| {
-            self.0.take_if(|connection| Pin::new(connection).poll(cx).is_ready());
-            future.as_mut().poll(cx)
-        })
-        .await
-    }
-}
-
-struct Connection {
-    sender: http1::SendRequest<Full<Bytes>>,
-    dispatcher: Dispatcher,
-}
+type Connection = leat_http_client::Connection<Full<Bytes>>;
 
 pub(super) struct Client<'a> {
     dialer: &'a Dialer,
@@ -63,16 +41,12 @@ impl<'a> Client<'a> {
         let webhook = self.webhook;
         loop {
             let is_reused = self.idle.is_some();
-            let Connection { mut sender, mut dispatcher } = match self.idle.take() {
+            let mut connection = match self.idle.take() {
                 Some(connection) => connection,
                 None => self.connect().await?,
             };
             let request = webhook.request(id, Timestamp::now().as_second(), body)?;
-            let exchange = dispatcher.drive(async {
-                sender.ready().await?;
-                sender.send_request(request).await
-            });
-            let (head, body) = match timeout(webhook.timeout, exchange).await {
+            let (head, body) = match timeout(webhook.timeout, connection.send(request)).await {
                 Ok(Ok(response)) => response.into_parts(),
                 // A server may close an idle connection at any time.
                 Ok(Err(_)) if is_reused => continue,
@@ -81,9 +55,9 @@ impl<'a> Client<'a> {
                     return Err(Error::Transient(format!("{webhook} did not respond within {:?}", webhook.timeout)));
                 }
             };
-            let body = timeout(BODY_TIMEOUT, dispatcher.drive(Limited::new(body, BODY_BYTES_MAX).collect())).await;
+            let body = timeout(BODY_TIMEOUT, Limited::new(body, BODY_BYTES_MAX).collect()).await;
             let body = body.ok().and_then(|body| body.ok()).map(|body| body.to_bytes());
-            self.idle = body.is_some().then_some(Connection { sender, dispatcher });
+            self.idle = body.is_some().then_some(connection);
             let retry_after = head.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok());
             let retry_after = retry_after.and_then(|text| parse_retry_after(text, Timestamp::now()));
             return Ok(Response { status: head.status, retry_after, body: body.unwrap_or_default() });
@@ -96,12 +70,10 @@ impl<'a> Client<'a> {
         if *is_tls {
             stream = stream.start_tls(host, Verification::Full, ca_pem.as_deref()).await?;
         }
-        let (sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(|error| self.failure(&error))?;
-        Ok(Connection { sender, dispatcher: Dispatcher(Some(connection)) })
+        Connection::handshake(stream, None).await.map_err(|error| self.failure(&error))
     }
 
-    fn failure(&self, error: &hyper::Error) -> Error {
+    fn failure(&self, error: &dyn std::error::Error) -> Error {
         let cause = error.source().map_or_else(|| error.to_string(), ToString::to_string);
         Error::Transient(format!("the request to {} failed: {cause}", self.webhook))
     }

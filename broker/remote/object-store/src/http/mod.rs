@@ -4,7 +4,6 @@
 //! done here, and no error body, which can echo credentials, gets any further.
 
 mod connection;
-mod proxy;
 mod status;
 mod upload;
 
@@ -16,8 +15,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
-use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST, HeaderValue, USER_AGENT};
+use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HeaderValue, USER_AGENT};
 use hyper::{Method, Request, Response, StatusCode, Uri};
+use leat_http_client::{Origin, Proxy};
 use leat_storage::remote::Buffer;
 use object_store::ClientOptions;
 use object_store::client::{
@@ -27,9 +27,8 @@ use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tokio::time::Instant;
 
+use self::connection::Pool;
 pub(crate) use self::connection::tls_config;
-use self::connection::{Origin, Pool};
-use self::proxy::Proxy;
 pub(crate) use self::status::UNAVAILABLE_CODES;
 use self::upload::Upload;
 use crate::backend::{self, Attempt, OBJECT_BYTES_MAX};
@@ -62,7 +61,8 @@ struct FailedExchange {
 
 impl Client {
     pub(crate) fn new(tls: Arc<ClientConfig>, config: &StoreConfig) -> crate::Result<Self> {
-        let proxy = config.option(PROXY_URL).map(|url| Proxy::parse(url, config.endpoint.as_deref())).transpose()?;
+        let proxy = config.option(PROXY_URL).map(|url| Proxy::parse(url, config.endpoint.as_deref())).transpose();
+        let proxy = proxy.map_err(|error| Error::Config(format!("the option {PROXY_URL}: {error}")))?;
         let pool = Arc::new(Pool::new(tls, proxy));
         let token = config.option_or_variable(CONTAINER_TOKEN).map(|token| HeaderValue::from_str(token.trim()));
         let invalid = |_| Error::Config(format!("{CONTAINER_TOKEN} has a control character"));
@@ -75,7 +75,8 @@ impl Client {
             request.headers_mut().remove(AUTHORIZATION);
             request.headers_mut().extend(self.container_token.clone().map(|token| (AUTHORIZATION, token)));
         }
-        let origin = Origin::of(request.uri())?;
+        let origin = Origin::of(request.uri())
+            .ok_or_else(|| Failure::Permanent("an endpoint must start with https:// or http://".to_owned()))?;
         let kind = status::RequestKind::of(request.method(), request.uri());
         if let Some(failure) = self.concurrent_failure(&request) {
             return Err(failure);
@@ -105,17 +106,17 @@ impl Client {
     async fn exchange(&self, origin: &Origin, request: HttpRequest) -> Attempt<Response<Bytes>> {
         let mut connection = self.pool.take(origin, self.timeout).await?;
         let progress_at = Arc::new(Mutex::new(Instant::now()));
-        let proxy = self.pool.proxy_for(origin).filter(|_| !origin.is_tls);
-        let mut response = Box::pin(connection.sender.send_request(prepare(request, proxy, progress_at.clone())));
+        let mut sending = Box::pin(connection.send(prepare(request, progress_at.clone())));
         // An upload may take any time, as long as it advances.
         let deadline = || *progress_at.lock() + self.timeout;
         let response = loop {
-            match tokio::time::timeout_at(deadline(), &mut response).await {
+            match tokio::time::timeout_at(deadline(), &mut sending).await {
                 Ok(response) => break response.map_err(|error| interrupted(origin, &error))?,
                 Err(_) if deadline() <= Instant::now() => return Err(self.timed_out(origin)),
                 Err(_) => {}
             }
         };
+        drop(sending);
         let (head, body) = response.into_parts();
         let body = self.read_body(origin, body).await?;
         self.pool.put_back(origin, connection);
@@ -158,21 +159,12 @@ impl fmt::Debug for Client {
     }
 }
 
-/// Converts a request with an absolute URI to what is sent to its server, or to the `proxy` that
-/// forwards it.
-fn prepare(request: HttpRequest, proxy: Option<&Proxy>, progress_at: Arc<Mutex<Instant>>) -> Request<Upload> {
+fn prepare(request: HttpRequest, progress_at: Arc<Mutex<Instant>>) -> Request<Upload> {
     let (mut head, body) = request.into_parts();
-    if let Some(host) = head.uri.authority().and_then(|authority| HeaderValue::from_str(authority.as_str()).ok()) {
-        head.headers.entry(HOST).or_insert(host);
-    }
     if head.method == Method::PUT || head.method == Method::POST {
         head.headers.entry(CONTENT_LENGTH).or_insert(body.content_length().into());
     }
     head.headers.entry(USER_AGENT).or_insert(HeaderValue::from_static(concat!("leat/", env!("CARGO_PKG_VERSION"))));
-    match proxy {
-        Some(proxy) => proxy.authorize(&mut head.headers),
-        None => head.uri = head.uri.path_and_query().cloned().map_or_else(Uri::default, Uri::from),
-    }
     Request::from_parts(head, Upload::new(body, progress_at))
 }
 

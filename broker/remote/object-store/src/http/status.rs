@@ -3,8 +3,9 @@
 
 use bytes::Bytes;
 use hyper::{Method, Response, Uri};
+use leat_http_client::Origin;
 
-use super::connection::Origin;
+use super::connection::missing_credentials;
 use crate::error::Failure;
 
 /// The error codes of S3 and STS that ask for a retry, whatever their status.
@@ -67,7 +68,7 @@ pub(super) fn failure(origin: &Origin, kind: RequestKind, response: &Response<By
         (_, "BadDigest" | "XAmzContentSHA256Mismatch" | "XAmzContentChecksumMismatch") => {
             return Some(Failure::Transient(format!("{cause}; the data was corrupted in transit")));
         }
-        _ if origin.is_metadata_service() => return Some(origin.missing_credentials(status)),
+        _ if origin.is_metadata_service() => return Some(missing_credentials(origin, status)),
         (_, "NoSuchBucket" | "ContainerNotFound") => "create the bucket, or correct the URL",
         // A 404 without such a code may come from a proxy, and says nothing about the object.
         (404, "NoSuchKey" | "BlobNotFound" | "CannotVerifyCopySource") => return None,
@@ -115,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_proxys_response_is_neither_a_missing_object_nor_a_listing() {
-        let origin = Origin::of(&Uri::from_static("http://127.0.0.1:1/bucket")).ok().unwrap();
+        let origin = Origin::of(&Uri::from_static("http://127.0.0.1:1/bucket")).unwrap();
         let fails = |kind, status: u16, body: &'static str| {
             failure(&origin, kind, &Response::builder().status(status).body(Bytes::from(body)).unwrap()).is_some()
         };

@@ -1,6 +1,6 @@
-//! The HTTP proxy of the option `proxy_url`. TLS passes through it in a tunnel (RFC 9110, CONNECT).
+//! An HTTP proxy. TLS passes through it in a tunnel (RFC 9110, CONNECT).
 
-use std::io;
+use std::{fmt, io};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -9,47 +9,54 @@ use hyper::{HeaderMap, Uri};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::connection::Origin;
-use crate::{Error, Result};
+use crate::Origin;
 
 const RESPONSE_BYTES_MAX: usize = 16 << 10;
 
-/// Deliberately not `Debug`.
-pub(super) struct Proxy {
-    pub(super) origin: Origin,
+/// A malformed proxy URL. It is not quoted, because it may contain a password.
+#[derive(Debug, thiserror::Error)]
+#[error("write http://[USER:PASSWORD@]HOST:PORT")]
+pub struct InvalidProxy;
+
+/// The address of a proxy, and the credentials for it.
+#[derive(Clone)]
+pub struct Proxy {
+    pub(crate) origin: Origin,
     authorization: Option<String>,
-    /// The store's configured endpoint.
     endpoint: Option<Origin>,
 }
 
 impl Proxy {
-    pub(super) fn parse(url: &str, endpoint: Option<&str>) -> Result<Self> {
-        let invalid = || Error::Config("the option proxy_url: write http://[USER:PASSWORD@]HOST:PORT".to_owned());
-        let rest = url.strip_prefix("http://").ok_or_else(invalid)?;
+    /// `endpoint` is the only loopback URL that is proxied, and only by a proxy on loopback.
+    pub fn parse(url: &str, endpoint: Option<&str>) -> Result<Self, InvalidProxy> {
+        let rest = url.strip_prefix("http://").ok_or(InvalidProxy)?;
         let (user, address) = rest.rsplit_once('@').map_or((None, rest), |(user, address)| (Some(user), address));
-        let url = format!("http://{address}");
-        leat_config::remote::endpoint_host(&url).map_err(|_| invalid())?;
-        let origin = url.parse::<Uri>().ok().and_then(|uri| Origin::of(&uri).ok()).ok_or_else(invalid)?;
-        let user = user.map(|user| percent_decode(user).ok_or_else(invalid)).transpose()?;
-        let endpoint = endpoint.and_then(|endpoint| Origin::of(&endpoint.parse::<Uri>().ok()?).ok());
+        let uri: Uri = format!("http://{address}").parse().map_err(|_| InvalidProxy)?;
+        let origin = Origin::of(&uri).ok_or(InvalidProxy)?;
+        let has_port = uri.authority().is_some_and(|authority| authority.as_str() != origin.host);
+        if origin.host.is_empty() || (has_port && uri.port_u16().is_none()) || address.contains(['?', '#']) {
+            return Err(InvalidProxy);
+        }
+        let user = user.map(|user| percent_decode(user).ok_or(InvalidProxy)).transpose()?;
+        let endpoint = endpoint.and_then(|endpoint| Origin::of(&endpoint.parse::<Uri>().ok()?));
         Ok(Self { origin, endpoint, authorization: user.map(|user| format!("Basic {}", STANDARD.encode(user))) })
     }
 
     /// The requests to this machine's credential services must not leave it, even through a local proxy.
-    pub(super) fn serves(&self, origin: &Origin) -> bool {
+    pub(crate) fn serves(&self, origin: &Origin) -> bool {
         !origin.is_metadata_service()
             && (!origin.is_loopback() || (self.origin.is_loopback() && self.endpoint.as_ref() == Some(origin)))
     }
 
     /// Adds the proxy's credentials to a request that it forwards.
-    pub(super) fn authorize(&self, headers: &mut HeaderMap) {
+    pub(crate) fn authorize(&self, headers: &mut HeaderMap) {
         if let Some(value) = self.authorization.as_ref().and_then(|value| HeaderValue::from_str(value).ok()) {
             headers.insert(PROXY_AUTHORIZATION, value);
         }
     }
 
     /// Turns a connection to the proxy into one to `origin`.
-    pub(super) async fn open_tunnel(&self, stream: &mut TcpStream, origin: &Origin) -> io::Result<()> {
+    pub(crate) async fn open_tunnel(&self, stream: &mut TcpStream, origin: &Origin) -> io::Result<()> {
         let target = format!("{}:{}", origin.host, origin.port);
         let authorization = self.authorization.as_ref().map(|value| format!("{PROXY_AUTHORIZATION}: {value}\r\n"));
         let request =
@@ -64,6 +71,13 @@ impl Proxy {
             Some(status) => Err(io::Error::other(format!("it refused the tunnel with status {status}"))),
             None => Err(io::Error::other("its response is not HTTP")),
         }
+    }
+}
+
+/// Omits the credentials.
+impl fmt::Debug for Proxy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Proxy").field("origin", &self.origin).finish_non_exhaustive()
     }
 }
 
