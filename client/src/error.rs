@@ -1,5 +1,6 @@
 //! The error type of all clients. Its messages are written for the person who reads them in a log.
 
+use std::fmt;
 use std::time::Duration;
 
 use leat_protocol::ErrorCode;
@@ -13,23 +14,26 @@ const ABORT_REQUIRED: &str = "the transaction can only be aborted: ";
 /// Starts the description of every error whose change [may have been applied](Error::may_have_been_applied).
 const MAY_HAVE_BEEN_APPLIED: &str = "an earlier attempt of this request may have succeeded: ";
 
+/// Ends the description of the timeout of a record that [was never sent](Error::was_never_sent).
+pub(crate) const NEVER_SENT: &str = "(never sent)";
+
+/// The message for a record that [was rejected with its batch](Error::is_rejected_with_batch).
+pub(crate) const REJECTED_WITH_BATCH: &str =
+    "another record in the batch is invalid, so the broker rejected the whole batch";
+
 /// An error from a client. Cheap to clone, because a failed batch reports it once per record.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Error {
     /// A property is unknown, or its value is invalid.
-    #[error("{0}")]
     Config(String),
     /// A connection could not be established, or was lost. The `address` of a broker is
     /// `HOST:PORT`, and that of a schema registry is a URL.
-    #[error("{} {address}: {reason}", server_kind(.address))]
     Connection { address: String, reason: String },
     /// The broker rejected this client's credentials or certificate, or this client rejected the
     /// broker's; or a SQL request was forbidden. Not retryable.
-    #[error("{} {address}: {reason}", server_kind(.address))]
     Authentication { address: String, reason: String },
     /// An operation exceeded its configured timeout.
-    #[error("{what} took longer than {after:?}{}", cause_suffix(.cause))]
     Timeout {
         what: String,
         after: Duration,
@@ -37,7 +41,6 @@ pub enum Error {
         cause: Option<Box<Error>>,
     },
     /// A broker rejected a request.
-    #[error("{context}: {} ({}){}", code.name(), code.0, detail(.message, *code))]
     Broker {
         code: ErrorCode,
         message: Option<String>,
@@ -45,48 +48,85 @@ pub enum Error {
         context: String,
     },
     /// The cluster has no such topic or partition.
-    #[error("unknown topic or partition {0}")]
     UnknownTopic(String),
     /// A partition currently has no leader.
-    #[error("partition {0} has no leader")]
     NoLeader(TopicPartition),
     /// One record is larger than `max.request.size` or `buffer.memory` allows.
-    #[error("a record of {size} bytes is larger than {limit_key} = {limit} allows")]
     RecordTooLarge { size: usize, limit: usize, limit_key: &'static str },
     /// A non-blocking call would have had to wait.
-    #[error("the call would block waiting for {0}")]
     WouldBlock(String),
     /// A partition has no position and `auto.offset.reset` is `none`.
-    #[error("partition {partition} has no position{} and auto.offset.reset is none", offset_suffix(.offset))]
     NoOffset {
         partition: TopicPartition,
         /// The offset that was out of range, if any.
         offset: Option<i64>,
     },
     /// Invalid data, usually from a broker.
-    #[error("{context}: {reason}")]
     Corrupt { context: String, reason: String },
     /// The broker does not support what this call needs.
-    #[error("{0}")]
     Unsupported(String),
     /// The call is invalid, because of its arguments or of the client's state.
-    #[error("{0}")]
     Invalid(String),
     /// The client was closed.
-    #[error("the client is closed")]
     Closed,
     /// A key or value cannot be represented in its format.
-    #[error("cannot serialize the {field} of a record for topic {topic}: {reason}")]
     #[non_exhaustive]
     Serialize { topic: String, field: RecordField, reason: String },
     /// The key or value of a consumed record does not have the expected format or type.
-    #[error("cannot deserialize the {field} of {topic}-{partition} at offset {offset}: {reason}")]
     #[non_exhaustive]
     Deserialize { topic: String, partition: i32, offset: i64, field: RecordField, reason: String },
     /// A schema registry rejected a request.
-    #[error("schema registry {address}: {message} (error code {})", code.0)]
     #[non_exhaustive]
     SchemaRegistry { address: String, code: RegistryErrorCode, message: String },
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Error::Config(message) | Error::Unsupported(message) | Error::Invalid(message) => f.write_str(message),
+            Error::Connection { address, reason } | Error::Authentication { address, reason } => {
+                write!(f, "{} {address}: {reason}", server_kind(address))
+            }
+            Error::Timeout { what, after, cause } => {
+                write!(f, "{what} took longer than {after:?}{}", cause_suffix(cause))
+            }
+            Error::Broker { code, message, context } => {
+                write!(f, "{context}: {} ({}){}", code.name(), code.0, detail(message, *code))
+            }
+            Error::UnknownTopic(name) => write!(f, "unknown topic or partition {name}"),
+            Error::NoLeader(partition) => write!(f, "partition {partition} has no leader"),
+            Error::RecordTooLarge { size, limit, limit_key } => {
+                write!(f, "a record of {size} bytes is larger than {limit_key} = {limit} allows")
+            }
+            Error::WouldBlock(what) => write!(f, "the call would block waiting for {what}"),
+            Error::NoOffset { partition, offset } => write!(
+                f,
+                "partition {partition} has no position{} and auto.offset.reset is none",
+                offset_suffix(offset)
+            ),
+            Error::Corrupt { context, reason } => write!(f, "{context}: {reason}"),
+            Error::Closed => f.write_str("the client is closed"),
+            Error::Serialize { topic, field, reason } => {
+                write!(f, "cannot serialize the {field} of a record for topic {topic}: {reason}")
+            }
+            Error::Deserialize { topic, partition, offset, field, reason } => {
+                write!(f, "cannot deserialize the {field} of {topic}-{partition} at offset {offset}: {reason}")
+            }
+            Error::SchemaRegistry { address, code, message } => {
+                write!(f, "schema registry {address}: {message} (error code {})", code.0)
+            }
+        }
+    }
+}
+
+// Not derived: the source would then downcast to `Box<Error>` instead of `Error`.
+impl std::error::Error for Error {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Error::Timeout { cause: Some(cause), .. } => Some(&**cause),
+            _ => None,
+        }
+    }
 }
 
 /// An `error_code` of Confluent's REST API, or the HTTP status of a response that has none.
@@ -218,6 +258,16 @@ impl Error {
     /// `OPERATION_NOT_ATTEMPTED`, for a call that was [not retried](crate#errors).
     pub fn may_have_been_applied(&self) -> bool {
         description!(self).is_some_and(|description| description.starts_with(MAY_HAVE_BEEN_APPLIED))
+    }
+
+    /// Returns whether a record timed out before its first attempt, so that it is certainly not in the log.
+    pub fn was_never_sent(&self) -> bool {
+        matches!(self, Error::Timeout { what, .. } if what.ends_with(NEVER_SENT))
+    }
+
+    /// Returns whether a record was rejected only because another one in its batch is invalid.
+    pub fn is_rejected_with_batch(&self) -> bool {
+        matches!(self, Error::Broker { message: Some(message), .. } if message == REJECTED_WITH_BATCH)
     }
 
     /// Marks this error as one whose change [may have been applied](Error::may_have_been_applied).

@@ -290,6 +290,10 @@
 //! closed. If a broker fails after it has applied an admin change, the retry is rejected, for example
 //! because the topic exists: [`Error::may_have_been_applied`] identifies that case.
 //!
+//! [`Error::kind`] names the remedy as one [`ErrorKind`] to match on; messages may change. The `source()`
+//! of a timeout is the last error before it. [`Consumer::close`] only logs a failed final commit, and
+//! [`Consumer::try_close`] returns it.
+//!
 //! An admin change is not retried if it could affect something newer than the call: a recreated topic,
 //! user or pipeline, or later offsets, ACLs, moves or schema versions. It then fails with
 //! `OPERATION_NOT_ATTEMPTED`. A call that sets a value, such as a quota or a password, is retried, and
@@ -333,6 +337,7 @@ mod config;
 mod consumer;
 mod coordinator;
 mod error;
+mod error_kind;
 mod leaders;
 mod net;
 mod offsets;
@@ -372,6 +377,7 @@ pub use consumer::{
     SubscribedTopics, Subscriber, TimestampType,
 };
 pub use error::{Error, RegistryErrorCode};
+pub use error_kind::ErrorKind;
 /// The types of [`Admin::cluster_health`], [`Admin::cluster_status`] and [`Admin::execute_change`].
 pub use leat_cluster_api as cluster_api;
 pub use leat_protocol::records::Compression;

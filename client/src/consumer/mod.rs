@@ -32,8 +32,8 @@ mod start_offsets;
 mod state;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::Stream;
@@ -95,6 +95,8 @@ struct Inner {
     state_changes: watch::Sender<u64>,
     /// The consumer is closing or closed, so polls return no more records.
     closing: AtomicBool,
+    /// The first failure while closing.
+    close_error: OnceLock<Error>,
     closed: watch::Sender<bool>,
 }
 
@@ -117,6 +119,7 @@ impl ConsumerConfig {
             records_available: Notify::new(),
             state_changes: watch::Sender::default(),
             closing: AtomicBool::new(false),
+            close_error: OnceLock::new(),
             closed: watch::Sender::default(),
         });
         tokio::spawn(maintenance::run(inner.clone()));
@@ -173,12 +176,24 @@ impl Consumer {
     /// member. Then stops fetching and closes the connections; polls return [`Error::Closed`].
     /// Closing continues if this future is dropped. A consumer that is dropped without `close` also
     /// leaves its group, but commits nothing.
+    /// A failed commit is only logged; [`try_close`](Self::try_close) returns it.
     pub async fn close(&self) {
+        _ = self.try_close().await;
+    }
+
+    /// Like [`close`](Self::close). The consumer is closed in any case, and a repeated call returns the
+    /// same outcome.
+    ///
+    /// # Errors
+    /// The final commit of `enable.auto.commit` failed, or committing and leaving took more than 30 s.
+    /// The group may then receive the records since the previous commit again.
+    pub async fn try_close(&self) -> Result<(), Error> {
         self.inner.stop_polls();
         let inner = self.inner.clone();
         let closed = self.inner.cluster.run_to_completion(async move { inner.shutdown().await });
         // This fails only if the runtime has shut down, and all tasks with it.
-        _ = closed.await;
+        closed.await?;
+        self.inner.close_error.get().cloned().map_or(Ok(()), Err)
     }
 
     /// Creates the non-owning handle that is passed to a listener.
@@ -237,10 +252,21 @@ impl Inner {
         self.stop_polls();
     }
 
+    /// Keeps `error` for [`Consumer::try_close`], if a close is in progress.
+    fn record_close_error(&self, error: Error) {
+        if self.closing.load(Ordering::Acquire) && !*self.closed.borrow() {
+            _ = self.close_error.set(error);
+        }
+    }
+
     /// Leaves the group, then stops all tasks and closes the connections.
     async fn shutdown(&self) {
-        if let Some(group) = self.group.as_ref().filter(|_| self.check_open().is_ok()) {
-            _ = tokio::time::timeout(LEAVE_TIMEOUT, group.close(self)).await;
+        if let Some(group) = self.group.as_ref().filter(|_| self.check_open().is_ok())
+            && tokio::time::timeout(LEAVE_TIMEOUT, group.close(self)).await.is_err()
+        {
+            let error = Error::timeout("committing and leaving the group", LEAVE_TIMEOUT, None);
+            tracing::warn!(%error, "the consumer was not closed cleanly");
+            self.record_close_error(error);
         }
         let mut state_changes = self.state_changes.subscribe();
         self.close();

@@ -237,6 +237,7 @@ impl Group {
             let positions = inner.state.lock().offsets_to_commit(&inner.config);
             if let Err(error) = self.committer.commit(positions).await {
                 tracing::warn!(%error, "positions could not be committed before the consumer was closed");
+                inner.record_close_error(error);
             }
         }
     }

@@ -325,9 +325,13 @@ async fn revoke(inner: Arc<Inner>, group: Arc<Group>, partitions: Vec<TopicParti
         let mut positions = inner.state.lock().offsets_to_commit(&inner.config);
         positions.retain(|partition, _| partitions.contains(partition));
         let committed = tokio::time::timeout(inner.config.max_poll_interval, group.committer.commit(positions)).await;
-        if let Ok(Err(error)) = committed {
+        let timed_out = |_| Err(Error::timeout("the commit", inner.config.max_poll_interval, None));
+        if let Err(error) = committed.unwrap_or_else(timed_out) {
             tracing::warn!(%error, "positions could not be committed before partitions were revoked");
+            inner.record_close_error(error);
         }
+    } else if inner.config.enable_auto_commit && !partitions.is_empty() {
+        inner.record_close_error(Error::Invalid("the partitions were lost before the final commit".to_owned()));
     }
     let listener = group.shared.lock().listener.clone();
     if let Some(listener) = listener {

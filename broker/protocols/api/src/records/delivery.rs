@@ -138,7 +138,7 @@ async fn send_partition(
         for ((index, record), outcome) in batch.into_iter().zip(outcomes).rev() {
             let result = match outcome {
                 Ok(metadata) => Ok(metadata),
-                Err((error, _)) if can_resend && is_rejected_for_another(&error) => {
+                Err((error, _)) if can_resend && error.is_rejected_with_batch() => {
                     queue.push_front((index, record));
                     continue;
                 }
@@ -215,14 +215,10 @@ async fn send_batch(
     outcomes
 }
 
-fn is_rejected_for_another(error: &ClientError) -> bool {
-    matches!(error, ClientError::Broker { message: Some(message), .. } if message.starts_with("another record in"))
-}
-
 /// The outcome of a record that the producer has accepted.
 fn outcome_of(error: ClientError) -> ProduceOutcome {
     let is_refused = match error {
-        ClientError::Timeout { what, .. } => what.ends_with("(never sent)"),
+        ClientError::Timeout { .. } => error.was_never_sent(),
         // Every attempt fails in the same way for the record's contents. Any other refusal, such as
         // for a revoked permission, may follow an attempt that was written but not acknowledged.
         error @ ClientError::Broker { .. } => matches!(Error::from(error).status, 400 | 413),
@@ -234,7 +230,7 @@ fn outcome_of(error: ClientError) -> ProduceOutcome {
 fn describe(error: ClientError) -> Error {
     match error {
         ClientError::Timeout { .. } => Error::unavailable(format!("{error}; check that the partition has a leader")),
-        _ if is_rejected_for_another(&error) => Error::new(409, format!("{error}; send this record again")),
+        _ if error.is_rejected_with_batch() => Error::new(409, format!("{error}; send this record again")),
         error => error.into(),
     }
 }

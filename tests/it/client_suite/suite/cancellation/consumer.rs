@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use leat_client::{Consumer, Error, Start, TopicPartition};
+use leat_client::{Consumer, Error, ErrorKind, Start, TopicPartition};
 use leat_tests::wait::wait_until_async;
 
 use super::super::groups::member;
@@ -29,6 +29,7 @@ cases! {
     Consumer::offsets_for_times => offsets_for_times,
     Consumer::are_in_history => are_in_history,
     Consumer::close => close,
+    Consumer::try_close => try_close,
 }
 
 /// A topic with 100 records, and a consumer at its start.
@@ -232,4 +233,21 @@ async fn close(bootstrap: String) {
         closed
     })
     .await;
+}
+
+/// A group with a member rejects the final commit of a consumer that has not joined it.
+async fn try_close(bootstrap: String) {
+    let topic = topic(&bootstrap, "dropped-try-close", 1).await;
+    fill(&bootstrap, &topic, 100).await;
+    let group = unique("dropped-try-close");
+    let owner = member(&bootstrap, &group).max_poll_records(5).build().await.unwrap();
+    owner.subscribe(&[&topic]).await.unwrap();
+    read(&owner, 5).await;
+    let outsider = member(&bootstrap, &group).max_poll_records(5).build().await.unwrap();
+    outsider.assign(&[first(&topic)]).await.unwrap();
+    read(&outsider, 5).await;
+    let error = at_every_point(async |point| drop_at(point, outsider.try_close()).await).await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Rebalanced, "{error}");
+    assert_eq!(outsider.try_close().await, Err(error));
+    assert_eq!(owner.try_close().await, Ok(()));
 }
