@@ -63,6 +63,7 @@ fn plan(
     alive: &LiveNodes,
 ) -> Result<Change<()>> {
     let is_alive = |node| alive.contains_key(&node);
-    let record = plan_unregistration(image, record.initial_voters, record.node_id, is_alive).map_err(Error::invalid)?;
+    let record = plan_unregistration(image, record.initial_voters, record.node_id, is_alive)
+        .map_err(|error| Error::invalid(error.to_string()))?;
     Ok(((), vec![record]))
 }

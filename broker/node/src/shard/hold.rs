@@ -65,6 +65,17 @@ pub struct Capture {
     version: (u64, u64),
 }
 
+/// Why the segments of a [`Capture`] cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum CaptureError {
+    #[error("its log was compacted, moved or deleted after the cut")]
+    LogChanged,
+    #[error("its records from offset {start} were deleted after the cut")]
+    RecordsDeleted { start: i64 },
+    #[error(transparent)]
+    Storage(#[from] leat_storage::Error),
+}
+
 impl Capture {
     /// The current number of local segments.
     pub fn segment_count(&self) -> usize {
@@ -81,23 +92,23 @@ impl Capture {
     ///
     /// # Errors
     /// The log is unreadable, or has changed other than by appends.
-    pub fn open(&self, salvages: bool) -> Result<Option<(Snapshot, Vec<LostSegment>)>, String> {
+    pub fn open(&self, salvages: bool) -> Result<Option<(Snapshot, Vec<LostSegment>)>, CaptureError> {
         let Some(reader) = self.reader.as_ref().filter(|_| self.checkpoint.applied > 0) else { return Ok(None) };
         let snapshot = reader.snapshot(&self.checkpoint);
         // Compaction may have removed a record in favor of one that is after the cut.
         if version(&self.partition) != self.version || self.partition.is_removed() {
-            return Err("its log was compacted, moved or deleted after the cut".to_owned());
+            return Err(CaptureError::LogChanged);
         }
         let snapshot = match snapshot {
             Err(error) if error.is_loss() && salvages => {
-                return reader.salvage(&self.checkpoint).map_err(|error| error.to_string());
+                return reader.salvage(&self.checkpoint).map_err(CaptureError::Storage);
             }
-            snapshot => snapshot.map_err(|error| error.to_string())?,
+            snapshot => snapshot?,
         };
         let remote_end = self.checkpoint.remote.chunks().last().map_or(0, |chunk| chunk.end_offset);
         let start = remote_end.max(self.checkpoint.log_start_offset);
         if snapshot.parts.first().is_none_or(|first| first.base_offset > start) {
-            return Err(format!("its records from offset {start} were deleted after the cut"));
+            return Err(CaptureError::RecordsDeleted { start });
         }
         Ok(Some((snapshot, Vec::new())))
     }

@@ -32,7 +32,7 @@ use tokio::sync::{mpsc, oneshot};
 
 pub use self::command::{Command, ReplicaCommand, ShardHandle, Ticket};
 pub use self::driver::METADATA_DIVERGED;
-pub use self::hold::{Capture, HoldCommand, ShardCut};
+pub use self::hold::{Capture, CaptureError, HoldCommand, ShardCut};
 pub use self::lag::Lag;
 pub use self::machine::{ApplyError, MachineFactory, MembershipReporter, StateMachine};
 pub use self::open::log_config;

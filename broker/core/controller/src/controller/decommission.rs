@@ -168,7 +168,7 @@ pub fn plan_unregistration(
     initial_voters: Vec<MetadataReplica>,
     node_id: i32,
     is_alive: impl Fn(i32) -> bool,
-) -> Result<Record, String> {
+) -> Result<Record, NoLiveMajority> {
     let record = Record::from(Kind::BrokerUnregistered(BrokerUnregistered { node_id, initial_voters }));
     let mut image_after = image.clone();
     // If this image rejects the record, return it anyway: the image may be stale, and the record is
@@ -177,11 +177,19 @@ pub fn plan_unregistration(
         let voters = image_after.metadata().replicas.iter().map(|replica| replica.node_id);
         let (up, down): (Vec<i32>, Vec<i32>) = voters.partition(|node| is_alive(*node));
         if up.len() <= down.len() {
-            return Err(format!(
-                "Without broker {node_id} the metadata would have no live majority: brokers {down:?} are down. Start \
-                 them, or unregister them first."
-            ));
+            return Err(NoLiveMajority { node_id, down });
         }
     }
     Ok(record)
+}
+
+/// Why a broker cannot be unregistered.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "Without broker {node_id} the metadata would have no live majority: brokers {down:?} are down. Start them, or \
+     unregister them first."
+)]
+pub struct NoLiveMajority {
+    node_id: i32,
+    down: Vec<i32>,
 }

@@ -19,7 +19,7 @@ mod tests;
 use leat_cluster_api::BalancerStatus;
 use leat_metadata::{CLUSTER_OPERATIONS_LEVEL, Image, Record};
 
-pub use self::decommission::plan_unregistration;
+pub use self::decommission::{NoLiveMajority, plan_unregistration};
 
 use self::balancer::Balancer;
 use self::moves::Moves;
