@@ -14,8 +14,8 @@ const ABORT_REQUIRED: &str = "the transaction can only be aborted: ";
 /// Starts the description of every error whose change [may have been applied](Error::may_have_been_applied).
 const MAY_HAVE_BEEN_APPLIED: &str = "an earlier attempt of this request may have succeeded: ";
 
-/// Ends the description of the timeout of a record that [was never sent](Error::was_never_sent).
-pub(crate) const NEVER_SENT: &str = "(never sent)";
+/// In parentheses, ends the description of the timeout of a record that [was never sent](Error::was_never_sent).
+pub(crate) const NEVER_SENT: &str = "never sent";
 
 /// The message for a record that [was rejected with its batch](Error::is_rejected_with_batch).
 pub(crate) const REJECTED_WITH_BATCH: &str =
@@ -262,7 +262,7 @@ impl Error {
 
     /// Returns whether a record timed out before its first attempt, so that it is certainly not in the log.
     pub fn was_never_sent(&self) -> bool {
-        matches!(self, Error::Timeout { what, .. } if what.ends_with(NEVER_SENT))
+        matches!(self, Error::Timeout { what, .. } if what.ends_with(&format!("({NEVER_SENT})")))
     }
 
     /// Returns whether a record was rejected only because another one in its batch is invalid.

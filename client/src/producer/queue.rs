@@ -20,6 +20,7 @@ use super::batch::{Batch, Body, Sequence};
 use super::delivery::{Completion, Outcome};
 use super::identity::ProducerIdState;
 use crate::Error;
+use crate::error::NEVER_SENT;
 use crate::topic_name::intern;
 use sequences::{SequenceCheck, Sequences};
 
@@ -281,7 +282,7 @@ impl Queue {
             && front.created_at + batch_config.delivery_timeout <= now
             && !matches!(front.body, Body::Sealing)
         {
-            front.completion.set(expired(if front.attempts == 0 { "never sent" } else { "sent, not acknowledged" }));
+            front.completion.set(expired(if front.attempts == 0 { NEVER_SENT } else { "sent, not acknowledged" }));
             if front.sequence.is_some()
                 && let Some(sequences) = &mut self.sequences
             {

@@ -218,3 +218,31 @@ fn keys() -> impl Iterator<Item = &'static str> {
 fn is_known(name: &str) -> bool {
     keys().any(|key| key == name)
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_proxy_gets_requests_but_no_cleartext_credentials() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let proxy_url = format!("http://{}", listener.local_addr().unwrap());
+        let config = RegistryConfig::default().url("http://registry.invalid:8081").set("proxy.url", proxy_url).unwrap();
+        let proxy = tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut head = String::new();
+            while !head.ends_with("\r\n\r\n") {
+                head.push(char::from(stream.read_u8().await.unwrap()));
+            }
+            stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\n[\"a\"]").await.unwrap();
+            head
+        });
+        let with_password = config.clone().login(Login::plain("ann", "secret")).build().unwrap();
+        assert_eq!(with_password.subjects().await.unwrap_err().kind(), crate::ErrorKind::Denied);
+        assert_eq!(config.build().unwrap().subjects().await.unwrap(), ["a"]);
+        assert!(proxy.await.unwrap().starts_with("GET http://registry.invalid:8081/subjects"));
+    }
+}

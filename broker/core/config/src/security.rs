@@ -213,6 +213,13 @@ pub const SECURITY: &[Key] = &[
         SAME_DEFAULT_AS_KAFKA,
     ),
     define(
+        "leat.oauthbearer.jwks.proxy.url",
+        Kind::Password,
+        None,
+        "The proxy for requests to the issuer, unless that is on loopback: `http://[USER:PASSWORD@]HOST:PORT`.",
+        "Not set: the broker connects directly, whatever HTTPS_PROXY says.",
+    ),
+    define(
         "connections.max.reauth.ms",
         Kind::Long(0, i64::MAX),
         Some("0"),
