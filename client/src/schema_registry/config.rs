@@ -225,6 +225,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::schema_registry::Deleted;
 
     #[tokio::test]
     async fn a_proxy_gets_requests_but_no_cleartext_credentials() {
@@ -241,8 +242,8 @@ mod tests {
             head
         });
         let with_password = config.clone().login(Login::plain("ann", "secret")).build().unwrap();
-        assert_eq!(with_password.subjects().await.unwrap_err().kind(), crate::ErrorKind::Denied);
-        assert_eq!(config.build().unwrap().subjects().await.unwrap(), ["a"]);
+        assert_eq!(with_password.subjects(Deleted::Exclude).await.unwrap_err().kind(), crate::ErrorKind::Denied);
+        assert_eq!(config.build().unwrap().subjects(Deleted::Exclude).await.unwrap(), ["a"]);
         assert!(proxy.await.unwrap().starts_with("GET http://registry.invalid:8081/subjects"));
     }
 }
