@@ -51,6 +51,33 @@ fn sole_replica_that_lost_its_log_stays_offline_until_allowed_to_start_empty() {
 }
 
 #[test]
+fn a_kill_before_the_first_entry_is_reported_as_a_loss_only_without_an_inventory() {
+    if skip_unless_leat("a_kill_before_the_first_entry_is_reported_as_a_loss_only_without_an_inventory") {
+        return;
+    }
+    for has_inventory in [true, false] {
+        let mut cluster = Cluster::start(1, &[]);
+        let path = cluster.directory(1).join("inventory");
+        wait_until("the inventory exists", || path.exists());
+        let inventory = std::fs::read(&path).unwrap();
+        Topic::create(&cluster, "events", &[1]);
+        cluster.kill(1);
+        // A kill between the replica's vote and its first entry leaves only the vote.
+        files::delete_partition(&cluster, 1, "events");
+        if has_inventory {
+            std::fs::write(&path, inventory).unwrap();
+        } else {
+            std::fs::remove_file(&path).unwrap();
+        }
+        cluster.restart(1);
+        Topic::existing("events").write(&cluster);
+        cluster.terminate(1);
+        let log = cluster.log(1);
+        assert_eq!(log.contains("may have lost"), !has_inventory, "{log}");
+    }
+}
+
+#[test]
 fn two_deleted_directories_of_three_wait_for_a_recovery_that_first_shows_the_loss() {
     if skip_unless_leat("two_deleted_directories_of_three_wait_for_a_recovery_that_first_shows_the_loss") {
         return;

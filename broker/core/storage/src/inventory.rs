@@ -52,13 +52,15 @@ pub struct Inventory {
     logs: HashMap<GroupId, InventoryEntry>,
     /// Number of records in the file, including unreadable ones.
     records: usize,
+    was_intact: bool,
 }
 
 impl Inventory {
     /// Loads the inventory if it exists, skipping corrupt records.
     pub fn open(env: &Env, directory: &Path) -> Result<Inventory> {
         let path = directory.join(FILE_NAME);
-        let mut inventory = Inventory { env: env.clone(), path, file: None, logs: HashMap::new(), records: 0 };
+        let mut inventory =
+            Inventory { env: env.clone(), path, file: None, logs: HashMap::new(), records: 0, was_intact: false };
         let bytes = match frame::read(&*env.fs, &inventory.path) {
             Ok(Some(bytes)) => bytes,
             Err(error) if !error.is_unreadable() => return Err(error),
@@ -68,8 +70,9 @@ impl Inventory {
             Err(error @ Error::NewerFormat { .. }) => return Err(error),
             Err(error) => tracing::warn!(%error, "the inventory of logs is corrupt; recreating it"),
             Ok((_, records)) => {
-                inventory.logs =
-                    records.chunks_exact(RECORD_LEN).filter_map(|record| parse(&inventory.path, record)).collect();
+                let parsed = Vec::from_iter(records.chunks_exact(RECORD_LEN).map(|it| parse(&inventory.path, it)));
+                inventory.was_intact = parsed.iter().all(Option::is_some);
+                inventory.logs = parsed.into_iter().flatten().collect();
                 inventory.records = records.len() / RECORD_LEN;
                 inventory.reopen()?;
             }
@@ -84,6 +87,11 @@ impl Inventory {
 
     pub fn exists(&self) -> bool {
         self.file.is_some()
+    }
+
+    /// Whether the file existed when it was opened, and had no corrupt record.
+    pub fn was_intact(&self) -> bool {
+        self.was_intact
     }
 
     /// Replaces the inventory with these logs. Durable on return.

@@ -16,6 +16,8 @@ pub(super) struct VerifiedState {
     /// The term and vote. The vote is marked as lost if the replica has to recover.
     pub(super) hard_state: HardState,
     pub(super) had_entries: bool,
+    /// The replica has voted, but stopped before it created its log. It recovers only as a precaution.
+    pub(super) is_new: bool,
 }
 
 /// Checks a log that ends at `last_index` against the inventory. If it may have lost data, that
@@ -23,6 +25,8 @@ pub(super) struct VerifiedState {
 pub(super) fn check(context: &ShardContext, partition: &Partition, last_index: u64) -> Result<VerifiedState, Error> {
     let (group, directory_created_at) = (partition.group, birth_time(context, partition));
     let inventory_entry = context.inventory.lock().get(group, partition.replica_id);
+    // A power loss can take the inventory's latest records.
+    let is_inventory_complete = context.is_same_boot && context.inventory.lock().was_intact();
     let mut hard_states = context.hard_states.lock();
     let stored_hard_state = hard_states.get(group);
     let loss_reason = match (inventory_entry, directory_created_at) {
@@ -40,9 +44,10 @@ pub(super) fn check(context: &ShardContext, partition: &Partition, last_index: u
         (None, None) if stored_hard_state.is_some() => Some("it has voted, but has no directory"),
         _ => None,
     };
+    let is_being_added = partition.placement().adding().any(|added| added.id == partition.replica_id);
+    let is_new = loss_reason.is_some() && inventory_entry.is_none() && (is_inventory_complete || is_being_added);
     if let Some(reason) = loss_reason {
-        let is_being_added = partition.placement().adding().any(|added| added.id == partition.replica_id);
-        if is_being_added && inventory_entry.is_none() {
+        if is_new {
             tracing::info!(partition = %partition.dir_name(), "a new replica has no log yet; it catches up before it votes");
         } else {
             tracing::warn!(partition = %partition.dir_name(), reason, "a replica may have lost acknowledged records");
@@ -56,6 +61,7 @@ pub(super) fn check(context: &ShardContext, partition: &Partition, last_index: u
     }
     Ok(VerifiedState {
         hard_state,
+        is_new,
         had_entries: inventory_entry
             .is_some_and(|inventory_entry| inventory_entry.index > 0 || directory_created_at.is_none()),
     })

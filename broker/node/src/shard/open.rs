@@ -117,7 +117,7 @@ fn open(context: &ShardContext, partition: &Partition) -> Result<OpenedPartition
     let settings = settings(context, partition, machine.is_some());
     let config = log_config(&partition.config(), partition.index());
     let open_replica = |initial_state: InitialState| -> Result<Replica<Ticket>, OpenError> {
-        let VerifiedState { hard_state, had_entries } =
+        let VerifiedState { hard_state, had_entries, is_new } =
             log_inventory::check(context, partition, initial_state.applied + initial_state.entries.len() as u64)?;
         let hard_state = HardState { term: hard_state.term.max(partition.placement().min_term()), ..hard_state };
         let (roster, nonce) = (log_inventory::roster(context, partition), Uuid::new_v4().as_u64_pair().1);
@@ -127,7 +127,7 @@ fn open(context: &ShardContext, partition: &Partition) -> Result<OpenedPartition
             Replica::open(InitialState { commit, hard_state, had_entries, roster, nonce, ..initial_state }, settings)?;
         if hard_state.loss_count().is_some() && !replica.is_recovering() {
             partition.set_rolled_back();
-            if group != GroupId::METADATA && !leat_metadata::is_internal(&partition.topic) {
+            if !is_new && group != GroupId::METADATA && !leat_metadata::is_internal(&partition.topic) {
                 tracing::warn!(
                     partition = %partition.dir_name(), end_offset = replica.report().end_offset,
                     "the only replica may have lost its last records. {ROLLBACK_WARNING}"
