@@ -38,7 +38,7 @@ impl Constraint {
 /// The constraints of a declaration. Warns if its dialect does not enforce them.
 pub(super) fn declared(define: &Define, definition: &Definition, rules: DialectRules) -> Vec<Constraint> {
     let (mut constraints, is_enforced) = (Vec::new(), rules.enforces_constraints);
-    for (column, declaration) in define.columns.iter().enumerate().filter(|_| rules.is_strict) {
+    for (column, declaration) in define.columns.iter().enumerate() {
         let name = &declaration.data_type;
         let is_narrow =
             |it: &LogicalType| matches!(it, LogicalType::TinyInt | LogicalType::SmallInt | LogicalType::Float);
@@ -64,7 +64,8 @@ pub(super) fn declared(define: &Define, definition: &Definition, rules: DialectR
         names.dedup();
         notices::add(format!("Warning: the constraints of '{}' are not enforced. {REMEDY}", names.join("', '")));
     }
-    constraints
+    // The other dialects do not check inserted values either.
+    if rules.is_strict { constraints } else { Vec::new() }
 }
 
 impl Definition {
