@@ -3,7 +3,7 @@
 use super::check::{has_unnest, projected_source};
 use super::from::check_name_count;
 use super::relation::{Record, Selection, column_of};
-use super::sink::copies_records;
+use super::sink::{copies_records, holds_null_key};
 use super::{Binder, Changes, is_plain_window};
 use crate::compile::catalog::{Catalog, Definition};
 use crate::compile::grouped::is_grouped;
@@ -77,6 +77,14 @@ pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: 
     let merges_groups = selection.relation.deleted.is_none() && super::sink::writes_null_as_default(output.key_format);
     if output.is_table && (selection.relation.record.has_nullable_key() || merges_groups) {
         binder.require_record_key(&mut selection, &output)?;
+    } else if output.is_table
+        && is_grouped(query)
+        && !selection.relation.scope.rules.drops_null_groups
+        && !holds_null_key(&output, &selection.fields.key)
+    {
+        let notice = "A group whose key is null is missing from the table, because the key's format has no null. \
+                      To keep it, use COALESCE in GROUP BY.";
+        binder.notice(notice.to_owned());
     }
     binder.write(selection, output)?;
     let (graph, notices) = binder.finish(false)?;

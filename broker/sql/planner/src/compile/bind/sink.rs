@@ -34,6 +34,13 @@ pub(super) fn writes_null_as_default(format: Format) -> bool {
         .is_some_and(|it| it.encoding == Encoding::Protobuf && it.protobuf_nulls == ProtobufNulls::Default)
 }
 
+/// Whether readers of the output find a row that has a null in this key.
+pub(super) fn holds_null_key(output: &Output, key: &[Field]) -> bool {
+    let is_record = matches!(output.key_format, Format::Json | Format::Schema(_)) && !output.unwrapped.key;
+    let has_null = !writes_null_as_default(output.key_format) && (key.len() != 1 || is_record);
+    has_null || key.is_empty() || output.schemas.envelope.is_some()
+}
+
 impl Selection {
     /// The position of the field that is the event time, among those of the key and the value.
     pub(super) fn time_field(&self) -> Option<usize> {
@@ -79,9 +86,7 @@ impl Binder<'_> {
     pub(super) fn require_record_key(&mut self, selection: &mut Selection, output: &Output) -> Result<(), Error> {
         let Selection { relation, fields, .. } = selection;
         relation.record.omits_null_key = false;
-        let is_record = matches!(output.key_format, Format::Json | Format::Schema(_)) && !output.unwrapped.key;
-        let has_null = !writes_null_as_default(output.key_format) && (fields.key.len() != 1 || is_record);
-        if has_null || fields.key.is_empty() || output.schemas.envelope.is_some() {
+        if holds_null_key(output, &fields.key) {
             return Ok(());
         }
         let names = fields.key.iter().map(|key| key.name.as_str()).collect::<Vec<_>>().join("' or '");
