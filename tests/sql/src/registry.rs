@@ -148,12 +148,15 @@ impl Harness {
     /// Compiles a statement as a broker does: with inferred columns, and with the ids of the schemas
     /// that it registers.
     pub(crate) fn compile_and_register(&self, statement: &Statement, session: &Session) -> Result<Compiled, String> {
-        let (mut session, mut notices, subjects) = (session.clone(), Vec::new(), &*self.registry);
+        let (mut session, mut notices, subjects) = (session.clone(), Vec::<String>::new(), &*self.registry);
         let types =
             RecordTypes::source_of(statement, &session).map(|source| self.record_types(&source)).unwrap_or_default();
         let inference = ColumnInference::of(statement, &session).map(|inference| inference.run(subjects, &types));
         let statement = match inference.transpose().map_err(|error| error.0)?.flatten() {
-            Some((text, _)) => &sql::parse_with(&text, self.catalog.types()).map_err(|it| it.to_string())?.remove(0),
+            Some((text, inferred)) => {
+                notices.extend(inferred);
+                &sql::parse_with(&text, self.catalog.types()).map_err(|it| it.to_string())?.remove(0)
+            }
             None => statement,
         };
         let mut compiled = self.compile_with(statement, &session)?;
@@ -170,6 +173,7 @@ impl Harness {
         readers.iter().for_each(|(name, value)| session.set(name, Some(value)));
         let needs = compile::schema_needs(&compiled.action);
         if needs.is_empty() && readers.is_empty() {
+            compiled.notices.extend(notices);
             return Ok(compiled);
         }
         for need in needs {

@@ -164,6 +164,15 @@ impl Schema {
         others.next().filter(|_| others.next().is_none())
     }
 
+    /// Whether serializers can mean different messages by these indexes, because one of them
+    /// chooses among several nested messages and the entry of a map.
+    pub fn is_ambiguous(&self, indexes: &[u32]) -> bool {
+        (1..indexes.len()).filter_map(|depth| self.message(&indexes[..depth]).ok()).any(|parent| {
+            let entries = parent.nested.iter().filter(|&&it| self.types.message(it).is_map_entry).count();
+            entries > 0 && parent.nested.len() - entries > 1
+        })
+    }
+
     /// The full name of the message with these indexes.
     pub fn message_name(&self, indexes: &[u32]) -> Option<String> {
         self.message(indexes).ok().map(|message| message.full_name.clone())
