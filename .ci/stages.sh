@@ -154,9 +154,7 @@ stage_external_crate() {
   cd "$CI_WORK/external/program" || return
   cargo add --quiet leat-client --git "file://$clone"
   cargo add --quiet tokio --features full
-  cargo add --quiet serde --features derive
-  printf '%s\n' 'use leat_client::{Error, Producer, ProducerRecord};' '#[tokio::main]' 'async fn main() -> Result<(), Error> {' \
-    "$example" 'Ok(())' '}' >src/main.rs
+  printf '%s\n' "$example" >src/main.rs
   cargo check --quiet
 }
 

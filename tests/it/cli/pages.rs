@@ -201,11 +201,16 @@ fn the_patterns_page_matches_actual_output() {
     session.check("docs/sql/patterns.md", "", false);
 }
 
-/// A reader tries the examples on the README's broker, so their names must not collide.
 #[test]
-fn the_readme_and_then_the_examples_match_actual_output() {
+fn the_readme_matches_actual_output() {
+    DocSession::new().check("README.md", "", false);
+}
+
+/// A reader tries all examples on one broker, so their names must not collide.
+#[test]
+fn the_examples_match_actual_output() {
     let mut session = DocSession::new();
-    session.check("README.md", "", false);
+    session.run("", "leat broker --data-dir data");
     let entries = fs::read_dir(root().join("docs/examples")).unwrap().map(|entry| entry.unwrap().path());
     let mut directories: Vec<PathBuf> = entries.filter(|path| path.is_dir()).collect();
     directories.sort();
