@@ -224,7 +224,7 @@ fn documented_metrics_match_the_exported_ones() {
     fill(&mut tiered.topic("tiered", &[]), 1);
     let text = [text, scrape_node(1), scrape_node(2), tls_metrics, tiered.get("/metrics")].concat();
     let exported: BTreeSet<&str> = text.lines().filter_map(|line| line.split(['{', ' ']).next()).collect();
-    for document in ["grafana.json", "metrics.md"] {
+    for document in ["grafana.json", "metrics.md", "production.md"] {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(document);
         let document_text = std::fs::read_to_string(path).expect("a document");
         let documented = metrics_in(&document_text);
