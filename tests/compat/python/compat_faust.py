@@ -181,7 +181,7 @@ try:
         counted(exactly=True)
     with check("the changelog is compacted, and its old windows are deleted"):
         equal(set(call_with_retry(config, changelog, "cleanup.policy").split(",")), {"compact", "delete"})
-    # From here on Faust guarantees less than at-least-once, also on Apache Kafka (docs/clients.md).
+    # From here on Faust guarantees less than at-least-once, also on Apache Kafka (../README.md).
     # It counts some events twice when partitions move. If it is assigned a partition with a
     # backlog, it may skip the event at the committed offset, although the fetched batch contains
     # it.
