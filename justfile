@@ -14,9 +14,6 @@ _release:
 _release-member:
     cargo build --release -p leat -p leat-client --bin leat --example group_member
 
-_release-bench:
-    cargo build --release -p leat -p leat-bench
-
 # The quick tier: format, clippy, cargo-deny, and all tests with small counts
 [group('check')]
 check:
@@ -236,65 +233,15 @@ bench *ARGS:
 bench-page *ARGS: _release
     {{ tools }} bench-page "$@"
 
-# Compare Leat with Apache Kafka in more detail: librdkafka, compression, recovery and the floor
+# Compare the results of Nexmark's queries with Flink SQL's; `just bench-nexmark check q5` runs one
 [group('benchmarks')]
-bench-peers *ARGS:
-    {{ tools }} bench-peers "$@"
-
-# Measure groups, fetch sessions and compaction in Leat and Apache Kafka
-[group('benchmarks')]
-bench-groups *ARGS: _release-bench
-    {{ tools }} bench-groups "$@"
-
-# Measure replays from MinIO, and produce latency beside them
-[group('benchmarks')]
-bench-tiering *ARGS: _release
-    {{ tools }} bench-tiering "$@"
-
-# Measure windows in Leat, Kafka Streams and Flink SQL
-[group('benchmarks')]
-bench-sql *ARGS: _release-bench
-    {{ tools }} bench-sql "$@"
-
-# Measure one window over the same rows as JSON, Avro and Protobuf, in about a minute
-[group('benchmarks')]
-bench-sql-formats *ARGS: _release
-    {{ tools }} bench-sql-formats "$@"
-
-# Run Nexmark in Leat and Flink SQL: `check` compares the results, and `measure` the CPU time
-[group('benchmarks')]
-bench-nexmark *ARGS="measure": _release
+bench-nexmark *ARGS="check": _release
     {{ tools }} bench-nexmark "$@"
 
-# Run three MATCH_RECOGNIZE queries in Leat and Flink SQL, with the modes of bench-nexmark
+# The same for three MATCH_RECOGNIZE queries
 [group('benchmarks')]
-bench-patterns *ARGS="measure": _release
+bench-patterns *ARGS="check": _release
     {{ tools }} bench-patterns "$@"
-
-# Measure the CPU time of batch queries over 10 million records, beside DuckDB
-[group('benchmarks')]
-bench-queries *ARGS: _release
-    {{ tools }} bench-queries "$@"
-
-# Measure the CPU time of TPC-H's queries over JSON, beside DuckDB
-[group('benchmarks')]
-bench-tpch *ARGS: _release
-    {{ tools }} bench-tpch "$@"
-
-# Measure prepared lookups by key with pgbench, beside PostgreSQL
-[group('benchmarks')]
-bench-lookups *ARGS: _release
-    {{ tools }} pgbench "$@"
-
-# Measure result latency, state size and failover of running pipelines
-[group('benchmarks')]
-bench-sql-live *ARGS: _release-bench
-    {{ tools }} bench-sql-live "$@"
-
-# Run another benchmark: cluster, compare, contention, large-log, members, restarts or scaling
-[group('benchmarks')]
-bench-run NAME *ARGS: _release-bench
-    shift; {{ tools }} bench-{{ NAME }} "$@"
 
 # Run a subcommand of the Python tooling without building first; `just tool` lists them
 tool *ARGS:

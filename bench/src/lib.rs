@@ -15,8 +15,7 @@
 //! ```
 //!
 //! At a fixed rate, latency is measured from when a record was *due*, so a stall shows in every
-//! record that it delayed (no coordinated omission). The side-by-side runs against Apache Kafka are
-//! in `bench/peers`.
+//! record that it delayed (no coordinated omission).
 
 #![forbid(unsafe_code)]
 

@@ -3,10 +3,9 @@
 use crate::Error;
 use bytes::{Bytes, BytesMut};
 use leat_protocol::header::{RequestHeader, ResponseHeader, encode_request};
-use leat_protocol::messages::{FindCoordinatorRequest, Message, Request};
+use leat_protocol::messages::{Message, Request};
 use leat_protocol::wire::{Part, Reader};
 use leat_protocol::{ApiKey, Str};
-use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -21,16 +20,6 @@ impl Connection {
     /// Connects to the first of `HOST:PORT,...`.
     pub async fn open(bootstrap: &str) -> Result<Self, Error> {
         Ok(Self { socket: connect(bootstrap).await?, received: BytesMut::new() })
-    }
-
-    /// Connects, and waits until the group has a coordinator.
-    pub async fn open_with_coordinator(bootstrap: &str, group: &str) -> Result<Self, Error> {
-        let mut connection = Self::open(bootstrap).await?;
-        let request = FindCoordinatorRequest { key: group.into(), ..Default::default() };
-        while connection.call(&request, 3).await?.error_code.is_err() {
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-        Ok(connection)
     }
 
     /// Sends a request and waits for its response.

@@ -33,9 +33,9 @@ def flink_classpath(source: Path = ENGINES / "src/Flink.java") -> str:
     return _engine("flink", source, fetch_jars(compat_cache() / "peers-flink", ENGINES / "flink.xml"))
 
 
-def streams_classpath(source: Path = ENGINES / "src/Streams.java", kafka_version: str | None = None) -> str:
+def streams_classpath() -> str:
     """Kafka Streams and one program."""
-    return _engine("streams", source, kafka_classpath(kafka_version=kafka_version))
+    return _engine("streams", ENGINES / "src/Streams.java", kafka_classpath())
 
 
 def _engine(name: str, source: Path, jars: str) -> str:

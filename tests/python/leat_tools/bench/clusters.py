@@ -1,8 +1,6 @@
 """Local three-node clusters of Leat and Apache Kafka, with three replicas and
 min.insync.replicas=2."""
 
-import json
-import re
 import shutil
 import subprocess
 import tempfile
@@ -16,11 +14,9 @@ from ..process import Server
 from ..wait import wait_until
 from ..workspace import leat_binary
 from .kafka import KafkaPeer
-from .leat_peer import HTTP_PORT
 from .machine import run_client
 
-# The two durability settings.
-PAGE_CACHE, SYNCED = {"log.flush.interval.messages": 2**63 - 1}, {"log.flush.interval.messages": 1}
+SYNCED = {"log.flush.interval.messages": 1}
 # Short retention makes a log reuse its pages, because faulting in new memory from the host of a
 # virtual machine costs more than the broker does. It also keeps an endless load from filling the
 # disk.
@@ -32,29 +28,13 @@ class LeatCluster(Cluster):
 
     def __init__(self, directory: Path, settings: dict[str, object], binary: Path | None = None) -> None:
         super().__init__(directory, self.size, settings=settings, binary=binary, default_timeouts=True)
-        self.ports = defaultdict(lambda: Ports(http=None), {1: Ports(http=HTTP_PORT)})
+        self.ports = defaultdict(lambda: Ports(http=None), {1: Ports()})
         for node in self.nodes:
             self.launch(node)
-
-    def syncs(self):
-        """Returns the number of log syncs on the first node."""
-        counts = re.findall(r"^leat_log_sync_duration_seconds_count\S* (\d+)", self.servers[1].get("/metrics"), re.M)
-        return sum(map(int, counts))
-
-
-class SingleNodeLeat(LeatCluster):
-    """A single node, as the baseline for the cost of replication."""
-
-    name, size = "Leat, one node", 1
 
 
 class KafkaCluster:
     name = "Apache Kafka"
-
-    @staticmethod
-    def syncs():
-        """Kafka does not report syncs."""
-        return 0
 
     def __init__(self, directory: Path, settings: dict[str, object]) -> None:
         self.directory, self.settings = directory, {**REPLICATED, **settings}
@@ -72,9 +52,9 @@ class KafkaCluster:
 
 
 @contextmanager
-def running(kind, settings, directory=None):
+def running(kind, settings):
     """Yields a serving cluster, and removes it afterwards."""
-    directory = Path(tempfile.mkdtemp(prefix="three-", dir=directory))
+    directory = Path(tempfile.mkdtemp(prefix="three-"))
     cluster = kind(directory, settings)
     try:
         create(cluster, "ready", partitions=1)
@@ -97,10 +77,6 @@ def create(cluster, topic, partitions):
         return run_leat("topic", "create", topic, "--partitions", partitions, "--replication-factor", len(cluster.servers), "-b", cluster.bootstrap)
 
     wait_until(f"{cluster.name} creates {topic}", attempt, 600, retry_on=CommandError, interval_s=0.2)
-
-
-def partitions(cluster, topic):
-    return json.loads(leat("topic", "describe", topic, "--json", "-b", cluster.bootstrap).out)["partitions"]
 
 
 def cpu(cluster):

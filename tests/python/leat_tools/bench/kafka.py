@@ -34,8 +34,6 @@ def install():
 
 
 class KafkaPeer:
-    name = "Apache Kafka"
-    key = "kafka"
     version = VERSION
     # Set by `start`.
     server: Server

@@ -9,12 +9,11 @@ import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 
 from ..cache import Unavailable, user_cache
 from ..process import pinned
-
-MIB = 1 << 20
 
 CPUS = sorted(os.sched_getaffinity(0))
 # With two or more cores, brokers run on the first and clients on the second, so they do not
@@ -58,18 +57,13 @@ def prefault(size: int) -> None:
         memory[:: mmap.PAGESIZE] = bytes(len(range(0, size, mmap.PAGESIZE)))
 
 
-def reset_peak(pid):
-    """Resets a process's peak RSS."""
-    Path(f"/proc/{pid}/clear_refs").write_text("5")
-
-
+@dataclass(frozen=True)
 class Finished:
-    """The output and resource usage of a finished client process."""
+    """The output and CPU seconds of a finished client process."""
 
-    def __init__(self, out, err, code, seconds, rusage):
-        self.out, self.err, self.code, self.seconds = out, err, code, seconds
-        self.user, self.system = rusage.ru_utime, rusage.ru_stime
-        self.cpu = self.user + self.system
+    out: str
+    err: str
+    cpu: float
 
     def json(self):
         return json.loads(self.out.strip().splitlines()[-1])
@@ -77,9 +71,8 @@ class Finished:
 
 def run_client(command, cpu=CLIENT_CPU, check=True, timeout=900):
     """Runs a client to completion, and measures the CPU time of that process alone."""
-    started = time.monotonic()
     process = subprocess.Popen(pinned(command, cpu), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
-    children = resource.getrusage(resource.RUSAGE_CHILDREN)
+    before = children_cpu()
     try:
         out, err = process.communicate(timeout=timeout)
     except subprocess.TimeoutExpired:
@@ -89,14 +82,9 @@ def run_client(command, cpu=CLIENT_CPU, check=True, timeout=900):
     except BaseException:
         process.kill()
         raise
-    seconds = time.monotonic() - started
-    after = resource.getrusage(resource.RUSAGE_CHILDREN)
-    used = type("Used", (), {
-        "ru_utime": after.ru_utime - children.ru_utime, "ru_stime": after.ru_stime - children.ru_stime})
-    done = Finished(out, err, process.returncode, seconds, used)
     if check and process.returncode != 0:
         raise RuntimeError(f"{' '.join(map(str, command))}: exit {process.returncode}\n{out[-2000:]}\n{err[-2000:]}")
-    return done
+    return Finished(out, err, children_cpu() - before)
 
 
 def meminfo(name):

@@ -6,11 +6,8 @@ import shutil
 import string
 import subprocess
 import tarfile
-import time
-from pathlib import Path
 
-from ..process import pinned
-from .machine import CLIENT_CPU, cache_dir, log_progress, run_client
+from .machine import cache_dir, log_progress, run_client
 
 PACKAGE = "node-rdkafka@3.6.1"
 
@@ -48,63 +45,22 @@ def letters(size):
     return "".join(random.Random(7).choices(string.ascii_uppercase, k=size))
 
 
-class RdKafka:
-    key = "librdkafka"
+def produce(bootstrap: str, topic: str, records: int, size: int) -> float:
+    """Returns the client's CPU seconds."""
+    command = [install(), "-P", "-t", topic, "-b", bootstrap, "-s", size, "-c", records, "-a", -1, "-m", letters(size), "-q",
+               "-X", "linger.ms=5", "-X", "batch.size=262144", "-X", "queue.buffering.max.messages=200000"]
+    # The tool also exits with an error if it merely counted one record fewer than were delivered.
+    done = run_client(command, check=False)
+    output = done.out + done.err
+    if f", {records} delivered (" not in output or re.search(r"[1-9]\d* (delivery )?failed", output):
+        raise RuntimeError(output[-1500:])
+    return done.cpu
 
-    def __init__(self, cpu=CLIENT_CPU):
-        self.binary, self.cpu = install(), cpu
 
-    def produce(self, broker, topic, records, size, codec=None, key=None, properties=()):
-        command = [self.binary, "-P", "-t", topic, "-b", broker.bootstrap, "-s", size, "-c", records, "-a", -1,
-                   "-m", letters(size), "-q", "-X", "linger.ms=5", "-X", "batch.size=262144",
-                   "-X", "queue.buffering.max.messages=200000"]
-        for setting in properties:
-            command += ["-X", setting]
-        if codec:
-            command += ["-z", codec]
-        if key:
-            command += ["-k", key]
-        # The tool also exits with an error if it merely counted one record fewer than were
-        # delivered.
-        done = run_client(command, self.cpu, check=False)
-        if f", {records} delivered (" not in done.out + done.err:
-            raise RuntimeError((done.out + done.err)[-1500:])
-        return self._result(done, records, size, "produced")
-
-    def consume(self, broker, topic, records, size, partitions):
-        command = [self.binary, "-C", "-t", topic, "-b", broker.bootstrap, "-o", "beginning", "-c", records, "-q",
-                   # Restores the library's default, which the load generator overrides.
-                   "-X", "check.crcs=false"]
-        for partition in range(partitions):
-            command += ["-p", partition]
-        done = run_client(command, self.cpu)
-        return self._result(done, records, size, "consumed")
-
-    def latency(self, broker, topic, partitions, rate, seconds, size=100):
-        """Returns each record's end-to-end latency in microseconds, sorted."""
-        out = Path(cache_dir() / "latency.us")
-        out.unlink(missing_ok=True)
-        consume = [self.binary, "-C", "-t", topic, "-b", broker.bootstrap, "-o", "end", "-l", "-A", out, "-q",
-                   "-X", "fetch.wait.max.ms=500"]
-        for partition in range(partitions):
-            consume += ["-p", partition]
-        consumer = subprocess.Popen(pinned(consume, CLIENT_CPU), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
-        try:
-            time.sleep(3)
-            run_client([self.binary, "-P", "-t", topic, "-b", broker.bootstrap, "-s", size, "-c", rate * seconds, "-a", -1,
-                        "-r", rate, "-l", "-X", "linger.ms=0", "-q"])
-            time.sleep(1)
-        finally:
-            consumer.terminate()
-            consumer.wait()
-        return sorted(int(line.split()[-1]) for line in out.read_text().splitlines() if line.split()[-1:][0].isdigit())
-
-    @staticmethod
-    def _result(done, records, size, word):
-        # Parses the last summary line: "... 500000 msgs/s and 512.00 MB/s ..."
-        text = done.out + done.err
-        if word == "produced" and re.search(r"[1-9]\d* delivery failed|[1-9]\d* failed", text):
-            raise RuntimeError(text[-1500:])
-        rates = re.findall(r"([\d.]+) MB/s", text)
-        return {"records": records, "bytes": records * size, "mb_per_s": float(rates[-1]) if rates else None,
-                "client_cpu_s": done.cpu, "client_user_s": done.user, "client_system_s": done.system}
+def consume(bootstrap: str, topic: str, records: int, partitions: int) -> float:
+    """Returns the client's CPU seconds."""
+    # `check.crcs` restores the library's default, which the load generator overrides.
+    command = [install(), "-C", "-t", topic, "-b", bootstrap, "-o", "beginning", "-c", records, "-q", "-X", "check.crcs=false"]
+    for partition in range(partitions):
+        command += ["-p", partition]
+    return run_client(command).cpu

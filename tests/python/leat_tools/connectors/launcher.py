@@ -1,4 +1,4 @@
-"""Starts `runner` or `bench` in a virtual environment that has the servers' clients."""
+"""Starts `runner` in a virtual environment that has the servers' clients."""
 
 import os
 import sys
@@ -9,5 +9,4 @@ from ..workspace import ROOT
 
 def main() -> None:
     python = str(virtualenv("connectors", ROOT / "tests/python/connectors-requirements.txt"))
-    module = "bench" if sys.argv[0].endswith("bench-connectors") else "runner"
-    os.execv(python, [python, "-m", f"leat_tools.connectors.{module}", *sys.argv[1:]])
+    os.execv(python, [python, "-m", "leat_tools.connectors.runner", *sys.argv[1:]])

@@ -1,4 +1,4 @@
-"""Starts `runner` or the benchmark in a virtual environment that has psycopg."""
+"""Starts `runner` in a virtual environment that has psycopg."""
 
 import os
 import sys
@@ -9,5 +9,4 @@ from ..workspace import ROOT
 
 def main() -> None:
     python = str(virtualenv("postgresql", ROOT / "tests/python/postgresql-requirements.txt"))
-    module = "bench.pgbench" if sys.argv[0].endswith("pgbench") else "postgresql.runner"
-    os.execv(python, [python, "-m", f"leat_tools.{module}", *sys.argv[1:]])
+    os.execv(python, [python, "-m", "leat_tools.postgresql.runner", *sys.argv[1:]])

@@ -3,7 +3,6 @@
 No two events have the same time, and no two bids for an auction the same price. The queries' final
 results therefore do not depend on how an engine interleaves the partitions."""
 
-import hashlib
 import json
 import random
 import string
@@ -45,7 +44,6 @@ class Input:
     events_file: Path
     labels_file: Path
     bids: int
-    digest: str
 
 
 def timestamp(ms: int) -> str:
@@ -125,23 +123,21 @@ class Generator:
             yield end_ms, END, {"ts": timestamp(end_ms)}
 
 
-def write(events_file: Path, labels_file: Path, count: int, seed: int) -> tuple[int, str]:
-    """Returns the number of bids, and the digest of both files."""
-    digest, bids = hashlib.sha256(), 0
+def write(events_file: Path, labels_file: Path, count: int, seed: int) -> int:
+    """Returns the number of bids."""
+    bids = 0
     with events_file.open("w") as file:
         for n, (ms, kind, row) in enumerate(Generator(seed).events(count)):
             field = {PERSON: "person", AUCTION: "auction"}.get(kind, "bid")
             event = {"kind": kind, "person": None, "auction": None, "bid": None, field: row}
             line = compact({"partition": n % PARTITIONS, "timestamp": ms, "value": compact(event)}) + "\n"
             file.write(line)
-            digest.update(line.encode())
             bids += kind == BID
     labels = "".join(
         compact({"timestamp": START_MS - 1, "key": compact({"id": n}), "value": compact({"id": n, "label": f"label-{n}"})}) + "\n"
         for n in range(LABELS))
     labels_file.write_text(labels)
-    digest.update(labels.encode())
-    return bids, digest.hexdigest()
+    return bids
 
 
 def generate(directory: Path, count: int, seed: int) -> Input:
@@ -150,4 +146,4 @@ def generate(directory: Path, count: int, seed: int) -> Input:
     with stamped(events_file, Path(__file__), str(seed)) as is_stale:
         if is_stale:
             summary.write_text(json.dumps(write(events_file, labels_file, count, seed)))
-    return Input(events_file, labels_file, *json.loads(summary.read_text()))
+    return Input(events_file, labels_file, json.loads(summary.read_text()))

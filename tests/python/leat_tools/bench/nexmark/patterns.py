@@ -1,7 +1,7 @@
-"""Runs three MATCH_RECOGNIZE queries over Nexmark's bids in Leat and Flink SQL, from topic to topic."""
+"""Compares the results of three MATCH_RECOGNIZE queries over Nexmark's bids in Leat and Flink SQL."""
 
+from .check import run_suite
 from .query import PATTERNS
-from .runner import run_suite
 
 
 def main() -> int:

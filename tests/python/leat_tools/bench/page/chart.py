@@ -3,7 +3,7 @@
 import math
 from html import escape
 
-from ..report import number
+from .figure import number
 
 WIDTH, LEFT, RIGHT, TOP, ROW = 900, 380, 60, 56, 22
 

@@ -1,15 +1,24 @@
 """A median with its rounds. A missing figure is never estimated. Its cell says so, as does that of a
 latency on a noisy host, and so does every ratio and mean that depends on either."""
 
+import math
 import statistics
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import product
 
-from ..report import number
 from ..steal import STEAL_MAX, Figures
 
 NOT_MEASURED = "not measured"
+
+
+def number(value: float) -> str:
+    if value == 0:
+        return "0"
+    if abs(value) >= 10_000:
+        return f"{value:,.0f}"
+    digits = max(0, 2 - math.floor(math.log10(abs(value))))
+    return f"{value:.{min(digits, 3)}f}"
 
 
 @dataclass(frozen=True)

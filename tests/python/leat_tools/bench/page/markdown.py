@@ -61,8 +61,8 @@ def behind(parts: list[Part]) -> Iterator[str]:
                 yield paragraph(f"- **{part.title}**, against {table.first}. {ratios}.", "  ")
 
 
-def body(parts: list[Part], missing: list[str]) -> str:
-    blocks = [paragraph(f"{machines(parts)}." + (f" Not measured: {', '.join(missing)}." if missing else "")), "![Leat against its peers](peers.svg)"]
+def body(parts: list[Part]) -> str:
+    blocks = [paragraph(f"{machines(parts)}."), "![Leat against its peers](peers.svg)"]
     if items := list(behind(parts)):
         blocks += ["### Where Leat is behind", "\n".join(items)]
     for part in parts:

@@ -4,13 +4,16 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Any
 
-from ..clients import RECORDS
-from ..http_records import COMMANDS
-from ..nexmark.query import Query
-from ..sql_formats import WINDOWS
+from ..nexmark.query import PATTERNS, Query
+from ..sections.client import RECORDS
+from ..sections.http import COMMANDS
+from ..sections.windows import WINDOWS
 from .figure import Cell, Figure, combine, geometric_mean, median, ratio
 
-PEERS = {"flink": "Flink", "duckdb": "DuckDB", "kafka": "Apache Kafka", "librdkafka": "librdkafka", "baseline": "Leat"}
+PEERS = {
+    "flink": "Flink", "duckdb": "DuckDB", "kafka": "Apache Kafka", "librdkafka": "librdkafka", "postgresql": "PostgreSQL",
+    "debezium": "Debezium", "baseline": "Leat",
+}
 
 
 @dataclass(frozen=True)
@@ -50,6 +53,9 @@ class Results:
     def cell(self, subject: str, variant: str, figure: str) -> Cell:
         return median(self.figures.get(subject, {}).get(variant, []), figure)
 
+    def row(self, subject: str, first: str, second: str, figure: str) -> Row:
+        return Row(subject, self.cell(subject, first, figure), self.cell(subject, second, figure))
+
     def title(self, peer: str) -> str:
         return f"{PEERS[peer]} {self.saved['versions'].get(peer, '')}".strip()
 
@@ -73,7 +79,7 @@ def summarized(rows: list[Row], name: str, unit: str) -> list[Row]:
 
 def nexmark(results: Results) -> Iterator[Table]:
     def rows(queries: list[str], first: str, second: str, figure: str) -> list[Row]:
-        return [Row(query, results.cell(query, first, figure), results.cell(query, second, figure)) for query in queries]
+        return [results.row(query, first, second, figure) for query in queries]
 
     queries, unit = results.saved["queries"], "CPU s per million events"
     yield Table(unit, summarized(rows(queries, "flink", "json", "cpu_s_per_million"), "Nexmark", unit), results.title("flink"))
@@ -213,3 +219,38 @@ def http(results: Results) -> Iterator[Table]:
 
     rows = [Row(f"`{command}`", cpu(command.split()[0]), cpu(command)) for command in COMMANDS]
     yield Table("CPU s per million records", rows, "HTTP", "command line and broker")
+
+
+def patterns(results: Results) -> Iterator[Table]:
+    rows = [results.row(query, "flink", "leat", "cpu_s_per_million") for query in PATTERNS]
+    yield Table("CPU s per million events", rows, results.title("flink"))
+
+
+def lookups(results: Results) -> Iterator[Table]:
+    rows = [replace(results.row(case, "postgresql", "leat", "per_cpu_s"), is_higher_better=True) for case in results.figures]
+    yield Table("lookups per CPU s", rows, results.title("postgresql"))
+
+
+def connectors(results: Results) -> Iterator[Table]:
+    rows = [results.row(direction, "debezium", "leat", "cpu_us_per_row") for direction in ("source", "sink")]
+    yield Table("CPU us per row", rows, results.title("debezium"))
+
+
+def snapshot(results: Results) -> Iterator[Table]:
+    peak, budget = (results.cell("leat", "snapshot", figure) for figure in ("peak_mib", "budget_mib"))
+    yield Table("MiB", [Row(f"{results.sizes['snapshot_rows']:,} rows", peak, budget)], "peak RSS", "`leat.memory.bytes`")
+
+
+def restart(results: Results) -> Iterator[Table]:
+    few, many = (f"{count:,} partitions" for count in results.sizes["restart_partitions"])
+    titles = {"stop_s": "stop (s)", "in_sync_cpu_s": "restart, until in sync (CPU s)", "cpu_s": "restart, until it leads again (CPU s)"}
+    yield Table("", [replace(results.row("leat", many, few, figure), title=title) for figure, title in titles.items()], many, few)
+
+
+def heavy_sql(results: Results) -> Iterator[Table]:
+    yield interference(*(results.row(statement, "beside", "control", "p99_us") for statement in results.figures))
+
+
+def scrubber(results: Results) -> Iterator[Table]:
+    cpu, elapsed = (results.cell("leat", "scrubber", figure) for figure in ("cpu_s", "seconds"))
+    yield Table("s", [Row("at the default rate", cpu, elapsed)], "CPU time of its thread", "elapsed")
