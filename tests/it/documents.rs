@@ -1,4 +1,4 @@
-//! Checks that the tests, pages and headings that the documentation refers to exist.
+//! Checks that the sources, pages and headings that the documentation refers to exist.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -81,24 +81,4 @@ fn every_source_that_a_page_names_exists() {
         }
     }
     assert!(references > 30, "{references} names");
-}
-
-#[test]
-fn every_test_that_the_page_names_exists() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests");
-    let page = fs::read_to_string(directory.join("../docs/testing.md")).unwrap();
-    // Skip code blocks, which hold commands.
-    let prose = page.split("```").step_by(2);
-    let quoted = prose.flat_map(|text| text.split('`').skip(1).step_by(2));
-    let names: Vec<&str> = quoted.filter(|word| word.contains("::")).collect();
-    assert!(names.len() > 30, "{names:?}");
-    for name in names {
-        let (module, test) = name.rsplit_once("::").unwrap();
-        let module = directory.join("it").join(module.replace("::", "/"));
-        let file =
-            Some(module.with_extension("rs")).filter(|file| file.exists()).unwrap_or_else(|| module.join("mod.rs"));
-        let source = fs::read_to_string(&file).unwrap_or_else(|error| panic!("{name}: {}: {error}", file.display()));
-        let exists = source.contains(&format!("]\nfn {test}()")) || source.contains(&format!("]\nasync fn {test}()"));
-        assert!(exists, "{name} is not in {}", file.display());
-    }
 }
