@@ -8,6 +8,7 @@
 //! backup   restore points, and the jobs that create and verify them
 //! restore  the restore of one topic
 //! details  what partial backups and restores leave out, and outages of the store
+//! offsets  the rules for the lag of a group and the reset of its offsets
 //! wire     requests and responses on a Kafka connection
 //! ```
 //!
@@ -20,6 +21,8 @@ mod backup;
 mod change;
 mod details;
 mod health;
+#[doc(hidden)]
+pub mod offsets;
 mod restore;
 mod status;
 pub mod wire;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use leat_client::cluster_api::offsets::lag;
 use leat_client::{
     Admin, CommittedOffset, Consumer, Error as ClientError, ErrorCode, GroupDescription, TopicPartition,
 };
@@ -34,7 +35,7 @@ impl PartitionProgress {
         if self.reported_lag.is_some() {
             return self.reported_lag;
         }
-        Some((self.end_offset? - self.committed.as_ref()?.offset).max(0))
+        Some(lag(self.committed.as_ref()?.offset, self.end_offset?, 0))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use leat_client::cluster_api::offsets::{PartitionOffsets, Reset};
 use leat_client::{Consumer, TopicPartition};
 use serde_json::json;
 
@@ -115,24 +116,37 @@ async fn plan(args: &Args, consumer: &Consumer, committed: &BTreeMap<TopicPartit
         Some(topic) => partitions::find(&args.connection, consumer, topic, &args.partition).await?,
         None => committed.keys().cloned().collect(),
     };
-    let targets = match (args.to, args.shift) {
-        (Some(position), _) => partitions::resolve(consumer, &selected_partitions, position).await?,
-        (None, shift) => {
-            let shifted = |(partition, offset): (&TopicPartition, &i64)| {
-                (partition.clone(), offset.saturating_add(shift.unwrap_or_default()))
-            };
-            committed.iter().filter(|(partition, _)| selected_partitions.contains(partition)).map(shifted).collect()
-        }
+    let reset = match args.to {
+        Some(Position::Earliest) => Reset::Earliest,
+        Some(Position::Latest) => Reset::Latest,
+        Some(Position::Offset(offset)) => Reset::Offset(offset),
+        Some(Position::Last(count)) => Reset::Last(count),
+        Some(Position::Time(timestamp)) => Reset::Timestamp(timestamp),
+        None => Reset::Shift(args.shift.unwrap_or_default()),
     };
-    let target_partitions: Vec<_> = targets.iter().map(|(partition, _)| partition.clone()).collect();
-    let starts = consumer.beginning_offsets(&target_partitions).await?;
-    let ends = consumer.end_offsets(&target_partitions).await?;
-    let change = |(partition, offset): (TopicPartition, i64)| {
-        let (start, end) = (*starts.get(&partition)?, *ends.get(&partition)?);
-        let current_offset = committed.get(&partition).copied();
-        Some(Change { new_offset: offset.clamp(start, end.max(start)), current_offset, partition })
+    let starts = consumer.beginning_offsets(&selected_partitions).await?;
+    // Before the lookup by time, so that a record appended between the two is not skipped.
+    let ends = consumer.end_offsets(&selected_partitions).await?;
+    let mut by_time = BTreeMap::new();
+    if let Reset::Timestamp(timestamp) = reset {
+        let times: Vec<_> = selected_partitions.iter().map(|partition| (partition.clone(), timestamp)).collect();
+        by_time.extend(consumer.offsets_for_times(&times).await?);
+    }
+    let change = |partition: TopicPartition| {
+        let offsets = PartitionOffsets {
+            start: *starts.get(&partition)?,
+            end: *ends.get(&partition)?,
+            committed: committed.get(&partition).copied(),
+            at_timestamp: by_time.get(&partition).copied().flatten().map(|(offset, _)| offset),
+        };
+        Some(Change { new_offset: reset.resolve(offsets)?, current_offset: offsets.committed, partition })
     };
-    Ok(targets.into_iter().filter_map(change).collect())
+    let changes: Vec<_> = selected_partitions.into_iter().filter_map(change).collect();
+    if changes.is_empty() && args.shift.is_some() {
+        let group = &args.group;
+        return Err(Error::Failed(format!("group {group} has no committed offset to shift there: use --to")));
+    }
+    Ok(changes)
 }
 
 fn print_changes(args: &Args, changes: &[Change]) -> Result<()> {

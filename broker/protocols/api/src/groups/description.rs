@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use leat_cluster_api::offsets;
 use leat_metadata::acl::{Operation, Resource};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -76,7 +77,7 @@ pub(super) async fn get(call: Call, parameters: GroupParameters, (): ()) -> Resu
 }
 
 pub(super) fn total_lag(partitions: &[GroupPartition]) -> Option<i64> {
-    super::total_lag(partitions.iter().filter(|it| it.committed.is_some()).map(|it| it.lag))
+    offsets::total_lag(partitions.iter().filter(|it| it.committed.is_some()).map(|it| it.lag))
 }
 
 /// Whether an assigned partition may have records of which it is unknown if they were consumed.

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
+use leat_cluster_api::offsets;
 use serde::{Deserialize, Serialize};
 
 use super::bounds::ClosedLogs;
@@ -89,7 +90,7 @@ impl GroupSeries {
         self.topics.retain(|topic, _| is_selected(topic));
         let sums = self.timestamps.iter().enumerate().filter_map(|(index, timestamp)| {
             let lags = self.topics.values().filter_map(|series| series.get(index)).filter(|lag| **lag != ABSENT);
-            Some((*timestamp, super::total_lag(lags.map(|lag| (*lag != UNKNOWN).then_some(*lag)))?))
+            Some((*timestamp, offsets::total_lag(lags.map(|lag| (*lag != UNKNOWN).then_some(*lag)))?))
         });
         sums.collect()
     }

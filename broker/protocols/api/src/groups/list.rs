@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Instant;
 
+use leat_cluster_api::offsets;
 use leat_coordinator::groups::OFFSETS_TOPIC;
 use leat_metadata::acl::{Operation, Resource};
 use schemars::JsonSchema;
@@ -134,7 +135,7 @@ async fn collect(call: &Call, query: &SummariesQuery) -> (BTreeMap<String, Summa
 fn entry(mut summary: Summary, is_visible: &mut impl FnMut(&String) -> bool) -> GroupListEntry {
     summary.lags.retain(|topic, _| is_visible(topic));
     summary.other_topics.retain(|topic| is_visible(topic));
-    let lag = super::total_lag(summary.lags.values().copied());
+    let lag = offsets::total_lag(summary.lags.values().copied());
     let topics: BTreeSet<String> = summary.lags.into_keys().chain(summary.other_topics).collect();
     GroupListEntry {
         group: summary.name,

@@ -96,8 +96,3 @@ fn require_empty(group: &GroupSnapshot, action: &str) -> Result<(), Error> {
     };
     Err(Error::new(409, format!("group {} has {members}: stop its consumers before {action}", group.name)))
 }
-
-/// The sum of lags; `None` if there are none, or one is unknown.
-fn total_lag(lags: impl IntoIterator<Item = Option<i64>>) -> Option<i64> {
-    lags.into_iter().reduce(|sum, lag| Some(sum?.saturating_add(lag?))).flatten()
-}

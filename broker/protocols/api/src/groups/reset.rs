@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use leat_client::{IsolationLevel, OffsetSpec, TopicPartition};
+use leat_cluster_api::offsets::{PartitionOffsets, Reset};
 use leat_metadata::acl::{Operation, Resource};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -95,27 +96,23 @@ pub(super) async fn post(
     parameters: GroupParameters,
     Json(request): Json<ResetRequest>,
 ) -> Result<Json<ResetResponse>, Error> {
-    let value = validate(&request)?;
+    let reset = validate(&request)?;
     let group = load(&call, &parameters.group, request.dry_run).await?;
-    let mut changes = current(&call, &group, select(&call, &group, &request)?).await?;
-    if request.to == ResetPosition::Shift {
-        changes.retain(|change| change.committed.is_some());
-    }
+    let partitions = current(&call, &group, select(&call, &group, &request)?).await?;
+    let by_time = match reset {
+        Reset::Timestamp(timestamp) => search(&call, &partitions, timestamp).await?,
+        _ => Vec::new(),
+    };
+    let changes = partitions.into_iter().enumerate().filter_map(|(index, change)| {
+        let OffsetChange { start, end, committed, .. } = change;
+        let at_timestamp = by_time.get(index).copied().flatten();
+        let offset = reset.resolve(PartitionOffsets { start, end, committed, at_timestamp })?;
+        Some(OffsetChange { offset, ..change })
+    });
+    let changes: Vec<_> = changes.collect();
     if changes.is_empty() {
         let message = "the group has no committed offsets there: name a topic, and a position other than `shift`";
         return Err(Error::new(409, message));
-    }
-    let by_time =
-        if request.to == ResetPosition::Timestamp { search(&call, &changes, value).await? } else { Vec::new() };
-    for (index, change) in changes.iter_mut().enumerate() {
-        let offset = match request.to {
-            ResetPosition::Earliest => change.start,
-            ResetPosition::Latest => change.end,
-            ResetPosition::Timestamp => by_time.get(index).copied().flatten().unwrap_or(change.end),
-            ResetPosition::Offset => value,
-            ResetPosition::Shift => change.committed.unwrap_or(0).saturating_add(value),
-        };
-        change.offset = offset.min(change.end).max(change.start);
     }
     if !request.dry_run {
         apply(&call, &group, &changes).await?;
@@ -150,18 +147,20 @@ pub(super) async fn put(
     Ok(Json(ResetResponse { applied: true, offsets: changes }))
 }
 
-/// Returns the position's value, or 0 if it takes none.
-fn validate(request: &ResetRequest) -> Result<i64, Error> {
+fn validate(request: &ResetRequest) -> Result<Reset, Error> {
     if request.partitions.as_ref().is_some_and(|partitions| partitions.is_empty() || request.topic.is_none()) {
         return Err(Error::invalid("`partitions` needs a `topic` and at least one partition"));
     }
     match (request.to, request.value) {
-        (ResetPosition::Earliest | ResetPosition::Latest, None) => Ok(0),
+        (ResetPosition::Earliest, None) => Ok(Reset::Earliest),
+        (ResetPosition::Latest, None) => Ok(Reset::Latest),
         (ResetPosition::Earliest | ResetPosition::Latest, Some(_)) => {
             Err(Error::invalid("`earliest` and `latest` take no `value`"))
         }
         (_, None) => Err(Error::invalid("`timestamp`, `offset` and `shift` need a `value`")),
-        (ResetPosition::Shift, Some(value)) | (_, Some(value @ 0..)) => Ok(value),
+        (ResetPosition::Shift, Some(value)) => Ok(Reset::Shift(value)),
+        (ResetPosition::Offset, Some(value @ 0..)) => Ok(Reset::Offset(value)),
+        (ResetPosition::Timestamp, Some(value @ 0..)) => Ok(Reset::Timestamp(value)),
         (_, Some(value)) => Err(Error::invalid(format!("value={value} is negative, which only `shift` allows"))),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use leat_cluster_api::offsets::lag;
 use leat_coordinator::groups::{
     Groups, Membership, Partitions, StreamsGroup, describe_share_offsets, describe_streams_group,
 };
@@ -61,7 +62,7 @@ pub(super) struct Position {
 
 impl Position {
     pub(super) fn lag(self, bounds: Bounds) -> i64 {
-        bounds.end.saturating_sub(self.offset).saturating_sub(self.finished).max(0)
+        lag(self.offset, bounds.end, self.finished)
     }
 }
 

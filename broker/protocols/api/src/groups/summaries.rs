@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use leat_cluster_api::offsets;
 use leat_coordinator::groups::{Groups, OFFSETS_TOPIC};
 use leat_node::partition::State;
 use serde::{Deserialize, Serialize};
@@ -81,7 +82,7 @@ impl SummariesQuery {
 fn summarize(group: &GroupSnapshot, bounds: &BoundsMap<'_>) -> Summary {
     let lags = group.positions.iter().map(|(topic, positions)| {
         let lag = |position: &Position| Some(position.lag(*bounds.get(&(topic.as_str(), position.partition))?));
-        (topic.clone(), super::total_lag(positions.iter().map(lag)))
+        (topic.clone(), offsets::total_lag(positions.iter().map(lag)))
     });
     let assigned = group.members.iter().flat_map(|member| member.assignment.keys());
     let mut other_topics: Vec<_> = assigned.filter(|topic| !group.positions.contains_key(*topic)).cloned().collect();

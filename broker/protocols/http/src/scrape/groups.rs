@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
+use leat_cluster_api::offsets::lag;
 use leat_coordinator::groups::{Groups, Membership, Offsets, Request};
 use leat_protocol::Str;
 use tokio::sync::mpsc;
@@ -68,7 +69,7 @@ pub(super) async fn write(services: &Services, writer: &mut MetricsWriter) {
     let samples = committed.iter().zip(&partitions).filter_map(|((group, commit), partition)| {
         let partition = partition.as_ref().filter(|partition| partition.state() == State::Open)?;
         let labels: [&dyn Display; 3] = [*group, &commit.topic, &commit.partition_index];
-        Some((labels, partition.high_watermark().saturating_sub(commit.offset).max(0)))
+        Some((labels, lag(commit.offset, partition.high_watermark(), 0)))
     });
     let family = ("kafka_consumergroup_lag", MetricType::Gauge, "Records that a group has not consumed yet.");
     writer.family(family, labels, samples);

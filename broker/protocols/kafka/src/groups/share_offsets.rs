@@ -3,6 +3,7 @@
 
 use std::time::Instant;
 
+use leat_cluster_api::offsets::lag;
 use leat_coordinator::groups::{
     Request, ShareOffsetsChange, describe_share_offsets, plan_alter_offsets, plan_delete_offsets,
 };
@@ -44,7 +45,7 @@ pub(crate) async fn describe(
                 // Until here, `lag` has held the number of records past the start offset that are
                 // already acknowledged or archived.
                 partition.lag =
-                    end_offset.map_or(-1, |end_offset| (end_offset - partition.start_offset - partition.lag).max(0));
+                    end_offset.map_or(-1, |end_offset| lag(partition.start_offset, end_offset, partition.lag));
             }
         }
         let (group_id, error_message) = (requested.group_id, default_message(error_code));
