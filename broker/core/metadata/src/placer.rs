@@ -13,6 +13,8 @@
 //! A broker that is being decommissioned is never chosen. For the state of pipelines, the tag `sql`
 //! comes before all of these.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::image::Image;
 use super::partition::{Partition, Replica};
 use super::record::{BrokerMode, TopicRole};
@@ -143,7 +145,43 @@ impl<'a> Placer<'a> {
     /// The brokers of one of the topic's partitions, with lost brokers replaced by live ones where
     /// possible.
     pub fn replace(&mut self, partition: &Partition, is_lost: impl Fn(i32) -> bool) -> Vec<i32> {
-        let mut assigned: Vec<usize> = broker_indexes(&self.brokers, partition).collect();
+        let assigned = broker_indexes(&self.brokers, partition).collect();
+        self.replace_indexes(assigned, is_lost)
+    }
+
+    /// Replaces `node` in the replica lists of each topic, for a client, which has no image.
+    /// `targets` has the rack of each broker that can take replicas. A replica that none can take
+    /// is dropped.
+    pub fn evacuate(topics: &mut [Vec<Vec<i32>>], node: i32, targets: &BTreeMap<i32, Option<&'a str>>) {
+        let node_ids: BTreeSet<i32> = topics.iter().flatten().flatten().chain(targets.keys()).copied().collect();
+        let node_ids = Vec::from_iter(node_ids);
+        let indexes = |replicas: &[i32]| -> Vec<usize> {
+            replicas.iter().filter_map(|id| node_ids.binary_search(id).ok()).collect()
+        };
+        let load = |topics: &[Vec<Vec<i32>>]| {
+            let mut load = Load::new(node_ids.len());
+            topics.iter().flatten().for_each(|replicas| load.add_load(indexes(replicas), 1));
+            load
+        };
+        let broker = |&node_id: &i32| Broker {
+            node_id,
+            rack: targets.get(&node_id).copied().flatten(),
+            is_alive: targets.contains_key(&node_id),
+            is_decommissioning: node_id == node,
+            has_sql_tag: false,
+        };
+        let brokers = node_ids.iter().map(broker).collect();
+        let mut placer = Placer { brokers, topic_load: load(&[]), cluster_load: load(topics), role: TopicRole::User };
+        for topic in topics {
+            placer.topic_load = load(std::slice::from_ref(topic));
+            for replicas in topic.iter_mut().filter(|replicas| replicas.contains(&node)) {
+                *replicas = placer.replace_indexes(indexes(replicas), |id| id == node);
+                replicas.retain(|&id| id != node);
+            }
+        }
+    }
+
+    fn replace_indexes(&mut self, mut assigned: Vec<usize>, is_lost: impl Fn(i32) -> bool) -> Vec<i32> {
         let lost: Vec<bool> = self.brokers.iter().map(|broker| is_lost(broker.node_id)).collect();
         self.add_load(&assigned, -1);
         for position in 0..assigned.len() {

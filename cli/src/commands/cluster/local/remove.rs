@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use leat_client::cluster_api::Change;
 use leat_client::{Admin, TopicDescription, TopicPartition};
+use leat_metadata::Placer;
 
 use super::{Dir, POLL_INTERVAL, STOP_TIMEOUT};
 use crate::cluster::Cluster;
@@ -122,45 +123,20 @@ async fn describe_all_topics(admin: &Admin) -> Result<Vec<TopicDescription>> {
     Ok(admin.describe_topics(&names).await?.into_iter().flatten().collect())
 }
 
-/// The partitions with a replica on `node`, each with its replica list.
-fn partitions_on(topics: &[TopicDescription], node: i32) -> impl Iterator<Item = (TopicPartition, &[i32])> {
-    let partitions = topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)));
-    partitions.filter(move |(_, partition)| partition.replicas.contains(&node)).map(|(topic, partition)| {
-        (TopicPartition::new(topic.name.clone(), partition.partition), &partition.replicas[..])
-    })
-}
-
-/// Plans a replacement for each of a node's replicas: preferably in a rack without a replica of the
-/// partition, then on the least loaded node.
+/// The new replicas of each partition that has one on `node`.
 fn plan_moves(
     topics: &[TopicDescription],
     node: i32,
     remaining_nodes: &[i32],
     racks: &BTreeMap<i32, String>,
 ) -> Vec<(TopicPartition, Option<Vec<i32>>)> {
-    let all_replicas = topics.iter().flat_map(|topic| &topic.partitions).flat_map(|partition| &partition.replicas);
-    let mut replica_counts: BTreeMap<i32, usize> = remaining_nodes.iter().map(|&candidate| (candidate, 0)).collect();
-    for replica in all_replicas {
-        replica_counts.entry(*replica).and_modify(|count| *count += 1);
-    }
-    let mut reassign = |(partition, replicas): (TopicPartition, &[i32])| {
-        let candidates = replica_counts.iter_mut().filter(|(candidate, _)| !replicas.contains(candidate));
-        let replicas_in_same_rack = |candidate: i32| {
-            replicas
-                .iter()
-                .filter(|&&existing| existing != node && racks.get(&existing) == racks.get(&candidate))
-                .count()
-        };
-        let replacement = candidates
-            .min_by_key(|(candidate, count)| (replicas_in_same_rack(**candidate), **count))
-            .map(|(candidate, count)| {
-                *count += 1;
-                *candidate
-            });
-        let substitute = |&replica: &i32| if replica == node { replacement } else { Some(replica) };
-        (partition, Some(replicas.iter().filter_map(substitute).collect()))
-    };
-    partitions_on(topics, node).map(&mut reassign).collect()
+    let targets = remaining_nodes.iter().map(|id| (*id, racks.get(id).map(String::as_str))).collect();
+    let mut replicas: Vec<Vec<_>> =
+        topics.iter().map(|topic| topic.partitions.iter().map(|it| it.replicas.clone()).collect()).collect();
+    Placer::evacuate(&mut replicas, node, &targets);
+    let partitions = topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));
+    let moves = partitions.zip(replicas.into_iter().flatten()).filter(|((_, it), to)| it.replicas != *to);
+    moves.map(|((topic, it), to)| (TopicPartition::new(topic.clone(), it.partition), Some(to))).collect()
 }
 
 #[cfg(test)]
@@ -189,7 +165,7 @@ mod tests {
             .into_iter()
             .map(|(of, to)| (of.partition, to.unwrap()))
             .collect();
-        assert_eq!(to, [(0, vec![4, 1]), (1, vec![1, 2]), (4, vec![4, 2, 1])]);
+        assert_eq!(to, [(0, vec![4, 1]), (1, vec![1, 4]), (4, vec![4, 2, 1])], "2 already follows 1");
         let racks = [(1, "a"), (2, "b"), (3, "b"), (4, "a")].map(|(node, rack)| (node, rack.to_owned())).into();
         let to: Vec<_> =
             plan_moves(&topics[..1], 3, &[1, 2, 4], &racks).into_iter().map(|(_, to)| to.unwrap()).collect();
