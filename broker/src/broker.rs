@@ -306,7 +306,7 @@ impl Broker {
         }
         broker.threads.extend(leat_backup::start(&broker.server)?);
         broker.threads.push(broker.services.start_views()?);
-        broker.threads.push(broker.services.start_history()?);
+        broker.threads.push(leat_http::sampler::start(broker.services.clone())?);
         broker.threads.extend(audit_writer::start(&broker.server, broker.server.stopping.subscribe())?);
         broker.threads.push(watchdog::start(
             &broker.server,

@@ -9,9 +9,9 @@ use leat_metadata::acl::{Operation, Resource};
 use leat_node::server::Server;
 use tokio::time::Instant;
 
-use crate::operation::Upload;
 use crate::services::Services;
-use crate::session::{SessionId, TokenIssuer};
+use crate::session_token::{SessionId, TokenIssuer};
+use crate::upload::Upload;
 
 /// An authenticated request with its whole body.
 #[derive(Debug)]

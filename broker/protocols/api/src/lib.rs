@@ -8,6 +8,9 @@
 //! Handlers reach the cluster as Kafka clients with the caller's principal, so ACLs, quotas,
 //! validation and the audit log have one implementation. The OpenAPI document is derived from the
 //! handlers' types.
+//!
+//! Imports point one way: `openapi` and `sampler`, the subjects, `operation`, `call` and `query`,
+//! `services`, `history`. A subject's `mod.rs` lists its routes; its files import nothing from it.
 
 #![forbid(unsafe_code)]
 
@@ -20,38 +23,29 @@ mod content_encoding;
 mod dashboards;
 mod error;
 mod groups;
+mod history;
 pub mod import;
 mod openapi;
 mod operation;
 mod pipelines;
+mod query;
 mod records;
+pub mod sampler;
 mod security;
 mod selection;
 pub mod services;
 mod session;
+mod session_token;
 mod sql;
+mod subjects;
 mod topics;
 mod untyped_records;
+mod upload;
 
 pub use self::call::Request;
 pub use self::error::Error;
-pub use self::operation::{Body, Method, Operation, Response, Upload};
-pub use self::session::{SessionId, SessionToken, TokenIssuer};
+pub use self::openapi::operations;
+pub use self::operation::{Body, Method, Operation, Response};
+pub use self::session_token::{SessionId, SessionToken, TokenIssuer};
 pub use self::sql::{SCRIPTS_MAX, SqlRequest, SqlText};
-
-/// Every operation, in the order of the OpenAPI document.
-pub fn operations() -> Vec<Operation> {
-    let subjects = [
-        ("records", records::operations()),
-        ("topics", topics::operations()),
-        ("groups", groups::operations()),
-        ("cluster", cluster::operations()),
-        ("pipelines", pipelines::operations()),
-        ("connectors", connectors::operations()),
-        ("dashboards", dashboards::operations()),
-        ("security", security::operations()),
-        ("session", session::operations()),
-        ("openapi", openapi::operations()),
-    ];
-    subjects.into_iter().flat_map(|(tag, operations)| operations.into_iter().map(move |it| it.with_tag(tag))).collect()
-}
+pub use self::upload::Upload;

@@ -8,8 +8,10 @@ use crate::call::Call;
 use crate::error::Error;
 use crate::operation::{JSON, Json, Method, NoParameters, Operation};
 
-pub(crate) fn operations() -> Vec<Operation> {
-    vec![Operation::new(Method::Get, "/v1/openapi.json", "getOpenApi", "This document", get)]
+/// Every operation, in the order of the OpenAPI document.
+pub fn operations() -> Vec<Operation> {
+    let document = Operation::new(Method::Get, "/v1/openapi.json", "getOpenApi", "This document", get);
+    crate::subjects::operations().into_iter().chain([document.with_tag("openapi")]).collect()
 }
 
 async fn get(_: Call, _: NoParameters, (): ()) -> Result<Json<Value>, Error> {
@@ -20,7 +22,7 @@ fn document() -> Value {
     let settings = SchemaSettings::draft2020_12().with(|it| it.definitions_path = "/components/schemas".into());
     let mut generator = settings.into_generator();
     let mut paths = json!({});
-    for operation in crate::operations() {
+    for operation in operations() {
         let method = format!("{:?}", operation.method).to_lowercase();
         paths[operation.path][method] = describe(&operation, &mut generator);
     }

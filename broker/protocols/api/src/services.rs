@@ -12,7 +12,10 @@ use leat_node::server::Server;
 use leat_sql_runtime::Pipelines;
 use tokio::sync::Semaphore;
 
-use crate::cluster::history::{self, History};
+use crate::history::History;
+
+/// The imports that a broker runs at once. Each has a process, and a copy of its file.
+pub(crate) const IMPORTS_MAX: usize = 2;
 
 /// The services of one broker. Clones share them.
 #[derive(Debug, Clone)]
@@ -33,7 +36,7 @@ impl Services {
             coordinators: Coordinators::new(server.clone()),
             pipelines: Pipelines::new(server.clone()),
             history: Arc::new(History::new()),
-            import_permits: Arc::new(Semaphore::new(crate::records::IMPORTS_MAX)),
+            import_permits: Arc::new(Semaphore::new(IMPORTS_MAX)),
             server,
         }
     }
@@ -42,12 +45,6 @@ impl Services {
     /// broker stops.
     pub fn start_views(&self) -> std::io::Result<JoinHandle<()>> {
         leat_sql::start_views(self.pipelines.clone())
-    }
-
-    /// Starts the thread that samples traffic and lag, and responds to the API's queries from other
-    /// brokers. It exits when the broker stops.
-    pub fn start_history(&self) -> std::io::Result<JoinHandle<()>> {
-        history::start(self.clone())
     }
 
     /// The receiver of the API's queries from other brokers. It does not block.

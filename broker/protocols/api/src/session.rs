@@ -1,7 +1,5 @@
 //! Who the caller is, and session tokens, with which a browser need not keep a password.
 
-use std::fmt;
-
 use leat_authorizer::{HasAclResource as _, SubjectName};
 use leat_metadata::acl::{self, CLUSTER, Resource};
 use schemars::JsonSchema;
@@ -11,6 +9,7 @@ use crate::administration::{rejection, run_to_completion};
 use crate::call::Call;
 use crate::error::Error;
 use crate::operation::{Json, Method, NoParameters, Operation};
+use crate::session_token::SessionToken;
 use crate::topics::permitted_operations;
 
 pub(crate) fn operations() -> Vec<Operation> {
@@ -27,32 +26,6 @@ pub(crate) fn operations() -> Vec<Operation> {
             permissions,
         ),
     ]
-}
-
-/// Creates a session token from the credentials of a request, which handlers cannot read.
-pub trait TokenIssuer: fmt::Debug + Send + Sync {
-    fn issue(&self) -> Result<SessionToken, Error>;
-}
-
-/// Identifies a session token without revealing it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SessionId {
-    pub nonce: [u8; 12],
-    pub expires_at: i64,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub struct SessionToken {
-    /// Send it as `Authorization: Session TOKEN`.
-    pub token: String,
-    /// When the token expires. It fails earlier if the credentials that created it become invalid.
-    pub expires_at: i64,
-}
-
-impl fmt::Debug for SessionToken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SessionToken").field("expires_at", &self.expires_at).finish_non_exhaustive()
-    }
 }
 
 #[derive(Serialize, JsonSchema)]

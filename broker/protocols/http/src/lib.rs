@@ -55,7 +55,7 @@ use self::endpoint::Context;
 use self::listener::Connections;
 use self::services::Services;
 use self::startup::Startup;
-pub use leat_api::{import, services};
+pub use leat_api::{import, sampler, services};
 
 /// How often to check whether the certificate has changed.
 const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -6,6 +6,7 @@ use leat_cluster_api::{BalancerStatus, BrokerStatus, Problem};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::authorization::authorize;
 use crate::administration::rejection;
 use crate::call::Call;
 use crate::error::Error;
@@ -57,7 +58,7 @@ struct BrokerDescription {
 }
 
 pub(super) async fn get(call: Call, _: NoParameters, (): ()) -> Result<Json<ClusterDescription>, Error> {
-    super::authorize(&call)?;
+    authorize(&call)?;
     let Overview { status, health, offline_partitions, under_replicated_partitions } =
         Admin::new(call.server()).cluster_overview(call.caller()).await.map_err(rejection)?;
     let (image, controller) = (call.server().image(), status.controller);

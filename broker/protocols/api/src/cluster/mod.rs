@@ -1,22 +1,11 @@
-//! The cluster's brokers, health and traffic, and the queries through which brokers share what only
-//! one of them knows.
-//!
-//! ```text
-//!   handler ─► query ─► this broker, directly ─┬─► its disk, partitions and coordinators
-//!                 └───► others, by peer port ──┴─► its History ◄─ sampler, every 10 s
-//! ```
+//! The cluster's brokers, health and traffic.
 
+mod authorization;
 mod changes;
 mod checks;
 mod description;
-pub(crate) mod history;
-pub(crate) mod query;
-mod traffic;
+pub(crate) mod traffic;
 
-use leat_metadata::acl::{self, Resource};
-
-use crate::call::Call;
-use crate::error::Error;
 use crate::operation::{Method, Operation};
 
 pub(crate) fn operations() -> Vec<Operation> {
@@ -59,11 +48,4 @@ pub(crate) fn operations() -> Vec<Operation> {
             changes::execute,
         ),
     ]
-}
-
-fn authorize(call: &Call) -> Result<(), Error> {
-    if call.check(acl::Operation::Describe, Resource::Cluster, acl::CLUSTER) {
-        return Ok(());
-    }
-    Err(Error::forbidden(format!("{} needs the Describe permission on the cluster", call.caller().principal())))
 }

@@ -1,6 +1,6 @@
 //! Client traffic over the last hour: each broker's samples, and their sum.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::time::Instant;
 
 use leat_node::clock;
@@ -9,32 +9,30 @@ use leat_storage::GroupId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::history::RETENTION_MS;
-use super::query::{self, Query};
+use super::authorization::authorize;
 use crate::call::Call;
 use crate::error::Error;
+use crate::history::{RETENTION_MS, Rates, TrafficHistory};
 use crate::operation::{Json, NoParameters};
+use crate::query::{self, Query};
 use crate::services::Services;
 
-pub(super) const INTERVAL_MS: i64 = 10_000;
-
-/// Bytes in, records in, bytes out and records out, per second.
-type Rates = [f64; 4];
+pub(crate) const INTERVAL_MS: i64 = 10_000;
 
 /// Measures the traffic between two readings. It compares partition by partition, because the sum
 /// of the counters falls when a partition is removed. The last interval of that partition is lost.
-pub(super) struct TrafficMeter {
+pub(crate) struct TrafficMeter {
     /// By partition and replica id. Partitions without traffic are omitted.
     counters: HashMap<(GroupId, u64), [u64; 4]>,
     read_at: Instant,
 }
 
 impl TrafficMeter {
-    pub(super) fn new() -> TrafficMeter {
+    pub(crate) fn new() -> TrafficMeter {
         TrafficMeter { counters: HashMap::new(), read_at: Instant::now() }
     }
 
-    pub(super) fn read(&mut self, server: &Server) -> Rates {
+    pub(crate) fn read(&mut self, server: &Server) -> Rates {
         let (mut counters, mut sums) = (HashMap::with_capacity(self.counters.len()), [0; 4]);
         for partition in server.partitions.all() {
             let (key, current) = ((partition.group, partition.replica_id), partition.traffic.read());
@@ -50,19 +48,8 @@ impl TrafficMeter {
     }
 }
 
-/// One broker's rates, by the end of their interval.
-#[derive(Debug, Default, Clone, Serialize, Deserialize)]
-pub(super) struct TrafficHistory(BTreeMap<i64, Rates>);
-
-impl TrafficHistory {
-    pub(super) fn push(&mut self, timestamp: i64, rates: Rates) {
-        self.0.retain(|at, _| (timestamp - RETENTION_MS + 1..timestamp).contains(at));
-        self.0.insert(timestamp, rates);
-    }
-}
-
 #[derive(Serialize, Deserialize)]
-pub(super) struct TrafficQuery {}
+pub(crate) struct TrafficQuery {}
 
 impl Query for TrafficQuery {
     const NAME: &str = "traffic";
@@ -102,7 +89,7 @@ struct TrafficRates {
 }
 
 pub(super) async fn get(call: Call, _: NoParameters, (): ()) -> Result<Json<ClusterHistory>, Error> {
-    super::authorize(&call)?;
+    authorize(&call)?;
     // Some brokers may still be taking the latest sample.
     let until = clock::now_ms() - INTERVAL_MS / 10;
     let histories = query::send_to_all(&call.services, &TrafficQuery {}).await;

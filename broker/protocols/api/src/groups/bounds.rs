@@ -8,7 +8,7 @@ use leat_node::partition::State;
 use leat_storage::GroupId;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::query::{self, Query};
+use crate::query::{self, Query};
 use crate::services::Services;
 
 /// How long a leader waits for logs to open. They continue to open afterwards.

@@ -9,10 +9,11 @@ use leat_storage::GroupId;
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
+use super::request::{authorize, is_topic_visible};
 use super::snapshot::GroupSnapshot;
 use crate::call::Call;
-use crate::cluster::query::{self, Query};
 use crate::error::Error;
+use crate::query::{self, Query};
 use crate::services::Services;
 
 /// How long to wait for a coordinator that is being elected or is loading, and how often to retry.
@@ -65,7 +66,7 @@ impl Query for GroupQuery {
 
 /// Authorizes the caller, and returns the group's coordinator and what the caller can see of it.
 pub(super) async fn load(call: &Call, name: &str) -> Result<(i32, GroupSnapshot), Error> {
-    super::authorize(call, Operation::Describe, Resource::Group, name)?;
+    authorize(call, Operation::Describe, Resource::Group, name)?;
     let not_found = || Error::not_found(format!("there is no group {name}"));
     let image = call.server().image();
     let topic = image.topic(OFFSETS_TOPIC).ok_or_else(not_found)?;
@@ -76,7 +77,7 @@ pub(super) async fn load(call: &Call, name: &str) -> Result<(i32, GroupSnapshot)
         if let Some(report) = call.server().leader_of(partition) {
             match query::send(&call.services, report.leader, &query).await {
                 Some(GroupResponse::Group(mut group)) => {
-                    group.retain_topics(|topic| super::is_topic_visible(call, topic));
+                    group.retain_topics(|topic| is_topic_visible(call, topic));
                     return Ok((report.leader, group));
                 }
                 Some(GroupResponse::NotFound) => return Err(not_found()),

@@ -8,8 +8,9 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::bounds::{self, ClosedLogs};
+use super::coordinator;
+use super::request::GroupParameters;
 use super::snapshot::{GroupMember, GroupSnapshot, GroupType, Position};
-use super::{GroupParameters, coordinator};
 use crate::call::Call;
 use crate::error::Error;
 use crate::operation::Json;

@@ -5,16 +5,19 @@ use std::collections::BTreeMap;
 use futures_util::future::join;
 use leat_node::clock;
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
+use super::bounds::ClosedLogs;
 use super::catch_up::{self, CatchUp};
-use super::lag_history::{INTERVAL_MS, LagHistoryQuery};
-use super::{GroupParameters, coordinator, description};
+use super::request::{GroupParameters, is_topic_visible};
+use super::summaries::SummariesQuery;
+use super::{coordinator, description};
 use crate::call::Call;
-use crate::cluster::history::RETENTION_MS;
-use crate::cluster::query;
 use crate::error::Error;
+use crate::history::{GroupSeries, LAG_INTERVAL_MS, RETENTION_MS};
 use crate::operation::Json;
+use crate::query::{self, Query};
+use crate::services::Services;
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct GroupLag {
@@ -40,15 +43,34 @@ pub(super) async fn get(call: Call, parameters: GroupParameters, (): ()) -> Resu
     // A sum of 0 does not mean that the group has caught up in the partitions that it omits.
     let is_partial = description::has_unknown_progress(&partitions);
     let sums = histories.into_iter().filter_map(|(_, series)| series);
-    let sums = sums.flat_map(|series| series.sums(|topic| super::is_topic_visible(&call, topic)));
+    let sums = sums.flat_map(|series| series.sums(|topic| is_topic_visible(&call, topic)));
     let known: BTreeMap<i64, i64> = sums.filter(|(at, _)| (now - RETENTION_MS..now).contains(at)).collect();
     // The latest sample may still be in progress, which is no gap.
-    let until = known.keys().next_back().map_or(0, |last| (*last).max(now - INTERVAL_MS / 10));
-    let timestamps = (known.keys().next().copied().unwrap_or(now)..=until).step_by(INTERVAL_MS as usize);
+    let until = known.keys().next_back().map_or(0, |last| (*last).max(now - LAG_INTERVAL_MS / 10));
+    let timestamps = (known.keys().next().copied().unwrap_or(now)..=until).step_by(LAG_INTERVAL_MS as usize);
     let samples = timestamps.map(|timestamp| LagSample { timestamp, lag: known.get(&timestamp).copied() });
     Ok(Json(GroupLag {
-        interval_ms: INTERVAL_MS,
+        interval_ms: LAG_INTERVAL_MS,
         samples: samples.chain([LagSample { timestamp: now, lag }]).collect(),
         catch_up: catch_up::estimate(&known, now, lag.filter(|lag| *lag > 0 || !is_partial)),
     }))
+}
+
+pub(crate) async fn sample(services: &Services, timestamp: i64) {
+    let summaries = SummariesQuery { search: String::new(), topic: None }.collect(services, ClosedLogs::Skip).await;
+    services.history.lag.lock().push(timestamp, summaries.groups.into_iter().map(|group| (group.name, group.lags)));
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct LagHistoryQuery {
+    group: String,
+}
+
+impl Query for LagHistoryQuery {
+    const NAME: &str = "lag_history";
+    type Response = GroupSeries;
+
+    async fn run(&self, services: &Services) -> GroupSeries {
+        services.history.lag.lock().of_group(&self.group)
+    }
 }

@@ -11,12 +11,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::coordinator::{READY_TIMEOUT, RETRY_BACKOFF};
+use super::request::{authorize, is_topic_visible};
 use super::snapshot::GroupType;
 use super::summaries::{SummariesQuery, Summary};
 use crate::call::Call;
-use crate::cluster::query;
 use crate::error::Error;
 use crate::operation::Json;
+use crate::query;
 
 const LIMIT_MAX: usize = 10_000;
 
@@ -86,13 +87,13 @@ pub(super) async fn get(call: Call, parameters: ListParameters, (): ()) -> Resul
         return Err(Error::invalid(format!("limit={limit} is not between 1 and {LIMIT_MAX}")));
     }
     if let Some(topic) = &topic {
-        super::authorize(&call, Operation::Describe, Resource::Topic, topic)?;
+        authorize(&call, Operation::Describe, Resource::Topic, topic)?;
     }
     let query = SummariesQuery { search: search.unwrap_or_default().to_lowercase(), topic };
     let (summaries, complete) = collect(&call, &query).await;
     let mut visibility = HashMap::new();
     let mut is_visible =
-        |topic: &String| *visibility.entry(topic.clone()).or_insert_with(|| super::is_topic_visible(&call, topic));
+        |topic: &String| *visibility.entry(topic.clone()).or_insert_with(|| is_topic_visible(&call, topic));
     let mut groups: Vec<_> = summaries
         .into_values()
         .filter(|it| state.as_ref().is_none_or(|state| state.eq_ignore_ascii_case(&it.state)))

@@ -10,8 +10,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::bounds::{self, ClosedLogs};
+use super::coordinator;
+use super::request::{GroupParameters, authorize, require_empty};
 use super::snapshot::{GroupSnapshot, GroupType};
-use super::{GroupParameters, authorize, coordinator, require_empty};
 use crate::call::Call;
 use crate::error::Error;
 use crate::operation::Json;

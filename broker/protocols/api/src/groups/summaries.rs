@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::bounds::{self, BoundsMap, ClosedLogs};
 use super::coordinator;
 use super::snapshot::{GroupSnapshot, GroupType, Position};
-use crate::cluster::query::Query;
+use crate::query::Query;
 use crate::services::Services;
 
 #[derive(Serialize, Deserialize)]

@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use tokio::sync::mpsc;
 
-use super::{PipelinePath, find, visible_catalog};
+use super::lookup::{PipelinePath, find, visible_catalog};
 use crate::call::Call;
 use crate::error::{Error, status_of_kind};
 use crate::operation::Json;

@@ -14,9 +14,10 @@ use serde::Serialize;
 
 use super::event_time::{self, Activity, EventTime};
 use super::graph::{self, OperatorGraph};
+use super::linear;
+use super::lookup::{PipelinePath, find, visible_catalog, with_auth_context};
 use super::summary::{PipelineSummary, RowOutcomes, summarize};
 use super::tasks::{self, StageProgress};
-use super::{PipelinePath, find, linear, visible_catalog, with_auth_context};
 use crate::call::Call;
 use crate::error::Error;
 use crate::operation::Json;

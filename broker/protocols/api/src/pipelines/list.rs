@@ -6,8 +6,9 @@ use leat_sql_runtime::Reports;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::lookup::visible_catalog;
 use super::summary::{PipelineSummary, summarize};
-use super::{tasks, visible_catalog};
+use super::tasks;
 use crate::call::Call;
 use crate::error::Error;
 use crate::operation::Json;

@@ -15,6 +15,7 @@ mod delivery;
 mod import;
 mod inline;
 mod line;
+mod media_type;
 mod output;
 mod position;
 mod print;
@@ -28,19 +29,9 @@ mod sequence;
 mod topic;
 mod webhook;
 
-use bytes::Bytes;
-
-pub(crate) use self::import::IMPORTS_MAX;
 pub(crate) use self::topic::sync;
 use crate::operation::Method::{Get, Post};
 use crate::operation::Operation;
-
-const NDJSON: &str = "application/x-ndjson";
-
-fn without_byte_order_mark(body: Bytes) -> Bytes {
-    const MARK: &[u8] = "\u{feff}".as_bytes();
-    if body.starts_with(MARK) { body.slice(MARK.len()..) } else { body }
-}
 
 pub(crate) fn operations() -> Vec<Operation> {
     let records = "/v1/topics/{topic}/records";

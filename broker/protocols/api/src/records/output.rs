@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::NDJSON;
 use super::line::RecordLine;
+use super::media_type::NDJSON;
 use crate::error::Error;
 use crate::operation::{Body, Output, Response};
 

@@ -14,10 +14,11 @@ use tokio::time::Instant;
 
 use super::delivery::{self, ProduceOutcome, RECORDS_MAX};
 use super::line::{self, RecordLine};
+use super::media_type::{NDJSON, without_byte_order_mark};
 use super::output::ConsumeEvent;
 use super::schemas::Schemas;
 use super::sequence::{Item, Sequence};
-use super::{NDJSON, topic};
+use super::topic;
 use crate::call::Call;
 use crate::content_encoding;
 use crate::error::Error;
@@ -118,7 +119,7 @@ impl Input for Lines {
     /// The content type is ignored, so that `curl --data-binary` works.
     fn parse(_: &Call, body: Bytes) -> Result<Lines, Error> {
         content_encoding::check_uncompressed(&body)?;
-        let body = super::without_byte_order_mark(body);
+        let body = without_byte_order_mark(body);
         if body.trim_ascii().is_empty() {
             return Err(Error::invalid(r#"the body is empty; send a record per line, such as {"value":"a"}"#));
         }

@@ -17,8 +17,9 @@ use tokio::time::{sleep_until, timeout};
 use super::cursor::{Cursor, PARTITIONS_MAX};
 use super::output::{ConsumeEvent, ConsumedPartition, EndReason, Writer};
 use super::print::Printer;
+use super::sample::{self, Range};
 use super::search::Search;
-use super::{sample, topic};
+use super::topic;
 use crate::call::Call;
 use crate::error::Error;
 
@@ -50,20 +51,6 @@ pub(super) struct Subscription {
     pub(super) limit: u64,
     pub(super) sample: Option<u32>,
     pub(super) search: Option<Search>,
-}
-
-/// The offsets of a partition that are still to be read.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Range {
-    pub(super) position: i64,
-    /// `i64::MAX` if there is no end.
-    pub(super) end: i64,
-}
-
-impl Range {
-    fn is_empty(self) -> bool {
-        self.position >= self.end
-    }
 }
 
 pub(super) struct Reader {

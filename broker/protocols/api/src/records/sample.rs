@@ -3,9 +3,21 @@
 
 use std::time::Duration;
 
-use super::reader::Range;
-
 const ROUNDS_PER_SECOND_MAX: u32 = 4;
+
+/// The offsets of a partition that are still to be read.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Range {
+    pub(super) position: i64,
+    /// `i64::MAX` if there is no end.
+    pub(super) end: i64,
+}
+
+impl Range {
+    pub(super) fn is_empty(self) -> bool {
+        self.position >= self.end
+    }
+}
 
 /// The time between two rounds, and the offsets that each may read, for `rate` records a second.
 pub(super) fn schedule(rate: u32) -> (Duration, i64) {

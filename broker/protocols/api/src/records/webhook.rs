@@ -12,6 +12,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use super::delivery::{self, ProduceOutcome};
+use super::media_type::without_byte_order_mark;
 use super::schemas::{SchemaName, Schemas};
 use super::{line, topic};
 use crate::call::Call;
@@ -132,7 +133,7 @@ impl Input for Payload {
         if media_type != JSON && !media_type.ends_with("+json") {
             return Ok(Payload(body));
         }
-        let body = super::without_byte_order_mark(body);
+        let body = without_byte_order_mark(body);
         parse(&body)?;
         Ok(Payload(body))
     }

@@ -6,7 +6,7 @@ use leat_metadata::acl::{self, Operation, Pattern, Permission, Resource};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{STRING_BYTES_MAX, check_length};
+use super::parameters::{STRING_BYTES_MAX, check_length};
 use crate::administration::{rejection, run_to_completion};
 use crate::call::Call;
 use crate::error::Error;

@@ -6,7 +6,7 @@ use leat_admin::quotas::{EntityQuotas, QuotaAlteration, QuotaFilter};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{ListParameters, STRING_BYTES_MAX, check_length};
+use super::parameters::{ListParameters, STRING_BYTES_MAX, check_length};
 use crate::administration::{rejection, run_to_completion, single};
 use crate::call::Call;
 use crate::error::Error;

@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 
-use super::{ListParameters, STRING_BYTES_MAX, check_length};
+use super::parameters::{ListParameters, STRING_BYTES_MAX, check_length};
 use crate::administration::{rejection, run_to_completion, single};
 use crate::call::Call;
 use crate::error::Error;

@@ -11,7 +11,7 @@ use leat_metadata::acl::Operation;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{TopicParameters, find};
+use super::lookup::{TopicParameters, find};
 use crate::administration::{rejection, run_to_completion, single};
 use crate::call::Call;
 use crate::error::Error;

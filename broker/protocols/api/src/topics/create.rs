@@ -6,8 +6,8 @@ use leat_admin::MutationOptions;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::NAME_PATTERN;
 use super::configs::{CONFIGS_MAX, ConfigText, check_count};
+use super::lookup::NAME_PATTERN;
 use crate::administration::{run_to_completion, single};
 use crate::call::Call;
 use crate::error::Error;

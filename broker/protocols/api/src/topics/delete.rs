@@ -6,7 +6,8 @@ use leat_metadata::acl::Operation;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::{NAME_PATTERN, find, pipelines};
+use super::lookup::{NAME_PATTERN, find};
+use super::pipelines;
 use crate::administration::{run_to_completion, single};
 use crate::call::Call;
 use crate::error::Error;

@@ -5,8 +5,9 @@ use leat_metadata::acl::{Operation, Resource};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::lookup::{TopicParameters, find};
+use super::pipelines;
 use super::summary::{TopicPartition, TopicSummary, describe_partitions};
-use super::{TopicParameters, find, pipelines};
 use crate::call::Call;
 use crate::error::Error;
 use crate::operation::Json;

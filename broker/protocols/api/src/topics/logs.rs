@@ -13,7 +13,7 @@ use leat_protocol::Uuid;
 use serde::{Deserialize, Serialize};
 
 use super::tiers::PartitionTiers;
-use crate::cluster::query::{self, Query};
+use crate::query::{self, Query};
 use crate::services::Services;
 
 /// The most partitions that one call reads. The others are reported as unknown.

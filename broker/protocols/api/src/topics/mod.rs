@@ -7,27 +7,16 @@ mod delete;
 mod describe;
 mod list;
 mod logs;
+mod lookup;
 mod partitions;
 mod pipelines;
 mod summary;
 mod tiers;
 
-use std::sync::Arc;
-
-use leat_metadata::Topic;
-use leat_metadata::acl::{self, Resource};
-use schemars::JsonSchema;
-use serde::Deserialize;
-
 pub(crate) use self::describe::permitted_operations;
 pub(crate) use self::logs::LogsQuery;
-use crate::call::Call;
-use crate::error::Error;
 use crate::operation::Method::{Delete, Get, Patch, Post};
 use crate::operation::Operation;
-
-/// Kafka's rule for topic names.
-const NAME_PATTERN: &str = "^[a-zA-Z0-9._-]{1,249}$";
 
 pub(crate) fn operations() -> Vec<Operation> {
     let (topic, configs) = ("/v1/topics/{topic}", "/v1/topics/{topic}/configs");
@@ -42,23 +31,4 @@ pub(crate) fn operations() -> Vec<Operation> {
         Operation::new(Post, partitions, "addPartitions", "Increases the partition count", partitions::add),
         Operation::new(Post, deletion, "deleteRecords", "Deletes the oldest records", partitions::delete_records),
     ]
-}
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct TopicParameters {
-    #[schemars(regex(pattern = NAME_PATTERN))]
-    topic: String,
-}
-
-/// Returns a topic on which the caller has a permission. The permission is checked first, so the
-/// error does not reveal whether the topic exists.
-async fn find(call: &Call, operation: acl::Operation, name: &str) -> Result<Arc<Topic>, Error> {
-    if !call.check(operation, Resource::Topic, name) {
-        return Err(Error::forbidden(format!("not authorized for {} on Topic '{name:.249}'", operation.name())));
-    }
-    if call.server().image().topic(name).is_none() {
-        crate::records::sync(call).await;
-    }
-    call.server().image().topic(name).cloned().ok_or_else(|| Error::not_found(format!("there is no topic {name:.249}")))
 }

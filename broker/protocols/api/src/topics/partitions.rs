@@ -16,7 +16,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::logs::PARTITIONS_MAX;
-use super::{TopicParameters, find};
+use super::lookup::{TopicParameters, find};
 use crate::administration::{run_to_completion, single};
 use crate::call::Call;
 use crate::error::Error;

@@ -24,14 +24,14 @@ use tokio::time::timeout;
 use self::encoder::Encoder;
 use self::process::Process;
 use self::writer::{ImportOutcome, Writer};
-use super::{NDJSON, topic};
+use super::media_type::NDJSON;
+use super::topic;
 use crate::call::Call;
 use crate::error::Error;
 use crate::import::{ImportParameters, ImportSummary, Message};
-use crate::operation::{Body, Output, Response, Upload};
-
-/// The imports that a broker runs at once. Each has a process, and a copy of its file.
-pub(crate) const IMPORTS_MAX: usize = 2;
+use crate::operation::{Body, Output, Response};
+use crate::services::IMPORTS_MAX;
+use crate::upload::Upload;
 
 /// A further import waits this long, and then gets status 429.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -9,7 +9,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::error::Error;
 use crate::import::{COMMAND, ImportParameters, MEMORY_BYTES_MAX, Message, ROW_BYTES_MAX, ReleasedForms};
-use crate::operation::Upload;
+use crate::upload::Upload;
 
 /// An escape takes up to six bytes.
 const MESSAGE_BYTES_MAX: u64 = 7 * ROW_BYTES_MAX as u64;

@@ -1,20 +1,21 @@
-//! The lag over the last hour of the groups that this broker has coordinated. It is kept by topic,
-//! so that a caller's sum can omit the topics that it cannot describe.
+//! This broker's samples of traffic and lag over the last hour. They are in memory only.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use leat_cluster_api::offsets;
+use leat_node::peers::PeerCall;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
 
-use super::bounds::ClosedLogs;
-use super::summaries::SummariesQuery;
-use crate::cluster::history::RETENTION_MS;
-use crate::cluster::query::Query;
-use crate::services::Services;
+pub(crate) const RETENTION_MS: i64 = 3_600_000;
 
-pub(crate) const INTERVAL_MS: i64 = 30_000;
+/// The number of queries that are served at once, and that can wait. Further ones are dropped.
+pub(crate) const QUERIES_MAX: usize = 256;
 
-const SAMPLES_MAX: usize = (RETENTION_MS / INTERVAL_MS) as usize;
+pub(crate) const LAG_INTERVAL_MS: i64 = 30_000;
+
+const SAMPLES_MAX: usize = (RETENTION_MS / LAG_INTERVAL_MS) as usize;
 
 /// The number of pairs of group and topic, of about 1 KiB each. A group that exceeds it has no
 /// history.
@@ -30,8 +31,45 @@ const UNKNOWN: i64 = -2;
 type Series = VecDeque<i64>;
 
 /// The lag in each topic at one time.
-pub(super) type TopicLags = BTreeMap<String, Option<i64>>;
+pub(crate) type TopicLags = BTreeMap<String, Option<i64>>;
 
+#[derive(Debug)]
+pub(crate) struct History {
+    pub(crate) traffic: Mutex<TrafficHistory>,
+    pub(crate) lag: Mutex<LagHistory>,
+    calls: mpsc::Sender<PeerCall>,
+    pub(crate) call_receiver: Mutex<Option<mpsc::Receiver<PeerCall>>>,
+}
+
+impl History {
+    pub(crate) fn new() -> History {
+        let (calls, receiver) = mpsc::channel(QUERIES_MAX);
+        History { traffic: Mutex::default(), lag: Mutex::default(), calls, call_receiver: Mutex::new(Some(receiver)) }
+    }
+
+    /// Queues another broker's query, so that it cannot delay the heartbeats of the peer thread.
+    pub(crate) fn enqueue(&self, call: PeerCall) {
+        // The sender of a dropped query times out.
+        let _ = self.calls.try_send(call);
+    }
+}
+
+/// Bytes in, records in, bytes out and records out, per second.
+pub(crate) type Rates = [f64; 4];
+
+/// One broker's rates, by the end of their interval.
+#[derive(Debug, Default, Clone, Serialize, Deserialize)]
+pub(crate) struct TrafficHistory(pub(crate) BTreeMap<i64, Rates>);
+
+impl TrafficHistory {
+    pub(crate) fn push(&mut self, timestamp: i64, rates: Rates) {
+        self.0.retain(|at, _| (timestamp - RETENTION_MS + 1..timestamp).contains(at));
+        self.0.insert(timestamp, rates);
+    }
+}
+
+/// The lag over the last hour of the groups that this broker has coordinated. It is kept by topic,
+/// so that a caller's sum can omit the topics that it cannot describe.
 #[derive(Debug, Default)]
 pub(crate) struct LagHistory {
     /// Newest first.
@@ -40,7 +78,7 @@ pub(crate) struct LagHistory {
 }
 
 impl LagHistory {
-    fn push(&mut self, timestamp: i64, groups: impl IntoIterator<Item = (String, TopicLags)>) {
+    pub(crate) fn push(&mut self, timestamp: i64, groups: impl IntoIterator<Item = (String, TopicLags)>) {
         if self.timestamps.front().is_some_and(|newest| *newest >= timestamp) {
             // The clock was set back.
             *self = LagHistory::default();
@@ -71,7 +109,7 @@ impl LagHistory {
         }
     }
 
-    fn of_group(&self, group: &str) -> GroupSeries {
+    pub(crate) fn of_group(&self, group: &str) -> GroupSeries {
         let topics = self.groups.get(group).cloned().unwrap_or_default();
         GroupSeries { timestamps: self.timestamps.clone(), topics }
     }
@@ -86,32 +124,13 @@ pub(crate) struct GroupSeries {
 
 impl GroupSeries {
     /// The times at which the lag in the selected topics is known, each with the sum.
-    pub(super) fn sums(mut self, is_selected: impl Fn(&str) -> bool) -> Vec<(i64, i64)> {
+    pub(crate) fn sums(mut self, is_selected: impl Fn(&str) -> bool) -> Vec<(i64, i64)> {
         self.topics.retain(|topic, _| is_selected(topic));
         let sums = self.timestamps.iter().enumerate().filter_map(|(index, timestamp)| {
             let lags = self.topics.values().filter_map(|series| series.get(index)).filter(|lag| **lag != ABSENT);
             Some((*timestamp, offsets::total_lag(lags.map(|lag| (*lag != UNKNOWN).then_some(*lag)))?))
         });
         sums.collect()
-    }
-}
-
-pub(crate) async fn sample(services: &Services, timestamp: i64) {
-    let summaries = SummariesQuery { search: String::new(), topic: None }.collect(services, ClosedLogs::Skip).await;
-    services.history.lag.lock().push(timestamp, summaries.groups.into_iter().map(|group| (group.name, group.lags)));
-}
-
-#[derive(Serialize, Deserialize)]
-pub(crate) struct LagHistoryQuery {
-    pub(super) group: String,
-}
-
-impl Query for LagHistoryQuery {
-    const NAME: &str = "lag_history";
-    type Response = GroupSeries;
-
-    async fn run(&self, services: &Services) -> GroupSeries {
-        services.history.lag.lock().of_group(&self.group)
     }
 }
 
