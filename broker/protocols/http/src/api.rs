@@ -1,36 +1,21 @@
-//! Routes the operations of `leat_api`, and converts their requests and responses.
+//! Converts the requests and responses of the operations of `leat_api`.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use axum::Router;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{FromRequestParts as _, RawPathParams};
-use axum::routing::{MethodFilter, on};
 use futures_util::{StreamExt as _, stream};
 use hyper::StatusCode;
 use hyper::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
-use leat_api::{Method, Operation, TokenIssuer};
+use leat_api::{Operation, TokenIssuer};
 use tokio::time::Instant;
 
 use crate::activity::Activity;
 use crate::authentication::{login_credentials, session_id};
-use crate::endpoint::{ApiRequest, ApiResult, Context, Endpoint};
 use crate::error::{ApiError, response};
+use crate::request::{ApiRequest, ApiResult};
 use crate::session_token::{Issuer, TokenKey};
-
-pub(crate) fn routes() -> Router<Arc<Context>> {
-    leat_api::operations().into_iter().fold(Router::new(), |router, operation| {
-        let method = match operation.method {
-            Method::Get => MethodFilter::GET,
-            Method::Post => MethodFilter::POST,
-            Method::Put => MethodFilter::PUT,
-            Method::Patch => MethodFilter::PATCH,
-            Method::Delete => MethodFilter::DELETE,
-        };
-        router.route(operation.path, on(method, Endpoint::Api(Arc::new(operation))))
-    })
-}
 
 pub(crate) async fn handle(
     operation: Arc<Operation>,

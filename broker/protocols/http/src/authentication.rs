@@ -17,8 +17,8 @@ use leat_admin::authentication::{
 use leat_security::plain::Credentials;
 use zeroize::Zeroizing;
 
-use super::connection::Connection;
 use super::error::ApiError;
+use super::request::Connection;
 use super::session_token::TokenKey;
 use leat_node::clock::now_ms;
 use leat_node::server::Server;

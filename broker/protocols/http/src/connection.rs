@@ -29,6 +29,7 @@ use crate::activity::Activity;
 use crate::authentication::Peer;
 use crate::body::ResponseBody;
 use crate::limits::{HEADER_BYTES_MAX, LINGER_BYTES_MAX, LINGER_TIMEOUT};
+use crate::request::Connection;
 use crate::routes;
 use crate::startup::Startup;
 
@@ -49,17 +50,6 @@ pub(crate) struct Port {
 pub(crate) struct Backend {
     pub(crate) server: Arc<Server>,
     pub(crate) router: Router,
-}
-
-/// What the requests of one connection share. Each request has it as an extension.
-#[derive(Debug)]
-pub(crate) struct Connection {
-    pub(crate) peer: Peer,
-    pub(crate) activity: Arc<Activity>,
-    /// Whether the connection has been charged to `connection_creation_rate`.
-    pub(crate) is_charged: AtomicBool,
-    /// The principal whose authentication was audited last.
-    pub(crate) audited_principal: Mutex<String>,
 }
 
 trait Stream: AsyncRead + AsyncWrite + Unpin {}

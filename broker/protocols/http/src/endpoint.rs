@@ -15,21 +15,21 @@ use hyper::StatusCode;
 use hyper::header::{ACCEPT, ALLOW, CONNECTION, HeaderValue, RETRY_AFTER};
 use leat_admin::authentication::{PasswordCache, Session};
 use leat_admin::{Meter, access_control};
+use leat_api::services::Services;
 use leat_api::{Operation, Upload};
 use leat_node::server::Server;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use crate::authentication::authenticate;
-use crate::connection::Connection;
-use crate::error::{ApiError, CONTENT_TYPE_JSON, CONTENT_TYPE_TEXT, response};
+use crate::error::{ApiError, CONTENT_TYPE_JSON, CONTENT_TYPE_REGISTRY, CONTENT_TYPE_TEXT, response};
 use crate::in_sync::InSyncCheck;
 use crate::limits::{self, REQUEST_TIMEOUT};
 use crate::origin::{self, Sensitivity};
-use crate::services::Services;
+use crate::request::{ApiRequest, ApiResult, Connection};
 use crate::session_token::TokenKey;
 use crate::worker::Worker;
-use crate::{api, body, console, health, registry, scrape, sql};
+use crate::{api, body, console, health, scrape, sql};
 
 /// The state of the router.
 #[derive(Debug)]
@@ -85,19 +85,6 @@ impl Context {
         })
     }
 }
-
-/// An authenticated request with its whole body, as a handler receives it.
-#[derive(Debug)]
-pub(crate) struct ApiRequest {
-    pub(crate) services: Services,
-    pub(crate) session: Session,
-    pub(crate) parts: Parts,
-    pub(crate) body: Bytes,
-    /// Instead of `body`, if the operation takes an upload.
-    pub(crate) upload: Option<Upload>,
-}
-
-pub(crate) type ApiResult = Result<Response, ApiError>;
 
 pub(crate) type Handler = Arc<dyn Fn(ApiRequest) -> LocalBoxFuture<'static, ApiResult> + Send + Sync>;
 
@@ -157,7 +144,7 @@ impl Endpoint {
     /// plain text keep them, unless the client accepts only JSON.
     pub(crate) fn json_content_type(&self, parts: &Parts) -> Option<&'static str> {
         match self {
-            Endpoint::Registry(_) => Some(registry::CONTENT_TYPE),
+            Endpoint::Registry(_) => Some(CONTENT_TYPE_REGISTRY),
             Endpoint::Api(_) | Endpoint::Console | Endpoint::NotFound | Endpoint::MethodNotAllowed(_) => {
                 Some(CONTENT_TYPE_JSON)
             }

@@ -8,6 +8,7 @@ use serde_json::json;
 
 pub(crate) const CONTENT_TYPE_TEXT: &str = "text/plain; charset=utf-8";
 pub(crate) const CONTENT_TYPE_JSON: &str = "application/json";
+pub(crate) const CONTENT_TYPE_REGISTRY: &str = "application/vnd.schemaregistry.v1+json";
 
 /// Why a request has failed. The message names the cause and the remedy.
 #[derive(Debug)]

@@ -27,6 +27,7 @@ mod limits;
 mod listener;
 mod origin;
 mod registry;
+mod request;
 mod routes;
 mod scrape;
 mod session_token;

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use axum::extract::Request;
 use axum::response::Response;
-use axum::routing::{get, post};
+use axum::routing::{MethodFilter, get, on, post};
 use axum::{Router, ServiceExt};
 use hyper::Uri;
+use leat_api::Method;
 
 use crate::endpoint::{Context, Endpoint};
-use crate::{api, registry};
+use crate::registry;
 
 /// The paths outside the registry. They match only exactly.
 const EXACT_PATHS: [&str; 4] = ["/healthz", "/readyz", "/metrics", "/v1/sql"];
@@ -18,7 +19,7 @@ pub(crate) fn router(context: Arc<Context>) -> Router {
     let read_only = |endpoint| get(endpoint).fallback(Endpoint::MethodNotAllowed(Some("GET, HEAD")));
     let [liveness, readiness, metrics, sql] = EXACT_PATHS;
     registry::routes()
-        .merge(api::routes())
+        .merge(api_routes())
         .route("/", read_only(Endpoint::Console))
         .route("/ui", read_only(Endpoint::Console))
         .route("/ui/", read_only(Endpoint::Console))
@@ -30,6 +31,19 @@ pub(crate) fn router(context: Arc<Context>) -> Router {
         .method_not_allowed_fallback(Endpoint::MethodNotAllowed(None))
         .fallback(Endpoint::NotFound)
         .with_state(context)
+}
+
+fn api_routes() -> Router<Arc<Context>> {
+    leat_api::operations().into_iter().fold(Router::new(), |router, operation| {
+        let method = match operation.method {
+            Method::Get => MethodFilter::GET,
+            Method::Post => MethodFilter::POST,
+            Method::Put => MethodFilter::PUT,
+            Method::Patch => MethodFilter::PATCH,
+            Method::Delete => MethodFilter::DELETE,
+        };
+        router.route(operation.path, on(method, Endpoint::Api(Arc::new(operation))))
+    })
 }
 
 pub(crate) async fn dispatch(router: &Router, mut request: Request) -> Response {

@@ -18,8 +18,8 @@ use tokio::sync::{Semaphore, mpsc};
 use tokio::task::spawn_local;
 
 use crate::activity::Activity;
-use crate::endpoint::{ApiRequest, ApiResult};
 use crate::error::{ApiError, response};
+use crate::request::{ApiRequest, ApiResult};
 use crate::sql_scripts::{BUSY, Permit, ScriptRunner};
 use crate::sql_stream::EventStream;
 

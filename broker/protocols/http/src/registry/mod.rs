@@ -22,8 +22,6 @@ use axum::routing::{get, post};
 
 use crate::endpoint::{Context, endpoint};
 
-pub(crate) const CONTENT_TYPE: &str = "application/vnd.schemaregistry.v1+json";
-
 pub(crate) fn routes() -> Router<Arc<Context>> {
     let config = get(endpoint(settings::config)).put(endpoint(settings::update_config));
     let config = config.delete(endpoint(settings::delete_config));

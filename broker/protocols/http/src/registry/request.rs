@@ -7,8 +7,8 @@ use leat_admin::{Admin, Caller};
 use leat_schema::SchemaType;
 use serde_json::Value;
 
-use crate::endpoint::ApiRequest;
 use crate::error::ApiError;
+use crate::request::ApiRequest;
 
 /// The prefix that names the default context, which is the only one.
 const DEFAULT_CONTEXT: &str = ":.:";

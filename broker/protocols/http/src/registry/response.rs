@@ -8,17 +8,16 @@ use leat_schema::framing::SchemaKey;
 use leat_schema::{Schema, SchemaType};
 use serde_json::{Value, json};
 
-use super::CONTENT_TYPE;
 use super::request::Request;
-use crate::endpoint::ApiResult;
-use crate::error::{ApiError, response};
+use crate::error::{ApiError, CONTENT_TYPE_REGISTRY, response};
+use crate::request::ApiResult;
 
 pub(super) fn ok(body: &Value) -> ApiResult {
     ok_text(body.to_string())
 }
 
 pub(super) fn ok_text(body: String) -> ApiResult {
-    Ok(response(CONTENT_TYPE, body.into()))
+    Ok(response(CONTENT_TYPE_REGISTRY, body.into()))
 }
 
 /// The text of a schema in the request's `format`. As in Confluent's registry, a format that does

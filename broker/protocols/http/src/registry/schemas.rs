@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 
 use super::request::{Request, parse_guid};
 use super::response::{formatted_text, guid, ok, ok_text, version_object, with_schema};
-use crate::endpoint::{ApiRequest, ApiResult};
 use crate::error::ApiError;
 use crate::limits::SCHEMA_LIST_BYTES_MAX;
+use crate::request::{ApiRequest, ApiResult};
 
 pub(super) async fn list(request: ApiRequest) -> ApiResult {
     let request = Request::new(request).await?;

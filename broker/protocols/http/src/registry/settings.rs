@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::request::{Request, boolean, reject_unsupported, string, unqualified};
 use super::response::ok;
-use crate::endpoint::{ApiRequest, ApiResult};
 use crate::error::ApiError;
+use crate::request::{ApiRequest, ApiResult};
 
 /// The fields of Confluent's configuration that Leat does not implement.
 const UNSUPPORTED_FIELDS: [&str; 7] = [

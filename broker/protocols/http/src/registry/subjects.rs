@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use super::request::{Request, with_missing_field};
 use super::response::{formatted_text, guid, ok, ok_text, ok_version, with_schema};
-use crate::endpoint::{ApiRequest, ApiResult};
 use crate::error::ApiError;
+use crate::request::{ApiRequest, ApiResult};
 
 pub(super) async fn list(request: ApiRequest) -> ApiResult {
     let request = Request::new(request).await?;

@@ -3,11 +3,11 @@
 use std::fmt::Display;
 use std::fs;
 
+use leat_api::services::Services;
 use rustix::process::Resource;
 use rustix::time::ClockId;
 
 use super::metrics_writer::{MetricType, MetricsWriter};
-use crate::services::Services;
 
 pub(super) fn write(services: &Services, writer: &mut MetricsWriter) {
     let server = &services.server;

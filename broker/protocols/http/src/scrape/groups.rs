@@ -5,6 +5,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
+use leat_api::services::Services;
 use leat_cluster_api::offsets::lag;
 use leat_coordinator::groups::{Groups, Membership, Offsets, Request};
 use leat_protocol::Str;
@@ -12,7 +13,6 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
 use super::metrics_writer::{MetricType, MetricsWriter};
-use crate::services::Services;
 use leat_node::coordinators::Coordinators;
 use leat_node::partition::{Partition, State};
 use leat_node::server::Server;

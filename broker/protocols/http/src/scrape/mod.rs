@@ -23,14 +23,14 @@ mod topics;
 
 use hyper::StatusCode;
 use leat_admin::{Admin, Meter};
+use leat_api::services::Services;
 use leat_authorizer::Cluster;
 use leat_authorizer::operation::Describe;
 use prometheus::TextEncoder;
 
 use self::metrics_writer::MetricsWriter;
-use crate::endpoint::{ApiRequest, ApiResult};
 use crate::error::{ApiError, response};
-use crate::services::Services;
+use crate::request::{ApiRequest, ApiResult};
 
 /// Metrics name every topic, group and pipeline, so they need Describe on the cluster.
 pub(super) async fn handle(ApiRequest { services, session, .. }: ApiRequest) -> ApiResult {
