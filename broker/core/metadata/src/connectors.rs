@@ -93,12 +93,6 @@ impl Image {
         })
     }
 
-    /// Whether both images have the same connections and connectors. Cheap if neither changed them.
-    pub fn has_same_connectors(&self, other: &Image) -> bool {
-        (self.connectors.ptr_eq(&other.connectors) || self.connectors == other.connectors)
-            && (self.connections.ptr_eq(&other.connections) || self.connections == other.connections)
-    }
-
     pub(super) fn store_connection(&mut self, record: &Connection) -> Result<Outcome, RecordError> {
         self.check_connector_record(record.id())?;
         match (self.connection(&record.name), record.version) {

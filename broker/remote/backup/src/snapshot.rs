@@ -3,15 +3,10 @@
 use std::path::Path;
 
 use bytes::Bytes;
-use futures_util::stream::{self, StreamExt as _};
-use leat_object_store::Store;
-use leat_storage::{Checkpoint, SnapshotMeta, SnapshotReceiver};
+use leat_storage::{Checkpoint, SnapshotMeta};
 use prost::Message;
 
-use crate::{Error, Piece, Result, read_piece};
-
-/// The number of pieces that are downloaded at a time.
-const READ_AHEAD_PIECES: usize = 4;
+use crate::{Error, Piece, Result};
 
 /// A partition's log up to `checkpoint.applied`. Its older entries are the chunks that
 /// `checkpoint.remote` lists.
@@ -52,33 +47,6 @@ impl PartitionSnapshot {
     /// The pieces of all segments, in order.
     pub fn pieces(&self) -> impl Iterator<Item = &Piece> {
         self.parts.iter().flat_map(|part| &part.pieces)
-    }
-
-    /// Downloads the segments into `receiver`, and calls `on_progress` with the size of each piece.
-    /// The caller then calls `receiver.finish(self.meta, &self.checkpoint, ..)`. Blocks on the disk,
-    /// so poll it on a dedicated thread.
-    ///
-    /// # Errors
-    /// A piece is missing or damaged, or the store or the disk failed.
-    pub async fn write_to(
-        &self,
-        store: &Store,
-        cluster_id: &str,
-        receiver: &mut SnapshotReceiver,
-        mut on_progress: impl FnMut(u64),
-    ) -> Result<()> {
-        let downloads: Vec<_> = self.pieces().map(|piece| read_piece(store, cluster_id, piece)).collect();
-        let mut downloads = stream::iter(downloads).buffered(READ_AHEAD_PIECES);
-        for part in &self.parts {
-            receiver.start_segment(part.base_offset)?;
-            receiver.write(&part.header)?;
-            let mut pieces = downloads.by_ref().take(part.pieces.len());
-            while let Some(bytes) = pieces.next().await.transpose()? {
-                receiver.write(&bytes)?;
-                on_progress(bytes.len() as u64);
-            }
-        }
-        Ok(())
     }
 
     pub fn encode(&self) -> Bytes {

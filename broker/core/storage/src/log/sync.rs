@@ -94,11 +94,6 @@ pub struct SyncRound {
 }
 
 impl SyncRound {
-    /// The targets, which can be synced in any order or in parallel.
-    pub fn targets(&self) -> &[SyncTarget] {
-        &self.targets
-    }
-
     /// Syncs the targets one after another.
     pub fn run(&self) -> Result<()> {
         self.targets.iter().try_for_each(SyncTarget::run)
