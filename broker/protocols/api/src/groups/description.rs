@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use leat_cluster_api::offsets;
 use leat_metadata::acl::{Operation, Resource};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::bounds::{self, ClosedLogs};
+use super::coordinator;
+use super::request::GroupParameters;
 use super::snapshot::{GroupMember, GroupSnapshot, GroupType, Position};
-use super::{GroupParameters, coordinator};
 use crate::call::Call;
 use crate::error::Error;
 use crate::operation::Json;
@@ -76,7 +78,7 @@ pub(super) async fn get(call: Call, parameters: GroupParameters, (): ()) -> Resu
 }
 
 pub(super) fn total_lag(partitions: &[GroupPartition]) -> Option<i64> {
-    super::total_lag(partitions.iter().filter(|it| it.committed.is_some()).map(|it| it.lag))
+    offsets::total_lag(partitions.iter().filter(|it| it.committed.is_some()).map(|it| it.lag))
 }
 
 /// Whether an assigned partition may have records of which it is unknown if they were consumed.
