@@ -48,8 +48,8 @@ fn a_group_resumes_and_is_described_reset_and_deleted() {
     let done = json_lines(&reset(&["--shift", "-3", "--execute", "--json"]).ok());
     assert_eq!((&done[0]["from"], &done[0]["to"], &done[0]["executed"]), (&8.into(), &5.into(), &true.into()));
     assert_eq!(consume(&["--count", "2"]), "5\n6\n");
-    let error = reset(&["--topic", &topic, "--partition", "1", "--shift", "1", "--execute"]).failed(1);
-    assert!(error.contains("no committed offset to shift"), "{error}");
+    let output = reset(&["--topic", &topic, "--partition", "1", "--shift", "1", "--execute"]);
+    assert!(output.code == 0 && output.err.contains("no committed offset to shift"), "{output:?}");
     reset(&["--to", "99", "--execute"]).ok();
     assert_eq!(describe()["partitions"][0]["committed"], 10, "moved to the end");
     let both = json_lines(&reset(&["--topic", &topic, "--to", "-4", "--execute", "--json"]).ok());

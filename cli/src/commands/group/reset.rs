@@ -144,7 +144,7 @@ async fn plan(args: &Args, consumer: &Consumer, committed: &BTreeMap<TopicPartit
     let changes: Vec<_> = selected_partitions.into_iter().filter_map(change).collect();
     if changes.is_empty() && args.shift.is_some() {
         let group = &args.group;
-        return Err(Error::Failed(format!("group {group} has no committed offset to shift there: use --to")));
+        report!("Warning: group {group} has no committed offset to shift there; use --to.");
     }
     Ok(changes)
 }
