@@ -228,5 +228,5 @@ stage_upgrade() { python3 -m leat_tools release upgrade be43a59; }
 
 stage_package() {
   packaging/deb --output "$CI_WORK"
-  "$CARGO_TARGET_DIR/dist/leat" demo
+  packaging/check "$CI_WORK"/leat_*.deb
 }
