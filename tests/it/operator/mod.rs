@@ -24,6 +24,7 @@ pub(crate) mod files;
 mod forced_recovery;
 mod identity;
 mod membership;
+mod metadata_log;
 mod random;
 mod restored;
 mod segments;

@@ -121,9 +121,10 @@ async fn trim_metadata(server: &Server) {
     });
     let Ok(Some(checkpoint)) = loaded.await else { return };
     let Some(reader) = metadata.reader() else { return };
+    let retention_ms = u64::try_from(server.config().metadata_max_retention_ms).ok();
     let checkpoint_end_offset = checkpoint.end_offset_at_applied;
     if let Ok(Some(offset)) =
-        reader.retention_start(now_ms(), None, Some(METADATA_RETENTION_BYTES), checkpoint_end_offset)
+        reader.retention_start(now_ms(), retention_ms, Some(METADATA_RETENTION_BYTES), checkpoint_end_offset)
         && offset > metadata.log_start()
     {
         server.shard(metadata).trim(metadata, offset).await;

@@ -53,6 +53,8 @@ pub fn metadata_partition(config: &Config, bootstrap: &BootstrapInfo, leader_epo
     let mut settings = TopicConfig::resolve(&Overrides::new(), config);
     settings.flush_messages = 1;
     settings.segment_bytes = 16 << 20;
+    settings.segment_ms = Some(config.metadata_log_segment_ms).filter(|ms| *ms > 0).unwrap_or(i64::MAX).unsigned_abs();
+    settings.max_compaction_lag_ms = settings.segment_ms;
     settings.min_insync_replicas = 1;
     settings.max_message_bytes = 64 << 20;
     let initial_voters: Vec<Replica> =

@@ -157,6 +157,7 @@ impl Cleaner {
                 true
             }
             Ok(None) | Err(PassError::Stopped) => false,
+            Err(PassError::Failed(_)) if *self.stop.borrow() => false,
             // The files of a replica that was moved, deleted or repaired vanish during the pass.
             Err(PassError::Failed(_)) if partition.is_removed() || partition.log_id() != log_id => false,
             Err(PassError::Failed(error)) => {
