@@ -15,13 +15,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::plan::JOINED_SUFFIX;
-use crate::stage::{Barrier, Emission, LinearMerge, StageError};
+use leat_operators::stage::{Barrier, Emission, StageError};
+use leat_plan::{JOINED_SUFFIX, Stage};
+
+use crate::linear::LinearMerge;
 
 use super::snapshot::channels_with_deferred;
 use super::state;
 use super::state_parts::{StatePosition, StateWriter};
-use super::{Operator, OperatorError, Stage, StageState};
+use super::{Operator, OperatorError, StageState};
 
 /// A copy of a merge stage that ignores the records after each input's barrier. It is what the
 /// savepoint saves.

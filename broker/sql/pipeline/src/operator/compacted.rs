@@ -4,10 +4,10 @@
 use std::vec::IntoIter;
 
 use bytes::Bytes;
+use leat_operators::stage::{Emission, emission_bytes};
 use leat_values::guard::SizeCounter;
 
-use super::{Operator, OperatorError, StageState, emission_bytes};
-use crate::stage::Emission;
+use super::{Operator, OperatorError, StageState};
 
 /// Compacted batches that are being applied.
 #[derive(Debug)]

@@ -4,10 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
+use leat_operators::stage::{Emission, Target, emission_bytes, record_bytes};
 use leat_protocol::records::Header;
-
-use super::outbox::{emission_bytes, record_bytes};
-use crate::stage::{Emission, Target};
 
 /// A larger emission keeps its own allocations, which cost less than a copy.
 const PACKED_BYTES_MAX: usize = 2 << 10;

@@ -1,9 +1,9 @@
 //! Why an operator can't continue.
 
+use leat_operators::RestoreError;
+use leat_operators::stage::StageError;
+use leat_plan::PlanError;
 use leat_protocol::records::BatchError;
-
-use crate::stage::StageError;
-use crate::{PlanError, RestoreError};
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum OperatorError {

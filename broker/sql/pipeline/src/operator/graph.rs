@@ -2,12 +2,13 @@
 //! in between, and the operator's position moves only once the entry is applied.
 
 use bytes::Bytes;
+use leat_operators::RunOutcome;
+use leat_operators::stage::Emission;
+use leat_plan::Stage;
 use leat_protocol::records::BatchHeader;
 
 use super::log::is_padding;
-use super::{Control, Entry, NextAction, Operator, OperatorError, Stage, StageState};
-use crate::graph::RunOutcome;
-use crate::stage::Emission;
+use super::{Control, Entry, NextAction, Operator, OperatorError, StageState};
 
 impl Operator {
     /// Whether an entry is partly applied. Until it is applied, call only [`Operator::resume`].

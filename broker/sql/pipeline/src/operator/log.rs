@@ -1,15 +1,11 @@
 //! What a stage reads from a partition's log: the entries, and its starting point.
 
 use bytes::Bytes;
-use leat_protocol::records::{
-    BatchError, BatchHeader, Builder, Compression, Record, RecordIter, check, entry, records,
-};
+use leat_plan::Stage;
+use leat_protocol::records::{BatchError, BatchHeader, Builder, Compression, Record, entry, records};
 
-use super::entry::{Control, PipelineStart, SnapshotPart, Stage};
+use super::entry::{Control, PipelineStart, SnapshotPart};
 use crate::EntryError;
-
-/// The largest batch that is read, in uncompressed bytes.
-pub const BATCH_BYTES_MAX: usize = 256 << 20;
 
 /// A log entry.
 #[derive(Debug)]
@@ -32,25 +28,6 @@ pub struct RecoveryPoint {
     /// The log index of the last part of the latest complete snapshot, and that part. The other
     /// parts precede it in order, with nothing of an earlier attempt between them.
     pub snapshot: Option<(u64, SnapshotPart)>,
-}
-
-/// The records of a batch. Its size is unknown until it is decompressed, so an unusually large one
-/// is decompressed with a growing limit, each reported to the guard.
-pub fn read_records(batch: &Bytes) -> Result<RecordIter, BatchError> {
-    open_records(batch, false)
-}
-
-/// Like [`read_records`], but does not repeat the checksum of a batch that the log has just verified.
-pub(crate) fn open_records(batch: &Bytes, is_verified: bool) -> Result<RecordIter, BatchError> {
-    let header = if is_verified { BatchHeader::parse(batch)? } else { check(batch)? };
-    let mut bytes_max = 8 << 20;
-    loop {
-        match RecordIter::new(header, batch, bytes_max) {
-            Err(BatchError::TooLarge { .. }) if bytes_max < BATCH_BYTES_MAX => bytes_max *= 2,
-            result => return result,
-        }
-        leat_values::guard::check_value(bytes_max);
-    }
 }
 
 /// Parses the bytes of a log entry.

@@ -38,25 +38,26 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use bytes::Bytes;
+use leat_formats::read_records;
+use leat_operators::GraphStage;
+use leat_operators::stage::{Barrier, Emission, StageError, Target};
+use leat_plan::PlanError;
 pub use leat_state::Backend;
 use leat_state::Store;
 
-use crate::graph::GraphStage;
-use crate::stage::{Barrier, Emission, LinearMerge, LinearSource, StageError, Target};
+use crate::linear::{LinearMerge, LinearSource};
 
 use self::barrier_alignment::AlignedCopy;
 pub use self::compacted::CompactedInput;
 pub use self::emission_run::EmissionRun;
 pub use self::entry::{
     Advance, AlignmentAbort, Control, Delivered, PipelineStart, SavepointBarrier, SchemaDecision, SnapshotPart,
-    SourcePartitions, Stage, Switch, Tick,
+    SourcePartitions, Switch, Tick,
 };
 pub use self::error::OperatorError;
-pub(crate) use self::log::open_records;
-pub use self::log::{BATCH_BYTES_MAX, Entry, RecoveryPoint, min_retained_offset, padding_batch, parse, read_records};
+pub use self::log::{Entry, RecoveryPoint, min_retained_offset, padding_batch, parse};
 use self::outbox as sequences;
-pub(crate) use self::outbox::batch_bytes;
-pub use self::outbox::{DeliveryOutcome, Outbox, distance as sequence_distance, emission_bytes, sequence_after};
+pub use self::outbox::{DeliveryOutcome, Outbox, distance as sequence_distance, sequence_after};
 pub use self::role::{OperatorId, Pipeline, Role, inputs};
 pub use self::savepoint::SavepointRestore;
 pub use self::senders::Senders;
@@ -65,7 +66,6 @@ pub use self::standby::{Standby, StandbyExit};
 pub use self::state::OutputChannel;
 pub use self::state_parts::{PART_BYTES, StatePart, StatePosition, StateReader, StateWriter};
 pub use self::ticks::LeaderClocks;
-use crate::PlanError;
 
 /// The fixed cost of replaying an entry after a restart, expressed in bytes on top of the entry's
 /// size.

@@ -8,10 +8,10 @@
 use std::collections::VecDeque;
 
 use bytes::BytesMut;
-use leat_protocol::records::{BatchError, BatchHeader, Builder, Compression, Header};
+use leat_operators::stage::{Barrier, Emission, emission_bytes, record_bytes};
+use leat_protocol::records::{BatchError, BatchHeader, Builder, Compression};
 
 use super::emission_run::{EmissionRef, EmissionRun};
-use crate::stage::{Barrier, Emission};
 
 /// Maximum size of a batch, unless a single record is larger.
 const BATCH_TARGET_BYTES: usize = 896 << 10;
@@ -192,29 +192,11 @@ pub(super) fn sequence_before(sequence: u32) -> u32 {
     sequence.wrapping_sub(1) & SEQUENCE_MAX
 }
 
-#[inline]
-pub fn emission_bytes(emission: &Emission) -> usize {
-    record_bytes(emission.key.as_deref(), emission.value.as_deref(), &emission.headers)
-}
-
-#[inline]
-pub(super) fn record_bytes(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[Header]) -> usize {
-    let headers = headers.iter().map(|it| it.key.len() + it.value.as_ref().map_or(0, |it| it.len()) + 8);
-    let header_bytes: usize = headers.sum();
-    key.map_or(0, <[u8]>::len) + value.map_or(0, <[u8]>::len) + header_bytes + 64
-}
-
-/// At least the size of a batch with only this record. Which results are rejected depends on it, so
-/// it cannot change for a running pipeline.
-pub(crate) fn batch_bytes(emission: &Emission) -> usize {
-    emission_bytes(emission) + 16
-}
-
 #[cfg(test)]
 mod tests {
     use leat_protocol::records::records;
 
-    use crate::stage::{Target, header};
+    use leat_operators::stage::{Target, header};
 
     use super::*;
 

@@ -1,10 +1,10 @@
 //! The progress and the counts of an operator, whatever its kind of stage.
 
+use leat_formats::Warning;
+use leat_operators::stage::{MergeCounts, SourceCounts};
+use leat_plan::graph::{NodeCounts, NodeId};
+
 use super::{Operator, StageState};
-use crate::format::Warning;
-use crate::graph::NodeCounts;
-use crate::graph::plan::NodeId;
-use crate::stage::{MergeCounts, SourceCounts};
 
 impl Operator {
     /// The watermark of a source partition, or the lowest one that has arrived in the internal topic.

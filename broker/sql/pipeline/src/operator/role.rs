@@ -3,18 +3,18 @@
 
 use std::sync::Arc;
 
+use leat_formats::schema::Schemas;
+use leat_operators::stage::Target;
+use leat_operators::{GraphStage, StageConfig};
+use leat_plan::graph::{Graph, Layout, NodeId, StageKind};
+use leat_plan::{PhysicalPlan, PlanError, Source, Stage};
 use leat_protocol::Uuid;
 use leat_state::{Backend, Store};
 
-use crate::format::schema::Schemas;
-use crate::graph::plan::{Graph, Layout, NodeId, StageKind};
-use crate::graph::{GraphStage, StageConfig};
-use crate::plan::{PhysicalPlan, Source};
-use crate::stage::{LinearEngine, Target};
+use crate::linear::LinearEngine;
 
 use super::StageState;
-use super::entry::{Advance, Stage};
-use crate::PlanError;
+use super::entry::Advance;
 use leat_metadata::PipelineTopicIds;
 use leat_protocol::records::{PIPELINE_IDS, PIPELINE_TASK_MASK};
 

@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use leat_operators::stage::Emission;
+use leat_operators::{RestoreError, StageMigration, StageUpgrade};
+use leat_plan::graph::{Layout, Migration};
+use leat_plan::{PhysicalPlan, PlanError, Stage};
+
 use super::state_parts::{StatePosition, StateReader};
-use super::{Operator, Role, Stage, StageState, state};
-use crate::graph::plan::{Layout, Migration};
-use crate::graph::{StageMigration, StageUpgrade};
-use crate::plan::PhysicalPlan;
-use crate::stage::Emission;
-use crate::{PlanError, RestoreError};
+use super::{Operator, Role, StageState, state};
 
 /// The caller adds the state of each [task](SavepointRestore::next_task), and after each calls
 /// [`SavepointRestore::step`] until it returns false.

@@ -4,8 +4,9 @@
 //! [`SchemaDecision`](super::SchemaDecision) later in the log. So every replica and every replay
 //! treats a record alike, however far its metadata lags or has moved on.
 
+use leat_formats::schema::VisibleSchemas;
+
 use super::{Operator, StageState};
-use crate::format::schema::VisibleSchemas;
 
 impl Operator {
     /// The offset of the record at which the operator is paused until

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use leat_plan::Stage;
+use leat_plan::graph::Layout;
+
 use super::snapshot::channels_with_deferred;
-use super::{Operator, OperatorError, Pipeline, RestoredOperator, SourcePartitions, Stage, StageState};
-use crate::graph::plan::Layout;
+use super::{Operator, OperatorError, Pipeline, RestoredOperator, SourcePartitions, StageState};
 
 /// What a later stage knows about the partitions of one source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

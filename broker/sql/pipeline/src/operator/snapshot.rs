@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
-use crate::stage::{Emission, Target};
+use leat_operators::RestoreError;
+use leat_operators::stage::{Emission, Target};
 
 use super::entry::{Control, SnapshotPart};
 use super::outbox;
 use super::state::{self, OutputChannel};
 use super::state_parts::{StatePosition, StateReader, StateWriter};
 use super::{Operator, OperatorError, OperatorId, RestoredOperator, Role, StageState};
-use crate::RestoreError;
 
 /// While a merge stage waits for savepoint barriers, the snapshot interval is multiplied by this
 /// factor. A snapshot taken during that wait abandons the savepoint.

@@ -1,6 +1,8 @@
 //! Memory accounting for an operator's state, and spilling to disk when it exceeds its budget.
 
-use crate::stage::{SpillStore, StageError};
+use leat_operators::stage::StageError;
+
+use crate::linear::SpillStore;
 
 use super::{Operator, OperatorError, StageState};
 

@@ -11,8 +11,8 @@
 
 use std::collections::VecDeque;
 
-use crate::format::schema::VisibleSchemas;
-use crate::stage::Emission;
+use leat_formats::schema::VisibleSchemas;
+use leat_operators::stage::Emission;
 
 use super::entry::{Control, SnapshotPart};
 use super::log::Entry;

@@ -6,11 +6,9 @@
 //! ```
 
 use bytes::{Buf, BufMut, Bytes};
+use leat_formats::BATCH_BYTES_MAX;
+use leat_operators::stage::{Emission, Target};
 use leat_protocol::records::{self, BatchError, Builder, Compression};
-
-use crate::stage::{Emission, Target};
-
-use super::log::BATCH_BYTES_MAX;
 
 /// Increment on every format change, including changes to the stages' state: replicas compare their
 /// states byte for byte.

@@ -10,12 +10,12 @@
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use leat_operators::RestoreError;
+use leat_operators::stage::StageError;
 use leat_state::{Backend, Export, Import, Store};
 
 use super::OperatorError;
 use super::state::GRAPH_VERSION;
-use crate::RestoreError;
-use crate::stage::StageError;
 
 /// Maximum bytes of state per part.
 pub const PART_BYTES: usize = 512 << 10;

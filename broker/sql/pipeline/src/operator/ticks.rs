@@ -1,9 +1,9 @@
 //! Decides when a leader must commit a tick. Time advances only through log entries.
 
-use crate::graph::plan::CLOCK_INTERVAL_MS;
-use crate::stage::TickDemand;
+use leat_operators::stage::TickDemand;
+use leat_plan::Stage;
+use leat_plan::graph::CLOCK_INTERVAL_MS;
 
-use super::entry::Stage;
 use super::{Operator, Pipeline, Role, StageState};
 
 /// The times, in milliseconds, from which a leader decides whether a tick is due.
@@ -85,7 +85,7 @@ impl Operator {
     }
 
     /// Milliseconds until a periodic tick is due. These measure a long idle period even after its
-    /// windows have closed, which the [delay of an upload](crate::time) is derived from.
+    /// windows have closed, which the [delay of an upload](leat_operators::time) is derived from.
     pub fn ms_until_wall_clock_tick(&self, clocks: &LeaderClocks) -> Option<i64> {
         let max_future_ms = self.max_future_ms?;
         let applied_wall_ms = match &self.stage {

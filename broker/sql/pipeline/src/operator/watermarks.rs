@@ -2,9 +2,10 @@
 
 use std::ops::Range;
 
-use super::{Pipeline, Stage};
-use crate::graph::plan::Layout;
-use crate::plan::{PhysicalPlan, Placement};
+use leat_plan::graph::Layout;
+use leat_plan::{PhysicalPlan, Placement, Stage};
+
+use super::Pipeline;
 
 impl Pipeline {
     /// Whether anything waits for the watermark of a stage that reads a source. `has_reader` is

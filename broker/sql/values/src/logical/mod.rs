@@ -6,6 +6,7 @@ mod text;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::text::ParseTypeError;
 use crate::postgres::PgType;
 use crate::value::Type;
 

@@ -79,13 +79,18 @@ impl fmt::Display for LogicalType {
     }
 }
 
-impl FromStr for LogicalType {
-    type Err = String;
+/// A string is not the name of a type.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("'{0}' is not a type")]
+pub struct ParseTypeError(String);
 
-    fn from_str(text: &str) -> Result<LogicalType, String> {
+impl FromStr for LogicalType {
+    type Err = ParseTypeError;
+
+    fn from_str(text: &str) -> Result<LogicalType, ParseTypeError> {
         let mut parser = Parser { rest: text };
         let parsed = parser.logical_type(0).filter(|_| parser.rest.trim().is_empty());
-        parsed.ok_or_else(|| format!("'{}' is not a type", shorten(text)))
+        parsed.ok_or_else(|| ParseTypeError(shorten(text)))
     }
 }
 

@@ -1,0 +1,501 @@
+//! Runs one stage of a graph on one partition, as a function of that partition's log.
+//!
+//! The caller pushes one log entry, and calls [`GraphStage::run`] until the stage is idle. Where it
+//! pauses changes nothing that it emits.
+
+mod batch_pool;
+mod dataflow;
+mod exchange;
+mod local_exchange;
+mod message;
+mod migration;
+mod outcomes;
+mod receiver;
+mod rejected_upserts;
+mod report;
+mod scan;
+mod scan_decoder;
+mod upgrade;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use leat_formats::schema::{Schemas, VisibleSchemas};
+use leat_formats::{Warning, open_records};
+use leat_plan::graph::{Graph, Limits, NodeId, StageId, StageKind};
+use leat_plan::{Format, PlanError, TimestampFormat};
+use leat_rows::MIN_TIMESTAMP;
+use leat_rows::codec::{CorruptState, Reader, put_bytes};
+use leat_state::{Export, Store};
+use leat_values::value::{Type, Value};
+
+use self::dataflow::{Call, Dataflow, Rewrite};
+use self::exchange::Route;
+pub(super) use self::local_exchange::LocalMessage;
+pub use self::migration::StageMigration;
+use self::receiver::{Fed, Receiver, WAITING_RECORDS};
+use self::scan::ScanInput;
+pub use self::scan_decoder::{DecodedEntry, ScanDecoder};
+pub use self::upgrade::StageUpgrade;
+use super::side_outputs::{Cause, OUTPUT_PORT, PAIR_PORT, SideOutputs, SideRow};
+use crate::failure::state_header;
+use crate::stage::{Emission, StageError, Target, TickDemand, batch_bytes, emission_bytes, header};
+
+/// [`GraphStage::run`] pauses after this many bytes of emissions, or this many calls to operators.
+const RUN_BYTES_MAX: usize = 1 << 20;
+const RUN_CALLS_MAX: usize = 64;
+
+/// How much of a row that exceeds `max.message.bytes` goes to a side topic.
+const TRUNCATED_ROW_BYTES: usize = 512;
+
+/// Which part of a graph a stage runs, and where.
+#[derive(Debug, Clone)]
+pub struct StageConfig {
+    pub graph: Arc<Graph>,
+    pub stage: StageId,
+    /// The index among the stage's partitions: of the source topic, or from `Layout::locate`.
+    pub partition: i32,
+    /// The number of partitions of a source stage's topic. Replicas may disagree about it.
+    pub source_partitions: i32,
+    /// The number of partitions of the output, which is also the parallelism of keyed stages.
+    pub output_partitions: i32,
+    /// The number of rows after which a source stage flushes its changes.
+    pub flush_rows: u64,
+    /// The wall clock when the pipeline started.
+    pub wall_ms: i64,
+    /// Reads all JSON with the general reader, without SIMD, so that tests can cover it.
+    pub scalar_json: bool,
+    pub schemas: Schemas,
+}
+
+/// Why [`GraphStage::run`] has returned.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RunOutcome {
+    /// The entry is applied.
+    Idle,
+    /// Work is left. The caller may send the emissions or wait, and then calls `run` again.
+    Paused,
+    /// The stage has reached this savepoint. The caller may save it, and then calls `run` again.
+    Savepoint(u64),
+    /// The caller must call [`GraphStage::set_visible_schemas`], and then `run` again.
+    AwaitsSchemas,
+}
+
+/// What a stage reads.
+#[derive(Debug)]
+enum Input {
+    Scan(Box<ScanInput>),
+    Exchange(Box<Receiver>),
+}
+
+/// One stage on one partition. It emits to `Target::Merge` with partitions of the internal topic.
+#[derive(Debug)]
+pub struct GraphStage {
+    graph: Arc<Graph>,
+    input: Input,
+    dataflow: Dataflow,
+    store: Store,
+    side: SideOutputs,
+    /// Where barriers go.
+    routes: Vec<Route>,
+    is_idle: bool,
+    has_short_runs: bool,
+    /// What decompression has added to the current entry.
+    decompressed_bytes: usize,
+    /// The operator that was called last; `None` if the stage has read its input since.
+    last_operator: Option<NodeId>,
+}
+
+impl GraphStage {
+    pub fn new(config: StageConfig, store: Store) -> Result<GraphStage, PlanError> {
+        let mut dataflow = Dataflow::new(&config)?;
+        dataflow.set_clock(config.wall_ms);
+        let input = match config.graph.stages.get(config.stage).ok_or(PlanError::Invalid("there is no such stage"))? {
+            StageKind::Source(node) => Input::Scan(Box::new(ScanInput::new(&config, *node, &dataflow)?)),
+            StageKind::Keyed | StageKind::Singleton => Input::Exchange(Box::new(Receiver::new(&config, &dataflow))),
+        };
+        let routes =
+            dataflow.vertices.iter().filter_map(|it| Some(Route::new(&config, it.node, it.sent_port?))).collect();
+        Ok(GraphStage {
+            graph: config.graph,
+            input,
+            dataflow,
+            store,
+            side: SideOutputs::default(),
+            routes,
+            is_idle: true,
+            has_short_runs: false,
+            decompressed_bytes: 0,
+            last_operator: None,
+        })
+    }
+
+    /// Queues the records of a batch from `first_offset` on. Like the other `push` functions, it
+    /// requires an idle stage.
+    pub fn push_batch(&mut self, batch: &Bytes, first_offset: i64) -> Result<(), StageError> {
+        self.push_records(batch, first_offset, false)
+    }
+
+    pub(super) fn push_records(
+        &mut self,
+        batch: &Bytes,
+        first_offset: i64,
+        is_verified: bool,
+    ) -> Result<(), StageError> {
+        let records = open_records(batch, is_verified).map_err(|_| CorruptState("a record batch is invalid"))?;
+        self.decompressed_bytes = records.body().len().saturating_sub(batch.len());
+        match self.start_entry() {
+            Input::Scan(scan) => scan.push_entry(records, first_offset),
+            // An exchange stage starts and resumes only between entries.
+            Input::Exchange(receiver) => receiver.push_entry(records),
+        }
+        Ok(())
+    }
+
+    fn start_entry(&mut self) -> &mut Input {
+        assert!(self.is_idle, "an entry was pushed before the previous one was applied");
+        self.is_idle = false;
+        &mut self.input
+    }
+
+    /// Queues a tick. In an exchange stage, it only sets the clock of temporal filters.
+    pub fn push_tick(&mut self, elapsed_ms: i64, wall_ms: i64) {
+        if let Input::Scan(scan) = self.start_entry() {
+            scan.push_tick(elapsed_ms, wall_ms);
+        } else if self.clock_deadline().is_some() {
+            self.dataflow.set_clock(wall_ms);
+            self.dataflow.start_flush(super::operator::Flush::All);
+        }
+    }
+
+    /// The time from which a tick can change the output of a temporal filter; `None` without one.
+    pub fn clock_deadline(&self) -> Option<i64> {
+        self.dataflow.clock_deadline()
+    }
+
+    /// Queues a transaction marker or an aborted batch. Returns whether the stage must run.
+    pub fn push_marker(&mut self) -> bool {
+        let has_work = if let Input::Scan(scan) = self.start_entry() { scan.push_marker() } else { false };
+        self.is_idle = !has_work;
+        has_work
+    }
+
+    /// Queues a watermark. An exchange stage ignores it.
+    pub fn push_advance(&mut self, watermark: i64) {
+        if let Input::Scan(scan) = self.start_entry() {
+            scan.push_advance(watermark);
+        }
+    }
+
+    /// Queues the watermark at which an added partition starts: see [`GraphStage::senders`].
+    pub fn push_initial_watermark(&mut self, watermark: i64) {
+        if let Input::Scan(scan) = self.start_entry() {
+            scan.push_initial_watermark(watermark);
+        }
+    }
+
+    /// Makes an exchange stage wait for at least `count` partitions of a source stage, if it reads it.
+    pub fn add_senders(&mut self, scan: StageId, count: usize) {
+        if let Input::Exchange(receiver) = &mut self.input {
+            receiver.add_senders(scan, count);
+        }
+    }
+
+    /// If this stage reads a source stage: the number of partitions that it waits for, and the
+    /// watermark below which it could no longer take the rows of another one.
+    pub fn senders(&self, scan: StageId) -> Option<(usize, i64)> {
+        if let Input::Exchange(receiver) = &self.input { receiver.senders(scan, &self.dataflow) } else { None }
+    }
+
+    /// See [`Source::writer`](leat_plan::Source::writer).
+    pub fn writer(&self) -> Option<u64> {
+        if let Input::Scan(scan) = &self.input { scan.writer() } else { None }
+    }
+
+    /// Queues a flush of an exchange stage, which starts a query that has only constant rows.
+    pub(super) fn push_flush(&mut self) {
+        if let Input::Exchange(receiver) = self.start_entry() {
+            receiver.push_flush();
+        }
+    }
+
+    /// Queues the end of a query's input.
+    pub(super) fn push_end(&mut self) {
+        if let Input::Scan(scan) = self.start_entry() {
+            scan.push_end();
+        }
+    }
+
+    /// Queues the pipeline's start entry: all earlier records of the partition were pushed.
+    pub fn push_start(&mut self) {
+        if let Input::Scan(scan) = self.start_entry() {
+            scan.push_start();
+        }
+    }
+
+    /// Queues the barrier of a savepoint, unless the stage has seen it or a later one. `partitions`
+    /// of the source get it: more than the stage knows of, if some were added after it started.
+    pub fn push_barrier(&mut self, savepoint: u64, partitions: u32) {
+        if let Input::Scan(scan) = self.start_entry() {
+            scan.push_barrier(savepoint);
+            self.routes.iter_mut().for_each(|route| route.raise_senders(partitions as usize));
+        }
+    }
+
+    /// Queues the end of an exchange stage's wait for the barriers of a savepoint.
+    pub fn push_alignment_abort(&mut self, savepoint: u64) {
+        if let Input::Exchange(receiver) = self.start_entry() {
+            receiver.abort_alignment(savepoint);
+        }
+    }
+
+    /// Makes [`GraphStage::run`] pause as often as it can, for a caller that watches the time.
+    pub fn use_short_runs(&mut self) {
+        self.has_short_runs = true;
+        self.dataflow.use_short_runs();
+    }
+
+    /// Works on the queued entry, until it is applied or for a bounded amount of work and output.
+    pub fn run(&mut self, out: &mut Vec<Emission>) -> Result<RunOutcome, StageError> {
+        let (mut bytes, mut calls) = (0, 0);
+        while bytes < RUN_BYTES_MAX && calls < RUN_CALLS_MAX {
+            let first_new = out.len();
+            if let Some(call) = self.dataflow.step(&mut self.store, &mut self.side, out)? {
+                calls += 1;
+                self.last_operator = Some(self.dataflow.vertices[call.vertex].node);
+                self.finish_call(call, out)?;
+            } else {
+                self.last_operator = None;
+                let fed = match &mut self.input {
+                    Input::Scan(scan) => scan.feed(&mut self.dataflow, &mut self.store, out)?,
+                    Input::Exchange(receiver) => receiver.feed(&mut self.dataflow, &mut self.store)?,
+                };
+                match fed {
+                    Fed::Events => {}
+                    Fed::AwaitsSchemas => return Ok(RunOutcome::AwaitsSchemas),
+                    Fed::Savepoint(savepoint) => {
+                        self.routes.iter().for_each(|route| route.send_barrier(savepoint, out));
+                        return Ok(RunOutcome::Savepoint(savepoint));
+                    }
+                    Fed::Nothing => {
+                        (self.is_idle, self.decompressed_bytes) = (true, 0);
+                        return Ok(RunOutcome::Idle);
+                    }
+                }
+            }
+            if self.has_short_runs {
+                break;
+            }
+            bytes += out[first_new..].iter().map(emission_bytes).sum::<usize>();
+        }
+        Ok(RunOutcome::Paused)
+    }
+
+    /// Accounts for the rows that an operator has consumed or reported.
+    fn finish_call(&mut self, Call { vertex, rows }: Call, out: &mut Vec<Emission>) -> Result<(), StageError> {
+        let vertex = &self.dataflow.vertices[vertex];
+        for side_row in self.side.rows.drain(..) {
+            match (&mut self.input, side_row.meta.record) {
+                (Input::Scan(scan), Some(record)) => scan.outcomes.report(record, side_row.cause),
+                _ => out.push(side_emission(&self.graph, vertex.node, side_row)?),
+            }
+        }
+        if let Input::Scan(scan) = &mut self.input {
+            self.side.failed_records.iter().for_each(|&record| scan.outcomes.mark_failed(record));
+            if let Some(rows) = rows.as_ref().filter(|_| vertex.is_terminal) {
+                scan.outcomes.mark_applied(rows);
+            }
+        }
+        self.side.failed_records.clear();
+        if let Some(rows) = rows.and_then(Arc::into_inner) {
+            batch_pool::recycle(rows);
+        }
+        Ok(())
+    }
+
+    /// The node that the last short run has worked for.
+    pub(super) fn last_node(&self) -> NodeId {
+        self.last_operator.unwrap_or_else(|| self.dataflow.supplying_node())
+    }
+
+    /// The topic of a source stage.
+    pub(super) fn topic(&self) -> Option<&str> {
+        if let Input::Scan(scan) = &self.input { Some(scan.topic()) } else { None }
+    }
+
+    /// Whether the pipeline's start entry is still to come, and can cause results of its own.
+    pub fn awaits_start(&self) -> bool {
+        matches!(&self.input, Input::Scan(scan) if !scan.is_loaded()) && self.graph.has_initial_results()
+    }
+
+    /// Whether the last entry is applied.
+    pub fn is_idle(&self) -> bool {
+        self.is_idle
+    }
+
+    /// The offset of the record that names a schema which is not visible yet.
+    pub fn awaiting_offset(&self) -> Option<i64> {
+        if let Input::Scan(scan) = &self.input { scan.awaiting_offset() } else { None }
+    }
+
+    /// The schemas that a source stage's records see.
+    pub fn visible_schemas(&self) -> VisibleSchemas {
+        if let Input::Scan(scan) = &self.input { scan.visible_schemas() } else { VisibleSchemas::default() }
+    }
+
+    /// Extends the schemas that a source stage's records see.
+    pub fn set_visible_schemas(&mut self, visible: VisibleSchemas) {
+        if let Input::Scan(scan) = &mut self.input {
+            scan.set_visible_schemas(visible);
+        }
+    }
+
+    /// The savepoint whose remaining barriers an exchange stage is waiting for.
+    pub fn aligning_savepoint(&self) -> Option<u64> {
+        if let Input::Exchange(receiver) = &self.input { receiver.aligning_savepoint() } else { None }
+    }
+
+    /// The partition's watermark, or the lowest one that an exchange stage has received and needs.
+    pub fn watermark(&self) -> i64 {
+        match &self.input {
+            Input::Scan(scan) => scan.watermark(),
+            Input::Exchange(receiver) => {
+                let exchanges = receiver.vertices().map(|vertex| &self.dataflow.vertices[vertex]);
+                let needed = exchanges.filter(|vertex| self.graph.needs_watermark(vertex.node));
+                needed.map(|vertex| vertex.output.watermark).min().unwrap_or(MIN_TIMESTAMP)
+            }
+        }
+    }
+
+    /// If the stage is idle, and has a sink that forwards its watermark: no later result has an
+    /// earlier time.
+    pub fn output_watermark(&self) -> Option<i64> {
+        let last = self.dataflow.vertices.last().filter(|last| last.node + 1 == self.graph.nodes.len())?;
+        let is_forwarded = self.is_idle && self.graph.sink()?.forwards_watermark;
+        Some(last.output.watermark).filter(|&watermark| is_forwarded && watermark != MIN_TIMESTAMP)
+    }
+
+    /// The latest wall-clock time in a source partition's log.
+    pub fn wall_ms(&self) -> i64 {
+        if let Input::Scan(scan) = &self.input { scan.clock().wall_ms() } else { 0 }
+    }
+
+    pub fn tick_demand(&self) -> TickDemand {
+        if let Input::Scan(scan) = &self.input { scan.tick_demand() } else { TickDemand::None }
+    }
+
+    /// The memory of the operators and the store. Takes constant time.
+    pub fn memory_bytes(&self) -> u64 {
+        self.store.memory_bytes() + self.dataflow.memory_bytes() as u64
+    }
+
+    /// The memory that cannot be spilled: that of the operators and of the current entry.
+    pub fn buffer_bytes(&self) -> u64 {
+        (self.dataflow.memory_bytes() + self.dataflow.queued_bytes() + self.decompressed_bytes) as u64
+    }
+
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// For [`Store::maintain`].
+    pub fn store_mut(&mut self) -> &mut Store {
+        &mut self.store
+    }
+
+    /// Starts a snapshot of an idle stage: a header of at most a few MiB, and an export of the store.
+    pub fn save(&mut self) -> Result<(Vec<u8>, Export), StageError> {
+        Ok((self.header(false)?, self.store.export(None)?))
+    }
+
+    /// Like [`GraphStage::save`], after [`RunOutcome::Savepoint`]: without the records that follow
+    /// the barriers.
+    pub fn save_savepoint(&mut self) -> Result<(Vec<u8>, Export), StageError> {
+        Ok((self.header(true)?, self.store.export(Some(WAITING_RECORDS.0))?))
+    }
+
+    fn header(&mut self, is_savepoint: bool) -> Result<Vec<u8>, StageError> {
+        let mut out = Vec::new();
+        match &self.input {
+            Input::Scan(scan) => scan.save(&mut out),
+            Input::Exchange(receiver) => receiver.save(is_savepoint, &mut out),
+        }
+        self.dataflow.save(&mut self.store, &mut out)?;
+        // A plan has limits from feature level 5. Earlier releases must be able to restore the others.
+        let warnings = if self.graph.limits == Limits::default() { Vec::new() } else { self.warnings() };
+        if self.visible_schemas() != VisibleSchemas::default() || !warnings.is_empty() {
+            self.visible_schemas().encode(&mut out);
+            warnings.iter().for_each(|warning| put_bytes(&mut out, &warning.encode()));
+        }
+        Ok(out)
+    }
+
+    /// Restores a header, on a new stage with the imported store. The graph may be a compatible
+    /// successor of the one that was saved.
+    pub fn restore(&mut self, header: &[u8]) -> Result<(), StageError> {
+        let warnings = self.restore_with(header, &mut |_, _, _| Ok(()))?;
+        self.dataflow.warnings.add(&warnings);
+        Ok(())
+    }
+
+    /// Returns the saved warnings, which only one partition may inherit.
+    fn restore_with(&mut self, header: &[u8], rewrite: &mut Rewrite<'_>) -> Result<Vec<Warning>, StageError> {
+        let mut reader = Reader::new(header);
+        match &mut self.input {
+            Input::Scan(scan) => scan.restore(&mut reader)?,
+            Input::Exchange(receiver) => receiver.restore(&mut reader)?,
+        }
+        self.dataflow.restore(&mut reader, rewrite)?;
+        if !reader.is_empty() {
+            self.set_visible_schemas(VisibleSchemas::decode(&mut reader)?);
+        }
+        let mut warnings = Vec::new();
+        while !reader.is_empty() {
+            warnings.extend(Warning::decode(reader.bytes()?));
+        }
+        Ok(warnings)
+    }
+}
+
+/// The side topic's record for a row that has no record of its own: the row as JSON.
+fn side_emission(graph: &Graph, node: NodeId, side_row: SideRow) -> Result<Emission, CorruptState> {
+    let origins: &[NodeId] = match side_row.port {
+        PAIR_PORT => &graph.nodes[node].inputs,
+        OUTPUT_PORT => std::slice::from_ref(&node),
+        port => graph.nodes[node].inputs.get(port..=port).ok_or(CorruptState("a row has no input"))?,
+    };
+    let all: Vec<(String, Type)> = origins.iter().flat_map(|&it| &graph.nodes[it].columns).cloned().collect();
+    let mut columns = all.as_slice();
+    if let Some(sink) = graph.sink().filter(|_| graph.is_lowered && node + 1 == graph.nodes.len()) {
+        columns = columns.get(..sink.key.columns().len() + sink.value.len()).unwrap_or(columns);
+    }
+    let (mut reader, mut value) = (Reader::new(&side_row.row), Vec::new());
+    let values: Vec<Value> = columns.iter().map(|_| reader.value()).collect::<Result<_, _>>()?;
+    let timestamps = graph.sink().map_or(TimestampFormat::Sql, |sink| sink.output.timestamps);
+    // The side outputs of earlier plans stay as they are.
+    let (columns, values) = if graph.is_batch || graph.is_strict {
+        super::failure::with_unique_names(columns, &values)
+    } else {
+        (columns.to_vec(), values)
+    };
+    leat_formats::encode(&columns, &values, Format::Json, timestamps, &mut value);
+    let (target, headers) = match side_row.cause {
+        Cause::Rejected(reason) => {
+            let mut headers = vec![header("leat.reason", reason.0)];
+            headers.extend(super::failure::reports_states(graph).then(|| state_header(reason.1)));
+            (Target::Rejected, headers)
+        }
+        Cause::Late { time, watermark, windows, .. } => {
+            (Target::Late, crate::stage::side_output::late_headers(time, watermark, &windows))
+        }
+    };
+    let mut emission =
+        Emission { target, timestamp: side_row.meta.time.max(0), key: None, value: Some(value), headers };
+    if graph.limits.record_bytes.is_some_and(|bytes_max| batch_bytes(&emission) > bytes_max)
+        && let Some(value) = emission.value.as_mut().filter(|value| value.len() > TRUNCATED_ROW_BYTES)
+    {
+        emission.headers.push(header("leat.truncated", value.len()));
+        *value = value[..TRUNCATED_ROW_BYTES].to_vec();
+    }
+    Ok(emission)
+}

@@ -1,0 +1,100 @@
+//! Tests the condition of a join, and builds the rows that its kind emits.
+
+use leat_plan::graph::{Join, JoinKind};
+use leat_rows::codec::CorruptState;
+use leat_rows::{Batch, Meta};
+
+use crate::eval::Condition;
+use crate::operator::{Context, Setup};
+use crate::operators::paging::Input;
+use crate::side_outputs::{Cause, PAIR_PORT};
+
+#[derive(Debug)]
+pub(super) struct Output {
+    pub(super) kind: JoinKind,
+    arities: [usize; 2],
+    condition: Option<Condition>,
+    /// Its pending row is the pair that was tested last.
+    pair: Batch,
+}
+
+impl Output {
+    pub(super) fn new(plan: &Join, setup: &Setup) -> Output {
+        let arities = [setup.inputs[0].len(), setup.inputs[1].len()];
+        let condition = plan.condition.as_ref().map(|condition| Condition::new(condition, setup.is_strict));
+        Output { kind: plan.kind, arities, condition, pair: Batch::new(arities[0] + arities[1]) }
+    }
+
+    /// Whether a row and a stored row of the other input, with the same key, fulfil the condition.
+    #[inline]
+    pub(super) fn test_pair(
+        &mut self,
+        input: Input<'_>,
+        (stored, stored_weight): (&[u8], i64),
+        cx: &mut Context<'_>,
+    ) -> Result<bool, CorruptState> {
+        self.pair.discard_row();
+        push_pair(&mut self.pair, input, stored)?;
+        let Some(condition) = &self.condition else { return Ok(true) };
+        Ok(condition.test(self.pair.pending()).unwrap_or_else(|reason| {
+            let meta = Meta { weight: input.meta.weight.saturating_mul(stored_weight), ..*input.meta };
+            cx.counts.rejected = cx.counts.rejected.saturating_add(meta.weight.max(0).unsigned_abs());
+            cx.side.push(PAIR_PORT, self.pair.pending(), &meta, Cause::Rejected(reason));
+            false
+        }))
+    }
+
+    /// Emits the pair that was tested last, unless this is a semi or anti join.
+    #[inline]
+    pub(super) fn emit_pair(&self, out: &mut Batch, meta: Meta) -> Result<(), CorruptState> {
+        if self.kind.has_right_columns() { out.push_row(self.pair.pending(), meta) } else { Ok(()) }
+    }
+
+    /// Whether a row of an input is in the output on its own if it has a match, or if it has none.
+    #[inline]
+    pub(super) fn emits_alone(&self, port: usize, is_matched: bool) -> bool {
+        if is_matched { port == 0 && self.kind == JoinKind::Semi } else { self.kind.emits_unmatched(port) }
+    }
+
+    /// Emits a row on its own, if the kind of the join calls for that and the weight is not 0.
+    pub(super) fn emit_alone(
+        &self,
+        out: &mut Batch,
+        port: usize,
+        is_matched: bool,
+        row: &[u8],
+        meta: Meta,
+    ) -> Result<(), CorruptState> {
+        if !self.emits_alone(port, is_matched) || meta.weight == 0 {
+            return Ok(());
+        }
+        if port == 1 {
+            out.push_nulls(self.arities[0]);
+        }
+        out.push_encoded(row)?;
+        if port == 0 && self.kind.has_right_columns() {
+            out.push_nulls(self.arities[1]);
+        }
+        out.finish_row(meta)
+    }
+}
+
+/// Appends the fields of a row of an input and of a stored row of the other one.
+#[inline(always)]
+pub(super) fn push_pair(out: &mut Batch, input: Input<'_>, stored: &[u8]) -> Result<(), CorruptState> {
+    if input.port == 0 {
+        out.push_fields(input.row);
+        out.push_encoded(stored)?;
+    } else {
+        out.push_encoded(stored)?;
+        out.push_fields(input.row);
+    }
+    Ok(())
+}
+
+/// The weight, time and arrival of the pair of a row of an input and a row of the other one.
+#[inline]
+pub(super) fn pair_meta(port: usize, meta: &Meta, other: &Meta) -> Result<Meta, CorruptState> {
+    let weight = meta.weight.checked_mul(other.weight).ok_or(CorruptState("a joined row occurs 2^63 times or more"))?;
+    Ok(Meta::with_arrival(weight, meta.time.max(other.time), if port == 0 { meta.arrival } else { other.arrival }))
+}

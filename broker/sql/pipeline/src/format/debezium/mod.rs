@@ -1,9 +1,0 @@
-//! What Debezium's events say about their table. `graph::decode` reads their rows.
-
-mod infer;
-mod placeholder;
-mod schema;
-
-pub use self::infer::{InferredTable, infer, is_envelope};
-pub(crate) use self::placeholder::{PLACEHOLDER, is_json_placeholder, is_placeholder, lacks_placeholder};
-pub(crate) use self::schema::ConnectSchema;

@@ -1,0 +1,58 @@
+//! Follows the upserts of a table through a graph.
+
+use leat_values::expr::Expr;
+use leat_values::value::Value;
+
+use super::{Graph, NodeKind};
+use crate::{ColumnOrigin, Envelope, Source, TombstonePolicy};
+
+impl Source {
+    /// Whether the source has the column [`Envelope::EVENT`].
+    pub fn feeds_changelog(&self) -> bool {
+        self.columns.iter().any(|it| matches!(&it.origin, ColumnOrigin::Envelope(path) if path == Envelope::EVENT))
+    }
+
+    /// If the source is read as upserts by key: the column that is true for a deletion.
+    pub fn deletion_column(&self) -> Option<usize> {
+        let has_key =
+            self.tombstones == TombstonePolicy::Delete && self.schemas.envelope.is_none_or(|it| it.has_primary_key);
+        self.columns.iter().position(|column| has_key && column.origin == ColumnOrigin::IsTombstone)
+    }
+}
+
+impl Graph {
+    /// Whether the graph copies a table, and exchanges its rows only to reconcile their keys.
+    pub fn is_table_copy(&self) -> bool {
+        self.nodes.iter().any(|node| matches!(&node.kind, NodeKind::Normalize(it) if it.keeps_upserts))
+    }
+
+    /// For each node whose rows are upserts, the columns that are true for a deletion. No expression
+    /// over a deletion fails.
+    pub fn deletion_columns(&self) -> Vec<Vec<usize>> {
+        let mut all: Vec<Vec<usize>> = Vec::with_capacity(self.nodes.len());
+        for node in &self.nodes {
+            let input = if let [input] = node.inputs[..] { all[input].clone() } else { Vec::new() };
+            all.push(match &node.kind {
+                NodeKind::Scan(scan) => Vec::from_iter(scan.source.deletion_column()),
+                NodeKind::Calc(calc) => {
+                    (0..calc.projection.len()).filter(|&at| is_deletion(&calc.projection[at], &input)).collect()
+                }
+                NodeKind::Exchange(_) | NodeKind::Changelog(_) => input,
+                NodeKind::Normalize(normalize) if normalize.keeps_upserts => input,
+                _ => Vec::new(),
+            });
+        }
+        all
+    }
+}
+
+/// A `WHERE` over upserts adds further branches to a deletion column.
+fn is_deletion(expr: &Expr, columns: &[usize]) -> bool {
+    match expr {
+        Expr::Column(column) => columns.contains(column),
+        Expr::Case(branches, _) => {
+            matches!(branches.first(), Some((first, Expr::Literal(Value::Bool(true)))) if is_deletion(first, columns))
+        }
+        _ => false,
+    }
+}
