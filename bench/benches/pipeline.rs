@@ -5,10 +5,10 @@
 use std::sync::Arc;
 
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
-use leat_pipeline::format::schema::Schemas;
-use leat_pipeline::graph::plan::Graph;
-use leat_pipeline::graph::{GraphStage, RunOutcome, StageConfig};
-use leat_pipeline::stage::{Emission, Target};
+use leat_formats::schema::Schemas;
+use leat_operators::stage::{Emission, Target};
+use leat_operators::{GraphStage, RunOutcome, StageConfig};
+use leat_plan::graph::Graph;
 use leat_planner::compile::{self, Action, Catalog, Session};
 use leat_planner::sql;
 use leat_protocol::Bytes;

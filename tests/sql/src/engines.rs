@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use leat_pipeline::graph::plan::Limits;
-use leat_pipeline::plan::Format;
+use leat_plan::Format;
+use leat_plan::graph::Limits;
 use leat_planner::compile::Definition;
 use leat_protocol::records::Header;
 use leat_tests::tier;

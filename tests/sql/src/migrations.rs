@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
+use leat_operators::stage::{Barrier, Emission, Target};
 use leat_pipeline::operator::{
     Advance, Control, Entry, NextAction, Operator, Pipeline, PipelineStart, Role, SavepointBarrier, SavepointRestore,
-    Stage, StatePart, StatePosition, StateReader, Tick, inputs,
+    StatePart, StatePosition, StateReader, Tick, inputs,
 };
-use leat_pipeline::stage::{Barrier, Emission, Target};
+use leat_plan::Stage;
 use leat_planner::compile::{ENGINE_SETTING, GRAPH_ENGINE};
 use leat_planner::optimize;
 use leat_protocol::records::{self, Builder, Compression};

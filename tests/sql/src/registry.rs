@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use leat_pipeline::format::Decoder;
-use leat_pipeline::format::schema::{Registry, Schemas, VersionLink, VisibleSchemas};
+use leat_formats::Decoder;
+use leat_formats::schema::{Registry, Schemas, VersionLink, VisibleSchemas};
 use leat_planner::compile::{
     self, Candidate, Catalog, ColumnInference, Compiled, RecordTypes, RegisteredSchema, SchemaSample, Session, Subjects,
 };

@@ -1,7 +1,7 @@
 //! `SHOW PIPELINES` and `name$operators`, with the columns that make sense without a broker.
 
-use leat_pipeline::graph::plan::Layout;
-use leat_pipeline::operator::Stage;
+use leat_plan::Stage;
+use leat_plan::graph::Layout;
 use leat_planner::compile::operator_rows;
 use leat_values::value::Value;
 use serde_json::json;

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use leat_operators::stage::{Emission, Target};
 use leat_pipeline::operator::{
-    Advance, Control, Entry, Operator, Pipeline, PipelineStart, Role, Stage, StatePart, StatePosition, StateReader,
-    Tick, inputs,
+    Advance, Control, Entry, Operator, Pipeline, PipelineStart, Role, StatePart, StatePosition, StateReader, Tick,
+    inputs,
 };
-use leat_pipeline::stage::{Emission, Target};
+use leat_plan::Stage;
 use leat_protocol::Uuid;
 
 use crate::harness::Harness;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use leat_client::{Consumer, Error, Start, TopicPartition};
-use leat_pipeline::format::infer::COLUMNS_HEADER;
+use leat_formats::infer::COLUMNS_HEADER;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use tokio::time::{Instant, timeout};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use leat_metadata::Statement;
 use leat_metadata::acl::Operation;
-use leat_pipeline::plan::PhysicalPlan;
+use leat_plan::PhysicalPlan;
 use leat_planner::compile::{self, Action, Definition, MATERIALIZED_SETTING};
 
 use super::stored::{self, CompiledText, GRAPH_RULES_VERSION, rules_version};

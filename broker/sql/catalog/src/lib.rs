@@ -21,7 +21,7 @@ use leat_config::Config;
 use leat_metadata::acl::Operation::{Describe, Read, Write};
 use leat_metadata::acl::{CLUSTER, Client, Operation, Permission, Resource};
 use leat_metadata::{Image, Statement};
-use leat_pipeline::plan::Source;
+use leat_plan::Source;
 use leat_planner::compile::{Action, Definition, FunctionAction, JOINED_SUFFIX};
 
 pub use self::catalog::{Catalog, CatalogEntry, ORPHANED_SETTING};

@@ -3,8 +3,9 @@
 use std::ops::Range;
 
 use leat_metadata::Image;
-use leat_pipeline::graph::plan::{Layout, StageKind};
-use leat_pipeline::operator::{OperatorId, Stage, inputs};
+use leat_pipeline::operator::{OperatorId, inputs};
+use leat_plan::Stage;
+use leat_plan::graph::{Layout, StageKind};
 use leat_protocol::Uuid;
 
 use super::CatalogEntry;

@@ -2,7 +2,7 @@
 
 use leat_metadata::acl::Operation::{Alter, Create, Delete, Describe, Read, Write};
 use leat_metadata::{Image, Statement, is_internal};
-use leat_pipeline::plan::PhysicalPlan;
+use leat_plan::PhysicalPlan;
 use leat_planner::compile::{Action, FunctionAction, UserFunction};
 use leat_planner::sql::AssertTarget;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use leat_config::Overrides;
 use leat_metadata::{Statement, StatementText};
-use leat_pipeline::graph::plan::Migration;
-use leat_pipeline::plan::PhysicalPlan;
+use leat_plan::PhysicalPlan;
+use leat_plan::graph::Migration;
 use leat_planner::compile::{
     self, Action, Definition, ENGINE_SETTING, GRAPH_ENGINE, JOINED_SUFFIX, RULES_SETTING, Session, UserFunction,
 };

@@ -1,7 +1,7 @@
 //! Names and finds the topics that belong to a pipeline.
 
 use leat_metadata::{Image, Statement};
-use leat_pipeline::plan::PhysicalPlan;
+use leat_plan::PhysicalPlan;
 use leat_protocol::Uuid;
 
 use super::{Catalog, CatalogEntry};

@@ -1,10 +1,10 @@
 //! The aggregation state of one group. `calls` are always the plan's aggregate function calls, such
 //! as `SUM(x)`.
 
-use leat_pipeline::aggregate::{Accumulator, AggregateOverflow, ArrivalOrder};
-use leat_pipeline::codec::{CorruptState, Reader, put_int, put_uint, put_value};
-use leat_pipeline::plan::AggregateCall;
-use leat_pipeline::time::MIN_TIMESTAMP;
+use leat_plan::AggregateCall;
+use leat_plan::aggregate::{Accumulator, AggregateOverflow};
+use leat_rows::codec::{CorruptState, Reader, put_int, put_uint, put_value};
+use leat_rows::{ArrivalOrder, MIN_TIMESTAMP};
 use leat_values::guard;
 use leat_values::value::Value;
 

@@ -1,7 +1,7 @@
 //! Worst-case statements and input: many groups, tiny windows, invalid records.
 
 use super::tests::{Pipeline, plan_with};
-use leat_pipeline::plan::{Body, Emit, Window};
+use leat_plan::{Body, Emit, Window};
 use leat_values::expr::{Expr, NumericType, Operator};
 use leat_values::value::Value;
 

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use leat_pipeline::PlanError;
-use leat_pipeline::codec::CorruptState;
-use leat_pipeline::format::Warnings;
-use leat_pipeline::format::schema::VisibleSchemas;
-use leat_pipeline::operator::{Role, Stage, StageState};
-use leat_pipeline::plan::Plan;
-use leat_pipeline::stage::{LinearEngine, LinearMerge, LinearSource, LinearStage};
+use leat_formats::Warnings;
+use leat_formats::schema::VisibleSchemas;
+use leat_pipeline::linear::{LinearEngine, LinearMerge, LinearSource, LinearStage};
+use leat_pipeline::operator::{Role, StageState};
+use leat_plan::{Plan, PlanError, Stage};
 use leat_protocol::records::RecordRef;
+use leat_rows::codec::CorruptState;
 
 use crate::{
     Barrier, Emission, MergeCounts, MergeStage, SourceCounts, SourceStage, SpillStore, StageError, TickDemand,

@@ -1,8 +1,8 @@
 //! Bounds the memory that one log entry takes. A linear stage cannot pause within an entry, so it
 //! stops instead. That never changes what it emits.
 
-use leat_pipeline::operator::emission_bytes;
-use leat_pipeline::plan::{Body, Plan, Window};
+use leat_operators::stage::emission_bytes;
+use leat_plan::{Body, Plan, Window};
 
 use crate::{Emission, StageError};
 

@@ -9,7 +9,7 @@ use serde_json::{Value as Json, json};
 
 use super::tests::{field, plan_with};
 use super::{Emission, MergeCounts, MergeStage, SourceStage, Target};
-use leat_pipeline::plan::{Body, Column, ColumnOrigin, Emit, Format, Join, Plan, Window};
+use leat_plan::{Body, Column, ColumnOrigin, Emit, Format, Join, Plan, Window};
 use leat_values::expr::{Comparison, Expr};
 use leat_values::value::{Type, Value};
 

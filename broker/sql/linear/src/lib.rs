@@ -42,10 +42,12 @@ mod tests;
 #[cfg(test)]
 mod time_tests;
 
-use leat_pipeline::stage::{
-    Barrier, Emission, FINAL_HEADER, MergeCounts, SourceCounts, SpillStore, StageError, Target, TickDemand, header,
-    is_final, side_output, utf8_headers,
+use leat_formats::utf8_headers;
+use leat_operators::stage::{
+    Barrier, Emission, FINAL_HEADER, MergeCounts, SourceCounts, StageError, Target, TickDemand, header, is_final,
+    side_output,
 };
+use leat_pipeline::linear::SpillStore;
 
 pub use self::engine::Engine;
 pub use self::merge::MergeStage;

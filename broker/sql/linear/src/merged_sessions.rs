@@ -7,10 +7,10 @@ use super::keyed::KeyedStore;
 use super::open_sessions::{self, OpenSessions, SessionConfig};
 use super::panes::Key;
 use crate::SpillStore;
-use leat_pipeline::aggregate::AggregateOverflow;
-use leat_pipeline::codec::{CorruptState, Reader, put_int};
-use leat_pipeline::plan::{Aggregate, AggregateCall};
-use leat_pipeline::window::Span;
+use leat_plan::aggregate::AggregateOverflow;
+use leat_plan::window::Span;
+use leat_plan::{Aggregate, AggregateCall};
+use leat_rows::codec::{CorruptState, Reader, put_int};
 
 #[derive(Debug)]
 struct Session {

@@ -1,8 +1,8 @@
 //! The open session windows of one key, in a source stage or a merge stage.
 
 use super::keyed::KeyState;
-use leat_pipeline::codec::{CorruptState, Reader, put_len};
-use leat_pipeline::plan::{Aggregate, AggregateCall, Emit};
+use leat_plan::{Aggregate, AggregateCall, Emit};
+use leat_rows::codec::{CorruptState, Reader, put_len};
 
 /// The part of the plan that sessions depend on.
 #[derive(Debug)]

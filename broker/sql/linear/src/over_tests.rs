@@ -9,9 +9,9 @@ use serde_json::{Value as Json, json};
 
 use super::tests::{OUT_OF_ORDERNESS_MS, Pipeline, Row, field, plan_with, rows, run_with_restarts};
 use super::{Emission, MergeCounts, Target, TickDemand};
-use leat_pipeline::codec::put_value;
-use leat_pipeline::partition;
-use leat_pipeline::plan::{AggregateCall, Body, Emit, Field, Frame, FrameBound, Function, Lag, Over, Plan, Window};
+use leat_operators::partition;
+use leat_plan::{AggregateCall, Body, Emit, Field, Frame, FrameBound, Function, Lag, Over, Plan, Window};
+use leat_rows::codec::put_value;
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 

@@ -8,11 +8,11 @@ use super::accumulators::{Accumulators, InputRow};
 use super::partial::Partial;
 use super::spill::{SliceState, SpillableSlices};
 use crate::SpillStore;
-use leat_pipeline::aggregate::Accumulator;
-use leat_pipeline::codec::{CorruptState, Reader, put_bytes, put_effective_from, put_int, put_len};
-use leat_pipeline::plan::AggregateCall;
-use leat_pipeline::time::MIN_TIMESTAMP;
-use leat_pipeline::window::{Slicer, Span};
+use leat_plan::AggregateCall;
+use leat_plan::aggregate::Accumulator;
+use leat_plan::window::{Slicer, Span};
+use leat_rows::MIN_TIMESTAMP;
+use leat_rows::codec::{CorruptState, Reader, put_bytes, put_effective_from, put_int, put_len};
 
 /// An encoded group key.
 pub(crate) type Key = Box<[u8]>;

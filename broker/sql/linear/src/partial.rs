@@ -12,10 +12,10 @@
 //! ```
 
 use super::accumulators::{Accumulators, Argument};
-use leat_pipeline::aggregate::RowPosition;
-use leat_pipeline::codec::{CorruptState, Reader, put_effective_from, put_int, put_len, put_value};
-use leat_pipeline::plan::AggregateCall;
-use leat_pipeline::window::Span;
+use leat_plan::AggregateCall;
+use leat_plan::window::Span;
+use leat_rows::RowPosition;
+use leat_rows::codec::{CorruptState, Reader, put_effective_from, put_int, put_len, put_value};
 use leat_values::value::Value;
 
 /// A record of the internal topic.

@@ -11,7 +11,7 @@ use serde_json::{Value as Json, json};
 use super::spill_tests::MemorySpillStore;
 use super::tests::{Pipeline, plan_with};
 use super::*;
-use leat_pipeline::plan::{AggregateCall, Body, Emit, Field, Function, Plan, Window};
+use leat_plan::{AggregateCall, Body, Emit, Field, Function, Plan, Window};
 use leat_values::value::Type;
 
 /// A change of the table: partition, key, and the row's group and value if it is not deleted.

@@ -11,10 +11,10 @@ use super::open_sessions::{self, OpenSessions, SessionConfig};
 use super::panes::{Key, WindowAssignment};
 use super::partial::Partial;
 use crate::SpillStore;
-use leat_pipeline::aggregate::AggregateOverflow;
-use leat_pipeline::codec::{CorruptState, Reader, put_int};
-use leat_pipeline::plan::{Aggregate, AggregateCall};
-use leat_pipeline::window::{Span, floor};
+use leat_plan::aggregate::AggregateOverflow;
+use leat_plan::window::{Span, floor};
+use leat_plan::{Aggregate, AggregateCall};
+use leat_rows::codec::{CorruptState, Reader, put_int};
 
 #[derive(Debug)]
 struct Session {

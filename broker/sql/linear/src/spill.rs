@@ -10,8 +10,8 @@ use std::io;
 use std::ops::RangeBounds;
 
 use super::{SpillStore, StageError};
-use leat_pipeline::codec::{CorruptState, Reader};
-use leat_pipeline::plan::AggregateCall;
+use leat_plan::AggregateCall;
+use leat_rows::codec::{CorruptState, Reader};
 
 /// The content of a slice. Decoding it takes `calls`, the plan's aggregate function calls.
 pub(super) trait SliceState: Sized {

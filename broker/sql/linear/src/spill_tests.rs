@@ -12,8 +12,8 @@ use super::over_tests::{frames, over};
 use super::spill::{SliceState, SpillableSlices};
 use super::tests::{Pipeline, Row, plan_with, rows};
 use super::*;
-use leat_pipeline::codec::{CorruptState, Reader, put_int};
-use leat_pipeline::plan::{AggregateCall, Emit, Window};
+use leat_plan::{AggregateCall, Emit, Window};
+use leat_rows::codec::{CorruptState, Reader, put_int};
 
 /// An in-memory spill store that can lose its data.
 #[derive(Debug, Clone, Default)]
@@ -67,7 +67,7 @@ fn with_disk(pipeline: &mut Pipeline, disk: &MemorySpillStore) {
 
 /// All emissions, and the final states.
 fn run(
-    plan: &Arc<leat_pipeline::plan::Plan>,
+    plan: &Arc<leat_plan::Plan>,
     rows: &[Row],
     restarts: &BTreeSet<usize>,
     disk: Option<&MemorySpillStore>,
@@ -172,7 +172,7 @@ proptest! {
     }
 }
 
-fn plan() -> Arc<leat_pipeline::plan::Plan> {
+fn plan() -> Arc<leat_plan::Plan> {
     plan_with(Window::Hopping { size_ms: 10, advance_ms: 10, offset_ms: 0 }, 1_000, Emit::Final, |_| {})
 }
 

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use serde_json::Value as Json;
 
 use super::*;
-use leat_pipeline::plan::{
+use leat_plan::{
     Aggregate, AggregateCall, Body, Column, ColumnOrigin, Emit, Field, Format, Function, KeySource, Output, Plan,
     Source, StartPosition, TimestampFormat, TombstonePolicy, Unwrapped, Window,
 };
@@ -47,7 +47,7 @@ pub(super) fn plan_with(window: Window, grace_ms: i64, emit: Emit, change: impl 
             key_format: Format::None,
             value_format: Format::Json,
             unwrapped: Unwrapped::default(),
-            schemas: leat_pipeline::plan::RecordSchemas::default(),
+            schemas: leat_plan::RecordSchemas::default(),
             columns: vec![column("k", Type::String, 0), column("v", Type::BigInt, 1), column("t", Type::BigInt, 2)],
             event_time: Some(Expr::Column(2)),
             out_of_orderness_ms: OUT_OF_ORDERNESS_MS,
@@ -98,12 +98,12 @@ pub(super) fn plan_with(window: Window, grace_ms: i64, emit: Emit, change: impl 
             key_format: Format::Json,
             value_format: Format::Json,
             unwrapped: Unwrapped::default(),
-            schemas: leat_pipeline::plan::RecordSchemas::default(),
+            schemas: leat_plan::RecordSchemas::default(),
             key_source: KeySource::Legacy,
             keeps_headers: false,
             time: None,
             timestamps: TimestampFormat::Number,
-            placement: leat_pipeline::plan::Placement::Legacy,
+            placement: leat_plan::Placement::Legacy,
             key_window: None,
         },
     };

@@ -3,8 +3,8 @@
 
 use super::tests::{Pipeline, plan_with};
 use super::*;
-use leat_pipeline::plan::{Emit, Source, Window};
-use leat_pipeline::time::MIN_TIMESTAMP;
+use leat_plan::{Emit, Source, Window};
+use leat_rows::MIN_TIMESTAMP;
 
 const TUMBLING_10_MS: Window = Window::Hopping { size_ms: 10, advance_ms: 10, offset_ms: 0 };
 
@@ -19,7 +19,7 @@ fn watermarks(pipeline: &Pipeline) -> Vec<i64> {
 }
 
 /// Applies the advance that the leader of an idle partition commits. See
-/// [`WatermarkGenerator::advance`](leat_pipeline::time::WatermarkGenerator::advance).
+/// [`WatermarkGenerator::advance`](leat_operators::time::WatermarkGenerator::advance).
 fn advance_partition(pipeline: &mut Pipeline, partition: usize, watermark: i64) {
     let mut out = Vec::new();
     pipeline.sources[partition].advance_watermark(watermark, &mut out).unwrap();

@@ -1,7 +1,8 @@
 //! Commits control entries for pipelines to a partition, through its leader on this node or
 //! another.
 
-use leat_pipeline::operator::{Control, SourcePartitions, Stage};
+use leat_pipeline::operator::{Control, SourcePartitions};
+use leat_plan::Stage;
 use leat_protocol::ErrorCode;
 use leat_protocol::records::entry::EntryKind;
 use leat_replica::ProposalOutcome;

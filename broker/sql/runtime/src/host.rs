@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use leat_formats::schema::Schemas;
 use leat_metadata::Image;
-use leat_pipeline::format::schema::Schemas;
 use leat_pipeline::operator::{OperatorId, Pipeline, Role};
 use leat_protocol::Uuid;
 use leat_sql_catalog::{Catalog, CatalogEntry, missing_permission};

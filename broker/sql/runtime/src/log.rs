@@ -8,11 +8,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use leat_disk::Pool;
-use leat_pipeline::format::schema::VisibleSchemas;
-use leat_pipeline::operator::{
-    Control, Entry, Pipeline, RecoveryPoint, SnapshotPart, Stage, StatePart, StatePosition, parse,
-};
-use leat_pipeline::plan::StartPosition;
+use leat_formats::schema::VisibleSchemas;
+use leat_pipeline::operator::{Control, Entry, Pipeline, RecoveryPoint, SnapshotPart, StatePart, StatePosition, parse};
+use leat_plan::{Stage, StartPosition};
 use leat_protocol::records::BatchHeader;
 use leat_replica::is_rollback;
 use leat_storage::LogReader;

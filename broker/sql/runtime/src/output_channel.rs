@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use leat_operators::stage::{Emission, Target};
 use leat_pipeline::operator::{DeliveryOutcome, EmissionRun, Outbox, sequence_after, sequence_distance};
-use leat_pipeline::stage::{Emission, Target};
 use leat_protocol::records::BatchHeader;
 use leat_storage::GroupId;
 use tokio::sync::{Notify, watch};

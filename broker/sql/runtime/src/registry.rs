@@ -3,9 +3,9 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use leat_formats::schema::{Registry, Schemas, VersionLink};
 use leat_metadata::ApiError;
 use leat_node::server::Server;
-use leat_pipeline::format::schema::{Registry, Schemas, VersionLink};
 use leat_schema::framing::SchemaKey;
 use leat_schema::{InvalidSchema, Schema};
 

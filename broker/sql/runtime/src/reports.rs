@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use leat_formats::Warning;
 use leat_metadata::{INTEGRITY_LEVEL, PipelineTopicIds, Statement};
-use leat_pipeline::format::Warning;
-use leat_pipeline::graph::NodeCounts;
-use leat_pipeline::graph::plan::NodeId;
-use leat_pipeline::operator::{OperatorId, Stage};
-use leat_pipeline::stage::{MergeCounts, SourceCounts};
+use leat_operators::stage::{MergeCounts, SourceCounts};
+use leat_pipeline::operator::OperatorId;
+use leat_plan::Stage;
+use leat_plan::graph::{NodeCounts, NodeId};
 use prost::Message as _;
 
 use super::{Pipelines, StageStatus, inputs, log};

@@ -2,9 +2,9 @@
 //! the log, so every leader returns the same one.
 
 use bytes::Bytes;
+use leat_formats::BATCH_BYTES_MAX;
+use leat_formats::infer::{COLUMNS_HEADER, COLUMNS_HEADER_BYTES_MAX, OVERSIZED_COLUMNS_HEADER};
 use leat_node::partition::Partition;
-use leat_pipeline::format::infer::{COLUMNS_HEADER, COLUMNS_HEADER_BYTES_MAX, OVERSIZED_COLUMNS_HEADER};
-use leat_pipeline::operator::BATCH_BYTES_MAX;
 use leat_protocol::records::{self, BatchHeader, Builder, Compression};
 use leat_schema::framing::{KEY_HEADER, VALUE_HEADER};
 use leat_storage::LogReader;

@@ -6,8 +6,9 @@
 //! value  the next bytes of the state
 //! ```
 
+use leat_formats::BATCH_BYTES_MAX;
 use leat_node::peers::AppendOutcome;
-use leat_pipeline::operator::{BATCH_BYTES_MAX, StatePart};
+use leat_pipeline::operator::StatePart;
 use std::sync::Arc;
 use std::time::Duration;
 

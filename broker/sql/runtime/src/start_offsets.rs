@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use leat_metadata::{INTEGRITY_LEVEL, Image};
 use leat_node::server::Server;
-use leat_pipeline::operator::{Role, Stage};
-use leat_pipeline::plan::{PhysicalPlan, Source, StartPosition};
+use leat_pipeline::operator::Role;
+use leat_plan::{PhysicalPlan, Source, Stage, StartPosition};
 use leat_storage::GroupId;
 
 pub const SETTING: &str = "start.offsets";

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use leat_pipeline::format::Warning;
-use leat_pipeline::graph::NodeCounts;
-use leat_pipeline::graph::plan::NodeId;
-use leat_pipeline::operator::{OperatorId, Senders, Stage};
-use leat_pipeline::stage::{MergeCounts, SourceCounts};
-use leat_pipeline::time::MIN_TIMESTAMP;
+use leat_formats::Warning;
+use leat_operators::stage::{MergeCounts, SourceCounts};
+use leat_pipeline::operator::{OperatorId, Senders};
+use leat_plan::Stage;
+use leat_plan::graph::{NodeCounts, NodeId};
+use leat_rows::MIN_TIMESTAMP;
 use parking_lot::Mutex;
 
 use crate::reports::Reports;

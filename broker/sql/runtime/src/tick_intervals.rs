@@ -8,7 +8,8 @@ use std::sync::Arc;
 use leat_metadata::Image;
 use leat_node::partition::{DEFAULT_TICK_INTERVAL_MS, NO_PERIODIC_TICKS};
 use leat_node::server::Server;
-use leat_pipeline::operator::{Pipeline, Stage, inputs};
+use leat_pipeline::operator::{Pipeline, inputs};
+use leat_plan::Stage;
 use leat_protocol::Uuid;
 
 /// `compiled` has the pipelines whose plans this broker knows.

@@ -6,7 +6,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use leat_node::peers::{SourceProgress, StagePartition};
-use leat_pipeline::operator::{Pipeline, Stage, inputs};
+use leat_pipeline::operator::{Pipeline, inputs};
+use leat_plan::Stage;
 use leat_protocol::Uuid;
 
 /// The routes between all pipelines of the cluster. They follow from the metadata.

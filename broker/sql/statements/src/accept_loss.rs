@@ -5,7 +5,7 @@ use leat_metadata::record::PipelinePaused;
 use leat_metadata::{INTEGRITY_LEVEL, Kind};
 use leat_node::server::Server;
 use leat_pipeline::operator::Control;
-use leat_pipeline::plan::JOINED_SUFFIX;
+use leat_plan::JOINED_SUFFIX;
 use leat_sql_runtime::{Catalog, CatalogEntry, punctuate};
 use leat_storage::GroupId;
 

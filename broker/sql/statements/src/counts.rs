@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use leat_metadata::ErrorKind;
-use leat_pipeline::operator::Stage;
+use leat_plan::Stage;
 use leat_planner::compile::{COUNTS_SUFFIX, Definition, OPERATORS_SUFFIX, Pull, operator_rows};
 use leat_sql_runtime::scheduler::Priority;
 use leat_values::guard;

@@ -7,7 +7,7 @@ use leat_config::topic::TopicConfig;
 use leat_metadata::record::StatementStored;
 use leat_metadata::{ErrorKind, Kind};
 use leat_node::server::Server;
-use leat_pipeline::plan::PhysicalPlan;
+use leat_plan::PhysicalPlan;
 use leat_planner::compile::{Action, Definition, RULES_SETTING};
 use leat_sql_catalog::recompile;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};

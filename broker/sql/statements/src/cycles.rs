@@ -3,8 +3,8 @@
 
 use leat_metadata::{INTEGRITY_LEVEL, Image, Record};
 use leat_node::server::Server;
-use leat_pipeline::graph::plan::NodeKind;
-use leat_pipeline::plan::PhysicalPlan;
+use leat_plan::PhysicalPlan;
+use leat_plan::graph::NodeKind;
 use leat_sql_catalog::cycles;
 use leat_sql_runtime::pause_record;
 use leat_values::expr::Expr;

@@ -2,8 +2,8 @@
 
 use leat_config::Overrides;
 use leat_metadata::ErrorKind;
-use leat_pipeline::graph::plan::Graph;
-use leat_pipeline::plan::{Body, PhysicalPlan, Plan, Window};
+use leat_plan::graph::Graph;
+use leat_plan::{Body, PhysicalPlan, Plan, Window};
 use leat_planner::compile::{Action, Compiled, LATEST_RULES_VERSION, Pull};
 use leat_planner::optimize;
 use leat_sql_catalog::{recompile, rules_version};

@@ -2,8 +2,8 @@
 //! error.
 
 use leat_metadata::{ApiError, ErrorKind};
-use leat_pipeline::PlanError;
-use leat_pipeline::stage::StageError;
+use leat_operators::stage::StageError;
+use leat_plan::PlanError;
 use leat_planner::compile::IncompatiblePlan;
 use leat_planner::sql;
 use leat_protocol::records::BatchError;

@@ -8,7 +8,7 @@ use leat_metadata::record::{StatementStored, TopicRole};
 use leat_metadata::topics::{CREATED_PARTITIONS_MAX, NewTopic};
 use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, Image, PipelineTopicIds, Topic};
 use leat_node::server::Server;
-use leat_pipeline::plan::PhysicalPlan;
+use leat_plan::PhysicalPlan;
 use leat_planner::compile::JOINED_SUFFIX;
 use leat_protocol::records::{BatchHeader, PIPELINE_IDS};
 use leat_protocol::{Str, Uuid};

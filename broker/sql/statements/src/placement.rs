@@ -7,11 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use leat_formats::schema::Schemas;
+use leat_formats::{BATCH_BYTES_MAX, Decoder, RecordInput, encode, encode_unwrapped};
 use leat_node::server::Server;
-use leat_pipeline::format::schema::Schemas;
-use leat_pipeline::format::{Decoder, RecordInput, encode, encode_unwrapped};
-use leat_pipeline::operator::BATCH_BYTES_MAX;
-use leat_pipeline::plan::{Column, ColumnOrigin, Format, Placement, RecordSchemas, Source, StartPosition};
+use leat_plan::{Column, ColumnOrigin, Format, Placement, RecordSchemas, Source, StartPosition};
 use leat_planner::compile::{Definition, NewRecord};
 use leat_protocol::{partitioner, records};
 use leat_sql_runtime::{records_from, tables};

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use leat_admin::Caller;
+use leat_formats::read_records;
 use leat_metadata::ErrorKind;
-use leat_pipeline::graph::ScanInput;
-use leat_pipeline::graph::plan::ScanRange;
-use leat_pipeline::operator::read_records;
-use leat_pipeline::plan::StartPosition;
+use leat_operators::ScanInput;
+use leat_plan::StartPosition;
+use leat_plan::graph::ScanRange;
 use leat_planner::sql::Print;
 use leat_protocol::records::Record;
 use leat_schema::framing::{Frame, KEY_HEADER, VALUE_HEADER};

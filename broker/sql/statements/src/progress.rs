@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use leat_node::server::Server;
-use leat_pipeline::plan::{JOINED_SUFFIX, PhysicalPlan, Placement, StartPosition};
+use leat_plan::{JOINED_SUFFIX, PhysicalPlan, Placement, StartPosition};
 use leat_protocol::Uuid;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines, StageStatus, reports, start_offsets};
 use leat_storage::GroupId;

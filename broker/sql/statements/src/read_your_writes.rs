@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use leat_metadata::ErrorKind;
-use leat_pipeline::graph::plan::StageKind;
-use leat_pipeline::operator::Stage;
-use leat_pipeline::plan::{Body, Window};
+use leat_plan::graph::StageKind;
+use leat_plan::{Body, Stage, Window};
 use leat_planner::compile::{JOINED_SUFFIX, Pull};
 use leat_protocol::Uuid;
 use leat_sql_catalog::StageTasks;

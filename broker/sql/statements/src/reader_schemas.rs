@@ -6,7 +6,7 @@ use leat_admin::Caller;
 use leat_config::Overrides;
 use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::server::Server;
-use leat_pipeline::plan::Source;
+use leat_plan::Source;
 use leat_planner::compile::{self, Action, Definition, READER_SETTING_PREFIX, Session, SubjectVersions, Subjects};
 use leat_schema::Schema;
 use leat_sql_runtime::Catalog;

@@ -5,7 +5,7 @@ use leat_admin::Caller;
 use leat_config::Overrides;
 use leat_metadata::record::StatementStored;
 use leat_metadata::{INTEGRITY_LEVEL, Record, Statement};
-use leat_pipeline::plan::{ColumnOrigin, Encoding, Format, PhysicalPlan};
+use leat_plan::{ColumnOrigin, Encoding, Format, PhysicalPlan};
 use leat_planner::compile::{self, Action, Definition, JOINED_SUFFIX};
 use leat_sql_catalog::recompile;
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};

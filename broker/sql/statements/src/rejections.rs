@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use leat_pipeline::format::DecodeError;
+use leat_formats::DecodeError;
 
 /// The maximum number of columns that are counted separately.
 const COLUMNS_MAX: usize = 10;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use leat_metadata::{ErrorKind, GENERATIONS_MAX};
-use leat_pipeline::plan::PhysicalPlan;
+use leat_plan::PhysicalPlan;
 use leat_planner::{compile, optimize};
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use leat_config::topic::TopicConfig;
 use leat_metadata::{ErrorKind, INTEGRITY_LEVEL};
 use leat_node::server::Server;
-use leat_pipeline::plan::{PhysicalPlan, StartPosition, TombstonePolicy};
+use leat_plan::{PhysicalPlan, StartPosition, TombstonePolicy};
 use leat_planner::compile::NewRecord;
 use leat_protocol::records::BatchHeader;
 use leat_sql_runtime::query::{KeyRange, TableScan};

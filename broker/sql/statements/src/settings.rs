@@ -5,7 +5,7 @@ use leat_metadata::{
     ErrorKind, INTEGRITY_LEVEL, LEAT_FEATURE_NAME, SQL_SEMANTICS_V2_LEVEL, SQL_SEMANTICS_V3_LEVEL, VIEW_SETTING,
 };
 use leat_node::server::Server;
-use leat_pipeline::plan::StartPosition;
+use leat_plan::StartPosition;
 use leat_planner::compile::{
     self, Compiled, DIALECT_SETTING, Dialect, ENGINE_SETTING, GRAPH_ENGINE, JOIN_ORDER_SETTING, LATEST_RULES_VERSION,
     MATERIALIZED_SETTING, RULES_SETTING, Session,

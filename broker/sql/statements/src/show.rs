@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 
 use leat_config::Overrides;
 use leat_metadata::{ErrorKind, Statement};
-use leat_pipeline::graph::plan::{Graph, NodeKind};
-use leat_pipeline::operator::Stage;
-use leat_pipeline::plan::{Body, ColumnOrigin, Format, PhysicalPlan, Window};
-use leat_pipeline::time::MIN_TIMESTAMP;
+use leat_plan::graph::{Graph, NodeKind};
+use leat_plan::{Body, ColumnOrigin, Format, PhysicalPlan, Stage, Window};
 use leat_planner::compile::{
     AGGREGATES, Definition, DefinitionColumn, JOINED_SUFFIX, SourceKind, format_name, is_hidden_column,
 };
 use leat_planner::sql::{Show, redact};
+use leat_rows::MIN_TIMESTAMP;
 use leat_values::expr::function;
 use serde_json::{Value as Json, json};
 

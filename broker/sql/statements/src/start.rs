@@ -5,7 +5,7 @@ use std::sync::Arc;
 use leat_config::Overrides;
 use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::server::Server;
-use leat_pipeline::plan::PhysicalPlan;
+use leat_plan::PhysicalPlan;
 use leat_sql_runtime::{Catalog, start_offsets};
 
 use super::progress;

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use leat_pipeline::format::Decoder;
-use leat_pipeline::graph::plan::ScanRange;
-use leat_pipeline::operator::BATCH_BYTES_MAX;
-use leat_pipeline::plan::{Source, StartPosition};
+use leat_formats::{BATCH_BYTES_MAX, Decoder};
+use leat_plan::graph::ScanRange;
+use leat_plan::{Source, StartPosition};
 use leat_planner::optimize::{SourceStatistics, Statistics};
 use leat_protocol::records;
 use leat_sql_runtime::account::Account;

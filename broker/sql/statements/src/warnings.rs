@@ -1,7 +1,7 @@
 //! The warnings of a pipeline, for `DESCRIBE`, for queries of its results, and for the HTTP API.
 
+use leat_formats::Warning;
 use leat_node::server::Server;
-use leat_pipeline::format::Warning;
 use leat_planner::compile::Action;
 use leat_sql_runtime::{CatalogEntry, Pipelines, Reports};
 

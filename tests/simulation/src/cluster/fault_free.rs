@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use leat_operators::stage::{Emission, FINAL_HEADER, Target};
 use leat_pipeline::operator::{
     Control, DeliveryOutcome, Entry, Operator, Outbox, Role, SnapshotPart, StageState, parse,
 };
-use leat_pipeline::stage::{Emission, FINAL_HEADER, Target};
 use leat_protocol::records::{BatchHeader, Record, records};
 use leat_storage::GroupId;
 

@@ -1,10 +1,10 @@
 //! The simulated operator graph: a join of two topics by key, then a count by the right side's value.
 //! It is built from nodes, so that a change in the SQL planner does not shift the seeds.
 
-use leat_pipeline::graph::plan::{
+use leat_plan::graph::{
     Aggregate, Expiry, Graph, Join, JoinKind, JoinMode, Node, NodeKind, Phase, Scan, Sink, SinkField, SinkKey,
 };
-use leat_pipeline::plan::{Body, Source};
+use leat_plan::{Body, Source};
 use leat_planner::optimize::optimize;
 use leat_planner::sql;
 

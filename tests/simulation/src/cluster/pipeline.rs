@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use leat_metadata::PipelineTopicIds;
+use leat_operators::stage::{Emission, Target};
 use leat_pipeline::operator::{
     Advance, Backend, Control, Delivered, DeliveryOutcome, Entry, LeaderClocks, Operator, Outbox, Pipeline,
-    PipelineStart, RecoveryPoint, RestoredOperator, Role, Stage, Standby, StateReader, Tick, inputs, parse,
+    PipelineStart, RecoveryPoint, RestoredOperator, Role, Standby, StateReader, Tick, inputs, parse,
 };
-use leat_pipeline::plan::PhysicalPlan;
-use leat_pipeline::stage::{Emission, Target};
+use leat_plan::{PhysicalPlan, Stage};
 use leat_planner::compile::{self, Action};
 use leat_planner::sql;
 use leat_protocol::{ErrorCode, Uuid};
@@ -163,7 +163,7 @@ impl SimPipeline {
             scalar_json: std::env::var_os("SCALAR_JSON").is_some(),
             linear: &leat_linear::Engine,
             linear_entry_bytes_max: usize::MAX,
-            schemas: leat_pipeline::format::schema::Schemas::default(),
+            schemas: leat_formats::schema::Schemas::default(),
             backend: Backend::in_memory(64 << 10),
         };
         SimPipeline { pipeline: Arc::new(pipeline), history: BTreeMap::new(), last_incarnation: 0 }

@@ -14,7 +14,7 @@ mod input;
 mod operators;
 mod run;
 
-use leat_pipeline::graph::plan::Graph;
+use leat_plan::graph::Graph;
 use leat_planner::optimize;
 
 use self::input::Shape;
@@ -83,7 +83,7 @@ fn this_build_stores_the_plans_as_the_release_did() {
 #[test]
 fn the_check_for_feature_level_4_knows_every_released_plan_and_no_later_field() {
     let unknown_name = |graph: &Graph| {
-        let mut names = leat_pipeline::plan::StoredNames::default();
+        let mut names = leat_plan::StoredNames::default();
         names.add(graph).expect("a stored form");
         leat_planner::compile::level_4::unknown_name(&names)
     };

@@ -1,10 +1,8 @@
 //! The kinds of operators. The lists are exhaustive matches, so a new kind does not compile until it
 //! is either required here, or excepted because the release cannot have stored it.
 
-use leat_pipeline::graph::plan::{
-    Distribution, Graph, JoinKind, JoinMode, NodeKind, Normalize, Phase, RankFunction, RankMode,
-};
-use leat_pipeline::plan::{Emit, Window};
+use leat_plan::graph::{Distribution, Graph, JoinKind, JoinMode, NodeKind, Normalize, Phase, RankFunction, RankMode};
+use leat_plan::{Emit, Window};
 
 /// The required patterns that none of the values matches.
 macro_rules! unmatched {

@@ -5,14 +5,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use leat_formats::schema::Schemas;
 use leat_metadata::PipelineTopicIds;
-use leat_pipeline::format::schema::Schemas;
-use leat_pipeline::graph::plan::Graph;
+use leat_operators::stage::{Emission, Target};
 use leat_pipeline::operator::{
-    Advance, Backend, Control, Entry, Operator, Pipeline, PipelineStart, Role, SnapshotWriter, Stage, StatePart,
+    Advance, Backend, Control, Entry, Operator, Pipeline, PipelineStart, Role, SnapshotWriter, StatePart,
     StatePosition, StateReader, Tick, inputs,
 };
-use leat_pipeline::stage::{Emission, Target};
+use leat_plan::Stage;
+use leat_plan::graph::Graph;
 use leat_protocol::Uuid;
 use leat_protocol::records::{self, Builder, Compression};
 

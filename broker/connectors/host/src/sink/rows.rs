@@ -1,8 +1,8 @@
 //! Decodes the records of a sink's topic.
 
 use leat_connector_api::{Change, Table};
-use leat_pipeline::format::ObjectReader;
-use leat_pipeline::plan::TimestampFormat;
+use leat_formats::ObjectReader;
+use leat_plan::TimestampFormat;
 use leat_values::value::Value;
 
 pub(super) struct RowDecoder<'a> {

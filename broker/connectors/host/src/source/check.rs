@@ -1,7 +1,7 @@
 //! Rejects the JSON messages that would fail every query of their table.
 
-use leat_pipeline::format::{DecodeError, ObjectReader};
-use leat_pipeline::plan::{ColumnOrigin, Format};
+use leat_formats::{DecodeError, ObjectReader};
+use leat_plan::{ColumnOrigin, Format};
 use leat_planner::compile::{ConnectorKind, Definition, Dialect};
 use leat_values::value::Value;
 

@@ -4,7 +4,7 @@ use leat_metadata::Image;
 use leat_metadata::acl::{Operation, Resource};
 use leat_node::clock::now_ms;
 use leat_node::server::Server;
-use leat_pipeline::plan::PhysicalPlan;
+use leat_plan::PhysicalPlan;
 use leat_protocol::Uuid;
 use leat_sql_catalog::{authorize_change, rules_version};
 use leat_sql_runtime::Reports;

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use leat_node::peers::{SourceProgress, StagePartition};
 use leat_node::server::Server;
-use leat_pipeline::graph::plan::{Graph, NodeKind, Phase};
 use leat_pipeline::operator::OperatorId;
-use leat_pipeline::plan::{Body, PhysicalPlan, Window};
-use leat_pipeline::time::MIN_TIMESTAMP;
+use leat_plan::graph::{Graph, NodeKind, Phase};
+use leat_plan::{Body, PhysicalPlan, Window};
+use leat_rows::MIN_TIMESTAMP;
 use leat_sql_runtime::StageReport;
 use schemars::JsonSchema;
 use serde::Serialize;

@@ -1,7 +1,6 @@
 //! The operators of a pipeline as nodes and edges, with their row counts.
 
-use leat_pipeline::graph::NodeCounts;
-use leat_pipeline::graph::plan::{Graph, NodeKind};
+use leat_plan::graph::{Graph, NodeCounts, NodeKind};
 use leat_planner::optimize;
 use leat_sql_runtime::StageStatus;
 use schemars::JsonSchema;

@@ -1,7 +1,7 @@
 //! A linear plan in the form of an operator graph. Such a plan counts rows for each stage, so all
 //! that a stage does to its rows is one node.
 
-use leat_pipeline::plan::{AggregateCall, Body, Emit, Field, Plan, Source, Window};
+use leat_plan::{AggregateCall, Body, Emit, Field, Plan, Source, Window};
 
 use super::graph::{OperatorEdge, OperatorGraph, OperatorNode};
 use super::tasks::StageProgress;

@@ -1,9 +1,9 @@
 //! The tasks of a pipeline, one for each stage and partition, with the reports of their brokers.
 
 use leat_metadata::Image;
-use leat_pipeline::graph::plan::StageKind;
-use leat_pipeline::operator::{OperatorId, Stage};
-use leat_pipeline::plan::{Body, PhysicalPlan, Source};
+use leat_pipeline::operator::OperatorId;
+use leat_plan::graph::StageKind;
+use leat_plan::{Body, PhysicalPlan, Source, Stage};
 use leat_sql_catalog::{CatalogEntry, StageTasks};
 use leat_sql_runtime::{StageReport, StageStatus};
 

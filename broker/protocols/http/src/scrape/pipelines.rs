@@ -6,8 +6,8 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use leat_metadata::Statement;
-use leat_pipeline::operator::Stage;
-use leat_pipeline::time::MIN_TIMESTAMP;
+use leat_plan::Stage;
+use leat_rows::MIN_TIMESTAMP;
 
 use super::metrics_writer::{MetricType, MetricsWriter};
 use leat_node::peers::PipelineUsage;

@@ -16,7 +16,7 @@ use foldhash::fast::RandomState;
 use crate::SpillStore;
 use crate::StageError;
 use crate::spill::ColdState;
-use leat_pipeline::codec::{CorruptState, Reader, put_bytes};
+use leat_rows::codec::{CorruptState, Reader, put_bytes};
 
 /// A block with this many bytes is full.
 const BLOCK_BYTES: usize = 16 << 10;

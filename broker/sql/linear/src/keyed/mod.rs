@@ -19,7 +19,7 @@ use self::blocks::{ColdBlocks, INDEX_ENTRY_BYTES, NEVER_DUE};
 use super::StageError;
 use super::panes::{Key, KeyMap};
 use crate::SpillStore;
-use leat_pipeline::codec::{CorruptState, Reader, put_bytes, put_len};
+use leat_rows::codec::{CorruptState, Reader, put_bytes, put_len};
 
 /// The state of one key.
 pub(super) trait KeyState: Sized {

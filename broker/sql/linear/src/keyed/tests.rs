@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::spill_tests::MemorySpillStore;
-use leat_pipeline::codec::put_int;
+use leat_rows::codec::put_int;
 
 /// A state so large that a block holds only a few.
 #[derive(Debug, Clone, Default, PartialEq)]

@@ -7,8 +7,8 @@ use crate::panes::Key;
 use crate::partial::ShuffledRow;
 use crate::spill::{self, SpillableSlices};
 use crate::{SpillStore, StageError};
-use leat_pipeline::codec::{CorruptState, Reader, put_bytes, put_len};
-use leat_pipeline::plan::AggregateCall;
+use leat_plan::AggregateCall;
+use leat_rows::codec::{CorruptState, Reader, put_bytes, put_len};
 
 /// Rows per chunk, which is the unit of spilling.
 const ROWS_PER_CHUNK: usize = 256;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use leat_pipeline::window::Span;
+use leat_plan::window::Span;
 
 use crate::entry_limit::WINDOW_BYTES;
 use crate::panes::Key;

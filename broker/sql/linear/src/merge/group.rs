@@ -1,9 +1,9 @@
 //! The partials of a group in a slice, and their encoding.
 
 use crate::accumulators::Accumulators;
-use leat_pipeline::aggregate::AggregateOverflow;
-use leat_pipeline::codec::{CorruptState, Reader, put_bytes, put_effective_from, put_len};
-use leat_pipeline::plan::AggregateCall;
+use leat_plan::AggregateCall;
+use leat_plan::aggregate::AggregateOverflow;
+use leat_rows::codec::{CorruptState, Reader, put_bytes, put_effective_from, put_len};
 
 /// The partial aggregates of a group in a slice, each with the first window end that it contributes
 /// to, and sorted by that. There are several only if rows were late for some of the slice's

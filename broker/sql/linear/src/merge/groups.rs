@@ -7,9 +7,9 @@ use super::slices::SlicedWindows;
 use crate::accumulators::Accumulators;
 use crate::merged_sessions::MergedSessions;
 use crate::{SpillStore, StageError};
-use leat_pipeline::codec::{CorruptState, Reader};
-use leat_pipeline::plan::{Aggregate, Body};
-use leat_pipeline::window::Span;
+use leat_plan::window::Span;
+use leat_plan::{Aggregate, Body};
+use leat_rows::codec::{CorruptState, Reader};
 
 #[derive(Debug)]
 pub(super) enum MergeState {

@@ -13,10 +13,10 @@
 use std::collections::VecDeque;
 
 use crate::accumulators::{Accumulators, Argument, InputRow};
-use leat_pipeline::aggregate::{Accumulator, AggregateOverflow, ArrivalOrder, RowPosition};
-use leat_pipeline::codec::{CorruptState, Reader, put_int, put_len};
-use leat_pipeline::plan::{AggregateCall, FrameBound, Over};
-use leat_pipeline::time::MIN_TIMESTAMP;
+use leat_plan::aggregate::{Accumulator, AggregateOverflow};
+use leat_plan::{AggregateCall, FrameBound, Over};
+use leat_rows::codec::{CorruptState, Reader, put_int, put_len};
+use leat_rows::{ArrivalOrder, MIN_TIMESTAMP, RowPosition};
 use leat_values::value::Value;
 
 /// An upper bound that no key's row count reaches.
@@ -80,7 +80,7 @@ fn lookback_ms(over: &Over) -> Option<i64> {
 
 impl History {
     pub(super) fn new(over: &Over) -> History {
-        let state = |frame: &leat_pipeline::plan::Frame| match frame.bound {
+        let state = |frame: &leat_plan::Frame| match frame.bound {
             FrameBound::Rows(None) | FrameBound::Range(None) => FrameState::Unbounded(Accumulators::new(&frame.calls)),
             FrameBound::Rows(_) | FrameBound::Range(_) => FrameState::Bounded(TwoStacks {
                 start: 0,

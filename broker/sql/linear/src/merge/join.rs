@@ -20,9 +20,9 @@ use crate::keyed::{KeyState, KeyedStore};
 use crate::panes::Key;
 use crate::partial::{Partial, ShuffledRow};
 use crate::{Emission, SpillStore, StageError, Target, header};
-use leat_pipeline::codec::{CorruptState, Reader, put_int, put_len};
-use leat_pipeline::plan::Join;
-use leat_pipeline::time::MIN_TIMESTAMP;
+use leat_plan::Join;
+use leat_rows::MIN_TIMESTAMP;
+use leat_rows::codec::{CorruptState, Reader, put_int, put_len};
 use leat_values::value::Value;
 
 /// The table, and the stream rows that are waiting for it.

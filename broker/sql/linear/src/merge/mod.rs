@@ -31,14 +31,13 @@ use crate::merged_sessions::MergedSessions;
 use crate::panes::Key;
 use crate::partial::{Partial, Progress};
 use crate::{Barrier, Emission, SpillStore, StageError, Target};
-use leat_pipeline::PlanError;
-use leat_pipeline::codec::{CorruptState, Reader, put_bytes, put_int, put_len, put_uint};
-use leat_pipeline::format::schema::Schemas;
-use leat_pipeline::plan::{Aggregate, Body, Emit, Placement, Plan, Window};
-use leat_pipeline::stage::MergeCounts;
-use leat_pipeline::stage::encoder::Encoder;
-use leat_pipeline::time::MIN_TIMESTAMP;
-use leat_pipeline::window::{Slicer, Span};
+use leat_formats::encoder::Encoder;
+use leat_formats::schema::Schemas;
+use leat_operators::stage::MergeCounts;
+use leat_plan::window::{Slicer, Span};
+use leat_plan::{Aggregate, Body, Emit, Placement, Plan, PlanError, Window};
+use leat_rows::MIN_TIMESTAMP;
+use leat_rows::codec::{CorruptState, Reader, put_bytes, put_int, put_len, put_uint};
 use leat_values::value::Value;
 
 /// The second stage of a pipeline, for one partition.
@@ -499,6 +498,6 @@ fn decode_key_values(key: &[u8], count: usize) -> Result<Vec<Value>, CorruptStat
     Ok(values)
 }
 
-fn evaluate(fields: &[leat_pipeline::plan::Field], row: &[Value]) -> Vec<Value> {
+fn evaluate(fields: &[leat_plan::Field], row: &[Value]) -> Vec<Value> {
     fields.iter().map(|field| field.expr.eval(row).map(std::borrow::Cow::into_owned).unwrap_or_default()).collect()
 }

@@ -11,9 +11,10 @@ use crate::keyed::{KeyState, KeyedStore};
 use crate::panes::Key;
 use crate::partial::{Partial, ShuffledRow};
 use crate::{Emission, SpillStore, StageError};
-use leat_pipeline::aggregate::{AggregateOverflow, RowPosition};
-use leat_pipeline::codec::{CorruptState, Reader};
-use leat_pipeline::plan::Over;
+use leat_plan::Over;
+use leat_plan::aggregate::AggregateOverflow;
+use leat_rows::RowPosition;
+use leat_rows::codec::{CorruptState, Reader};
 use leat_values::guard::SizeCounter;
 use leat_values::value::Value;
 

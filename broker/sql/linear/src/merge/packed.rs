@@ -9,8 +9,8 @@ use super::group::{self, GroupPartials};
 use crate::StageError;
 use crate::accumulators::Accumulators;
 use crate::panes::Key;
-use leat_pipeline::codec::{CorruptState, Reader, put_bytes};
-use leat_pipeline::plan::AggregateCall;
+use leat_plan::AggregateCall;
+use leat_rows::codec::{CorruptState, Reader, put_bytes};
 
 /// The number of groups in a block, which is the unit of the search index.
 const GROUPS_PER_BLOCK: usize = 16;
@@ -216,9 +216,9 @@ mod tests {
     use super::*;
     use crate::accumulators::{Argument, InputRow};
     use crate::tests::plan_with;
-    use leat_pipeline::aggregate::{ArrivalOrder, RowPosition};
-    use leat_pipeline::plan::{Body, Emit, Window};
-    use leat_pipeline::time::MIN_TIMESTAMP;
+    use leat_plan::{Body, Emit, Window};
+    use leat_rows::MIN_TIMESTAMP;
+    use leat_rows::{ArrivalOrder, RowPosition};
     use leat_values::value::Value;
 
     /// Keys that often share a prefix of more than eight bytes.

@@ -4,11 +4,11 @@ use super::{MergeStage, MergeState, decode_key_values, evaluate};
 use crate::accumulators::Accumulators;
 use crate::panes::Key;
 use crate::{Emission, FINAL_HEADER, StageError, Target, header};
-use leat_pipeline::codec::CorruptState;
-use leat_pipeline::plan::{Aggregate, Emit, Format};
-use leat_pipeline::stage::encoder::UnwritableResult;
-use leat_pipeline::window::Span;
-use leat_pipeline::{format, partition};
+use leat_formats::encoder::UnwritableResult;
+use leat_operators::partition;
+use leat_plan::window::Span;
+use leat_plan::{Aggregate, Emit, Format};
+use leat_rows::codec::CorruptState;
 use leat_values::expr::Expr;
 use leat_values::value::Value;
 
@@ -119,7 +119,7 @@ impl MergeStage {
                 let (columns, row): (Vec<_>, Vec<_>) =
                     fields.map(|(field, value)| ((field.name.clone(), field.data_type.clone()), value.clone())).unzip();
                 let (mut json, headers) = (Vec::new(), vec![header("leat.reason", reason)]);
-                format::encode(&columns, &row, Format::Json, self.plan.output.timestamps, &mut json);
+                leat_formats::encode(&columns, &row, Format::Json, self.plan.output.timestamps, &mut json);
                 let timestamp = timestamp.max(0);
                 out.push(Emission { target: Target::Rejected, timestamp, key: None, value: Some(json), headers });
                 self.rejected += 1;
@@ -168,7 +168,7 @@ mod tests {
 
     use crate::Emission;
     use crate::tests::{Pipeline, Row, plan_with, rows};
-    use leat_pipeline::plan::{Body, Emit, Plan, Window};
+    use leat_plan::{Body, Emit, Plan, Window};
     use leat_values::expr::{Comparison, Expr};
     use leat_values::value::Value;
 

@@ -8,9 +8,9 @@ use crate::SpillStore;
 use crate::panes::Key;
 use crate::spill::{self, SpillableSlices};
 use crate::{Emission, StageError};
-use leat_pipeline::codec::{CorruptState, Reader, put_bytes, put_int, put_len};
-use leat_pipeline::plan::{Aggregate, AggregateCall};
-use leat_pipeline::window::Span;
+use leat_plan::window::Span;
+use leat_plan::{Aggregate, AggregateCall};
+use leat_rows::codec::{CorruptState, Reader, put_bytes, put_int, put_len};
 
 /// The group keys of each closed window whose results have not expired yet.
 #[derive(Debug)]

@@ -11,10 +11,10 @@ use crate::StageError;
 use crate::accumulators::Accumulators;
 use crate::panes::{Key, KeyMap};
 use crate::spill::{self};
-use leat_pipeline::aggregate::{Accumulator, AggregateOverflow};
-use leat_pipeline::codec::{CorruptState, Reader, put_bytes, put_effective_from, put_int, put_len};
-use leat_pipeline::plan::{Aggregate, AggregateCall};
-use leat_pipeline::window::{Slicer, Span};
+use leat_plan::aggregate::{Accumulator, AggregateOverflow};
+use leat_plan::window::{Slicer, Span};
+use leat_plan::{Aggregate, AggregateCall};
+use leat_rows::codec::{CorruptState, Reader, put_bytes, put_effective_from, put_int, put_len};
 
 /// A slice's groups.
 #[derive(Debug)]

@@ -16,9 +16,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::slices::{Slice, SlicesBySpan, slices_in_window};
 use crate::accumulators::Accumulators;
 use crate::panes::Key;
-use leat_pipeline::aggregate::AggregateOverflow;
-use leat_pipeline::plan::AggregateCall;
-use leat_pipeline::window::Span;
+use leat_plan::AggregateCall;
+use leat_plan::aggregate::AggregateOverflow;
+use leat_plan::window::Span;
 
 #[derive(Debug)]
 pub(super) struct SlidingAggregates {
@@ -202,10 +202,10 @@ mod tests {
     use super::*;
     use crate::accumulators::{Argument, InputRow};
     use crate::tests::plan_with;
-    use leat_pipeline::aggregate::{ArrivalOrder, RowPosition};
-    use leat_pipeline::plan::{Body, Emit, Window};
-    use leat_pipeline::time::MIN_TIMESTAMP;
-    use leat_pipeline::window::Slicer;
+    use leat_plan::window::Slicer;
+    use leat_plan::{Body, Emit, Window};
+    use leat_rows::MIN_TIMESTAMP;
+    use leat_rows::{ArrivalOrder, RowPosition};
     use leat_values::value::Value;
 
     fn windows() -> impl Strategy<Value = Window> {

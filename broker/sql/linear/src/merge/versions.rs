@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::waiting_rows::heap_bytes;
 use crate::partial::{put_values, read_values};
-use leat_pipeline::codec::{CorruptState, Reader, put_effective_from, put_len};
+use leat_rows::codec::{CorruptState, Reader, put_effective_from, put_len};
 use leat_values::value::Value;
 
 /// The versions of a key: the time from which each is valid, and the row (`None` if the key had no

@@ -3,8 +3,8 @@
 
 use crate::accumulators::Argument;
 use crate::partial::ShuffledRow;
-use leat_pipeline::aggregate::RowPosition;
-use leat_pipeline::codec::{CorruptState, Reader, put_len};
+use leat_rows::RowPosition;
+use leat_rows::codec::{CorruptState, Reader, put_len};
 use leat_values::value::Value;
 
 #[derive(Debug, Default)]

@@ -3,9 +3,9 @@
 
 use crate::accumulators::Argument;
 use crate::partial::ShuffledRow;
-use leat_pipeline::aggregate::RowPosition;
-use leat_pipeline::codec::put_value;
-use leat_pipeline::plan::{AggregateCall, Field, Over};
+use leat_plan::{AggregateCall, Field, Over};
+use leat_rows::RowPosition;
+use leat_rows::codec::put_value;
 use leat_values::expr::{EvalError, SuppressedFailures};
 use leat_values::value::Value;
 

@@ -8,9 +8,9 @@ use crate::panes::{Key, UnsentSlices, WindowAssignment};
 use crate::partial::Partial;
 use crate::sessions::Sessions;
 use crate::{SpillStore, StageError};
-use leat_pipeline::codec::{CorruptState, Reader};
-use leat_pipeline::plan::{Aggregate, AggregateCall};
-use leat_pipeline::time::MIN_TIMESTAMP;
+use leat_plan::{Aggregate, AggregateCall};
+use leat_rows::MIN_TIMESTAMP;
+use leat_rows::codec::{CorruptState, Reader};
 
 /// The state of a source stage, which depends on how the plan groups rows.
 #[derive(Debug)]

@@ -24,16 +24,15 @@ use crate::entry_limit::EntryLimit;
 use crate::panes::{UnsentSlices, WindowAssignment};
 use crate::sessions::Sessions;
 use crate::{Emission, SpillStore, StageError, is_final, side_output, utf8_headers};
-use leat_pipeline::PlanError;
-use leat_pipeline::aggregate::{ArrivalOrder, RowPosition};
-use leat_pipeline::codec::{CorruptState, Reader, put_int, put_uint};
-use leat_pipeline::format::schema::{Schemas, VisibleSchemas};
-use leat_pipeline::format::{DecodeError, Decoder, RecordInput};
-use leat_pipeline::plan::{Body, KeySource, Plan, TombstonePolicy, Window};
-use leat_pipeline::stage::SourceCounts;
-use leat_pipeline::stage::encoder::Encoder;
-use leat_pipeline::time::{MIN_TIMESTAMP, WatermarkGenerator, WatermarkPolicy};
-use leat_pipeline::window::Slicer;
+use leat_formats::encoder::Encoder;
+use leat_formats::schema::{Schemas, VisibleSchemas};
+use leat_formats::{DecodeError, Decoder, RecordInput};
+use leat_operators::stage::SourceCounts;
+use leat_operators::time::{WatermarkGenerator, WatermarkPolicy};
+use leat_plan::window::Slicer;
+use leat_plan::{Body, KeySource, Plan, PlanError, TombstonePolicy, Window};
+use leat_rows::codec::{CorruptState, Reader, put_int, put_uint};
+use leat_rows::{ArrivalOrder, MIN_TIMESTAMP, RowPosition};
 use leat_values::expr::{EvalError, SuppressedFailures};
 use leat_values::value::Value;
 
@@ -303,11 +302,7 @@ impl SourceStage {
         result
     }
 
-    fn decoder_input<'a>(
-        &self,
-        record: &RecordRef<'a>,
-        headers: &'a [leat_pipeline::format::Header<'a>],
-    ) -> RecordInput<'a> {
+    fn decoder_input<'a>(&self, record: &RecordRef<'a>, headers: &'a [leat_formats::Header<'a>]) -> RecordInput<'a> {
         let (partition, offset) = (self.partition, record.offset);
         RecordInput {
             key: record.key,

@@ -1,10 +1,10 @@
 //! Which merge partition receives a group's partials, and so writes its results.
 
-use leat_pipeline::codec::Reader;
-use leat_pipeline::format::schema::Schemas;
-use leat_pipeline::plan::{Body, Placement, Plan};
-use leat_pipeline::stage::encoder::Encoder;
-use leat_pipeline::{PlanError, partition};
+use leat_formats::encoder::Encoder;
+use leat_formats::schema::Schemas;
+use leat_operators::partition;
+use leat_plan::{Body, Placement, Plan, PlanError};
+use leat_rows::codec::Reader;
 use leat_values::value::Value;
 
 /// Maps the internal keys of groups to partitions.

@@ -6,9 +6,9 @@ use leat_protocol::records::RecordRef;
 
 use super::{SourceStage, utf8_headers};
 use crate::{Emission, Target};
-use leat_pipeline::partition;
-use leat_pipeline::plan::{Body, ColumnOrigin, KeySource, Plan, TombstonePolicy};
-use leat_pipeline::stage::encoder::UnwritableResult;
+use leat_formats::encoder::UnwritableResult;
+use leat_operators::partition;
+use leat_plan::{Body, ColumnOrigin, KeySource, Plan, TombstonePolicy};
 use leat_values::expr::{EvalError, Expr, SuppressedFailures};
 use leat_values::value::Value;
 
@@ -116,7 +116,7 @@ impl SourceStage {
         let (Body::Project { key, value }, Some((_, encoder))) = (&plan.body, &mut self.encoders) else {
             return Ok(());
         };
-        let eval = |fields: &[leat_pipeline::plan::Field]| {
+        let eval = |fields: &[leat_plan::Field]| {
             fields
                 .iter()
                 .map(|field| Ok(field.expr.eval_with(row, &self.failures)?.into_owned()))

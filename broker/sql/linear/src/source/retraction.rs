@@ -11,12 +11,11 @@ use crate::keyed::{KeyState, KeyedStore};
 use crate::panes::{Key, WindowAssignment};
 use crate::partial::Partial;
 use crate::{Emission, SpillStore, StageError};
-use leat_pipeline::aggregate::{ArrivalOrder, RowPosition};
-use leat_pipeline::codec::{CorruptState, Reader, put_bytes, put_len};
-use leat_pipeline::format::DecodeError;
-use leat_pipeline::plan::{Aggregate, AggregateCall, Body, Plan};
-use leat_pipeline::time::MIN_TIMESTAMP;
-use leat_pipeline::window::GLOBAL_WINDOW;
+use leat_formats::DecodeError;
+use leat_plan::window::GLOBAL_WINDOW;
+use leat_plan::{Aggregate, AggregateCall, Body, Plan};
+use leat_rows::codec::{CorruptState, Reader, put_bytes, put_len};
+use leat_rows::{ArrivalOrder, MIN_TIMESTAMP, RowPosition};
 use leat_values::expr::{EvalError, SuppressedFailures};
 use leat_values::value::Value;
 

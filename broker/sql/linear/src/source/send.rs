@@ -5,10 +5,9 @@ use super::{RowOutcome, SourceStage, SourceState, evaluate};
 use crate::panes::{Key, WindowAssignment};
 use crate::partial::{Partial, Progress};
 use crate::{Barrier, Emission, StageError, Target, TickDemand};
-use leat_pipeline::aggregate::RowPosition;
-use leat_pipeline::plan::{Aggregate, Body, Emit, Over, Plan};
-use leat_pipeline::time::MIN_TIMESTAMP;
-use leat_pipeline::window::Span;
+use leat_plan::window::Span;
+use leat_plan::{Aggregate, Body, Emit, Over, Plan};
+use leat_rows::{MIN_TIMESTAMP, RowPosition};
 use leat_values::expr::EvalError;
 use leat_values::value::Value;
 

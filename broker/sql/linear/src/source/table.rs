@@ -11,12 +11,12 @@ use crate::accumulators::Argument;
 use crate::panes::WindowAssignment;
 use crate::partial::{Partial, ShuffledRow};
 use crate::{Emission, Target};
-use leat_pipeline::aggregate::RowPosition;
-use leat_pipeline::codec::{CorruptState, Reader, put_value};
-use leat_pipeline::format::schema::Schemas;
-use leat_pipeline::format::{DecodeError, Decoder};
-use leat_pipeline::plan::{Body, Join, Plan};
-use leat_pipeline::{PlanError, partition};
+use leat_formats::schema::Schemas;
+use leat_formats::{DecodeError, Decoder};
+use leat_operators::partition;
+use leat_plan::{Body, Join, Plan, PlanError};
+use leat_rows::RowPosition;
+use leat_rows::codec::{CorruptState, Reader, put_value};
 use leat_values::expr::{EvalError, Expr, SuppressedFailures};
 use leat_values::value::Value;
 

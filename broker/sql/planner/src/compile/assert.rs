@@ -6,8 +6,8 @@ use super::session::Session;
 use super::typer::location_of;
 use super::{Action, Compiled};
 use crate::sql::{self, AssertRow, Error, Identifier, StatementKind};
-use leat_pipeline::format::{to_json, to_push_json};
-use leat_pipeline::plan::{ColumnOrigin, StartPosition};
+use leat_formats::{to_json, to_push_json};
+use leat_plan::{ColumnOrigin, StartPosition};
 use leat_values::value::{Type, Value};
 use serde_json::Value as Json;
 

@@ -5,7 +5,7 @@ use super::system::{SystemCatalog, is_system_name};
 use super::{OPERATORS_COLUMNS, OPERATORS_SUFFIX, View};
 use crate::optimize::Statistics;
 use crate::sql::{Identifier, StatementKind, Types};
-use leat_pipeline::plan::{self, Format, RecordSchemas, StartPosition, TimestampFormat, Unwrapped};
+use leat_plan::{Format, RecordSchemas, StartPosition, TimestampFormat, Unwrapped};
 use leat_values::expr::Expr;
 use leat_values::logical::LogicalType;
 use leat_values::postgres::PgType;
@@ -133,7 +133,7 @@ pub struct Definition {
     /// The record key contains window bounds.
     pub windowed: bool,
     /// The window is in the binary form of Kafka Streams (`window_type`).
-    pub key_window: Option<plan::KeyWindow>,
+    pub key_window: Option<leat_plan::KeyWindow>,
     /// A pipeline maintains its state, so pull queries can read it.
     pub materialized: bool,
     /// It is the table of a `CREATE MATERIALIZED VIEW`.
@@ -217,7 +217,7 @@ impl Definition {
     /// The indexes of the key columns, in the order in which the key has them.
     pub(super) fn key_columns(&self) -> Vec<usize> {
         let position = |index: usize| match self.columns[index].origin {
-            plan::ColumnOrigin::Key(position) => Some(position),
+            leat_plan::ColumnOrigin::Key(position) => Some(position),
             _ => None,
         };
         let mut keys: Vec<usize> = (0..self.columns.len()).filter(|&index| position(index).is_some()).collect();
@@ -226,9 +226,9 @@ impl Definition {
     }
 
     /// The key columns, as expressions over [`Definition::columns`].
-    pub(super) fn key_fields(&self) -> Vec<plan::Field> {
+    pub(super) fn key_fields(&self) -> Vec<leat_plan::Field> {
         let keys = self.key_columns().into_iter().map(|index| (index, &self.columns[index]));
-        let field = |(index, column): (usize, &DefinitionColumn)| plan::Field {
+        let field = |(index, column): (usize, &DefinitionColumn)| leat_plan::Field {
             name: column.name.clone(),
             data_type: column.data_type.clone(),
             expr: Expr::Column(index),
@@ -286,8 +286,8 @@ impl Definition {
             return keys.take(self.key_window.map_or(usize::MAX, |window| window.key_columns)).collect();
         }
         let is_in_value = |column: &DefinitionColumn| match column.origin {
-            plan::ColumnOrigin::Key(_) => self.key_in_value && (self.has_schemas() || self.connector.is_some()),
-            plan::ColumnOrigin::Value(position) => position != usize::MAX,
+            leat_plan::ColumnOrigin::Key(_) => self.key_in_value && (self.has_schemas() || self.connector.is_some()),
+            leat_plan::ColumnOrigin::Value(position) => position != usize::MAX,
             _ => false,
         };
         (0..self.columns.len()).filter(|&index| is_in_value(&self.columns[index])).collect()
@@ -306,7 +306,7 @@ impl Definition {
     pub(super) fn payload_fields(&self, part: Part) -> Vec<(String, Type)> {
         let columns = self.payload_columns(part).into_iter().map(|index| &self.columns[index]);
         let fields = columns.map(|column| (column.name.clone(), column.data_type.clone())).collect();
-        if part == Part::Value && self.is_changelog() { plan::Envelope::fields(fields) } else { fields }
+        if part == Part::Value && self.is_changelog() { leat_plan::Envelope::fields(fields) } else { fields }
     }
 }
 
@@ -320,7 +320,7 @@ pub struct DefinitionColumn {
     /// The type that it is declared with or inherits, which is computed as `data_type`.
     pub logical_type: LogicalType,
     /// The part of the record that the column comes from.
-    pub origin: plan::ColumnOrigin,
+    pub origin: leat_plan::ColumnOrigin,
     /// The expression of a computed column (`name AS expression`), which is used instead of
     /// `origin`.
     pub computed: Option<Expr>,
@@ -338,7 +338,7 @@ impl DefinitionColumn {
     }
 
     /// A column that is read from the record.
-    pub(super) fn new(name: String, logical_type: LogicalType, origin: plan::ColumnOrigin) -> DefinitionColumn {
+    pub(super) fn new(name: String, logical_type: LogicalType, origin: leat_plan::ColumnOrigin) -> DefinitionColumn {
         DefinitionColumn {
             name,
             data_type: logical_type.data_type(),
@@ -464,7 +464,7 @@ impl Catalog {
         let column = |(index, name): (usize, &&str)| {
             let logical_type =
                 if ["stage", "operator"].contains(name) { LogicalType::String } else { LogicalType::BigInt };
-            DefinitionColumn::new((*name).to_owned(), logical_type, plan::ColumnOrigin::Value(index))
+            DefinitionColumn::new((*name).to_owned(), logical_type, leat_plan::ColumnOrigin::Value(index))
         };
         let definition = Definition::virtual_table(name, columns.iter().enumerate().map(column).collect());
         self.counts_tables.insert(definition.name.clone(), definition);

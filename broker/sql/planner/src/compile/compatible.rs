@@ -1,7 +1,7 @@
 //! Checks whether a plan can resume from the state of another plan, when a pipeline is replaced or
 //! started from a savepoint.
 
-use leat_pipeline::plan::{Aggregate, AggregateCall, Body, Column, Emit, Field, Join, Output, Over, Placement, Plan};
+use leat_plan::{Aggregate, AggregateCall, Body, Column, Emit, Field, Join, Output, Over, Placement, Plan};
 use leat_values::expr::Expr;
 
 /// A new plan cannot continue with the state of an old one.

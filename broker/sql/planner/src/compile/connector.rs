@@ -1,7 +1,7 @@
 //! Tables with a connector. Each is an ordinary table over a topic of its own, so compiling it needs
 //! neither its connection nor a secret.
 
-use leat_pipeline::plan::ColumnOrigin;
+use leat_plan::ColumnOrigin;
 use leat_values::SqlState;
 use leat_values::logical::LogicalType;
 use sqlparser::tokenizer::Location;

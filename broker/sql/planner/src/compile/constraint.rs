@@ -4,7 +4,7 @@ use super::catalog::Definition;
 use super::notices;
 use super::session::DialectRules;
 use crate::sql::{Define, Error};
-use leat_pipeline::plan::Field;
+use leat_plan::Field;
 use leat_values::expr::Expr;
 use leat_values::expr::function::CHECK_NOT_NULL;
 use leat_values::logical::LogicalType;

@@ -7,7 +7,7 @@ use super::query::{Item, ItemValue};
 use super::scope::{Scope, TypedExpr};
 use super::typer::{RowResolver, compile_expr};
 use crate::sql::walk::find_all;
-use leat_pipeline::plan::Field;
+use leat_plan::Field;
 use leat_values::expr::Expr;
 use sqlparser::ast;
 

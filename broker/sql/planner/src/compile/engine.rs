@@ -1,8 +1,8 @@
 //! Chooses the engine of a statement that was compiled to a linear plan: the graph, wherever that
 //! writes the same records.
 
-use leat_pipeline::graph::plan::NodeKind;
-use leat_pipeline::plan::{Aggregate, Body, Emit, Plan, Window};
+use leat_plan::graph::NodeKind;
+use leat_plan::{Aggregate, Body, Emit, Plan, Window};
 use leat_values::expr::Expr;
 
 use super::fields::selected;

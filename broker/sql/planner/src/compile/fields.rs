@@ -2,7 +2,7 @@
 
 use super::scope::TypedExpr;
 use super::{ResultColumn, ResultPosition};
-use leat_pipeline::plan::Field;
+use leat_plan::Field;
 
 /// Collects the fields of a result.
 pub(super) struct ResultFields {

@@ -12,7 +12,7 @@ use super::session::{DialectRules, Session};
 use super::typer::{RowResolver, compile_expr, condition, location_of};
 use crate::sql::walk::{contains, find_all, item_expr};
 use crate::sql::{Error, Query, WindowClause};
-use leat_pipeline::plan::{Aggregate, Body, CivilUnit, Emit, Field, Format, Window};
+use leat_plan::{Aggregate, Body, CivilUnit, Emit, Field, Format, Window};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
@@ -384,8 +384,7 @@ pub(super) fn resolve_alias<'a>(expr: &ast::Expr, scope: &Scope, items: &[Item<'
 
 /// Checks that a window's `DESCRIPTOR` names the event time.
 fn check_descriptor(query: &Query, definition: &Definition, scope: &Scope) -> Result<(), Error> {
-    let is_session =
-        query.window.as_ref().is_some_and(|it| matches!(it.shape, leat_pipeline::plan::Window::Session { .. }));
+    let is_session = query.window.as_ref().is_some_and(|it| matches!(it.shape, leat_plan::Window::Session { .. }));
     if is_session && definition.micros_event_time().is_some() {
         super::time::note_session_precision();
     }

@@ -8,7 +8,7 @@ use super::scope::TypedExpr;
 use super::session::Session;
 use super::{Action, Compiled};
 use crate::sql::{Error, Identifier, Query};
-use leat_pipeline::plan::{Body, ColumnOrigin, Emit, Field, KeySource, Output, Placement};
+use leat_plan::{Body, ColumnOrigin, Emit, Field, KeySource, Output, Placement};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};

@@ -14,7 +14,7 @@ use super::session::{DialectRules, Session};
 use super::typer::{Resolver, RowResolver, compile_expr, condition, location_of};
 use crate::sql::walk::conjuncts;
 use crate::sql::{Error, Identifier, JoinClause, Query};
-use leat_pipeline::plan::{Body, ColumnOrigin, Field, Join, Plan, Source, StartPosition};
+use leat_plan::{Body, ColumnOrigin, Field, Join, Plan, Source, StartPosition};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::value::Type;

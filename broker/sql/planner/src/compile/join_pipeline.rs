@@ -8,7 +8,7 @@ use super::query::{self, PlannedQuery};
 use super::scope::Scope;
 use super::session::Session;
 use crate::sql::{Error, JoinClause, Query};
-use leat_pipeline::plan::{ColumnOrigin, Format, JOINED_SUFFIX, Source, StartPosition, Unwrapped};
+use leat_plan::{ColumnOrigin, Format, JOINED_SUFFIX, Source, StartPosition, Unwrapped};
 use leat_values::expr::Expr;
 use sqlparser::ast::{GroupByExpr, Select};
 
@@ -107,7 +107,7 @@ fn combined_row(stream: &Definition, table: &Definition) -> Definition {
         key_format: Format::Json,
         value_format: Format::Json,
         unwrapped: Unwrapped::default(),
-        schemas: leat_pipeline::plan::RecordSchemas::default(),
+        schemas: leat_plan::RecordSchemas::default(),
         event_time: None,
         max_future_ms: None,
         start: None,

@@ -5,7 +5,7 @@ use super::query::needs_version_3;
 use super::session::Session;
 use super::source::Options;
 use crate::sql::{Error, Setting};
-use leat_pipeline::plan::Format;
+use leat_plan::Format;
 use sqlparser::tokenizer::Location;
 
 pub(super) const KEY_FORMAT_SETTING: &str = "ksql.persistence.default.format.key";

@@ -1,7 +1,7 @@
 //! Resolves the window of an `OVER`, which can refine one of `WINDOW name AS (...)`.
 
 use crate::sql::{Error, Query, take_exclusion, to_identifier};
-use leat_pipeline::graph::plan::Exclusion;
+use leat_plan::graph::Exclusion;
 use leat_values::SqlState;
 use sqlparser::ast::{self, NamedWindowExpr, WindowSpec, WindowType};
 

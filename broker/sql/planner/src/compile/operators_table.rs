@@ -1,7 +1,6 @@
 //! `name$operators`: the virtual table of a graph's row counts by operator.
 
-use leat_pipeline::graph::NodeCounts;
-use leat_pipeline::graph::plan::{Graph, NodeId};
+use leat_plan::graph::{Graph, NodeCounts, NodeId};
 use leat_values::value::Value;
 
 use crate::optimize::operator_name;

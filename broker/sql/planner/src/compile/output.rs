@@ -3,7 +3,7 @@
 use super::catalog::{Bound, Definition, DefinitionColumn, Dialect, SourceKind};
 use super::query::PlannedQuery;
 use super::session::DialectRules;
-use leat_pipeline::plan::{
+use leat_plan::{
     Body, ColumnOrigin, Field, Format, KeySource, Output, Plan, RecordSchemas, TombstonePolicy, Unwrapped, Window,
 };
 use leat_values::expr::Expr;
@@ -39,7 +39,7 @@ pub(super) fn output_of(
         keeps_headers: false,
         time: None,
         timestamps: source.timestamps,
-        placement: leat_pipeline::plan::Placement::Legacy,
+        placement: leat_plan::Placement::Legacy,
         key_window: None,
     }
 }

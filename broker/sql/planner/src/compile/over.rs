@@ -14,7 +14,7 @@ use super::scope::{Scope, TypedExpr};
 use super::session::{DialectRules, Session};
 use super::typer::{Resolver, RowResolver, compile_expr, condition, location_of};
 use crate::sql::{Error, Query};
-use leat_pipeline::plan::{AggregateCall, Body, Field, Frame, FrameBound, Function, Lag, Over};
+use leat_plan::{AggregateCall, Body, Field, Frame, FrameBound, Function, Lag, Over};
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 use sqlparser::ast::{self, WindowFrameBound, WindowFrameUnits, WindowType};

@@ -10,7 +10,7 @@ use super::scope::{Scope, TypedExpr, prune};
 use super::session::{DialectRules, Session};
 use super::typer::{RowResolver, compile_expr, condition, location_of};
 use crate::sql::{Error, Query};
-use leat_pipeline::plan::{Body, Field, Format, KeySource, Plan, Source, StartPosition, TombstonePolicy};
+use leat_plan::{Body, Field, Format, KeySource, Plan, Source, StartPosition, TombstonePolicy};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::value::Type;
@@ -123,7 +123,7 @@ pub(super) fn check_ungrouped(query: &Query, suggested_clause: &str) -> Result<(
         return Err(Error::of(SqlState::GROUPING_ERROR, location_of(having), "HAVING needs GROUP BY or an aggregate")
             .expected(suggested_clause));
     }
-    match query.emit.filter(|(emit, _)| *emit != leat_pipeline::plan::Emit::Changes) {
+    match query.emit.filter(|(emit, _)| *emit != leat_plan::Emit::Changes) {
         Some((emit, at)) => Err(Error::at(at, format!("{emit} needs a window")).expected("EMIT CHANGES")),
         None => Ok(()),
     }
@@ -364,7 +364,7 @@ pub(super) fn plan_in_scope(
 
 /// Returns the source columns that the plan's expressions use, and renumbers the columns in those
 /// expressions to match.
-pub(super) fn prune_columns(plan: &mut Plan, definition: &Definition) -> Vec<leat_pipeline::plan::Column> {
+pub(super) fn prune_columns(plan: &mut Plan, definition: &Definition) -> Vec<leat_plan::Column> {
     let mut expressions: Vec<&mut Expr> = Vec::new();
     expressions.extend(plan.source.event_time.as_mut());
     expressions.extend(plan.filter.as_mut());

@@ -1,7 +1,7 @@
 //! How the rows of a query are shown to its client.
 
-use leat_pipeline::graph::plan::{Node, NodeKind, SortKey};
-use leat_pipeline::plan::TimestampFormat;
+use leat_plan::TimestampFormat;
+use leat_plan::graph::{Node, NodeKind, SortKey};
 use leat_values::value::Value;
 use serde_json::Value as Json;
 

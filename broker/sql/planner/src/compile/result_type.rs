@@ -1,7 +1,7 @@
 //! The type of a result column, as its client sees it.
 
-use leat_pipeline::format::{to_json, to_push_json};
-use leat_pipeline::plan::TimestampFormat;
+use leat_formats::{to_json, to_push_json};
+use leat_plan::TimestampFormat;
 use leat_values::logical::LogicalType;
 use leat_values::postgres::PgType;
 use leat_values::value::{Type, Value};

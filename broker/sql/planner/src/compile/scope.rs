@@ -7,8 +7,8 @@ use super::catalog::Definition;
 use super::logical::lineage::Lineage;
 use super::session::{DialectRules, Session};
 use crate::sql::{Error, Identifier, to_identifier};
-use leat_pipeline::graph::plan::SortKey;
-use leat_pipeline::plan::{self, Column};
+use leat_plan::Column;
+use leat_plan::graph::SortKey;
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::value::Type;
@@ -85,10 +85,10 @@ pub(super) struct Scope {
 }
 
 /// The pseudo columns. They follow a definition's columns in this order.
-pub(super) const PSEUDO_COLUMNS: [(&str, plan::ColumnOrigin); 3] = [
-    ("ROWTIME", plan::ColumnOrigin::RowTime),
-    ("ROWPARTITION", plan::ColumnOrigin::RowPartition),
-    ("ROWOFFSET", plan::ColumnOrigin::RowOffset),
+pub(super) const PSEUDO_COLUMNS: [(&str, leat_plan::ColumnOrigin); 3] = [
+    ("ROWTIME", leat_plan::ColumnOrigin::RowTime),
+    ("ROWPARTITION", leat_plan::ColumnOrigin::RowPartition),
+    ("ROWOFFSET", leat_plan::ColumnOrigin::RowOffset),
 ];
 
 /// The names that can qualify a definition's columns.
@@ -196,7 +196,7 @@ impl Scope {
     }
 
     /// Whether a value is a column of a table whose whole primary key is among `keys`.
-    pub(super) fn is_determined_by(&self, value: &Expr, keys: &[plan::Field]) -> bool {
+    pub(super) fn is_determined_by(&self, value: &Expr, keys: &[leat_plan::Field]) -> bool {
         let is_key = |&index: &usize| keys.iter().any(|key| key.expr == self.columns[index].1.expr);
         let has_key = !self.primary_key.is_empty() && self.primary_key.iter().all(is_key);
         (has_key && self.declared_columns().any(|(_, (_, column))| column.expr == *value))
@@ -247,7 +247,7 @@ impl Scope {
     }
 
     /// Adds columns that `*` does not include.
-    pub(super) fn add_hidden(&mut self, fields: &[plan::Field]) {
+    pub(super) fn add_hidden(&mut self, fields: &[leat_plan::Field]) {
         for (index, field) in fields.iter().enumerate() {
             let value = TypedExpr::new(field.expr.clone(), field.data_type.clone());
             self.columns.insert(self.declared_count + index, (field.name.clone(), value));

@@ -12,10 +12,9 @@ use super::source::{Options, define};
 use super::windowed_source::key_window_kind;
 use super::{Action, Compiled, bind};
 use crate::sql::{CreateAs, Error, Identifier, ObjectKind, Query, Statement, StatementKind};
-use leat_pipeline::format::schema::{Conventions, ProtobufNulls};
-use leat_pipeline::plan::{
-    Body, Emit, Encoding, Field, Format, KeyWindow, KeyWindowKind, Output, Placement, Plan, StartPosition,
-    TombstonePolicy,
+use leat_plan::{
+    Body, Conventions, Emit, Encoding, Field, Format, KeyWindow, KeyWindowKind, Output, Placement, Plan, ProtobufNulls,
+    StartPosition, TombstonePolicy,
 };
 use leat_values::SqlState;
 use sqlparser::tokenizer::Location;
@@ -570,7 +569,7 @@ pub(super) fn select(
     // The client receives JSON regardless of the topic's format.
     (planned.plan.output.key_format, planned.plan.output.value_format) = (Format::Json, Format::Json);
     if source.dialect.is_standard() {
-        planned.plan.output.timestamps = leat_pipeline::plan::TimestampFormat::Sql;
+        planned.plan.output.timestamps = leat_plan::TimestampFormat::Sql;
     }
     connect(&mut planned, None, source);
     let upstream_join = planned.upstream_join.map(|upstream_join| Box::new(upstream_join.plan));

@@ -219,7 +219,7 @@ fn can_lose_places(value: &TypedExpr) -> bool {
 }
 
 /// Gives equal keys the same bytes, and so the same partition and row.
-pub(super) fn canonicalize_key(key: &mut [leat_pipeline::plan::Field], rules: DialectRules) {
+pub(super) fn canonicalize_key(key: &mut [leat_plan::Field], rules: DialectRules) {
     for field in key {
         field.expr = canonical(field.expr.clone(), &field.data_type, rules);
     }

@@ -1,9 +1,7 @@
 use super::*;
 use crate::sql::{Error, expand, parse};
-use leat_pipeline::format::schema::Schemas;
-use leat_pipeline::plan::{
-    Body, Column, ColumnOrigin, Emit, Format, FrameBound, Function, Source, StartPosition, Window,
-};
+use leat_formats::schema::Schemas;
+use leat_plan::{Body, Column, ColumnOrigin, Emit, Format, FrameBound, Function, Source, StartPosition, Window};
 use leat_values::expr::{format_value, function};
 use leat_values::value::Value;
 use std::collections::BTreeMap;
@@ -211,7 +209,7 @@ fn counts_table_supports_only_pull_queries() {
 
 #[test]
 fn state_is_incompatible_if_groups_move_to_other_partitions() {
-    use leat_pipeline::plan::Placement::{GroupKey, Legacy, RecordKey};
+    use leat_plan::Placement::{GroupKey, Legacy, RecordKey};
     let window = |placement, key_format| {
         let mut window = plan(&format!(
             "{VIEWS} CREATE TABLE t AS SELECT pageid, COUNT(*) AS n FROM page_views

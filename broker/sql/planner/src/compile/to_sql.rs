@@ -2,8 +2,7 @@
 
 use super::catalog::{Definition, Dialect, SourceKind};
 use crate::sql::{column_text, quote_identifier as quoted};
-use leat_pipeline::format::schema::Conventions;
-use leat_pipeline::plan::{ColumnOrigin, Encoding, Format, SchemaFormat, TimestampFormat};
+use leat_plan::{ColumnOrigin, Conventions, Encoding, Format, SchemaFormat, TimestampFormat};
 
 impl Definition {
     /// The statement that defines the same columns over the same topic. `None` if no statement can

@@ -6,7 +6,7 @@ use super::query::needs_version_3;
 use super::session::Session;
 use super::source::{Options, parse_duration};
 use crate::sql::{Error, Setting};
-use leat_pipeline::plan::{ColumnOrigin, Format, KeyWindow, KeyWindowKind, Window};
+use leat_plan::{ColumnOrigin, Format, KeyWindow, KeyWindowKind, Window};
 use leat_values::value::{Type, Value};
 
 /// ksqlDB's names of a window's start and end.

@@ -1,7 +1,7 @@
 //! Operators hash and compare keys as bytes, in which 0.0 and -0.0 differ, and so do NaNs. For a
 //! dialect in which they are equal, this rewrite gives them one form wherever they are a key.
 
-use leat_pipeline::graph::plan::{Calc, Graph, Node, NodeId, NodeKind, RowsPerMatch};
+use leat_plan::graph::{Calc, Graph, Node, NodeId, NodeKind, RowsPerMatch};
 use leat_values::expr::Expr;
 use leat_values::expr::function::CANONICAL;
 

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use leat_pipeline::graph::plan::{
+use leat_plan::graph::{
     Aggregate, Distribution, Graph, JoinMode, MatchRecognize, Node, NodeKind, Phase, Sink, SinkKey,
 };
-use leat_pipeline::plan::{AggregateCall, Column, ColumnOrigin, Format, Function, Placement, Source, Statistic};
+use leat_plan::{AggregateCall, Column, ColumnOrigin, Format, Function, Placement, Source, Statistic};
 use leat_values::expr::{Expr, NumericType};
 use leat_values::value::{Type, Value};
 

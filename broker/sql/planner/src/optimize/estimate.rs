@@ -1,7 +1,7 @@
 //! Estimates how many rows each node of a logical graph has, and how many distinct values each column.
 
-use leat_pipeline::graph::plan::{Calc, Graph, Join, Node, NodeId, NodeKind};
-use leat_pipeline::plan::{ColumnOrigin, Source, TombstonePolicy};
+use leat_plan::graph::{Calc, Graph, Join, Node, NodeId, NodeKind};
+use leat_plan::{ColumnOrigin, Source, TombstonePolicy};
 use leat_values::expr::{Comparison, Expr};
 use leat_values::value::Value;
 

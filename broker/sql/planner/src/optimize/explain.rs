@@ -1,10 +1,10 @@
 //! Describes a physical graph for `EXPLAIN`.
 
-use leat_pipeline::graph::plan::{
+use leat_plan::graph::{
     Aggregate, Distribution, Graph, Join, JoinMode, Node, NodeKind, Over, Phase, Rank, RankMode, Scan, Sink, SinkKey,
     StageKind,
 };
-use leat_pipeline::plan::{AggregateCall, Function};
+use leat_plan::{AggregateCall, Function};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 
@@ -157,7 +157,7 @@ fn describe(graph: &Graph, node: &Node) -> String {
 }
 
 /// The bounds by which a scan skips records.
-fn describe_range(range: &leat_pipeline::graph::plan::ScanRange) -> String {
+fn describe_range(range: &leat_plan::graph::ScanRange) -> String {
     let bounds = [
         ("partitions from", *range.partitions.start()),
         ("partitions to", *range.partitions.end()),

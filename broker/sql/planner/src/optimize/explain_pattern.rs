@@ -1,6 +1,6 @@
 //! Describes `MATCH_RECOGNIZE` for `EXPLAIN`.
 
-use leat_pipeline::graph::plan::{MatchRecognize, Navigation, Pattern, Reference, RowsPerMatch, Skip};
+use leat_plan::graph::{MatchRecognize, Navigation, Pattern, Reference, RowsPerMatch, Skip};
 use leat_values::value::Type;
 
 use super::explain::{Names, list};

@@ -1,9 +1,9 @@
 //! What the rewrites do with expressions, and with the column references of nodes.
 
-use leat_pipeline::graph::plan::{
+use leat_plan::AggregateCall;
+use leat_plan::graph::{
     Calc, Graph, JoinMode, MatchRecognize, Node, NodeId, NodeKind, RankMode, Reference, RowsPerMatch, SinkKey,
 };
-use leat_pipeline::plan::AggregateCall;
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use leat_pipeline::graph::plan::{Graph, NodeId, NodeKind};
-use leat_pipeline::plan::{Column, ColumnOrigin, Format, Source};
+use leat_plan::graph::{Graph, NodeId, NodeKind};
+use leat_plan::{Column, ColumnOrigin, Format, Source};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 

@@ -1,6 +1,6 @@
 //! Moves conditions towards the scans, so that fewer rows are exchanged and stored.
 
-use leat_pipeline::graph::plan::{Graph, Join, JoinMode, NodeKind};
+use leat_plan::graph::{Graph, Join, JoinMode, NodeKind};
 use leat_values::expr::Expr;
 
 use super::conditions::{factored, implied, is_fallible, lenient};

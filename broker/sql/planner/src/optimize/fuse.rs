@@ -1,6 +1,6 @@
 //! Combines adjacent `Calc` nodes, and removes those that change nothing.
 
-use leat_pipeline::graph::plan::{Calc, Graph, NodeId, NodeKind};
+use leat_plan::graph::{Calc, Graph, NodeId, NodeKind};
 use leat_values::expr::Expr;
 
 use super::expressions::{columns_of, depth, is_trivial, substitute};

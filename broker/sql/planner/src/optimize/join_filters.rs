@@ -1,7 +1,7 @@
 //! Places the runtime filters of a batch query's joins, as close to the scans as possible. A filter never
 //! passes an expression that can fail, so a query has the same errors with and without it.
 
-use leat_pipeline::graph::plan::{Graph, Join, JoinKind, JoinMode, Node, NodeId, NodeKind};
+use leat_plan::graph::{Graph, Join, JoinKind, JoinMode, Node, NodeId, NodeKind};
 use leat_values::expr::Expr;
 
 use super::conditions::is_fallible;

@@ -4,7 +4,7 @@
 //! join and the later joins and filters, as far as they do not depend on the key, and evaluates the key
 //! of the rows that remain. So it never has a result, only errors.
 
-use leat_pipeline::graph::plan::{Calc, Expiry, Graph, Join, JoinKind, JoinMode, Node, NodeId, NodeKind};
+use leat_plan::graph::{Calc, Expiry, Graph, Join, JoinKind, JoinMode, Node, NodeId, NodeKind};
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 

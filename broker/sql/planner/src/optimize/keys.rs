@@ -1,7 +1,7 @@
 //! Unique keys: the sets of columns that identify a row of an edge.
 
-use leat_pipeline::graph::plan::{Graph, Join, JoinKind, JoinMode, Node, NodeId, NodeKind, Phase, RankFunction};
-use leat_pipeline::plan::Window;
+use leat_plan::Window;
+use leat_plan::graph::{Graph, Join, JoinKind, JoinMode, Node, NodeId, NodeKind, Phase, RankFunction};
 use leat_values::expr::Expr;
 
 /// Alternative lists of columns.

@@ -37,7 +37,7 @@ mod temporal_filters;
 #[cfg(test)]
 mod tests;
 
-use leat_pipeline::graph::plan::{Graph, JoinMode, NODES_MAX, NodeKind};
+use leat_plan::graph::{Graph, JoinMode, NODES_MAX, NodeKind};
 
 pub(crate) use self::canonical::with_canonical_keys;
 pub use self::explain::{explain, operator_name};

@@ -1,6 +1,6 @@
 //! The order of a graph's nodes. Rewrites append nodes freely, and sort the graph afterwards.
 
-use leat_pipeline::graph::plan::{Graph, Node, NodeId};
+use leat_plan::graph::{Graph, Node, NodeId};
 
 /// The nodes that the last one needs, each after its inputs.
 pub(super) fn sorted(graph: Graph) -> Graph {

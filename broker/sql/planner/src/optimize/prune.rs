@@ -3,8 +3,8 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use leat_pipeline::graph::plan::{Graph, MatchRecognize, Node, NodeId, NodeKind, RowsPerMatch, Values};
-use leat_pipeline::plan::{AggregateCall, ColumnOrigin, Function};
+use leat_plan::graph::{Graph, MatchRecognize, Node, NodeId, NodeKind, RowsPerMatch, Values};
+use leat_plan::{AggregateCall, ColumnOrigin, Function};
 
 use super::expressions::{columns_of, map_references, passed_columns, push_selection};
 use super::keys::unique_keys;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use leat_pipeline::graph::plan::{Graph, LoopInput, Node, NodeId, NodeKind, Recursion, Values};
+use leat_plan::graph::{Graph, LoopInput, Node, NodeId, NodeKind, Recursion, Values};
 
 use super::expressions::push_selection;
 use super::filters::{Pass, push_down};

@@ -1,7 +1,7 @@
 //! Computes equal subqueries once, and reads each source once.
 
-use leat_pipeline::graph::plan::{Graph, Node, NodeId, NodeKind, Scan};
-use leat_pipeline::plan::{Column, ColumnOrigin, Source};
+use leat_plan::graph::{Graph, Node, NodeId, NodeKind, Scan};
+use leat_plan::{Column, ColumnOrigin, Source};
 
 use super::expressions::push_selection;
 use super::order::sorted_from;

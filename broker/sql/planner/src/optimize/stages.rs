@@ -1,7 +1,7 @@
 //! Cuts a graph into stages. Each cut is a replicated, synced write, so there is one only where
 //! rows are not yet partitioned by the key that an operator needs.
 
-use leat_pipeline::graph::plan::{
+use leat_plan::graph::{
     Aggregate, Distribution, Graph, Join, JoinMode, LateFilter, Node, NodeId, NodeKind, Phase, RankMode, RowsPerMatch,
     STAGES_MAX, Sink, SinkKey, StageId, StageKind,
 };

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use leat_pipeline::format::{Decoder, RecordInput};
-use leat_pipeline::plan::Source;
+use leat_formats::{Decoder, RecordInput};
+use leat_plan::Source;
 use leat_values::value::{Type, Value};
 
 /// How many of a sample's rows are kept to test conditions on.

@@ -3,7 +3,7 @@
 //! The names of the plan's fields and variants are part of this format. A new field needs a default
 //! that keeps the old meaning, and a feature level.
 
-use leat_pipeline::graph::plan::Graph;
+use leat_plan::graph::Graph;
 
 use super::Error;
 

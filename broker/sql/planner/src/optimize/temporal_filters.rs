@@ -1,6 +1,6 @@
 //! Moves temporal filters below regular joins, which then store only the rows that pass.
 
-use leat_pipeline::graph::plan::{Expiry, Graph, JoinMode, Node, NodeId, NodeKind, TemporalFilter};
+use leat_plan::graph::{Expiry, Graph, JoinMode, Node, NodeId, NodeKind, TemporalFilter};
 use leat_values::expr::Expr;
 
 use super::expressions::{can_fail, columns_of, push_selection};

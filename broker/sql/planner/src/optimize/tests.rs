@@ -1,6 +1,6 @@
 //! Plans of whole statements.
 
-use leat_pipeline::graph::plan::Graph;
+use leat_plan::graph::Graph;
 
 use super::{decode, encode, explain, migration, operator_name};
 use crate::compile::{Action, Catalog, Session, compile};

@@ -2,7 +2,7 @@
 //! named table. Semantics versions 1 and 2 have no others.
 
 use super::{AsOf, FromClause, Identifier, Join, Query, TableKind, TableReference};
-use leat_pipeline::graph::plan::JoinKind;
+use leat_plan::graph::JoinKind;
 use sqlparser::ast::Expr;
 use sqlparser::tokenizer::Location;
 

@@ -2,7 +2,7 @@
 //! travels in the name of the window's base. Calls that differ in it then compare as different.
 
 use super::cursor::{Cursor, is_word};
-use leat_pipeline::graph::plan::Exclusion;
+use leat_plan::graph::Exclusion;
 use sqlparser::ast::{Ident, WindowSpec};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};

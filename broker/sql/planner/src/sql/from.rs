@@ -5,7 +5,7 @@ use super::join::JoinModifier;
 use super::nested::QueryParser;
 use super::query::placeholder_index;
 use super::{Error, FromClause, Identifier, Join, MatchClause, Query, TableKind, TableReference, to_identifier};
-use leat_pipeline::graph::plan::JoinKind;
+use leat_plan::graph::JoinKind;
 use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor};
 use sqlparser::tokenizer::Location;
 use std::sync::Arc;

@@ -3,7 +3,7 @@
 
 use super::select::interval_ms;
 use super::{Error, WindowClause, to_identifier};
-use leat_pipeline::plan::Window;
+use leat_plan::Window;
 use sqlparser::ast::{Expr, Function, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr, Ident, Select};
 use sqlparser::tokenizer::Location;
 

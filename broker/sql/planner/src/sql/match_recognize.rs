@@ -6,7 +6,7 @@ use super::nested::QueryParser;
 use super::row_pattern::RowPattern;
 use super::select::{BEFORE_OPERAND, expression, parse_tokens, with_placeholders};
 use super::{Error, Identifier, Query, predicates, synonyms, window};
-use leat_pipeline::graph::plan::RowsPerMatch;
+use leat_plan::graph::RowsPerMatch;
 use sqlparser::ast::{Expr, OrderByExpr};
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 use std::sync::Arc;

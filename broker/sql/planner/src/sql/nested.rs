@@ -5,7 +5,7 @@ use super::{
     CommonTable, Error, FromClause, Hint, Query, SetOperation, SetOperator, TableKind, TableReference, depth, insert,
     select,
 };
-use leat_pipeline::plan::Emit;
+use leat_plan::Emit;
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan};
 use std::sync::Arc;
 

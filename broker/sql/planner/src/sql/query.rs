@@ -1,8 +1,8 @@
 //! The syntax tree of a query.
 
 use super::{Error, Hint, Identifier, MatchClause};
-use leat_pipeline::graph::plan::JoinKind;
-use leat_pipeline::plan::{Emit, StartPosition, Window};
+use leat_plan::graph::JoinKind;
+use leat_plan::{Emit, StartPosition, Window};
 use sqlparser::ast::{self, Expr, OrderByExpr, Select};
 use sqlparser::tokenizer::Location;
 use std::sync::Arc;

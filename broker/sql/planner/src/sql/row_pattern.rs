@@ -2,7 +2,7 @@
 
 use super::cursor::Cursor;
 use super::{Error, Identifier};
-use leat_pipeline::graph::plan::Pattern;
+use leat_plan::graph::Pattern;
 use sqlparser::tokenizer::{Location, Token};
 
 /// Maximum nesting depth of groups.

@@ -7,7 +7,7 @@ use super::join::JoinModifier;
 use super::match_recognize::{self, MatchClause};
 use super::nested::{QueryParser, is_subquery_next};
 use super::{Error, Identifier, Query, TableKind, WindowClause, depth, dialect, group_window, limit, window};
-use leat_pipeline::plan::{Emit, StartPosition};
+use leat_plan::{Emit, StartPosition};
 use sqlparser::ast::{self, Expr, SetExpr};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};

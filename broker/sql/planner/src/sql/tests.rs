@@ -1,5 +1,5 @@
 use super::*;
-use leat_pipeline::plan::Window;
+use leat_plan::Window;
 use proptest::prelude::*;
 
 const PAGE_VIEWS: &str = "CREATE STREAM page_views (

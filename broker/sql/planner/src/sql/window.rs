@@ -4,7 +4,7 @@ use super::cursor::Cursor;
 use super::nested::QueryParser;
 use super::select::decimal_ms;
 use super::{Error, Identifier, NamedShapes, TableKind, TableReference, WindowClause};
-use leat_pipeline::plan::{CivilUnit, Window};
+use leat_plan::{CivilUnit, Window};
 use sqlparser::tokenizer::{Location, Token};
 
 /// A duration in milliseconds or in months.

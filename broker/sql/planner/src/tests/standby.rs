@@ -1,6 +1,7 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use leat_plan::Stage;
 use leat_protocol::Uuid;
 use leat_protocol::records::{Builder, Compression};
 
@@ -50,7 +51,7 @@ pub(super) fn role_of(text: &str, session: &compile::Session, flush_rows: u64, s
         scalar_json,
         linear: &leat_linear::Engine,
         linear_entry_bytes_max: usize::MAX,
-        schemas: leat_pipeline::format::schema::Schemas::default(),
+        schemas: leat_formats::schema::Schemas::default(),
         backend: Backend::in_memory(1 << 20),
     };
     Role { pipeline: Arc::new(pipeline), stage: Stage::Source, partition: 0 }

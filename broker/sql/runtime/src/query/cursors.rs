@@ -10,9 +10,9 @@ use futures_util::future::LocalBoxFuture;
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use leat_metadata::Topic;
-use leat_pipeline::graph::ScanInput;
-use leat_pipeline::graph::plan::ScanRange;
-use leat_pipeline::plan::StartPosition;
+use leat_operators::ScanInput;
+use leat_plan::StartPosition;
+use leat_plan::graph::ScanRange;
 use leat_storage::GroupId;
 use prost::Message as _;
 

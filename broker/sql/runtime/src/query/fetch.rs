@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use leat_metadata::{ApiError, SQL_SEMANTICS_V3_LEVEL};
 use leat_node::partition::Partition;
-use leat_pipeline::graph::ScanInput;
+use leat_operators::ScanInput;
 use leat_pipeline::operator::{Control, Entry};
 use leat_protocol::ErrorCode;
 use leat_protocol::records::BatchHeader;

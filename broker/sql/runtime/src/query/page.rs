@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use leat_formats::read_records;
 use leat_node::partition::Partition;
-use leat_pipeline::operator::read_records;
 use leat_protocol::records::{BatchHeader, Record};
 use leat_storage::{GroupId, LogReader};
 use prost::Message;

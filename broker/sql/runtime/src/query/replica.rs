@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use leat_formats::schema::Schemas;
 use leat_metadata::ApiError;
 use leat_node::partition::{NO_LEADER, Partition, State};
 use leat_node::server::Server;
-use leat_pipeline::format::schema::Schemas;
 use leat_protocol::ErrorCode;
 use leat_replica::is_rollback;
 use leat_storage::GroupId;

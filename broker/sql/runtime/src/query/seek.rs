@@ -1,8 +1,8 @@
 //! Finds where a query starts in a partition, and where the log ends at that time.
 
-use leat_pipeline::graph::plan::ScanRange;
-use leat_pipeline::operator::read_records;
-use leat_pipeline::plan::StartPosition;
+use leat_formats::read_records;
+use leat_plan::StartPosition;
+use leat_plan::graph::ScanRange;
 use leat_protocol::records::BatchHeader;
 use leat_storage::GroupId;
 use prost::Message;

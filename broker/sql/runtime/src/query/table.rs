@@ -7,8 +7,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use leat_formats::{Header, RecordInput};
 use leat_metadata::Topic;
-use leat_pipeline::format::{Header, RecordInput};
 use leat_protocol::records::Record;
 use leat_schema::framing::{KEY_HEADER, VALUE_HEADER};
 use leat_storage::GroupId;

@@ -12,7 +12,8 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use leat_metadata::{Image, Savepoint};
-use leat_pipeline::operator::{Stage, StatePosition, min_retained_offset};
+use leat_pipeline::operator::{StatePosition, min_retained_offset};
+use leat_plan::Stage;
 use leat_storage::GroupId;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;

@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use leat_metadata::{INTEGRITY_LEVEL, Image};
-use leat_pipeline::operator::{OperatorId, Role, Stage};
+use leat_pipeline::operator::{OperatorId, Role};
+use leat_plan::Stage;
 use leat_protocol::records::BatchHeader;
 use leat_sql_catalog::cycles;
 

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::vec::IntoIter;
 
-use leat_pipeline::operator::{Control, EmissionRun, Entry, NextAction, Operator, Stage, Switch};
-use leat_pipeline::stage::{Emission, Target};
+use leat_operators::stage::{Emission, Target};
+use leat_pipeline::operator::{Control, EmissionRun, Entry, NextAction, Operator, Switch};
+use leat_plan::Stage;
 use leat_storage::GroupId;
 use tokio::sync::Notify;
 

@@ -2,8 +2,9 @@
 //! by offset, because compaction has removed their Raft entries or may do so at any time.
 
 use bytes::Bytes;
-use leat_pipeline::operator::{CompactedInput, Operator, Stage};
-use leat_pipeline::stage::Emission;
+use leat_operators::stage::Emission;
+use leat_pipeline::operator::{CompactedInput, Operator};
+use leat_plan::Stage;
 use leat_protocol::records::BatchHeader;
 
 use super::ticks::IDLE_CHECK_INTERVAL;
@@ -55,7 +56,7 @@ impl ActiveTask<'_> {
             let missed_watermark = missed_watermark.take_if(|_| next_offset >= end_offset);
             let out = self.apply_in_slices(CompactedInput::new(batches, next_offset, missed_watermark)).await?;
             self.deliveries.has_deferred = true;
-            deferred_bytes += out.iter().map(leat_pipeline::operator::emission_bytes).sum::<usize>();
+            deferred_bytes += out.iter().map(leat_operators::stage::emission_bytes).sum::<usize>();
             deferred.extend(out);
             drop(memory);
             deferred_memory.set(deferred_bytes as u64);

@@ -2,7 +2,7 @@
 //! results can rely on it, and so can standbys.
 
 use leat_pipeline::operator::{Control, Delivered, Standby};
-use leat_pipeline::time::MIN_TIMESTAMP;
+use leat_rows::MIN_TIMESTAMP;
 
 use super::ActiveTask;
 use crate::output_channel::OutputChannel;

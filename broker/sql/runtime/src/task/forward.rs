@@ -7,8 +7,8 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
+use leat_operators::stage::Target;
 use leat_pipeline::operator::{Advance, Control};
-use leat_pipeline::stage::Target;
 use leat_storage::GroupId;
 
 use super::ticks::IDLE_CHECK_INTERVAL;

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use leat_pipeline::operator::{Advance, Control};
-use leat_pipeline::time::MIN_TIMESTAMP;
+use leat_rows::MIN_TIMESTAMP;
 
 use super::ticks::IDLE_CHECK_INTERVAL;
 use super::{ActiveTask, Task, TaskExit};

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-use leat_pipeline::operator::{Operator, PART_BYTES, RestoredOperator, SnapshotPart, Stage, StateReader};
-use leat_pipeline::time::MIN_TIMESTAMP;
+use leat_pipeline::operator::{Operator, PART_BYTES, RestoredOperator, SnapshotPart, StateReader};
+use leat_plan::Stage;
+use leat_rows::MIN_TIMESTAMP;
 
 use super::delivered::Deliveries;
 use super::memory::StateAccount;

@@ -24,6 +24,8 @@ mod standby;
 mod start;
 mod ticks;
 
+use leat_operators::RestoreError;
+use leat_operators::stage::Target;
 use leat_pipeline::operator::{Control, Operator, OperatorError, OperatorId, RestoredOperator, Role};
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -34,8 +36,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
-use leat_pipeline::RestoreError;
-use leat_pipeline::stage::Target;
 use leat_replica::ProposalOutcome;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;

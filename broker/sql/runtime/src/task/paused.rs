@@ -2,7 +2,8 @@
 
 use std::convert::Infallible;
 
-use leat_pipeline::operator::{Stage, StateReader};
+use leat_pipeline::operator::StateReader;
+use leat_plan::Stage;
 
 use super::{Pace, Task, TaskExit};
 use crate::log;

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use leat_metadata::record::SavepointRestored;
 use leat_metadata::{Image, Kind, OUTPUT_RESTORE, Record, Savepoint, StagePartition};
-use leat_pipeline::RestoreError;
-use leat_pipeline::operator::{PART_BYTES, SavepointRestore, Stage, StatePosition, StateReader};
+use leat_operators::RestoreError;
+use leat_pipeline::operator::{PART_BYTES, SavepointRestore, StatePosition, StateReader};
+use leat_plan::Stage;
 
 use super::{ActiveTask, Pace, Task, TaskExit};
 use crate::scheduler::Slice;

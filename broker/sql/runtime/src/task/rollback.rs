@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use leat_metadata::INTEGRITY_LEVEL;
-use leat_pipeline::operator::{Stage, sequence_distance};
-use leat_pipeline::stage::Target;
+use leat_operators::stage::Target;
+use leat_pipeline::operator::sequence_distance;
+use leat_plan::Stage;
 use leat_replica::is_rollback;
 use leat_storage::GroupId;
 

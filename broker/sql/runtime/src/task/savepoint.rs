@@ -2,12 +2,12 @@
 //! stage also stops.
 
 use leat_pipeline::operator::{AlignmentAbort, Control, Operator, StatePosition, StateWriter};
+use leat_plan::JOINED_SUFFIX;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use leat_metadata::record::SavepointSaved;
 use leat_metadata::{Image, Kind, Record, Savepoint, StagePartition};
-use leat_pipeline::plan::JOINED_SUFFIX;
 use leat_protocol::Uuid;
 
 use super::{ActiveTask, Pace, Task, TaskExit};

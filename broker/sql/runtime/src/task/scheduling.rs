@@ -9,10 +9,9 @@ use leat_disk::Pool;
 use leat_disk::background::Lendable;
 use leat_node::partition::Partition;
 use leat_node::peers::{SourceProgress, StagePartition};
-use leat_pipeline::operator::{
-    EmissionRun, Entry, NextAction, Operator, OperatorError, Pipeline, Stage, emission_bytes,
-};
-use leat_pipeline::stage::Target;
+use leat_operators::stage::{Target, emission_bytes};
+use leat_pipeline::operator::{EmissionRun, Entry, NextAction, Operator, OperatorError, Pipeline};
+use leat_plan::Stage;
 
 use super::admission::ReadAdmission;
 use super::{ActiveTask, Pace, Task, TaskExit, faults};

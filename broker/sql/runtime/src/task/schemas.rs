@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use leat_pipeline::format::schema::VisibleSchemas;
+use leat_formats::schema::VisibleSchemas;
 use leat_pipeline::operator::{Control, SchemaDecision};
 
 use super::{ActiveTask, Pace, Task, TaskExit};

@@ -11,10 +11,11 @@ use leat_node::append::deliver;
 use leat_node::clock::now_ms;
 use leat_node::peers::AppendOutcome;
 use leat_node::shard::log_config;
+use leat_operators::stage::Emission;
 use leat_pipeline::operator::{
-    Control, Delivered, Operator, PART_BYTES, SnapshotWriter, Stage, StatePosition, min_retained_offset, padding_batch,
+    Control, Delivered, Operator, PART_BYTES, SnapshotWriter, StatePosition, min_retained_offset, padding_batch,
 };
-use leat_pipeline::stage::Emission;
+use leat_plan::Stage;
 use leat_protocol::records::BatchHeader;
 use leat_storage::log::ROLL_FRAME;
 use tokio::sync::watch;

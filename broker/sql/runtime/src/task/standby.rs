@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use std::vec::IntoIter;
 
-use leat_pipeline::operator::{Entry, Operator, Pipeline, RestoredOperator, Stage, Standby, StandbyExit};
+use leat_pipeline::operator::{Entry, Operator, Pipeline, RestoredOperator, Standby, StandbyExit};
+use leat_plan::Stage;
 use tokio::sync::Notify;
 
 use super::admission::ReadAdmission;

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use futures_util::future::try_join_all;
 use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::clock::now_ms;
-use leat_pipeline::operator::{Control, PipelineStart, SourcePartitions, Stage};
-use leat_pipeline::plan::StartPosition;
-use leat_pipeline::stage::Target;
-use leat_pipeline::time::MIN_TIMESTAMP;
+use leat_operators::stage::Target;
+use leat_pipeline::operator::{Control, PipelineStart, SourcePartitions};
+use leat_plan::{Stage, StartPosition};
+use leat_rows::MIN_TIMESTAMP;
 use leat_storage::GroupId;
 
 use super::rollback::SILENT_WAIT_MAX;

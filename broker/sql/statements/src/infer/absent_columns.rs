@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use leat_formats::infer::ValueSchema;
 use leat_metadata::SQL_SEMANTICS_V3_LEVEL;
-use leat_pipeline::format::infer::ValueSchema;
-use leat_pipeline::plan::{ColumnOrigin, Format, Source};
+use leat_plan::{ColumnOrigin, Format, Source};
 use leat_planner::compile::{AbsentColumns, Action, Definition, Dialect, absent_columns};
 use leat_planner::sql;
 use leat_sql_runtime::Catalog;

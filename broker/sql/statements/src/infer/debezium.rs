@@ -1,8 +1,8 @@
 //! Infers a table from Debezium's events in JSON, and recognizes them in an undeclared topic.
 
+use leat_formats::debezium::{self, InferredTable};
 use leat_metadata::ErrorKind;
-use leat_pipeline::format::debezium::{self, InferredTable};
-use leat_pipeline::plan::Format;
+use leat_plan::Format;
 use leat_planner::compile::{ChangelogInference, Definition, Session};
 use leat_planner::sql::{self, Define, Statement};
 use leat_sql_runtime::Catalog;

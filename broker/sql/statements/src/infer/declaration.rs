@@ -1,8 +1,8 @@
 //! Writes inferred columns into a `CREATE STREAM` or `CREATE TABLE` that has none.
 
+use leat_formats::infer::ValueSchema;
 use leat_metadata::ErrorKind;
-use leat_pipeline::format::infer::ValueSchema;
-use leat_pipeline::plan::{ColumnOrigin, Format};
+use leat_plan::{ColumnOrigin, Format};
 use leat_planner::compile::{Action, Definition, Dialect, RecordTypes, SourceKind};
 use leat_planner::sql::{self, COLUMNS_MAX, Define, Statement, StatementKind};
 use leat_sql_runtime::Catalog;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leat_metadata::ErrorKind;
-use leat_pipeline::plan::ColumnOrigin;
+use leat_plan::ColumnOrigin;
 use leat_planner::compile::{Definition, RecordTypes, SchemaSample, Session, Subjects};
 use leat_planner::sql::{self, Statement, StatementKind};
 use leat_schema::SchemaType;

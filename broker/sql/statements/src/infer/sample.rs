@@ -5,10 +5,10 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
+use leat_formats::BATCH_BYTES_MAX;
+use leat_formats::infer::{self, ValueProfile, ValueSchema};
 use leat_metadata::{ErrorKind, Topic};
 use leat_node::server::Server;
-use leat_pipeline::format::infer::{self, ValueProfile, ValueSchema};
-use leat_pipeline::operator::BATCH_BYTES_MAX;
 use leat_planner::compile::SchemaSample;
 use leat_protocol::records::{self, BatchError, RecordIter};
 use leat_schema::framing::{KEY_HEADER, VALUE_HEADER};

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use leat_config::Overrides;
+use leat_formats::infer::ValueSchema;
 use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, SQL_SEMANTICS_V3_LEVEL};
-use leat_pipeline::format::infer::ValueSchema;
 use leat_planner::compile::{Action, Definition, FUNCTION_PREFIX, RULES_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin};
 use leat_planner::sql::{self, Identifier, Statement, StatementKind};
 use leat_sql_catalog::CatalogError;

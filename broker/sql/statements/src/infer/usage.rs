@@ -1,7 +1,7 @@
 //! Decides whether a sample is enough for a statement, reads further if it is not, and reports what
 //! remains a guess.
 
-use leat_pipeline::format::infer::{COLUMNS_HEADER, COLUMNS_HEADER_BYTES_MAX, ValueProfile, ValueSchema};
+use leat_formats::infer::{COLUMNS_HEADER, COLUMNS_HEADER_BYTES_MAX, ValueProfile, ValueSchema};
 use leat_planner::sql::{self, Statement, StatementKind, has_word};
 use leat_values::expr::shorten;
 

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use leat_pipeline::format::Decoder;
+use leat_formats::Decoder;
 use leat_planner::compile::Pull;
 use leat_sql_runtime::Pipelines;
 use leat_sql_runtime::account::Account;

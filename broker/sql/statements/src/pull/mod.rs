@@ -4,8 +4,8 @@ mod lookup;
 mod rows;
 mod version;
 
-use leat_pipeline::format::Warnings;
-use leat_pipeline::plan::ColumnOrigin;
+use leat_formats::Warnings;
+use leat_plan::ColumnOrigin;
 use leat_planner::compile::Pull;
 use leat_sql_runtime::Pipelines;
 use leat_sql_runtime::query::{KeyColumns, KeyRange, TableScan};

@@ -6,9 +6,9 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use leat_pipeline::format::schema::VisibleSchemas;
-use leat_pipeline::format::{Decoder, RecordInput, Warning, Warnings};
-use leat_pipeline::stage::{Emission, StageError};
+use leat_formats::schema::VisibleSchemas;
+use leat_formats::{Decoder, RecordInput, Warning, Warnings};
+use leat_operators::stage::{Emission, StageError};
 use leat_planner::compile::Pull;
 use leat_sql_runtime::Pipelines;
 use leat_sql_runtime::account::Reservation;

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use leat_node::clock::now_ms;
-use leat_pipeline::graph::ScanInput;
-use leat_pipeline::stage::TickDemand;
+use leat_operators::ScanInput;
+use leat_operators::stage::TickDemand;
 use leat_sql_runtime::account::SpillPermit;
 use leat_sql_runtime::query::{Cursor, Cursors};
 use tokio::sync::mpsc::{self, UnboundedReceiver};

@@ -3,9 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use leat_pipeline::format::Warning;
-use leat_pipeline::graph::side_header;
-use leat_pipeline::stage::Emission;
+use leat_formats::Warning;
+use leat_operators::side_header;
+use leat_operators::stage::Emission;
 
 use crate::rejections::Rejections;
 use crate::upstream::HISTORY_HINT;

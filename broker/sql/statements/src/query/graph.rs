@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use leat_formats::Warning;
 use leat_metadata::ErrorKind;
 use leat_node::clock::now_ms;
-use leat_pipeline::format::Warning;
-use leat_pipeline::graph::plan::{Graph, Limits, Node, NodeId, NodeKind, Phase};
-use leat_pipeline::graph::{GraphStage, LocalConfig, LocalGraph, RunOutcome, ScanDecoder};
-use leat_pipeline::plan::Source;
-use leat_pipeline::stage::{Emission, Target, TickDemand};
+use leat_operators::stage::{Emission, Target, TickDemand};
+use leat_operators::{GraphStage, LocalConfig, LocalGraph, RunOutcome, ScanDecoder};
+use leat_plan::Source;
+use leat_plan::graph::{Graph, Limits, Node, NodeId, NodeKind, Phase};
 use leat_planner::compile::GraphQuery;
 use leat_sql_runtime::account::Reservation;
 use leat_sql_runtime::budget::{self, StateLimit};

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use leat_pipeline::graph::plan::ScanRange;
-use leat_pipeline::plan::Source;
+use leat_plan::Source;
+use leat_plan::graph::ScanRange;
 use leat_sql_runtime::query::{Cursor, Cursors};
 
 use super::Context;

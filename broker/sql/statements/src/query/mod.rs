@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use leat_metadata::ErrorKind;
-use leat_pipeline::plan::Source;
+use leat_plan::Source;
 use leat_planner::compile::{Action, Dialect};
 use leat_sql_runtime::Pipelines;
 use leat_sql_runtime::account::Account;

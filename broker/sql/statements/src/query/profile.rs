@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use leat_pipeline::graph::plan::NodeId;
-use leat_pipeline::graph::{GraphStage, LocalGraph};
+use leat_operators::{GraphStage, LocalGraph};
+use leat_plan::graph::NodeId;
 use leat_planner::optimize;
 use leat_values::logical::LogicalType;
 use serde_json::{Value as Json, json};

@@ -3,8 +3,8 @@
 
 use std::collections::VecDeque;
 
-use leat_pipeline::format::schema::{Schemas, VisibleSchemas};
-use leat_pipeline::graph::ScanInput;
+use leat_formats::schema::{Schemas, VisibleSchemas};
+use leat_operators::ScanInput;
 use leat_protocol::records::BatchHeader;
 
 /// Entries of one input.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
 use leat_metadata::ErrorKind;
-use leat_pipeline::graph::{ScanDecoder, ScanInput};
+use leat_operators::{ScanDecoder, ScanInput};
 use leat_sql_runtime::account::{Account, Reservation};
 use leat_sql_runtime::query::Cursors;
 use leat_sql_runtime::scheduler::{Priority, Slice};

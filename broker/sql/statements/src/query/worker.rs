@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
+use leat_formats::Warning;
 use leat_metadata::ErrorKind;
-use leat_pipeline::format::Warning;
-use leat_pipeline::stage::Emission;
+use leat_operators::stage::Emission;
 use leat_sql_runtime::account::Reservation;
 use leat_sql_runtime::latest_schema_sequence;
 use leat_sql_runtime::scheduler::{Priority, Slice};

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use leat_pipeline::graph::ScanInput;
+use leat_operators::ScanInput;
 use leat_protocol::Uuid;
 use leat_protocol::records::BatchHeader;
 use leat_sql_runtime::Pipelines;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use leat_config::Overrides;
 use leat_metadata::ErrorKind;
 use leat_node::server::Server;
-use leat_pipeline::plan::{PhysicalPlan, StartPosition};
+use leat_plan::{PhysicalPlan, StartPosition};
 use leat_planner::compile::{self, Action, COUNTS_SUFFIX, JOINED_SUFFIX, RULES_SETTING, Session, version_2};
 use leat_planner::sql::{self, AssertTarget, Statement, StatementKind};
 use leat_sql_catalog::{GRAPH_RULES_VERSION, recompile, rules_version};

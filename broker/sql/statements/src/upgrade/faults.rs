@@ -6,13 +6,11 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use leat_pipeline::codec::put_value;
-use leat_pipeline::format::schema::Schemas;
-use leat_pipeline::format::{Decoder, RecordInput, WarningKind};
-use leat_pipeline::operator::BATCH_BYTES_MAX;
-use leat_pipeline::plan::{Column, ColumnOrigin, Envelope, Format, Source};
-use leat_pipeline::stage::utf8_headers;
+use leat_formats::schema::Schemas;
+use leat_formats::{BATCH_BYTES_MAX, Decoder, RecordInput, WarningKind, utf8_headers};
+use leat_plan::{Column, ColumnOrigin, Envelope, Format, Source};
 use leat_protocol::records;
+use leat_rows::codec::put_value;
 use leat_sql_runtime::scheduler::Priority;
 use leat_sql_runtime::{CatalogEntry, Pipelines, StageReport, UpgradeCheck, sample_from};
 use leat_storage::GroupId;

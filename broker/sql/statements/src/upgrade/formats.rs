@@ -7,7 +7,7 @@ use leat_admin::Caller;
 use leat_config::Overrides;
 use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::server::Server;
-use leat_pipeline::plan::{PhysicalPlan, Source};
+use leat_plan::{PhysicalPlan, Source};
 use leat_planner::compile::{
     self, Action, ENGINE_SETTING, GRAPH_ENGINE, RESOLVES_SETTING, SCHEMA_ID_SETTINGS, Session,
 };

@@ -14,7 +14,7 @@ use leat_admin::Caller;
 use leat_config::Overrides;
 use leat_metadata::{ErrorKind, Image, Statement, VIEW_SETTING};
 use leat_node::views::ViewRequest;
-use leat_pipeline::plan::{PhysicalPlan, StartPosition};
+use leat_plan::{PhysicalPlan, StartPosition};
 use leat_planner::compile::{Action, MATERIALIZED_SETTING, schema_needs};
 use leat_planner::sql::{self, AssertTarget, StatementKind};
 use leat_sql_catalog::query_topics;

@@ -11,7 +11,7 @@ use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::compile::typer::location_of;
 use crate::sql::Error;
-use leat_pipeline::plan::{AggregateCall, Function, Percentile, Statistic};
+use leat_plan::{AggregateCall, Function, Percentile, Statistic};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};

@@ -10,7 +10,7 @@ use crate::compile::postgresql;
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::typer::{RowResolver, compile_expr, condition};
 use crate::sql::Error;
-use leat_pipeline::plan::{AggregateCall, Function};
+use leat_plan::{AggregateCall, Function};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};

@@ -28,7 +28,7 @@ use super::session::DialectRules;
 use super::typer::{Resolver, RowResolver, compile_expr, location_of};
 use crate::optimize::expressions::columns_of;
 use crate::sql::Error;
-use leat_pipeline::plan::{Aggregate, AggregateCall, Function, Window};
+use leat_plan::{Aggregate, AggregateCall, Function, Window};
 use leat_values::SqlState;
 use leat_values::expr::{Comparison, Expr, NumericType, Operator};
 use leat_values::logical::LogicalType;

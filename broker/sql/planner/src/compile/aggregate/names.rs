@@ -1,7 +1,7 @@
 //! The names of the aggregates.
 
 use super::{DEFAULT_COLLECT_LIMIT, DEFAULT_COLLECT_LIMIT_V1};
-use leat_pipeline::plan::{Function, Statistic};
+use leat_plan::{Function, Statistic};
 
 /// How a name is compiled. All kinds but `Basic` need feature level 5.
 #[derive(Debug, Clone, Copy, PartialEq)]

@@ -5,7 +5,7 @@ use crate::compile::coerce::{cast_to, precision_and_scale};
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::sql::Error;
-use leat_pipeline::plan::{AggregateCall, Function};
+use leat_plan::{AggregateCall, Function};
 use leat_values::SqlState;
 use leat_values::decimal::{DIGITS_MAX, Decimal};
 use leat_values::value::{Type, Value};

@@ -6,7 +6,7 @@ use super::result::{coerce_and_infer_type, empty_result};
 use crate::compile::coerce::precision_and_scale;
 use crate::compile::scope::TypedExpr;
 use crate::sql::Error;
-use leat_pipeline::plan::{AggregateCall, Function, Statistic};
+use leat_plan::{AggregateCall, Function, Statistic};
 use leat_values::decimal::DIGITS_MAX;
 use leat_values::expr::Expr;
 use leat_values::expr::function::postgresql::operator::UNSCALED;

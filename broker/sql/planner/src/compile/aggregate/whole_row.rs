@@ -6,7 +6,7 @@ use crate::compile::scope::{Scope, TypedExpr};
 use crate::sql::walk::contains;
 use crate::sql::walk::{function_name, operands};
 use crate::sql::{Error, Identifier, Query, to_identifier};
-use leat_pipeline::plan::Field;
+use leat_plan::Field;
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};

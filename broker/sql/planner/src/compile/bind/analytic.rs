@@ -13,10 +13,8 @@ use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::typer::{RowResolver, compile_expr, location_of};
 use crate::compile::{call, conventions, postgresql};
 use crate::sql::{Error, Query};
-use leat_pipeline::graph::plan::{
-    Analytic, Exclusion, NodeKind, Reach, WindowBound, WindowCall, WindowFrame, WindowFunction,
-};
-use leat_pipeline::plan::Field;
+use leat_plan::Field;
+use leat_plan::graph::{Analytic, Exclusion, NodeKind, Reach, WindowBound, WindowCall, WindowFrame, WindowFunction};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};

@@ -4,7 +4,7 @@
 use super::Binder;
 use super::relation::Relation;
 use crate::sql::Error;
-use leat_pipeline::graph::plan::{NodeKind, Rank, RankMode};
+use leat_plan::graph::{NodeKind, Rank, RankMode};
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 

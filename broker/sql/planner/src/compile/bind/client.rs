@@ -12,9 +12,8 @@ use crate::compile::session::Session;
 use crate::compile::statement::savepoint_error;
 use crate::compile::{Action, Compiled, GraphQuery};
 use crate::sql::{Error, Query};
-use leat_pipeline::graph::FatalRows;
-use leat_pipeline::graph::plan::{NodeKind, SortKey};
-use leat_pipeline::plan::{Field, StartPosition};
+use leat_plan::graph::{FatalRows, NodeKind, SortKey};
+use leat_plan::{Field, StartPosition};
 
 /// Whether a query is served from the state of one table.
 pub(in crate::compile) fn is_pull_query(query: &Query, catalog: &Catalog, session: &Session) -> bool {

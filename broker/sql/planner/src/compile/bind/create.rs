@@ -15,8 +15,8 @@ use crate::compile::windowed_source::key_window_kind;
 use crate::compile::{Action, Compiled, View};
 use crate::optimize::unique_keys;
 use crate::sql::{CreateAs, Error, ObjectKind, TableKind};
-use leat_pipeline::graph::plan::NodeKind;
-use leat_pipeline::plan::{Field, Format, KeyWindowKind, Output, StartPosition};
+use leat_plan::graph::NodeKind;
+use leat_plan::{Field, Format, KeyWindowKind, Output, StartPosition};
 use std::sync::Arc;
 
 pub(in crate::compile) fn create(create: &CreateAs, catalog: &Catalog, session: &Session) -> Result<Compiled, Error> {

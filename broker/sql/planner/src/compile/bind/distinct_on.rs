@@ -6,8 +6,8 @@ use super::{Binder, Changes, Context};
 use crate::compile::postgresql::{is_column, retyped};
 use crate::compile::query::implicit_name;
 use crate::sql::{Error, Query};
-use leat_pipeline::graph::plan::{Rank, RankFunction, RankMode, SortKey};
-use leat_pipeline::plan::Field;
+use leat_plan::Field;
+use leat_plan::graph::{Rank, RankFunction, RankMode, SortKey};
 use leat_values::expr::Expr;
 use sqlparser::ast;
 

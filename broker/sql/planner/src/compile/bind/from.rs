@@ -11,7 +11,7 @@ use crate::compile::postgresql::{ambiguous_case, folded};
 use crate::compile::scope::Scope;
 use crate::sql::walk::{conjuncts, find_all};
 use crate::sql::{CommonTable, Error, FromClause, Hint, Identifier, Join, Query, Setting, TableKind, TableReference};
-use leat_pipeline::graph::plan::JoinKind;
+use leat_plan::graph::JoinKind;
 use leat_values::SqlState;
 use sqlparser::ast;
 

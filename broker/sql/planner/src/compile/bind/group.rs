@@ -15,8 +15,8 @@ use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::typer::location_of;
 use crate::sql::walk::{conjuncts, contains, find_all, function_name};
 use crate::sql::{Error, Identifier, Join, Query, TableKind, to_identifier};
-use leat_pipeline::graph::plan::{Aggregate, AggregateWindow, JoinKind, NodeKind, Phase};
-use leat_pipeline::plan::{self, Emit, Field, Format, Window};
+use leat_plan::graph::{Aggregate, AggregateWindow, JoinKind, NodeKind, Phase};
+use leat_plan::{Emit, Field, Format, Window};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::value::Type;
@@ -187,7 +187,7 @@ impl Binder<'_> {
                 || (rules.has_graph_engine && cx.is_in_expression));
         let keeps_empty_groups =
             sets.is_none() && !self.has_batch_results() && keeps_empty_groups(&plan, input.scope.rules);
-        let plan::Aggregate { keys, calls, having, key, value, .. } = plan;
+        let leat_plan::Aggregate { keys, calls, having, key, value, .. } = plan;
         let is_in_all_sets = |key: &usize| sets.as_ref().is_none_or(|it| key + 1 < keys.len() && it.all_contain(*key));
         let common_keys = (0..keys.len()).filter(is_in_all_sets).map(|key| &keys[key].expr);
         let grouped_window = input.time.window_among(common_keys).filter(|_| !is_changing);

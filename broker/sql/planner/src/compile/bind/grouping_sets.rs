@@ -6,8 +6,8 @@ use super::calc::NULL;
 use super::relation::Relation;
 use crate::compile::aggregate::GroupingSets;
 use crate::sql::Error;
-use leat_pipeline::graph::plan::{Aggregate, NodeId, NodeKind, Unnest};
-use leat_pipeline::plan::Field;
+use leat_plan::Field;
+use leat_plan::graph::{Aggregate, NodeId, NodeKind, Unnest};
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 

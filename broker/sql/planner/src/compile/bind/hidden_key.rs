@@ -9,8 +9,8 @@ use crate::compile::catalog::HIDDEN_KEY_PREFIX;
 use crate::compile::fields::ResultFields;
 use crate::compile::scope::TypedExpr;
 use crate::sql::Error;
-use leat_pipeline::graph::plan::{NodeKind, Rank, RankFunction, RankMode};
-use leat_pipeline::plan::Field;
+use leat_plan::Field;
+use leat_plan::graph::{NodeKind, Rank, RankFunction, RankMode};
 use leat_values::expr::{CallContext, Expr, function};
 use leat_values::value::Type;
 

@@ -5,8 +5,8 @@ use crate::compile::catalog::Definition;
 use crate::compile::session::STATE_TTL_SETTING;
 use crate::compile::source::{Options, flink_scan_range, parse_duration, timestamp_format, unused_options_notice};
 use crate::sql::{Error, Hint, HintKind, Setting};
-use leat_pipeline::graph::plan::{NodeKind, RankMode};
-use leat_pipeline::plan::StartPosition;
+use leat_plan::StartPosition;
+use leat_plan::graph::{NodeKind, RankMode};
 use sqlparser::tokenizer::Location;
 
 /// Hints that only choose how Flink executes a join.

@@ -12,7 +12,7 @@ use crate::compile::session::Session;
 use crate::compile::typer::RowResolver;
 use crate::compile::{Action, Compiled, ConnectorKind};
 use crate::sql::{Error, Identifier, Query};
-use leat_pipeline::plan::{Body, Emit};
+use leat_plan::{Body, Emit};
 use leat_values::expr::Expr;
 use leat_values::postgres::PgType;
 use leat_values::value::Type;

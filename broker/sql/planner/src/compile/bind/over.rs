@@ -12,7 +12,7 @@ use crate::compile::scope::TypedExpr;
 use crate::compile::typer::{RowResolver, compile_expr, location_of};
 use crate::sql::walk::find_all;
 use crate::sql::{Error, Query};
-use leat_pipeline::graph::plan::{NodeKind, Over, RankFunction};
+use leat_plan::graph::{NodeKind, Over, RankFunction};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 use sqlparser::ast::{self, WindowSpec};

@@ -11,8 +11,8 @@ use crate::compile::scope::TypedExpr;
 use crate::compile::typer::location_of;
 use crate::sql::Error;
 use crate::sql::walk::function_name;
-use leat_pipeline::graph::plan::{Aggregate, JoinKind, Phase};
-use leat_pipeline::plan::Window;
+use leat_plan::Window;
+use leat_plan::graph::{Aggregate, JoinKind, Phase};
 use sqlparser::ast::{self, WindowSpec};
 
 impl Binder<'_> {

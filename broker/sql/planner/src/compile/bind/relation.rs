@@ -5,8 +5,8 @@ use super::rank::{OpenRank, Versions};
 use super::time::Time;
 use crate::compile::fields::ResultFields;
 use crate::compile::scope::{Scope, TypedExpr};
-use leat_pipeline::graph::plan::{NodeId, SortKey};
-use leat_pipeline::plan::{Field, Format, KeyWindow};
+use leat_plan::graph::{NodeId, SortKey};
+use leat_plan::{Field, Format, KeyWindow};
 use leat_values::expr::Expr;
 
 /// The output of a node. All expressions and column indexes refer to that node's columns.

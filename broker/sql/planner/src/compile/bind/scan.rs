@@ -11,8 +11,8 @@ use crate::compile::schemas::{Part, TYPE_COLUMN};
 use crate::compile::scope::{PSEUDO_COLUMNS, Scope, TypedExpr};
 use crate::compile::source::PROCTIME_IDLE_TIMEOUT_MS;
 use crate::sql::{Error, Hint, Identifier};
-use leat_pipeline::graph::plan::{Calc, Changelog, JoinMode, Node, NodeId, NodeKind, Scan};
-use leat_pipeline::plan::{Column, ColumnOrigin, Envelope, Source, StartPosition, TombstonePolicy};
+use leat_plan::graph::{Calc, Changelog, JoinMode, Node, NodeId, NodeKind, Scan};
+use leat_plan::{Column, ColumnOrigin, Envelope, Source, StartPosition, TombstonePolicy};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 

@@ -12,7 +12,7 @@ use crate::compile::typer::{RowResolver, location_of};
 use crate::compile::windowed_source::WINDOW_BOUNDS;
 use crate::sql::walk::{conjuncts, contains, find_all};
 use crate::sql::{Error, Identifier, Query};
-use leat_pipeline::plan::{Emit, KeyWindow, StartPosition};
+use leat_plan::{Emit, KeyWindow, StartPosition};
 use leat_values::SqlState;
 use sqlparser::ast;
 

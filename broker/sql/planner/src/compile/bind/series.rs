@@ -13,7 +13,7 @@ use crate::compile::session::DialectRules;
 use crate::compile::typer::{RowResolver, compile_expr};
 use crate::sql::walk::{function_name, operands};
 use crate::sql::{Error, Query, TableKind, TableReference};
-use leat_pipeline::graph::plan::Values;
+use leat_plan::graph::Values;
 use leat_values::SqlState;
 use leat_values::expr::{Comparison, Expr, NumericType, Operator};
 use leat_values::postgres::PgType;

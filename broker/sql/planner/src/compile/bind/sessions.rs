@@ -7,8 +7,8 @@ use super::materialized_view::not_maintainable;
 use super::relation::{Relation, field_of};
 use crate::compile::session::Session;
 use crate::sql::{Error, Identifier, Query, TableKind, WindowClause};
-use leat_pipeline::graph::plan::{NodeKind, Over};
-use leat_pipeline::plan::{Field, Window};
+use leat_plan::graph::{NodeKind, Over};
+use leat_plan::{Field, Window};
 use sqlparser::ast;
 
 /// The first table of a query, if that is the function `SESSION`.

@@ -15,7 +15,7 @@ use crate::compile::typer::{RowResolver, compile_expr, location_of};
 use crate::compile::{call, postgresql};
 use crate::sql::walk::{contains, find_all, function_name, item_expr, operands};
 use crate::sql::{Error, Query, plain_call};
-use leat_pipeline::graph::plan::{NodeKind, SortKey};
+use leat_plan::graph::{NodeKind, SortKey};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};

@@ -6,9 +6,8 @@ use super::relation::{Record, Relation, Selection, column_of};
 use crate::compile::catalog::{Definition, Dialect, SourceKind};
 use crate::compile::output::{key_format_in_ksql, key_format_of, output_of};
 use crate::sql::{Error, Query};
-use leat_pipeline::format::schema::ProtobufNulls;
-use leat_pipeline::graph::plan::{Calc, NodeId, NodeKind, Sink, SinkField, SinkKey};
-use leat_pipeline::plan::{Encoding, Field, Format, Output};
+use leat_plan::graph::{Calc, NodeId, NodeKind, Sink, SinkField, SinkKey};
+use leat_plan::{Encoding, Field, Format, Output, ProtobufNulls};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 

@@ -11,7 +11,7 @@ use crate::compile::time::{CLOCK_USAGE, clock_comparisons, current_time, is_cloc
 use crate::compile::typer::{Resolver, RowResolver, condition, location_of};
 use crate::sql::walk::{contains, function_name};
 use crate::sql::{Error, Query};
-use leat_pipeline::graph::plan::{JoinKind, NodeKind, TemporalFilter};
+use leat_plan::graph::{JoinKind, NodeKind, TemporalFilter};
 use leat_values::expr::Expr;
 use leat_values::logical::LogicalType;
 use sqlparser::ast;

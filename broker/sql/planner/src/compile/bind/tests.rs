@@ -1,7 +1,7 @@
 use crate::compile::tests::script_with;
 use crate::compile::{Action, Catalog, GraphQuery, Session};
-use leat_pipeline::graph::plan::{Expiry, JoinMode, NodeKind, RankMode};
-use leat_pipeline::plan::StartPosition;
+use leat_plan::StartPosition;
+use leat_plan::graph::{Expiry, JoinMode, NodeKind, RankMode};
 
 const SOURCES: &str = "
     CREATE TABLE a (k STRING, v INT, xs ARRAY<INT>, t TIMESTAMP(3), p AS PROCTIME(), WATERMARK FOR t AS t)

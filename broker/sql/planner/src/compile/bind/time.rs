@@ -7,8 +7,8 @@ use crate::compile::grouped::window_shape;
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::Session;
 use crate::sql::{Error, WindowClause};
-use leat_pipeline::graph::plan::{NodeKind, WindowAssignment};
-use leat_pipeline::plan::Window;
+use leat_plan::Window;
+use leat_plan::graph::{NodeKind, WindowAssignment};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 

@@ -7,7 +7,7 @@ use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::typer::{RowResolver, compile_expr, location_of};
 use crate::optimize::expressions::substitute;
 use crate::sql::Error;
-use leat_pipeline::graph::plan::{Exclusion, SortKey, WindowBound, WindowFrame};
+use leat_plan::graph::{Exclusion, SortKey, WindowBound, WindowFrame};
 use leat_values::SqlState;
 use leat_values::expr::{Comparison, Expr, NumericType, Operator};
 use leat_values::value::{Type, Value};

@@ -8,7 +8,7 @@ use super::{Action, Catalog, DIALECT_SETTING, Dialect, MATERIALIZED_SETTING, Ses
 use crate::optimize::lower;
 use crate::sql::walk::{find_all, function_name};
 use crate::sql::{ColumnOrigin, Query, Statement, StatementKind, parse_type_name};
-use leat_pipeline::plan::{Emit, PhysicalPlan, Plan, StoredNames};
+use leat_plan::{Emit, PhysicalPlan, Plan, StoredNames};
 use leat_values::value::Type;
 use sqlparser::ast::{BinaryOperator as Operator, Expr, UnaryOperator};
 

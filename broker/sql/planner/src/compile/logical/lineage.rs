@@ -1,8 +1,8 @@
 //! Follows logical types through a plan. A value keeps its type as long as it is only moved, compared or
 //! chosen, and a local timestamp also if it is shifted or rounded. Other results have a plain type.
 
-use leat_pipeline::graph::plan::{Graph, Measure, Node, NodeId, NodeKind, Reference, WindowFunction};
-use leat_pipeline::plan::{AggregateCall, Body, Field, Function, Plan, Source};
+use leat_plan::graph::{Graph, Measure, Node, NodeId, NodeKind, Reference, WindowFunction};
+use leat_plan::{AggregateCall, Body, Field, Function, Plan, Source};
 use leat_values::expr::function::Returns;
 use leat_values::expr::{CallContext, CastRules, Expr, LambdaOp, Operator};
 use leat_values::logical::LogicalType;

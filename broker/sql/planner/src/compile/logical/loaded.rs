@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use leat_pipeline::plan::ColumnOrigin;
+use leat_plan::ColumnOrigin;
 use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 use sqlparser::ast;

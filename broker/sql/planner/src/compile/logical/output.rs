@@ -2,10 +2,9 @@
 
 use std::sync::Arc;
 
-use leat_pipeline::format::infer::describe_columns;
-use leat_pipeline::format::schema::ProtobufNulls;
-use leat_pipeline::graph::plan::NodeKind;
-use leat_pipeline::plan::{Encoding, Field, Format, PhysicalPlan};
+use leat_formats::infer::describe_columns;
+use leat_plan::graph::NodeKind;
+use leat_plan::{Encoding, Field, Format, PhysicalPlan, ProtobufNulls};
 use leat_values::logical::LogicalType;
 
 use super::TypeOrigin;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use leat_pipeline::plan::Format;
+use leat_plan::Format;
 use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 use sqlparser::ast;

@@ -5,7 +5,7 @@ use super::operand::{Kind, apply, opaque};
 use crate::compile::notices;
 use crate::compile::session::DialectRules;
 use crate::compile::system::{Marker, unmarked};
-use leat_pipeline::plan::Field;
+use leat_plan::Field;
 use leat_values::expr::Expr;
 use leat_values::expr::function::postgresql::operator::{CHAR, REAL, SMALLINT};
 use leat_values::expr::time::DAY_MS;

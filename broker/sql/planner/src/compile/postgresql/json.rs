@@ -1,6 +1,6 @@
 //! The functions and operators of `json` and `jsonb`. Structs and maps are `jsonb` too.
 
-use leat_pipeline::plan::Field;
+use leat_plan::Field;
 use leat_values::SqlState;
 use leat_values::expr::function::postgresql::NUMERIC;
 use leat_values::expr::{Comparison, Expr, Lambda, LambdaOp};

@@ -1,7 +1,7 @@
 //! The types that a plan cannot tell apart, such as `timestamp` and `timestamptz`, or `text` and
 //! `jsonb`. The lineage of an expression decides; a marker corrects it.
 
-use leat_pipeline::plan::Field;
+use leat_plan::Field;
 use leat_values::expr::function::{CONFORM, postgresql};
 use leat_values::expr::time::parse_date;
 use leat_values::expr::{CallContext, Expr};

@@ -3,7 +3,7 @@
 use super::Scope;
 use crate::compile::bind::{is_aggregate_call, is_subquery};
 use crate::sql::{Error, Identifier};
-use leat_pipeline::plan::Field;
+use leat_plan::Field;
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::logical::LogicalType;

@@ -8,7 +8,7 @@ use crate::compile::scope::Scope;
 use crate::compile::session::Session;
 use crate::compile::typer::{RowResolver, compile_expr};
 use crate::sql::{self, Define, Error};
-use leat_pipeline::plan::ColumnOrigin;
+use leat_plan::ColumnOrigin;
 use leat_values::SqlState;
 use leat_values::value::Type;
 use sqlparser::ast;

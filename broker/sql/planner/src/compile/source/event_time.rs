@@ -8,7 +8,7 @@ use crate::compile::session::{DialectRules, Session};
 use crate::compile::time::to_millis;
 use crate::compile::typer::{RowResolver, compile_expr};
 use crate::sql::{self, Define, Error, Setting};
-use leat_pipeline::plan::Field;
+use leat_plan::Field;
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 use sqlparser::ast;

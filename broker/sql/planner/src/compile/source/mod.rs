@@ -17,7 +17,7 @@ use super::connector::ConnectorDefinition;
 use super::schemas::{self, FormatOptions};
 use super::session::Session;
 use crate::sql::{self, Define, Error, ObjectKind, Setting};
-use leat_pipeline::plan::{ColumnOrigin, Format, RecordSchemas, TimestampFormat, Unwrapped};
+use leat_plan::{ColumnOrigin, Format, RecordSchemas, TimestampFormat, Unwrapped};
 
 /// Default of the `idle` option: a partition is idle after this many milliseconds without data.
 const DEFAULT_IDLE_TIMEOUT_MS: i64 = 30_000;

@@ -3,7 +3,7 @@
 use crate::compile::catalog::{Bound, Dialect};
 use crate::compile::schemas::{self, KSQL_SCHEMA_OPTIONS};
 use crate::sql::{Error, Setting};
-use leat_pipeline::plan::{Encoding, Format, StartPosition, TimestampFormat, Unwrapped};
+use leat_plan::{Encoding, Format, StartPosition, TimestampFormat, Unwrapped};
 use sqlparser::tokenizer::Location;
 
 pub(in crate::compile) const KSQL_OPTIONS: [&str; 18] = [

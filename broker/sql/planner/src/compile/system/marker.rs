@@ -5,7 +5,7 @@
 
 use super::types::array_element;
 use crate::compile::scope::TypedExpr;
-use leat_pipeline::graph::plan::{Graph, NodeKind};
+use leat_plan::graph::{Graph, NodeKind};
 use leat_values::expr::Expr;
 use leat_values::expr::function::postgresql::system::SYSTEM_TYPE;
 use leat_values::postgres::PgType;

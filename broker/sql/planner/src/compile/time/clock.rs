@@ -5,7 +5,7 @@ use super::{call, checked, constant_text, converted, folded, int};
 use crate::compile::scope::TypedExpr;
 use crate::compile::session::DialectRules;
 use crate::sql::walk::{function_name, operands};
-use leat_pipeline::graph::plan::ClockComparison;
+use leat_plan::graph::ClockComparison;
 use leat_values::expr::function::Semantics;
 use leat_values::expr::time::{DAY_MS, Unit};
 use leat_values::expr::{Expr, NumericType, Operator};

@@ -10,8 +10,8 @@ use crate::compile::{
 };
 use crate::sql::walk::{find_all, function_name, item_expr, operands};
 use crate::sql::{ColumnOrigin, Query, Statement, StatementKind, parse_type_name};
-use leat_pipeline::graph::plan::{JoinMode, NodeKind, SinkField, SinkKey};
-use leat_pipeline::plan::{Body, Emit, Field, PhysicalPlan, Plan, Window};
+use leat_plan::graph::{JoinMode, NodeKind, SinkField, SinkKey};
+use leat_plan::{Body, Emit, Field, PhysicalPlan, Plan, Window};
 use leat_values::expr::Expr;
 use leat_values::expr::function::{self, Semantics};
 use leat_values::value::Type;

@@ -3,7 +3,7 @@
 //! A pair belongs to the first equality that it satisfies, and a row is unmatched if it passes an anti
 //! join on each. So no row is emitted twice, and equal rows keep their number.
 
-use leat_pipeline::graph::plan::{Calc, Expiry, Graph, Join, JoinKind, JoinMode, Node, NodeId, NodeKind};
+use leat_plan::graph::{Calc, Expiry, Graph, Join, JoinKind, JoinMode, Node, NodeId, NodeKind};
 use leat_values::expr::{Comparison, Expr};
 use leat_values::value::Value;
 

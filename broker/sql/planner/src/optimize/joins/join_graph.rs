@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use leat_pipeline::graph::plan::{Expiry, Graph, JoinKind, JoinMode, Node, NodeId, NodeKind};
+use leat_plan::graph::{Expiry, Graph, JoinKind, JoinMode, Node, NodeId, NodeKind};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 

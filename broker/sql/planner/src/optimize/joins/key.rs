@@ -1,6 +1,6 @@
 //! Turns the equalities in the condition of a regular join into keys.
 
-use leat_pipeline::graph::plan::{Graph, JoinMode, Node, NodeId, NodeKind};
+use leat_plan::graph::{Graph, JoinMode, Node, NodeId, NodeKind};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 

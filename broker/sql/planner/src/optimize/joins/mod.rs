@@ -18,7 +18,7 @@ mod search;
 mod semi;
 mod tree;
 
-use leat_pipeline::graph::plan::{Graph, JoinKind, JoinMode, NODES_MAX, Node, NodeId, NodeKind};
+use leat_plan::graph::{Graph, JoinKind, JoinMode, NODES_MAX, Node, NodeId, NodeKind};
 
 use self::join_graph::{JoinGraph, Role};
 use super::Options;

@@ -1,7 +1,7 @@
 //! Moves a left join out from between inner joins that need each other's conditions. In
 //! `a, b LEFT JOIN c ON b.x = c.x, d`, only `d` may relate `a` and `b`, so `c` is joined with `b` alone.
 
-use leat_pipeline::graph::plan::{Expiry, Graph, Join, JoinKind, JoinMode, Node, NodeId, NodeKind};
+use leat_plan::graph::{Expiry, Graph, Join, JoinKind, JoinMode, Node, NodeId, NodeKind};
 use leat_values::expr::Expr;
 
 use super::key::columns_of_all;

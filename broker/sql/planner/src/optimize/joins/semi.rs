@@ -1,6 +1,6 @@
 //! Moves the semi joins of a batch query below inner joins, where they filter fewer or narrower rows.
 
-use leat_pipeline::graph::plan::{Calc, Graph, Join, JoinKind, Node, NodeId, NodeKind};
+use leat_plan::graph::{Calc, Graph, Join, JoinKind, Node, NodeId, NodeKind};
 use leat_values::expr::Expr;
 use leat_values::value::Value;
 

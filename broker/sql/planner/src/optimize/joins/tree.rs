@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use leat_pipeline::graph::plan::{Expiry, Graph, Join, JoinKind, JoinMode, Node, NodeId, NodeKind};
+use leat_plan::graph::{Expiry, Graph, Join, JoinKind, JoinMode, Node, NodeId, NodeKind};
 use leat_values::expr::{Comparison, Expr};
 
 use super::join_graph::{InputSet, JoinGraph, is_subset};

@@ -1,15 +1,15 @@
 //! Lowers the aggregation of a stream. Its keys and calls keep their order, and each group its
 //! partition of the internal topic.
 
-use leat_pipeline::graph::plan::{Aggregate, AggregateWindow, Distribution, Graph, NodeKind, Phase, StageKind};
-use leat_pipeline::plan::{self, AggregateCall, Field, Plan, Window};
+use leat_plan::graph::{Aggregate, AggregateWindow, Distribution, Graph, NodeKind, Phase, StageKind};
+use leat_plan::{AggregateCall, Field, Plan, Window};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 
 use super::{Chain, TRUE, append, field, sink};
 use crate::optimize::expressions::{can_fail, columns_of, conjunction};
 
-pub(super) fn pipeline(plan: &Plan, aggregate: &plan::Aggregate) -> Graph {
+pub(super) fn pipeline(plan: &Plan, aggregate: &leat_plan::Aggregate) -> Graph {
     let (mut sink, mut fields) = sink(plan);
     if aggregate.window != Window::None {
         let is_final = Expr::Column(aggregate.keys.len() + 2 + aggregate.calls.len());
@@ -19,7 +19,7 @@ pub(super) fn pipeline(plan: &Plan, aggregate: &plan::Aggregate) -> Graph {
 }
 
 /// Aggregates the rows, and computes these fields of each group row.
-fn results(plan: &Plan, aggregate: &plan::Aggregate, fields: Vec<Field>) -> Chain {
+fn results(plan: &Plan, aggregate: &leat_plan::Aggregate, fields: Vec<Field>) -> Chain {
     let keys = aggregate.keys.iter().filter_map(|key| evaluate(&key.expr));
     let all = keys.chain(aggregate.calls.iter().filter_map(evaluate_call)).collect();
     let succeeds = evaluate_if(plan.filter.as_ref(), conjunction(all));
@@ -48,7 +48,7 @@ pub(super) fn merge(mut chain: Chain, partial: Aggregate, fields: Vec<Field>) ->
 
 /// Filters the rows, and keeps their keys, the columns that the calls read, and their time. Returns
 /// the partial phase that reads these.
-fn select_input(chain: &mut Chain, plan: &Plan, aggregate: &plan::Aggregate) -> Aggregate {
+fn select_input(chain: &mut Chain, plan: &Plan, aggregate: &leat_plan::Aggregate) -> Aggregate {
     let mut filters = Vec::from_iter(plan.filter.clone());
     if plan.source.drops_null_keys {
         // A failing argument rejects even a row that belongs to no group.

@@ -11,8 +11,8 @@ mod projection;
 mod query;
 mod rows;
 
-use leat_pipeline::graph::plan::{Calc, Graph, Node, NodeKind, Scan, Sink, SinkField, SinkKey, StageKind, Unnest};
-use leat_pipeline::plan::{Body, Column, Field, Output, Plan};
+use leat_plan::graph::{Calc, Graph, Node, NodeKind, Scan, Sink, SinkField, SinkKey, StageKind, Unnest};
+use leat_plan::{Body, Column, Field, Output, Plan};
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 

@@ -1,7 +1,7 @@
 //! Lowers a plan in which each row becomes a record.
 
-use leat_pipeline::graph::plan::{Graph, SinkKey};
-use leat_pipeline::plan::{Column, ColumnOrigin, Field, KeySource, Placement, Plan, TombstonePolicy};
+use leat_plan::graph::{Graph, SinkKey};
+use leat_plan::{Column, ColumnOrigin, Field, KeySource, Placement, Plan, TombstonePolicy};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 

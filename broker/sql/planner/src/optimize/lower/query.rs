@@ -1,7 +1,7 @@
 //! Lowers the linear plan of a query: the graph of its pipeline, with the client in place of the sink.
 
-use leat_pipeline::graph::plan::{Graph, NodeKind, StageKind};
-use leat_pipeline::plan::{Body, ColumnOrigin, Field, Plan};
+use leat_plan::graph::{Graph, NodeKind, StageKind};
+use leat_plan::{Body, ColumnOrigin, Field, Plan};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 

@@ -1,13 +1,11 @@
 //! Lowers the plans whose state consists of rows: `OVER`, joins, and the aggregation of a table.
 //! These graphs exchange exactly the values that the linear stages store, which `UPGRADE` converts.
 
-use leat_pipeline::graph::plan::{
+use leat_plan::graph::{
     Aggregate, Distribution, Graph, Join, JoinKind, JoinMode, LateFilter, Lookup, Node, NodeKind, Normalize, Over,
     Phase, SinkKey, StageKind, Temporal, Wait,
 };
-use leat_pipeline::plan::{
-    self, AggregateCall, Column, ColumnOrigin, Field, Plan, Source, StartPosition, TombstonePolicy,
-};
+use leat_plan::{AggregateCall, Column, ColumnOrigin, Field, Plan, Source, StartPosition, TombstonePolicy};
 use leat_values::expr::Expr;
 use leat_values::value::{Type, Value};
 
@@ -15,7 +13,7 @@ use super::aggregate::{evaluate, evaluate_if, is_not_null, merge, or_null, water
 use super::{Chain, NULL, TRUE, append, field, sink};
 use crate::optimize::expressions::{conjunction, deleted_unless};
 
-pub(super) fn table_aggregate(plan: &Plan, aggregate: &plan::Aggregate) -> Graph {
+pub(super) fn table_aggregate(plan: &Plan, aggregate: &leat_plan::Aggregate) -> Graph {
     let (record_key, deleted) = (plan.source.columns.len(), Expr::Column(plan.source.columns.len() + 1));
     let source = Source { tombstones: TombstonePolicy::Delete, ..plan.source.clone() };
     let columns = vec![metadata("record_key", Type::Bytes, ColumnOrigin::RawKey), tombstone()];
@@ -49,7 +47,7 @@ pub(super) fn table_aggregate(plan: &Plan, aggregate: &plan::Aggregate) -> Graph
     Graph { reconciles_tables: true, ..merge(chain, partial, fields).write(sink) }
 }
 
-pub(super) fn over(plan: &Plan, over: &plan::Over) -> Graph {
+pub(super) fn over(plan: &Plan, over: &leat_plan::Over) -> Graph {
     let mut chain = Chain::scan(plan, Vec::new(), None);
     let mut fields = chain.row_of(&over.keys, &over.projection);
     let (time, grace_ms, mut frames, mut lags) =
@@ -74,7 +72,7 @@ pub(super) fn over(plan: &Plan, over: &plan::Over) -> Graph {
     chain.write_rows(plan, over.qualify.as_ref(), false)
 }
 
-pub(super) fn join(plan: &Plan, join: &plan::Join) -> Graph {
+pub(super) fn join(plan: &Plan, join: &leat_plan::Join) -> Graph {
     let parts = [("record_key", ColumnOrigin::RawKey), ("record_value", ColumnOrigin::RawValue)].into_iter();
     let parts = parts.filter(|_| join.has_late_output()).map(|(name, origin)| metadata(name, Type::Bytes, origin));
     let mut chain = Chain::scan(plan, parts.collect(), None);
@@ -121,7 +119,7 @@ pub(super) fn join(plan: &Plan, join: &plan::Join) -> Graph {
 }
 
 /// The upserts of a join's table. Their time is the record's timestamp, which nothing checks.
-fn table(plan: &Plan, join: &plan::Join) -> Chain {
+fn table(plan: &Plan, join: &leat_plan::Join) -> Chain {
     let source = Source {
         event_time: None,
         max_future_ms: None,

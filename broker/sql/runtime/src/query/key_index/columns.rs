@@ -3,10 +3,10 @@
 //! The key in the index is then a tag, the values, and the record's key.
 
 use bytes::Bytes;
-use leat_pipeline::codec::put_value;
-use leat_pipeline::format::schema::{Schemas, VisibleSchemas};
-use leat_pipeline::format::{Decoder, RecordInput};
-use leat_pipeline::plan::Source;
+use leat_formats::schema::{Schemas, VisibleSchemas};
+use leat_formats::{Decoder, RecordInput};
+use leat_plan::Source;
+use leat_rows::codec::put_value;
 use leat_values::value::Value;
 use prost::Message;
 

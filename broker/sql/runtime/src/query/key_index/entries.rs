@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::{Included, Unbounded};
 
-use leat_pipeline::codec::{Reader, put_bytes, put_int, put_len};
+use leat_rows::codec::{Reader, put_bytes, put_int, put_len};
 
 /// A larger block is split. A search within a block is linear.
 const BLOCK_BYTES_MAX: usize = 2 << 10;

@@ -7,8 +7,8 @@ use crate::compile::bind::calc::and_all;
 use crate::optimize::conditions::is_fallible;
 use crate::optimize::expressions::columns_of;
 use crate::sql::Error;
-use leat_pipeline::graph::plan::{Calc, Join, JoinKind, NodeId, NodeKind};
-use leat_pipeline::plan::Field;
+use leat_plan::Field;
+use leat_plan::graph::{Calc, Join, JoinKind, NodeId, NodeKind};
 use leat_values::expr::{Comparison, Expr};
 use std::ops::Range;
 

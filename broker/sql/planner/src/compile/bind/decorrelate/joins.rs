@@ -6,7 +6,7 @@ use crate::compile::bind::calc::{and_all, uses_column};
 use crate::optimize::conditions::is_fallible;
 use crate::optimize::expressions::split_conjuncts;
 use crate::sql::Error;
-use leat_pipeline::graph::plan::{Join, JoinKind, NodeId};
+use leat_plan::graph::{Join, JoinKind, NodeId};
 use leat_values::expr::Expr;
 
 /// The side of a join that has all columns of an expression, if that has any.

@@ -3,8 +3,8 @@
 use crate::compile::bind::Binder;
 use crate::compile::bind::relation::column_of;
 use crate::sql::Error;
-use leat_pipeline::graph::plan::{Aggregate, Calc, Expiry, Join, JoinKind, JoinMode, NodeId, NodeKind, Phase};
-use leat_pipeline::plan::{AggregateCall, Field};
+use leat_plan::graph::{Aggregate, Calc, Expiry, Join, JoinKind, JoinMode, NodeId, NodeKind, Phase};
+use leat_plan::{AggregateCall, Field};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 

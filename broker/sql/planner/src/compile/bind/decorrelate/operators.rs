@@ -7,9 +7,9 @@ use crate::compile::aggregate::is_never_retractable;
 use crate::compile::bind::calc::is_null;
 use crate::optimize::expressions::{map_references, passed_columns, split_conjuncts};
 use crate::sql::Error;
-use leat_pipeline::aggregate::Accumulator;
-use leat_pipeline::graph::plan::{Aggregate, JoinKind, JoinMode, MatchRecognize, Node, NodeId, NodeKind, RankMode};
-use leat_pipeline::plan::AggregateCall;
+use leat_plan::AggregateCall;
+use leat_plan::aggregate::Accumulator;
+use leat_plan::graph::{Aggregate, JoinKind, JoinMode, MatchRecognize, Node, NodeId, NodeKind, RankMode};
 use leat_values::expr::Expr;
 
 /// Whether an aggregate has one group, also if it has no input.

@@ -1,8 +1,8 @@
 //! Finds and replaces the outer references in expressions and nodes.
 
 use crate::optimize::conditions::is_fallible;
-use leat_pipeline::graph::plan::{Graph, NodeId, NodeKind, Recursion};
-use leat_pipeline::plan::AggregateCall;
+use leat_plan::AggregateCall;
+use leat_plan::graph::{Graph, NodeId, NodeKind, Recursion};
 use leat_values::expr::Expr;
 use std::collections::BTreeSet;
 

@@ -10,7 +10,7 @@ use crate::compile::strict;
 use crate::compile::typer::{RowResolver, compile_expr, condition, location_of};
 use crate::optimize::conditions::comparable_double;
 use crate::sql::Error;
-use leat_pipeline::plan::Field;
+use leat_plan::Field;
 use leat_values::expr::{Comparison, Expr};
 use leat_values::value::Type;
 use sqlparser::ast::{self, BinaryOperator};

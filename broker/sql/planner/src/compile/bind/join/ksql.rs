@@ -10,8 +10,8 @@ use crate::compile::column_namer::unused_name;
 use crate::compile::fields::ResultFields;
 use crate::compile::scope::TypedExpr;
 use crate::sql::Error;
-use leat_pipeline::graph::plan::JoinKind;
-use leat_pipeline::plan::{Field, Format, KeyWindow};
+use leat_plan::graph::JoinKind;
+use leat_plan::{Field, Format, KeyWindow};
 use leat_values::expr::Expr;
 use sqlparser::tokenizer::Location;
 

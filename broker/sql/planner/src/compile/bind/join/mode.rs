@@ -11,7 +11,7 @@ use crate::compile::catalog::SourceKind;
 use crate::compile::typer::{RowResolver, compile_expr, location_of};
 use crate::sql::walk::function_name;
 use crate::sql::{AsOf, Error, Within};
-use leat_pipeline::graph::plan::{Expiry, Interval, JoinKind, JoinMode, Lookup, Temporal, Wait};
+use leat_plan::graph::{Expiry, Interval, JoinKind, JoinMode, Lookup, Temporal, Wait};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 

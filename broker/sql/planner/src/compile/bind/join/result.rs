@@ -7,8 +7,8 @@ use crate::compile::postgresql::{representative, retyped};
 use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::session::Session;
 use crate::sql::Query;
-use leat_pipeline::graph::plan::JoinKind;
-use leat_pipeline::plan::Field;
+use leat_plan::Field;
+use leat_plan::graph::JoinKind;
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 

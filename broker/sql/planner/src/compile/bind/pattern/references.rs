@@ -13,7 +13,7 @@ use crate::compile::typer::{Resolver, compile_expr, location_of};
 use crate::optimize::expressions::{columns_of, is_trivial};
 use crate::sql::walk::{function_name, operands, row_values};
 use crate::sql::{Error, MatchClause};
-use leat_pipeline::graph::plan::{Measure, Navigation, Reference, RowsPerMatch};
+use leat_plan::graph::{Measure, Navigation, Reference, RowsPerMatch};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::logical::LogicalType;

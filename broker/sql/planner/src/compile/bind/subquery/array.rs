@@ -8,7 +8,7 @@ use crate::compile::bind::relation::field_of;
 use crate::compile::postgresql;
 use crate::compile::scope::TypedExpr;
 use crate::sql::Error;
-use leat_pipeline::plan::{AggregateCall, Function};
+use leat_plan::{AggregateCall, Function};
 use leat_values::expr::Expr;
 use leat_values::expr::function::CHECK_SIZE;
 use leat_values::value::{Type, Value};

@@ -13,7 +13,7 @@ use crate::compile::scope::{Scope, TypedExpr};
 use crate::compile::typer::{RowResolver, condition};
 use crate::optimize::conditions::is_fallible;
 use crate::sql::{Error, Join, Query};
-use leat_pipeline::graph::plan::{JoinKind, NodeKind};
+use leat_plan::graph::{JoinKind, NodeKind};
 use leat_values::expr::Expr;
 use std::sync::Arc;
 

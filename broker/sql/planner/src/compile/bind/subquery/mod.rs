@@ -36,7 +36,7 @@ use crate::optimize::conditions::{is_fallible, prefilter};
 use crate::optimize::expressions::{depth, size_of};
 use crate::sql::walk::contains;
 use crate::sql::{Error, Query};
-use leat_pipeline::graph::plan::JoinKind;
+use leat_plan::graph::JoinKind;
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use sqlparser::ast;

@@ -11,7 +11,7 @@ use crate::compile::bind::{Binder, Context};
 use crate::optimize::expressions::columns_of;
 use crate::sql::walk::{conjuncts, contains};
 use crate::sql::{self, Error, Query};
-use leat_pipeline::graph::plan::{Calc, Join, JoinKind, JoinMode, Node, NodeId, NodeKind};
+use leat_plan::graph::{Calc, Join, JoinKind, JoinMode, Node, NodeId, NodeKind};
 use leat_values::expr::Expr;
 use sqlparser::ast::{self, BinaryOperator};
 use std::collections::BTreeSet;
