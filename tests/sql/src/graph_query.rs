@@ -3,12 +3,12 @@
 use std::error::Error;
 use std::sync::Arc;
 
-use leat_pipeline::format::Warning;
-use leat_pipeline::graph::plan::StageKind;
-use leat_pipeline::graph::{FatalRows, LocalConfig, LocalGraph, RunOutcome, ScanInput, decode_result, side_header};
+use leat_formats::Warning;
+use leat_operators::stage::{Emission, Target};
+use leat_operators::{LocalConfig, LocalGraph, RunOutcome, ScanInput, decode_result, query_failure, side_header};
 use leat_pipeline::operator::Control;
-use leat_pipeline::plan::{Source, StartPosition};
-use leat_pipeline::stage::{Emission, Target};
+use leat_plan::graph::{FatalRows, StageKind};
+use leat_plan::{Source, StartPosition};
 use leat_planner::compile::GraphQuery;
 
 use crate::harness::{Harness, StatementResult};
@@ -46,7 +46,7 @@ impl Harness {
 
     /// Fails at the first row that a query has dropped, or counts the rejected ones in a notice.
     pub(crate) fn report_dropped(&mut self, emissions: &[&Emission], fatal_rows: FatalRows) -> Result<(), String> {
-        if let Some(message) = emissions.iter().find_map(|emission| fatal_rows.failure(emission)) {
+        if let Some(message) = emissions.iter().find_map(|emission| query_failure(fatal_rows, emission)) {
             return Err(message);
         }
         let mut rejected = emissions.iter().filter(|emission| emission.target == Target::Rejected);

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use leat_metadata::PipelineTopicIds;
-use leat_pipeline::graph::plan::{Graph, Limits};
 use leat_pipeline::operator::{Backend, Pipeline};
-use leat_pipeline::plan::PhysicalPlan;
+use leat_plan::PhysicalPlan;
+use leat_plan::graph::{Graph, Limits};
 use leat_planner::compile::{
     Action, Catalog, Compiled, Definition, ENGINE_SETTING, MATERIALIZED_SETTING, NewRecord, Session,
 };
@@ -189,7 +189,9 @@ impl Harness {
             Action::Show(sql::Show::Pipelines | sql::Show::Queries) => return Ok(self.show_pipelines()),
             Action::InsertValues { topic, partitions, records } => {
                 self.ensure_topic(&topic, partitions.unwrap_or(1));
-                for NewRecord { key, value, timestamp } in records.encode(&self.schemas())? {
+                for NewRecord { key, value, timestamp } in
+                    records.encode(&self.schemas()).map_err(|error| error.to_string())?
+                {
                     let timestamp = timestamp.unwrap_or(self.wall_ms);
                     self.produce(&topic, Record { key, value, timestamp, ..Record::default() })?;
                 }

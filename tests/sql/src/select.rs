@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use leat_pipeline::format::{Decoder, RecordInput, object_to_push_json};
-use leat_pipeline::graph::FatalRows;
-use leat_pipeline::plan::{Field, Plan};
+use leat_formats::{Decoder, RecordInput, object_to_push_json};
+use leat_operators::key_rejection;
+use leat_plan::graph::FatalRows;
+use leat_plan::{Field, Plan};
 use leat_planner::compile::{Action, OPERATORS_SUFFIX, Pull, ResultColumn, ResultPosition};
 use leat_values::value::Value;
 use serde_json::Value as Json;
@@ -114,7 +115,12 @@ impl Harness {
                 offset: 0,
             };
             let mut reject = |reason: &str| {
-                rejections.push(pull.rejection(input.key.unwrap_or_default(), input.partition, reason));
+                rejections.push(key_rejection(
+                    &pull.table.topic,
+                    input.partition,
+                    input.key.unwrap_or_default(),
+                    reason,
+                ));
             };
             decoder.warnings().next_record();
             match pull.read(&mut decoder, &input).map(|row| row.map(|row| project(pull, &row))) {
@@ -124,7 +130,7 @@ impl Harness {
             }
         }
         self.report_dropped(&rejections.iter().collect::<Vec<_>>(), pull.fatal_rows)?;
-        self.notices.extend(leat_pipeline::format::Warning::texts(&decoder.warnings().counts()));
+        self.notices.extend(leat_formats::Warning::texts(&decoder.warnings().counts()));
         Ok(rows)
     }
 }

@@ -40,7 +40,7 @@ pub(super) fn handle(
     activity: Arc<Activity>,
 ) -> ApiResult {
     leat_sql::authorize_client(&services.server, &session)
-        .map_err(|reason| ApiError::new(StatusCode::FORBIDDEN, reason))?;
+        .map_err(|reason| ApiError::new(StatusCode::FORBIDDEN, reason.to_string()))?;
     let header = |name| parts.headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok()).unwrap_or_default();
     let (text, mut script) = parse_body(&body, header(CONTENT_TYPE).starts_with("application/json"))
         .map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, error.to_string()))?;

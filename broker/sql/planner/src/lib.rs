@@ -1,11 +1,11 @@
-//! The SQL front end: parses statements and compiles them to the plans that `leat-pipeline` runs.
+//! The SQL front end: parses statements and compiles them to the plans of `leat-plan`.
 //!
 //! ```text
 //!   text --sql::parse--> statements --compile::compile--> actions and plans
 //! ```
 //!
 //! This crate does no I/O and reads no clock. It runs once per statement, never per row, so release
-//! builds barely optimize it: per-row code belongs in `leat-pipeline` or `leat-values`.
+//! builds barely optimize it: per-row code belongs in `leat-operators` or `leat-values`.
 
 #![forbid(unsafe_code)]
 

@@ -17,14 +17,19 @@ use super::{EventSender, Failure, ScriptError};
 use leat_node::server::Server;
 use leat_sql_runtime::Catalog;
 
+/// A client has no permission on any topic.
+#[derive(Debug, thiserror::Error)]
+#[error("SQL requires a permission on a topic; grant one with `leat acl add NAME --allow read --topic TOPIC`")]
+pub struct AccessDenied;
+
 /// Refuses a client that has no permission on any topic, and records that in the audit log.
-pub fn authorize_client(server: &Server, session: &Session) -> Result<(), &'static str> {
+pub fn authorize_client(server: &Server, session: &Session) -> Result<(), AccessDenied> {
     let client = session.caller().client();
     if can_use_sql(&server.config(), &server.image(), client) {
         return Ok(());
     }
     server.audit.denied(client, Operation::Describe, Resource::Topic, "*");
-    Err("SQL requires a permission on a topic; grant one with `leat acl add NAME --allow read --topic TOPIC`")
+    Err(AccessDenied)
 }
 
 /// Authorizes the client that sent a script.

@@ -64,7 +64,7 @@ use futures_util::stream::{self, BoxStream};
 use leat_admin::Meter;
 use leat_admin::authentication::Session;
 use leat_config::Overrides;
-use leat_pipeline::graph::plan::SortKey;
+use leat_plan::graph::SortKey;
 use leat_planner::compile::{self, Action, Compiled, RULES_SETTING};
 use leat_planner::sql::{self, Show};
 use leat_values::value::Value;
@@ -72,7 +72,7 @@ use serde_json::{Value as Json, json};
 use tokio::sync::mpsc;
 
 use self::authorization::SqlAuthorizer;
-pub use self::authorization::authorize_client;
+pub use self::authorization::{AccessDenied, authorize_client};
 use self::create::CreateAs;
 use self::event_sender::EventSender;
 pub use self::failure::Failure;
@@ -492,8 +492,9 @@ async fn execute(
         },
         Action::Insert { plan, into } => boxed(create::insert(pipelines, catalog, stored, plan, &into, out)).await,
         Action::InsertValues { topic, records, .. } => {
-            let records =
-                records.encode(&pipelines.schemas).map_err(|reason| Failure::new(ErrorKind::Invalid, reason))?;
+            let records = records
+                .encode(&pipelines.schemas)
+                .map_err(|error| Failure::new(ErrorKind::Invalid, error.to_string()))?;
             boxed(values::insert(server, &topic, records, out)).await
         }
         Action::Push { .. } | Action::Query(_) | Action::Pull(_) | Action::AssertRow(_) | Action::Print(_) => {

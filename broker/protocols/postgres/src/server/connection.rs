@@ -134,7 +134,7 @@ async fn admit<'a>(
     let session = session.unwrap_or_else(|| Session::anonymous(peer.host));
     socket.send(Authentication::Ok);
     leat_sql::authorize_client(server, &session)
-        .map_err(|reason| Refusal::new(SqlState::INSUFFICIENT_PRIVILEGE, reason))?;
+        .map_err(|reason| Refusal::new(SqlState::INSUFFICIENT_PRIVILEGE, reason.to_string()))?;
     let backend = port.backends.register()?;
     socket.send(BackendKeyData::new(backend.pid, SecretKey::I32(backend.secret)));
     let (pipelines, backend_pid, cancel) = (port.pipelines.clone(), backend.pid, backend.cancel.clone());

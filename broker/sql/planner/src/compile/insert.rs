@@ -9,9 +9,10 @@ use super::session::{DialectRules, Session};
 use super::typer::{RowResolver, compile_expr, location_of};
 use super::{Action, NewRecord};
 use crate::sql::{Binding, Error, Identifier};
-use leat_pipeline::format::schema::{PayloadWriter, Schemas};
-use leat_pipeline::format::{append_window, encode, encode_unwrapped, from_json};
-use leat_pipeline::plan::{ColumnOrigin, Format};
+use leat_formats::schema::{PayloadWriter, SchemaError, Schemas};
+use leat_formats::{append_window, encode, encode_unwrapped, from_json};
+use leat_plan::{ColumnOrigin, Format};
+use leat_schema::InvalidPayload;
 use leat_values::SqlState;
 use leat_values::expr::{Expr, format_value};
 use leat_values::postgres::PgType;
@@ -211,19 +212,28 @@ pub struct NewRecords {
     rows: Vec<(Vec<Value>, Option<i64>)>,
 }
 
+/// Why the rows of an `INSERT` cannot be encoded. `part` is `key` or `value`.
+#[derive(Debug, thiserror::Error)]
+pub enum InsertError {
+    #[error("the schema of the {part} cannot be used: {reason}")]
+    Schema { part: &'static str, reason: SchemaError },
+    #[error("the schema cannot hold the {part} of row {number}: {reason}")]
+    Row { part: &'static str, number: usize, reason: InvalidPayload },
+}
+
 impl NewRecords {
     /// Encodes the rows in the formats of their target.
     ///
     /// # Errors
     /// A schema cannot hold a row.
-    pub fn encode(&self, schemas: &Schemas) -> Result<Vec<NewRecord>, String> {
+    pub fn encode(&self, schemas: &Schemas) -> Result<Vec<NewRecord>, InsertError> {
         let (keys, values) = (self.encode_part(Part::Key, schemas)?, self.encode_part(Part::Value, schemas)?);
         let record =
             |((key, value), (_, timestamp)): (_, &(_, Option<i64>))| NewRecord { key, value, timestamp: *timestamp };
         Ok(keys.into_iter().zip(values).zip(&self.rows).map(record).collect())
     }
 
-    fn encode_part(&self, part: Part, schemas: &Schemas) -> Result<Vec<Option<Vec<u8>>>, String> {
+    fn encode_part(&self, part: Part, schemas: &Schemas) -> Result<Vec<Option<Vec<u8>>>, InsertError> {
         let target = &self.target;
         let (name, format, is_unwrapped, window) = match part {
             Part::Key => ("key", target.key_format, target.unwrapped.key, target.key_window),
@@ -239,7 +249,7 @@ impl NewRecords {
         }
         let new_writer = |format| PayloadWriter::new(format, part.of(&target.schemas), &fields, is_unwrapped, schemas);
         let writer = format.schema_format().map(new_writer).transpose();
-        let mut writer = writer.map_err(|reason| format!("the schema of the {name} cannot be used: {reason}"))?;
+        let mut writer = writer.map_err(|reason| InsertError::Schema { part: name, reason })?;
         let bounds = if window.is_some() { target.key_columns().split_off(columns.len()) } else { Vec::new() };
         let mut encoded = Vec::new();
         for (number, (row, _)) in (1..).zip(&self.rows) {
@@ -253,9 +263,11 @@ impl NewRecords {
                 values = vec![Value::Null, Value::Struct(values.into()), Value::string("c")];
             }
             match &mut writer {
-                Some(writer) => writer
-                    .write_values(&values, &mut out)
-                    .map_err(|reason| format!("the schema cannot hold the {name} of row {number}: {reason}"))?,
+                Some(writer) => writer.write_values(&values, &mut out).map_err(|reason| InsertError::Row {
+                    part: name,
+                    number,
+                    reason,
+                })?,
                 None if is_unwrapped => encode_unwrapped(&fields[0], &values[0], format, target.timestamps, &mut out),
                 None => encode(&fields, &values, format, target.timestamps, &mut out),
             }

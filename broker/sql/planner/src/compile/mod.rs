@@ -70,9 +70,8 @@ pub use catalog::{
 pub use compatible::{IncompatiblePlan, check_compatible, check_state_compatible};
 pub use connector::{ConnectorDefinition, ConnectorKind, TABLE_OPTIONS};
 pub use constraint::Constraint;
-pub use insert::NewRecords;
-pub use leat_pipeline::graph::FatalRows;
-pub use leat_pipeline::plan::JOINED_SUFFIX;
+pub use insert::{InsertError, NewRecords};
+pub use leat_plan::JOINED_SUFFIX;
 pub use logical::{RELEASED_TYPES_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin};
 pub use operators_table::{OPERATORS_COLUMNS, OPERATORS_SUFFIX, operator_rows};
 pub use parameters::infer_parameters;
@@ -98,8 +97,8 @@ pub use user_function::{FUNCTION_PREFIX, FunctionAction, UserFunction, UserFunct
 pub use view::View;
 
 use crate::sql::{Assert, ConnectorStatement, ObjectKind, Print, Show};
-use leat_pipeline::graph::plan::{Graph, SortKey};
-use leat_pipeline::plan::{Field, PhysicalPlan, Plan, TimestampFormat};
+use leat_plan::graph::{FatalRows, Graph, SortKey};
+use leat_plan::{Field, PhysicalPlan, Plan, TimestampFormat};
 use leat_values::expr::Expr;
 use leat_values::logical::LogicalType;
 use leat_values::value::{Type, Value};

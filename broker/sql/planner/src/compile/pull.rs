@@ -8,11 +8,10 @@ use super::session::{DialectRules, Session};
 use super::typer::{Resolver, RowResolver, compile_expr, condition};
 use super::{Action, Pull};
 use crate::sql::{Error, Query};
-use leat_pipeline::format::schema::{PayloadWriter, Schemas};
-use leat_pipeline::format::{self, Decoder, RecordInput};
-use leat_pipeline::graph::FatalRows;
-use leat_pipeline::plan::{Column, ColumnOrigin, Field, Format, Source, StartPosition, TombstonePolicy};
-use leat_pipeline::stage::{Emission, Target, header};
+use leat_formats::schema::{PayloadWriter, Schemas};
+use leat_formats::{Decoder, RecordInput};
+use leat_plan::graph::FatalRows;
+use leat_plan::{Column, ColumnOrigin, Field, Format, Source, StartPosition, TombstonePolicy};
 use leat_values::expr::{CastRules, Comparison, EvalError, Expr};
 use leat_values::logical::LogicalType;
 use leat_values::value::{Type, Value};
@@ -278,13 +277,6 @@ impl Pull {
         if is_excluded { Ok(None) } else { Err(error.into()) }
     }
 
-    /// The side output for the rejected row of a key.
-    pub fn rejection(&self, key: &[u8], partition: i32, reason: &str) -> Emission {
-        let topic = header("leat.topic", &self.table.topic);
-        let headers = vec![header("leat.reason", reason), topic, header("leat.partition", partition)];
-        Emission { target: Target::Rejected, timestamp: 0, key: Some(key.to_vec()), value: Some(Vec::new()), headers }
-    }
-
     /// The encoded key prefix that all matching rows share, derived from the equality constraints
     /// on the leading key columns; empty if there is none.
     pub fn key_prefix(&self, schemas: &Schemas) -> Vec<u8> {
@@ -310,9 +302,9 @@ impl Pull {
                 prefix.clear();
             }
         } else if table.key_format == Format::Kafka || table.unwrapped.key {
-            format::encode_unwrapped(&fields[0], &values[0], table.key_format, table.timestamps, &mut prefix);
+            leat_formats::encode_unwrapped(&fields[0], &values[0], table.key_format, table.timestamps, &mut prefix);
         } else if table.key_format == Format::Json {
-            format::encode(&fields, &values, Format::Json, table.timestamps, &mut prefix);
+            leat_formats::encode(&fields, &values, Format::Json, table.timestamps, &mut prefix);
             prefix.pop();
             prefix.push(if fields.len() == key_columns.len() { b'}' } else { b',' });
         }

@@ -3,7 +3,7 @@
 //! A stored row gets null for a new column. That is consistent if nothing retracts the row, or if its
 //! retraction comes from an earlier node's state, which has got the same null.
 
-use leat_pipeline::graph::plan::{Graph, Mapping, Migration, Node, NodeId, NodeKind, NodeMigration};
+use leat_plan::graph::{Graph, Mapping, Migration, Node, NodeId, NodeKind, NodeMigration};
 use leat_values::expr::Expr;
 
 use super::Error;
@@ -28,7 +28,8 @@ pub fn migration(old: &Graph, new: &Graph) -> Result<Migration, Error> {
             if let (NodeKind::MatchRecognize(old), NodeKind::MatchRecognize(plan)) =
                 (&old.nodes[old_id].kind, &node.kind)
             {
-                plan.check_replacement(old, new.nodes[node.inputs[0]].columns.len()).map_err(Error)?;
+                plan.check_replacement(old, new.nodes[node.inputs[0]].columns.len())
+                    .map_err(|error| Error(error.to_string()))?;
             }
             migration = of_node((old, old_id, &before), (new, id, &after));
             migration.partition_key = key_of(node).and_then(|key| {

@@ -5,12 +5,13 @@
 //!   value   timestamp | partition | record key | outcome | the result, or an error message
 //! ```
 
-use leat_pipeline::codec::{CorruptState, Reader, put_bytes, put_int, put_value};
-use leat_pipeline::format::{Decoder, RecordInput};
-use leat_pipeline::graph::{FatalRows, state_header};
-use leat_pipeline::plan::{ColumnOrigin, Format};
-use leat_pipeline::stage::{Emission, StageError, Target};
+use leat_formats::{Decoder, RecordInput};
+use leat_operators::stage::{Emission, StageError, Target};
+use leat_operators::{key_rejection, state_header};
+use leat_plan::graph::FatalRows;
+use leat_plan::{ColumnOrigin, Format};
 use leat_planner::compile::{Definition, Pull};
+use leat_rows::codec::{CorruptState, Reader, put_bytes, put_int, put_value};
 use leat_values::expr::EvalError;
 use leat_values::guard;
 
@@ -129,7 +130,7 @@ impl<'a> Version<'a> {
             }
             REJECTED => {
                 let EvalError(reason, state) = EvalError::decode(self.body);
-                let mut rejection = pull.rejection(self.key, self.partition, &reason);
+                let mut rejection = key_rejection(&pull.table.topic, self.partition, self.key, &reason);
                 rejection.headers.push(state_header(state));
                 rejection
             }

@@ -2,11 +2,11 @@
 
 use std::collections::VecDeque;
 
+use leat_formats::Warning;
 use leat_metadata::ErrorKind;
-use leat_pipeline::format::Warning;
-use leat_pipeline::graph::{FatalRows, decode_result};
-use leat_pipeline::operator::emission_bytes;
-use leat_pipeline::stage::{Emission, Target};
+use leat_operators::stage::{Emission, Target, emission_bytes};
+use leat_operators::{decode_result, query_failure};
+use leat_plan::graph::FatalRows;
 use leat_planner::compile::{ResultEncoder, ResultType};
 use leat_values::value::Value;
 
@@ -128,9 +128,9 @@ impl Results {
                 // The result does not need the rows after its last one.
                 _ if self.fatal_rows == FatalRows::All && self.is_complete() => None,
                 _ if !self.is_complete()
-                    && let Some(message) = self.fatal_rows.failure(&emission) =>
+                    && let Some(message) = query_failure(self.fatal_rows, &emission) =>
                 {
-                    return Err(Failure::of_state(leat_pipeline::graph::side_state(&emission), message));
+                    return Err(Failure::of_state(leat_operators::side_state(&emission), message));
                 }
                 Target::Late => self.dropped.add_late(&emission),
                 Target::Rejected => self.dropped.add_rejected(&emission),

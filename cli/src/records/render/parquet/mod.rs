@@ -71,7 +71,8 @@ impl ParquetOutput {
                 (ChangeEvent::Event(Event::Row(row)), Some(writer)) => writer.push(row)?,
                 (ChangeEvent::Event(Event::Columns(columns)), None) => {
                     let types = events.logical_types().iter().map(|text| text.parse::<LogicalType>());
-                    let types = types.collect::<Result<Vec<_>, _>>().map_err(Error::Failed)?;
+                    let types =
+                        types.collect::<Result<Vec<_>, _>>().map_err(|error| Error::Failed(error.to_string()))?;
                     let file = self.file.try_clone().map_err(|error| Error::file(&self.name, &error))?;
                     let columns = columns.into_iter().map(|column| column.name).zip(types).collect();
                     self.writer = Some(ParquetWriter::new(file, columns)?);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use leat_client::{Header, ProducerRecord};
-use leat_pipeline::format::{Transcoder, Warning, WarningKind};
+use leat_formats::{Transcoder, Warning, WarningKind};
 use leat_planner::sql::COLUMNS_MAX;
 use leat_schema::framing::SchemaKey;
 use leat_schema::{InvalidPayload, Schema};
@@ -69,7 +69,7 @@ impl Encoder {
         if !types.is_empty() {
             let mismatch =
                 |reason: String| Error::invalid(format!("the columns do not match schema {id}: {reason:.1000}"));
-            self.transcoder = Some(Transcoder::new(*id, schema, types).map_err(mismatch)?);
+            self.transcoder = Some(Transcoder::new(*id, schema, types).map_err(|error| mismatch(error.to_string()))?);
         }
         let rows = summary.preview.iter().filter_map(|row| serde_json::from_str::<Cells>(&row.value).ok());
         let note = rows.flatten().find_map(|(name, mut cell)| {

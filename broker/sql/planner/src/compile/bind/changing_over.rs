@@ -7,8 +7,8 @@ use super::values::evaluate;
 use super::{Binder, Context};
 use crate::compile::typer::{RowResolver, compile_expr};
 use crate::sql::{Error, Query};
-use leat_pipeline::graph::plan::{JoinMode, NodeId, NodeKind, Reach, WindowBound, WindowCall, WindowFunction};
-use leat_pipeline::plan::{Field, Function};
+use leat_plan::Field;
+use leat_plan::graph::{JoinMode, NodeId, NodeKind, Reach, WindowBound, WindowCall, WindowFunction};
 use sqlparser::ast::{self, WindowSpec};
 use sqlparser::tokenizer::Location;
 
@@ -18,13 +18,8 @@ const COLLECTING_REACH_ROWS_MAX: u64 = 100;
 /// How far a call can read on each side of its row. If it collects the values of each frame, the work
 /// for a change is quadratic in that.
 fn reach_rows_max(call: &WindowCall) -> u64 {
-    let WindowFunction::Aggregate(aggregate) = &call.function else { return REACH_ROWS_MAX };
-    match aggregate.function {
-        Function::CountDistinct
-        | Function::Statistic { is_distinct: true, .. }
-        | Function::Percentile(_)
-        | Function::Mode { .. }
-        | Function::SortedList { .. } => COLLECTING_REACH_ROWS_MAX,
+    match &call.function {
+        WindowFunction::Aggregate(aggregate) if aggregate.function.collects_values() => COLLECTING_REACH_ROWS_MAX,
         _ => REACH_ROWS_MAX,
     }
 }

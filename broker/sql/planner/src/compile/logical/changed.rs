@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
-use leat_pipeline::format::schema::Conventions;
-use leat_pipeline::plan::{ColumnOrigin, Encoding, Format, SchemaFormat};
+use leat_formats::schema::infer;
+use leat_plan::{ColumnOrigin, Conventions, Encoding, Format, SchemaFormat};
 use leat_values::expr::Expr;
 use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 
 use super::TypeOrigin;
 use crate::compile::catalog::Definition;
-use crate::compile::schemas::{Subjects, declarable, infer};
+use crate::compile::schemas::{Subjects, declarable};
 
 /// The most text of a [`TypeOrigin::Schema`], which is stored in the metadata.
 const RELEASED_BYTES_MAX: usize = 16 << 10;

@@ -1,11 +1,11 @@
 //! Finds the declared columns that no version of a subject has.
 
-use leat_pipeline::format::schema::{Conventions, Fit};
-use leat_pipeline::plan::{ColumnOrigin, Encoding, SchemaFormat, Source};
+use leat_formats::schema::{Fit, infer};
+use leat_plan::{ColumnOrigin, Conventions, Encoding, SchemaFormat, Source};
 use leat_values::value::Type;
 
+use super::Part;
 use super::choice::{Payload, SubjectVersions};
-use super::{Part, infer};
 use crate::compile::catalog::Definition;
 
 /// The columns of a key or value that are absent from its subject.

@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use leat_pipeline::format::schema::Fit;
-use leat_pipeline::plan::{Encoding, SchemaFormat};
+use leat_formats::schema::Fit;
+use leat_plan::{Encoding, SchemaFormat};
 use leat_schema::Schema;
 use leat_values::value::Type;
 

@@ -2,13 +2,13 @@
 
 use super::merge::merge;
 use super::record_types::RecordType;
-use super::{Fields, Part, RecordTypes, Subjects, TYPE_COLUMN, infer, to_uppercase};
+use super::{Fields, Part, RecordTypes, Subjects, TYPE_COLUMN, to_uppercase};
 use crate::compile::catalog::{Definition, Dialect, SourceKind};
 use crate::compile::session::Session;
 use crate::compile::source::{Options, without_columns};
 use crate::sql::{self, ColumnOrigin, Error, Statement, StatementKind, column_text};
-use leat_pipeline::format::schema::{Conventions, is_named, union_branch};
-use leat_pipeline::plan::{Encoding, SchemaFormat};
+use leat_formats::schema::{infer, is_named, union_branch};
+use leat_plan::{Conventions, Encoding, SchemaFormat};
 use leat_schema::Schema;
 use leat_values::logical::LogicalType;
 
@@ -180,7 +180,7 @@ impl<'a> ColumnInference<'a> {
         for RecordType { name, reader, .. } in types {
             let branch = selected.filter(|_| format.resolves).and_then(|name| union_branch(&reader.schema, name));
             let schema: &Schema = branch.as_ref().map_or(&*reader.schema, |(_, schema)| schema);
-            let mut data_type = infer(format, schema, name.as_deref())?;
+            let mut data_type = infer(format, schema, name.as_deref()).map_err(|error| error.to_string())?;
             if let LogicalType::Struct(fields) = &mut data_type {
                 self.keep_unit_of_event_time(format, schema, fields);
             }

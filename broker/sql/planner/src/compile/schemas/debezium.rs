@@ -1,10 +1,10 @@
 //! Writes the inferred columns and primary key into the declaration of a table in Debezium's formats.
 
-use leat_pipeline::format::schema::Conventions;
-use leat_pipeline::plan::SchemaFormat;
+use leat_formats::schema::infer;
+use leat_plan::{Conventions, SchemaFormat};
 use leat_values::logical::LogicalType;
 
-use super::{Fields, Part, Subjects, infer};
+use super::{Fields, Part, Subjects};
 use crate::compile::catalog::Definition;
 use crate::compile::session::Session;
 use crate::compile::source::{Options, without_columns};

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use leat_pipeline::format::schema::is_named;
-use leat_pipeline::plan::Encoding;
+use leat_formats::schema::is_named;
+use leat_plan::Encoding;
 use leat_values::logical::LogicalType;
 
 use super::Fields;

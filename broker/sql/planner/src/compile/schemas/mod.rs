@@ -44,8 +44,8 @@ pub use self::resolution::{READER_SETTING_PREFIX, RESOLVES_SETTING, SCHEMA_SETTI
 pub(super) use self::unframed::{derive_for_declaration, derive_for_output, derive_with_logical_types};
 use super::session::Session;
 use crate::sql::Error;
-use leat_pipeline::plan::{Encoding, Format, PayloadSchema, RecordSchemas, SchemaFormat};
-use leat_values::logical::{LogicalType, data_types, logical_types};
+use leat_plan::{Format, PayloadSchema, RecordSchemas};
+use leat_values::logical::LogicalType;
 
 /// The settings that are stored with a statement for the ids of its key's and its value's schema.
 /// `SET` does not accept them.
@@ -133,38 +133,6 @@ pub(super) fn for_readers(schemas: &RecordSchemas, formats: [Format; 2]) -> Reco
         *part.of_mut(&mut schemas) = PayloadSchema::default();
     }
     schemas
-}
-
-/// The schema for these fields. Those of ksqlDB and Flink have no logical types.
-fn derive(
-    format: SchemaFormat,
-    fields: &Fields,
-    full_name: Option<&str>,
-    is_unwrapped: bool,
-) -> Result<String, String> {
-    use leat_pipeline::format::schema::{avro, json, protobuf};
-    let derive = match format.encoding {
-        Encoding::Avro => avro::derive,
-        Encoding::Protobuf => protobuf::derive,
-        Encoding::Json => json::derive,
-    };
-    let plain = (format.conventions != leat_pipeline::format::schema::Conventions::Standard)
-        .then(|| logical_types(&data_types(fields)));
-    derive(plain.as_ref().unwrap_or(fields), full_name, format.mapping(is_unwrapped, false))
-}
-
-/// The type of the whole payload that a schema describes.
-pub(super) fn infer(format: SchemaFormat, schema: &Schema, full_name: Option<&str>) -> Result<LogicalType, String> {
-    use leat_pipeline::format::schema::{avro, json, message_indexes, protobuf};
-    let mapping = format.mapping(false, false);
-    match (schema, format.encoding) {
-        (Schema::Avro(schema), Encoding::Avro) => avro::infer(schema, mapping),
-        (Schema::Protobuf(file), Encoding::Protobuf) => {
-            protobuf::infer(file, &message_indexes(file, full_name)?, mapping)
-        }
-        (Schema::Json(schema), Encoding::Json) => json::infer(schema, mapping),
-        _ => Err(format!("its type is {}, not {}", schema.schema_type().name(), format.schema_type().name())),
-    }
 }
 
 /// Names in upper case, at any depth.

@@ -8,14 +8,14 @@ use sqlparser::tokenizer::Location;
 
 use super::losses::{correspond, count_pairs, difference, is_stored_as};
 use super::resolution::TARGET_READER_SETTINGS;
-use super::{Fields, Part, RegisteredSchema, SCHEMA_ID_SETTINGS, Subjects, derive, infer};
+use super::{Fields, Part, RegisteredSchema, SCHEMA_ID_SETTINGS, Subjects};
 use crate::compile::Action;
 use crate::compile::catalog::{Definition, Dialect};
 use crate::sql::Error;
-use leat_pipeline::format::schema::json::ADDITIONAL;
-use leat_pipeline::format::schema::{Conventions, Fit, Lineage, PayloadWriter, find_type, message_indexes};
-use leat_pipeline::graph::plan::{NodeKind, SinkField, SinkKey};
-use leat_pipeline::plan::{Encoding, Envelope, Field, PayloadSchema, PhysicalPlan, SchemaFormat};
+use leat_formats::schema::json::ADDITIONAL;
+use leat_formats::schema::{Fit, Lineage, PayloadWriter, SchemaError, derive, find_type, infer, message_indexes};
+use leat_plan::graph::{NodeKind, SinkField, SinkKey};
+use leat_plan::{Conventions, Encoding, Envelope, Field, PayloadSchema, PhysicalPlan, SchemaFormat};
 use leat_values::logical::{LogicalType, data_types, logical_types};
 
 /// A key or value whose schema has to be in the registry.
@@ -163,7 +163,7 @@ impl SchemaNeed {
     }
 
     /// Like `check`, for a version that may have renamed the fields of the target's columns.
-    fn check_as_read(&self, schema: &Arc<Schema>, subjects: &impl Subjects) -> Result<(), String> {
+    fn check_as_read(&self, schema: &Arc<Schema>, subjects: &impl Subjects) -> Result<(), SchemaError> {
         let Some(reader) = self.target_reader(subjects) else { return self.check(schema) };
         let (lineage, fields) = (Lineage { is_writer_newer: true, between: Vec::new() }, data_types(&self.fields));
         let reader = (&*reader.schema, &lineage);
@@ -370,7 +370,8 @@ impl SchemaNeed {
             .clone()
             .map_or_else(|| derive(self.format, &self.fields, full_name, self.is_unwrapped), Ok);
         let checked = text.and_then(|text| {
-            self.check(&Arc::new(Schema::parse(self.schema_type(), &text, &[]).map_err(|error| error.0)?))?;
+            let schema = Schema::parse(self.schema_type(), &text, &[]);
+            self.check(&Arc::new(schema.map_err(|error| SchemaError::Unresolved(error.0))?))?;
             Ok(Candidate::Text(text))
         });
         checked.map_err(|reason| self.error(&format!("the format {}", super::format_name(self.format)), &reason))
@@ -391,14 +392,14 @@ impl SchemaNeed {
             return Ok(None);
         };
         let found = match &*latest.schema {
-            Schema::Protobuf(file) => message_indexes(file, name).map(drop),
+            Schema::Protobuf(file) => message_indexes(file, name).map(drop).map_err(|error| error.to_string()),
             other => Err(format!("its type is {}", other.schema_type().name())),
         };
         found.map_err(|reason| self.error(&format!("the latest schema of subject {subject}"), &reason))?;
         Ok(Some(Candidate::Id(latest.id)))
     }
 
-    fn check(&self, schema: &Arc<Schema>) -> Result<(), String> {
+    fn check(&self, schema: &Arc<Schema>) -> Result<(), SchemaError> {
         PayloadWriter::check(self.format, &self.schema, schema, &data_types(&self.fields), self.is_unwrapped)
     }
 
@@ -414,7 +415,7 @@ impl SchemaNeed {
         infer(self.format, schema, self.schema.full_name.as_deref()).is_ok_and(|it| correspond(&own, &it, is_stored_as))
     }
 
-    fn error(&self, schema: &str, reason: &str) -> Error {
+    fn error(&self, schema: &str, reason: &dyn std::fmt::Display) -> Error {
         let message = format!("{schema} does not fit the {} of {}: {reason}", self.part.name(), self.name);
         Error::at(Location::new(0, 0), message)
     }

@@ -6,8 +6,7 @@ use crate::compile::query::needs_version_3;
 use crate::compile::session::Session;
 use crate::compile::source::{Options, timestamp_format};
 use crate::sql::{Error, Setting, StatementKind};
-use leat_pipeline::format::schema::{Conventions, ProtobufNulls};
-use leat_pipeline::plan::{Encoding, Envelope, Format, RecordSchemas, SchemaFormat, TimestampFormat};
+use leat_plan::{Conventions, Encoding, Envelope, Format, ProtobufNulls, RecordSchemas, SchemaFormat, TimestampFormat};
 
 const DEBEZIUM_JSON: &str = "debezium-json";
 const DEBEZIUM_AVRO: &str = "debezium-avro-confluent";

@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use leat_pipeline::format::schema::{find_type, is_named};
-use leat_pipeline::plan::{PayloadSchema, ReaderSchema};
+use leat_formats::schema::{find_type, infer, is_named};
+use leat_plan::{PayloadSchema, ReaderSchema};
 use leat_schema::framing::{Frame, SchemaKey};
 use leat_schema::{Schema, SchemaType};
 use leat_values::logical::LogicalType;
 
-use super::{Part, RegisteredSchema, Subjects, infer};
+use super::{Part, RegisteredSchema, Subjects};
 use crate::compile::catalog::Definition;
 use crate::compile::session::Session;
 use crate::compile::source::without_columns;

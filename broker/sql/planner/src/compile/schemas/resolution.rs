@@ -4,8 +4,9 @@
 
 use std::sync::Arc;
 
-use leat_pipeline::format::schema::{Conventions, ProtobufNulls};
-use leat_pipeline::plan::{Body, Encoding, Format, PhysicalPlan, ReaderSchema, RecordSchemas, Source};
+use leat_plan::{
+    Body, Conventions, Encoding, Format, PhysicalPlan, ProtobufNulls, ReaderSchema, RecordSchemas, Source,
+};
 
 use super::Part;
 use super::record_types::keep_written_type;

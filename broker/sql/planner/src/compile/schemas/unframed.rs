@@ -1,13 +1,14 @@
 //! The schemas of formats whose records do not name one. Readers and writers derive them from the
 //! columns.
 
+use leat_formats::schema::derive;
 use serde_json::Value as Json;
 use sqlparser::tokenizer::Location;
 
-use super::{Fields, Part, derive};
+use super::{Fields, Part};
 use crate::compile::catalog::Definition;
 use crate::sql::{self, Define, Error};
-use leat_pipeline::plan::{Encoding, Field, Format, Output, PayloadSchema};
+use leat_plan::{Encoding, Field, Format, Output, PayloadSchema};
 use leat_values::logical::LogicalType;
 
 /// Derives the schemas of a declared stream or table.

@@ -19,7 +19,7 @@ use crate::compile::session::{DialectRules, Session};
 use crate::compile::typer::{compile_expr, condition};
 use crate::optimize::expressions::passed_columns;
 use crate::sql::{Error, MatchClause, Query, SkipClause};
-use leat_pipeline::graph::plan::{MatchRecognize, Navigation, NodeKind, Reference, RowsPerMatch, Skip, Variable};
+use leat_plan::graph::{MatchRecognize, Navigation, NodeKind, Reference, RowsPerMatch, Skip, Variable};
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 
@@ -90,7 +90,7 @@ impl Binder<'_> {
             }
         };
         let measures = compile_measures(resolver, &mut plan, time, &constants, cx.session)?;
-        plan.check().map_err(|message| Error::at(clause.at, message))?;
+        plan.check().map_err(|error| Error::at(clause.at, error.to_string()))?;
         self.add_match(input, clause, plan, [keys, order], measures)
     }
 
