@@ -34,7 +34,7 @@ impl Feature {
             "sasl.server.callback.handler.class" => Feature::OAuth,
             name if name.starts_with("ssl.truststore.") => Feature::ClientCertificates,
             name if name.starts_with("ssl.") => Feature::Tls,
-            name if name.starts_with("sasl.oauthbearer.") => Feature::OAuth,
+            name if name.contains(".oauthbearer.") => Feature::OAuth,
             _ => Feature::Sasl,
         }
     }

@@ -178,6 +178,7 @@ fn a_key_counts_as_used_only_where_it_applies() {
         &[
             (&["ssl.client.auth=requested"], &["ignored-key ssl.client.auth"]),
             (&["listener.name.sasl_ssl.ssl.client.auth=required"], &[]),
+            (&["leat.oauthbearer.jwks.proxy.url=http://127.0.0.1:1"], &["ignored-key leat.oauthbearer.jwks.proxy.url"]),
             (&["sasl.oauthbearer.expected.audience=leat"], &["ignored-key sasl.oauthbearer.expected.audience"]),
             (&["sasl.enabled.mechanisms=PLAIN", own_mechanisms], &["ignored-key sasl.enabled.mechanisms"]),
             (&[own_truststore], &["ignored-key listener.name.sasl_ssl.ssl.truststore.location"]),
