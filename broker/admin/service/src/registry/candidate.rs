@@ -48,7 +48,7 @@ impl<'a> Candidate<'a> {
             return Err(Error::TooLarge(message));
         }
         if new.text.trim().is_empty() {
-            return Err(Error::InvalidSchema("Empty schema".to_owned()));
+            return Err(Error::EmptySchema);
         }
         let deadline = Instant::now() + COMPARISON_TIMEOUT;
         let config = Config::in_effect(schemas, Some(subject));

@@ -42,6 +42,8 @@ pub enum Error {
     Incompatible { subject: String, reasons: Vec<String> },
     #[error("Invalid schema: {0}")]
     InvalidSchema(String),
+    #[error("Invalid schema: Empty schema")]
+    EmptySchema,
     #[error("The specified subject '{name}' is not a valid subject: {reason}.")]
     InvalidSubject { name: String, reason: &'static str },
     #[error("Invalid ruleSet: {0}")]
@@ -75,9 +77,11 @@ impl Error {
             | Error::VersionSoftDeleted(..)
             | Error::NoSubjectConfig(_)
             | Error::NoSubjectMode(_) => ErrorCode::RESOURCE_NOT_FOUND,
-            Error::InvalidSchema(_) | Error::InvalidSubject { .. } | Error::InvalidRuleSet(_) | Error::TooLarge(_) => {
-                ErrorCode::INVALID_REQUEST
-            }
+            Error::InvalidSchema(_)
+            | Error::EmptySchema
+            | Error::InvalidSubject { .. }
+            | Error::InvalidRuleSet(_)
+            | Error::TooLarge(_) => ErrorCode::INVALID_REQUEST,
             Error::SubjectNotSoftDeleted(_)
             | Error::VersionNotSoftDeleted(..)
             | Error::Incompatible { .. }

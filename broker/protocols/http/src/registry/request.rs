@@ -152,15 +152,17 @@ impl Request {
 
 /// Adds to the error of an invalid schema which field the body seems to lack.
 pub(super) fn with_missing_field(error: Error, body: &Value) -> Error {
-    let Error::InvalidSchema(reason) = &error else { return error };
     let is_json = |text: &str| text.trim_start().starts_with(['{', '[', '"']);
-    let remedy = match body["schema"].as_str() {
-        None if !reason.starts_with("Empty schema") => return error,
-        None => r#"the body needs the field "schema", with the schema as a string"#,
-        Some(text) if body["schemaType"].is_null() && !text.trim().is_empty() && !is_json(text) => {
-            r#"without the field "schemaType" (PROTOBUF or JSON), a schema is read as Avro"#
+    let (reason, remedy) = match (&error, body["schema"].as_str()) {
+        (Error::EmptySchema, None) => {
+            ("Empty schema", r#"the body needs the field "schema", with the schema as a string"#)
         }
-        Some(_) => return error,
+        (Error::InvalidSchema(reason), Some(text))
+            if body["schemaType"].is_null() && !text.trim().is_empty() && !is_json(text) =>
+        {
+            (reason.as_str(), r#"without the field "schemaType" (PROTOBUF or JSON), a schema is read as Avro"#)
+        }
+        _ => return error,
     };
     Error::InvalidSchema(format!("{reason}; {remedy}"))
 }

@@ -95,7 +95,7 @@ impl From<Error> for ApiError {
             Error::NoSubjectMode(_) => 40409,
             // The newest registries send 40901, but clients compare the code with 409.
             Error::Incompatible { .. } => 409,
-            Error::InvalidSchema(_) => 42201,
+            Error::InvalidSchema(_) | Error::EmptySchema => 42201,
             Error::NotPermitted(_) => 42205,
             Error::Referenced(_) => 42206,
             Error::InvalidSubject { .. } => 42208,

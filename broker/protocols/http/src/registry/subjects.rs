@@ -97,7 +97,7 @@ pub(super) async fn check_compatibility(request: ApiRequest) -> ApiResult {
     match (checked.map_err(|error| with_missing_field(error, &body)), request.flag("verbose")) {
         (Ok(reasons), false) => ok(&json!({ "is_compatible": reasons.is_empty() })),
         (Ok(reasons), true) => ok(&json!({ "is_compatible": reasons.is_empty(), "messages": reasons })),
-        (Err(error @ Error::InvalidSchema(_)), true) => {
+        (Err(error @ (Error::InvalidSchema(_) | Error::EmptySchema)), true) => {
             ok(&json!({ "is_compatible": false, "messages": [error.to_string()] }))
         }
         (Err(error), _) => Err(error.into()),

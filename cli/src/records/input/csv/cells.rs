@@ -81,6 +81,11 @@ impl<R: BufRead> CsvRowReader<R> {
         CsvRowReader { input, splitter: Splitter::new(delimiter, quote) }
     }
 
+    /// Ends an error about quotes, which in a log usually comes from a truncated line.
+    pub(super) fn truncation_hint(&self) -> &'static str {
+        self.splitter.truncation_hint()
+    }
+
     /// Sets whether the time of an access log keeps its offset, although spaces end other cells.
     pub(super) fn joining_log_times(mut self, joins: bool) -> Self {
         self.splitter.joins_log_times = joins;
@@ -288,16 +293,27 @@ impl Splitter {
                          quoted cell must be doubled, or --quote none reads quotes as text",
                         self.open_quote_position.0
                     );
-                    return Err(BadInput::new(self.line, reason).column(self.spans.len() + 1));
+                    return Err(BadInput::new(self.line, reason + self.truncation_hint()).column(self.spans.len() + 1));
                 }
             }
             position += 1;
         }
         match self.state {
             _ if self.text.len() <= RECORD_BYTES_MAX => Ok((position, false)),
-            State::Quoted => Err(unclosed_quote_error(self.open_quote_position, "within 100 MiB")),
+            State::Quoted => Err(self.unclosed_quote_error("within 100 MiB")),
             _ => Err(BadInput::new(self.start_line, "the row exceeds the request size limit of 100 MiB")),
         }
+    }
+
+    fn unclosed_quote_error(&self, when: &str) -> BadInput {
+        let (line, column) = self.open_quote_position;
+        let reason = format!("the quote that opens this cell is not closed {when}: --quote none reads quotes as text");
+        BadInput::new(line, reason + self.truncation_hint()).column(column)
+    }
+
+    fn truncation_hint(&self) -> &'static str {
+        let is_log = self.joins_log_times && self.delimiter == b' ';
+        if is_log && !self.has_line_rows { ". --skip-bad-rows skips truncated lines" } else { "" }
     }
 
     /// A quote opens a cell if only spaces precede it; otherwise it is data.
@@ -329,7 +345,7 @@ impl Splitter {
                 self.is_truncated = true;
                 self.end_cell();
             }
-            State::Quoted => return Err(unclosed_quote_error(self.open_quote_position, "before the file ends")),
+            State::Quoted => return Err(self.unclosed_quote_error("before the file ends")),
             State::Unquoted if self.text.is_empty() && self.spans.is_empty() => return Ok(false),
             State::Unquoted | State::QuoteInQuoted | State::AfterClosingQuote => self.end_cell(),
         }
@@ -395,11 +411,6 @@ impl Iterator for SpecialBytes<'_> {
 /// Whether `text` is the part of an access log's time before its offset: `[15/Jan/2013:08:00:00`.
 pub(in crate::records::input) fn is_log_time(text: &[u8]) -> bool {
     matches!(text, [b'[', _, _, b'/', _, _, _, b'/', _, _, _, _, b':', _, _, b':', _, _, b':', _, _])
-}
-
-fn unclosed_quote_error((line, column): (u64, usize), when: &str) -> BadInput {
-    let reason = format!("the quote that opens this cell is not closed {when}: --quote none reads quotes as text");
-    BadInput::new(line, reason).column(column)
 }
 
 #[cfg(test)]

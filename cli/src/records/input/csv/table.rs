@@ -253,7 +253,8 @@ impl CsvTable {
             0 => "",
             _ => ". A quoted cell of this row spans lines: --quote none reads quotes as text",
         };
-        let reason = format!("{cell_count} cells, and {column_count} columns in {origin}: {remedy}{quotes}");
+        let hint = if self.row.line_breaks > 0 { self.reader.truncation_hint() } else { "" };
+        let reason = format!("{cell_count} cells, and {column_count} columns in {origin}: {remedy}{quotes}{hint}");
         Err(BadInput::new(self.row.line, reason))
     }
 

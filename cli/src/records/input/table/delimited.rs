@@ -54,14 +54,7 @@ impl DelimitedRows {
     fn read_row(&mut self, block: &mut Block) -> Result<bool, BadInput> {
         let Some(table) = &mut self.table else { return Ok(false) };
         loop {
-            let is_log = table.delimiter() == b' ';
-            let advanced = table.advance().map_err(|mut bad| {
-                if is_log && bad.reason.contains("quote") && !bad.reason.contains("--skip-bad-rows") {
-                    bad.reason += ". --skip-bad-rows skips truncated lines";
-                }
-                bad
-            });
-            if !advanced? {
+            if !table.advance()? {
                 return Ok(false);
             }
             // A tab is rare in a cell, so such a cell is much more likely a stray quote.

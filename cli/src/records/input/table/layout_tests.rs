@@ -41,6 +41,16 @@ fn json_may_have_non_finite_numbers_and_ambiguous_dates() {
 }
 
 #[test]
+fn the_error_for_a_truncated_log_line_names_the_option_that_skips_it() {
+    let lines = "1 \"GET /a\" 200\n".repeat(50);
+    for rest in ["", lines.as_str()] {
+        let text = format!("{lines}2 \"GET /\n{rest}");
+        let error = try_load("FILE", text.as_bytes(), with(|it| it.csv.csv_delimiter = Some(b' '))).unwrap_err();
+        assert!(error.contains("--skip-bad-rows skips truncated lines"), "{error}");
+    }
+}
+
+#[test]
 fn a_truncated_json_line_is_skipped_wherever_it_is() {
     for position in 0..3 {
         let mut lines = vec![r#"{"a":1}"#, r#"{"a":2}"#];

@@ -15,6 +15,8 @@ pub(crate) enum Error {
     Server(Box<ServerError>),
     /// The connection is unusable.
     Connection(api::Error),
+    /// No host accepted the connection, and one was at its limit, as when no WAL sender is free.
+    TooManyConnections(api::Error),
 }
 
 /// An ErrorResponse.
@@ -32,7 +34,7 @@ impl Error {
     pub(crate) fn code(&self) -> &str {
         match self {
             Error::Server(error) => &error.code,
-            Error::Connection(_) => "",
+            Error::Connection(_) | Error::TooManyConnections(_) => "",
         }
     }
 
@@ -74,7 +76,7 @@ impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let error = match self {
             Error::Server(error) => error,
-            Error::Connection(error) => return write!(f, "{error}"),
+            Error::Connection(error) | Error::TooManyConnections(error) => return write!(f, "{error}"),
         };
         write!(f, "PostgreSQL: {} (SQLSTATE {})", error.message, error.code)?;
         let mut remarks = [&error.detail, &error.hint].into_iter().filter(|text| !text.is_empty());
@@ -87,7 +89,7 @@ impl From<Error> for api::Error {
         match &error {
             Error::Server(server) if server.is_transient() => api::Error::Transient(error.to_string()),
             Error::Server(_) => api::Error::Fatal(error.to_string()),
-            Error::Connection(error) => error.clone(),
+            Error::Connection(error) | Error::TooManyConnections(error) => error.clone(),
         }
     }
 }

@@ -13,6 +13,8 @@ use super::config::SslMode;
 use super::wire::{Wire, put_string, within};
 use super::{Client, Config, Error, Mode, Result};
 
+const TOO_MANY_CONNECTIONS: &str = "53300";
+
 /// For each host.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
 const PROTOCOL_VERSION: u32 = 3 << 16;
@@ -35,17 +37,21 @@ const SESSION_SETTINGS: &str = "SET extra_float_digits = 3; SET bytea_output = h
 
 impl Client {
     /// Connects to the first host that is not a standby.
-    pub(crate) async fn connect(cx: Context<'_>, config: &Config, mode: Mode) -> api::Result<Client> {
-        let mut errors = Vec::new();
+    pub(crate) async fn connect(cx: Context<'_>, config: &Config, mode: Mode) -> Result<Client> {
+        let (mut errors, mut is_at_limit) = (Vec::new(), false);
         for (host, port) in &config.hosts {
             match within(Some(STARTUP_TIMEOUT), start(cx, config, host, *port, mode)).await {
                 Ok(client) => return Ok(client),
-                Err(error) => errors.push(api::Error::from(error)),
+                Err(error) => {
+                    is_at_limit |= error.code() == TOO_MANY_CONNECTIONS;
+                    errors.push(api::Error::from(error));
+                }
             }
         }
         let message = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
         let is_fatal = errors.iter().all(|error| matches!(error, api::Error::Fatal(_)));
-        Err(if is_fatal { api::Error::Fatal(message) } else { api::Error::Transient(message) })
+        let error = if is_fatal { api::Error::Fatal(message) } else { api::Error::Transient(message) };
+        Err(if is_at_limit { Error::TooManyConnections(error) } else { Error::Connection(error) })
     }
 }
 

@@ -80,7 +80,7 @@ async fn check_server(cx: Context<'_>, sql: &mut Client, config: &Config) -> Res
         "PostgreSQL has no free replication slot; drop an unused one, or raise max_replication_slots".to_owned()
     } else {
         // Managed services grant replication through roles of their own, so only an attempt is reliable.
-        match Client::connect(cx, config, Mode::Replication).await {
+        match Client::connect(cx, config, Mode::Replication).await.map_err(Error::from) {
             Err(Error::Fatal(error)) if !can_replicate => {
                 format!("{error}; in PostgreSQL, run ALTER ROLE {} REPLICATION", quote_identifier(&config.user))
             }

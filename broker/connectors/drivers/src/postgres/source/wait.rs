@@ -10,15 +10,12 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::stream::Stream;
 use super::task::{Exit, Result, Task};
-use crate::postgres::client::{Client, Row};
+use crate::postgres::client::{Client, Error, Row};
 
 /// Most waits are shorter, and not worth a replication session.
 const STREAM_DELAY: Duration = Duration::from_millis(500);
 const REPORT_DELAY: Duration = Duration::from_secs(3);
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-
-/// As when no WAL sender is free. A failure to connect has only the messages of its hosts.
-const TOO_MANY_CONNECTIONS: &str = "(SQLSTATE 53300)";
 
 /// Without the text of queries, which can contain secrets.
 const BLOCKERS: &str = "
@@ -82,7 +79,7 @@ impl Waiter {
                     }
                     return Ok(stream.task.commit().await?);
                 }
-                Err(Exit::Error(error)) if error.to_string().contains(TOO_MANY_CONNECTIONS) => {
+                Err(Exit::Error(Error::TooManyConnections(error))) => {
                     let reason = format!("its changes wait for the snapshot of another table: {error}");
                     others.iter().for_each(|table| reporter.blocked(table.id, Some(&reason)));
                 }
