@@ -261,11 +261,13 @@ impl Error {
     }
 
     /// Returns whether a record timed out before its first attempt, so that it is certainly not in the log.
+    #[doc(hidden)]
     pub fn was_never_sent(&self) -> bool {
         matches!(self, Error::Timeout { what, .. } if what.ends_with(&format!("({NEVER_SENT})")))
     }
 
     /// Returns whether a record was rejected only because another one in its batch is invalid.
+    #[doc(hidden)]
     pub fn is_rejected_with_batch(&self) -> bool {
         matches!(self, Error::Broker { message: Some(message), .. } if message == REJECTED_WITH_BATCH)
     }
