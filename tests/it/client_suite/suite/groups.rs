@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use leat_client::{CommittedOffset, Consumer, ConsumerConfig, Error, ErrorCode, Start, TopicPartition};
+use leat_client::{
+    CommittedOffset, Consumer, ConsumerConfig, Error, ErrorCode, ErrorKind, MemberName, Start, TopicPartition,
+};
 use leat_tests::wait::wait_until_async;
 
 use super::{admin, fill, first, numbers, read, topic, unique};
@@ -67,6 +69,25 @@ pub(crate) async fn positions_are_committed_in_the_background_and_on_close(boots
     consumer.subscribe(&[&topic]).await.unwrap();
     assert_eq!(read(&consumer, 30).await[0].offset, 70);
     consumer.close().await;
+}
+
+pub(crate) async fn a_members_failed_final_commit_is_returned(bootstrap: &str) {
+    let (topic, group) = (topic(bootstrap, "final-commit", 1).await, unique("final-commit"));
+    fill(bootstrap, &topic, 10).await;
+    // Only the final commit tells the member that it was removed.
+    let interval = Duration::from_secs(90);
+    let builder = member(bootstrap, &group).heartbeat_interval(interval).auto_commit_interval(interval);
+    let consumer = builder.session_timeout(3 * interval).build().await.unwrap();
+    consumer.subscribe(&[&topic]).await.unwrap();
+    read(&consumer, 10).await;
+    let admin = admin(bootstrap).await;
+    let id = admin.describe_groups(&[&group]).await.remove(0).unwrap().members.remove(0).id;
+    admin.remove_group_members(&group, &[MemberName::Id(id)], "").await.unwrap().remove(0).unwrap();
+    let error = consumer.try_close().await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::Rebalanced, "{error}");
+    assert_eq!(consumer.try_close().await, Err(error));
+    assert!(matches!(consumer.poll(Duration::ZERO).await, Err(Error::Closed)));
+    assert!(admin.list_group_offsets(&group).await.unwrap().is_empty());
 }
 
 pub(crate) async fn records_and_offsets_are_committed_one_by_one(bootstrap: &str) {
