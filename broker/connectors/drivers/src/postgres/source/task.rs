@@ -147,11 +147,13 @@ impl<'a> Task<'a> {
         Ok(server)
     }
 
-    pub(super) async fn connect_for_replication(&self) -> api::Result<Client> {
+    pub(super) async fn connect_for_replication(&self) -> client::Result<Client> {
         let mut replication = Client::connect(self.cx, &self.config, Mode::Replication).await?;
         // A policy must fail a snapshot, and not filter it. The timeout ends a session that cannot
         // commit, which would otherwise block the server's shutdown.
-        replication.simple_query("SET row_security = off; SET wal_sender_timeout = '30s'").await?;
+        let settings = "SET row_security = off; SET wal_sender_timeout = '30s'";
+        // In this form, a failure is not confined to one table.
+        replication.simple_query(settings).await.map_err(api::Error::from)?;
         Ok(replication)
     }
 
