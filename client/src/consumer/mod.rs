@@ -186,7 +186,8 @@ impl Consumer {
     ///
     /// # Errors
     /// The final commit of `enable.auto.commit` failed, or committing and leaving took more than 30 s.
-    /// The group may then receive the records since the previous commit again.
+    /// The group may then receive the records since the previous commit again. A member that has already
+    /// lost its partitions has nothing to commit, which is not an error.
     pub async fn try_close(&self) -> Result<(), Error> {
         self.inner.stop_polls();
         let inner = self.inner.clone();

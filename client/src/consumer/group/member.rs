@@ -252,6 +252,10 @@ impl MemberTask {
 
     fn fail(&self, error: Error, fatal: bool) {
         tracing::warn!(%error, group = %self.group.coordinator.group(), "not a member of the group");
+        // A failure cancels a revocation, which then cannot report its commit.
+        if self.inner.config.enable_auto_commit && self.running_action.is_some() {
+            self.inner.record_close_error(error.clone());
+        }
         let mut state = self.inner.state.lock();
         state.set_group_error(error, fatal);
         if fatal {

@@ -90,6 +90,23 @@ pub(crate) async fn a_members_failed_final_commit_is_returned(bootstrap: &str) {
     assert!(admin.list_group_offsets(&group).await.unwrap().is_empty());
 }
 
+pub(crate) async fn a_fenced_members_final_commit_fails(bootstrap: &str) {
+    let (topic, group) = (topic(bootstrap, "fenced-commit", 1).await, unique("fenced-commit"));
+    fill(bootstrap, &topic, 10).await;
+    let interval = Duration::from_secs(90);
+    let mut consumers = Vec::new();
+    for _ in 0..2 {
+        let builder = member(bootstrap, &group).heartbeat_interval(interval).auto_commit_interval(interval);
+        let builder = builder.session_timeout(3 * interval).set("group.instance.id", "one").unwrap();
+        let consumer = builder.build().await.unwrap();
+        consumer.subscribe(&[&topic]).await.unwrap();
+        read(&consumer, 10).await;
+        consumers.push(consumer);
+    }
+    assert_eq!(consumers[0].try_close().await.unwrap_err().code(), Some(ErrorCode::FENCED_INSTANCE_ID));
+    assert_eq!(consumers[1].try_close().await, Ok(()));
+}
+
 pub(crate) async fn records_and_offsets_are_committed_one_by_one(bootstrap: &str) {
     let (topic, group) = (topic(bootstrap, "one-by-one", 1).await, unique("one-by-one"));
     fill(bootstrap, &topic, 10).await;

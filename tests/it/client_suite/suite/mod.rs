@@ -136,6 +136,7 @@ macro_rules! for_each_test {
             a_group_resumes_at_its_committed_offsets,
             positions_are_committed_in_the_background_and_on_close,
             a_members_failed_final_commit_is_returned,
+            a_fenced_members_final_commit_fails,
             records_and_offsets_are_committed_one_by_one,
             commits_never_overtake_each_other,
             a_seek_inside_a_group_wins_over_what_was_committed,
