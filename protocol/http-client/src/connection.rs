@@ -78,14 +78,19 @@ where
     /// A server expects a path, and a proxy an absolute URI (RFC 9112, section 3.2).
     fn set_target(&self, request: &mut Request<B>) {
         let uri = request.uri().clone();
-        if let Some(host) = uri.authority().and_then(|authority| HeaderValue::from_str(authority.as_str()).ok()) {
+        // A user and password in the URI are never sent (RFC 9110, section 4.2.4).
+        let host = uri.authority().and_then(|authority| authority.as_str().rsplit('@').next());
+        if let Some(host) = host.and_then(|host| HeaderValue::from_str(host).ok()) {
             request.headers_mut().entry(HOST).or_insert(host);
         }
         let mut target = uri.path_and_query().map_or_else(|| "/".to_owned(), ToString::to_string);
         if let Some(Route { origin, proxy: Some(proxy) }) = &self.forwarding {
             proxy.authorize(request.headers_mut());
             // A proxy derives `Host` from the URI, and a signature may cover that header.
-            target = if uri.scheme().is_some() { uri.to_string() } else { format!("{origin}{target}") };
+            target = match host {
+                Some(host) => format!("http://{host}{target}"),
+                None => format!("{origin}{target}"),
+            };
         }
         *request.uri_mut() = target.parse().unwrap_or(uri);
     }

@@ -55,6 +55,16 @@ async fn the_credentials_of_the_proxy_do_not_enter_a_tunnel() {
 }
 
 #[tokio::test]
+async fn the_password_in_a_uri_is_not_sent() {
+    let (proxy, heads) = mock(&[204]).await;
+    let route = route("http://server.invalid", &proxy);
+    let mut connection = Connection::handshake(route.connect().await.unwrap(), Some(&route)).await.unwrap();
+    connection.send(Request::get("http://ann:secret@server.invalid/a").body(String::new()).unwrap()).await.unwrap();
+    let head = heads.await.unwrap().remove(0);
+    assert!(head.starts_with("GET http://server.invalid/a ") && !head.contains("secret"), "{head}");
+}
+
+#[tokio::test]
 async fn a_refused_tunnel_reports_the_status() {
     let (proxy, _heads) = mock(&[407]).await;
     let error = route("https://server.invalid", &proxy).connect().await.unwrap_err();
