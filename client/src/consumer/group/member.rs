@@ -240,6 +240,10 @@ impl MemberTask {
             Action::ResolveTopics(topics) => Some(resolve_topic_ids(inner, topics).map(Some).boxed()),
             Action::Fail { error, fatal } => {
                 self.fail(error, fatal);
+                // A close or an unsubscribe may be waiting for the revocation that this cancels.
+                if fatal && matches!(self.subscription, Subscription::Unsubscribed) {
+                    self.step(Some(Event::Unsubscribed));
+                }
                 None
             }
         };
