@@ -240,6 +240,10 @@ impl MemberTask {
             Action::ResolveTopics(topics) => Some(resolve_topic_ids(inner, topics).map(Some).boxed()),
             Action::Fail { error, fatal } => {
                 self.fail(error, fatal);
+                // A close or an unsubscribe may be waiting for the revocation that this cancels.
+                if fatal && matches!(self.subscription, Subscription::Unsubscribed) {
+                    self.step(Some(Event::Unsubscribed));
+                }
                 None
             }
         };
@@ -252,6 +256,10 @@ impl MemberTask {
 
     fn fail(&self, error: Error, fatal: bool) {
         tracing::warn!(%error, group = %self.group.coordinator.group(), "not a member of the group");
+        // A failure cancels a revocation, which then cannot report its commit.
+        if self.inner.config.enable_auto_commit && self.running_action.is_some() {
+            self.inner.record_close_error(error.clone());
+        }
         let mut state = self.inner.state.lock();
         state.set_group_error(error, fatal);
         if fatal {
