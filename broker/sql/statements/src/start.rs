@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use leat_config::Overrides;
+use leat_config::topic::TopicConfig;
 use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::server::Server;
-use leat_plan::PhysicalPlan;
+use leat_plan::graph::NodeKind;
+use leat_plan::{PhysicalPlan, StartPosition};
 use leat_sql_runtime::{Catalog, start_offsets};
 
 use super::progress;
@@ -30,4 +32,33 @@ pub(super) async fn record(
         }
     }
     settings
+}
+
+/// A notice for each source whose existing records lack the watermarks that the plan waits for.
+pub(super) fn watermark_notices(server: &Server, catalog: &Catalog, plan: &PhysicalPlan) -> Vec<String> {
+    let (image, mut notices) = (server.image(), Vec::new());
+    let Some(graph) = plan.graph() else { return notices };
+    for (id, node) in graph.nodes.iter().enumerate() {
+        if let NodeKind::Scan(scan) = &node.kind
+            && scan.source.watermark_from_writer
+            && scan.source.start != StartPosition::Latest
+            && graph.is_watermark_awaited(id)
+            && let Some(topic) = image.topic(&scan.source.topic)
+        {
+            let cause = if progress::writers(catalog, topic.id).count() > 1 {
+                "has several writers"
+            } else if TopicConfig::resolve(&topic.configs, &server.config()).cleanup_policy.compact {
+                "is compacted"
+            } else {
+                continue;
+            };
+            notices.push(format!(
+                "Topic {} {cause}, so windows and joins can stay open until all its existing records are read. With \
+                 a long history, that takes more state and delays the first results.",
+                topic.name
+            ));
+        }
+    }
+    notices.dedup();
+    notices
 }
