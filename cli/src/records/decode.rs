@@ -8,6 +8,7 @@ use crate::terminal::report;
 use leat_client::schema_registry::{JsonText, SchemaDeserializer};
 use leat_client::{ConsumerRecord, Error as ClientError, RecordField};
 use leat_schema::framing::{Frame, SchemaKey};
+use leat_schema::protobuf::ambiguity_warning;
 use serde_json::value::RawValue;
 
 /// How long a schema that could not be fetched is not requested again, and how many are remembered.
@@ -46,12 +47,13 @@ pub(crate) struct Decoder {
     field: RecordField,
     /// Without this, a topic of binary data would cause a request for each record.
     missing_schemas: HashMap<SchemaKey, (Instant, String)>,
+    has_warned: bool,
     pub(crate) failures: u64,
 }
 
 impl Decoder {
     pub(crate) fn new(deserializer: SchemaDeserializer, field: RecordField) -> Self {
-        Decoder { deserializer, field, missing_schemas: HashMap::new(), failures: 0 }
+        Decoder { deserializer, field, missing_schemas: HashMap::new(), has_warned: false, failures: 0 }
     }
 
     /// Fails only if the registry does: then nothing is known about the record.
@@ -65,6 +67,12 @@ impl Decoder {
             self.failures += 1;
             let ConsumerRecord { topic, partition, offset, .. } = record;
             report!("cannot decode the {} of {topic}-{partition} at offset {offset}: {reason}", self.field);
+        }
+        if !self.has_warned
+            && let Some(name) = self.deserializer.ambiguous_message(record, self.field)
+        {
+            self.has_warned = true;
+            report!("Warning: {}", ambiguity_warning(&name));
         }
         Ok(decoding)
     }

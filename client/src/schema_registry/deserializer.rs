@@ -55,6 +55,13 @@ impl SchemaDeserializer {
         record.field(field).is_some_and(|(context, bytes)| self.split(context, bytes).is_ok())
     }
 
+    /// The Protobuf message as which a key or value was read, if its serializer can have meant another.
+    pub fn ambiguous_message(&self, record: &ConsumerRecord, field: RecordField) -> Option<String> {
+        let (context, bytes) = record.field(field)?;
+        let (schema, frame) = self.split(context, bytes).ok()?;
+        schema.ambiguous_message(&frame)
+    }
+
     fn fetch(&self, context: SerializationContext<'_>, bytes: &[u8]) -> Option<BoxFuture<'_, Result<(), Error>>> {
         let key = Frame::parse(context.schema_id_header, bytes).ok()?.key;
         if self.registry.cache.get(key).is_some() {

@@ -139,6 +139,13 @@ impl Schema {
         Ok((indexes, payload))
     }
 
+    /// The name of a record's Protobuf message, if its serializer can have meant another one.
+    pub fn ambiguous_message(&self, frame: &framing::Frame<'_>) -> Option<String> {
+        let Schema::Protobuf(file) = self else { return None };
+        let (indexes, _) = self.split(frame).ok().filter(|(indexes, _)| file.is_ambiguous(indexes))?;
+        file.message_name(&indexes)
+    }
+
     /// Checks that a record's payload is one complete value of this schema.
     pub fn validate(&self, frame: &framing::Frame<'_>) -> Result<(), InvalidPayload> {
         let (indexes, payload) = self.split(frame)?;

@@ -52,6 +52,7 @@ mod table_scans;
 mod topics;
 mod transactions;
 mod views;
+mod warnings;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -55,6 +55,20 @@ pub enum WarningKind {
     UnreadKeyField,
     /// The names and aliases of Avro's fields allow more than one field for a column.
     AmbiguousField,
+    /// Serializers mean different Protobuf messages by a record's indexes. The name is that of the one that is read.
+    AmbiguousMessage,
+    /// Integer arithmetic has wrapped around. It has no name.
+    WrappedInteger,
+    /// A sum or a decimal was out of range, and became null. It has no name.
+    OverflowAsNull,
+}
+
+impl WarningKind {
+    /// Whether the count follows from the log alone. Otherwise it depends on how a broker divides its
+    /// work, so it is neither shown nor saved in snapshots, which a standby compares with its own.
+    pub fn has_exact_count(self) -> bool {
+        !matches!(self, WarningKind::AmbiguousMessage | WarningKind::WrappedInteger | WarningKind::OverflowAsNull)
+    }
 }
 
 /// How often something was not carried exactly.
@@ -215,6 +229,15 @@ impl fmt::Display for Warning {
                 "In {records}, '{name}' can stand for two fields, because one has a name that is or was an alias of \
                  the other. Other Avro consumers may read the other one. Give each field a name that no other has \
                  had, and declare the source again with CREATE OR REPLACE."
+            ),
+            WarningKind::AmbiguousMessage => f.write_str(&leat_schema::protobuf::ambiguity_warning(name)),
+            WarningKind::WrappedInteger => f.write_str(
+                "Integer arithmetic overflowed and wrapped around, so results can be wrong. Cast an operand to BIGINT \
+                 or DECIMAL.",
+            ),
+            WarningKind::OverflowAsNull => f.write_str(
+                "A sum or a decimal result overflowed its type and became null. Cast the argument to a wider type: \
+                 BIGINT, DECIMAL or DOUBLE.",
             ),
             WarningKind::UnreadKeyField => write!(
                 f,

@@ -1,4 +1,4 @@
-//! Counts what a format could not carry exactly, although it accepted the record.
+//! Counts what a format or a type could not carry exactly, although the record was accepted.
 //!
 //! A reader, writer or operator takes a [`WarningCounter`] when it is built, and counts without a
 //! lock or an allocation. Counts never influence results.
@@ -6,6 +6,8 @@
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, PoisonError};
+
+use leat_values::overflow::Overflows;
 
 use super::{Warning, WarningKind};
 
@@ -65,6 +67,18 @@ impl Warnings {
     /// Continues from earlier counts.
     pub fn add(&self, counts: &[Warning]) {
         counts.iter().for_each(|it| self.counter(it.kind, &it.name).add(it.count));
+    }
+
+    /// Counts the overflows that [`leat_values::overflow::watch`] has found, and returns the work's result.
+    #[inline]
+    pub fn count_overflows<R>(&self, (result, overflows): (R, Overflows)) -> R {
+        if overflows.has_wrapped {
+            self.counter(WarningKind::WrappedInteger, "").add(1);
+        }
+        if overflows.has_null {
+            self.counter(WarningKind::OverflowAsNull, "").add(1);
+        }
+        result
     }
 
     /// Like [`Warnings::counts`], and continues from zero.

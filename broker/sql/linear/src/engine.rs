@@ -9,6 +9,7 @@ use leat_pipeline::operator::{Role, StageState};
 use leat_plan::{Plan, PlanError, Stage};
 use leat_protocol::records::RecordRef;
 use leat_rows::codec::CorruptState;
+use leat_values::overflow;
 
 use crate::{
     Barrier, Emission, MergeCounts, MergeStage, SourceCounts, SourceStage, SpillStore, StageError, TickDemand,
@@ -90,7 +91,8 @@ impl LinearSource for SourceStage {
         if self.decoder.skips_record(record) {
             return Ok(());
         }
-        SourceStage::record(self, record, out)
+        let watched = overflow::watch(|| SourceStage::record(self, record, out));
+        self.warnings().count_overflows(watched)
     }
 
     fn warnings(&self) -> &Warnings {
@@ -170,7 +172,12 @@ impl LinearStage for MergeStage {
 
 impl LinearMerge for MergeStage {
     fn record(&mut self, key: Option<&[u8]>, value: Option<&[u8]>, out: &mut Vec<Emission>) -> Result<(), StageError> {
-        MergeStage::record(self, key, value, out)
+        let watched = overflow::watch(|| MergeStage::record(self, key, value, out));
+        self.warnings().count_overflows(watched)
+    }
+
+    fn warnings(&self) -> &Warnings {
+        &self.warnings
     }
 
     fn sender_count(&self) -> usize {
@@ -182,7 +189,8 @@ impl LinearMerge for MergeStage {
     }
 
     fn end_of_entry(&mut self, out: &mut Vec<Emission>) -> Result<(), StageError> {
-        MergeStage::end_of_entry(self, out)
+        let watched = overflow::watch(|| MergeStage::end_of_entry(self, out));
+        self.warnings().count_overflows(watched)
     }
 
     fn finish_replay(&mut self) -> Result<(), StageError> {

@@ -68,6 +68,7 @@ pub trait LinearMerge: LinearStage {
     /// Raises that number. New partitions hold the current watermark.
     fn add_senders(&mut self, count: usize);
     fn counts(&self) -> MergeCounts;
+    fn warnings(&self) -> &Warnings;
     /// The number of results that the schema of the output cannot hold.
     fn rejected(&self) -> u64;
     /// The number of groups and rows that wait for a watermark.

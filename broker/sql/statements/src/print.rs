@@ -11,6 +11,7 @@ use leat_plan::graph::ScanRange;
 use leat_planner::sql::Print;
 use leat_protocol::records::Record;
 use leat_schema::framing::{Frame, KEY_HEADER, VALUE_HEADER};
+use leat_schema::protobuf::ambiguity_warning;
 use leat_values::logical::LogicalType;
 use leat_values::value::{Type, Value};
 use serde_json::{Value as Json, json};
@@ -41,13 +42,14 @@ pub(super) async fn run(cx: Context<'_>, print: &Print, until_end: bool) -> Resu
     let start = if print.from_beginning { StartPosition::Earliest } else { StartPosition::Latest };
     cursors.open(require(&cx.pipelines.server.image(), &print.topic)?, &start, &ScanRange::ALL, until_end).await?;
     cx.out.send(Event::Columns(COLUMNS.map(|(name, data_type)| (name.to_owned(), data_type.into())).to_vec())).await?;
-    let mut records_seen = 0;
+    let (mut records_seen, mut has_warned) = (0, false);
     while !(until_end && cursors.all().iter().all(Cursor::has_reached_end)) {
         let mut is_idle = cursors.open_added_partition().is_none();
         for index in 0..cursors.all().len() {
             let Some((entries, _reservation)) = cursors.read(index).await? else { continue };
             is_idle = false;
-            if !send_records(cx, print, cursors.all()[index].group.partition, entries, &mut records_seen).await? {
+            let partition = cursors.all()[index].group.partition;
+            if !send_records(cx, print, partition, entries, &mut records_seen, &mut has_warned).await? {
                 return Ok(());
             }
         }
@@ -66,9 +68,15 @@ async fn send_records(
     partition: i32,
     entries: Vec<ScanInput>,
     records_seen: &mut u64,
+    has_warned: &mut bool,
 ) -> Result<bool, ScriptError> {
-    let mut renderer =
-        Renderer { server: &pipelines.server, caller: out.caller(), topic: &print.topic, subjects: None };
+    let mut renderer = Renderer {
+        server: &pipelines.server,
+        caller: out.caller(),
+        topic: &print.topic,
+        subjects: None,
+        ambiguous_message: None,
+    };
     let mut reservation = account.reservation();
     for entry in entries {
         let ScanInput::Batch { batch, first_offset, .. } = entry else { continue };
@@ -80,6 +88,10 @@ async fn send_records(
             *records_seen += u64::from(record.offset >= first_offset);
             if record.offset >= first_offset && records_seen.is_multiple_of(print.interval) {
                 out.send(Event::Row(renderer.row(partition, &record).await)).await?;
+                if !*has_warned && let Some(name) = renderer.ambiguous_message.take() {
+                    *has_warned = true;
+                    out.send_updates(vec![format!("Warning: {}", ambiguity_warning(&name))]).await?;
+                }
                 if print.limit == Some(*records_seen / print.interval) {
                     return Ok(false);
                 }
@@ -96,6 +108,8 @@ struct Renderer<'a> {
     topic: &'a str,
     /// Opened for the first record that names a schema; `Some(None)` if that has failed.
     subjects: Option<Option<CallerSubjects<'a>>>,
+    /// The first Protobuf message that can have been mistaken for another.
+    ambiguous_message: Option<String>,
 }
 
 impl Renderer<'_> {
@@ -122,7 +136,9 @@ impl Renderer<'_> {
             self.subjects = Some(CallerSubjects::open(self.server, self.caller).await.ok());
         }
         let mut text = Vec::new();
-        self.subjects.as_ref()?.as_ref()?.find(frame.key).ok()?.schema.write_bounded_json(&frame, &mut text).ok()?;
+        let found = self.subjects.as_ref()?.as_ref()?.find(frame.key).ok()?;
+        self.ambiguous_message = self.ambiguous_message.take().or_else(|| found.schema.ambiguous_message(&frame));
+        found.schema.write_bounded_json(&frame, &mut text).ok()?;
         String::from_utf8(text).ok()
     }
 }

@@ -7,6 +7,7 @@
 //!   decimal   exact numbers
 //!   expr      typed expressions: casts, functions, lambdas
 //!   guard     interrupts work on a value that is too large
+//!   overflow  notes results that wrap around or become null
 //! ```
 
 #![forbid(unsafe_code)]
@@ -15,6 +16,7 @@ pub mod decimal;
 pub mod expr;
 pub mod guard;
 pub mod logical;
+pub mod overflow;
 pub mod postgres;
 mod sql_state;
 pub mod value;

@@ -53,6 +53,14 @@ pub struct Schema {
     descriptor: Vec<u8>,
 }
 
+/// The warning for records that were read as this message, if [`Schema::is_ambiguous`] holds for them.
+pub fn ambiguity_warning(name: &str) -> String {
+    format!(
+        "The message '{name}' is nested beside a map, so records of Confluent's Go and JavaScript serializers that \
+         were read as it can be of another message. Move the messages to the top level of their schema."
+    )
+}
+
 impl Schema {
     /// Parses the text of a `.proto` file, or a base64 `FileDescriptorProto`.
     pub fn parse(text: &str, imports: &[Import<'_>]) -> Result<Schema, InvalidSchema> {

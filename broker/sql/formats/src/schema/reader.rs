@@ -13,8 +13,8 @@ use super::alignment::{UnreadFields, align};
 use super::registry::{Schemas, message_indexes, other_type};
 use super::type_names::TypeSchemas;
 use super::{Lineage, ReadColumn, ancestors, avro, protobuf};
-use crate::Warnings;
 use crate::lockstep::{Cells, Input, Lane};
+use crate::{WarningKind, Warnings};
 
 /// The oldest readers are dropped while there are more than this many, and their schemas exceed
 /// [`CACHE_BYTES_MAX`]. Compiling one follows its earlier versions, which is too slow for each record.
@@ -242,6 +242,12 @@ impl PayloadReader {
         let unknown = || InvalidPayload::new(format!("its schema {key} is not in the registry"));
         let schema = self.schemas.find(key, self.sequence_max).ok_or_else(unknown)?;
         let bytes = ENTRY_BYTES + schema.as_ref().map_or(0, |schema| schema.canonical_text().len());
+        if let Ok(Schema::Protobuf(file)) = schema.as_deref()
+            && file.is_ambiguous(&self.indexes)
+            && let Some(name) = file.message_name(&self.indexes)
+        {
+            self.warnings.counter(WarningKind::AmbiguousMessage, &name).add(1);
+        }
         let reader = schema.map_err(|error| error.0).and_then(|schema| self.compile(&schema, Some(key)));
         let reader = reader.map_err(|reason| InvalidPayload::new(format!("its schema {key} does not fit: {reason}")));
         self.cache.push(CacheEntry { key, indexes: self.indexes.clone(), reader, bytes });

@@ -31,6 +31,7 @@ use crate::merged_sessions::MergedSessions;
 use crate::panes::Key;
 use crate::partial::{Partial, Progress};
 use crate::{Barrier, Emission, SpillStore, StageError, Target};
+use leat_formats::Warnings;
 use leat_formats::encoder::Encoder;
 use leat_formats::schema::Schemas;
 use leat_operators::stage::MergeCounts;
@@ -55,6 +56,7 @@ pub struct MergeStage {
     counts: MergeCounts,
     /// The results that the schema of the output cannot hold.
     rejected: u64,
+    pub(crate) warnings: Warnings,
     /// Groups that changed since their results were last emitted.
     changed_groups: ChangedGroups,
     /// Emitted results that may have to be retracted, because of `HAVING` or because sessions
@@ -110,6 +112,7 @@ impl MergeStage {
             state,
             counts: MergeCounts::default(),
             rejected: 0,
+            warnings: Warnings::default(),
             changed_groups: ChangedGroups::default(),
             retractable_results: BTreeSet::new(),
             retained_keys: has_retention.then(RetainedKeys::new),

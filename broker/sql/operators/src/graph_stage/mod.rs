@@ -27,6 +27,7 @@ use leat_plan::{Format, PlanError, TimestampFormat};
 use leat_rows::MIN_TIMESTAMP;
 use leat_rows::codec::{CorruptState, Reader, put_bytes};
 use leat_state::{Export, Store};
+use leat_values::overflow;
 use leat_values::value::{Type, Value};
 
 use self::dataflow::{Call, Dataflow, Rewrite};
@@ -257,6 +258,11 @@ impl GraphStage {
 
     /// Works on the queued entry, until it is applied or for a bounded amount of work and output.
     pub fn run(&mut self, out: &mut Vec<Emission>) -> Result<RunOutcome, StageError> {
+        let watched = overflow::watch(|| self.run_steps(out));
+        self.dataflow.warnings.count_overflows(watched)
+    }
+
+    fn run_steps(&mut self, out: &mut Vec<Emission>) -> Result<RunOutcome, StageError> {
         let (mut bytes, mut calls) = (0, 0);
         while bytes < RUN_BYTES_MAX && calls < RUN_CALLS_MAX {
             let first_new = out.len();
@@ -422,7 +428,8 @@ impl GraphStage {
         }
         self.dataflow.save(&mut self.store, &mut out)?;
         // A plan has limits from feature level 5. Earlier releases must be able to restore the others.
-        let warnings = if self.graph.limits == Limits::default() { Vec::new() } else { self.warnings() };
+        let mut warnings = if self.graph.limits == Limits::default() { Vec::new() } else { self.warnings() };
+        warnings.retain(|warning| warning.kind.has_exact_count());
         if self.visible_schemas() != VisibleSchemas::default() || !warnings.is_empty() {
             self.visible_schemas().encode(&mut out);
             warnings.iter().for_each(|warning| put_bytes(&mut out, &warning.encode()));

@@ -15,6 +15,7 @@ use leat_plan::{AggregateCall, Window};
 use leat_protocol::records::RecordIter;
 use leat_rows::Batch;
 use leat_state::{Backend, Store};
+use leat_values::overflow;
 
 use super::outcomes::PendingOutcomes;
 use super::{GraphStage, Input, StageConfig, batch_pool};
@@ -145,7 +146,8 @@ impl ScanDecoder {
             self.entry.rows.push_back(copy);
         }
         let mut emissions = Vec::new();
-        if let Some(call) = stage.dataflow.step(&mut stage.store, &mut stage.side, &mut emissions).ok()? {
+        let watched = overflow::watch(|| stage.dataflow.step(&mut stage.store, &mut stage.side, &mut emissions));
+        if let Some(call) = stage.dataflow.warnings.count_overflows(watched).ok()? {
             stage.finish_call(call, &mut emissions).ok()?;
             return emissions.is_empty().then_some(());
         }
@@ -155,7 +157,8 @@ impl ScanDecoder {
             let (rows, warnings) = (take(&mut self.entry.rows), stage.dataflow.warnings.take());
             self.entry.chunks.push_back(Chunk { rows, outcomes, warnings });
         }
-        if scan.read(records, *first_offset, &mut stage.dataflow).ok()? {
+        let watched = overflow::watch(|| scan.read(records, *first_offset, &mut stage.dataflow));
+        if stage.dataflow.warnings.count_overflows(watched).ok()? {
             return scan.awaiting_offset().is_none().then_some(());
         }
         self.is_draining = self.aggregates && !self.is_draining;

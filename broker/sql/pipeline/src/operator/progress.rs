@@ -53,11 +53,11 @@ impl Operator {
         }
     }
 
-    /// What its formats could not carry exactly.
+    /// What its formats and types could not carry exactly.
     pub fn warnings(&self) -> Vec<Warning> {
         match &self.stage {
             StageState::Source(stage) => stage.warnings().counts(),
-            StageState::Merge(_) => Vec::new(),
+            StageState::Merge(stage) => stage.warnings().counts(),
             StageState::Graph(stage) => stage.warnings(),
         }
     }

@@ -2,6 +2,7 @@
 
 use leat_rows::codec::{CorruptState, Reader, put_int};
 use leat_values::decimal::Decimal;
+use leat_values::overflow;
 use leat_values::value::{Type, Value};
 
 /// The count and exact sum of decimals. The unscaled values are summed in two halves, because the
@@ -41,14 +42,14 @@ impl DecimalSum {
 
     /// The sum of numbers of this type; null if it has more than 38 digits.
     pub fn sum(&self, data_type: &Type) -> Value {
-        self.checked_sum(data_type).map_or(Value::Null, Value::from)
+        self.checked_sum(data_type).map_or_else(overflow::null, Value::from)
     }
 
     /// The mean, with a scale of at least six.
     pub(crate) fn mean(&self, data_type: &Type) -> Value {
         let mean =
             self.checked_sum(data_type).and_then(|sum| sum.divided(Decimal::from_int(self.count), sum.scale().max(6)));
-        mean.map_or(Value::Null, Value::from)
+        mean.map_or_else(overflow::null, Value::from)
     }
 
     pub(super) fn checked_sum(&self, data_type: &Type) -> Option<Decimal> {

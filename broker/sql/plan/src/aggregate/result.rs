@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::Accumulator;
 use crate::{AggregateCall, Function};
+use leat_values::overflow;
 use leat_values::value::{Type, Value};
 
 impl Accumulator {
@@ -24,9 +25,9 @@ impl Accumulator {
             },
             // A sum out of the range of its type is null.
             Accumulator::IntegerSum { sum, .. } if call.result_type == Type::Integer => {
-                i32::try_from(*sum).map_or(Value::Null, |sum| Value::Int(sum.into()))
+                i32::try_from(*sum).ok().map_or_else(overflow::null, |sum| Value::Int(sum.into()))
             }
-            Accumulator::IntegerSum { sum, .. } => i64::try_from(*sum).map_or(Value::Null, Value::Int),
+            Accumulator::IntegerSum { sum, .. } => i64::try_from(*sum).ok().map_or_else(overflow::null, Value::Int),
             Accumulator::DoubleSum { count, sum } if call.function == Function::Avg => {
                 Value::Double(sum.value() / *count as f64)
             }

@@ -13,6 +13,7 @@ use leat_sql_runtime::account::Account;
 use leat_sql_runtime::query::{KeyColumns, KeyRange, KeyedRecord, look_up};
 use leat_values::expr::Expr;
 use leat_values::guard::{self, Interruption};
+use leat_values::overflow;
 use leat_values::value::Value;
 
 use super::{key_range, version};
@@ -76,7 +77,9 @@ impl Lookup {
         let image = pipelines.server.image();
         let records = look_up(pipelines, account, image.topic(&self.pull.table.topic)?, range).await?;
         self.decoder.set_visible_schemas(known_schemas(&pipelines.schemas));
-        let rows = run_briefly(|| self.evaluate(records)).filter(|_| self.decoder.warnings().counts().is_empty());
+        let watched = overflow::watch(|| run_briefly(|| self.evaluate(records)));
+        let warnings = self.decoder.warnings();
+        let rows = warnings.count_overflows(watched).filter(|_| warnings.counts().is_empty());
         if rows.is_none() {
             self.decoder = Decoder::new(&self.pull.source(), &pipelines.schemas).ok()?;
         }

@@ -14,6 +14,7 @@ use leat_sql_runtime::Pipelines;
 use leat_sql_runtime::account::Reservation;
 use leat_sql_runtime::query::{KeyRange, KeyedRecord};
 use leat_state::{Entries, Group, Store};
+use leat_values::overflow;
 
 use super::version::{self, Version};
 use crate::query::{Step, Steps, known_schemas};
@@ -115,7 +116,8 @@ impl TableRows {
         }
         self.decoder.warnings().next_record();
         let key = version::entry_key(&self.pull.table, &mut self.decoder, &input);
-        self.store.put(VERSIONS, &key, &version::entry_value(&self.pull, &mut self.decoder, &input))?;
+        let watched = overflow::watch(|| version::entry_value(&self.pull, &mut self.decoder, &input));
+        self.store.put(VERSIONS, &key, &self.decoder.warnings().count_overflows(watched))?;
         Ok(Step::Paused)
     }
 

@@ -88,7 +88,9 @@ impl DroppedRows {
         let (previous, current) = (&self.reported_warnings, warnings());
         let is_news = |new: &&Warning| {
             let found = previous.binary_search_by(|old| (old.kind, &old.name).cmp(&(new.kind, &new.name)));
-            !found.is_ok_and(|at| previous[at].count.checked_ilog10() == new.count.checked_ilog10())
+            !found.is_ok_and(|at| {
+                !new.kind.has_exact_count() || previous[at].count.checked_ilog10() == new.count.checked_ilog10()
+            })
         };
         let news = Vec::from_iter(current.iter().filter(is_news).cloned());
         notices.extend(warning_notices(&news));

@@ -3,8 +3,8 @@
 use std::cmp::Ordering;
 
 use super::{EvalError, NumericType, Operator};
-use crate::SqlState;
 use crate::value::Value;
+use crate::{SqlState, overflow};
 
 /// Compares two values of one type as SQL does: unknown if either is null; 0.0 and -0.0 are equal.
 pub fn compare(left: &Value, right: &Value) -> Option<Ordering> {
@@ -80,7 +80,7 @@ pub fn arithmetic(op: Operator, numeric_type: NumericType, left: &Value, right: 
             result.map(Value::Int)
         }
         (a, b) if let NumericType::Decimal(precision, scale) = numeric_type => {
-            decimal_arithmetic(op, a, b, precision, scale)
+            decimal_arithmetic(op, a, b, precision, scale).map(|it| if it.is_null() { overflow::null() } else { it })
         }
         (a, b) if let NumericType::CheckedDecimal(precision, scale) = numeric_type => {
             match decimal_arithmetic(op, a, b, precision, scale)? {
@@ -105,7 +105,10 @@ pub fn integer_arithmetic(op: Operator, numeric_type: NumericType, a: i64, b: i6
             Err(_) => Err(overflow_error(op, &a, &b)),
         }),
         NumericType::Int64 => wrapping_arithmetic(op, a, b),
-        NumericType::Int32 => wrapping_arithmetic(op, a, b).map(|result| (result as i32).into()),
+        NumericType::Int32 => wrapping_arithmetic(op, a, b).map(|result| match i32::try_from(result) {
+            Ok(_) => result,
+            Err(_) => overflow::wrapped((result as i32).into()),
+        }),
         _ => return None,
     })
 }
@@ -127,16 +130,17 @@ fn decimal_arithmetic(op: Operator, a: &Value, b: &Value, precision: u8, scale: 
 }
 
 fn wrapping_arithmetic(op: Operator, a: i64, b: i64) -> Result<i64, EvalError> {
-    Ok(match op {
-        Operator::Add => a.wrapping_add(b),
-        Operator::Subtract => a.wrapping_sub(b),
-        Operator::Multiply => a.wrapping_mul(b),
+    let (result, has_wrapped) = match op {
+        Operator::Add => a.overflowing_add(b),
+        Operator::Subtract => a.overflowing_sub(b),
+        Operator::Multiply => a.overflowing_mul(b),
         Operator::Divide | Operator::Modulo if b == 0 => {
             return Err(EvalError::of(SqlState::DIVISION_BY_ZERO, format!("{a} is divided by zero")));
         }
-        Operator::Divide => a.wrapping_div(b),
-        Operator::Modulo => a.wrapping_rem(b),
-    })
+        Operator::Divide => a.overflowing_div(b),
+        Operator::Modulo => (a.wrapping_rem(b), false),
+    };
+    Ok(if has_wrapped { overflow::wrapped(result) } else { result })
 }
 
 #[inline]

@@ -87,7 +87,6 @@ impl<'a> ColumnInference<'a> {
             if let [RecordType { name: None, reader, .. }] = &chosen[..] {
                 notices.extend(self.check_first_message(part, &reader.schema, &origin)?);
             }
-            notices.extend(chosen.iter().filter_map(ambiguity_warning));
             let mut omitted = Vec::new();
             let fields = self
                 .payload_type(format, &chosen, selected.filter(|_| part == Part::Value))
@@ -252,18 +251,6 @@ impl<'a> ColumnInference<'a> {
         let error = Error::at(self.define.name.at, message).expected("the columns in parentheses after the name");
         error.with_source(&self.statement.script)
     }
-}
-
-/// A warning if the records of a Protobuf message can be mistaken for those of another.
-fn ambiguity_warning(record_type: &RecordType) -> Option<String> {
-    let Schema::Protobuf(file) = &*record_type.reader.schema else { return None };
-    let name = record_type.name.as_deref()?;
-    file.is_ambiguous(&file.message_indexes(Some(name)).ok()?).then(|| {
-        format!(
-            "Warning: {name} is nested beside a map, so records of Confluent's Go and JavaScript serializers can be \
-             read as another message. Declare it at the top level of its schema."
-        )
-    })
 }
 
 /// The names of a Protobuf file's first message, and of a later one that has it as a field. Records

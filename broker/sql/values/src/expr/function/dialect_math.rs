@@ -7,6 +7,7 @@ use super::{
 };
 use crate::decimal::{DIGITS_MAX, Decimal, Rounding};
 use crate::expr::EvalError;
+use crate::overflow;
 use crate::value::{Type, Value};
 use std::cmp::Ordering;
 
@@ -162,7 +163,7 @@ const fn integer_abs_function(semantics: Semantics) -> Function {
     let integer_abs = |types: &[Type], v: Arguments<'_, '_>| {
         let int = int_arg(v, 0).unwrap_or(0);
         let abs = if types[0] == Type::Integer { i64::from((int as i32).wrapping_abs()) } else { int.wrapping_abs() };
-        Ok(Value::Int(abs))
+        Ok(Value::Int(if abs < 0 { overflow::wrapped(abs) } else { abs }))
     };
     Function {
         semantics,
