@@ -25,7 +25,7 @@ pub(crate) struct RegistryOptions {
     pub(crate) registry: Option<String>,
 
     /// Read the properties of that registry from this file: schema.registry.url,
-    /// basic.auth.user.info, bearer.auth.token, ssl.*
+    /// basic.auth.user.info, bearer.auth.token, proxy.url, ssl.*
     #[arg(long, value_name = "FILE", env = "LEAT_REGISTRY_CONFIG")]
     pub(crate) registry_config: Option<PathBuf>,
 }

@@ -25,7 +25,7 @@ use leat_schema::avro::Schema;
 use leat_schema::avro::binary::{Cursor, Malformed, put_bytes};
 use leat_values::value::Type;
 
-pub(in crate::format::schema) use self::alignment::align;
+pub(in crate::schema) use self::alignment::align;
 use self::json::JsonReader;
 use self::nested::{check_size, read_array, read_key, read_map, read_struct, read_union};
 use self::scalar::Scalar;

@@ -19,7 +19,7 @@ use leat_schema::protobuf::WellKnown;
 use leat_schema::protobuf::wire::{self, WireField};
 use leat_values::value::Type;
 
-pub(in crate::format::schema) use self::alignment::align;
+pub(in crate::schema) use self::alignment::align;
 use self::index::{Entry, FieldIndex};
 use self::scalar::ScalarReader;
 use super::text::JsonText;
