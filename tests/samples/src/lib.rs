@@ -23,7 +23,7 @@ pub const NAMES: [&str; 8] = [
 ];
 
 /// SplitMix64.
-#[derive(Debug, Debug)]
+#[derive(Debug)]
 pub struct Samples(pub u64);
 
 impl Samples {

@@ -84,7 +84,7 @@ fn source(samples: &mut Samples) -> Source {
         exact_numbers: samples.one_in(4),
         null_on_error: samples.one_in(4),
         tombstones: samples.pick(&[TombstonePolicy::Reject, TombstonePolicy::Forward, TombstonePolicy::Delete]),
-        ..format::tests::source(samples.format(), samples.timestamp_format(), &[])
+        ..crate::tests::source(samples.format(), samples.timestamp_format(), &[])
     }
 }
 
@@ -107,7 +107,7 @@ fn json(samples: &mut Samples, of: &Type, timestamps: TimestampFormat, oddity: u
         }
         _ => {
             let (field, mut text) = ((String::new(), of.clone()), Vec::new());
-            format::encode_unwrapped(&field, &samples.value(of), Format::Json, timestamps, &mut text);
+            crate::encode_unwrapped(&field, &samples.value(of), Format::Json, timestamps, &mut text);
             return String::from_utf8(text).unwrap();
         }
     };
@@ -141,7 +141,7 @@ fn part(samples: &mut Samples, source: &Source, is_key: bool) -> Option<Vec<u8>>
         (Format::Json, _) => bytes = json(samples, &Type::Struct(fields), source.timestamps, oddity).into(),
         _ => {
             let values: Vec<_> = fields.iter().map(|(_, of)| samples.value(of)).collect();
-            format::encode(&fields, &values, format, source.timestamps, &mut bytes);
+            crate::encode(&fields, &values, format, source.timestamps, &mut bytes);
         }
     }
     Some(mutate(samples, bytes))
@@ -208,7 +208,7 @@ fn rows_and_errors_equal_those_of_the_general_decoder() {
 fn nested_json_in_any_order_and_case_needs_no_general_decoder() {
     let fields = [("ID", Type::BigInt), ("TAGS", Type::string_keyed_map(Type::String)), ("AT", Type::Timestamp)];
     let bid = Type::Struct(fields.map(|(name, of)| (name.to_owned(), of)).into());
-    let source = format::tests::source(Format::Json, TimestampFormat::Sql, &[("BID", bid, ColumnOrigin::Value(0))]);
+    let source = crate::tests::source(Format::Json, TimestampFormat::Sql, &[("BID", bid, ColumnOrigin::Value(0))]);
     let mut decoder = RowDecoder::new(
         &Source { case_insensitive_fields: true, ..source },
         &Schemas::default(),
@@ -228,7 +228,7 @@ fn nested_json_in_any_order_and_case_needs_no_general_decoder() {
 
 #[test]
 fn deep_nesting_in_an_unused_field_is_left_to_the_general_decoder() {
-    let source = format::tests::source(Format::Json, TimestampFormat::Sql, &[]);
+    let source = crate::tests::source(Format::Json, TimestampFormat::Sql, &[]);
     let text = format!("{{\"x\":{}{}}}", "[".repeat(100_000), "]".repeat(100_000));
     let mut decoder = RowDecoder::new(&source, &Schemas::default(), 0, false, &Warnings::default()).unwrap();
     assert_eq!(with_record(None, Some(text.as_bytes()), |record| decode(&mut decoder, record)), Ok(Vec::new()));
@@ -329,7 +329,7 @@ fn avro_and_protobuf_in_lockstep_give_the_rows_of_the_general_decoder() {
         );
         columns.retain(|_| samples.one_in(2));
         shuffle(samples, &mut columns);
-        let mut source = format::tests::source(Format::Schema(format), TimestampFormat::Number, &columns);
+        let mut source = crate::tests::source(Format::Schema(format), TimestampFormat::Number, &columns);
         source.schemas.value.text = Some(text);
         // Without columns, an Avro record is skipped as one nested value.
         assert_eq!(check_chunks(&source, builder, seed) == 0, is_avro && columns.is_empty(), "seed {seed}");
@@ -339,7 +339,7 @@ fn avro_and_protobuf_in_lockstep_give_the_rows_of_the_general_decoder() {
 #[test]
 fn long_doubles_round_as_in_the_general_decoder() {
     let source =
-        format::tests::source(Format::Json, TimestampFormat::Sql, &[("x", Type::Double, ColumnOrigin::Value(0))]);
+        crate::tests::source(Format::Json, TimestampFormat::Sql, &[("x", Type::Double, ColumnOrigin::Value(0))]);
     let new = |is_general| RowDecoder::new(&source, &Schemas::default(), 0, is_general, &Warnings::default()).unwrap();
     let (mut direct, mut general) = (new(false), new(true));
     for seed in leat_tests::tier::seeds(3_200) {
@@ -368,7 +368,7 @@ fn a_decimal_with_too_many_places_is_rounded_only_under_the_rules_of_flink() {
         [(CastRules::Ksql, false, false), (CastRules::Flink, true, false), (CastRules::Flink, false, true)]
     {
         let source =
-            Source { casts, exact_numbers, ..format::tests::source(Format::Json, TimestampFormat::Sql, &columns) };
+            Source { casts, exact_numbers, ..crate::tests::source(Format::Json, TimestampFormat::Sql, &columns) };
         let mut decoder = RowDecoder::new(&source, &Schemas::default(), 0, false, &Warnings::default()).unwrap();
         let mut read = |number: &str| {
             with_record(None, Some(format!("{{\"x\":{number}}}").as_bytes()), |it| decode(&mut decoder, it)).ok()

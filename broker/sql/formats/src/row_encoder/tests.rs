@@ -14,7 +14,7 @@ fn keys_and_values_equal_those_of_the_general_encoder() {
             unwrapped: samples.unwrapped(),
             key_source: samples.pick(&[KeySource::Legacy, KeySource::Row]),
             timestamps: samples.timestamp_format(),
-            ..samples::output()
+            ..leat_samples::output()
         };
         let input = samples.fields(2);
         let fields: Vec<_> = input

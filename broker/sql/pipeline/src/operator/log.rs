@@ -1,6 +1,7 @@
 //! What a stage reads from a partition's log: the entries, and its starting point.
 
 use bytes::Bytes;
+use leat_formats::BATCH_BYTES_MAX;
 use leat_plan::Stage;
 use leat_protocol::records::{BatchError, BatchHeader, Builder, Compression, Record, entry, records};
 

@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 
 use bytes::BytesMut;
-use leat_operators::stage::{Barrier, Emission, emission_bytes, record_bytes};
+use leat_operators::stage::{Barrier, Emission, record_bytes};
 use leat_protocol::records::{BatchError, BatchHeader, Builder, Compression};
 
 use super::emission_run::{EmissionRef, EmissionRun};
@@ -194,6 +194,7 @@ pub(super) fn sequence_before(sequence: u32) -> u32 {
 
 #[cfg(test)]
 mod tests {
+    use leat_operators::stage::emission_bytes;
     use leat_protocol::records::records;
 
     use leat_operators::stage::{Target, header};

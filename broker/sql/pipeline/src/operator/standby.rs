@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 
 use leat_formats::schema::VisibleSchemas;
-use leat_operators::stage::Emission;
+use leat_operators::stage::{Emission, emission_bytes};
 
 use super::entry::{Control, SnapshotPart};
 use super::log::Entry;
@@ -217,7 +217,7 @@ impl Standby {
         if emissions.is_empty() || index <= self.last_acked_index {
             return;
         }
-        self.buffered_bytes += emissions.iter().map(outbox::emission_bytes).sum::<usize>();
+        self.buffered_bytes += emissions.iter().map(emission_bytes).sum::<usize>();
         self.buffered.push_back((index, emissions));
         while self.buffered_bytes > self.buffer_bytes_max && !self.operator.is_exchange() {
             self.last_evicted_index = self.last_evicted_index.max(self.pop_oldest());
@@ -226,7 +226,7 @@ impl Standby {
 
     fn pop_oldest(&mut self) -> u64 {
         let (index, emissions) = self.buffered.pop_front().unwrap_or_default();
-        self.buffered_bytes -= emissions.iter().map(outbox::emission_bytes).sum::<usize>();
+        self.buffered_bytes -= emissions.iter().map(emission_bytes).sum::<usize>();
         index
     }
 

@@ -12,7 +12,7 @@ use leat_plan::aggregate::Accumulator;
 use leat_plan::graph::pattern::PatternError;
 use leat_plan::graph::pattern::analysis::{selects, unshifted};
 use leat_plan::graph::pattern::program::Program;
-use leat_plan::graph::{MatchRecognize, Navigation, Reference};
+use leat_plan::graph::{MatchRecognize, Reference};
 use leat_rows::codec::{CorruptState, Reader, put_bytes, put_uint, tag};
 use leat_rows::{Batch, NULL};
 use leat_state::Store;

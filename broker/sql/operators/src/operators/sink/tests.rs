@@ -157,7 +157,7 @@ fn a_source_record_can_keep_its_key_and_headers() {
     assert_eq!(records(&mut raw), ["raw={v:1}@0 x y", "null={v:1}@0 x y"]);
 
     let key = SinkKey::Fields { fields: vec![field("v", 1)], unless_null: Some(0), is_windowed: false };
-    let output = Output { key_format: Format::Json, ..samples::output() };
+    let output = Output { key_format: Format::Json, ..leat_samples::output() };
     let mut rekeyed = driver(Sink { key, output, ..sink() }, &types, false);
     rekeyed.rows(0, &rows);
     assert_eq!(records(&mut rekeyed), [r#"{"v":1}={v:1}@0"#, "null={v:1}@0"]);
