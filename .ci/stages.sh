@@ -13,7 +13,7 @@ FULL_STAGES=(
   semver:60 release:60 release-tests:90
   all-clients:70 segments:30 registry-clients:50 killed-brokers:50 differential:60 python-page:50
   openapi:50 console:60 deployment:50 sql-duckdb:50 queries-duckdb:50 graphs-faults:50 patterns-faults:50 long-isolation:90 sql-peers:50 patterns-flink:30
-  evolution:30 round-trip:30 debezium:50 connectors:60 postgres-clients:30 upgrade:90 package:90
+  evolution:30 round-trip:30 debezium:50 connectors:60 postgres-clients:30 upgrade:90 endurance:90 package:90
 )
 
 debug=$CARGO_TARGET_DIR/debug
@@ -227,6 +227,9 @@ stage_sql_peers() { release_tool engines --seeds 2; }
 stage_round_trip() { release_tool round-trip --cases 200; }
 
 stage_upgrade() { python3 -m leat_tools release upgrade be43a59; }
+
+# Too short to judge whether resources stay flat.
+stage_endurance() { release_tool endurance --minutes 6; }
 
 stage_package() {
   packaging/deb --output "$CI_WORK"

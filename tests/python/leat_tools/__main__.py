@@ -35,6 +35,7 @@ SUBCOMMANDS = {
     "console": ("console", "lint the web console, and test it in headless Chromium"),
     "deployment": ("deployment.launcher", "validate the Helm chart and the Compose file, and run them in namespaces"),
     "tiering": ("tiering.launcher", "restore a large tiered topic after the loss of every disk, and compare it"),
+    "endurance": ("endurance.launcher", "run all features on five secured brokers for hours, with an upgrade and faults"),
     "cluster-check": ("cluster_check", "test the cluster rig: five brokers in racks, with faults"),
     "sim": ("simulation", "trace one simulation seed, or search for a failing one"),
     "release": ("releases", "archive the data of a release, or test an upgrade from it"),
