@@ -3,6 +3,7 @@
 import shutil
 import time
 from collections.abc import Callable, Iterator
+from itertools import takewhile
 from random import Random
 
 from ..connectors.proxy import Proxy
@@ -20,14 +21,15 @@ class Actions:
         self.brokers, self.store, self.database, self.rng, self.report = brokers, store, database, Random(seed), report
         self.pipelines: list[Reader] = []
 
-    def schedule(self) -> Iterator[Callable[[], None]]:
-        """Each action occurs before any repeats."""
+    def schedule(self, deadline: float) -> Iterator[Callable[[], None]]:
+        """Each action occurs before any repeats, and at least once."""
         actions = [
             self.kill, self.kill_three, self.pause, self.restart, self.lose_disk, self.cut_store, self.move, self.rebalance, self.maintain,
             self.pause_pipeline, self.replace_pipeline, self.pause_connector, self.reconfigure, self.rotate_credentials,
         ]
-        while True:
-            yield from self.rng.sample(actions, len(actions))
+        yield from self.rng.sample(actions, len(actions))
+        while time.monotonic() < deadline:
+            yield from takewhile(lambda _: time.monotonic() < deadline, self.rng.sample(actions, len(actions)))
 
     def upgrade(self, node: int) -> None:
         self._run("cluster", "wait-safe", node)

@@ -11,7 +11,7 @@ from .workload import Workload
 class Backups(Workload):
     """It bypasses the proxy that causes the store's outages, so no fault excuses a failure."""
 
-    interval_s = 10
+    interval_s = 15
 
     def __init__(self, brokers: Brokers, store_port: int) -> None:
         super().__init__("backups", brokers)

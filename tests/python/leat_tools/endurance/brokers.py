@@ -34,11 +34,11 @@ TURNOVER = {
         "log.retention.check.interval.ms", "offsets.retention.check.interval.ms", "leat.remote.upload.interval.ms",
         "transaction.remove.expired.transaction.cleanup.interval.ms"), 10_000),
     **dict.fromkeys(("log.roll.ms", "leat.remote.delete.delay.ms", "leat.stray.retention.ms", "leat.backup.interval.ms"), 45_000),
-    **dict.fromkeys(("offsets.topic.segment.bytes", "transaction.state.log.segment.bytes", "leat.pipeline.base.bytes"), 32_768),
+    **dict.fromkeys(("offsets.topic.segment.bytes", "transaction.state.log.segment.bytes", "leat.pipeline.base.bytes"), 8192),
     "offsets.retention.minutes": RETENTION_S // 60, "remote.log.manager.task.interval.ms": 5000, "leat.remote.cache.bytes": 1 << 20,
-    "leat.backup.retention.count": 5, "leat.balancer.delay.ms": 20_000,
+    "leat.backup.retention.count": 5, "leat.balancer.delay.ms": 20_000, "leat.checkpoint.interval.bytes": 65_536,
 }
-SIZES = {"leat.shards": 2, "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3, "leat.pipeline.flush.ms": 500}
+SIZES = {"leat.shards": 2, "offsets.topic.num.partitions": 3, "transaction.state.log.num.partitions": 3, "leat.pipeline.flush.ms": 1000}
 
 
 class Brokers(Cluster):

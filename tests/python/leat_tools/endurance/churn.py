@@ -13,7 +13,7 @@ ROWS = 6
 
 
 class Tenants(Workload):
-    interval_s = 10
+    interval_s = 25
     count = 0
 
     def step(self) -> None:

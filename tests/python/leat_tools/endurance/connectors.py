@@ -17,7 +17,7 @@ CONNECTORS = ("accounts", "mirror", "ledger", "webhook")
 
 
 class Mirror(Workload):
-    interval_s = 2
+    interval_s = 5
 
     def __init__(self, brokers: Brokers, database: Database) -> None:
         super().__init__("mirror", brokers)

@@ -17,7 +17,7 @@ class Group:
 
 
 class Member(Workload):
-    interval_s = 2
+    interval_s = 5
 
     def __init__(self, group: Group, number: int) -> None:
         super().__init__(f"{group.protocol}-member-{number}", group.events.brokers)
@@ -43,7 +43,7 @@ class Member(Workload):
             commits = self.member.commit(asynchronous=False)
             group.acknowledged.update({at.partition: at.offset for at in commits if not at.error and at.offset >= 0})
             self.checked(group.delivery.next - self.checks)
-            if self.rng.random() < 0.03:
+            if self.rng.random() < 0.06:
                 self.disconnect()
 
     def backlog(self) -> str | None:

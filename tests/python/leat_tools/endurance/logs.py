@@ -6,6 +6,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 FAILURE = re.compile(r"panicked|^\S+\s+ERROR ")
+# A backup needs its coordinator and all leaders. `Backups` fails the run unless a later one succeeds.
+EXPECTED = re.compile(r"a backup failed error=.*(metadata leader|has no leader|confirmed its leader|broker \d is unreachable)")
 
 
 class Logs:
@@ -20,5 +22,5 @@ class Logs:
                 complete = log.read().rpartition(b"\n")[0]
             self.positions[path] += len(complete)
             for line in complete.decode(errors="replace").splitlines():
-                if FAILURE.search(line):
+                if FAILURE.search(line) and not EXPECTED.search(line):
                     yield f"{path.relative_to(self.root)}: {line}"

@@ -1,5 +1,6 @@
 """Pipelines over `events`. Each release creates its own, which start at the id `first`."""
 
+import json
 from collections.abc import Sequence
 from typing import Any
 
@@ -8,7 +9,7 @@ from .reader import Reader
 from .transactions import Events
 from .workload import Workload
 
-WINDOW_S, WINDOW_RETENTION_S = 5, 180
+WINDOW_S, WINDOW_RETENTION_S = 5, 45
 WINDOW_IDS = WINDOW_S * LANES
 # Actions replace it with other conditions that every row meets.
 CONDITION = "lane < 100"
@@ -21,9 +22,9 @@ def window_sum(id: int) -> int:
 
 class WindowReader(Reader):
     def check_tombstone(self, key: bytes) -> None:
-        """A key ends with its window's start. The transaction that expired it may not be acknowledged yet."""
+        """Only expired windows are deleted. The transaction that expired one may not be acknowledged yet."""
         latest_s = (self.end() // LANES + 1) * WINDOW_S
-        if not 0 <= (int.from_bytes(key[-8:]) - EPOCH_MS) / 1000 <= latest_s - WINDOW_RETENTION_S:
+        if not 0 <= (json.loads(key)["window_start"] - EPOCH_MS) / 1000 <= latest_s - WINDOW_RETENTION_S:
             super().check_tombstone(key)
 
 
@@ -53,7 +54,7 @@ def pipelines(events: Events, suffix: str, first: int, tripled: str) -> list[Rea
 class Totals(Workload):
     """Queries an aggregate that outlives its source's records. Each row must cover a growing prefix of its lane."""
 
-    interval_s = 3
+    interval_s = 5
     kind = "TABLE"
 
     def __init__(self, name: str, events: Events, first: int) -> None:

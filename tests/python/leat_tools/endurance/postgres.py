@@ -33,7 +33,7 @@ class Dashboard(Totals):
 class Upserts(Workload):
     """A prepared lookup in another session must see each committed row, and none that was rolled back."""
 
-    interval_s = 2
+    interval_s = 5
 
     def create(self) -> None:
         self.declare(f"CREATE TABLE {self.name} (id int PRIMARY KEY, amount bigint)")

@@ -21,14 +21,15 @@ NOISE = {"MiB": 4, "KiB": 128, "descriptors": 10, "threads": 3, "files": 20, "li
 def file_sizes(directories: Iterable[Path]) -> list[int]:
     sizes = []
     for parent, _, names in (entry for directory in directories for entry in os.walk(directory)):
-        for name in names:
+        # The space that a broker reserves for a full disk would dwarf any growth.
+        for name in set(names) - {"reserve"}:
             with suppress(FileNotFoundError):
                 sizes.append(os.stat(f"{parent}/{name}").st_size)
     return sizes
 
 
 class Resources(Workload):
-    interval_s = 20
+    interval_s = 30
 
     def __init__(self, brokers: Brokers, bucket: Path) -> None:
         super().__init__("resources", brokers)

@@ -101,9 +101,7 @@ class Scenario:
         self.report(message)
 
     def disturb(self) -> None:
-        deadline, schedule = time.monotonic() + self.duration_s, self.actions.schedule()
-        while time.monotonic() < deadline:
-            action = next(schedule)
+        for action in self.actions.schedule(time.monotonic() + self.duration_s):
             self.supervisor.guard(action.__name__, action)
             time.sleep(self.actions.rng.uniform(0, min(self.duration_s / 30, 30)))
             self.brokers.wait_ready(*self.brokers.nodes)

@@ -11,7 +11,7 @@ from .model import LANES, amount, expect
 from .workload import Workload, retry, send
 
 # A version is deleted only after its records have expired.
-RECORDS_PER_VERSION, VERSIONS = 30, 12
+RECORDS_PER_VERSION, VERSIONS = 10, 12
 
 
 class Evolving(Workload):
@@ -33,7 +33,7 @@ class Evolving(Workload):
         self.end += 1
         if self.end % RECORDS_PER_VERSION == 0:
             self._evolve()
-        if self.end % 10 == 0:
+        if self.end % 5 == 0:
             self._check_registry()
 
     def mark(self) -> None:

@@ -12,7 +12,7 @@ from .workload import REQUEST_TIMEOUT_S, Workload, poll, retry, send
 
 
 class Replayed(Workload):
-    """Writes one partition, and replays it every 15 steps."""
+    """Writes one partition, and replays it every 6 steps."""
 
     steps = 0
 
@@ -29,7 +29,7 @@ class Replayed(Workload):
     def step(self) -> None:
         self.write()
         self.steps += 1
-        if self.steps % 15 == 0 or self.stopping.is_set():
+        if self.steps % 6 == 0 or self.stopping.is_set():
             expect("the steps in the topic", self.verify(), self.steps)
             self.checked()
 

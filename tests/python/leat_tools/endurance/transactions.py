@@ -75,7 +75,7 @@ class Events(Transactional):
 class Relay(Transactional):
     """Doubles the amounts."""
 
-    interval_s = 2
+    interval_s = 5
 
     def __init__(self, name: str, events: Events) -> None:
         super().__init__(name, events.brokers)

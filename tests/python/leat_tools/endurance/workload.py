@@ -45,12 +45,13 @@ def retry(request: Callable[..., Any], *arguments: object, applied: tuple[str, .
 
 
 def eventually(subject: str, read: Callable[[], object], expected: object) -> None:
+    actual = None
+
     def matches() -> bool:
         nonlocal actual
         actual = retry(read)
         return actual == expected
 
-    actual = None
     wait_until(lambda: f"{subject}: {actual}, expected {expected}", matches, STALL_TIMEOUT_S - 10, interval_s=1)
 
 
@@ -83,7 +84,7 @@ def send(producer: Producer, topic: str, records: list[dict[str, Any]]) -> None:
 
 
 class Workload:
-    interval_s = 1.0
+    interval_s = 3.0
 
     def __init__(self, name: str, brokers: Brokers) -> None:
         self.name, self.brokers, self.rng = name, brokers, Random()
@@ -129,7 +130,7 @@ class Workload:
     def consumer(self, settings: dict[str, object] | None = None) -> Consumer:
         return self.clients.enter_context(closing(Consumer({
             **self.brokers.client(), "client.id": self.name, "group.id": self.name, "enable.auto.commit": False, "check.crcs": True,
-            "auto.offset.reset": "error", "isolation.level": "read_committed", "fetch.wait.max.ms": 1000, **(settings or {})})))
+            "auto.offset.reset": "error", "isolation.level": "read_committed", "fetch.wait.max.ms": 3000, **(settings or {})})))
 
     def producer(self, settings: dict[str, object] | None = None) -> Producer:
         producer = Producer({**self.brokers.client(), "client.id": self.name, "enable.idempotence": True, **(settings or {})})
