@@ -25,6 +25,9 @@ use crate::shard::{ReplicaCommand, ShardHandle, Ticket};
 enum LoadError {
     #[error("its partition is not open {reason}")]
     Offline { reason: String },
+    /// As while a snapshot replaces it.
+    #[error("its log is being reopened")]
+    Closed,
     #[error("the broker is shutting down")]
     Stopping,
     #[error("a batch of {size} bytes is truncated: only {} bytes are left", .left)]
@@ -121,7 +124,7 @@ impl<M: StateMachine> Actor<M> {
                 Ok(Some(machine)) => machine,
                 Ok(None) => return,
                 Err(reason) => {
-                    if !self.partition.is_removed() {
+                    if !self.partition.is_removed() && !matches!(reason, LoadError::Closed) {
                         tracing::error!(partition = %self.partition.dir_name(), %reason, "could not load a coordinator");
                     }
                     let rejected = self
@@ -143,7 +146,7 @@ impl<M: StateMachine> Actor<M> {
                     tracing::info!(partition = %self.partition.dir_name(), "unloaded a coordinator: its leader changed")
                 }
                 ExitReason::WriteLost => {
-                    tracing::warn!(partition = %self.partition.dir_name(), "reloading a coordinator")
+                    tracing::warn!(partition = %self.partition.dir_name(), "reloading a coordinator: a write was not committed")
                 }
             }
         }
@@ -168,7 +171,11 @@ impl<M: StateMachine> Actor<M> {
 
     /// Builds the state machine from the log. Returns `None` if the request channel closes.
     async fn load(&mut self) -> Result<Option<M>, LoadError> {
-        if self.partition.state() != State::Open {
+        let state = self.partition.state();
+        if state == State::Closed {
+            return Err(LoadError::Closed);
+        }
+        if state != State::Open {
             let reason = self.partition.offline_reason().map_or_else(String::new, |reason| reason.to_string());
             return Err(LoadError::Offline { reason });
         }
