@@ -96,6 +96,11 @@ operator COUNT="200" SEED=`date +%s` JOBS="6": _release
 soak MINUTES="30" *ARGS: _release-member
     {{ tools }} soak "$@"
 
+# Run all features on five secured brokers for two hours, with an upgrade and faults
+[group('long tests')]
+endurance *ARGS: _release
+    {{ tools }} endurance "$@"
+
 # Restore 50 GB from the object store after the loss of every disk, and compare every record
 [group('long tests')]
 tiering *ARGS: _release

@@ -35,6 +35,7 @@ TURNOVER = {
         "transaction.remove.expired.transaction.cleanup.interval.ms"), 10_000),
     **dict.fromkeys(("log.roll.ms", "leat.remote.delete.delay.ms", "leat.stray.retention.ms", "leat.backup.interval.ms"), 45_000),
     **dict.fromkeys(("offsets.topic.segment.bytes", "transaction.state.log.segment.bytes", "leat.pipeline.base.bytes"), 8192),
+    "metadata.log.segment.ms": 45_000, "metadata.max.retention.ms": RETENTION_S * 1000,
     "offsets.retention.minutes": RETENTION_S // 60, "remote.log.manager.task.interval.ms": 5000, "leat.remote.cache.bytes": 1 << 20,
     "leat.backup.retention.count": 5, "leat.balancer.delay.ms": 20_000, "leat.checkpoint.interval.bytes": 65_536,
 }
