@@ -232,8 +232,8 @@ impl fmt::Display for Warning {
             ),
             WarningKind::AmbiguousMessage => f.write_str(&leat_schema::protobuf::ambiguity_warning(name)),
             WarningKind::WrappedInteger => f.write_str(
-                "Integer arithmetic overflowed and wrapped around, so results can be wrong. Cast an operand to BIGINT \
-                 or DECIMAL.",
+                "An integer overflowed and wrapped around or was clamped, so results can be wrong. Use BIGINT or \
+                 DECIMAL for that operand or cast.",
             ),
             WarningKind::OverflowAsNull => f.write_str(
                 "A sum or a decimal result overflowed its type and became null. Cast the argument to a wider type: \

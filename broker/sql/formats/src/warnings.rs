@@ -46,7 +46,10 @@ impl Warnings {
         let name = name.char_indices().nth(NAME_CHARS_MAX).map_or(name, |(end, _)| &name[..end]);
         let mut counters = self.counters.lock().unwrap_or_else(PoisonError::into_inner);
         let find = |name: &str| counters.binary_search_by(|it| (it.0.kind, it.0.name.as_str()).cmp(&(kind, name)));
-        let name = if counters.len() < NAMES_MAX || find(name).is_ok() { name } else { OTHER_NAMES };
+        // The kinds that snapshots omit sort last, and must not affect the others.
+        let saved = counters.partition_point(|it| it.0.kind.has_exact_count());
+        let names = if kind.has_exact_count() { saved } else { counters.len() - saved };
+        let name = if names < NAMES_MAX || find(name).is_ok() { name } else { OTHER_NAMES };
         let position = find(name);
         let index = position.unwrap_or_else(|index| {
             let (total, counted_record) = (AtomicU64::new(0), AtomicU64::new(u64::MAX));

@@ -1,13 +1,19 @@
 //! Casts between types.
 
 use super::{EvalError, time};
-use crate::SqlState;
 use crate::decimal::Decimal;
 use crate::value::{Type, Value};
+use crate::{SqlState, overflow};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+
+/// The result of a cast that does not check its range. It notes an overflow if that is not `exact`.
+fn narrowed(exact: i128, result: impl Into<i64>) -> Value {
+    let result = result.into();
+    Value::Int(if i128::from(result) == exact { result } else { overflow::wrapped(result) })
+}
 
 /// The rules for converting values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -126,11 +132,11 @@ impl CastRules {
             }
             (Value::Double(double), Type::Integer | Type::BigInt) if self == CastRules::V1 => to_integer(*double, to),
             // As in Java: a double saturates, and an integer loses its high bits.
-            (Value::Double(double), Type::Integer) => Ok(Value::Int((*double as i32).into())),
-            (Value::Double(double), Type::BigInt) => Ok(Value::Int(*double as i64)),
-            (Value::Decimal(..), Type::Integer) => Ok(Value::Int((truncated(value) as i32).into())),
-            (Value::Decimal(..), Type::BigInt) => Ok(Value::Int(truncated(value) as i64)),
-            (Value::Int(int), Type::Integer) if self != CastRules::V1 => Ok(Value::Int((*int as i32).into())),
+            (Value::Double(double), Type::Integer) => Ok(narrowed(*double as i128, *double as i32)),
+            (Value::Double(double), Type::BigInt) => Ok(narrowed(*double as i128, *double as i64)),
+            (Value::Decimal(..), Type::Integer) => Ok(narrowed(truncated(value), truncated(value) as i32)),
+            (Value::Decimal(..), Type::BigInt) => Ok(narrowed(truncated(value), truncated(value) as i64)),
+            (Value::Int(int), Type::Integer) if self != CastRules::V1 => Ok(narrowed((*int).into(), *int as i32)),
             (Value::Int(int), Type::Integer) if i32::try_from(*int).is_err() => Err(out_of_range(int, to)),
             _ => Ok(value.clone()),
         }
