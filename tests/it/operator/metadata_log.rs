@@ -28,14 +28,12 @@ fn topics_survive_the_expiry_of_their_metadata_records() {
     cluster.terminate(3);
     let mut topic = Topic::create(&cluster, "events", &[1, 2]);
     let segments = [1, 2].map(|node| files::segments(&cluster, node, METADATA)).concat();
-    // A clean stop saves a checkpoint.
-    for node in [1, 2] {
-        cluster.terminate(node);
-        cluster.restart(node);
-    }
+    Topic::create(&cluster, "later", &[1, 2]);
     wait_until("the segments have expired", || !segments.iter().any(|segment| segment.exists()));
     cluster.kill(1);
+    cluster.kill(2);
     cluster.restart(1);
+    cluster.restart(2);
     cluster.restart(3);
     wait_until("all brokers know the topic", || (1..=3).all(|node| topic.describe(&cluster, node).is_some()));
     topic.write(&cluster);

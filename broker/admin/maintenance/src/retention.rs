@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use leat_storage::{Checkpoint, Env, LogReader};
+use leat_storage::LogReader;
 use tokio::sync::{oneshot, watch};
 
 use leat_node::clock::now_ms;
@@ -21,7 +21,7 @@ const DISK_FULL_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long one round waits for the pipelines of all partitions to release expired records.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Retention size for metadata entries that a saved image already covers.
+/// How much of the metadata log is retained.
 const METADATA_RETENTION_BYTES: u64 = 64 << 20;
 
 /// Checks every partition each `log.retention.check.interval.ms`, or sooner while the disk is full,
@@ -111,20 +111,13 @@ fn warn_if_future_timestamp(partition: &Partition, reader: &LogReader, retention
     }
 }
 
-/// Trims the metadata log, retaining the records that its saved image does not cover.
+/// Trims the metadata log. Each replica saves its image before it deletes a segment.
 async fn trim_metadata(server: &Server) {
     let metadata = &server.metadata;
-    let directory = server.directory.join(metadata.dir_name());
-    let (reply, loaded) = oneshot::channel();
-    server.pool.spawn(move || {
-        let _ = reply.send(Checkpoint::load(&Env::default(), &directory).ok().flatten());
-    });
-    let Ok(Some(checkpoint)) = loaded.await else { return };
-    let Some(reader) = metadata.reader() else { return };
+    let Some(reader) = metadata.reader().filter(|_| metadata.is_ready_leader()) else { return };
     let retention_ms = u64::try_from(server.config().metadata_max_retention_ms).ok();
-    let checkpoint_end_offset = checkpoint.end_offset_at_applied;
     if let Ok(Some(offset)) =
-        reader.retention_start(now_ms(), retention_ms, Some(METADATA_RETENTION_BYTES), checkpoint_end_offset)
+        reader.retention_start(now_ms(), retention_ms, Some(METADATA_RETENTION_BYTES), metadata.high_watermark())
         && offset > metadata.log_start()
     {
         server.shard(metadata).trim(metadata, offset).await;

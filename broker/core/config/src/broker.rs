@@ -563,7 +563,7 @@ broker_keys! {
         "Age at which a segment of the metadata log is rolled, if it has not reached 16 MiB. Below 1, only the size counts.",
         "As Kafka.";
     metadata_max_retention_ms: i64 = "metadata.max.retention.ms", long(i64::MIN), Ms, Some("-1"), Start,
-        "Age at which segments of the metadata log that a checkpoint covers are deleted. If negative, the last 64 MiB are kept.",
+        "Age at which segments of the metadata log are deleted. If negative, the last 64 MiB are kept.",
         "Unlike Kafka's 7 days: a broker that returns catches up from the log, without a snapshot transfer.";
     replica_lag_time_max_ms: i64 = "replica.lag.time.max.ms", long(i64::MIN), Ms, Some("30000"), Start,
         "A follower that has not reached the end of its leader's log for this long leaves the in-sync replicas. Values below 1000 count as 1000.",
