@@ -108,6 +108,15 @@ impl Documents {
         self.unread_line = Some(line);
     }
 
+    /// Counts a document that the caller cannot parse as skipped, or returns the error if none may be.
+    pub(super) fn skip(&mut self, bad: BadInput) -> Result<(), BadInput> {
+        if self.options.csv.skips_bad_rows != Some(true) {
+            return Err(bad);
+        }
+        self.skipped.add(bad);
+        Ok(())
+    }
+
     /// Reads the next document and returns its first line number; `None` at the end.
     fn read(&mut self) -> Result<Option<u64>, BadInput> {
         if let Some(line) = self.unread_line.take() {

@@ -97,7 +97,9 @@ impl Reader {
                 return Ok(None);
             }
             if self.frame.is_none() {
-                break;
+                // Validation accepts half of a surrogate pair, for example.
+                let Err(reason) = Value::parse(&self.document) else { break };
+                self.documents.skip(BadInput::new(self.line, reason))?;
             }
         }
         let line = self.line;

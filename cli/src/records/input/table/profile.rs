@@ -363,6 +363,11 @@ pub(super) fn is_finite(number: &str) -> bool {
     !matches!(number, "NaN" | "Infinity" | "-Infinity")
 }
 
+/// Whether SQL could not read a JSON number, such as `1e999`.
+fn exceeds_double(number: &str) -> bool {
+    number.contains(['e', 'E']) && number.parse().is_ok_and(f64::is_infinite)
+}
+
 pub(super) fn is_integer(number: &str) -> bool {
     is_finite(number) && !number.bytes().any(|byte| matches!(byte, b'.' | b'e' | b'E'))
 }
@@ -379,6 +384,7 @@ pub(super) fn read_boolean(value: &Value<'_>) -> Option<bool> {
 /// The value as a JSON number. A JSON string is not one, since the file could have had a number.
 pub(super) fn read_number<'a>(value: &'a Value<'_>, decimal: char) -> Option<Cow<'a, str>> {
     match value {
+        Value::Number(number) if exceeds_double(number) => None,
         Value::Number(number) => Some(Cow::Borrowed(number)),
         Value::Typed(typed) => match typed.json() {
             Some(json) => json.parse::<f64>().is_ok().then_some(Cow::Borrowed(json)),

@@ -296,6 +296,22 @@ fn bad_rows_can_be_skipped_and_are_counted() {
 }
 
 #[test]
+fn half_of_a_surrogate_pair_is_a_bad_row() {
+    let text = b"{\"u\":\"a\"}\n{\"u\":\"\\ud83d\"}\n{\"u\":\"b\"}\n";
+    let loaded = try_load("FILE", text, TableOptions { skips_bad_rows: true, ..TableOptions::default() }).unwrap();
+    assert_eq!(loaded.records.len(), 2);
+    assert!(loaded.notes.contains("line 2: skipped 1 bad row"), "{loaded:?}");
+}
+
+#[test]
+fn a_json_number_beyond_a_double_has_a_note() {
+    for rows in [1, 5000] {
+        let loaded = load(&("{\"e\":1.5}\n".repeat(rows) + "{\"e\":1e999}\n"));
+        assert!(loaded.notes.contains("1e999"), "{}", loaded.notes);
+    }
+}
+
+#[test]
 fn rows_that_are_arrays_have_a_note() {
     assert!(load(r#"[["a","b"],[1,2]]"#).notes.contains("an array is one row"));
 }
