@@ -22,6 +22,7 @@ mod disks;
 mod feature_levels;
 pub(crate) mod files;
 mod forced_recovery;
+mod groups;
 mod identity;
 mod membership;
 mod metadata_log;

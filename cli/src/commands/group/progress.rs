@@ -8,6 +8,7 @@ use leat_client::{
 };
 
 use crate::terminal::error::{Error, Result};
+use crate::terminal::report;
 
 /// A group and its partitions: those with a committed offset or assigned to a member.
 pub(super) struct Progress {
@@ -19,7 +20,9 @@ pub(super) struct Progress {
 #[derive(Debug, Default)]
 pub(super) struct PartitionProgress {
     pub(super) committed: Option<CommittedOffset>,
-    /// The log end offset; `None` if the partition no longer exists.
+    /// False after the deletion of its topic.
+    pub(super) exists: bool,
+    /// The log end offset; `None` if the partition no longer exists, or has no leader.
     pub(super) end_offset: Option<i64>,
     /// Indexes of the assigned members in the description: at most one, except in share groups.
     pub(super) member_indexes: Vec<usize>,
@@ -61,8 +64,16 @@ impl Progress {
         if group.state == "Dead" && partitions.is_empty() {
             return Err(Error::NotFound(format!("there is no group {group_id}: `leat group list` shows all groups")));
         }
-        let existing = existing_partitions(admin, partitions.keys()).await?;
-        for (partition, end) in consumer.end_offsets(&existing).await? {
+        let (leaders, mut online) = (leaders(admin, partitions.keys()).await?, Vec::new());
+        for (partition, progress) in &mut partitions {
+            progress.exists = leaders.contains_key(partition);
+            match leaders.get(partition) {
+                Some(Some(_)) => online.push(partition.clone()),
+                Some(None) => report!("Warning: {partition} has no leader, so its end offset is unknown."),
+                None => {}
+            }
+        }
+        for (partition, end) in consumer.end_offsets(&online).await? {
             partitions.entry(partition).or_default().end_offset = Some(end);
         }
         Ok(Self { group, partitions })
@@ -80,29 +91,27 @@ async fn describe(admin: &Admin, name: &str) -> Result<GroupDescription> {
     Ok(described.ok_or_else(|| Error::Failed(format!("the broker returned no description of group {name}")))??)
 }
 
-/// Filters out partitions that no longer exist, whose offsets cannot be queried.
-async fn existing_partitions(
+/// The leader of each existing partition of these partitions' topics.
+async fn leaders(
     admin: &Admin,
     partitions: impl Iterator<Item = &TopicPartition>,
-) -> Result<Vec<TopicPartition>> {
-    let partitions: Vec<_> = partitions.cloned().collect();
-    let mut names: Vec<&str> = partitions.iter().map(|partition| &*partition.topic).collect();
+) -> Result<BTreeMap<TopicPartition, Option<i32>>> {
+    let mut names: Vec<&str> = partitions.map(|partition| &*partition.topic).collect();
     names.dedup();
+    let mut leaders = BTreeMap::new();
     if names.is_empty() {
-        return Ok(partitions);
+        return Ok(leaders);
     }
-    let mut partition_counts = BTreeMap::new();
-    for (name, described) in names.iter().zip(admin.describe_topics(&names).await?) {
+    for described in admin.describe_topics(&names).await? {
         match described {
-            Ok(topic) => _ = partition_counts.insert(*name, topic.partitions.len()),
+            Ok(topic) => leaders.extend(
+                topic.partitions.iter().map(|it| (TopicPartition::new(topic.name.clone(), it.partition), it.leader)),
+            ),
             Err(error) if is_unknown_topic(&error) => {}
             Err(error) => return Err(error.into()),
         }
     }
-    let exists = |partition: &&TopicPartition| {
-        partition_counts.get(&*partition.topic).is_some_and(|count| (partition.partition as usize) < *count)
-    };
-    Ok(partitions.iter().filter(exists).cloned().collect())
+    Ok(leaders)
 }
 
 fn is_unknown_topic(error: &ClientError) -> bool {

@@ -86,11 +86,9 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         return Err(Error::Failed(format!("group {} has {members}: stop them before resetting it", args.group)));
     }
     let committed = progress.iter().flat_map(|progress| &progress.partitions);
-    let committed = committed.filter_map(|(partition, entry)| {
-        // Skip partitions that no longer exist.
-        entry.end_offset?;
-        Some((partition.clone(), entry.committed.as_ref()?.offset))
-    });
+    let committed = committed
+        .filter(|(_, entry)| entry.exists)
+        .filter_map(|(partition, entry)| Some((partition.clone(), entry.committed.as_ref()?.offset)));
     let changes = plan(&args, &consumer, &committed.collect()).await?;
     if args.execute {
         let offsets = changes.iter().map(|change| (change.partition.clone(), change.new_offset));
@@ -105,7 +103,9 @@ pub(crate) async fn run(args: Args) -> Result<()> {
         }
     }
     print_changes(&args, &changes)?;
-    if !args.execute {
+    if members > 0 {
+        report!("nothing was changed. Stop the group's members, and pass --execute to apply the change");
+    } else if !args.execute {
         report!("nothing was changed. Pass --execute to apply the change");
     }
     Ok(())
@@ -142,9 +142,9 @@ async fn plan(args: &Args, consumer: &Consumer, committed: &BTreeMap<TopicPartit
         Some(Change { new_offset: reset.resolve(offsets)?, current_offset: offsets.committed, partition })
     };
     let changes: Vec<_> = selected_partitions.into_iter().filter_map(change).collect();
-    if changes.is_empty() && args.shift.is_some() {
-        let group = &args.group;
-        report!("Warning: group {group} has no committed offset to shift there; use --to.");
+    if changes.is_empty() {
+        let (group, verb) = (&args.group, if args.shift.is_some() { "shift" } else { "reset" });
+        report!("Warning: group {group} has no committed offset to {verb} there; use --topic and --to.");
     }
     Ok(changes)
 }
