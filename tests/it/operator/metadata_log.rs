@@ -32,8 +32,7 @@ fn topics_survive_the_expiry_of_their_metadata_records() {
     wait_until("the segments have expired", || !segments.iter().any(|segment| segment.exists()));
     cluster.kill(1);
     cluster.kill(2);
-    cluster.restart(1);
-    cluster.restart(2);
+    cluster.restart_nodes(&[1, 2]);
     cluster.restart(3);
     wait_until("all brokers know the topic", || (1..=3).all(|node| topic.describe(&cluster, node).is_some()));
     topic.write(&cluster);
