@@ -365,3 +365,22 @@ async fn concurrent_pipelines_all_finish() {
     }
     assert_within_memory(&cluster);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn merged_records_leave_the_disk_long_before_a_segment_is_full() {
+    if skip_unless_leat("merged_records_leave_the_disk_long_before_a_segment_is_full") {
+        return;
+    }
+    let mut fixture = Fixture::with(&[("leat.pipeline.base.bytes", "4096")]).await;
+    fixture.execute(&format!("{STREAM} CREATE TABLE t AS SELECT k, COUNT(*) AS n FROM s GROUP BY k;")).await;
+    let first_segment = fixture.directory.path().join("t-partials-0/00000000000000000000.log");
+    let step = format!("{} SELECT n FROM t WHERE k = 0;", insert(0..100));
+    fixture.execute(&step).await;
+    assert!(first_segment.exists());
+    wait_until_async("the first segment is deleted", async || {
+        fixture.execute(&step).await;
+        !first_segment.exists()
+    })
+    .await;
+    fixture.stop();
+}

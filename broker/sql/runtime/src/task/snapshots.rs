@@ -30,6 +30,9 @@ const IN_FLIGHT_BYTES: u64 = (PARTS_IN_FLIGHT_MAX * PART_BYTES) as u64;
 /// A padding record follows each run of this many parts, so that the segment can end there.
 const PARTS_PER_PADDING: u32 = 64;
 
+/// The internal topic rolls once it is larger than this many of the shortest snapshot intervals.
+const SNAPSHOTS_PER_SEGMENT: u64 = 4;
+
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Standbys apply an entry only after their leader has reported it, and need it until then.
@@ -181,12 +184,14 @@ impl Task {
     }
 
     /// Snapshots do not count toward `segment.bytes`, but can be half of the internal topic, of which
-    /// only whole segments are freed.
+    /// only whole segments are freed. Its records have no time, so `segment.ms` never rolls it.
     fn roll_if_full(&self) {
+        let segment_bytes = log_config(&self.partition.config(), self.role.partition).segment_bytes;
+        let bytes_max = self.server.config().leat_pipeline_base_bytes.saturating_mul(SNAPSHOTS_PER_SEGMENT);
         if self.role.stage == Stage::Merge
             && self.server.image().level() >= leat_metadata::INTEGRITY_LEVEL
             && let Some(Ok(bytes)) = self.partition.reader().map(|reader| reader.size_bytes())
-            && bytes > u64::from(log_config(&self.partition.config(), self.role.partition).segment_bytes)
+            && bytes > bytes_max.min(segment_bytes.into())
         {
             drop(self.server.shard(&self.partition).propose(&self.partition, ROLL_FRAME.0, ROLL_FRAME.1.into()));
         }
