@@ -83,6 +83,16 @@ def send(producer: Producer, topic: str, records: list[dict[str, Any]]) -> None:
     expect(f"the errors of the writes to {topic}", errors, [None] * len(records))
 
 
+def discard(producer: Producer) -> None:
+    """Closing raises a fatal error once more. A producer is fenced if a fault makes its transaction time out."""
+    producer.purge()
+    try:
+        producer.close()
+    except KafkaException as error:
+        if error.args[0].code() != KafkaError._FENCED:
+            raise
+
+
 class Workload:
     interval_s = 3.0
 
@@ -134,8 +144,7 @@ class Workload:
 
     def producer(self, settings: dict[str, object] | None = None) -> Producer:
         producer = Producer({**self.brokers.client(), "client.id": self.name, "enable.idempotence": True, **(settings or {})})
-        self.clients.callback(producer.close)
-        self.clients.callback(producer.purge)
+        self.clients.callback(discard, producer)
         return producer
 
     def create_topic(self, name: str, partitions: int, *configs: str) -> None:
