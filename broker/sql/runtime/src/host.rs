@@ -247,6 +247,9 @@ impl Tasks {
             pipelines.push(pipeline);
         }
         self.pipelines.queries.remove_unused_indexes(&self.server);
+        let is_local = |group: &GroupId| self.server.partitions.get(group.topic_id, group.partition).is_some();
+        self.last_entry_times.retain(|group, _| is_local(group));
+        self.pipelines.holds.retain_partitions(is_local);
         crate::tick_intervals::update(&self.server, image, &pipelines);
         let routes = WatermarkRoutes::new(&pipelines);
         if *self.routes.borrow() != routes {

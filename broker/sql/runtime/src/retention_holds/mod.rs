@@ -175,6 +175,12 @@ impl RetentionHolds {
         RetentionHolds { server: Arc::downgrade(server), ..RetentionHolds::default() }
     }
 
+    /// Forgets the partitions that were deleted or have moved away.
+    pub(crate) fn retain_partitions(&self, is_local: impl Fn(&GroupId) -> bool) {
+        self.scanned.lock().retain(|group, _| is_local(group));
+        self.releases.lock().retain(|group, _| is_local(group));
+    }
+
     /// The results of the last scan.
     fn stage_holds(&self, partition: &Partition) -> Vec<StageHold> {
         self.scanned.lock().get(&partition.group).cloned().unwrap_or_default()
@@ -195,5 +201,23 @@ impl RetentionHolds {
         let min_offset = holds.iter().map(|hold| hold.first_offset(roll)).min();
         self.scanned.lock().insert(partition.group, holds);
         Ok(min_offset.unwrap_or(i64::MAX))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_removed_partitions_are_forgotten() {
+        let holds = RetentionHolds::default();
+        let [local, removed] = [1, 2].map(|partition| GroupId { partition, ..GroupId::METADATA });
+        for group in [local, removed] {
+            holds.scanned.lock().insert(group, Vec::new());
+            holds.releases.lock().insert(group, Releases::default());
+        }
+        holds.retain_partitions(|group| *group == local);
+        assert_eq!(holds.scanned.lock().keys().collect::<Vec<_>>(), [&local]);
+        assert_eq!(holds.releases.lock().keys().collect::<Vec<_>>(), [&local]);
     }
 }
