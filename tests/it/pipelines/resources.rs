@@ -374,7 +374,7 @@ async fn merged_records_leave_the_disk_long_before_a_segment_is_full() {
     let mut fixture = Fixture::with(&[("leat.pipeline.base.bytes", "4096")]).await;
     fixture.execute(&format!("{STREAM} CREATE TABLE t AS SELECT k, COUNT(*) AS n FROM s GROUP BY k;")).await;
     let first_segment = fixture.directory.path().join("t-partials-0/00000000000000000000.log");
-    let step = format!("{} SELECT n FROM t WHERE k = 0;", insert(0..100));
+    let step = format!("SET 'wait' = '60 s'; {} SELECT n FROM t WHERE k = 0;", insert(0..100));
     fixture.execute(&step).await;
     assert!(first_segment.exists());
     wait_until_async("the first segment is deleted", async || {
