@@ -1,8 +1,9 @@
 //! Pipelines read only committed records, once their transaction has completed.
 
-use leat_client::{Producer, ProducerRecord};
+use leat_client::{Admin, NewTopic, Producer, ProducerRecord};
 use serde_json::{Value as Json, json};
 
+use super::killable::KillableBroker;
 use super::{Fixture, read, text};
 use crate::harness::skip_unless_leat;
 
@@ -148,4 +149,50 @@ async fn the_results_of_a_committed_transaction_do_not_wait_for_the_next_one() {
     assert_eq!(counts(&fixture.broker.bootstrap(), 2).await, [r#"{"n":2}"#, r#"{"n":1}"#]);
     producer.close().await;
     fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pipeline_created_during_transactions_emits_the_rows_before_them_exactly_once() {
+    if skip_unless_leat("a_pipeline_created_during_transactions_emits_the_rows_before_them_exactly_once") {
+        return;
+    }
+    for policy in ["delete", "compact"] {
+        let mut broker = KillableBroker::start(&[]).await;
+        let bootstrap = broker.bootstrap.clone();
+        let admin = Admin::builder().bootstrap(&bootstrap).build().await.expect("an admin client");
+        admin.create_topic(NewTopic::new("s").partitions(1).config("cleanup.policy", policy)).await.expect("a topic");
+        let send = async |producer: &Producer, key: &str| {
+            let record = ProducerRecord::to("s").key(key.to_owned()).value(r#"{"g":1}"#);
+            producer.send(record).await.expect("buffer space").await.expect("an acknowledgement");
+        };
+        let open_transaction = async |id: &str| {
+            let builder = Producer::builder().bootstrap(&bootstrap).transactional_id(id.to_owned());
+            let producer = builder.build().await.expect("a producer");
+            producer.begin_transaction().expect("a transaction");
+            send(&producer, id).await;
+            producer
+        };
+        let expect_counts = async |count: usize| {
+            let records = read(&bootstrap, "counts", |records| records.len() >= count).await;
+            let counts = Vec::from_iter(records.iter().map(|record| text(record.value.as_ref())));
+            assert_eq!(counts, Vec::from_iter((1..=count).map(|n| json!({ "n": n }).to_string())), "{policy}");
+        };
+        send(&broker.producer, "before").await;
+        let (first, second) = (open_transaction("first").await, open_transaction("second").await);
+        send(&broker.producer, "after").await;
+        let statements = "CREATE STREAM s (g INT) WITH (kafka_topic='s', value_format='JSON');
+            CREATE TABLE counts AS SELECT g, COUNT(*) AS n FROM s GROUP BY g;";
+        broker.sql.execute(statements).await.expect("a pipeline");
+        expect_counts(1).await;
+        first.commit_transaction().await.expect("EndTxn succeeds");
+        expect_counts(2).await;
+        // The replay does not wait at the first transaction, and must emit the same.
+        broker.kill();
+        second.abort_transaction().await.expect("EndTxn succeeds");
+        expect_counts(3).await;
+        broker.kill();
+        send(&broker.producer, "last").await;
+        expect_counts(4).await;
+        broker.stop().await;
+    }
 }

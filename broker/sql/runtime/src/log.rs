@@ -112,7 +112,7 @@ pub(crate) fn read_stable(
     let to_entry = |frame: Bytes| match parse(frame)? {
         Entry::Batch(batch) => {
             let header = BatchHeader::parse(&batch)?;
-            Ok(if is_visible(partition, &header) { Entry::Batch(batch) } else { Entry::Skipped(header.next_offset()) })
+            Ok(if is_visible(partition, &header) { Entry::Batch(batch) } else { Entry::Skipped(header) })
         }
         other => Ok(other),
     };
@@ -227,7 +227,11 @@ pub fn entry_index_of(reader: &LogReader, offset: i64) -> Result<u64, Error> {
 
 /// The offset of the first record at or after an entry.
 pub(crate) fn offset_of_entry(reader: &LogReader, index: u64) -> Result<i64, Error> {
-    step(|| reader.entry_header(index)).map(|header| header.base_offset).map_err(Error::Storage)
+    entry_header(reader, index).map(|header| header.base_offset)
+}
+
+pub(crate) fn entry_header(reader: &LogReader, index: u64) -> Result<BatchHeader, Error> {
+    step(|| reader.entry_header(index)).map_err(Error::Storage)
 }
 
 /// The highest watermark committed for a pipeline before its `Start` entry; `None` unless that

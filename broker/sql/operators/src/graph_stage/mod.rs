@@ -24,6 +24,7 @@ use leat_formats::schema::{Schemas, VisibleSchemas};
 use leat_formats::{Warning, open_records};
 use leat_plan::graph::{Graph, Limits, NodeId, StageId, StageKind};
 use leat_plan::{Format, PlanError, TimestampFormat};
+use leat_protocol::records::BatchHeader;
 use leat_rows::MIN_TIMESTAMP;
 use leat_rows::codec::{CorruptState, Reader, put_bytes};
 use leat_state::{Export, Store};
@@ -174,11 +175,13 @@ impl GraphStage {
         self.dataflow.clock_deadline()
     }
 
-    /// Queues a transaction marker or an aborted batch. Returns whether the stage must run.
-    pub fn push_marker(&mut self) -> bool {
-        let has_work = if let Input::Scan(scan) = self.start_entry() { scan.push_marker() } else { false };
-        self.is_idle = !has_work;
-        has_work
+    /// Tracks transactions by the header of the next batch, also of a marker or an aborted one. Before
+    /// the first batch of each, it queues a flush, whether or not the records are queued too. Repeating
+    /// the call has no effect. Returns whether there is a flush to run.
+    pub fn push_header(&mut self, header: &BatchHeader) -> bool {
+        let flushes = if let Input::Scan(scan) = &mut self.input { scan.push_header(header) } else { false };
+        self.is_idle &= !flushes;
+        flushes
     }
 
     /// Queues a watermark. An exchange stage ignores it.

@@ -10,10 +10,20 @@ use leat_protocol::records::BatchHeader;
 use super::log::is_padding;
 use super::{Control, Entry, NextAction, Operator, OperatorError, StageState};
 
+/// The work that a graph has left.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Paused {
+    InEntry {
+        end_offset: i64,
+    },
+    /// See [`Operator::start_flush_before`].
+    BeforeEntry,
+}
+
 impl Operator {
     /// Whether an entry is partly applied. Until it is applied, call only [`Operator::resume`].
     pub fn is_paused(&self) -> bool {
-        self.paused_end_offset.is_some() || self.paused_batch.is_some()
+        self.paused.is_some() || self.paused_batch.is_some()
     }
 
     /// Makes a graph pause as often as it can. Its emissions stay the same.
@@ -25,7 +35,7 @@ impl Operator {
 
     /// Continues with the entry that is partly applied, until the next pause.
     pub fn resume(&mut self, out: &mut Vec<Emission>) -> Result<NextAction, OperatorError> {
-        let (StageState::Graph(stage), Some(end_offset)) = (&mut self.stage, self.paused_end_offset) else {
+        let (StageState::Graph(stage), Some(paused)) = (&mut self.stage, self.paused) else {
             return self.resume_batch(out);
         };
         let first_new_emission = out.len();
@@ -33,8 +43,11 @@ impl Operator {
         self.advance_sequences(&out[first_new_emission..]);
         match outcome {
             RunOutcome::Idle => {
-                (self.paused_end_offset, self.next_offset) = (None, end_offset);
-                self.finish_entry();
+                self.paused = None;
+                if let Paused::InEntry { end_offset } = paused {
+                    self.next_offset = end_offset;
+                    self.finish_entry();
+                }
             }
             RunOutcome::Paused | RunOutcome::AwaitsSchemas => {}
             RunOutcome::Savepoint(savepoint) => {
@@ -63,6 +76,17 @@ impl Operator {
     /// The savepoint whose remaining barriers an exchange stage is waiting for.
     pub fn aligning_savepoint(&self) -> Option<u64> {
         if let StageState::Graph(stage) = &self.stage { stage.aligning_savepoint() } else { None }
+    }
+
+    /// Queues the flush with which the next entry begins, while its transaction is still open. The
+    /// emissions are those of an operator that waits for the outcome, whichever that is.
+    pub fn start_flush_before(&mut self, next: &BatchHeader) {
+        assert!(!self.is_paused(), "the previous entry is partly applied");
+        self.paused = self.push_header(next).then_some(Paused::BeforeEntry);
+    }
+
+    pub(super) fn push_header(&mut self, header: &BatchHeader) -> bool {
+        if let StageState::Graph(stage) = &mut self.stage { stage.push_header(header) } else { false }
     }
 
     /// Queues a batch. Returns the offset after it.

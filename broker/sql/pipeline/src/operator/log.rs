@@ -13,8 +13,8 @@ use crate::EntryError;
 pub enum Entry {
     /// A batch of records.
     Batch(Bytes),
-    /// Records of an aborted transaction, or a transaction marker. Contains the offset after them.
-    Skipped(i64),
+    /// Records of an aborted transaction, or a transaction marker.
+    Skipped(BatchHeader),
     /// A control entry for pipelines.
     Control(Control),
     /// An entry that pipelines ignore.

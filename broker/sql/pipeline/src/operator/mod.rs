@@ -42,6 +42,7 @@ use leat_formats::read_records;
 use leat_operators::GraphStage;
 use leat_operators::stage::{Barrier, Emission, StageError, Target};
 use leat_plan::PlanError;
+use leat_protocol::records::BatchHeader;
 pub use leat_state::Backend;
 use leat_state::Store;
 
@@ -55,6 +56,7 @@ pub use self::entry::{
     SourcePartitions, Switch, Tick,
 };
 pub use self::error::OperatorError;
+use self::graph::Paused;
 pub use self::log::{Entry, RecoveryPoint, min_retained_offset, padding_batch, parse};
 use self::outbox as sequences;
 pub use self::outbox::{DeliveryOutcome, Outbox, distance as sequence_distance, sequence_after};
@@ -101,8 +103,7 @@ pub struct Operator {
     /// precede the pipeline.
     restart_offset: i64,
     next_offset: i64,
-    /// While an entry is partly applied: the value of `next_offset` after it.
-    paused_end_offset: Option<i64>,
+    paused: Option<Paused>,
     /// The batch that a linear source stage has partly applied, and the offset of the record that
     /// waits for its schema.
     paused_batch: Option<Bytes>,
@@ -168,7 +169,7 @@ impl Operator {
             next_index,
             restart_offset,
             next_offset: restart_offset,
-            paused_end_offset: None,
+            paused: None,
             paused_batch: None,
             awaiting_offset: None,
             flushed_offset: i64::MIN,
@@ -244,19 +245,18 @@ impl Operator {
             Entry::Batch(batch) => {
                 self.replay_cost_bytes += batch.len() as u64;
                 if is_graph {
-                    self.paused_end_offset = Some(self.push_batch(batch)?);
+                    self.paused = Some(Paused::InEntry { end_offset: self.push_batch(batch)? });
+                    self.push_header(&BatchHeader::parse(batch)?);
                     return self.resume(out);
                 }
                 self.apply_batch(batch, self.restart_offset, out)?
             }
-            Entry::Skipped(next_offset) => {
-                if let StageState::Graph(stage) = &mut self.stage
-                    && stage.push_marker()
-                {
-                    self.paused_end_offset = Some(*next_offset);
+            Entry::Skipped(header) => {
+                if self.push_header(header) {
+                    self.paused = Some(Paused::InEntry { end_offset: header.next_offset() });
                     return self.resume(out);
                 }
-                self.next_offset = *next_offset;
+                self.next_offset = header.next_offset();
                 NextAction::Continue
             }
             // If snapshots counted as replay, those of a partition's readers would trigger each other.
@@ -279,7 +279,7 @@ impl Operator {
             }
             Entry::Control(control) if is_graph => {
                 self.push_control(control);
-                self.paused_end_offset = Some(self.next_offset);
+                self.paused = Some(Paused::InEntry { end_offset: self.next_offset });
                 return self.resume(out);
             }
             Entry::Control(control) => self.apply_control(control, out)?,

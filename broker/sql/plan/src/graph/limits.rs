@@ -25,9 +25,9 @@ pub struct Limits {
     /// fill the buffer, however many rows arrive.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub defers_final_windows: bool,
-    /// A source stage flushes at the end of a transaction, since its tick may be behind the next one.
+    /// A source stage flushes before each transaction. Those that are older than the pipeline have no tick.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub flushes_at_markers: bool,
+    pub flushes_before_transactions: bool,
 }
 
 impl Limits {
@@ -48,7 +48,7 @@ impl Limits {
             late_windows: Some(256),
             spills_sessions: true,
             defers_final_windows: true,
-            flushes_at_markers: true,
+            flushes_before_transactions: true,
         }
     }
 

@@ -175,7 +175,7 @@ impl FetchResponse {
                 Entry::Control(Control::Advance(advance)) if [0, self.next.writer].contains(&advance.pipeline) => {
                     self.entries.push(FetchedEntry { watermark: Some(advance.watermark), ..FetchedEntry::default() });
                 }
-                Entry::Skipped(next_offset) => self.next.offset = self.next.offset.max(next_offset),
+                Entry::Skipped(header) => self.next.offset = self.next.offset.max(header.next_offset()),
                 Entry::Control(_) | Entry::Other => {}
             }
         }

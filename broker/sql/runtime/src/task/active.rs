@@ -60,6 +60,7 @@ impl ActiveTask<'_> {
             let entries = self.read().await?;
             self.announce_added_partitions(leader_epoch).await?;
             if entries.as_ref().is_some_and(|entries| entries.len() == 0) {
+                self.flush_before_open_transaction(leader_epoch).await?;
                 self.channels.values().for_each(|channel| channel.set_linger(false));
                 self.spill().await?;
                 self.report_status();

@@ -6,6 +6,7 @@ use leat_operators::stage::Emission;
 use leat_pipeline::operator::{CompactedInput, Operator};
 use leat_plan::Stage;
 use leat_protocol::records::BatchHeader;
+use leat_rows::MIN_TIMESTAMP;
 
 use super::ticks::IDLE_CHECK_INTERVAL;
 use super::{ActiveTask, Pace, TaskExit};
@@ -36,7 +37,10 @@ impl ActiveTask<'_> {
                 return Err(TaskExit::LeadershipLost);
             }
             self.wait_while_stalled(leader_epoch).await?;
-            if self.task.partition.first_unstable_offset() < end_offset {
+            let stable_offset = self.task.partition.first_unstable_offset().min(end_offset);
+            let has_open_transaction = stable_offset < end_offset;
+            if has_open_transaction && self.operator.next_offset() >= stable_offset {
+                self.report_status();
                 tokio::time::sleep(IDLE_CHECK_INTERVAL).await;
                 continue;
             }
@@ -44,23 +48,27 @@ impl ActiveTask<'_> {
             let (reader, offset) = (reader.clone(), self.operator.next_offset());
             let read = self
                 .task
-                .read_log(Pace::CaughtUp, move || log::batches_up_to(&reader, offset, end_offset, bytes_max as u32 / 4))
+                .read_log(Pace::CaughtUp, move || {
+                    log::batches_up_to(&reader, offset, stable_offset, bytes_max as u32 / 4)
+                })
                 .await?;
-            let (mut batches, next_offset) = read.unwrap_or_else(|| (Vec::new(), end_offset));
+            let (mut batches, next_offset) = read.unwrap_or_else(|| (Vec::new(), stable_offset));
             // A batch that cannot be parsed is kept, so that applying it reports the error.
             batches.retain(|batch| {
                 BatchHeader::parse(batch).map_or(true, |header| log::is_visible(&self.task.partition, &header))
             });
             self.account.budget.record_applied(batches.iter().map(Bytes::len).sum());
             self.pace = if next_offset < end_offset { Pace::Behind } else { Pace::CaughtUp };
-            let missed_watermark = missed_watermark.take_if(|_| next_offset >= end_offset);
-            let out = self.apply_in_slices(CompactedInput::new(batches, next_offset, missed_watermark)).await?;
+            // Any watermark flushes a graph.
+            let flush = (has_open_transaction && next_offset >= stable_offset).then_some(MIN_TIMESTAMP);
+            let watermark = missed_watermark.take_if(|_| next_offset >= end_offset).or(flush);
+            let out = self.apply_in_slices(CompactedInput::new(batches, next_offset, watermark)).await?;
             self.deliveries.has_deferred = true;
             deferred_bytes += out.iter().map(leat_operators::stage::emission_bytes).sum::<usize>();
             deferred.extend(out);
             drop(memory);
             deferred_memory.set(deferred_bytes as u64);
-            if next_offset >= end_offset || deferred_bytes as u64 >= bytes_max {
+            if next_offset >= stable_offset || deferred_bytes as u64 >= bytes_max {
                 self.save_snapshot(std::mem::take(&mut deferred)).await?;
                 (deferred_bytes, self.deliveries.has_deferred) = (0, false);
             }

@@ -3,12 +3,14 @@
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use std::vec::IntoIter;
 
 use leat_pipeline::operator::{Control, LeaderClocks, Tick};
 use tokio::sync::Notify;
 
 use super::stall::STALL_POLL_INTERVAL;
-use super::{ActiveTask, TaskExit};
+use super::{ActiveTask, Pace, TaskExit};
+use crate::log;
 use leat_node::clock::now_ms;
 
 /// How often an idle partition checks the watermarks of the others.
@@ -35,12 +37,32 @@ impl ActiveTask<'_> {
         }
     }
 
+    fn is_behind_open_transaction(&self) -> bool {
+        let partition = &self.task.partition;
+        partition.applied() >= self.operator.next_index() && partition.first_unstable_offset() < i64::MAX
+    }
+
+    /// Emits the results of the rows before an open transaction that has no tick in front of it.
+    pub(super) async fn flush_before_open_transaction(&mut self, leader_epoch: i32) -> Result<(), TaskExit> {
+        let index = self.operator.next_index();
+        if self.operator.has_pending_flush()
+            && self.is_behind_open_transaction()
+            && log::next_rollback(&self.task.partition, index) != Some(index)
+            && let Some(reader) = self.task.partition.reader()
+        {
+            let header = self.task.read_log(Pace::CaughtUp, move || log::entry_header(&reader, index)).await?;
+            if !header.is_entry() {
+                self.operator.start_flush_before(&header);
+                self.apply_all(IntoIter::default(), leader_epoch).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Waits for more entries, and commits any tick or advance that becomes due in the meantime.
     pub(super) async fn wait_for_entries(&mut self, changed: &Arc<Notify>) -> Result<(), TaskExit> {
-        let partition = &self.task.partition;
-        if partition.applied() >= self.operator.next_index() && partition.first_unstable_offset() < i64::MAX {
-            // The next entry belongs to an open transaction. A tick committed now would be stuck
-            // behind it.
+        if self.is_behind_open_transaction() {
+            // A tick committed now would be stuck behind it.
             let _ = tokio::time::timeout(IDLE_CHECK_INTERVAL, changed.notified()).await;
             return Ok(());
         }

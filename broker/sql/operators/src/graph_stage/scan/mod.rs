@@ -2,15 +2,16 @@
 
 mod records;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use leat_formats::row_decoder::RowDecoder;
 use leat_formats::schema::VisibleSchemas;
 use leat_plan::graph::{Graph, NodeId, NodeKind, Scan};
 use leat_plan::{ColumnOrigin, PlanError};
-use leat_protocol::records::RecordIter;
+use leat_protocol::records::{BatchHeader, RecordIter};
 use leat_rows::MIN_TIMESTAMP;
-use leat_rows::codec::{CorruptState, Reader, put_uint};
+use leat_rows::codec::{CorruptState, Reader, put_int, put_uint};
 use leat_state::Store;
 
 use super::StageConfig;
@@ -66,6 +67,10 @@ pub(super) struct ScanInput {
     /// What follows the progress after `flush_rows`.
     row_count_flush: Flush,
     unflushed_rows: u64,
+    /// The producers that have a batch, and no marker after it.
+    open_transactions: BTreeSet<i64>,
+    /// Whether a flush precedes `work`.
+    flushes_first: bool,
     savepoint: u64,
     work: Work,
     /// The offset of the record at which reading waits for [`ScanInput::set_visible_schemas`].
@@ -118,6 +123,8 @@ impl ScanInput {
             flush_rows: if graph.is_batch { u64::MAX } else { config.flush_rows.max(1) },
             row_count_flush: if defers_all { Flush::Entry } else { Flush::All },
             unflushed_rows: 0,
+            open_transactions: BTreeSet::new(),
+            flushes_first: false,
             savepoint: 0,
             work: Work::Idle,
             awaiting_offset: None,
@@ -199,12 +206,16 @@ impl ScanInput {
     }
 
     /// Returns whether it has queued a flush.
-    pub(super) fn push_marker(&mut self) -> bool {
-        let flushes = self.graph.limits.flushes_at_markers && self.unflushed_rows > 0;
-        if flushes {
-            self.work = Work::Flush;
+    pub(super) fn push_header(&mut self, header: &BatchHeader) -> bool {
+        if !self.graph.limits.flushes_before_transactions || !header.is_transactional() {
+            return false;
         }
-        flushes
+        if header.is_control() {
+            self.open_transactions.remove(&header.producer_id);
+        } else if self.open_transactions.insert(header.producer_id) {
+            self.flushes_first = self.unflushed_rows > 0;
+        }
+        self.flushes_first
     }
 
     pub(super) fn push_advance(&mut self, watermark: i64) {
@@ -276,6 +287,10 @@ impl ScanInput {
         if self.awaiting_offset.is_some() {
             return Ok(Fed::AwaitsSchemas);
         }
+        if std::mem::take(&mut self.flushes_first) {
+            self.flush(Flush::All, dataflow);
+            return Ok(Fed::Events);
+        }
         match std::mem::replace(&mut self.work, Work::Idle) {
             Work::Idle => return Ok(Fed::Nothing),
             Work::Savepoint => return Ok(Fed::Savepoint(self.savepoint)),
@@ -337,15 +352,21 @@ impl ScanInput {
     pub(super) fn save(&self, out: &mut Vec<u8>) {
         self.clock.encode(&self.policy, out);
         self.outcomes.counts.encode(out);
-        let numbers = [self.outcomes.counts.failed, self.unflushed_rows, self.savepoint, self.is_loaded.into()];
+        // Plans from before feature level 5 track no transactions, so their state has only the flag.
+        let count_and_flag = (self.open_transactions.len() as u64) << 1 | u64::from(self.is_loaded);
+        let numbers = [self.outcomes.counts.failed, self.unflushed_rows, self.savepoint, count_and_flag];
         numbers.into_iter().for_each(|number| put_uint(out, number));
+        self.open_transactions.iter().for_each(|producer_id| put_int(out, *producer_id));
     }
 
     pub(super) fn restore(&mut self, reader: &mut Reader<'_>) -> Result<(), CorruptState> {
         self.clock = WatermarkGenerator::decode(&self.policy, reader)?;
         let counts = SourceCounts::decode(reader)?;
         self.outcomes.counts = SourceCounts { failed: reader.uint()?, ..counts };
-        (self.unflushed_rows, self.savepoint, self.is_loaded) = (reader.uint()?, reader.uint()?, reader.uint()? != 0);
+        (self.unflushed_rows, self.savepoint) = (reader.uint()?, reader.uint()?);
+        let count_and_flag = reader.uint()?;
+        self.is_loaded = count_and_flag & 1 != 0;
+        self.open_transactions = (0..count_and_flag >> 1).map(|_| reader.int()).collect::<Result<_, _>>()?;
         Ok(())
     }
 }
