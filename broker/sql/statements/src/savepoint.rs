@@ -198,8 +198,11 @@ async fn send_barriers(server: &Server, name: &str, inputs: &BarrierInputs) -> R
     };
     let dropped_error = || Err(Failure::new(ErrorKind::Conflict, "it was dropped in the meantime"));
     let (mut deadline, mut saved) = (Instant::now() + SAVEPOINT_TIMEOUT, 0);
-    let mut reason =
-        format!("the pipeline did not reach it within {} s; see DESCRIBE EXTENDED", SAVEPOINT_TIMEOUT.as_secs());
+    let mut reason = format!(
+        "the pipeline did not reach it within {} s: it is behind, stopped, or waits for an open transaction; \
+         see DESCRIBE EXTENDED",
+        SAVEPOINT_TIMEOUT.as_secs()
+    );
     while Instant::now() < deadline {
         let savepoints = current_savepoints(&server.image()).unwrap_or_default();
         let Some(first) = savepoints.first() else { return dropped_error() };
