@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 
 use leat_client::cluster_api::{RestorePoint, Verification};
 use leat_protocol::ErrorCode;
+use leat_protocol::records::Compression;
 
-use crate::harness::{Partition, batch, delete_topic, leat_command, skip_unless_leat, wait_until};
+use crate::harness::{Partition, batch, delete_topic, keyed_batch, leat_command, now_ms, skip_unless_leat, wait_until};
 use crate::tiering::fixture::{
     Bucket, TieredBroker, VALUE_BYTES, assert_values, at_leader, delete_records, files_in, files_with, fill,
-    replicated_topic, wait_until_only_remote, wait_until_uploaded,
+    replicated_topic, run_leat, wait_until_only_remote, wait_until_uploaded,
 };
 
 const LOCAL: &[(&str, &str)] = &[("remote.storage.enable", "false"), ("local.retention.bytes", "-2")];
@@ -230,6 +231,36 @@ fn a_backup_that_is_killed_leaves_no_restore_point_and_no_objects() {
     wait_until("the pieces are deleted", || objects(&bucket, "piece").is_empty());
     assert_eq!(points(&bootstrap, &["list"]), []);
     assert_intact(&bootstrap, &back_up(&bootstrap).id);
+}
+
+#[test]
+fn a_running_compaction_does_not_restart_a_backup() {
+    if skip_unless_leat("a_running_compaction_does_not_restart_a_backup") {
+        return;
+    }
+    let (cleaner, copy) = ("log.cleaner.io.max.bytes.per.second", "remote.log.manager.copy.max.bytes.per.second");
+    let broker = TieredBroker::start(&["leat.open.segments=16", "log.cleaner.backoff.ms=10"]);
+    run_leat(&broker.cluster, &format!("config broker -c {cleaner}=1 -c {copy}=1")).ok();
+    let (bootstrap, compacted) = (broker.target().bootstrap(), [LOCAL, &[("cleanup.policy", "compact")]].concat());
+    let record = || keyed_batch(Compression::None, now_ms(), &[(Some("key"), Some(&"x".repeat(VALUE_BYTES)))]);
+    let mut log = broker.topic("log", &compacted);
+    (0..40).for_each(|offset| log.append_at(offset, record()));
+    let checkpoint = broker.cluster.directory(1).join(format!("{}-0/checkpoint", log.topic));
+    wait_until("the compaction has started", || checkpoint.exists());
+    // The backup opens these first, and the other log only when one of them is uploaded.
+    (0..5).for_each(|_| broker.topic("small", &compacted).append_at(0, record()));
+    let client_bootstrap = bootstrap.clone();
+    let client = std::thread::spawn(move || back_up(&client_bootstrap));
+    wait_until("the backup has started", || !objects(broker.bucket.path(), "piece").is_empty());
+    log.append_at(40, record());
+    assert!(broker.metric("leat_compactions_total") < 1.0);
+    run_leat(&broker.cluster, &format!("config broker -u {cleaner}")).ok();
+    wait_until("the compaction has ended", || broker.metric("leat_compactions_total") >= 1.0);
+    run_leat(&broker.cluster, &format!("config broker -u {copy}")).ok();
+    let id = client.join().expect("a backup").id;
+    let topics = points(&bootstrap, &["describe", &id]).remove(0).topics;
+    assert_eq!(topics.iter().find(|topic| topic.name == log.topic).expect("a topic").offsets, [(0, 40)]);
+    assert_intact(&bootstrap, &id);
 }
 
 /// One client writes to the partitions in turn, so a consistent cut has a prefix of its writes.

@@ -132,7 +132,7 @@ pub struct Partition {
     /// The number of times the log has been replaced since startup. Commands for an earlier log are
     /// ignored.
     generation: AtomicU64,
-    segment_swaps: AtomicU64,
+    compacted_index: AtomicU64,
     offline_reason: ArcSwapOption<String>,
     pub traffic: Traffic,
     upload_progress: ArcSwapOption<UploadProgress>,
@@ -190,7 +190,7 @@ impl Partition {
             is_loss_final: AtomicBool::new(false),
             unrepaired_offsets: Mutex::default(),
             generation: AtomicU64::new(0),
-            segment_swaps: AtomicU64::new(0),
+            compacted_index: AtomicU64::new(0),
             offline_reason: ArcSwapOption::empty(),
             traffic: Traffic::default(),
             upload_progress: ArcSwapOption::empty(),
@@ -530,13 +530,13 @@ impl Partition {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// How often compaction has started to replace segments since startup.
-    pub(crate) fn segment_swaps(&self) -> u64 {
-        self.segment_swaps.load(Ordering::SeqCst)
+    /// The last entry that was known to the latest compaction that has started to replace segments.
+    pub(crate) fn compacted_index(&self) -> u64 {
+        self.compacted_index.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn count_segment_swap(&self) {
-        self.segment_swaps.fetch_add(1, Ordering::SeqCst);
+    pub(crate) fn set_compacted_index(&self, index: u64) {
+        self.compacted_index.store(index, Ordering::SeqCst);
     }
 
     /// Closes the partition because its log is about to be replaced.

@@ -89,6 +89,8 @@ pub enum ReplicaCommand {
     /// Swaps in a compacted segment; completes once it is in place.
     SwapSegment {
         swap: Box<Swap>,
+        /// The applied index of the checkpoint at which the pass began.
+        applied: u64,
         /// The [`Partition::generation`] of the log that was compacted. The command is ignored if
         /// the log has been replaced since.
         generation: u64,
@@ -308,9 +310,9 @@ impl ShardHandle {
 
     /// Swaps in a compacted segment. Returns false if that fails, in which case the next startup
     /// completes the swap.
-    pub async fn swap_in(&self, partition: &Arc<Partition>, swap: Box<Swap>, generation: u64) -> bool {
+    pub async fn swap_in(&self, partition: &Arc<Partition>, swap: Box<Swap>, applied: u64, generation: u64) -> bool {
         let (done, receiver) = oneshot::channel();
-        self.send_to(partition, ReplicaCommand::SwapSegment { swap, generation, done });
+        self.send_to(partition, ReplicaCommand::SwapSegment { swap, applied, generation, done });
         receiver.await.is_ok()
     }
 

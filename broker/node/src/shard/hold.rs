@@ -61,8 +61,9 @@ pub struct Capture {
     pub checkpoint: Checkpoint,
     /// `None` if nothing was ever written.
     reader: Option<Arc<LogReader>>,
-    /// The partition's generation and number of segment swaps.
-    version: (u64, u64),
+    /// The partition's values at the cut.
+    generation: u64,
+    compacted_index: u64,
 }
 
 /// Why the segments of a [`Capture`] cannot be opened.
@@ -91,12 +92,14 @@ impl Capture {
     /// also returns substitutes for the lost ones, or `None` if nothing remains. Blocking.
     ///
     /// # Errors
-    /// The log is unreadable, or has changed other than by appends.
+    /// The log is unreadable, or no longer has the state of the capture.
     pub fn open(&self, salvages: bool) -> Result<Option<(Snapshot, Vec<LostSegment>)>, CaptureError> {
         let Some(reader) = self.reader.as_ref().filter(|_| self.checkpoint.applied > 0) else { return Ok(None) };
         let snapshot = reader.snapshot(&self.checkpoint);
-        // Compaction may have removed a record in favor of one that is after the cut.
-        if version(&self.partition) != self.version || self.partition.is_removed() {
+        // Only a pass that began after the cut can have removed a record in favor of one after the cut.
+        let index = self.partition.compacted_index();
+        let is_compacted = index != self.compacted_index && index > self.checkpoint.applied;
+        if is_compacted || self.partition.generation() != self.generation || self.partition.is_removed() {
             return Err(CaptureError::LogChanged);
         }
         let snapshot = match snapshot {
@@ -112,10 +115,6 @@ impl Capture {
         }
         Ok(Some((snapshot, Vec::new())))
     }
-}
-
-fn version(partition: &Partition) -> (u64, u64) {
-    (partition.generation(), partition.segment_swaps())
 }
 
 pub(super) struct Hold {
@@ -252,8 +251,9 @@ impl Shard {
             let partition = held.partition.clone();
             let mut checkpoint = open_replica.checkpoint(&partition);
             checkpoint.commit = checkpoint.applied;
-            let (term, reader, version) = (held.leader_epoch.unsigned_abs(), partition.reader(), version(&partition));
-            hold.result.captures.push(Capture { partition, term: term.into(), checkpoint, reader, version });
+            let (term, reader) = (held.leader_epoch.unsigned_abs().into(), partition.reader());
+            let (generation, compacted_index) = (held.generation, partition.compacted_index());
+            hold.result.captures.push(Capture { partition, term, checkpoint, reader, generation, compacted_index });
             if let Some(held) = hold.partitions.remove(&slot) {
                 self.release(slot, held);
             }

@@ -378,10 +378,10 @@ impl Shard {
                 let _ = reply.send(());
             }
             ReplicaCommand::Checkpoint { saved } => driver.save_checkpoint(slot, &self.writer, Some(saved)),
-            ReplicaCommand::SwapSegment { swap, generation, done, .. }
+            ReplicaCommand::SwapSegment { swap, applied, generation, done }
                 if generation == driver.partition.generation() =>
             {
-                driver.partition.count_segment_swap();
+                driver.partition.set_compacted_index(applied);
                 self.writer.send(Job::Swap { slot, swap, done });
             }
             ReplicaCommand::SnapshotNeeded { leader, first_index } => {

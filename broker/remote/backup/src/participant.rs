@@ -16,7 +16,7 @@ use leat_storage::GroupId;
 use prost::Message as _;
 use tokio::task::AbortHandle;
 
-use crate::retention::PendingLogs;
+use crate::retention::{HeldLogs, PendingLogs, Phase};
 use crate::upload::{Upload, is_corrupt};
 use crate::wire::{self, CaptureReport, CutReport, FailureReport, Progress, Step, TermReport};
 use crate::{Error, Result};
@@ -39,6 +39,8 @@ struct Session {
     cut: u64,
     store: Store,
     renewed_at: Cell<Instant>,
+    /// Until the upload replaces it.
+    held_logs: Arc<HeldLogs>,
     captures: RefCell<HashMap<GroupId, Capture>>,
     progress: RefCell<Progress>,
     upload: RefCell<Option<AbortHandle>>,
@@ -103,10 +105,12 @@ impl Participant {
         self.end_if(|_| true);
         let (renewed_at, captures, progress, upload) =
             (Cell::new(Instant::now()), RefCell::default(), RefCell::default(), RefCell::default());
+        let offsets = self.server.partitions.all().into_iter().map(|it| (it.group, it.log_start()));
         self.session.replace(Some(Rc::new(Session {
             cut,
             store: self.store.for_job(),
             renewed_at,
+            held_logs: self.pending_logs.hold(Phase::Cut, offsets),
             captures,
             progress,
             upload,
@@ -134,6 +138,7 @@ impl Participant {
                 session.captures.borrow_mut().insert(group, capture);
             }
         }
+        session.held_logs.retain(|group| *group != GroupId::METADATA && session.captures.borrow().contains_key(group));
         for partition in self.server.partitions.all() {
             if let Some(reason) = partition.offline_reason().filter(|_| partition.state() == State::Offline) {
                 let reason = format!("it is offline on broker {}: {reason}", self.server.node_id);

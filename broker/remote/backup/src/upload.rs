@@ -14,7 +14,7 @@ use leat_object_store::{Store, pin};
 use leat_storage::snapshot::LostSegment;
 use leat_storage::{Chunk, GroupId, Snapshot};
 
-use crate::retention::PendingLogs;
+use crate::retention::{PendingLogs, Phase};
 use crate::split::{Reusable, Split, Splitter};
 use crate::wire::Progress;
 use crate::writer::{KnownPieces, PieceWriter, by_hash};
@@ -66,7 +66,8 @@ impl Upload<'_> {
         let skips_lost = self.skips_lost;
         let sources = run_blocking(move || open_early(captures, segments_max, skips_lost)).await?;
         let unopened = sources.iter().filter(|source| source.snapshot.is_none()).map(|source| &*source.capture);
-        let retention_hold = self.pending_logs.hold(unopened);
+        let offsets = unopened.map(|capture| (capture.partition.group, capture.checkpoint.log_start_offset));
+        let retention_hold = self.pending_logs.hold(Phase::Upload, offsets);
         let pins = stream::iter(&sources).map(|source| self.write_pin(&source.capture));
         pins.buffer_unordered(SMALL_REQUESTS_IN_FLIGHT).try_collect::<()>().await?;
 

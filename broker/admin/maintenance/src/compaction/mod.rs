@@ -172,7 +172,8 @@ impl Cleaner {
     }
 
     async fn pass(&mut self, partition: &Arc<Partition>, config: &Config) -> Result<Option<Outcome>, PassError> {
-        let (shard, generation) = (self.server.shard(partition), partition.generation());
+        let server = self.server.clone();
+        let (shard, generation) = (server.shard(partition), partition.generation());
         if !shard.save_checkpoint(partition).await {
             return Err(PassError::Stopped);
         }
@@ -187,6 +188,7 @@ impl Cleaner {
         let request = CompactionRequest {
             limit: Limit {
                 applied: checkpoint.applied,
+                // Read after the checkpoint, so that a backup with an earlier cut already holds the log.
                 last_stable_offset: self.cleanable_end_offset(partition).await.min(first_unstable_offset),
             },
             now_ms: now_ms(),
@@ -229,7 +231,7 @@ impl Cleaner {
                     }
                 }
                 Step::Swap(swap) => {
-                    if !self.server.shard(partition).swap_in(partition, swap, generation).await {
+                    if !shard.swap_in(partition, swap, checkpoint.applied, generation).await {
                         return Err(PassError::Stopped);
                     }
                 }
