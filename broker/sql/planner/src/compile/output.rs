@@ -1,6 +1,6 @@
 //! The output of a plan: its formats, and its definition for downstream readers.
 
-use super::catalog::{Bound, Definition, DefinitionColumn, Dialect, SourceKind};
+use super::catalog::{Definition, DefinitionColumn, Dialect, SourceKind};
 use super::query::PlannedQuery;
 use super::session::DialectRules;
 use leat_plan::{
@@ -111,41 +111,18 @@ pub(super) fn topic_definition(output: &Output, (key, value): (&[Field], &[Field
     let keys = key.iter().enumerate().map(|(index, field)| column(field, ColumnOrigin::Key(index)));
     let values = value.iter().enumerate().map(|(index, field)| column(field, ColumnOrigin::Value(index)));
     Definition {
-        name: output.name.clone(),
         kind: if output.is_table { SourceKind::Table } else { SourceKind::Stream },
         dialect,
         topic: output.topic.clone(),
         partitions: output.partitions,
-        replicas: None,
-        retention_ms: None,
         key_format: output.key_format,
         value_format: output.value_format,
         unwrapped: output.unwrapped,
         schemas: output.schemas.clone(),
-        columns: keys.chain(values).collect(),
-        event_time: None,
-        time_column: None,
-        out_of_orderness_ms: 0,
-        idle_timeout_ms: None,
-        max_future_ms: None,
         timestamps: output.timestamps,
-        ignore_parse_errors: false,
-        start: None,
-        bound: Bound::None,
-        windowed: false,
         key_window: output.key_window,
         materialized: false,
-        is_materialized_view: false,
-        owns_topic: false,
-        connector: None,
-        key_in_value: false,
-        append_time: false,
-        proctime_columns: Vec::new(),
-        watermark_from_writer: false,
-        unordered_history: false,
-        type_origin: super::TypeOrigin::Statement,
-        constraints: Vec::new(),
-        view: None,
+        ..Definition::virtual_table(output.name.clone(), keys.chain(values).collect())
     }
 }
 
