@@ -71,8 +71,3 @@ export async function sqlRows(statement, options) {
 export function quoteIdentifier(name) {
   return `"${name.replaceAll('"', '""')}"`;
 }
-
-/** @param {string} text */
-export function quoteString(text) {
-  return `'${text.replaceAll("'", "''")}'`;
-}

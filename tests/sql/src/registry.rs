@@ -131,11 +131,6 @@ impl Harness {
         self.registry.get(id).map(|(schema, text)| (schema.schema, text))
     }
 
-    /// The id of a subject's latest version.
-    pub fn latest_schema_id(&self, subject: &str) -> Option<i32> {
-        self.registry.contents().latest.get(subject).copied()
-    }
-
     pub(crate) fn schemas(&self) -> Schemas {
         Schemas::new(self.registry.clone())
     }

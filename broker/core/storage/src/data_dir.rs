@@ -186,11 +186,6 @@ impl DataDir {
         &self.cluster_id
     }
 
-    /// The id of the node that owns the directory.
-    pub fn node_id(&self) -> i32 {
-        self.node_id
-    }
-
     /// Whether all earlier writes, synced or not, are still present: the machine has not rebooted
     /// since, or the last shutdown was clean. Pass it as [`OpenHint::same_boot`](crate::OpenHint).
     pub fn same_boot(&self) -> bool {
@@ -379,7 +374,7 @@ mod tests {
         assert!(!dir.same_boot());
         drop(dir);
         let dir = DataDir::open(&Env::default(), &path, None, 0).unwrap();
-        assert_eq!((dir.cluster_id(), dir.node_id(), dir.same_boot()), ("c1", 0, true));
+        assert_eq!((dir.cluster_id(), dir.node_id, dir.same_boot()), ("c1", 0, true));
         let mut dir = dir;
         dir.set_cluster_id("c2").unwrap();
         assert_eq!(DataDir::owner_of(&Env::default(), &path).unwrap(), Some(("c2".to_owned(), 0)));

@@ -265,11 +265,6 @@ impl HardStateStore {
         self.states.remove(&group);
     }
 
-    /// Whether any records are not yet durable.
-    pub fn is_dirty(&self) -> bool {
-        !self.unwritten_records.is_empty()
-    }
-
     /// Whether a sync has failed.
     pub fn is_offline(&self) -> bool {
         self.offline_reason.is_some()

@@ -191,14 +191,6 @@ impl SyncState {
 }
 
 impl Log {
-    /// Whether something was written since the last round began.
-    pub fn is_dirty(&self) -> bool {
-        self.sync.written_log.is_some()
-            || !self.sync.other_targets.is_empty()
-            || self.sync.directory_dirty
-            || self.sync.parent_dirty
-    }
-
     /// The first entry that is not known to be on stable storage.
     pub fn synced_index(&self) -> u64 {
         self.sync.first_unsynced_index

@@ -143,11 +143,6 @@ impl MergeStage {
         self.watermark
     }
 
-    /// The watermark that each source partition has reported to this stage.
-    pub fn source_watermarks(&self) -> impl Iterator<Item = i64> + '_ {
-        self.source_progress.iter().map(|source| source.watermark)
-    }
-
     /// The outcomes of the rows that this stage received.
     pub fn counts(&self) -> MergeCounts {
         self.counts

@@ -1,6 +1,6 @@
 //! Views: named queries that their readers inline.
 
-use super::catalog::{Catalog, Definition};
+use super::catalog::Definition;
 use super::session::{MATERIALIZED_SETTING, Session};
 use crate::sql::{Identifier, Query};
 
@@ -25,13 +25,5 @@ impl View {
     pub fn inputs(&self) -> Vec<&Definition> {
         let nested = self.inputs.iter().filter_map(|input| input.view.as_deref()).flat_map(View::inputs);
         self.inputs.iter().chain(nested).collect()
-    }
-}
-
-impl Catalog {
-    /// The views that read a stream, table or view, directly or through other views.
-    pub fn views_reading<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Definition> {
-        let reads = move |view: &View| view.inputs().iter().any(|input| input.name == name);
-        self.iter().filter(move |definition| definition.view.as_deref().is_some_and(reads))
     }
 }

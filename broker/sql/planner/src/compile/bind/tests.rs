@@ -117,8 +117,12 @@ fn catalog_knows_what_a_view_reads() {
             catalog.put(definition);
         }
     }
-    let readers = |name| catalog.views_reading(name).map(|view| view.name.as_str()).collect::<Vec<_>>();
-    assert_eq!((readers("a"), readers("v"), readers("b")), (vec!["v", "w"], vec!["w"], vec![]));
+    let inputs = |name: &str| {
+        let view = catalog.iter().find(|it| it.name == name).unwrap().view.as_deref().unwrap();
+        view.inputs().into_iter().map(|input| input.name.as_str()).collect::<std::collections::BTreeSet<_>>()
+    };
+    assert_eq!(Vec::from_iter(inputs("v")), ["a"]);
+    assert_eq!(Vec::from_iter(inputs("w")), ["a", "v"]);
 }
 
 #[test]
