@@ -14,6 +14,9 @@ use super::{Exposure, Kind};
 /// Shared secrets can be guessed offline from one observed handshake or token.
 const SECRET_CHARS_MIN: usize = 16;
 
+/// The example in the `leat.toml` of release 0.3.0, which an upgrade of the package keeps.
+const EXAMPLE_PEER_SECRET: &str = "the same on every broker";
+
 pub(super) fn assess(config: &Config) -> Vec<Exposure> {
     let mut exposures = Vec::new();
     for listener in &config.listeners {
@@ -195,8 +198,13 @@ fn weak_secrets(config: &Config) -> impl Iterator<Item = Exposure> {
         ("delegation.token.secret.key", config.delegation_token_secret_key.as_deref()),
     ];
     let is_weak = |secret: &str| secret.chars().count() < SECRET_CHARS_MIN;
-    secrets.into_iter().filter(move |(_, secret)| secret.is_some_and(is_weak)).map(|(key, _)| {
-        let problem = format!("{key} has fewer than {SECRET_CHARS_MIN} characters, so it can be guessed");
+    let short = secrets.into_iter().filter(move |(_, secret)| secret.is_some_and(is_weak));
+    let short = short.map(|(key, _)| (key, format!("has fewer than {SECRET_CHARS_MIN} characters")));
+    // With TLS too, the key of HTTP session tokens is derived from a secret of this length.
+    let example = (config.leat_peer_secret.as_deref() == Some(EXAMPLE_PEER_SECRET))
+        .then(|| ("leat.peer.secret", "is a published example".to_owned()));
+    short.chain(example).map(|(key, cause)| {
+        let problem = format!("{key} {cause}, so it can be guessed");
         Kind::WeakSecret.at(key, problem, "use a random value, such as that of `openssl rand -hex 16`")
     })
 }

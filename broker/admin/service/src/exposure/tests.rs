@@ -51,6 +51,10 @@ fn an_unsecured_broker_is_reported_only_if_other_machines_reach_it() {
             (&["leat.peer.listen=10.0.0.1:9192"], &["open-peer-port security.inter.broker.protocol"]),
             (&["leat.peer.listen=10.0.0.1:9192", &secret], &["unencrypted-peer-port security.inter.broker.protocol"]),
             (&["leat.peer.listen=localhost:9192", "leat.peer.secret=short"], &["weak-secret leat.peer.secret"]),
+            (
+                &["leat.peer.listen=localhost:9192", "leat.peer.secret=the same on every broker"],
+                &["weak-secret leat.peer.secret"],
+            ),
             (&[AUTHORIZER], &["open-listener listeners", "open-http leat.http.listen"]),
         ],
     );
