@@ -57,6 +57,9 @@ async fn a_reader_that_will_keep_its_windows_open_gets_a_notice() {
     assert!(!text.contains("stay open"), "{text}");
     let text = fixture.execute(&format!("CREATE TABLE of_two AS {windows}")).await.concat();
     assert!(text.contains("Topic copy has several writers"), "{text}");
+    let query = windows.replace("FINAL", "CHANGES LIMIT 1");
+    let text = fixture.execute(&format!("INSERT INTO events VALUES ('a'); {query}")).await.concat();
+    assert!(text.contains("Topic copy has several writers"), "{text}");
     fixture.stop();
 }
 

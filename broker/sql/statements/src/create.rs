@@ -255,7 +255,9 @@ async fn check(
     let start_savepoint = savepoint::resolve_start(server, catalog, plan, &mut notices)?;
     check_acyclic(catalog, stored, plan)?;
     pipeline_topics::check(server, plan, side_output_prefix).await?;
-    notices.extend(super::start::watermark_notices(server, catalog, plan));
+    if let Some(graph) = plan.graph() {
+        notices.extend(super::start::watermark_notices(server, catalog, graph));
+    }
     let settings = &super::start::record(server, catalog, plan, stored.settings).await;
     StoredStatement { start_savepoint, settings, ..stored.clone() }
         .pipeline_record(name, plan)

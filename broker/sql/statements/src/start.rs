@@ -6,7 +6,7 @@ use leat_config::Overrides;
 use leat_config::topic::TopicConfig;
 use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::server::Server;
-use leat_plan::graph::NodeKind;
+use leat_plan::graph::{Graph, NodeKind};
 use leat_plan::{PhysicalPlan, StartPosition};
 use leat_sql_runtime::{Catalog, start_offsets};
 
@@ -34,10 +34,9 @@ pub(super) async fn record(
     settings
 }
 
-/// A notice for each source whose existing records lack the watermarks that the plan waits for.
-pub(super) fn watermark_notices(server: &Server, catalog: &Catalog, plan: &PhysicalPlan) -> Vec<String> {
+/// A notice for each source whose existing records lack the watermarks that the graph waits for.
+pub(super) fn watermark_notices(server: &Server, catalog: &Catalog, graph: &Graph) -> Vec<String> {
     let (image, mut notices) = (server.image(), Vec::new());
-    let Some(graph) = plan.graph() else { return notices };
     for (id, node) in graph.nodes.iter().enumerate() {
         if let NodeKind::Scan(scan) = &node.kind
             && scan.source.watermark_from_writer

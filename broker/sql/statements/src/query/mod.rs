@@ -86,6 +86,10 @@ pub(super) async fn run(
     }
     if is_bounded {
         query.keep_final_rows();
+    } else {
+        let server = &pipelines.server;
+        let notices = crate::start::watermark_notices(server, &pipelines.catalog(&server.image()), &query.graph);
+        out.send_notices(notices).await?;
     }
     let (is_analyzed, fatal_rows) = (query.is_analyzed, query.fatal_rows);
     let format = match is_analyzed {
