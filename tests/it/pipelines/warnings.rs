@@ -1,4 +1,4 @@
-//! Overflows, ambiguous messages and windows that stay open come with a notice.
+//! Overflows, ambiguous messages, stale rows and windows that stay open come with a notice.
 
 use leat_client::ProducerRecord;
 use serde_json::json;
@@ -38,6 +38,32 @@ async fn an_overflow_keeps_its_result_and_gets_a_warning() {
         let text = fixture.execute(&format!("SELECT i * 2 FROM t WHERE k = '{key}'")).await.concat();
         assert_eq!(text.contains("wrapped around"), wraps, "{text}");
     }
+    fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replacement_that_leaves_stale_rows_gets_a_notice() {
+    if skip_unless_leat("a_replacement_that_leaves_stale_rows_gets_a_notice") {
+        return;
+    }
+    let mut fixture = Fixture::new().await;
+    let script =
+        "CREATE TABLE t (k STRING PRIMARY KEY, i INT) WITH (kafka_topic='t', value_format='JSON', partitions=1);
+         CREATE STREAM s (i INT) WITH (kafka_topic='s', value_format='JSON', partitions=1);
+         CREATE TABLE kept AS SELECT k, i FROM t WHERE i > 0; CREATE STREAM copy AS SELECT i FROM s WHERE i > 0;
+         INSERT INTO t VALUES ('a', 1);";
+    fixture.execute(script).await;
+    expect_rows(&fixture.sql, "SELECT i FROM kept", json!([[1]])).await;
+    for (statement, is_stale) in [
+        ("STREAM copy AS SELECT i FROM s WHERE i > 2", false),
+        ("TABLE kept AS SELECT k, i FROM t WHERE i > 0", false),
+        ("TABLE kept AS SELECT k, i FROM t WHERE i > 2", true),
+        ("TABLE kept AS SELECT k, i * 2 AS i FROM t WHERE i > 2", true),
+    ] {
+        let text = fixture.execute(&format!("CREATE OR REPLACE {statement}")).await.concat();
+        assert_eq!(text.contains("not recomputed"), is_stale, "{statement}: {text}");
+    }
+    expect_rows(&fixture.sql, "SELECT i FROM kept", json!([[1]])).await;
     fixture.stop();
 }
 
