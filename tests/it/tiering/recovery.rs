@@ -114,7 +114,8 @@ fn a_lagging_survivor_has_all_uploaded_records_and_deletes_none_until_it_takes_o
 
     let mut recover = leat_command();
     recover.args(["broker", "recover", "--execute", "--data-dir"]).arg(cluster.directory(1));
-    CommandOutput::from(recover.output().expect("leat")).ok();
+    let printed = CommandOutput::from(recover.output().expect("leat")).failed(0);
+    assert!(printed.contains("can reappear") && !printed.contains("schema registry"), "{printed}");
     cluster.restart(1);
     let (_, mut partition) = at_leader(&cluster, &partition.topic, &[1]);
     assert_eq!((first_write(&mut partition), partition.offset_at_leader(LATEST)), (end, end + 1));

@@ -66,7 +66,8 @@ pub(super) fn run(args: &Args) -> Result<()> {
     if let Some(former_id) = survivor.tiered_cluster_id.as_ref().filter(|_| survivor.keeps_chunks) {
         report!(
             "Tiered partitions get back all uploaded records, and objects stay below the id {former_id}. None is \
-             deleted until you run `leat cluster take-over-store`."
+             deleted until you run `leat cluster take-over-store`. Records that were deleted after the last upload \
+             can reappear."
         );
     } else if let Some(former_id) = &survivor.tiered_cluster_id {
         let new_id = if args.execute { cluster_id.as_str() } else { "NEW_CLUSTER_ID" };
@@ -75,6 +76,7 @@ pub(super) fn run(args: &Args) -> Result<()> {
              {new_id}/topics in the object store."
         );
     }
+    crate::commands::restore::warn_of_reused_schema_ids(survivor.max_schema_id());
     if args.execute {
         report!(
             "node {node_id} is now the only member of cluster {cluster_id}. Start it as before; the other \

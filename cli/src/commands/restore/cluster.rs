@@ -232,6 +232,7 @@ fn restore_error(error: leat_backup::restore::Error) -> Error {
 
 fn report_losses(summary: &Summary) {
     report_omissions(&summary.omissions);
+    super::warn_of_reused_schema_ids(summary.max_schema_id);
     for (topic, effect) in [
         ("__consumer_offsets", "groups may have earlier offsets, or none; check them before you start consumers"),
         ("__transaction_state", "a transaction that was being committed may be aborted in some of its partitions"),

@@ -6,6 +6,7 @@ mod topic;
 
 use crate::session::{Connection, block_on};
 use crate::terminal::error::Result;
+use crate::terminal::report;
 
 /// Restore a cluster, or one topic, from a restore point
 #[derive(Debug, clap::Args)]
@@ -59,5 +60,15 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     match &args.single_topic.topic {
         Some(name) => block_on(topic::run(args, name)),
         None => cluster::run(args),
+    }
+}
+
+/// Warns that metadata from an earlier time assigns the later ids again, if the registry is in use.
+pub(super) fn warn_of_reused_schema_ids(max_id: i32) {
+    if max_id > 0 {
+        report!(
+            "Warning: any schema with an id above {max_id} is lost, and another schema can get its id. Restart the \
+             clients of the schema registry, because they cache ids."
+        );
     }
 }

@@ -1,9 +1,9 @@
-//! A restore spreads replicas over racks, and warns of records that will expire.
+//! A restore spreads replicas over racks, and warns of records that will expire and of lost schema ids.
 
 use leat_protocol::records::Compression;
 
 use super::{back_up, fails, notices, ok, ok_with_input};
-use crate::harness::{Partition, batch, keyed_batch, now_ms};
+use crate::harness::{Partition, Registry, batch, keyed_batch, now_ms};
 use crate::tiering::fixture::{Bucket, TieredBroker};
 
 #[test]
@@ -70,4 +70,20 @@ async fn a_restore_does_not_take_new_results_of_old_events_for_expired() {
     let printed = notices(&broker.bootstrap, "restore --topic copy --as plain");
     assert!(printed.contains("expired records"), "{printed}");
     broker.stop().await;
+}
+
+#[test]
+fn a_restore_and_a_forced_recovery_warn_that_schema_ids_can_be_reused() {
+    let (mut broker, directory) = (TieredBroker::start(&[]), tempfile::tempdir().unwrap());
+    let registry = Registry::at(broker.cluster.http_address(1).parse().unwrap());
+    let id = registry.register("a-value", "AVRO", r#""int""#);
+    back_up(&broker.target().bootstrap());
+    broker.cluster.terminate(1);
+    for command in [
+        format!("restore --from {} --data-dir {}", broker.bucket.path().display(), directory.path().display()),
+        format!("broker recover --data-dir {}", broker.cluster.directory(1).display()),
+    ] {
+        let printed = notices("", &command);
+        assert!(printed.contains(&format!("an id above {id} is lost")), "{command}: {printed}");
+    }
 }

@@ -67,6 +67,11 @@ pub struct Survived {
 }
 
 impl Survivor {
+    /// The highest schema id in its metadata; 0 if there is none.
+    pub fn max_schema_id(&self) -> i32 {
+        self.image.schemas().max_id()
+    }
+
     /// Reads a data directory without modifying it.
     ///
     /// # Errors

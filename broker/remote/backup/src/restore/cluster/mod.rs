@@ -91,6 +91,8 @@ pub struct Summary {
     pub racks: BTreeMap<i32, String>,
     /// Whether the old cluster had racks.
     pub had_racks: bool,
+    /// The highest schema id; 0 if there is none.
+    pub max_schema_id: i32,
     /// What the restored nodes lack.
     pub omissions: Vec<Omission>,
     /// The pipelines that read or write a topic that lacks records.
@@ -203,6 +205,7 @@ pub fn restore(
     Ok(Summary {
         cluster_id,
         has_access_control: point::has_access_control(&source_image),
+        max_schema_id: image.schemas().max_id(),
         racks: request.racks,
         had_racks: source_image.brokers().any(|broker| broker.rack.is_some()),
         omissions: omissions.into_inner().into_iter().collect(),
