@@ -110,3 +110,5 @@ def validate(directory: Path) -> None:
         assert tomllib.loads(line.replace(key, "value"))["value"] == value, f"{value} became {line}"
     notes = helm(SASL, "install", "--dry-run=client", "leat").partition("NOTES:")[2]
     assert f"leat.{NAMESPACE}.svc.cluster.local:9092" in notes and "SASL_SSL" in notes, notes
+    manual = helm(SASL | {"updateStrategy": "OnDelete"}, "install", "--dry-run=client", "leat").partition("NOTES:")[2]
+    assert "rolling update" in notes and "rolling update" not in manual, (notes, manual)
