@@ -62,6 +62,7 @@ async fn a_replacement_that_leaves_stale_rows_gets_a_notice() {
     ] {
         let text = fixture.execute(&format!("CREATE OR REPLACE {statement}")).await.concat();
         assert_eq!(text.contains("not recomputed"), is_stale, "{statement}: {text}");
+        assert!(!text.contains("Reading starts"), "{statement}: {text}");
     }
     expect_rows(&fixture.sql, "SELECT i FROM kept", json!([[1]])).await;
     fixture.stop();

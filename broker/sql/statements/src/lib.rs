@@ -368,13 +368,19 @@ async fn execute_statements(
             catalog = visible_catalog();
             compiled = settings::compile(server, &catalog, statement, cx.settings, script.until_end)?;
         }
-        let Compiled { mut action, notices } = compiled;
+        let Compiled { mut action, mut notices } = compiled;
         if let Action::DefineView { definition, already_exists: false, replaces } = &action {
             statement_settings.insert(VIEW_SETTING.to_owned(), "true".to_owned());
             if views::continues_state(&catalog, statement, &definition.name, *replaces) {
                 views::mark_materialized(&mut statement_settings);
                 action = settings::compile(server, &catalog, statement, &statement_settings, false)?.action;
             }
+        }
+        if let Action::Create { definition, replaces: true, has_start_position: false, .. } = &action
+            && catalog.pipelines().any(|entry| entry.statement.name == definition.name)
+        {
+            // The pipeline continues at its offsets.
+            notices.retain(|notice| notice != compile::DEFAULT_START_NOTICE);
         }
         for notice in notices.into_iter().filter(|_| out.accepts_status_notices) {
             out.send(Event::Notice(notice)).await?;
