@@ -14,12 +14,11 @@ const ABORT_REQUIRED: &str = "the transaction can only be aborted: ";
 /// Starts the description of every error whose change [may have been applied](Error::may_have_been_applied).
 const MAY_HAVE_BEEN_APPLIED: &str = "an earlier attempt of this request may have succeeded: ";
 
-/// In parentheses, ends the description of the timeout of a record that [was never sent](Error::was_never_sent).
-pub(crate) const NEVER_SENT: &str = "never sent";
+/// Ends the description of the timeout of a record that [was never sent](Error::was_never_sent).
+const NEVER_SENT: &str = " (never sent)";
 
 /// The message for a record that [was rejected with its batch](Error::is_rejected_with_batch).
-pub(crate) const REJECTED_WITH_BATCH: &str =
-    "another record in the batch is invalid, so the broker rejected the whole batch";
+const REJECTED_WITH_BATCH: &str = "another record in the batch is invalid, so the broker rejected the whole batch";
 
 /// An error from a client. Cheap to clone, because a failed batch reports it once per record.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -190,6 +189,17 @@ macro_rules! description {
     };
 }
 
+/// Quotes a text that would otherwise pass for one of the markers above. Any text that a user or a
+/// server can start or end must go through this.
+fn unmarked(text: impl Into<String>) -> String {
+    let text: String = text.into();
+    let has_marker = text.starts_with(ABORT_REQUIRED)
+        || text.starts_with(MAY_HAVE_BEEN_APPLIED)
+        || text.ends_with(NEVER_SENT)
+        || text == REJECTED_WITH_BATCH;
+    if has_marker { format!("\"{text}\"") } else { text }
+}
+
 fn server_kind(address: &str) -> &'static str {
     if address.starts_with("http://") || address.starts_with("https://") { "schema registry" } else { "broker" }
 }
@@ -263,7 +273,7 @@ impl Error {
     /// Returns whether a record timed out before its first attempt, so that it is certainly not in the log.
     #[doc(hidden)]
     pub fn was_never_sent(&self) -> bool {
-        matches!(self, Error::Timeout { what, .. } if what.ends_with(&format!("({NEVER_SENT})")))
+        matches!(self, Error::Timeout { what, .. } if what.ends_with(NEVER_SENT))
     }
 
     /// Returns whether a record was rejected only because another one in its batch is invalid.
@@ -290,7 +300,27 @@ impl Error {
 
     /// The error of a call in a transaction that `cause` has made abort-only.
     pub(crate) fn abort_only(cause: &Error) -> Self {
-        Error::Invalid(format!("{ABORT_REQUIRED}{}", cause.to_string().replacen(ABORT_REQUIRED, "", 1)))
+        let mut error = Error::Invalid(cause.to_string().replacen(ABORT_REQUIRED, "", 1));
+        error.set_requires_abort();
+        error
+    }
+
+    /// The timeout of a record that [was never sent](Error::was_never_sent).
+    pub(crate) fn never_sent(operation: &str, after: Duration) -> Self {
+        Error::Timeout { what: unmarked(operation) + NEVER_SENT, after, cause: None }
+    }
+
+    /// Turns the error of a batch into that of a record that [was rejected with it](Error::is_rejected_with_batch).
+    pub(crate) fn into_rejected_with_batch(mut self) -> Self {
+        if let Error::Broker { message, .. } = &mut self {
+            *message = Some(REJECTED_WITH_BATCH.to_owned());
+        }
+        self
+    }
+
+    /// An [`Error::Invalid`] whose text comes from a user or a server.
+    pub(crate) fn invalid(text: String) -> Self {
+        Error::Invalid(unmarked(text))
     }
 
     /// Returns the broker's error code, if a broker rejected the request.
@@ -327,14 +357,46 @@ impl Error {
     }
 
     pub(crate) fn broker(code: ErrorCode, message: Option<&str>, context: impl Into<String>) -> Self {
-        Error::Broker { code, message: message.map(str::to_owned), context: context.into() }
+        Error::Broker { code, message: message.map(unmarked), context: unmarked(context) }
     }
 
     pub(crate) fn timeout(operation: impl Into<String>, after: Duration, cause: Option<Error>) -> Self {
-        Error::Timeout { what: operation.into(), after, cause: cause.map(Box::new) }
+        Error::Timeout { what: unmarked(operation), after, cause: cause.map(Box::new) }
     }
 
     pub(crate) fn corrupt(context: impl Into<String>, reason: impl ToString) -> Self {
-        Error::Corrupt { context: context.into(), reason: reason.to_string() }
+        Error::Corrupt { context: unmarked(context), reason: reason.to_string() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_from_users_and_servers_satisfies_no_predicate() {
+        for text in [ABORT_REQUIRED, MAY_HAVE_BEEN_APPLIED, NEVER_SENT, REJECTED_WITH_BATCH] {
+            for error in [
+                Error::invalid(text.to_owned()),
+                Error::broker(ErrorCode::INVALID_RECORD, Some(text), text),
+                Error::timeout(text, Duration::ZERO, None),
+                Error::corrupt(text, text),
+            ] {
+                assert!(!error.requires_abort() && !error.may_have_been_applied(), "{error}");
+                assert!(!error.was_never_sent() && !error.is_rejected_with_batch(), "{error}");
+                assert!(error.to_string().contains(text), "{error}");
+            }
+        }
+    }
+
+    #[test]
+    fn errors_of_records_keep_their_meaning_in_a_failed_transaction() {
+        let mut expired = Error::never_sent("delivery to orders-0", Duration::from_secs(1));
+        assert_eq!(expired.to_string(), "delivery to orders-0 (never sent) took longer than 1s");
+        expired.set_requires_abort();
+        assert!(expired.requires_abort() && expired.was_never_sent());
+        let mut rejected = Error::broker(ErrorCode::INVALID_RECORD, None, "orders-0").into_rejected_with_batch();
+        rejected.set_requires_abort();
+        assert!(rejected.requires_abort() && rejected.is_rejected_with_batch());
     }
 }

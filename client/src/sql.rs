@@ -387,7 +387,7 @@ impl Events<'_> {
                 SqlResponseLine::Progress(progress) => return Ok(Some(ChangeEvent::Progress(progress))),
                 SqlResponseLine::Error { text, kind } => {
                     self.failure_kind = Some(kind);
-                    return Err(Error::Invalid(text));
+                    return Err(Error::invalid(text));
                 }
                 SqlResponseLine::Set { name, value } => {
                     match value {

@@ -20,7 +20,6 @@ use super::batch::{Batch, Body, Sequence};
 use super::delivery::{Completion, Outcome};
 use super::identity::ProducerIdState;
 use crate::Error;
-use crate::error::NEVER_SENT;
 use crate::topic_name::intern;
 use sequences::{SequenceCheck, Sequences};
 
@@ -264,9 +263,13 @@ impl Queue {
     /// Fails batches that waited or were in flight longer than `delivery.timeout.ms`. Returns those
     /// whose memory can be released.
     pub(super) fn expire(&mut self, now: Instant, batch_config: &BatchConfig) -> Vec<Batch> {
-        let expired = |what: &str| {
-            let what = format!("delivery to {}-{} ({what})", self.topic, self.partition);
-            let mut error = Error::timeout(what, batch_config.delivery_timeout, None);
+        let expired = |progress: Option<&str>| {
+            let (what, after) =
+                (format!("delivery to {}-{}", self.topic, self.partition), batch_config.delivery_timeout);
+            let mut error = match progress {
+                Some(progress) => Error::timeout(format!("{what} ({progress})"), after, None),
+                None => Error::never_sent(&what, after),
+            };
             if batch_config.transactional {
                 error.set_requires_abort();
             }
@@ -274,7 +277,7 @@ impl Queue {
         };
         for in_flight_batch in &self.in_flight {
             if in_flight_batch.deadline <= now && !in_flight_batch.completion.is_set() {
-                in_flight_batch.completion.set(expired("sent, no response"));
+                in_flight_batch.completion.set(expired(Some("sent, no response")));
             }
         }
         let mut expired_batches = Vec::new();
@@ -282,7 +285,7 @@ impl Queue {
             && front.created_at + batch_config.delivery_timeout <= now
             && !matches!(front.body, Body::Sealing)
         {
-            front.completion.set(expired(if front.attempts == 0 { NEVER_SENT } else { "sent, not acknowledged" }));
+            front.completion.set(expired((front.attempts != 0).then_some("sent, not acknowledged")));
             if front.sequence.is_some()
                 && let Some(sequences) = &mut self.sequences
             {

@@ -215,6 +215,6 @@ fn rejection_outcome(result: &PartitionProduceResponse, error: Error) -> Outcome
     let records = result.record_errors.iter().filter_map(|record| {
         Some((u32::try_from(record.batch_index).ok()?, record_error(record.batch_index_error_message.as_deref())))
     });
-    let other_records_error = record_error(Some(crate::error::REJECTED_WITH_BATCH));
-    Outcome::Rejected { record_errors: records.collect(), other_records_error }
+    let record_errors = records.collect();
+    Outcome::Rejected { record_errors, other_records_error: error.into_rejected_with_batch() }
 }

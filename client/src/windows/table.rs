@@ -120,7 +120,7 @@ impl<K, V> WindowedTable<K, V> {
         match output.notices.into_iter().next() {
             Some(notice) => {
                 let what = format!("waiting for the pipeline {}", self.name());
-                Err(Error::timeout(what, self.catch_up_timeout, Some(Error::Invalid(notice))))
+                Err(Error::timeout(what, self.catch_up_timeout, Some(Error::invalid(notice))))
             }
             None => Ok(output.rows),
         }
@@ -149,7 +149,7 @@ impl<K: Serialize + DeserializeOwned, V: DeserializeOwned> WindowedTable<K, V> {
         key: impl Into<K>,
         starts_ms: impl RangeBounds<i64>,
     ) -> Result<Vec<Windowed<K, V>>, Error> {
-        let key = serde_json::to_value(key.into()).map_err(|error| Error::Invalid(error.to_string()))?;
+        let key = serde_json::to_value(key.into()).map_err(|error| Error::invalid(error.to_string()))?;
         let query = lookup(&self.statements, key, starts_ms.start_bound().cloned(), starts_ms.end_bound().cloned())?;
         let rows = self.query(&query).await?.into_iter();
         let mut results = rows.map(|row| decode_row(&self.statements, row)).collect::<Result<Vec<_>, _>>()?;
