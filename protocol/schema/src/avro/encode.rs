@@ -30,7 +30,7 @@ pub(super) fn encode(schema: &Schema, id: NodeId, value: &Value, out: &mut Vec<u
 }
 
 pub(super) fn encode_missing(schema: &Schema, field: &Field, out: &mut Vec<u8>) -> Result<(), InvalidPayload> {
-    Encoder::new(schema, out, 0).missing(field, 0)
+    Encoder::new(schema, out, 0).missing(field, Syntax::Plain, 0)
 }
 
 pub(super) fn check_defaults(schema: &Schema) -> Result<(), InvalidSchema> {
@@ -41,7 +41,7 @@ pub(super) fn check_defaults(schema: &Schema) -> Result<(), InvalidSchema> {
         let Kind::Record(record) = &node.kind else { continue };
         for field in record.fields.iter().filter(|field| field.default.is_some()) {
             let invalid = |error| InvalidSchema(format!("field {} of the {node}: {error}", excerpt(&field.name)));
-            encoder.missing(field, 0).map_err(invalid)?;
+            encoder.missing(field, Syntax::Plain, 0).map_err(invalid)?;
             encoder.out.clear();
         }
     }
@@ -139,18 +139,20 @@ impl<'a> Encoder<'a> {
         for field in &record.fields {
             let result = match members.get(&field.name) {
                 Some(value) => self.value(field.node, value, syntax, depth + 1),
-                None => self.missing(field, depth + 1),
+                None => self.missing(field, syntax, depth + 1),
             };
             result.map_err(|error| error.in_field(&excerpt(&field.name)))?;
         }
         Ok(())
     }
 
-    fn missing(&mut self, field: &Field, depth: usize) -> Result<(), InvalidPayload> {
+    fn missing(&mut self, field: &Field, enclosing: Syntax, depth: usize) -> Result<(), InvalidPayload> {
         match &field.default {
             Some(default) => self.value(field.node, default, Syntax::Default, depth).map_err(|mut error| {
-                const PREFIX: &str = "the schema's default is invalid: ";
-                error.reason.insert_str(0, if error.reason.starts_with(PREFIX) { "" } else { PREFIX });
+                // Of nested defaults, only the outermost says so.
+                if enclosing != Syntax::Default {
+                    error.reason.insert_str(0, "the schema's default is invalid: ");
+                }
                 error
             }),
             None => self.value(field.node, &Value::Null, Syntax::Plain, depth).map_err(|error| match self.steps_left {

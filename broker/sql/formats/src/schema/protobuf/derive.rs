@@ -10,7 +10,7 @@ use leat_values::decimal::DIGITS_MAX;
 use leat_values::logical::LogicalType;
 
 use super::annotation;
-use super::members::in_field;
+use super::error::{MappingError, in_field};
 
 const DEFAULT_NAME: &str = "ConnectDefault";
 
@@ -80,7 +80,7 @@ impl Derivation {
         self.mapping.conventions == Conventions::Standard
     }
 
-    fn message(&mut self, name: &str, fields: &[(String, LogicalType)]) -> Result<String, String> {
+    fn message(&mut self, name: &str, fields: &[(String, LogicalType)]) -> Result<String, MappingError> {
         let mut text = format!("message {name} {{");
         let mut taken: BTreeSet<String> = fields.iter().map(|field| folded(&field.0)).collect();
         for ((column, data_type), number) in fields.iter().zip(1..) {
@@ -89,7 +89,7 @@ impl Derivation {
                 true => (replacement(column, &mut taken), vec![(annotation::NAME, column.clone())]),
                 false => (column.clone(), Vec::new()),
             };
-            text += &self.field(&name, number, data_type, parameters).map_err(|error| in_field(column, &error))?;
+            text += &self.field(&name, number, data_type, parameters).map_err(|error| in_field(column, error))?;
         }
         Ok(text + "}")
     }
@@ -101,7 +101,7 @@ impl Derivation {
         number: usize,
         data_type: &LogicalType,
         mut parameters: Parameters,
-    ) -> Result<String, String> {
+    ) -> Result<String, MappingError> {
         check_identifier(name)?;
         let mut text = String::new();
         let (label, type_name) = match data_type {
@@ -125,7 +125,7 @@ impl Derivation {
         data_type: &LogicalType,
         text: &mut String,
         parameters: &mut Parameters,
-    ) -> Result<String, String> {
+    ) -> Result<String, MappingError> {
         use LogicalType as T;
         if self.is_standard() && needs_annotation(data_type) {
             parameters.push((annotation::TYPE, data_type.to_string()));
@@ -165,7 +165,7 @@ impl Derivation {
                 return Ok(name);
             }
             T::Array(_) | T::Map(..) => {
-                return Err("Protobuf has no lists of lists or maps: put the inner one into a STRUCT".to_owned());
+                return Err("Protobuf has no lists of lists or maps: put the inner one into a STRUCT".into());
             }
         };
         Ok(match self.mapping.protobuf_nulls {
@@ -176,18 +176,20 @@ impl Derivation {
         })
     }
 
-    fn map_entry(&mut self, key: &LogicalType, value: &LogicalType, text: &mut String) -> Result<String, String> {
+    fn map_entry(&mut self, key: &LogicalType, value: &LogicalType, text: &mut String) -> Result<String, MappingError> {
         let is_native = matches!(key, LogicalType::Boolean | LogicalType::Integer | LogicalType::BigInt);
         let parameters = match self.mapping.conventions {
             _ if *key == LogicalType::String => Vec::new(),
             Conventions::Standard => vec![(annotation::TYPE, key.to_string())],
             Conventions::Flink if is_native => Vec::new(),
-            Conventions::Flink => return Err(format!("a Protobuf map cannot have keys of {key}: cast them to STRING")),
-            Conventions::Ksql => return Err("PROTOBUF format only supports MAP types with STRING keys".to_owned()),
+            Conventions::Flink => {
+                return Err(format!("a Protobuf map cannot have keys of {key}: cast them to STRING").into());
+            }
+            Conventions::Ksql => return Err("PROTOBUF format only supports MAP types with STRING keys".into()),
         };
         let name = self.name_for(value) + "Entry";
         let key = self.field("key", 1, if is_native { key } else { &LogicalType::String }, parameters)?;
-        let value = self.field("value", 2, value, Vec::new()).map_err(|error| in_field("value", &error))?;
+        let value = self.field("value", 2, value, Vec::new()).map_err(|error| in_field("value", error))?;
         *text += &format!("message {name} {{ {key} {value} }}");
         Ok(name)
     }

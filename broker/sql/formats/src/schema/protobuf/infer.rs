@@ -7,7 +7,8 @@ use leat_values::logical::LogicalType;
 use leat_values::value::Type;
 
 use super::annotation;
-use super::members::{self, Member, in_field};
+use super::error::{MappingError, in_field};
+use super::members::{self, Member};
 
 /// The number of fields in a type, counting a message once for each use.
 const FIELDS_MAX: usize = 10_000;
@@ -31,7 +32,7 @@ pub(crate) fn infer(schema: &Schema, indexes: &[u32], mapping: Mapping) -> Resul
             Inference { types: schema.types(), mapping, enclosing: Vec::new(), field_count: 0, depth_max };
         match inference.nested(message, &|this| this.members(message, None, 0)) {
             Err(_) if mapping.resolves && inference.field_count > FIELDS_MAX && depth_max > 1 => depth_max -= 1,
-            inferred => return inferred,
+            inferred => return inferred.map_err(String::from),
         }
     }
 }
@@ -52,14 +53,14 @@ impl<'a> Inference<'a> {
     fn nested(
         &mut self,
         message: &'a Message,
-        infer: &dyn Fn(&mut Self) -> Result<LogicalType, String>,
-    ) -> Result<LogicalType, String> {
+        infer: &dyn Fn(&mut Self) -> Result<LogicalType, MappingError>,
+    ) -> Result<LogicalType, MappingError> {
         let name = message.full_name.as_str();
         if self.enclosing.contains(&name) {
-            return Err(format!("message {name} contains itself, which no SQL type can: declare the columns"));
+            return Err(format!("message {name} contains itself, which no SQL type can: declare the columns").into());
         }
         if self.enclosing.len() == DEPTH_MAX {
-            return Err(format!("messages are nested more than {DEPTH_MAX} deep: declare the columns"));
+            return Err(format!("messages are nested more than {DEPTH_MAX} deep: declare the columns").into());
         }
         self.enclosing.push(name);
         let inferred = infer(self);
@@ -67,24 +68,29 @@ impl<'a> Inference<'a> {
         inferred
     }
 
-    fn members(&mut self, message: &'a Message, oneof: Option<usize>, depth: usize) -> Result<LogicalType, String> {
+    fn members(
+        &mut self,
+        message: &'a Message,
+        oneof: Option<usize>,
+        depth: usize,
+    ) -> Result<LogicalType, MappingError> {
         let mut fields = Vec::new();
         for (name, member) in members::list(message, oneof, self.mapping) {
             self.field_count += 1;
             let data_type = match member {
                 _ if self.field_count > FIELDS_MAX => {
-                    Err(format!("there are more than {FIELDS_MAX} fields: declare the columns"))
+                    Err(format!("there are more than {FIELDS_MAX} fields: declare the columns").into())
                 }
                 Member::Field(field) => self.field(field, depth + 1),
                 Member::Oneof(index) => self.members(message, Some(index), depth + 1),
             };
-            let data_type = data_type.map_err(|error| in_field(&name, &error))?;
+            let data_type = data_type.map_err(|error| in_field(&name, error))?;
             fields.push((name, data_type));
         }
         Ok(LogicalType::Struct(fields))
     }
 
-    fn field(&mut self, field: &'a Field, depth: usize) -> Result<LogicalType, String> {
+    fn field(&mut self, field: &'a Field, depth: usize) -> Result<LogicalType, MappingError> {
         let entry = members::map_entry(self.types, field);
         if let Some(entry) = entry.filter(|it| it.is_map_entry || !self.exceeds_limits(it, depth)) {
             let value = self.nested(entry, &|this| this.field(&entry.fields[1], depth + 1))?;
@@ -108,7 +114,7 @@ impl<'a> Inference<'a> {
         typed.unwrap_or(LogicalType::String)
     }
 
-    fn value(&mut self, field: &'a Field, depth: usize) -> Result<LogicalType, String> {
+    fn value(&mut self, field: &'a Field, depth: usize) -> Result<LogicalType, MappingError> {
         let is_standard = self.is_standard();
         let annotated = annotation::logical_type(field).filter(|_| is_standard);
         let inferred = match members::unwrapped_kind(self.types, field) {
@@ -143,7 +149,7 @@ impl<'a> Inference<'a> {
         Ok(annotated.filter(refines).unwrap_or(inferred))
     }
 
-    fn message(&mut self, field: &Field, message: &'a Message, depth: usize) -> Result<LogicalType, String> {
+    fn message(&mut self, field: &Field, message: &'a Message, depth: usize) -> Result<LogicalType, MappingError> {
         let is_text = match message.well_known {
             Some(WellKnown::JsonContainer | WellKnown::JsonValue) => self.mapping.resolves,
             Some(WellKnown::Any) => self.is_standard(),
@@ -168,13 +174,14 @@ impl<'a> Inference<'a> {
 }
 
 /// A precision above the maximum is reduced, and the reader rejects the values that need it.
-fn decimal(field: &Field) -> Result<LogicalType, String> {
+fn decimal(field: &Field) -> Result<LogicalType, MappingError> {
     let declared = field.precision.filter(|&precision| precision > 0);
     let precision = declared.unwrap_or(u32::MAX).min(DIGITS_MAX.into());
     match field.scale.unwrap_or(if declared.is_some() { 0 } else { DEFAULT_SCALE }) {
         scale if scale <= precision => Ok(LogicalType::Decimal(precision as u8, scale as u8)),
         scale => {
-            Err(format!("the decimal has the scale {scale}, and at most {precision} is possible: declare the columns"))
+            Err(format!("the decimal has the scale {scale}, and at most {precision} is possible: declare the columns")
+                .into())
         }
     }
 }

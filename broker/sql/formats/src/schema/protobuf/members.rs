@@ -113,11 +113,3 @@ pub(super) fn mismatch(types: &Types, field: &Field, data_type: &Type) -> String
     let label = if field.label == Label::Repeated { "repeated " } else { "" };
     format!("the schema has {label}{}, which does not match {data_type}", types.name_of(field.kind))
 }
-
-/// Puts a field's name before the path in an error.
-pub(super) fn in_field(name: &str, error: &str) -> String {
-    match error.strip_prefix("field ") {
-        Some(rest) => format!("field {name}.{rest}"),
-        None => format!("field {name}: {error}"),
-    }
-}

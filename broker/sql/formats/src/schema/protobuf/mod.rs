@@ -7,6 +7,7 @@
 
 mod annotation;
 mod derive;
+mod error;
 mod infer;
 mod members;
 mod read;

@@ -15,7 +15,8 @@ use super::resolve::{Oneof, Resolution, Versions};
 use super::scalar::ScalarReader;
 use super::{Column, FieldReader, MapReader, MessageReader, OneofReader, Reader, Root, Shape, ValueReader};
 use crate::schema::protobuf::derive::is_derived;
-use crate::schema::protobuf::members::{self, in_field, mismatch};
+use crate::schema::protobuf::error::{MappingError, in_field};
+use crate::schema::protobuf::members::{self, mismatch};
 use crate::schema::protobuf::text::JsonText;
 use crate::schema::{Lineage, NamedSchema, ReadColumn, path_of};
 use crate::{WarningKind, Warnings};
@@ -68,7 +69,7 @@ impl Compiler<'_> {
         message: Versions<&Message>,
         wanted: &[(&str, &Type)],
         path: &str,
-    ) -> Result<MessageReader, String> {
+    ) -> Result<MessageReader, MappingError> {
         let fields = &message.writer.fields;
         let resolutions: Vec<_> = wanted.iter().map(|(name, _)| message.resolve(None, name, self.mapping)).collect();
         let mut used: Vec<&Field> = Vec::new();
@@ -84,7 +85,7 @@ impl Compiler<'_> {
         let is_used = |it: &&Field| numbers.contains(&it.number) || it.oneof.is_some_and(|it| oneofs.contains(&it));
         let index = FieldIndex::new(fields.iter().filter(is_used).cloned().collect());
         let columns = wanted.iter().zip(resolutions).map(|(&(name, data_type), resolution)| {
-            self.column(message, resolution, data_type, &index, &path_of(path, name)).map_err(|it| in_field(name, &it))
+            self.column(message, resolution, data_type, &index, &path_of(path, name)).map_err(|it| in_field(name, it))
         });
         Ok(MessageReader { columns: columns.collect::<Result<_, _>>()?, index })
     }
@@ -96,7 +97,7 @@ impl Compiler<'_> {
         data_type: &Type,
         index: &FieldIndex,
         path: &str,
-    ) -> Result<Column, String> {
+    ) -> Result<Column, MappingError> {
         let counted = |kind, column: Column| Column::Counted(self.warnings.counter(kind, path), column.into());
         let unmatched = || counted(WarningKind::UnmatchedColumn, Column::Constant(vec![tag::NULL]));
         let (column, declared) = match resolution {
@@ -149,15 +150,15 @@ impl Compiler<'_> {
         data_type: &Type,
         index: &FieldIndex,
         path: &str,
-    ) -> Result<Column, String> {
+    ) -> Result<Column, MappingError> {
         let Type::Struct(fields) = data_type else {
-            return Err(format!("the schema has a oneof, which is a STRUCT and not {data_type}"));
+            return Err(format!("the schema has a oneof, which is a STRUCT and not {data_type}").into());
         };
         let (mut columns, mut members, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
         for (name, data_type) in fields {
             let resolution = message.resolve(Some(oneof), name, self.mapping);
             let column = self.column(message, resolution, data_type, index, &path_of(path, name));
-            columns.push(column.map_err(|error| in_field(name, &error))?);
+            columns.push(column.map_err(|error| in_field(name, error))?);
         }
         for (entry, field) in index.fields.iter().enumerate() {
             let is_column = || columns.iter().any(|it| matches!(it, Column::Field(it) if it.entry == entry));
@@ -177,7 +178,7 @@ impl Compiler<'_> {
         data_type: &Type,
         index: &FieldIndex,
         path: &str,
-    ) -> Result<FieldReader, String> {
+    ) -> Result<FieldReader, MappingError> {
         let written = field.writer;
         let is_repeated = written.label == Label::Repeated;
         let has_other_label = field.reader.is_some_and(|it| (it.label == Label::Repeated) != is_repeated);
@@ -187,7 +188,7 @@ impl Compiler<'_> {
                 let reader = field.reader.and_then(|it| members::map_entry(self.reader, it));
                 Shape::Map(self.map(Versions { writer, reader }, key, value, path)?.into())
             }
-            _ if is_repeated && !has_other_label => return Err(mismatch(self.writer, written, data_type)),
+            _ if is_repeated && !has_other_label => return Err(mismatch(self.writer, written, data_type).into()),
             _ => match self.value(field, data_type, path)? {
                 ValueReader::Scalar(scalar) => Shape::Scalar(scalar),
                 value => Shape::Message(value, Vec::new()),
@@ -217,18 +218,18 @@ impl Compiler<'_> {
         key_type: &Type,
         value_type: &Type,
         path: &str,
-    ) -> Result<MapReader, String> {
+    ) -> Result<MapReader, MappingError> {
         let field =
             |at: usize| Versions { writer: &entry.writer.fields[at], reader: entry.reader.map(|it| &it.fields[at]) };
         let (key, value) = (field(0).writer, field(1).writer);
         if !members::holds_key(self.writer, key, key_type, self.mapping) {
-            return Err(in_field("key", &mismatch(self.writer, key, key_type)));
+            return Err(in_field("key", mismatch(self.writer, key, key_type)));
         }
         let index = FieldIndex::new(entry.writer.fields.clone());
         let mut key_reader = self.field(Versions::only(key), &Type::String, &index, path)?;
         key_reader.use_default(key);
         // A missing value is the default, as Protobuf has it, unless the schema can express null.
-        let mut value_reader = self.field(field(1), value_type, &index, path).map_err(|it| in_field("value", &it))?;
+        let mut value_reader = self.field(field(1), value_type, &index, path).map_err(|it| in_field("value", it))?;
         let has_default = match value_reader.shape {
             Shape::Scalar(_) => entry.writer.is_map_entry,
             Shape::Message(ValueReader::Struct(_) | ValueReader::Text(_), _) => {
@@ -243,7 +244,7 @@ impl Compiler<'_> {
         Ok(MapReader { entry, unsorted: Vec::new(), spans: Vec::new() })
     }
 
-    fn value(&self, field: Versions<&Field>, data_type: &Type, path: &str) -> Result<ValueReader, String> {
+    fn value(&self, field: Versions<&Field>, data_type: &Type, path: &str) -> Result<ValueReader, MappingError> {
         let reader = match self.writer.message_of(field.writer) {
             Some(writer) => {
                 let reader = field.reader.and_then(|it| self.reader.message_of(it));
@@ -251,7 +252,7 @@ impl Compiler<'_> {
             }
             None => self.scalar(field, data_type).map(ValueReader::Scalar),
         };
-        reader.ok_or_else(|| mismatch(self.writer, field.writer, data_type))
+        reader.ok_or_else(|| mismatch(self.writer, field.writer, data_type).into())
     }
 
     /// An integer keeps the value that was written, where Protobuf's libraries would truncate it.
@@ -276,7 +277,7 @@ impl Compiler<'_> {
         message: Versions<&Message>,
         data_type: &Type,
         path: &str,
-    ) -> Result<Option<ValueReader>, String> {
+    ) -> Result<Option<ValueReader>, MappingError> {
         Ok(Some(match (message.writer.well_known, members::wrapped_field(message.writer, self.mapping), data_type) {
             (.., Type::Struct(fields)) => {
                 let wanted: Vec<_> = fields.iter().map(|(name, data_type)| (name.as_str(), data_type)).collect();

@@ -9,7 +9,8 @@ use leat_values::decimal::DIGITS_MAX;
 use leat_values::value::Type;
 
 use super::{Content, FieldWriter, MessageWriter, Root, Shape, Source, ValueWriter, Writer};
-use crate::schema::protobuf::members::{self, Member, in_field, mismatch};
+use crate::schema::protobuf::error::{MappingError, in_field};
+use crate::schema::protobuf::members::{self, Member, mismatch};
 use crate::schema::protobuf::text::JsonText;
 
 impl Writer {
@@ -40,7 +41,7 @@ struct Compiler<'a> {
 }
 
 impl Compiler<'_> {
-    fn message(&self, message: &Message, columns: &[(String, Type)]) -> Result<MessageWriter, String> {
+    fn message(&self, message: &Message, columns: &[(String, Type)]) -> Result<MessageWriter, MappingError> {
         let mut sources = Vec::new();
         self.add_sources(message, None, columns, &mut sources)?;
         let number = |source: &Source| source.writer.field.number;
@@ -63,12 +64,12 @@ impl Compiler<'_> {
         oneof: Option<(usize, usize)>,
         columns: &[(String, Type)],
         sources: &mut Vec<Source>,
-    ) -> Result<(), String> {
+    ) -> Result<(), MappingError> {
         for (position, (name, data_type)) in columns.iter().enumerate() {
             let (column, member) = oneof.map_or((position, None), |(_, column)| (column, Some(position)));
             let added = match (members::find(message, oneof.map(|it| it.0), name, self.mapping), data_type) {
                 (None, _) => {
-                    Err(format!("message {} has no such field: rename or remove the column", message.full_name))
+                    Err(format!("message {} has no such field: rename or remove the column", message.full_name).into())
                 }
                 (Some(Member::Field(field)), _) => {
                     self.field(field, data_type).map(|writer| sources.push(Source { column, member, writer }))
@@ -77,15 +78,15 @@ impl Compiler<'_> {
                     self.add_sources(message, Some((index, column)), fields, sources)
                 }
                 (Some(Member::Oneof(_)), _) => {
-                    Err(format!("the schema has a oneof, which is a STRUCT and not {data_type}"))
+                    Err(format!("the schema has a oneof, which is a STRUCT and not {data_type}").into())
                 }
             };
-            added.map_err(|error| in_field(name, &error))?;
+            added.map_err(|error| in_field(name, error))?;
         }
         Ok(())
     }
 
-    fn field(&self, field: &Field, data_type: &Type) -> Result<FieldWriter, String> {
+    fn field(&self, field: &Field, data_type: &Type) -> Result<FieldWriter, MappingError> {
         let (shape, value) = match (field.label, data_type, members::map_entry(self.types, field)) {
             (Label::Repeated, Type::Array(item), _) => {
                 (Shape::Array(self.mapping.conventions == Conventions::Flink), self.value(field, item)?)
@@ -98,17 +99,19 @@ impl Compiler<'_> {
                     Kind::Bool => &Type::Boolean,
                     _ => &Type::BigInt,
                 };
-                let key = self.field(&entry.fields[0], own_type).map_err(|error| in_field("key", &error))?;
-                let item = self.field(&entry.fields[1], item).map_err(|error| in_field("value", &error))?;
+                let key = self.field(&entry.fields[0], own_type).map_err(|error| in_field("key", error))?;
+                let item = self.field(&entry.fields[1], item).map_err(|error| in_field("value", error))?;
                 (Shape::Map(key.into(), item.into()), ValueWriter::Scalar(None))
             }
-            (Label::Repeated, ..) if *data_type != Type::Null => return Err(mismatch(self.types, field, data_type)),
+            (Label::Repeated, ..) if *data_type != Type::Null => {
+                return Err(mismatch(self.types, field, data_type).into());
+            }
             _ => (Shape::Single, self.value(field, data_type)?),
         };
         Ok(FieldWriter { field: field.clone(), shape, value, lost_nulls: None })
     }
 
-    fn value(&self, field: &Field, data_type: &Type) -> Result<ValueWriter, String> {
+    fn value(&self, field: &Field, data_type: &Type) -> Result<ValueWriter, MappingError> {
         let is_integer = matches!(data_type, Type::Integer | Type::BigInt);
         let is_decimal = self.types.message_of(field).is_some_and(|it| it.well_known == Some(WellKnown::Decimal));
         let writer = match (field.kind, data_type) {
@@ -136,11 +139,11 @@ impl Compiler<'_> {
             }
             (kind, _) => (kind.is_integer() && is_integer).then_some(ValueWriter::Scalar(None)),
         };
-        writer.ok_or_else(|| mismatch(self.types, field, data_type) + ": cast the column")
+        writer.ok_or_else(|| (mismatch(self.types, field, data_type) + ": cast the column").into())
     }
 
     /// `None` if a value of this type cannot be that message.
-    fn content(&self, message: &Message, data_type: &Type) -> Result<Option<Content>, String> {
+    fn content(&self, message: &Message, data_type: &Type) -> Result<Option<Content>, MappingError> {
         Ok(Some(match (message.well_known, members::wrapped_field(message, self.mapping), data_type) {
             (.., Type::Struct(fields)) => Content::Struct(self.message(message, fields)?, Vec::new()),
             (.., Type::Null) => Content::Struct(self.message(message, &[])?, Vec::new()),
