@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use leat_metadata::ApiError;
+use leat_metadata::{ApiError, INTEGRITY_LEVEL};
 use leat_protocol::ErrorCode;
 use leat_protocol::records::PIPELINE_IDS;
 use leat_protocol::records::{self, BatchHeader};
@@ -52,6 +52,12 @@ pub async fn handle_emit(server: &Server, emit: &Emit) -> Result<u64, ApiError> 
         AppendOutcome::ExpectsSequence(next) => Ok(u64::from(next) + 1),
         // `INSERT` can retry only if it knows that nothing was appended.
         AppendOutcome::Failed(error) if error.code == ErrorCode::NOT_ENOUGH_REPLICAS && !header.has_producer() => {
+            Err(error)
+        }
+        // A migration, which needs this level, must know that it is fenced.
+        AppendOutcome::Failed(error)
+            if error.code == ErrorCode::INVALID_PRODUCER_EPOCH && server.image().level() >= INTEGRITY_LEVEL =>
+        {
             Err(error)
         }
         AppendOutcome::Failed(error) => Err(ApiError { code: ErrorCode::NOT_LEADER_OR_FOLLOWER, ..error }),

@@ -198,10 +198,7 @@ impl Writer<'_> {
                         *sequence = next.cast_signed();
                         Failure::new(ErrorKind::Retriable, "another broker is moving the rows")
                     }
-                    // A remote leader replaces the error code, and keeps it only in the message.
-                    AppendOutcome::Failed(error)
-                        if error.message.contains(&format!("{:?}", ErrorCode::INVALID_PRODUCER_EPOCH)) =>
-                    {
+                    AppendOutcome::Failed(error) if error.code == ErrorCode::INVALID_PRODUCER_EPOCH => {
                         return self.fail_as_fenced().await;
                     }
                     AppendOutcome::Failed(error) => error.into(),
