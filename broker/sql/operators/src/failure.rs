@@ -5,7 +5,6 @@ use leat_formats::DecodeError;
 use leat_plan::graph::{FatalRows, Graph};
 use leat_protocol::records::Header;
 use leat_values::SqlState;
-use leat_values::expr::function::SEVERAL_ROWS;
 use leat_values::value::{Type, Value};
 
 /// How many characters of a row or key an error shows.
@@ -43,11 +42,15 @@ pub fn side_state(emission: &Emission) -> SqlState {
     side_header(emission, STATE_HEADER).and_then(SqlState::from_code).unwrap_or(SqlState::DATA_EXCEPTION)
 }
 
+fn violates_cardinality(emission: &Emission) -> bool {
+    side_state(emission) == SqlState::CARDINALITY_VIOLATION
+}
+
 /// The query's error, if this emission fails it.
 pub fn query_failure(fatal_rows: FatalRows, emission: &Emission) -> Option<String> {
     match fatal_rows {
-        FatalRows::None => None,
-        FatalRows::CardinalityViolations => describe(emission).filter(|it| it.starts_with(SEVERAL_ROWS)),
+        FatalRows::CardinalityViolations if violates_cardinality(emission) => describe(emission),
+        FatalRows::None | FatalRows::CardinalityViolations => None,
         FatalRows::All => describe(emission),
     }
 }
@@ -60,6 +63,9 @@ pub fn key_rejection(topic: &str, partition: i32, key: &[u8], reason: &str) -> E
 
 /// Names the cause, the row and the remedy of a side output. `None` for a result, and for a tombstone,
 /// which has no row to lose.
+///
+/// Only the wording depends on the text of the reason. A rejection that was held in state or sent by
+/// another broker has just that text and a SQLSTATE, which is too coarse to choose a remedy.
 fn describe(emission: &Emission) -> Option<String> {
     let header = |name: &str| side_header(emission, name);
     let reason = match emission.target {
@@ -79,7 +85,7 @@ fn describe(emission: &Emission) -> Option<String> {
                 .iter()
                 .fold(String::from_utf8_lossy(value).into_owned(), |json, field| json.replace(field, ""));
             // Internal values follow the key of the group, or the outer row of the subquery.
-            let hides_aggregates = is_aggregate_overflow || reason.starts_with(SEVERAL_ROWS);
+            let hides_aggregates = is_aggregate_overflow || violates_cardinality(emission);
             match json.split_once(r#""aggregate_0":"#).filter(|_| hides_aggregates) {
                 Some(("{", _)) => return Some(reason.to_owned()),
                 Some((outer, _)) => format!("the row {}}}", shown(outer.trim_end_matches(',').as_bytes())),

@@ -17,6 +17,7 @@ use leat_values::expr::EvalError;
 pub struct Failure {
     kind: ErrorKind,
     state: Option<SqlState>,
+    is_stale_plan: bool,
     pub message: String,
     /// What to write instead. `text` says so too, but `message` does not.
     pub remedy: Option<Box<str>>,
@@ -31,7 +32,16 @@ impl Failure {
     /// A failure without a position in the statement.
     pub fn new(kind: ErrorKind, message: impl Into<String>) -> Failure {
         let message = message.into();
-        Failure { kind, state: None, text: message.clone(), message, remedy: None, line: 0, column: 0 }
+        Failure {
+            kind,
+            state: None,
+            is_stale_plan: false,
+            text: message.clone(),
+            message,
+            remedy: None,
+            line: 0,
+            column: 0,
+        }
     }
 
     /// A failure of the kind that the class of `state` implies.
@@ -44,6 +54,17 @@ impl Failure {
             _ => ErrorKind::Invalid,
         };
         Failure::new(kind, message).with_state(state)
+    }
+
+    /// The failure of a statement whose columns have changed since it was prepared.
+    pub fn stale_plan() -> Failure {
+        // PostgreSQL's message, by which drivers know that they have to prepare the statement again.
+        let message = "cached plan must not change result type";
+        Failure { is_stale_plan: true, ..Failure::of_state(SqlState::FEATURE_NOT_SUPPORTED, message) }
+    }
+
+    pub fn is_stale_plan(&self) -> bool {
+        self.is_stale_plan
     }
 
     pub fn with_state(self, state: SqlState) -> Failure {
@@ -104,6 +125,7 @@ impl From<sql::Error> for Failure {
         Failure {
             kind: ErrorKind::Invalid,
             state: error.state,
+            is_stale_plan: false,
             text: error.render(),
             message: error.message,
             remedy: remedy.map(String::into_boxed_str),

@@ -1,7 +1,6 @@
 //! Why a message or a statement failed.
 
 use leat_sql::Failure;
-use leat_sql::prepared::is_stale_plan;
 use leat_values::SqlState;
 
 pub(super) type Result<T> = std::result::Result<T, Error>;
@@ -58,7 +57,7 @@ impl Error {
 
 impl From<Failure> for Error {
     fn from(failure: Failure) -> Error {
-        let routine = is_stale_plan(&failure).then_some("RevalidateCachedQuery");
+        let routine = failure.is_stale_plan().then_some("RevalidateCachedQuery");
         let hint = failure.remedy.as_deref().map(str::to_owned);
         Error { hint, routine, ..Error::new(failure.sql_state(), failure.message) }
     }

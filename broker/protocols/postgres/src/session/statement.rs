@@ -7,7 +7,7 @@ use std::rc::Rc;
 use bytes::BytesMut;
 use leat_planner::compile::{ClientInfo, CursorInfo, StatementInfo};
 use leat_sql::Failure;
-use leat_sql::prepared::{Kind, Statement, are_alike, stale_plan};
+use leat_sql::prepared::{Kind, Statement, are_alike};
 use leat_sql_runtime::account::Reservation;
 use leat_values::SqlState;
 use leat_values::postgres::PgType;
@@ -211,7 +211,7 @@ impl Session<'_> {
         let types = Vec::from_iter(old.parameters.iter().copied().map(Some));
         let new = Rc::new(Box::pin(self.prepare(&old.text, Some(0..old.text.len()), &types)).await?);
         if !are_alike(old.columns.as_deref().unwrap_or_default(), new.columns.as_deref().unwrap_or_default()) {
-            return Err(stale_plan().into());
+            return Err(leat_sql::Failure::stale_plan().into());
         }
         self.statements.insert(name.to_owned(), new.clone());
         Ok(new)

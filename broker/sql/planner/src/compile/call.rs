@@ -8,7 +8,7 @@ use super::session::DialectRules;
 use super::time;
 use super::typer::{Resolver, compile_expr, location_of};
 use super::{conventions, strict};
-use crate::sql::Error;
+use crate::sql::{Error, ErrorKind};
 use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::expr::function::{self, ARGUMENTS_MAX, Eval, Function, Parameter, Returns, Semantics};
@@ -332,15 +332,16 @@ fn unknown_function(name: &str, at: Location) -> Error {
         return Error::of(SqlState::WRONG_OBJECT_TYPE, at, format!("{name} is a window function"))
             .expected("OVER (...) after the call");
     }
+    let kind = ErrorKind::UnknownFunction(name.to_owned());
     if name.ends_with("PARSE_JSON") {
         let error = Error::of(
             SqlState::UNDEFINED_FUNCTION,
             at,
             format!("there is no function '{name}', because JSON is handled as a string"),
         );
-        return error.expected("JSON_VALUE, JSON_QUERY or JSON_EXISTS with a path");
+        return error.with_kind(kind).expected("JSON_VALUE, JSON_QUERY or JSON_EXISTS with a path");
     }
-    let error = Error::of(SqlState::UNDEFINED_FUNCTION, at, format!("there is no function '{name}'"));
+    let error = Error::of(SqlState::UNDEFINED_FUNCTION, at, format!("there is no function '{name}'")).with_kind(kind);
     // The names of other databases.
     error.clone().expected(match name {
         "FORMAT" => "PRINTF",

@@ -105,7 +105,8 @@ fn object_update(arguments: &[Argument<'_>], at: Location, resolver: &mut dyn Re
     let mut fields = fields(&object, at)?;
     for (name, value) in named_values(updated, at, usage)? {
         let Some((_, field)) = fields.iter_mut().find(|(field_name, _)| *field_name == name) else {
-            let error = Error::at(location_of(value), format!("the object has no field '{name}'"));
+            let error =
+                Error::of(SqlState::UNDEFINED_COLUMN, location_of(value), format!("the object has no field '{name}'"));
             return Err(error.suggest(&name, fields.iter().map(|(field_name, _)| field_name.as_str())));
         };
         *field = compile_expr(value, resolver)?;

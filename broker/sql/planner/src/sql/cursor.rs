@@ -212,11 +212,11 @@ impl<'a> Cursor<'a> {
 
     /// Builds an error that reports the next token and what was expected instead.
     pub(super) fn unexpected(&self, expected: &str) -> Error {
-        let message = match self.peek() {
-            Token::EOF => "unexpected end of statement".to_owned(),
-            token => format!("unexpected '{}'", leat_values::expr::shorten(&token.to_string())),
+        let error = match self.peek() {
+            Token::EOF => Error::at(self.location(), "unexpected end of statement"),
+            token => Error::unexpected_token(self.location(), &token.to_string()),
         };
-        Error::at(self.location(), message).expected(expected)
+        error.expected(expected)
     }
 }
 

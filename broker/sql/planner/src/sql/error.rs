@@ -1,7 +1,7 @@
 //! SQL errors with source positions.
 
 use leat_values::SqlState;
-use leat_values::expr::EvalError;
+use leat_values::expr::{EvalError, shorten};
 use sqlparser::tokenizer::Location;
 use std::fmt;
 
@@ -19,9 +19,22 @@ pub struct Error {
     /// The "did you mean" suggestion: the known name most similar to the one in the statement.
     pub nearest: Option<String>,
     /// The source line that contains the error.
-    pub text: String,
+    pub text: Box<str>,
     /// The SQLSTATE, if the error has a specific one.
     pub state: Option<SqlState>,
+    /// Boxed, because most functions of the planner return this error.
+    pub(crate) kind: Option<Box<ErrorKind>>,
+}
+
+/// The errors that the planner handles itself, and that have no SQLSTATE of their own.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum ErrorKind {
+    /// The message quotes a token, which may be a secret.
+    UnexpectedToken,
+    /// No function has this name, whatever the arguments are.
+    UnknownFunction(String),
+    /// No table or column has this name, which precedes a dot.
+    UnknownQualifier(String),
 }
 
 /// Maximum number of characters of the source line to display.
@@ -31,7 +44,16 @@ impl Error {
     /// Creates an error at a location.
     pub fn at(location: Location, message: impl Into<String>) -> Error {
         let (line, column) = (location.line, location.column);
-        Error { line, column, message: message.into(), expected: None, nearest: None, text: String::new(), state: None }
+        Error {
+            line,
+            column,
+            message: message.into(),
+            expected: None,
+            nearest: None,
+            text: Box::default(),
+            state: None,
+            kind: None,
+        }
     }
 
     /// Creates an error that has a specific SQLSTATE.
@@ -47,6 +69,15 @@ impl Error {
     /// The error of a constant.
     pub fn evaluating(location: Location, EvalError(message, state): EvalError) -> Error {
         Error::of(state, location, message)
+    }
+
+    /// The error for a token that the grammar does not allow here.
+    pub(super) fn unexpected_token(location: Location, token: &str) -> Error {
+        Error::at(location, format!("unexpected '{}'", shorten(token))).with_kind(ErrorKind::UnexpectedToken)
+    }
+
+    pub(crate) fn with_kind(self, kind: ErrorKind) -> Error {
+        Error { kind: Some(Box::new(kind)), ..self }
     }
 
     /// Sets the SQLSTATE.
@@ -70,10 +101,10 @@ impl Error {
     pub fn with_source(mut self, script: &str) -> Error {
         if self.text.is_empty() && self.line > 0 {
             let line = usize::try_from(self.line - 1).unwrap_or(usize::MAX);
-            self.text = super::secrets::mask(script).lines().nth(line).unwrap_or_default().to_owned();
+            self.text = super::secrets::mask(script).lines().nth(line).unwrap_or_default().into();
             let column = usize::try_from(self.column.saturating_sub(1)).unwrap_or(usize::MAX);
             let written = script.lines().nth(line).and_then(|line| line.chars().nth(column));
-            if self.message.starts_with("unexpected '") && self.text.chars().nth(column) != written {
+            if self.kind.as_deref() == Some(&ErrorKind::UnexpectedToken) && self.text.chars().nth(column) != written {
                 self.message = "syntax error in options, which are hidden because they may have a secret".to_owned();
             }
         }

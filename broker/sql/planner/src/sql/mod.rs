@@ -49,6 +49,7 @@ pub use connector::ConnectorStatement;
 pub use create::COLUMNS_MAX;
 pub(crate) use create::connector_with_query;
 pub(crate) use dialect::{balanced_tree, plain_call};
+pub(crate) use error::ErrorKind;
 pub use error::{Error, nearest};
 pub use flat::JoinClause;
 pub(crate) use frame_exclusion::take_exclusion;

@@ -507,7 +507,7 @@ fn finish(parser: &Parser<'_>, end: Location) -> Result<(), Error> {
         return Ok(());
     }
     let at = if next.span.start.line == 0 { end } else { next.span.start };
-    Err(Error::at(at, format!("unexpected '{}'", leat_values::expr::shorten(&next.token.to_string()))))
+    Err(Error::unexpected_token(at, &next.token.to_string()))
 }
 
 /// Converts a `sqlparser` error, whose message ends with the position.
@@ -528,9 +528,7 @@ fn from_sqlparser(error: &ParserError, end: Location) -> Error {
     };
     match text.strip_prefix("Expected: ").and_then(|text| text.split_once(", found: ")) {
         Some((expected, "EOF")) => Error::at(end, "unexpected end of statement").expected(expected),
-        Some((expected, found)) => {
-            Error::at(at, format!("unexpected '{}'", leat_values::expr::shorten(found))).expected(expected)
-        }
+        Some((expected, found)) => Error::unexpected_token(at, found).expected(expected),
         None => Error::at(at, text),
     }
 }

@@ -222,7 +222,7 @@ pub(crate) fn widening_hint(stream: &str) -> String {
 
 fn names_unknown_column(cx: Context<'_>, catalog: &Catalog, statement: &Statement) -> bool {
     let compiled = settings::compile(cx.server(), catalog, statement, cx.settings, false);
-    compiled.is_err_and(|failure| ["no column '", "no field '"].iter().any(|words| failure.message.contains(words)))
+    compiled.is_err_and(|failure| failure.sql_state() == SqlState::UNDEFINED_COLUMN)
 }
 
 /// Nobody has declared how far the records of such a stream are out of order, and those of a loaded

@@ -127,13 +127,13 @@ impl Execution {
                 let columns = rows::with_op(has_op, columns);
                 match rows::are_alike(&self.columns, &columns) {
                     true => (self.columns, self.further_columns) = (columns, None),
-                    false if matches!(syntax, StatementKind::Select(_)) => return Err(rows::stale_plan()),
+                    false if matches!(syntax, StatementKind::Select(_)) => return Err(Failure::stale_plan()),
                     false => self.further_columns = Some(columns),
                 }
                 Some(Output::Started)
             }
             Event::Changelog if has_op => None,
-            Event::Changelog | Event::Retract(_) => return Err(rows::stale_plan()),
+            Event::Changelog | Event::Retract(_) => return Err(Failure::stale_plan()),
             Event::Notice(text) if text == DEFAULT_START_NOTICE => Some(Output::Info(text)),
             Event::Notice(text) => Some(Output::Notice(text)),
             // In PostgreSQL, this statement would run only once.

@@ -29,7 +29,7 @@ use tokio::sync::mpsc;
 
 use self::describe::RecentPlan;
 pub use self::execution::{Execution, Output};
-pub use self::rows::{are_alike, is_stale_plan, stale_plan};
+pub use self::rows::are_alike;
 pub use self::slots::QuerySlots;
 pub use self::statement::{Kind, Statement};
 use crate::authorization::SqlAuthorizer;

@@ -1,26 +1,12 @@
 //! Fits the results of a statement to the columns that its client was told.
 
 use leat_planner::compile::ResultType;
-use leat_values::SqlState;
 use leat_values::expr::time::parse_timestamp;
 use leat_values::logical::LogicalType;
 use leat_values::value::Value;
 use serde_json::Value as Json;
 
 use super::Columns;
-use crate::Failure;
-
-/// PostgreSQL's message, by which drivers know that they have to prepare the statement again.
-const STALE_PLAN: &str = "cached plan must not change result type";
-
-pub fn stale_plan() -> Failure {
-    Failure::of_state(SqlState::FEATURE_NOT_SUPPORTED, STALE_PLAN)
-}
-
-/// Whether a statement has failed because its columns have changed since it was prepared.
-pub fn is_stale_plan(failure: &Failure) -> bool {
-    failure.message == STALE_PLAN
-}
 
 /// Puts the column that tells additions from retractions first.
 pub(super) fn with_op(has_op: bool, columns: Vec<(String, ResultType)>) -> Columns {

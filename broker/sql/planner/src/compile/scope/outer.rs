@@ -2,7 +2,7 @@
 
 use super::Scope;
 use crate::compile::bind::{is_aggregate_call, is_subquery};
-use crate::sql::{Error, Identifier};
+use crate::sql::{Error, ErrorKind, Identifier};
 use leat_plan::Field;
 use leat_values::SqlState;
 use leat_values::expr::Expr;
@@ -19,10 +19,6 @@ fn refer_to_level(expr: &mut Expr, level: usize) {
         Expr::Column(column) => *expr = Expr::Outer { level, column: *column },
         _ => expr.for_each_child_mut(&mut |child| refer_to_level(child, level)),
     }
-}
-
-fn unknown_qualifier_message(name: &str) -> String {
-    format!("there is no table or column '{name}'")
 }
 
 impl Scope {
@@ -122,14 +118,17 @@ impl Scope {
     pub(in crate::compile) fn unknown_qualifier(&self, name: &Identifier) -> Error {
         let tables = self.chain().flat_map(|scope| scope.sides.iter().chain([scope])).flat_map(|it| &it.qualifiers);
         let structs = self.chain().flat_map(|it| &it.columns).filter(|(_, it)| matches!(it.data_type, Type::Struct(_)));
-        let error = Error::of(SqlState::UNDEFINED_TABLE, name.at, unknown_qualifier_message(&name.text));
+        let error =
+            Error::of(SqlState::UNDEFINED_TABLE, name.at, format!("there is no table or column '{}'", name.text))
+                .with_kind(ErrorKind::UnknownQualifier(name.text.clone()));
         error.suggest(&name.text, Vec::from_iter(tables.chain(structs.map(|(name, _)| name)).map(String::as_str)))
     }
 
     /// Adds the remedy to the error of a later table in `FROM` that has named one of these.
     pub(in crate::compile) fn suggest_lateral(&self, error: Error) -> Error {
+        let Some(ErrorKind::UnknownQualifier(unknown)) = error.kind.as_deref() else { return error };
         let mut tables = self.sides.iter().chain([self]).flat_map(|table| &table.qualifiers);
-        if !tables.any(|name| error.message.eq_ignore_ascii_case(&unknown_qualifier_message(name))) {
+        if !tables.any(|name| name.eq_ignore_ascii_case(unknown)) {
             return error;
         }
         let remedy = "LATERAL before a subquery that uses earlier tables, outside of nested, RIGHT and FULL joins";

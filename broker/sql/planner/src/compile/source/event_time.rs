@@ -9,6 +9,7 @@ use crate::compile::time::to_millis;
 use crate::compile::typer::{RowResolver, compile_expr};
 use crate::sql::{self, Define, Error, Setting};
 use leat_plan::Field;
+use leat_values::SqlState;
 use leat_values::expr::Expr;
 use leat_values::value::Type;
 use sqlparser::ast;
@@ -23,7 +24,11 @@ pub(in crate::compile) fn result_timestamp(
     let Some(setting) = options.find("timestamp") else { return Ok(None) };
     let name = sql::Identifier { text: setting.value.clone(), quoted: false, schema: None, at: setting.value_location };
     let Some(index) = key.iter().chain(value).position(|field| name.matches(&field.name)) else {
-        let error = Error::at(setting.value_location, format!("the result has no column '{}'", setting.value));
+        let error = Error::of(
+            SqlState::UNDEFINED_COLUMN,
+            setting.value_location,
+            format!("the result has no column '{}'", setting.value),
+        );
         return Err(error.suggest(&setting.value, key.iter().chain(value).map(|field| field.name.as_str())));
     };
     let data_type = key.iter().chain(value).nth(index).map_or(Type::Null, |field| field.data_type.clone());

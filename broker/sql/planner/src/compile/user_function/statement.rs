@@ -7,7 +7,7 @@ use crate::compile::{
     Catalog, DIALECT_SETTING, Dialect, DialectRules, ENGINE_SETTING, RULES_SETTING, Session, TYPE_PREFIX, ZONE_SETTING,
     notices, query,
 };
-use crate::sql::{self, Error, FunctionStatement, FunctionSyntax, Identifier, StatementKind, walk};
+use crate::sql::{self, Error, ErrorKind, FunctionStatement, FunctionSyntax, Identifier, StatementKind, walk};
 use leat_values::SqlState;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -152,14 +152,14 @@ fn check_new_name(Identifier { text, at, .. }: &Identifier, functions: &UserFunc
 
 /// Whether a call of this name means something in any dialect. No single table has all such names.
 fn is_built_in(name: &str) -> bool {
-    let unknown = format!("there is no function '{name}'");
+    let unknown = ErrorKind::UnknownFunction(name.to_owned());
     let is_unknown = |arguments: &str| {
         let statement = sql::parse(&format!("SELECT {name}({arguments})")).ok().and_then(|mut all| all.pop());
         let Some(StatementKind::Select(query)) = statement.map(|it| it.kind) else { return false };
         let Some(call) = query.select.projection.first().and_then(walk::item_expr) else { return false };
         [Dialect::Ksql, Dialect::Flink, Dialect::Standard, Dialect::Postgres].into_iter().all(|dialect| {
             compile_expr(call, &mut RowResolver(&Scope::empty(DialectRules::latest(dialect))))
-                .is_err_and(|error| error.message.starts_with(&unknown))
+                .is_err_and(|error| error.kind.as_deref() == Some(&unknown))
         })
     };
     RESERVED_NAMES.split_whitespace().any(|reserved| reserved == name)

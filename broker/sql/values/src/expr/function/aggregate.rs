@@ -17,9 +17,6 @@ pub static CHECK_RESULT: Function = function(&["CHECK_RESULT"], &[Any, Text], Re
 pub static CHECK_SIZE: Function =
     function(&["CHECK_SIZE"], &[Collection, Integer, Text], Returns::First, check_size, ("", ""));
 
-/// How the error of [`SINGLE_ROW`] starts.
-pub const SEVERAL_ROWS: &str = "a scalar subquery has more than one row";
-
 /// Whether the row count of a scalar subquery is 1. Fails if it is more.
 pub static SINGLE_ROW: Function = function(&["SINGLE_ROW"], &[Integer], Returns::Boolean, single_row, ("", ""));
 
@@ -40,7 +37,7 @@ fn single_row(values: Arguments<'_, '_>) -> EvalResult {
     match values[0].as_int() {
         Some(2..) => Err(EvalError::of(
             SqlState::CARDINALITY_VIOLATION,
-            format!("{SEVERAL_ROWS}; use an aggregate, LIMIT 1 or IN"),
+            "a scalar subquery has more than one row; use an aggregate, LIMIT 1 or IN",
         )),
         count => Ok(Value::Bool(count == Some(1))),
     }

@@ -31,7 +31,7 @@ mod url;
 mod v1;
 mod v3;
 
-pub use aggregate::{CHECK_RESULT, CHECK_SIZE, DESCENDING, OUT_OF_RANGE, SEVERAL_ROWS, SINGLE_ROW};
+pub use aggregate::{CHECK_RESULT, CHECK_SIZE, DESCENDING, OUT_OF_RANGE, SINGLE_ROW};
 pub use array::CUBE;
 pub use json::{ITEMS as JSON_ITEMS, NONE as NO_JSON};
 pub use resolution::Resolution;
