@@ -50,7 +50,7 @@ use leat_node::partition::State;
 use leat_node::peers::listener::PeerListener;
 use leat_node::peers::{IncarnationTracker, Membership, Peers, duplicate};
 use leat_node::server::{Server, ServerParts};
-use leat_node::shard::{Command, METADATA_DIVERGED, Shard, ShardContext};
+use leat_node::shard::{Command, Shard, ShardContext};
 use leat_node::strays::Strays;
 use leat_postgres::PostgresServer;
 use leat_sql_runtime as pipelines;
@@ -97,13 +97,15 @@ impl Broker {
     pub fn start(mut config: Config) -> Result<Broker, Error> {
         config.derive_node_id()?;
         let sizing = Sizing::apply(&mut config);
-        match Broker::try_start(config.clone(), sizing) {
-            Err(Error::Failed(reason)) if reason == METADATA_DIVERGED => Broker::try_start(config, sizing),
+        let mut has_diverged = false;
+        match Broker::try_start(config.clone(), sizing, &mut has_diverged) {
+            Err(_) if has_diverged => Broker::try_start(config, sizing, &mut has_diverged),
             started => started,
         }
     }
 
-    fn try_start(config: Config, sizing: Sizing) -> Result<Broker, Error> {
+    /// Sets `has_diverged` if it fails because the metadata log has diverged from the cluster's.
+    fn try_start(config: Config, sizing: Sizing, has_diverged: &mut bool) -> Result<Broker, Error> {
         let Sizing { shard_count, in_flight_request_bytes } = sizing;
         let started_at = std::time::Instant::now();
         let files_max = leat_storage::raise_file_limit().unwrap_or(1024);
@@ -242,11 +244,9 @@ impl Broker {
             tokio::task::spawn_local(recovery::wait_reasons::run(server.clone(), server.stopping.subscribe()));
         })));
         broker.start_peer_listener(peer_listener)?;
-        broker.open_metadata()?;
-        // Twice: the cluster may be out of reach for long, and a new broker has no metadata before.
-        broker.check_access_control()?;
-        broker.catch_up()?;
-        broker.check_access_control()?;
+        broker
+            .load_metadata()
+            .inspect_err(|_| *has_diverged = broker.server.peers.has_metadata_diverged.load(Ordering::Acquire))?;
         recovery::inventory::mark_unsynced_replicas(&broker.server, context.is_same_boot)?;
         broker.data_dir.iter_mut().try_for_each(DataDir::confirm_boot)?;
         recovery::inventory::resolve_lost_state(&broker.server)?;
@@ -481,6 +481,14 @@ impl Broker {
         let slots = self.server.config().max_incremental_fetch_session_cache_slots;
         let seed = Uuid::new_v4().as_u64_pair().0;
         SessionCache::new(shard, count, slots, seed)
+    }
+
+    fn load_metadata(&self) -> Result<(), Error> {
+        self.open_metadata()?;
+        // Twice: the cluster may be out of reach for long, and a new broker has no metadata before.
+        self.check_access_control()?;
+        self.catch_up()?;
+        self.check_access_control()
     }
 
     fn open_metadata(&self) -> Result<(), Error> {

@@ -131,6 +131,8 @@ pub struct Peers {
     pub unregistered: Notify,
     /// The fatal error, once one has occurred.
     pub failed: watch::Sender<Option<String>>,
+    /// Set before the fatal error of a diverged metadata log, which another start resolves.
+    pub has_metadata_diverged: AtomicBool,
 }
 
 /// How long to wait for the other nodes to report their clocks.
@@ -191,6 +193,7 @@ impl Peers {
             started_at: Instant::now(),
             unregistered: Notify::new(),
             failed: watch::Sender::new(None),
+            has_metadata_diverged: AtomicBool::new(false),
         })
     }
 

@@ -101,6 +101,7 @@ pub(super) fn reopen_without_log(
         return done(Err(format!("its log has diverged and cannot be quarantined: {error}").into()));
     }
     if partition.group == GroupId::METADATA {
+        context.peers.has_metadata_diverged.store(true, Ordering::Release);
         context.peers.fail(METADATA_DIVERGED);
         return done(Err(METADATA_DIVERGED.to_owned().into()));
     }

@@ -359,7 +359,7 @@ impl<'a> Recovery<'a> {
                 || self.hint.same_boot)
         {
             if !is_first_segment {
-                self.add_gap(expected.end_offset, header.base_offset, "files are missing".to_owned());
+                self.add_gap(expected.end_offset, header.base_offset, None);
             }
             (self.recovered.next_index, self.recovered.end_offset, self.recovered.last_term) =
                 (header.first_index, header.base_offset, header.previous_term);
@@ -473,7 +473,7 @@ impl<'a> Recovery<'a> {
             };
         }
         if is_last {
-            self.add_gap(segment.base_offset, end.end_offset, error.to_string());
+            self.add_gap(segment.base_offset, end.end_offset, Some(error.to_string()));
             (self.recovered.next_index, self.recovered.end_offset, self.recovered.last_term) =
                 (end.next_index, end.end_offset, end.term);
         } else {
@@ -484,14 +484,15 @@ impl<'a> Recovery<'a> {
         Ok(())
     }
 
-    fn add_gap(&mut self, from: i64, until: i64, reason: String) {
+    /// Without a `reason`, the files of the range were not found.
+    fn add_gap(&mut self, from: i64, until: i64, reason: Option<String>) {
         let quarantined = self.listing.quarantined.range(..until).next_back().filter(|base| **base >= from);
         let path = match quarantined {
             Some(base) => name::quarantined_path(self.directory, *base, FileKind::Log),
             None => self.directory.to_path_buf(),
         };
-        let reason =
-            if quarantined.is_some() && reason == "files are missing" { "quarantined".to_owned() } else { reason };
+        let absence = if quarantined.is_some() { "quarantined" } else { "files are missing" };
+        let reason = reason.unwrap_or_else(|| absence.to_owned());
         self.recovered.gaps.push(Gap { from, until, path: path.clone() });
         self.recovered.report.quarantined.push(QuarantinedRange { path, from, until, reason });
     }
@@ -506,7 +507,7 @@ impl<'a> Recovery<'a> {
             {
                 let next = self.recovered.segments.iter().find(|segment| segment.base_offset > base);
                 let until = next.map_or(self.recovered.end_offset, |segment| segment.base_offset);
-                self.add_gap(base, until, "quarantined".to_owned());
+                self.add_gap(base, until, Some("quarantined".to_owned()));
             }
         }
         let remote_end = self.hint.checkpoint.as_ref().and_then(|it| RemoteTier::from_checkpoint(it).end());
@@ -515,7 +516,7 @@ impl<'a> Recovery<'a> {
             && self.recovered.next_index <= checkpoint.applied
         {
             let from = self.recovered.end_offset.max(remote_end.unwrap_or(0)).min(checkpoint.end_offset_at_applied);
-            self.add_gap(from, checkpoint.end_offset_at_applied, "files are missing".to_owned());
+            self.add_gap(from, checkpoint.end_offset_at_applied, None);
             self.recovered.next_index = checkpoint.applied + 1;
             self.recovered.end_offset = checkpoint.end_offset_at_applied;
             self.recovered.last_term = checkpoint.term_at_applied;
@@ -530,7 +531,7 @@ impl<'a> Recovery<'a> {
         let first_available = [first_base, first_gap].into_iter().flatten().min().unwrap_or(self.recovered.end_offset);
         match remote_end.map(|end_offset| end_offset.max(self.recovered.log_start)) {
             // The log start lies in the chunks. Raising it would hide them.
-            Some(end) if end < first_available => self.add_gap(end, first_available, "files are missing".to_owned()),
+            Some(end) if end < first_available => self.add_gap(end, first_available, None),
             Some(_) => {}
             None => self.recovered.log_start = self.recovered.log_start.max(first_available),
         }
