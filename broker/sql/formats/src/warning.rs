@@ -61,13 +61,21 @@ pub enum WarningKind {
     WrappedInteger,
     /// A sum or a decimal was out of range, and became null. It has no name.
     OverflowAsNull,
+    /// A key or a distinct value was -0.0, and so differed from 0.0. It has no name.
+    NegativeZeroKey,
 }
 
 impl WarningKind {
     /// Whether the count follows from the log alone. Otherwise it depends on how a broker divides its
     /// work, so it is neither shown nor saved in snapshots, which a standby compares with its own.
     pub fn has_exact_count(self) -> bool {
-        !matches!(self, WarningKind::AmbiguousMessage | WarningKind::WrappedInteger | WarningKind::OverflowAsNull)
+        !matches!(
+            self,
+            WarningKind::AmbiguousMessage
+                | WarningKind::WrappedInteger
+                | WarningKind::OverflowAsNull
+                | WarningKind::NegativeZeroKey
+        )
     }
 }
 
@@ -236,8 +244,12 @@ impl fmt::Display for Warning {
                  DECIMAL for that operand or cast.",
             ),
             WarningKind::OverflowAsNull => f.write_str(
-                "A sum or a decimal result overflowed its type and became null. Cast the argument to a wider type: \
-                 BIGINT, DECIMAL or DOUBLE.",
+                "A sum, a decimal result or a cast overflowed its type and became null. Cast the argument to a wider \
+                 type: BIGINT, DECIMAL or DOUBLE.",
+            ),
+            WarningKind::NegativeZeroKey => f.write_str(
+                "A key or a distinct value is -0.0, which differs from 0.0 in this dialect. Add 0.0 to it to make \
+                 them one value.",
             ),
             WarningKind::UnreadKeyField => write!(
                 f,

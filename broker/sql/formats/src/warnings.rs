@@ -81,6 +81,9 @@ impl Warnings {
         if overflows.has_null {
             self.counter(WarningKind::OverflowAsNull, "").add(1);
         }
+        if overflows.has_negative_zero {
+            self.counter(WarningKind::NegativeZeroKey, "").add(1);
+        }
         result
     }
 

@@ -139,6 +139,21 @@ impl Function {
         )
     }
 
+    /// Whether equal values count once.
+    pub fn is_distinct(self) -> bool {
+        match self {
+            Function::CountDistinct
+            | Function::ApproxCountDistinct
+            | Function::Set { .. }
+            | Function::CollectSet { .. }
+            | Function::TopKDistinct { .. } => true,
+            Function::Statistic { is_distinct, .. }
+            | Function::SortedList { is_distinct, .. }
+            | Function::Percentile(Percentile { is_distinct, .. }) => is_distinct,
+            _ => false,
+        }
+    }
+
     /// Whether brokers below feature level 5 lack the function.
     pub fn needs_level_5(self) -> bool {
         matches!(

@@ -18,6 +18,7 @@ pub use self::varint::put_uint;
 pub use self::varint::{copy_tagged_uint, put_tagged_uint};
 use crate::MIN_TIMESTAMP;
 use leat_values::decimal::Decimal;
+use leat_values::overflow;
 use leat_values::value::Value;
 use std::ops::Range;
 
@@ -94,6 +95,16 @@ pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 #[inline]
 pub fn put_double(out: &mut Vec<u8>, double: f64) {
     out.extend_from_slice(&double.to_bits().to_le_bytes());
+}
+
+/// Like [`overflow::note_negative_zero`], for an encoded value.
+#[inline]
+pub fn note_negative_zero(key: &[u8]) {
+    const ENCODED: &[u8] = &[tag::DOUBLE, 0, 0, 0, 0, 0, 0, 0, 0x80];
+    // In a nested value, these bytes can also be part of something else.
+    if key.windows(ENCODED.len()).any(|bytes| bytes == ENCODED) {
+        overflow::note_negative_zero(&Reader::new(key).value().unwrap_or_default());
+    }
 }
 
 /// Writes a value with its kind tag.

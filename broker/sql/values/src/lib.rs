@@ -7,7 +7,7 @@
 //!   decimal   exact numbers
 //!   expr      typed expressions: casts, functions, lambdas
 //!   guard     interrupts work on a value that is too large
-//!   overflow  notes results that wrap around or become null
+//!   overflow  notes results that wrap around or become null, and keys of -0.0
 //! ```
 
 #![forbid(unsafe_code)]

@@ -7,6 +7,7 @@ use leat_plan::{AggregateCall, Field, Over};
 use leat_rows::RowPosition;
 use leat_rows::codec::put_value;
 use leat_values::expr::{EvalError, SuppressedFailures};
+use leat_values::overflow::note_negative_zero;
 use leat_values::value::Value;
 
 /// Encodes the group key of a row into `key`. Returns false if the row is in no group, because a
@@ -24,6 +25,7 @@ pub(super) fn key(
         if filters_null_keys && value.is_null() {
             return Ok(false);
         }
+        note_negative_zero(&value);
         put_value(key, &value);
     }
     Ok(true)
@@ -47,6 +49,11 @@ pub(super) fn arguments<'a>(
             None => Argument::WholeRow,
             Some(argument) => Argument::Value(argument.eval_with(row, failures)?.into_owned()),
         });
+        if call.function.is_distinct()
+            && let Some(Argument::Value(value)) = arguments.last()
+        {
+            note_negative_zero(value);
+        }
     }
     Ok(())
 }

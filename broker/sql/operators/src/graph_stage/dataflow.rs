@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use leat_formats::Warnings;
 use leat_plan::PlanError;
-use leat_plan::graph::{JoinFilter, NodeCounts, NodeId, NodeKind};
+use leat_plan::graph::{Graph, JoinFilter, NodeCounts, NodeId, NodeKind, Phase};
 use leat_rows::Batch;
-use leat_rows::codec::{CorruptState, Reader, put_bytes, put_len};
+use leat_rows::codec::{CorruptState, Reader, note_negative_zero, put_bytes, put_len};
 use leat_state::Store;
 
 use super::exchange::Sender;
@@ -47,6 +47,8 @@ pub(super) struct Vertex {
     consumers: Vec<(usize, usize)>,
     /// They apply to rows before those are queued here.
     filters: Vec<JoinFilter>,
+    /// See [`double_keys`].
+    double_keys: Vec<(usize, usize)>,
     events: VecDeque<Event>,
     inputs: Vec<Progress>,
     pub(super) output: Progress,
@@ -198,6 +200,9 @@ impl Dataflow {
             let (counts, side) = (&mut consumer.counts, consumer.sent_port.unwrap_or(port).min(1));
             counts.added_in[side] = counts.added_in[side].saturating_add(added);
             counts.retracted_in[side] = counts.retracted_in[side].saturating_add(retracted);
+            for &(_, column) in consumer.double_keys.iter().filter(|(input, _)| *input == port) {
+                batch.iter().for_each(|(row, _)| note_negative_zero(row.field(column)));
+            }
             let mut rows = batch.clone();
             for filter in &consumer.filters {
                 if let Some(kept) = filter.apply(port, &rows, batch_pool::take) {
@@ -363,11 +368,32 @@ impl Vertex {
             arity: config.graph.nodes[node].columns.len(),
             consumers: Vec::new(),
             filters: config.graph.join_filters_of(node),
+            double_keys: double_keys(&config.graph, node),
             events: VecDeque::new(),
             inputs: vec![Progress::START; input_count],
             output: Progress::START,
         }
     }
+}
+
+/// The input and the column of each key of a node in which -0.0 can differ from 0.0.
+fn double_keys(graph: &Graph, node: NodeId) -> Vec<(usize, usize)> {
+    let node = &graph.nodes[node];
+    let is_exempt = match &node.kind {
+        // The final phase gets the same keys in fewer rows.
+        NodeKind::Aggregate(aggregate) if aggregate.phase == Phase::Partial => true,
+        NodeKind::Analytic(_) => true,
+        // Strict dialects have one zero, but a batch query can be strict in any dialect.
+        _ => graph.fails_on_rejection || (graph.is_strict && !graph.is_batch),
+    };
+    if is_exempt {
+        return Vec::new();
+    }
+    let keys = |port: usize| node.kind.key_columns(port).iter().map(move |&column| (port, column));
+    let has_double = |&(port, column): &(usize, usize)| {
+        graph.nodes[node.inputs[port]].columns.get(column).is_some_and(|it| it.1.has_double())
+    };
+    (0..node.inputs.len()).flat_map(keys).filter(has_double).collect()
 }
 
 /// Appends a vertex that reads these nodes.

@@ -66,6 +66,21 @@ pub enum NodeKind {
     Collect,
 }
 
+impl NodeKind {
+    /// The columns by which the operator groups or matches the rows of an input.
+    pub fn key_columns(&self, port: usize) -> &[usize] {
+        match self {
+            NodeKind::Aggregate(aggregate) => &aggregate.keys,
+            NodeKind::Join(join) => &join.keys[port],
+            NodeKind::Rank(rank) => &rank.partition,
+            NodeKind::MatchRecognize(plan) => &plan.keys,
+            NodeKind::Over(over) => &over.keys,
+            NodeKind::Analytic(analytic) => &analytic.partition,
+            _ => &[],
+        }
+    }
+}
+
 /// Reads a topic. The output is append-only: the source's columns, then the event time as a BIGINT.
 /// A table is read as upserts, with an `IsTombstone` column.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

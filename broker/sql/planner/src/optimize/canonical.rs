@@ -14,24 +14,12 @@ pub(crate) fn with_canonical_keys(graph: Graph, is_strict: bool) -> Graph {
     let (mut result, mut new_ids) = (Graph::default(), Vec::<NodeId>::new());
     for mut node in super::order::sorted(graph).nodes {
         for (port, input) in node.inputs.iter_mut().enumerate() {
-            let key: &[usize] = if applies(&node.kind) { key_columns(&node.kind, port) } else { &[] };
+            let key: &[usize] = if applies(&node.kind) { node.kind.key_columns(port) } else { &[] };
             *input = canonical_input(&mut result, new_ids[*input], key, is_strict);
         }
         new_ids.push(result.push(node));
     }
     result
-}
-
-fn key_columns(kind: &NodeKind, port: usize) -> &[usize] {
-    match kind {
-        NodeKind::Aggregate(aggregate) => &aggregate.keys,
-        NodeKind::Join(join) => &join.keys[port],
-        NodeKind::Rank(rank) => &rank.partition,
-        NodeKind::MatchRecognize(plan) => &plan.keys,
-        NodeKind::Over(over) => &over.keys,
-        NodeKind::Analytic(analytic) => &analytic.partition,
-        _ => &[],
-    }
 }
 
 /// A node with the rows of `input`, and canonical values in the columns of `key`.
@@ -61,7 +49,7 @@ fn is_canonical(graph: &Graph, mut node: NodeId, mut column: usize) -> bool {
             },
             NodeKind::Aggregate(aggregate) => return column < aggregate.keys.len(),
             NodeKind::MatchRecognize(plan) if plan.rows == RowsPerMatch::One => return column < plan.keys.len(),
-            kind => return key_columns(kind, 0).contains(&column),
+            kind => return kind.key_columns(0).contains(&column),
         }
     }
 }

@@ -123,12 +123,8 @@ impl CastRules {
             (_, Type::Integer | Type::BigInt | Type::Decimal(..)) if self == CastRules::Standard => to_exact(value, to),
             (_, Type::Boolean) => Ok(Value::Bool(value.as_double() != Some(0.0))),
             (_, Type::Double) => Ok(value.as_double().map_or(Value::Null, Value::Double)),
-            (Value::Double(double), Type::Decimal(precision, scale)) => {
-                Ok(Decimal::from_double(*double, *precision, *scale).map_or(Value::Null, Value::from))
-            }
             (_, Type::Decimal(precision, scale)) => {
-                let fitted = value.as_decimal().and_then(|decimal| decimal.fit(*precision, *scale));
-                Ok(fitted.map_or(Value::Null, Value::from))
+                Ok(to_decimal(value, *precision, *scale).unwrap_or_else(overflow::null))
             }
             (Value::Double(double), Type::Integer | Type::BigInt) if self == CastRules::V1 => to_integer(*double, to),
             // As in Java: a double saturates, and an integer loses its high bits.
@@ -322,9 +318,17 @@ fn to_exact(value: &Value, to: &Type) -> Result<Value, EvalError> {
     let result = match (value, to) {
         (Value::Decimal(..), Type::Integer) => i32::try_from(truncated(value)).ok().map(|int| Value::Int(int.into())),
         (Value::Decimal(..), Type::BigInt) => i64::try_from(truncated(value)).ok().map(Value::Int),
-        _ => CastRules::V1.cast_number(value, to).ok().filter(|result| !result.is_null()),
+        (_, Type::Decimal(precision, scale)) => to_decimal(value, *precision, *scale),
+        _ => CastRules::V1.cast_number(value, to).ok(),
     };
     result.ok_or_else(|| out_of_range(&CastRules::Flink.text(value, &Type::Double), to))
+}
+
+fn to_decimal(value: &Value, precision: u8, scale: u8) -> Option<Value> {
+    match value {
+        Value::Double(double) => Decimal::from_double(*double, precision, scale).map(Value::from),
+        _ => value.as_decimal()?.fit(precision, scale).map(Value::from),
+    }
 }
 
 fn to_integer(double: f64, to: &Type) -> Result<Value, EvalError> {

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use leat_plan::AggregateCall;
 use leat_plan::aggregate::Accumulator;
-use leat_rows::codec::tag;
+use leat_rows::codec::{note_negative_zero, tag};
 use leat_rows::{Meta, Row};
 use leat_values::expr::{EvalError, Expr, SuppressedFailures};
 
@@ -22,12 +22,24 @@ const WHOLE_ROW: &[u8] = &[tag::TRUE];
 struct Call {
     call: AggregateCall,
     takes_numbers: bool,
+    has_distinct_doubles: bool,
     filter: Option<usize>,
     argument: Option<usize>,
     /// Without a filter, an argument that is just a column is read from the row.
     column: Option<usize>,
     /// The argument of the current row in `fields`; empty if the call skips the row.
     field: Range<usize>,
+}
+
+impl Call {
+    /// Returns whether the call takes this argument, and notes a distinct value of -0.0.
+    #[inline(always)]
+    fn admit(&self, field: &[u8]) -> bool {
+        if self.has_distinct_doubles {
+            note_negative_zero(field);
+        }
+        !self.call.ignores(field)
+    }
 }
 
 /// The arguments of one row at a time.
@@ -65,6 +77,7 @@ impl Arguments {
         let calls = calls.iter().map(|call| Call {
             call: call.clone(),
             takes_numbers: Accumulator::takes_numbers(call),
+            has_distinct_doubles: call.function.is_distinct() && call.argument_type.has_double(),
             filter: call.filter.as_ref().map(|filter| intern(&mut filters, filter)),
             argument: call.argument.as_ref().map(|argument| intern(&mut arguments, argument)),
             column: argument_column(call).filter(|_| call.filter.is_none()),
@@ -117,7 +130,7 @@ impl Arguments {
                     field.insert(start..self.fields.len()).clone()
                 }
             };
-            if !call.call.ignores(&self.fields[field.clone()]) {
+            if call.admit(&self.fields[field.clone()]) {
                 call.field = field;
             }
         }
@@ -129,7 +142,7 @@ impl Arguments {
     pub(crate) fn get<'a>(&'a self, row: Row<'a>, call: usize) -> &'a [u8] {
         let call = &self.calls[call];
         match call.column.map(|column| row.field(column)) {
-            Some(field) if call.call.ignores(field) => &[],
+            Some(field) if !call.admit(field) => &[],
             Some(field) => field,
             None => &self.fields[call.field.clone()],
         }

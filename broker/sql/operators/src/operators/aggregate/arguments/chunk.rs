@@ -51,7 +51,7 @@ impl Arguments {
         for (index, call) in self.calls.iter().enumerate().filter(|(_, call)| call.argument.is_some()) {
             result.calls[index].0 = match result.numbers(index) {
                 Some(numbers) => passing(call) & numbers.valid,
-                None => select(passing(call), |row| !call.call.ignores(result.field(row, index))),
+                None => select(passing(call), |row| call.admit(result.field(row, index))),
             };
         }
         (scope.failed == 0).then_some(result)
