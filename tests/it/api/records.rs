@@ -378,3 +378,21 @@ fn a_small_record_with_huge_json_is_returned_undecoded() {
     assert!(record["value_error"].as_str().is_some_and(|error| error.contains("the JSON is longer than")));
     assert_eq!(record["value"], value);
 }
+
+#[test]
+fn an_ambiguous_protobuf_message_is_decoded_with_a_warning() {
+    if skip_unless_leat("an_ambiguous_protobuf_message_is_decoded_with_a_warning") {
+        return;
+    }
+    let (_broker, http, _directory) = start_with_http(&[]);
+    let schema = r#"syntax = "proto3";
+        message B { map<string, int32> m = 1; message X { int32 x = 1; } message Y { int32 y = 1; } }"#;
+    let (api, id) = (Api::at(http), Registry::at(http).register("p-value", "PROTOBUF", schema));
+    create(&api, "p", 1, &json!({}));
+    let line = json!({ "key": {}, "key_schema_id": id, "value": {}, "value_schema_id": id, "value_message": "B.Y" });
+    produce(&api, "p", &line.to_string());
+    let record = consume(&api, "p", "decode=true").records.remove(0);
+    assert!(record["value_warning"].as_str().is_some_and(|it| it.contains("'B.Y' is nested beside a map")), "{record}");
+    assert_eq!(record.get("key_warning"), None);
+    assert_eq!(produce(&api, "p", &record.to_string())[0]["offset"], 1);
+}

@@ -189,6 +189,20 @@ fn every_input_is_encoded_and_decoded_in_every_format() {
 }
 
 #[test]
+fn ambiguous_protobuf_messages_get_one_warning() {
+    let fixture = Fixture::start();
+    let schema = r#"syntax = "proto3";
+        message B { map<string, int32> m = 1; message X { int32 x = 1; } message Y { int32 y = 1; } }"#;
+    fixture.write("b.proto", schema);
+    fixture.run("schema register p-value b.proto").ok();
+    // The message indexes are [0, 1].
+    let line = json!({"value": "\0\0\0\0\u{1}\u{4}\0\u{2}\u{8}\u{7}"});
+    fixture.produce("p", "--input records", &format!("{line}\n{line}")).ok();
+    let output = fixture.run("consume p -e --decode");
+    assert_eq!(output.err.matches("nested beside a map").count(), 1, "{output:?}");
+}
+
+#[test]
 fn an_import_keeps_ids_and_versions_and_can_be_repeated() {
     let [source, target] = [Fixture::start(), Fixture::start()];
     for args in [

@@ -46,6 +46,7 @@ pub(super) struct RecordLine<'a> {
     key_version: Option<i32>,
     key_message: Option<String>,
     key_error: Option<String>,
+    key_warning: Option<String>,
     key_description: Option<Box<RawValue>>,
     /// A string stands for its text, and null for a tombstone. Other JSON is stored byte for byte.
     /// If a schema is named, it is the JSON form of a value of that schema.
@@ -65,6 +66,8 @@ pub(super) struct RecordLine<'a> {
     value_message: Option<String>,
     /// Why the value was not decoded. Ignored when producing.
     value_error: Option<String>,
+    /// Why the decoded value can be wrong. Ignored when producing.
+    value_warning: Option<String>,
     /// The main fields of a value in `__consumer_offsets` or `__transaction_state`, for people to
     /// read. Ignored when producing.
     value_description: Option<Box<RawValue>>,

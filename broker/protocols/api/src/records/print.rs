@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use leat_client::{ConsumerRecord, TimestampType};
 use leat_schema::Schema;
 use leat_schema::framing::{Frame, KEY_HEADER, SchemaKey, VALUE_HEADER};
+use leat_schema::protobuf::ambiguity_warning;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -138,7 +139,11 @@ async fn decode(
     if let Schema::Protobuf(file) = &*schema {
         let mut indexes = Vec::new();
         frame.protobuf_payload(&mut indexes)?;
-        put!(out, r#","{name}_message":{}"#, Value::from(file.message_name(&indexes)));
+        let message = file.message_name(&indexes);
+        put!(out, r#","{name}_message":{}"#, Value::from(message.as_deref()));
+        if let Some(message) = message.filter(|_| file.is_ambiguous(&indexes)) {
+            put!(out, r#","{name}_warning":{}"#, Value::String(ambiguity_warning(&message)));
+        }
     }
     Ok(Some(json))
 }
