@@ -3,6 +3,7 @@
 use leat_client::ProducerRecord;
 use serde_json::json;
 
+use super::killable::KillableBroker;
 use super::{Fixture, expect_rows};
 use crate::harness::{Registry, skip_unless_leat, wait_until_async};
 
@@ -78,4 +79,26 @@ async fn an_ambiguous_protobuf_message_gets_a_warning_from_its_readers() {
         wait_until_async(script, async || fixture.execute(script).await.concat().contains("nested beside a map")).await;
     }
     fixture.stop();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_overflow_warning_survives_a_restart() {
+    if skip_unless_leat("an_overflow_warning_survives_a_restart") {
+        return;
+    }
+    let mut broker = KillableBroker::start(&[]).await;
+    // The padding causes a snapshot, so the restart does not replay the overflow.
+    let script = format!(
+        "CREATE STREAM s (i INT, padding STRING) WITH (kafka_topic='s', value_format='JSON', partitions=1);
+         CREATE STREAM doubled AS SELECT i * 2 AS m FROM s; INSERT INTO s VALUES (2000000000, '{}');
+         SELECT m FROM doubled; INSERT INTO s VALUES (1, ''); SELECT m FROM doubled;",
+        "x".repeat(30_000)
+    );
+    broker.sql.execute(&script).await.expect("the statements succeed");
+    broker.restart(|_| ());
+    wait_until_async("the warning", async || {
+        broker.sql.execute("DESCRIBE doubled").await.is_ok_and(|lines| lines.concat().contains("wrapped around"))
+    })
+    .await;
+    broker.stop().await;
 }

@@ -66,16 +66,14 @@ pub enum WarningKind {
 }
 
 impl WarningKind {
+    /// The kinds of which a snapshot has only one bit each, in this order. There is room for four.
+    pub const FLAGS: [WarningKind; 3] =
+        [WarningKind::WrappedInteger, WarningKind::OverflowAsNull, WarningKind::NegativeZeroKey];
+
     /// Whether the count follows from the log alone. Otherwise it depends on how a broker divides its
     /// work, so it is neither shown nor saved in snapshots, which a standby compares with its own.
     pub fn has_exact_count(self) -> bool {
-        !matches!(
-            self,
-            WarningKind::AmbiguousMessage
-                | WarningKind::WrappedInteger
-                | WarningKind::OverflowAsNull
-                | WarningKind::NegativeZeroKey
-        )
+        self != WarningKind::AmbiguousMessage && !WarningKind::FLAGS.contains(&self)
     }
 }
 

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use leat_formats::schema::{Schemas, VisibleSchemas};
-use leat_formats::{Warning, open_records};
+use leat_formats::{Warning, WarningKind, open_records};
 use leat_plan::graph::{Graph, Limits, NodeId, StageId, StageKind};
 use leat_plan::{Format, PlanError, TimestampFormat};
 use leat_protocol::records::BatchHeader;
@@ -430,14 +430,30 @@ impl GraphStage {
             Input::Exchange(receiver) => receiver.save(is_savepoint, &mut out),
         }
         self.dataflow.save(&mut self.store, &mut out)?;
-        // A plan has limits from feature level 5. Earlier releases must be able to restore the others.
-        let mut warnings = if self.graph.limits == Limits::default() { Vec::new() } else { self.warnings() };
+        let mut warnings = self.warnings_to_save();
         warnings.retain(|warning| warning.kind.has_exact_count());
         if self.visible_schemas() != VisibleSchemas::default() || !warnings.is_empty() {
             self.visible_schemas().encode(&mut out);
             warnings.iter().for_each(|warning| put_bytes(&mut out, &warning.encode()));
         }
         Ok(out)
+    }
+
+    fn warnings_to_save(&self) -> Vec<Warning> {
+        // A plan has limits from feature level 5. Earlier releases must be able to restore the others.
+        if self.graph.limits == Limits::default() { Vec::new() } else { self.warnings() }
+    }
+
+    /// Which of [`WarningKind::FLAGS`] to save. Unlike the header, they can differ between replicas.
+    pub fn warning_flags(&self) -> u8 {
+        let bit = |warning: &Warning| WarningKind::FLAGS.iter().position(|&kind| kind == warning.kind);
+        self.warnings_to_save().iter().filter_map(bit).fold(0, |flags: u8, bit| flags | (1_u8 << bit))
+    }
+
+    pub fn restore_warning_flags(&self, flags: u8) {
+        for (bit, kind) in WarningKind::FLAGS.into_iter().enumerate() {
+            self.dataflow.warnings.counter(kind, "").add(u64::from((flags >> bit) & 1));
+        }
     }
 
     /// Restores a header, on a new stage with the imported store. The graph may be a compatible

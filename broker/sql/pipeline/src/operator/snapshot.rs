@@ -104,7 +104,10 @@ impl Operator {
                 state.reserve(stage.bytes() + stage.spilled_bytes());
                 stage.save(&mut state)?;
             }
-            StageState::Graph(stage) => return StateWriter::streamed(state, stage.save()?),
+            StageState::Graph(stage) => {
+                state::set_warning_flags(&mut state, stage.warning_flags());
+                return StateWriter::streamed(state, stage.save()?);
+            }
         }
         Ok(StateWriter::whole(state))
     }
@@ -167,7 +170,10 @@ impl Operator {
         match (&mut operator.stage, has_store) {
             (StageState::Source(stage), false) => stage.restore(&state)?,
             (StageState::Merge(stage), false) => stage.restore(&state)?,
-            (StageState::Graph(stage), true) => stage.restore(&state)?,
+            (StageState::Graph(stage), true) => {
+                stage.restore(&state)?;
+                stage.restore_warning_flags(header.warning_flags);
+            }
             _ => return Err(RestoreError::UnknownFormat),
         }
         (operator.last_snapshot_bytes, operator.last_savepoint) = (Arc::new(state_bytes.into()), header.last_savepoint);

@@ -204,7 +204,7 @@ impl Standby {
         let part = writer.next_part()?;
         self.is_snapshot_due = !part.is_last();
         self.writer = self.is_snapshot_due.then_some(writer);
-        self.checksums.push(checksum(&Control::Snapshot(part)));
+        self.checksums.push(checksum(&part));
         Ok(())
     }
 
@@ -243,7 +243,7 @@ impl Standby {
         }
         let checksums =
             self.checksums.get(snapshot.part_index as usize).filter(|_| self.snapshot_index == snapshot.last_index);
-        match checksums.is_none_or(|checksums| *checksums == checksum(&Control::Snapshot(snapshot.clone()))) {
+        match checksums.is_none_or(|checksums| *checksums == checksum(snapshot)) {
             true => Ok(()),
             false => Err(StandbyExit::Diverged(snapshot.last_index)),
         }
@@ -273,6 +273,14 @@ impl Standby {
     }
 }
 
-fn checksum(part: &Control) -> u32 {
-    crc32fast::hash(&part.encode().1)
+fn checksum(part: &SnapshotPart) -> u32 {
+    let mut bytes = Vec::from(Control::Snapshot(part.clone()).encode().1);
+    let start = bytes.len() - part.state.len();
+    // Leaves out the warning flags of a graph's header, which follows the length of its frame.
+    if part.part_index == 0
+        && let [state::GRAPH_VERSION, _, _, _, _, first, ..] = &mut bytes[start..]
+    {
+        *first &= state::VERSION_MASK;
+    }
+    crc32fast::hash(&bytes)
 }

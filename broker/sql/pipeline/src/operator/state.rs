@@ -1,9 +1,12 @@
 //! The header of a snapshot: the operator's own state, which precedes that of its stage.
 //!
 //! ```text
-//! version u8: 5 | generation u32 | last savepoint u64 | channels u32 | channel ... | the stage's state
+//! warning flags u4, version u4: 5 | generation u32 | last savepoint u64 | channels u32 | channel ... | the stage's state
 //! channel: target u8, partition i32, next sequence u32 | length u32 | emissions to send after the snapshot, as a record batch
 //! ```
+//!
+//! Only a graph has warning flags. Replicas can differ in them, so they are not compared, and do not
+//! change the state's size, which decides when the next snapshot is due.
 
 use bytes::{Buf, BufMut, Bytes};
 use leat_formats::BATCH_BYTES_MAX;
@@ -17,9 +20,13 @@ const VERSION: u8 = 5;
 /// The first byte of a graph's state. It shares its sequence of numbers with `VERSION`.
 pub(super) const GRAPH_VERSION: u8 = 6;
 
+/// The bits of a header's first byte that are not warning flags.
+pub(super) const VERSION_MASK: u8 = 0x0f;
+
 /// The header of a snapshot.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct SnapshotHeader {
+    pub(super) warning_flags: u8,
     /// The generation (plan version) that the state belongs to.
     pub(super) generation: u32,
     /// The id of the latest savepoint whose barrier was applied.
@@ -67,6 +74,10 @@ pub(super) fn encode(generation: u32, last_savepoint: u64, channels: &[OutputCha
     Ok(out)
 }
 
+pub(super) fn set_warning_flags(header: &mut [u8], flags: u8) {
+    header[0] = (flags << 4) | VERSION;
+}
+
 /// Whether a state has the format of this release.
 pub(super) fn is_current_version(bytes: &[u8]) -> bool {
     matches!(bytes.first(), Some(&(VERSION | GRAPH_VERSION)))
@@ -75,7 +86,8 @@ pub(super) fn is_current_version(bytes: &[u8]) -> bool {
 /// Returns the header and the bytes after it; `None` if another release wrote it.
 pub(super) fn decode(bytes: &Bytes) -> Option<(SnapshotHeader, Bytes)> {
     let mut cursor = bytes.clone();
-    if cursor.try_get_u8().ok()? != VERSION {
+    let first = cursor.try_get_u8().ok()?;
+    if first & VERSION_MASK != VERSION {
         return None;
     }
     let (generation, last_savepoint) = (cursor.try_get_u32().ok()?, cursor.try_get_u64().ok()?);
@@ -93,7 +105,7 @@ pub(super) fn decode(bytes: &Bytes) -> Option<(SnapshotHeader, Bytes)> {
         let batch = (len <= cursor.len()).then(|| cursor.split_to(len))?;
         channels.push(OutputChannel { target, next_sequence, pending: decode_emissions(target, &batch)? });
     }
-    Some((SnapshotHeader { generation, last_savepoint, channels }, cursor))
+    Some((SnapshotHeader { warning_flags: first >> 4, generation, last_savepoint, channels }, cursor))
 }
 
 fn decode_emissions(target: Target, batch: &Bytes) -> Option<Vec<Emission>> {
@@ -127,12 +139,16 @@ mod tests {
         let channels =
             vec![pending, channel(Target::Output(0), 1), channel(Target::Late, 0), channel(Target::Rejected, 9)];
         let mut bytes = encode(4, 5, &channels).unwrap();
+        set_warning_flags(&mut bytes, 6);
         let len = bytes.len();
         bytes.extend([1, 2]);
         let bytes = Bytes::from(bytes);
         assert_eq!(
             decode(&bytes),
-            Some((SnapshotHeader { generation: 4, last_savepoint: 5, channels }, Bytes::from_static(&[1, 2])))
+            Some((
+                SnapshotHeader { warning_flags: 6, generation: 4, last_savepoint: 5, channels },
+                Bytes::from_static(&[1, 2])
+            ))
         );
         assert!((0..len).all(|len| decode(&bytes.slice(..len)).is_none()));
     }

@@ -1,7 +1,8 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use leat_plan::Stage;
+use leat_plan::graph::Limits;
+use leat_plan::{PhysicalPlan, Stage};
 use leat_protocol::Uuid;
 use leat_protocol::records::{Builder, Compression};
 
@@ -148,4 +149,30 @@ fn standby_detects_a_diverging_snapshot() {
         compare(&Entry::Control(Control::Snapshot(SnapshotPart { last_index: 1, ..snapshot }))),
         Err(StandbyExit::Diverged(1))
     );
+}
+
+#[test]
+fn a_snapshot_has_overflow_warnings_from_level_5_and_a_standby_does_not_compare_them() {
+    let text = "CREATE STREAM a (i INT) WITH (kafka_topic='a', value_format='JSON'); CREATE STREAM b AS SELECT i * 2 AS m FROM a;";
+    for (limits, warning_count) in [(Limits::default(), 0), (Limits::new(Limits::BUFFER_BYTES, None), 1)] {
+        let mut role = role_of(text, &compile::Session::latest(), 1, false);
+        let PhysicalPlan::Graph(graph) = &mut Arc::get_mut(&mut role.pipeline).unwrap().plan else { panic!() };
+        Arc::make_mut(graph).limits = limits;
+        let [mut leader, follower] = [(); 2].map(|()| Operator::new(role.clone(), 0, 0, 1, 0).unwrap().unwrap());
+        leader.apply_to_end(&entry(0, br#"{"i":2000000000}"#), &mut Vec::new()).unwrap();
+        let Control::Snapshot(part) = leader.snapshot(&[]).unwrap().remove(0) else { panic!() };
+
+        let mut state = StateReader::new(role.pipeline.backend.clone());
+        state.push(&StatePart { index: 0, count: 1, bytes: part.state.clone() }).unwrap();
+        let (restored, _) = Operator::from_snapshot(role, part.position(), state).unwrap().unwrap();
+        assert_eq!(restored.warnings().len(), warning_count);
+
+        // This record leads to the same state without an overflow.
+        let mut standby = Standby::new((follower, Vec::new()));
+        standby.apply(&entry(0, br#"{"i":1000000000}"#), 1).unwrap();
+        while standby.is_paused() {
+            standby.resume(1).unwrap();
+        }
+        assert_eq!(standby.apply(&Entry::Control(Control::Snapshot(part)), 1), Ok(()));
+    }
 }
