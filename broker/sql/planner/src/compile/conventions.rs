@@ -77,6 +77,13 @@ pub(super) fn check_name(name: &str, call: &sqlparser::ast::Function, rules: Dia
 }
 
 pub(super) fn check_cast(value: &TypedExpr, to: &Type, rules: DialectRules) {
+    // A constant is cast before the statement runs, where nothing counts overflows.
+    if matches!(to, Type::Decimal(..))
+        && let Some(number) = constant(&value.expr).filter(|it| !it.is_null())
+        && rules.casts.cast(&number, &value.data_type, to).is_ok_and(|it| it.is_null())
+    {
+        warn(&format!("a constant overflows {to} and becomes null"), "cast it to a wider type");
+    }
     match (&value.data_type, to) {
         _ if !rules.notes_conventions => {}
         (Type::Double | Type::Decimal(_, 1..) | Type::String, Type::Integer | Type::BigInt)
