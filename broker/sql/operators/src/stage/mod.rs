@@ -42,6 +42,10 @@ pub struct Emission {
     pub headers: Vec<Header>,
 }
 
+/// Marks the reason of a linear stage that has stopped for lack of memory. Reasons are stored and
+/// reported as text.
+pub const UPGRADE_REMEDY: &str = "move the pipeline to the operator graph with UPGRADE";
+
 /// Why a pipeline can't continue. It stops before the failing log entry, so that nothing is lost.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StageError {
@@ -50,8 +54,9 @@ pub enum StageError {
     Overflow(#[from] leat_plan::aggregate::AggregateOverflow),
     /// A linear stage would exceed this limit.
     #[error(
-        "the linear engine needs more than {0} bytes of memory for the results of one batch: move the pipeline to the \
-         operator graph with UPGRADE, run the statement anew under rules version 3, or raise leat.memory.bytes"
+        "the linear engine needs more than {0} bytes of memory for the results of one batch: {remedy}, run the \
+         statement anew under rules version 3, or raise leat.memory.bytes",
+        remedy = UPGRADE_REMEDY
     )]
     EntryTooLarge(usize),
     /// A recursive query has exceeded this limit.

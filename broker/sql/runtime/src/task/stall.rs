@@ -66,7 +66,7 @@ impl ActiveTask<'_> {
         if !is_graph && bytes > linear_bytes_max {
             return Some(format!(
                 "the state of one partition takes {bytes} bytes, and a linear stage can use a quarter of \
-                 leat.memory.bytes: raise that, and run UPGRADE, after which only the disk limits the state"
+                 leat.memory.bytes: raise that, and {UPGRADE_REMEDY}, after which only the disk limits the state"
             ));
         }
         let limit = StateLimit::of(server, is_graph)?;
