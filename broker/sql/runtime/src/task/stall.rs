@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use leat_operators::stage::UPGRADE_REMEDY;
+
 use super::{ActiveTask, TaskExit};
 use crate::budget::StateLimit;
 
