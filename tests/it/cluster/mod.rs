@@ -101,7 +101,7 @@ async fn wait_for_leader(bootstrap: &str, topic: &str, partition: usize, node: u
 
 /// Triggers preferred leader elections until `node`, the preferred leader, leads partition 0.
 /// Node 1 must be running.
-async fn elect_preferred(cluster: &Cluster, topic: &str, node: usize) {
+pub(crate) async fn elect_preferred(cluster: &Cluster, topic: &str, node: usize) {
     wait_until_async(&format!("node {node} leads {topic}"), async || {
         elect(&mut cluster.connect(1), 0, topic, &[0]);
         leader(&cluster.address(1), topic, 0, None).await == node

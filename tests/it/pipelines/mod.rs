@@ -51,6 +51,7 @@ mod states;
 mod table_scans;
 mod topics;
 mod transactions;
+mod trimmed;
 mod views;
 mod warnings;
 

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use leat_operators::stage::{Barrier, Emission, Target};
 use leat_pipeline::operator::{
-    Advance, Control, Entry, NextAction, Operator, Pipeline, PipelineStart, Role, SavepointBarrier, SavepointRestore,
-    StatePart, StatePosition, StateReader, Tick, inputs,
+    Advance, Control, Entry, History, NextAction, Operator, Pipeline, PipelineStart, Role, SavepointBarrier,
+    SavepointRestore, StatePart, StatePosition, StateReader, Tick, inputs,
 };
 use leat_plan::Stage;
 use leat_planner::compile::{ENGINE_SETTING, GRAPH_ENGINE};
@@ -136,8 +136,14 @@ fn run(pipelines: &[Arc<Pipeline>], seed: u64) -> Vec<Emission> {
     let tick = |_| Control::Tick(Tick { elapsed_ms: 1, wall_ms: NOW_MS });
     for round in 0..ROUNDS {
         if round == start_round {
-            let start =
-                |scan| PipelineStart { pipeline, offset: 0, wall_ms: NOW_MS, compacted: false, watermark: None, scan };
+            let start = |scan| PipelineStart {
+                pipeline,
+                offset: 0,
+                wall_ms: NOW_MS,
+                history: History::Whole,
+                watermark: None,
+                scan,
+            };
             run.control(|stage| Control::Start(start(stage.scan_index())));
         }
         if let Some(index) = (1..pipelines.len()).find(|index| round == migration_round + 5 * (index - 1)) {

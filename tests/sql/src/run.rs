@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use leat_operators::stage::{Emission, Target};
 use leat_pipeline::operator::{
-    Advance, Control, Entry, Operator, Pipeline, PipelineStart, Role, StatePart, StatePosition, StateReader, Tick,
-    inputs,
+    Advance, Control, Entry, History, Operator, Pipeline, PipelineStart, Role, StatePart, StatePosition, StateReader,
+    Tick, inputs,
 };
 use leat_plan::Stage;
 use leat_protocol::Uuid;
@@ -78,7 +78,7 @@ impl Harness {
                         pipeline: pipeline.number,
                         offset: 0,
                         wall_ms: self.wall_ms,
-                        compacted: false,
+                        history: History::Whole,
                         watermark: None,
                         scan: stage.scan_index(),
                     };

@@ -139,6 +139,8 @@ pub struct Partition {
     /// Held from the check that the topic is tiered until its uploaded segments are deleted. Has the
     /// offset up to which this process has deleted them for `local.retention.*`.
     pub local_trim_lock: tokio::sync::Mutex<i64>,
+    /// Read-locked from the check of the retention holds until the log start has moved.
+    pub trim_lock: tokio::sync::RwLock<()>,
     chunk_checks: Mutex<Vec<Weak<ChunkCheck>>>,
     waiters: Waiters,
 }
@@ -195,6 +197,7 @@ impl Partition {
             traffic: Traffic::default(),
             upload_progress: ArcSwapOption::empty(),
             local_trim_lock: tokio::sync::Mutex::default(),
+            trim_lock: tokio::sync::RwLock::default(),
             chunk_checks: Mutex::default(),
             waiters: Waiters::default(),
         }
@@ -295,8 +298,17 @@ impl Partition {
 
     /// Aborted transactions, whose records must not be read. Read the last stable offset first, so
     /// that the list covers all transactions before it.
-    pub fn aborted(&self) -> Arc<AbortedList> {
-        self.aborted.load_full()
+    ///
+    /// `None` if `offset` is below the log start. The list no longer covers such records, although a
+    /// reader can still find them in a segment.
+    pub fn aborted_from(&self, offset: i64) -> Option<Arc<AbortedList>> {
+        // A trim publishes the log start before the list.
+        let aborted = self.aborted.load_full();
+        (offset >= self.log_start()).then_some(aborted)
+    }
+
+    pub fn has_aborted_transactions(&self) -> bool {
+        self.aborted.load().marker_offset_range().is_some()
     }
 
     /// Publishes the open and aborted transactions. Call this before the high watermark passes

@@ -396,10 +396,11 @@ impl<'a> Fetch<'a> {
         let is_response_empty = pass.bytes == 0;
         let should_read =
             preferred_replica.is_none() && read.fetch_offset < max_offset && (bytes_limit > 0 || is_response_empty);
+        let aborted_list = || partition.aborted_from(read.fetch_offset).ok_or(ErrorCode::OFFSET_OUT_OF_RANGE);
         let cached = if should_read { partition.cached_batch(read.fetch_offset, max_offset) } else { None };
         if let Some(batch) = cached.filter(|batch| is_response_empty || batch.len() as u64 <= bytes_limit) {
             if self.read_committed {
-                aborted = partition.aborted().between(read.fetch_offset, max_offset);
+                aborted = aborted_list()?.between(read.fetch_offset, max_offset);
             }
             pass.bytes += batch.len() as u64;
             record_count = u64::try_from(max_offset - read.fetch_offset).unwrap_or(0);
@@ -413,7 +414,7 @@ impl<'a> Fetch<'a> {
             let offsets = read.fetch_offset..max_offset;
             let slice = read_log(partition, &reader, offsets, bytes_limit, pass, downloads)?;
             if self.read_committed && slice.next_offset > read.fetch_offset {
-                aborted = partition.aborted().between(read.fetch_offset, slice.next_offset);
+                aborted = aborted_list()?.between(read.fetch_offset, slice.next_offset);
                 aborted.retain(|transaction| transaction.last_offset >= clean_end);
             }
             pass.bytes += slice.len;

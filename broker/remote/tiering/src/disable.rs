@@ -33,6 +33,7 @@ pub(crate) async fn step(
     term: u64,
 ) -> Result<ProposalOutcome> {
     let (shard, is_upgraded) = (server.shard(partition), server.image().level() >= INTEGRITY_LEVEL);
+    let _trimming = partition.trim_lock.read().await;
     let log_start = plan(server, partition, last, is_upgraded).await?;
     let change = if log_start == last.end_offset {
         RemoteChange::Cleared

@@ -9,7 +9,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use leat_disk::Pool;
 use leat_formats::schema::VisibleSchemas;
-use leat_pipeline::operator::{Control, Entry, Pipeline, RecoveryPoint, SnapshotPart, StatePart, StatePosition, parse};
+use leat_pipeline::operator::{
+    Control, Entry, History, Pipeline, PipelineStart, RecoveryPoint, SnapshotPart, StatePart, StatePosition, parse,
+};
 use leat_plan::{Stage, StartPosition};
 use leat_protocol::records::BatchHeader;
 use leat_replica::is_rollback;
@@ -67,19 +69,25 @@ pub(crate) fn read_chunk(partition: &Partition, first_index: u64, pool: &Pool) -
     let entries = read_stable(partition, first_index, |reader, end_index| {
         reader.read_chunk(first_index, end_index, &|| pool.wait_before_background_read())
     });
-    Ok(before_rollback(partition, first_index, entries?))
+    for_stage(partition, first_index, entries?)
 }
 
-/// Like [`read`], but stops before the [next rollback](next_rollback).
+/// Like [`read`], but stops before the [next rollback](next_rollback), and fails at a deleted
+/// transaction, whose outcome is unknown.
 pub(crate) fn read_for_stage(partition: &Partition, first_index: u64) -> Result<Vec<Entry>, Error> {
-    Ok(before_rollback(partition, first_index, read(partition, first_index)?))
+    for_stage(partition, first_index, read(partition, first_index)?)
 }
 
-fn before_rollback(partition: &Partition, first_index: u64, mut entries: Vec<Entry>) -> Vec<Entry> {
+fn for_stage(partition: &Partition, first_index: u64, mut entries: Vec<Entry>) -> Result<Vec<Entry>, Error> {
     if let Some(index) = next_rollback(partition, first_index) {
         entries.truncate(usize::try_from(index - first_index).unwrap_or(usize::MAX));
     }
-    entries
+    for entry in &entries {
+        if let Entry::Skipped(header) = entry {
+            check_retained(partition, header.last_offset())?;
+        }
+    }
+    Ok(entries)
 }
 
 /// The first entry from `first_index` on before which the log may have lost entries, in a restore
@@ -125,12 +133,20 @@ pub(crate) fn is_unstable(partition: &Partition, offset: i64) -> bool {
     offset < partition.high_watermark() && offset >= partition.last_stable_offset()
 }
 
-/// Whether a batch's records are visible to pipelines. Those of an aborted transaction are not. The
-/// batch's transaction must have completed.
+/// Whether a batch's records are visible to pipelines. Those of an aborted transaction are not, nor
+/// those of any transaction that were deleted meanwhile. The batch's transaction must have completed.
 pub fn is_visible(partition: &Partition, header: &BatchHeader) -> bool {
-    let is_aborted =
-        header.is_transactional() && partition.aborted().is_aborted(header.producer_id, header.base_offset);
-    !header.is_control() && !is_aborted
+    let is_committed = || {
+        let aborted = partition.aborted_from(header.last_offset());
+        aborted.is_some_and(|aborted| !aborted.is_aborted(header.producer_id, header.base_offset))
+    };
+    !header.is_control() && (!header.is_transactional() || is_committed())
+}
+
+/// Fails if the record at `offset` is deleted. Call this after [`is_visible`] has rejected it.
+pub(crate) fn check_retained(partition: &Partition, offset: i64) -> Result<(), Error> {
+    let (start, end) = (partition.log_start(), partition.high_watermark());
+    if offset < start { Err(leat_storage::Error::OffsetOutOfRange { offset, start, end }.into()) } else { Ok(()) }
 }
 
 /// Reads the next record batches starting at `start_offset`, and returns them with the offset to
@@ -223,6 +239,19 @@ pub fn start(partition: &Partition, start: &StartPosition) -> Result<i64, Error>
 /// the control frames that precede the record at `offset`.
 pub fn entry_index_of(reader: &LogReader, offset: i64) -> Result<u64, Error> {
     Ok(step(|| reader.entry_index_of(offset))?)
+}
+
+/// The first entry that a stage applies, given its start entry. It is the same on every replica.
+pub(crate) fn first_index(reader: &LogReader, start: PipelineStart, start_index: u64) -> Result<u64, Error> {
+    match start.history {
+        History::Whole => entry_index_of(reader, start.offset),
+        History::Trimmed if offset_of_entry(reader, start_index)? > start.offset => {
+            // This is the batch of the first record, unless that record ends it.
+            let index = entry_index_of(reader, start.offset + 1)?;
+            Ok(index - u64::from(offset_of_entry(reader, index)? > start.offset))
+        }
+        History::Trimmed | History::Compacted => Ok(start_index),
+    }
 }
 
 /// The offset of the first record at or after an entry.

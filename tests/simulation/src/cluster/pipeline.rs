@@ -9,7 +9,7 @@ use bytes::Bytes;
 use leat_metadata::PipelineTopicIds;
 use leat_operators::stage::{Emission, Target};
 use leat_pipeline::operator::{
-    Advance, Backend, Control, Delivered, DeliveryOutcome, Entry, LeaderClocks, Operator, Outbox, Pipeline,
+    Advance, Backend, Control, Delivered, DeliveryOutcome, Entry, History, LeaderClocks, Operator, Outbox, Pipeline,
     PipelineStart, RecoveryPoint, RestoredOperator, Role, Standby, StateReader, Tick, inputs, parse,
 };
 use leat_plan::{PhysicalPlan, Stage};
@@ -285,7 +285,7 @@ impl World {
                 pipeline: role.pipeline.number,
                 offset: 0,
                 wall_ms,
-                compacted: false,
+                history: History::Whole,
                 watermark: None,
                 scan: role.stage.scan_index(),
             };

@@ -9,7 +9,7 @@ use leat_formats::schema::Schemas;
 use leat_metadata::PipelineTopicIds;
 use leat_operators::stage::{Emission, Target};
 use leat_pipeline::operator::{
-    Advance, Backend, Control, Entry, Operator, Pipeline, PipelineStart, Role, SnapshotWriter, StatePart,
+    Advance, Backend, Control, Entry, History, Operator, Pipeline, PipelineStart, Role, SnapshotWriter, StatePart,
     StatePosition, StateReader, Tick, inputs,
 };
 use leat_plan::Stage;
@@ -60,7 +60,7 @@ pub(crate) fn run(graph: Graph, shape: Shape) -> String {
                 pipeline: PIPELINE,
                 offset: 0,
                 wall_ms,
-                compacted: false,
+                history: History::Whole,
                 watermark: None,
                 scan,
             };

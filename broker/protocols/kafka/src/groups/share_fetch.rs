@@ -288,7 +288,7 @@ impl Fetch<'_> {
                     return Err(ErrorCode::KAFKA_STORAGE_ERROR);
                 }
             };
-            let aborted = partition.aborted();
+            let Some(aborted) = partition.aborted_from(fetch_offset) else { break };
             // `clean_end` is the offset below which compaction has removed all aborted records and
             // possibly their markers.
             let is_aborted = |producer_id: i64, offset: i64| {

@@ -8,7 +8,7 @@
 //!                        | 2 switch to another generation | generation u32
 //!                        | 3 start with compacted records | offset i64 | wall clock ms i64
 //!                        | 4 savepoint barrier | savepoint u64 | inputs u32
-//!                        | 5 start of a further scan | offset i64 | wall clock ms i64 | scan u8 | compacted u8
+//!                        | 5 any other start | offset i64 | wall clock ms i64 | scan u8 | history u8
 //!                        | 6 end of a barrier alignment | savepoint u64
 //!                        | 7 emissions are delivered | entry u64
 //!                        | 8 visible schemas | sequence number u64 | end offset i64
@@ -49,12 +49,23 @@ pub struct PipelineStart {
     pub pipeline: u64,
     pub offset: i64,
     pub wall_ms: i64,
-    /// Records between the offset and this entry may be compacted, differently on each replica.
-    pub compacted: bool,
+    pub history: History,
     /// See [`Stage::scan_index`]. Several scans of a graph can read one topic.
     pub scan: u8,
     /// On a partition that was added later: the watermark that the next stages had reached.
     pub watermark: Option<i64>,
+}
+
+/// What every replica has between a pipeline's start offset and its start entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum History {
+    /// All entries after the record before that offset.
+    Whole = 0,
+    /// Records may be compacted, differently on each replica.
+    Compacted = 1,
+    /// The entries from the first record on. The control frames before it can be in a segment that
+    /// only some replicas have deleted. Written from feature level 5.
+    Trimmed = 2,
 }
 
 /// From here on, a stage of the internal topic waits for the watermarks of this many partitions of
@@ -193,16 +204,17 @@ impl Control {
             }
             Control::Start(start) => {
                 out.put_u64(start.pipeline);
-                out.put_u8(match (start.scan, start.compacted) {
+                let op = match (start.scan, start.history) {
                     _ if start.watermark.is_some() => OP_START_ADDED,
-                    (0, false) => OP_START,
-                    (0, true) => OP_START_COMPACTED,
+                    (0, History::Whole) => OP_START,
+                    (0, History::Compacted) => OP_START_COMPACTED,
                     _ => OP_START_SCAN,
-                });
+                };
+                out.put_u8(op);
                 out.put_i64(start.offset);
                 out.put_i64(start.wall_ms);
-                if start.scan > 0 || start.watermark.is_some() {
-                    out.put_slice(&[start.scan, start.compacted.into()]);
+                if matches!(op, OP_START_SCAN | OP_START_ADDED) {
+                    out.put_slice(&[start.scan, start.history as u8]);
                 }
                 start.watermark.into_iter().for_each(|watermark| out.put_i64(watermark));
                 EntryKind::Pipeline
@@ -284,12 +296,17 @@ impl Control {
                 match op {
                     OP_START | OP_START_COMPACTED | OP_START_SCAN | OP_START_ADDED => {
                         let (offset, wall_ms) = (cursor.try_get_i64()?, cursor.try_get_i64()?);
-                        let (scan, compacted) = match op {
-                            OP_START_SCAN | OP_START_ADDED => (cursor.try_get_u8()?, cursor.try_get_u8()? != 0),
-                            _ => (0, op == OP_START_COMPACTED),
+                        let (scan, history) = match op {
+                            OP_START_SCAN | OP_START_ADDED => (cursor.try_get_u8()?, cursor.try_get_u8()?),
+                            _ => (0, u8::from(op == OP_START_COMPACTED)),
+                        };
+                        let history = match history {
+                            0 => History::Whole,
+                            2 => History::Trimmed,
+                            _ => History::Compacted,
                         };
                         let watermark = (op == OP_START_ADDED).then(|| cursor.try_get_i64()).transpose()?;
-                        Some(Control::Start(PipelineStart { pipeline, offset, wall_ms, compacted, scan, watermark }))
+                        Some(Control::Start(PipelineStart { pipeline, offset, wall_ms, history, scan, watermark }))
                     }
                     OP_BARRIER => {
                         let barrier = Barrier { savepoint: cursor.try_get_u64()?, inputs: cursor.try_get_u32()? };
@@ -346,7 +363,8 @@ mod tests {
 
     #[test]
     fn golden_bytes_round_trip_and_truncated_ones_are_rejected() {
-        let start = PipelineStart { pipeline: 1, offset: 2, wall_ms: 3, compacted: false, scan: 0, watermark: None };
+        let start =
+            PipelineStart { pipeline: 1, offset: 2, wall_ms: 3, history: History::Whole, scan: 0, watermark: None };
         let all = [
             (
                 Control::Start(PipelineStart { watermark: Some(-1), ..start }),
@@ -366,11 +384,15 @@ mod tests {
             ),
             (Control::Start(start), vec![0, 0, 0, 0, 0, 0, 0, 1, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3]),
             (
-                Control::Start(PipelineStart { compacted: true, ..start }),
+                Control::Start(PipelineStart { history: History::Compacted, ..start }),
                 vec![0, 0, 0, 0, 0, 0, 0, 1, 3, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3],
             ),
             (
-                Control::Start(PipelineStart { compacted: true, scan: 4, ..start }),
+                Control::Start(PipelineStart { history: History::Trimmed, ..start }),
+                vec![0, 0, 0, 0, 0, 0, 0, 1, 5, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3, 0, 2],
+            ),
+            (
+                Control::Start(PipelineStart { history: History::Compacted, scan: 4, ..start }),
                 vec![0, 0, 0, 0, 0, 0, 0, 1, 5, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3, 4, 1],
             ),
             (

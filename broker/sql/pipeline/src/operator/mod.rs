@@ -52,8 +52,8 @@ use self::barrier_alignment::AlignedCopy;
 pub use self::compacted::CompactedInput;
 pub use self::emission_run::EmissionRun;
 pub use self::entry::{
-    Advance, AlignmentAbort, Control, Delivered, PipelineStart, SavepointBarrier, SchemaDecision, SnapshotPart,
-    SourcePartitions, Switch, Tick,
+    Advance, AlignmentAbort, Control, Delivered, History, PipelineStart, SavepointBarrier, SchemaDecision,
+    SnapshotPart, SourcePartitions, Switch, Tick,
 };
 pub use self::error::OperatorError;
 use self::graph::Paused;

@@ -146,6 +146,7 @@ impl FetchResponse {
         let read = log::batches_up_to(reader, self.next.offset, end_offset, self.next.read_bytes())?;
         let (mut batches, next_offset) = read.unwrap_or((Vec::new(), end_offset));
         batches.retain(|batch| BatchHeader::parse(batch).is_ok_and(|header| log::is_visible(partition, &header)));
+        log::check_retained(partition, self.next.offset)?;
         // Compaction may have removed a record in favor of one after the query's end.
         self.next.end_offset = self.next.end_offset.max(reader.first_entry()?.1);
         self.push_records((batches, next_offset))?;
@@ -175,7 +176,13 @@ impl FetchResponse {
                 Entry::Control(Control::Advance(advance)) if [0, self.next.writer].contains(&advance.pipeline) => {
                     self.entries.push(FetchedEntry { watermark: Some(advance.watermark), ..FetchedEntry::default() });
                 }
-                Entry::Skipped(header) => self.next.offset = self.next.offset.max(header.next_offset()),
+                Entry::Skipped(header) => {
+                    let offsets = (header.next_offset() - self.next.offset).max(0);
+                    self.next.offset += offsets;
+                    if header.last_offset() < partition.log_start() {
+                        self.deleted_offsets += offsets;
+                    }
+                }
                 Entry::Control(_) | Entry::Other => {}
             }
         }

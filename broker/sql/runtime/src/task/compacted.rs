@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use leat_operators::stage::Emission;
-use leat_pipeline::operator::{CompactedInput, Operator};
+use leat_pipeline::operator::{Advance, CompactedInput, Control, Operator};
 use leat_plan::Stage;
 use leat_protocol::records::BatchHeader;
 use leat_rows::MIN_TIMESTAMP;
@@ -29,17 +29,20 @@ impl ActiveTask<'_> {
         let end_offset = self.task.offset_of_entry(&reader, self.operator.next_index()).await?;
         self.provide_compacted_schemas(end_offset, leader_epoch).await?;
         let mut missed_watermark = self.find_missed_watermark().await?;
+        // Without such records, standbys do not wait for a snapshot, so they need an entry.
+        if let Some(watermark) = missed_watermark.take_if(|_| self.operator.next_offset() >= end_offset) {
+            self.task.commit(&Control::Advance(Advance { pipeline: self.task.id().pipeline, watermark })).await?;
+        }
         let (mut deferred, mut deferred_bytes) = (Vec::new(), 0);
         let mut deferred_memory = self.task.worker.account.reservation();
         let bytes_max = self.task.server.config().memory_budget(DEFERRED_BYTES_MAX);
-        while self.operator.next_offset() < end_offset || missed_watermark.is_some() {
+        while self.operator.next_offset() < end_offset {
             if self.has_lost_leadership(leader_epoch) {
                 return Err(TaskExit::LeadershipLost);
             }
             self.wait_while_stalled(leader_epoch).await?;
             let stable_offset = self.task.partition.first_unstable_offset().min(end_offset);
-            let has_open_transaction = stable_offset < end_offset;
-            if has_open_transaction && self.operator.next_offset() >= stable_offset {
+            if self.operator.next_offset() >= stable_offset {
                 self.report_status();
                 tokio::time::sleep(IDLE_CHECK_INTERVAL).await;
                 continue;
@@ -57,10 +60,11 @@ impl ActiveTask<'_> {
             batches.retain(|batch| {
                 BatchHeader::parse(batch).map_or(true, |header| log::is_visible(&self.task.partition, &header))
             });
+            log::check_retained(&self.task.partition, offset).map_err(TaskExit::stopped)?;
             self.account.budget.record_applied(batches.iter().map(Bytes::len).sum());
             self.pace = if next_offset < end_offset { Pace::Behind } else { Pace::CaughtUp };
             // Any watermark flushes a graph.
-            let flush = (has_open_transaction && next_offset >= stable_offset).then_some(MIN_TIMESTAMP);
+            let flush = (stable_offset..end_offset).contains(&next_offset).then_some(MIN_TIMESTAMP);
             let watermark = missed_watermark.take_if(|_| next_offset >= end_offset).or(flush);
             let out = self.apply_in_slices(CompactedInput::new(batches, next_offset, watermark)).await?;
             self.deliveries.has_deferred = true;

@@ -75,10 +75,7 @@ impl Task {
         }
         let Some((index, start)) = recovery_point.start else { return Ok(None) };
         let reader = self.partition.reader().ok_or(TaskExit::LeadershipLost)?;
-        let next_index = match start.compacted {
-            true => index,
-            false => self.read_log(self.load_pace(pace), move || log::entry_index_of(&reader, start.offset)).await?,
-        };
+        let next_index = self.read_log(self.load_pace(pace), move || log::first_index(&reader, start, index)).await?;
         let (operator, _) = self.initial_state(next_index, start.offset, start.wall_ms).await?;
         Ok(Some(operator.with_initial_watermark(start.watermark)?))
     }

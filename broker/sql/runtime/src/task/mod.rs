@@ -37,6 +37,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::FutureExt;
 use leat_replica::ProposalOutcome;
+use leat_storage::log::ROLL_FRAME;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;
 
@@ -309,6 +310,10 @@ impl Task {
     fn propose(&self, control: &Control) -> PendingProposal {
         let (kind, payload) = control.encode();
         self.server.shard(&self.partition).propose(&self.partition, kind, payload)
+    }
+
+    fn propose_roll(&self) -> PendingProposal {
+        self.server.shard(&self.partition).propose(&self.partition, ROLL_FRAME.0, ROLL_FRAME.1.into())
     }
 
     async fn wait_for_commit(proposal: PendingProposal) -> Result<(), TaskExit> {

@@ -17,7 +17,6 @@ use leat_pipeline::operator::{
 };
 use leat_plan::Stage;
 use leat_protocol::records::BatchHeader;
-use leat_storage::log::ROLL_FRAME;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -193,7 +192,7 @@ impl Task {
             && let Some(Ok(bytes)) = self.partition.reader().map(|reader| reader.size_bytes())
             && bytes > bytes_max.min(segment_bytes.into())
         {
-            drop(self.server.shard(&self.partition).propose(&self.partition, ROLL_FRAME.0, ROLL_FRAME.1.into()));
+            drop(self.propose_roll());
         }
     }
 

@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::clock::now_ms;
 use leat_operators::stage::Target;
-use leat_pipeline::operator::{Control, PipelineStart, SourcePartitions};
+use leat_pipeline::operator::{Control, History, PipelineStart, SourcePartitions};
 use leat_plan::{Stage, StartPosition};
 use leat_rows::MIN_TIMESTAMP;
 use leat_storage::GroupId;
@@ -51,14 +51,32 @@ impl Task {
             }
             _ => None,
         };
+        // Later trims see this pipeline's retention hold.
+        drop(self.partition.trim_lock.write().await);
         let partition = self.partition.clone();
         let offset = self.read_log(Pace::CaughtUp, move || log::start(&partition, &start)).await?;
-        let compacts = self.partition.config().cleanup_policy.compact;
-        // The topic may have been compacted earlier.
-        let compacted = compacts || self.partition.reader().is_some_and(|reader| reader.clean_end() > offset);
+        let is_trimmed =
+            (1..=self.partition.log_start()).contains(&offset) && self.server.image().level() >= INTEGRITY_LEVEL;
+        let history = self.history_from(offset, is_trimmed);
+        if is_trimmed && offset == self.partition.high_watermark() {
+            // The start entry would otherwise be deleted with the last record.
+            Task::wait_for_commit(self.propose_roll()).await?;
+        }
         let (pipeline, scan) = (role.pipeline.number, role.stage.scan_index());
-        self.commit(&Control::Start(PipelineStart { pipeline, offset, wall_ms: now_ms(), compacted, scan, watermark }))
+        self.commit(&Control::Start(PipelineStart { pipeline, offset, wall_ms: now_ms(), history, scan, watermark }))
             .await
+    }
+
+    fn history_from(&self, offset: i64, is_trimmed: bool) -> History {
+        let partition = &self.partition;
+        // The topic may have been compacted earlier.
+        if partition.config().cleanup_policy.compact || partition.reader().is_some_and(|it| it.clean_end() > offset) {
+            History::Compacted
+        } else if is_trimmed {
+            History::Trimmed
+        } else {
+            History::Whole
+        }
     }
 
     /// Where a partition that had no leader at the pipeline's creation ended then: before the records
