@@ -234,6 +234,22 @@ fn a_backup_that_is_killed_leaves_no_restore_point_and_no_objects() {
 }
 
 #[test]
+fn small_additions_to_a_segment_do_not_accumulate_objects() {
+    if skip_unless_leat("small_additions_to_a_segment_do_not_accumulate_objects") {
+        return;
+    }
+    let broker = TieredBroker::start(&[]);
+    let (bootstrap, mut log) = (broker.target().bootstrap(), broker.topic("log", LOCAL));
+    let counts = Vec::from_iter((0..4).map(|offset| {
+        log.append_at(offset, batch(&["x"]));
+        let verified = verify(&bootstrap, &[&back_up(&bootstrap).id]);
+        assert_eq!(verified.damaged, []);
+        verified.objects
+    }));
+    assert_eq!(counts, [counts[0]; 4]);
+}
+
+#[test]
 fn a_running_compaction_does_not_restart_a_backup() {
     if skip_unless_leat("a_running_compaction_does_not_restart_a_backup") {
         return;

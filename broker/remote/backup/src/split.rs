@@ -17,6 +17,10 @@ use crate::{Error, Part, Piece, Result};
 /// The size of a piece, unless a single frame is larger.
 pub(crate) const PIECE_BYTES: u32 = 8 << 20;
 
+/// A smaller piece is uploaded again with what follows it. Otherwise a segment that grows slowly, and
+/// never rolls, would gain an object with every backup.
+const PIECE_BYTES_MIN: u32 = 4 << 10;
+
 /// A partition's pieces in the previous restore point that still exist.
 #[derive(Debug, Default)]
 pub(crate) struct Reusable {
@@ -77,13 +81,16 @@ impl Splitter {
             return Ok(None);
         }
         if let Some(piece) = self.index.and_then(|index| reusable.by_first_index.get(&index))
+            && (piece.len >= PIECE_BYTES_MIN || self.part.len - self.position == piece.len || self.salvages)
             && let Some(last) = self.last_frame_if_next(piece)
         {
             self.advance(piece, &last);
             return Ok(Some(Split::Reused(piece.clone())));
         }
         // Stop where a reusable piece starts.
-        let next_reusable = self.index.and_then(|index| reusable.by_first_index.range(index + 1..).next());
+        let next_reusable = self.index.and_then(|index| {
+            reusable.by_first_index.range(index + 1..).find(|(_, piece)| piece.len >= PIECE_BYTES_MIN || self.salvages)
+        });
         let stop = next_reusable.and_then(|(index, _)| self.part.entry(*index).ok()?);
         let mut bytes_max = stop.map_or(PIECE_BYTES, |(stop, _)| stop.saturating_sub(self.position).min(PIECE_BYTES));
         loop {
