@@ -8,7 +8,9 @@ use leat_client::cluster_api::{RestorePoint, Verification};
 use leat_protocol::ErrorCode;
 use leat_protocol::records::Compression;
 
-use crate::harness::{Partition, batch, delete_topic, keyed_batch, leat_command, now_ms, skip_unless_leat, wait_until};
+use crate::harness::{
+    CommandOutput, Partition, batch, delete_topic, keyed_batch, leat_command, now_ms, skip_unless_leat, wait_until,
+};
 use crate::tiering::fixture::{
     Bucket, TieredBroker, VALUE_BYTES, assert_values, at_leader, delete_records, files_in, files_with, fill,
     replicated_topic, run_leat, wait_until_only_remote, wait_until_uploaded,
@@ -234,14 +236,18 @@ fn a_backup_that_is_killed_leaves_no_restore_point_and_no_objects() {
 }
 
 #[test]
-fn small_additions_to_a_segment_do_not_accumulate_objects() {
-    if skip_unless_leat("small_additions_to_a_segment_do_not_accumulate_objects") {
+fn a_partition_without_new_records_does_not_accumulate_objects() {
+    if skip_unless_leat("a_partition_without_new_records_does_not_accumulate_objects") {
         return;
     }
     let broker = TieredBroker::start(&[]);
-    let (bootstrap, mut log) = (broker.target().bootstrap(), broker.topic("log", LOCAL));
-    let counts = Vec::from_iter((0..4).map(|offset| {
-        log.append_at(offset, batch(&["x"]));
+    let bootstrap = broker.target().bootstrap();
+    let sql = |text: &str| {
+        CommandOutput::from(leat_command().args(["sql", text, "-b", &bootstrap]).output().expect("a process")).ok()
+    };
+    sql("CREATE STREAM s (n INT) WITH (kafka_topic='s', value_format='JSON', partitions=1)");
+    let counts = Vec::from_iter((1..=4).map(|day| {
+        sql(&format!("ADVANCE s TO TIMESTAMP '2000-01-0{day} 00:00:00'"));
         let verified = verify(&bootstrap, &[&back_up(&bootstrap).id]);
         assert_eq!(verified.damaged, []);
         verified.objects

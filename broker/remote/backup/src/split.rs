@@ -17,8 +17,8 @@ use crate::{Error, Part, Piece, Result};
 /// The size of a piece, unless a single frame is larger.
 pub(crate) const PIECE_BYTES: u32 = 8 << 20;
 
-/// A smaller piece is uploaded again with what follows it. Otherwise a segment that grows slowly, and
-/// never rolls, would gain an object with every backup.
+/// A smaller piece of control frames is uploaded again with what follows it. Those frames roll no
+/// segment, so an idle partition would otherwise gain objects forever.
 const PIECE_BYTES_MIN: u32 = 4 << 10;
 
 /// A partition's pieces in the previous restore point that still exist.
@@ -81,16 +81,14 @@ impl Splitter {
             return Ok(None);
         }
         if let Some(piece) = self.index.and_then(|index| reusable.by_first_index.get(&index))
-            && (piece.len >= PIECE_BYTES_MIN || self.part.len - self.position == piece.len || self.salvages)
             && let Some(last) = self.last_frame_if_next(piece)
+            && !self.should_extend(piece, &last)
         {
             self.advance(piece, &last);
             return Ok(Some(Split::Reused(piece.clone())));
         }
         // Stop where a reusable piece starts.
-        let next_reusable = self.index.and_then(|index| {
-            reusable.by_first_index.range(index + 1..).find(|(_, piece)| piece.len >= PIECE_BYTES_MIN || self.salvages)
-        });
+        let next_reusable = self.index.and_then(|index| reusable.by_first_index.range(index + 1..).next());
         let stop = next_reusable.and_then(|(index, _)| self.part.entry(*index).ok()?);
         let mut bytes_max = stop.map_or(PIECE_BYTES, |(stop, _)| stop.saturating_sub(self.position).min(PIECE_BYTES));
         loop {
@@ -101,6 +99,11 @@ impl Splitter {
                 Err(_) => bytes_max /= 2,
             }
         }
+    }
+
+    fn should_extend(&self, piece: &Piece, last: &BatchHeader) -> bool {
+        let (has_records, is_last) = (last.next_offset() > self.offset, self.position + piece.len == self.part.len);
+        piece.len < PIECE_BYTES_MIN && !has_records && !is_last && !self.salvages
     }
 
     fn advance(&mut self, piece: &Piece, last: &BatchHeader) {
