@@ -87,6 +87,12 @@ impl OpenFiles {
     /// Registers that `segment` has opened its files, and evicts other segments if over budget.
     pub(crate) fn register_open(&self, segment: &Arc<Segment>) {
         let mut eviction_queue = self.eviction_queue.lock();
+        // An entry pins the allocation of a deleted segment, and counts against the budget.
+        if eviction_queue.len() == eviction_queue.capacity() {
+            eviction_queue.retain(|entry| entry.strong_count() > 0);
+            let live = eviction_queue.len();
+            eviction_queue.reserve(live);
+        }
         eviction_queue.push_back(Arc::downgrade(segment));
         // Each iteration drops or closes a segment or clears its reference bit, so two sweeps
         // suffice.

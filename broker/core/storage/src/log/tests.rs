@@ -489,6 +489,17 @@ fn evicted_segments_reopen() {
 }
 
 #[test]
+fn dropped_segments_leave_the_eviction_queue() {
+    let temp = tempfile::tempdir().unwrap();
+    let env = Env::new(1000);
+    for n in 0..100 {
+        let mut log = create(&env, &temp.path().join(format!("t-{n}")));
+        log.append(&[sized_batch(0, 1, NOW, 300)], NOW).unwrap();
+        assert!((1..=8).contains(&env.open_files.len()), "{} entries for one segment", env.open_files.len());
+    }
+}
+
+#[test]
 fn membership_goes_into_the_next_segments_header() {
     let (temp, env) = temp();
     let directory = temp.path().join("t-0");
