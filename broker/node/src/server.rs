@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use leat_cluster_api::BalancerStatus;
@@ -19,7 +18,7 @@ use tokio::sync::{oneshot, watch};
 
 use crate::audit::Audit;
 use crate::gateway::{self, Gateway};
-use crate::holds::{Removal, RetentionHold};
+use crate::holds::RetentionHold;
 use crate::listeners::ClientListener;
 use crate::metrics::Metrics;
 use crate::partition::{NO_LEADER, Partition, Registry, State};
@@ -411,61 +410,5 @@ impl Server {
         // The caller may have dropped the receiver.
         self.pool.spawn(move || drop(reply.send(work(&server))));
         result.await.ok()
-    }
-
-    /// Registers a retention hold. Call this before retention and compaction start.
-    pub fn add_hold(&self, hold: Arc<dyn RetentionHold>) {
-        self.retention_holds.lock().push(hold);
-    }
-
-    /// Whether a retention hold suspends the local retention of a tiered partition.
-    pub fn holds_local_segments(&self, partition: &Partition) -> bool {
-        self.retention_holds.lock().iter().any(|hold| hold.needs_local_segments(partition))
-    }
-
-    /// The offsets from which running readers replay the partition after a restart; `None` if they
-    /// cannot be determined now.
-    pub async fn replay_offsets(&self, partition: &Arc<Partition>) -> Option<Vec<i64>> {
-        self.first_held_offset(partition).await?;
-        let image = self.image();
-        Some(self.retention_holds.lock().iter().flat_map(|hold| hold.replay_offsets(&image, partition)).collect())
-    }
-
-    /// Has the readers of a partition release the records before `offset`, and waits for them until
-    /// `deadline` at most. Returns [`Server::first_held_offset`].
-    pub async fn release_records(
-        &self,
-        partition: &Arc<Partition>,
-        offset: i64,
-        removal: Removal,
-        deadline: Instant,
-    ) -> Option<i64> {
-        const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
-        let holds = self.retention_holds.lock().clone();
-        loop {
-            let (held_offset, mut is_pending) = (self.first_held_offset(partition).await?, false);
-            for hold in &holds {
-                is_pending |= hold.release(partition, offset, removal).await;
-            }
-            if held_offset >= offset {
-                return Some(held_offset);
-            }
-            if !is_pending || Instant::now() >= deadline {
-                return self.first_held_offset(partition).await;
-            }
-            tokio::time::sleep(RELEASE_POLL_INTERVAL).await;
-        }
-    }
-
-    /// The lowest offset of the partition that any retention hold needs; `i64::MAX` if there is
-    /// none.
-    /// `None` if that cannot be determined now; then nothing may be deleted.
-    pub async fn first_held_offset(&self, partition: &Arc<Partition>) -> Option<i64> {
-        let (holds, image) = (self.retention_holds.lock().clone(), self.image());
-        let mut first = i64::MAX;
-        for hold in holds {
-            first = first.min(hold.first_offset(&image, &self.pool, partition).await?);
-        }
-        Some(first)
     }
 }

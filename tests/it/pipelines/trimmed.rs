@@ -12,8 +12,7 @@ use crate::topics::delete_records;
 const TOTALS: &str = "CREATE TABLE totals AS SELECT g, COUNT(*) AS n FROM events GROUP BY g";
 
 /// Broker 1 leads the stream `events`.
-async fn start() -> (Cluster, Sql, Producer) {
-    let cluster = Cluster::start(3, &[]);
+async fn start(cluster: Cluster) -> (Cluster, Sql, Producer) {
     let admin = Admin::builder().bootstrap(cluster.address(1)).build().await.expect("an admin client");
     admin.create_topic(NewTopic::new("events").replicas(&[1, 2, 3])).await.expect("a topic");
     lead(&cluster, 1).await;
@@ -51,7 +50,7 @@ async fn a_standby_behind_the_log_start_counts_no_aborted_row() {
     if skip_unless_leat("a_standby_behind_the_log_start_counts_no_aborted_row") {
         return;
     }
-    let (cluster, mut sql, producer) = start().await;
+    let (cluster, mut sql, producer) = start(Cluster::start(3, &[])).await;
     sql.execute(TOTALS).await.expect("a pipeline");
     send(&producer, true).await;
     expect_rows(&sql, "SELECT n FROM totals", json!([[1]])).await;
@@ -79,7 +78,7 @@ async fn replicas_with_different_segments_start_at_the_same_entry() {
     if skip_unless_leat("replicas_with_different_segments_start_at_the_same_entry") {
         return;
     }
-    let (cluster, mut sql, producer) = start().await;
+    let (cluster, mut sql, producer) = start(Cluster::start(3, &[])).await;
     cluster.cli(1, "config broker 1 -c log.segment.bytes=1024").ok();
     sql.execute(TOTALS).await.expect("a pipeline");
     send(&producer, true).await;
@@ -96,4 +95,28 @@ async fn replicas_with_different_segments_start_at_the_same_entry() {
     lead(&cluster, 3).await;
     send(&producer, true).await;
     expect_rows(&sql, "SELECT n FROM windows", json!([[2]])).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_start_after_deleted_records_is_reported_below_feature_level_5() {
+    if skip_unless_leat("a_start_after_deleted_records_is_reported_below_feature_level_5") {
+        return;
+    }
+    let mut cluster = Cluster::of(crate::released::archive::unpack("be43a59", "three"), 3, &[]);
+    cluster.restart_all();
+    let (cluster, mut sql, producer) = start(cluster).await;
+    let is_reported = |pipeline: &str| {
+        let is_warning = |line: &str| line.contains("starts after deleted records") && line.contains(pipeline);
+        (1..=3).any(|node| cluster.log(node).lines().any(is_warning))
+    };
+    send(&producer, true).await;
+    sql.execute(TOTALS).await.expect("a pipeline");
+    send(&producer, true).await;
+    expect_rows(&sql, "SELECT n FROM totals", json!([[2]])).await;
+    sql.execute("DROP TABLE totals DELETE TOPIC").await.expect("no retention hold");
+    delete_before(&cluster, 2);
+    sql.execute(&TOTALS.replace("totals", "later")).await.expect("a pipeline");
+    expect_rows(&sql, "SELECT n FROM later", json!([[1]])).await;
+    wait_until("the warning", || is_reported("later"));
+    assert!(!is_reported("totals"));
 }

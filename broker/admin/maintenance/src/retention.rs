@@ -60,8 +60,8 @@ pub async fn run(server: Arc<Server>, mut stop: watch::Receiver<bool>) {
 async fn check(server: &Arc<Server>, partition: &Arc<Partition>, deadline: Instant) -> bool {
     let Some(expired_end) = expired_end_offset(server, partition).await else { return false };
     server.release_records(partition, expired_end, Removal::Retention, deadline).await;
-    let _trimming = partition.trim_lock.read().await;
-    let offset = expired_end.min(server.first_held_offset(partition).await.unwrap_or(0));
+    let limit = server.trim_limit(partition).await;
+    let offset = expired_end.min(limit.offset.unwrap_or(0));
     if offset > partition.log_start() {
         tracing::info!(partition = %partition.dir_name(), offset, "retention is advancing the log start offset");
         server.shard(partition).trim(partition, offset).await;

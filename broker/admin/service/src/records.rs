@@ -80,12 +80,10 @@ impl Admin<'_> {
         if offset <= partition.log_start() {
             return Ok(partition.log_start());
         }
-        let release = |deadline| server.release_records(&partition, offset, Removal::DeleteRecords, deadline);
-        // This can wait for a pipeline that needs the lock to start.
-        release(Instant::now() + RELEASE_TIMEOUT).await;
-        let _trimming = partition.trim_lock.read().await;
+        server.release_records(&partition, offset, Removal::DeleteRecords, Instant::now() + RELEASE_TIMEOUT).await;
+        let limit = server.trim_limit(&partition).await;
         // A SQL pipeline still needs these records, as its input or its state.
-        if offset > release(Instant::now()).await.ok_or(ErrorCode::KAFKA_STORAGE_ERROR)? {
+        if offset > limit.offset.ok_or(ErrorCode::KAFKA_STORAGE_ERROR)? {
             return Err(ErrorCode::POLICY_VIOLATION.into());
         }
         match server.shard(&partition).trim(&partition, offset).await {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::clock::now_ms;
+use leat_node::holds::TrimLimit;
 use leat_node::partition::Partition;
 use leat_node::peers::PeerRequest;
 use leat_node::server::Server;
@@ -33,8 +34,7 @@ pub(crate) async fn step(
     term: u64,
 ) -> Result<ProposalOutcome> {
     let (shard, is_upgraded) = (server.shard(partition), server.image().level() >= INTEGRITY_LEVEL);
-    let _trimming = partition.trim_lock.read().await;
-    let log_start = plan(server, partition, last, is_upgraded).await?;
+    let (log_start, _limit) = plan(server, partition, last, is_upgraded).await?;
     let change = if log_start == last.end_offset {
         RemoteChange::Cleared
     } else if is_upgraded {
@@ -50,7 +50,12 @@ pub(crate) async fn step(
 }
 
 /// The new log start. If the chunks above it are deleted, this needs every replica.
-async fn plan(server: &Server, partition: &Arc<Partition>, last: &Chunk, is_upgraded: bool) -> Result<i64> {
+async fn plan<'a>(
+    server: &Server,
+    partition: &'a Arc<Partition>,
+    last: &Chunk,
+    is_upgraded: bool,
+) -> Result<(i64, TrimLimit<'a>)> {
     let (placement, mut log_start) = (partition.placement(), final_local_start(server, partition).await?);
     let mut expired_offset = *partition.local_trim_lock.lock().await;
     require_expired(partition, log_start.min(last.end_offset), expired_offset)?;
@@ -66,18 +71,15 @@ async fn plan(server: &Server, partition: &Arc<Partition>, last: &Chunk, is_upgr
     }
     let log_start = log_start.min(last.end_offset);
     require_expired(partition, log_start, expired_offset)?;
-    if log_start > partition.log_start() {
-        let held_offset = server.first_held_offset(partition).await.unwrap_or(0);
-        if held_offset < log_start {
-            return Err(Error::DisablingWaits(format!(
-                "a pipeline that needs offset {held_offset}; resume or drop it"
-            )));
-        }
+    let limit = server.trim_limit(partition).await;
+    let held_offset = limit.offset.unwrap_or(0);
+    if log_start > partition.log_start().max(held_offset) {
+        return Err(Error::DisablingWaits(format!("a pipeline that needs offset {held_offset}; resume or drop it")));
     }
     if partition.placement() != placement || !is_requested(partition) {
         return Err(Error::NotCommitted("the replicas or the configuration have changed".to_owned()));
     }
-    Ok(log_start)
+    Ok((log_start, limit))
 }
 
 /// Fails unless the operator expects the records before `offset` to be only in the store. A move, a

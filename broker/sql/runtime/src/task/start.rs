@@ -51,13 +51,19 @@ impl Task {
             }
             _ => None,
         };
-        // Later trims see this pipeline's retention hold.
-        drop(self.partition.trim_lock.write().await);
+        self.partition.wait_for_trims().await;
         let partition = self.partition.clone();
         let offset = self.read_log(Pace::CaughtUp, move || log::start(&partition, &start)).await?;
-        let is_trimmed =
-            (1..=self.partition.log_start()).contains(&offset) && self.server.image().level() >= INTEGRITY_LEVEL;
+        let is_at_log_start = (1..=self.partition.log_start()).contains(&offset);
+        let is_trimmed = is_at_log_start && self.server.image().level() >= INTEGRITY_LEVEL;
         let history = self.history_from(offset, is_trimmed);
+        if is_at_log_start && history == History::Whole && self.partition.placement().members().nth(1).is_some() {
+            tracing::warn!(
+                pipeline = role.pipeline.name, partition = %self.partition.dir_name(),
+                "below feature level 5, the replicas of a pipeline that starts after deleted records can have different \
+                 watermarks, and give wrong results after a leader change; create it again after `leat cluster upgrade`"
+            );
+        }
         if is_trimmed && offset == self.partition.high_watermark() {
             // The start entry would otherwise be deleted with the last record.
             Task::wait_for_commit(self.propose_roll()).await?;
