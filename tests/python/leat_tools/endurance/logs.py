@@ -8,11 +8,14 @@ from pathlib import Path
 FAILURE = re.compile(r"panicked|^\S+\s+ERROR ")
 # A backup needs its coordinator and all leaders. `Backups` fails the run unless a later one succeeds.
 EXPECTED = re.compile(r"a backup failed error=.*(metadata leader|has no leader|confirmed its leader|broker \d is unreachable)")
+# Release 0.3.0 logs this while a snapshot replaces a coordinator's log, and then loads it.
+EXPECTED_BEFORE_UPGRADE = re.compile(r"could not load a coordinator .* reason=its partition is not open $")
 
 
 class Logs:
     def __init__(self, root: Path) -> None:
         self.root, self.positions = root, Counter[Path]()
+        self.upgraded: set[Path] = set()
 
     def failures(self) -> Iterator[str]:
         """The panics and errors since the last call."""
@@ -22,5 +25,9 @@ class Logs:
                 complete = log.read().rpartition(b"\n")[0]
             self.positions[path] += len(complete)
             for line in complete.decode(errors="replace").splitlines():
-                if FAILURE.search(line) and not EXPECTED.search(line):
+                # Only an upgraded broker has this listener.
+                if line.startswith("postgres="):
+                    self.upgraded.add(path)
+                is_expected = EXPECTED.search(line) or (path not in self.upgraded and EXPECTED_BEFORE_UPGRADE.search(line))
+                if FAILURE.search(line) and not is_expected:
                     yield f"{path.relative_to(self.root)}: {line}"
