@@ -139,7 +139,7 @@ pub struct Partition {
     /// Held from the check that the topic is tiered until its uploaded segments are deleted. Has the
     /// offset up to which this process has deleted them for `local.retention.*`.
     pub local_trim_lock: tokio::sync::Mutex<i64>,
-    /// Read-locked by each [`TrimLimit`](crate::holds::TrimLimit).
+    /// Read-locked by each `TrimLimit`.
     pub(crate) trim_lock: tokio::sync::RwLock<()>,
     chunk_checks: Mutex<Vec<Weak<ChunkCheck>>>,
     waiters: Waiters,

@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::clock::now_ms;
-use leat_node::holds::TrimLimit;
 use leat_node::partition::Partition;
 use leat_node::peers::PeerRequest;
-use leat_node::server::Server;
+use leat_node::server::{Server, TrimLimit};
 use leat_node::verification::Verdict;
 use leat_replica::ProposalOutcome;
 use leat_replica::wire::VerifyReplica;

@@ -1,5 +1,7 @@
 //! The state shared by all parts of a running broker.
 
+mod holds;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -16,6 +18,7 @@ use leat_storage::{Env, GroupId, Inventory};
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
+pub use self::holds::TrimLimit;
 use crate::audit::Audit;
 use crate::gateway::{self, Gateway};
 use crate::holds::RetentionHold;
