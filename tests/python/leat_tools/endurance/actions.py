@@ -1,5 +1,6 @@
 """Faults and operator actions, one at a time. The seed decides their order and their targets."""
 
+import json
 import shutil
 import time
 from collections.abc import Callable, Iterator
@@ -8,6 +9,7 @@ from random import Random
 
 from ..connectors.proxy import Proxy
 from ..connectors.servers import Database
+from ..leat import run_leat
 from .brokers import LONG_LIVED, Brokers
 from .connectors import CONNECTORS
 from .model import LANES
@@ -68,6 +70,16 @@ class Actions:
         self.store.cut()
         self._hold()
         self.store.restore()
+        self.remove_kept_logs()
+
+    def remove_kept_logs(self) -> None:
+        """Removes the tiered logs that were replaced during an outage of the store. `Logs` fails the run for any other cause."""
+        for server in self.brokers.servers.values():
+            listed = run_leat("strays", "list", "--json", "--data-dir", server.data_dir).stdout
+            for stray in map(json.loads, listed.splitlines()):
+                if stray["stays"]:
+                    self.report(f"remove {stray['folder']} from {server.data_dir.name}")
+                    run_leat("strays", "remove", stray["folder"], "--data-dir", server.data_dir)
 
     def move(self) -> None:
         topics = dict.fromkeys(("events", "relayed", "__consumer_offsets", "__transaction_state", self.rng.choice(self.pipelines).topic), LANES)

@@ -127,6 +127,7 @@ class Scenario:
         point = self.backups.verified
         supervisor.stop(self.events, self.readings)
         supervisor.stop(*supervisor.intact())
+        self.actions.remove_kept_logs()
         supervisor.guard("health", self.check_health)
         brokers.stop(*brokers.nodes)
         return point
