@@ -104,6 +104,14 @@ fn topic_lost_from_metadata_is_quarantined_and_fully_restored() {
         running.stop();
 
         assert!(strays(data, &["restore", "nosuch"]).expect_err("nothing").contains("leat strays list"));
+        let warns = |options: &[&str]| {
+            let output =
+                leat_command().args(["strays", "restore", &topic, "--data-dir"]).arg(data).args(options).output();
+            let output = output.expect("leat");
+            assert!(output.status.success(), "{output:?}");
+            String::from_utf8_lossy(&output.stderr).contains("with --partitions")
+        };
+        assert!(warns(&[]) && !warns(&["--partitions", "1"]));
         strays(data, &["restore", &topic, "__consumer_offsets"]).expect("the restore is scheduled");
         for _ in 0..2 {
             let running = broker(data, &[]);

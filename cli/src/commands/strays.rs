@@ -8,9 +8,9 @@ use serde_json::json;
 
 use crate::logging;
 use crate::terminal::error::{Error, Result};
-use crate::terminal::instant;
 use crate::terminal::output::{Out, format_count};
 use crate::terminal::table::{Table, TableOptions, number};
+use crate::terminal::{instant, report};
 
 /// List, restore and remove stray partitions, which are not in the cluster metadata
 #[derive(Debug, clap::Subcommand)]
@@ -209,6 +209,17 @@ fn restore(args: &Restore) -> Result<()> {
         let topic = args.new_name.clone().unwrap_or_else(|| stray.topic.clone());
         let request = RestoreTarget { topic, partitions: args.partitions.unwrap_or(0) };
         strays.request_restore(&stray.directory, Some(&request)).map_err(storage_error)?;
+    }
+    for (name, _) in topics.iter().filter(|(name, _)| !name.starts_with("__")) {
+        let strays = selected.iter().filter(|stray| args.new_name.as_ref().unwrap_or(&stray.topic) == *name);
+        let count = strays.map(|stray| stray.partition.saturating_add(1)).max().unwrap_or(0);
+        if args.partitions < Some(count) {
+            report!(
+                "Warning: topic {name} gets {}, up to the last one that has a directory here. If it had more, its \
+                 keys will go to different partitions: repeat this command with --partitions and its original number.",
+                format_count(count.unsigned_abs().into(), "partition")
+            );
+        }
     }
     print_summary(&selected, "restored at the next start of the broker")
 }
