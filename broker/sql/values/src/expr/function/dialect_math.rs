@@ -177,7 +177,8 @@ fn double_result(number: f64) -> EvalResult {
 
 /// Truncates to a BIGINT, saturating at its bounds.
 fn bigint(number: f64) -> EvalResult {
-    Ok(Value::Int(number as i64))
+    let fits = (i64::MIN as f64..i64::MAX as f64).contains(&number);
+    Ok(Value::Int(if fits { number as i64 } else { overflow::wrapped(number as i64) }))
 }
 
 fn sign(values: Arguments<'_, '_>) -> EvalResult {

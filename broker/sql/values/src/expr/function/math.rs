@@ -6,6 +6,7 @@ use super::{Arguments, Function, Returns, double_arg, function, int_arg};
 use crate::SqlState;
 use crate::decimal::Rounding;
 use crate::expr::EvalError;
+use crate::overflow;
 use crate::value::Value;
 
 pub(super) static FUNCTIONS: &[Function] = &[
@@ -181,12 +182,23 @@ pub(super) fn round_to_digits(
         Value::Double(double) => *double,
         Value::Decimal(..) => return Ok(rounded(&values[0], digits.into(), rounding)),
         Value::Int(int) if digits < 0 => {
-            // Doubles represent all integers up to 2^53 exactly.
-            return Ok(Value::Int(round_double_to_digits(*int as f64, digits, round_double)? as i64));
+            // Above 2^53 this loses digits. Running pipelines must keep their results, so that gets a warning.
+            let result = round_double_to_digits(*int as f64, digits, round_double)? as i64;
+            let unit = 10_i64.pow(digits.unsigned_abs());
+            // Stored plans do not have the argument's type, so a small argument counts as an INT.
+            let fits = i32::try_from(*int).is_err() || i32::try_from(result).is_ok();
+            let is_wrong = !fits || i128::from(result) != round_exactly(*int, unit, round_double);
+            return Ok(Value::Int(if is_wrong { overflow::wrapped(result) } else { result }));
         }
         integer => return Ok(integer.clone()),
     };
     round_double_to_digits(number, digits, round_double).map(Value::Double)
+}
+
+/// Rounds to a multiple of `unit`, a power of ten. Only the first dropped digit decides the direction.
+fn round_exactly(int: i64, unit: i64, round_double: fn(f64) -> f64) -> i128 {
+    let first_dropped_digit = int % unit / (unit / 10);
+    i128::from(int / unit + round_double(first_dropped_digit as f64 / 10.0) as i64) * i128::from(unit)
 }
 
 fn round_double_to_digits(number: f64, digits: i32, round_double: fn(f64) -> f64) -> Result<f64, EvalError> {
