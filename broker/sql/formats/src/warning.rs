@@ -55,6 +55,8 @@ pub enum WarningKind {
     UnreadKeyField,
     /// The names and aliases of Avro's fields allow more than one field for a column.
     AmbiguousField,
+    /// A row of a temporal join is older than the retained versions, and found none. It has no name.
+    ExpiredVersion,
     /// Serializers mean different Protobuf messages by a record's indexes. The name is that of the one that is read.
     AmbiguousMessage,
     /// Integer arithmetic has wrapped around. It has no name.
@@ -235,6 +237,11 @@ impl fmt::Display for Warning {
                 "In {records}, '{name}' can stand for two fields, because one has a name that is or was an alias of \
                  the other. Other Avro consumers may read the other one. Give each field a name that no other has \
                  had, and declare the source again with CREATE OR REPLACE."
+            ),
+            WarningKind::ExpiredVersion => write!(
+                f,
+                "In {records}, a row was older than the versions that a temporal join retains, so it may have missed \
+                 its match. Add a longer RETENTION after FOR SYSTEM_TIME AS OF."
             ),
             WarningKind::AmbiguousMessage => f.write_str(&leat_schema::protobuf::ambiguity_warning(name)),
             WarningKind::WrappedInteger => f.write_str(

@@ -3,6 +3,7 @@
 //! The versions of a key are stored newest first, so one scan finds the current one. Each has a
 //! timer, which frees its predecessor once the version itself is older than the retention.
 
+use leat_formats::{WarningCounter, WarningKind};
 use leat_plan::graph::{Join, Temporal};
 use leat_rows::Batch;
 use leat_rows::codec::{Reader, put_uint};
@@ -36,6 +37,7 @@ struct Joiner {
     unmatched: Unmatched,
     versions: Table,
     expiry: TimerLoop,
+    expired_versions: WarningCounter,
     found: Entries,
     value: Vec<u8>,
 }
@@ -48,6 +50,7 @@ pub(super) fn build(plan: &Join, temporal: Temporal, setup: &Setup) -> Box<dyn O
         unmatched: Unmatched::new(plan, temporal.wait),
         versions: setup.table(ROW_TABLES[1]),
         expiry: TimerLoop::new(setup.table(TIMER_TABLES[1])),
+        expired_versions: setup.warnings.counter(WarningKind::ExpiredVersion, ""),
         found: Entries::default(),
         value: Vec::new(),
     };
@@ -67,7 +70,9 @@ impl Operator for TemporalJoin {
             if port == 1 {
                 self.joiner.add_version(input, cx)?;
             } else if time < joinable_before || joinable_before == i64::MAX {
-                self.joiner.join(input, cx)?;
+                if !self.joiner.join(input, cx)? && joinable_before != i64::MAX {
+                    self.joiner.warn_if_expired(input, cx);
+                }
             } else {
                 self.backlog.push(time, Some(input.meta.arrival.position), input, cx)?;
             }
@@ -78,7 +83,7 @@ impl Operator for TemporalJoin {
     fn on_progress(&mut self, cx: &mut Context<'_>) -> StepResult {
         let (joinable_before, mut budget) = (self.output_progress(cx.inputs).watermark, Budget::default());
         let join =
-            |input: Input<'_>, cx: &mut Context<'_>, _: &mut Budget| self.joiner.join(input, cx).map(|()| Step::Done);
+            |input: Input<'_>, cx: &mut Context<'_>, _: &mut Budget| self.joiner.join(input, cx).map(|_| Step::Done);
         match self.backlog.drain(joinable_before, cx, &mut budget, join)? {
             Step::Done => self.joiner.free_versions(cx, &mut budget),
             Step::Yield => Ok(Step::Yield),
@@ -142,7 +147,15 @@ impl Joiner {
             .saturating_mul(self.plan.units_per_ms())
     }
 
-    fn join(&mut self, input: Input<'_>, cx: &mut Context<'_>) -> Result<(), StageError> {
+    /// A row from the backlog needs no such check, because it is joined before versions are freed.
+    fn warn_if_expired(&self, input: Input<'_>, cx: &Context<'_>) {
+        if self.version_time(input) < self.retained_from(cx.inputs) {
+            self.expired_versions.add(input.meta.weight.unsigned_abs());
+        }
+    }
+
+    /// Returns false if the row has a key, and that has no version at its time.
+    fn join(&mut self, input: Input<'_>, cx: &mut Context<'_>) -> Result<bool, StageError> {
         let could_match = self.key.set(input);
         if could_match {
             cx.state.scan(
@@ -156,10 +169,12 @@ impl Joiner {
             {
                 cx.counts.freed[0] += input.meta.weight.unsigned_abs();
                 self.output.emit_pair(cx.out, *input.meta)?;
-                return Ok(self.output.emit_alone(cx.out, 0, true, input.row.bytes(), *input.meta)?);
+                self.output.emit_alone(cx.out, 0, true, input.row.bytes(), *input.meta)?;
+                return Ok(true);
             }
         }
-        self.unmatched.give_up(input, could_match, self.progress(cx.inputs).watermark, &self.output, cx)
+        self.unmatched.give_up(input, could_match, self.progress(cx.inputs).watermark, &self.output, cx)?;
+        Ok(!could_match || self.found.get(0).is_some())
     }
 
     /// Of two versions with the same time, the one that arrives last wins.

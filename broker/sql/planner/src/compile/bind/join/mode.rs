@@ -207,13 +207,20 @@ impl Binder<'_> {
             }
         }
         let Within { before_ms, after_ms, grace_ms } = within;
+        let emits_unmatched_eagerly = grace_ms.is_none() && !self.is_batch;
+        if emits_unmatched_eagerly && (0..2).any(|side| join.kind.emits_unmatched(side)) {
+            crate::compile::notices::add(
+                "Warning: an outer join without GRACE PERIOD emits a row with nulls if it reads the row before \
+                 its match, and the order in which it reads two topics varies. Add GRACE PERIOD after WITHIN to wait for the match.",
+            );
+        }
         let default_grace_ms = (DEFAULT_WITHIN_RETENTION_MS - before_ms).saturating_sub(after_ms).max(0);
         Ok(JoinMode::Interval(Interval {
             times,
             lower_ms: -before_ms,
             upper_ms: after_ms,
             grace_ms: grace_ms.unwrap_or(default_grace_ms),
-            emits_unmatched_eagerly: grace_ms.is_none() && !self.is_batch,
+            emits_unmatched_eagerly,
             is_within: true,
             joins_late_rows: false,
         }))
