@@ -52,6 +52,7 @@ async fn a_replacement_that_leaves_stale_rows_gets_a_notice() {
         "CREATE TABLE t (k STRING PRIMARY KEY, i INT) WITH (kafka_topic='t', value_format='JSON', partitions=1);
          CREATE STREAM s (i INT) WITH (kafka_topic='s', value_format='JSON', partitions=1);
          CREATE TABLE kept AS SELECT k, i FROM t WHERE i > 0; CREATE STREAM copy AS SELECT i FROM s WHERE i > 0;
+         CREATE TABLE counts AS SELECT i, COUNT(*) AS n FROM s GROUP BY i HAVING COUNT(*) > 0;
          INSERT INTO t VALUES ('a', 1);";
     fixture.execute(script).await;
     expect_rows(&fixture.sql, "SELECT i FROM kept", json!([[1]])).await;
@@ -60,11 +61,14 @@ async fn a_replacement_that_leaves_stale_rows_gets_a_notice() {
         ("TABLE kept AS SELECT k, i FROM t WHERE i > 0", false),
         ("TABLE kept AS SELECT k, i FROM t WHERE i > 2", true),
         ("TABLE kept AS SELECT k, i * 2 AS i FROM t WHERE i > 2", true),
+        ("TABLE counts AS SELECT i, COUNT(*) AS n FROM s GROUP BY i HAVING COUNT(*) > 2", true),
     ] {
         let text = fixture.execute(&format!("CREATE OR REPLACE {statement}")).await.concat();
         assert_eq!(text.contains("not recomputed"), is_stale, "{statement}: {text}");
-        assert!(!text.contains("Reading starts"), "{statement}: {text}");
+        assert!(!text.contains("Reading starts") && !text.contains("twice"), "{statement}: {text}");
     }
+    let text = fixture.execute("CREATE OR REPLACE STREAM copy AS SELECT i FROM s START FROM EARLIEST").await.concat();
+    assert!(text.contains("keeps the results of the replaced pipeline"), "{text}");
     expect_rows(&fixture.sql, "SELECT i FROM kept", json!([[1]])).await;
     fixture.stop();
 }

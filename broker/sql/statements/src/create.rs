@@ -161,6 +161,12 @@ impl NewPipeline {
         if starts_empty && let Some(added) = migration::added_partitions(pipelines, stored, None, new, &mut notices) {
             commit(server, Kind::PartitionsAdded(added).into()).await?;
         }
+        if starts_empty && !plan.output().is_table {
+            notices.push(format!(
+                "Topic {topic} keeps the results of the replaced pipeline, so a row that is read again is there twice. \
+                 To avoid that, use DROP STREAM with DELETE TOPIC instead of OR REPLACE."
+            ));
+        }
         let cleared = || format!("Topic {topic} already has rows of the replaced pipeline. They are deleted.");
         notices.extend(self.start(server, out.caller()).await?.map(|kept| if is_cleared { cleared() } else { kept }));
         if !starts_empty {

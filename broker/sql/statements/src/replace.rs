@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use leat_metadata::{ErrorKind, GENERATIONS_MAX};
 use leat_plan::PhysicalPlan;
-use leat_plan::graph::{Calc, Graph, NodeKind};
+use leat_plan::graph::{Graph, NodeKind};
 use leat_planner::{compile, optimize};
 use leat_sql_runtime::{Catalog, CatalogEntry, Pipelines};
 
@@ -55,31 +55,30 @@ pub(super) async fn pipeline(
     if let Continuation::Migration(warnings) = continuation {
         notices.extend(warnings);
     }
-    notices.extend(stale_rows_notice(catalog, old, plan));
+    notices.extend(stale_rows_notice(old, plan));
     readers.replace_with(pipelines, records, notices, out).await?;
     out.send(Event::Done(format!("{kind} {name} is replaced and continues with its state."))).await
 }
 
-/// The notice for a table over a table whose conditions or expressions change. Its rows then differ
-/// from the result of its query.
-fn stale_rows_notice(catalog: &Catalog, old: &CatalogEntry, new: &PhysicalPlan) -> Option<String> {
+/// The notice for a table whose conditions or expressions change. Its rows then differ from the result
+/// of its query.
+fn stale_rows_notice(old: &CatalogEntry, new: &PhysicalPlan) -> Option<String> {
     let is_changed = match (old.plan.as_ref()?, new) {
-        (PhysicalPlan::Graph(old), PhysicalPlan::Graph(new)) => calcs(old).ne(calcs(new)),
+        (PhysicalPlan::Graph(old), PhysicalPlan::Graph(new)) => computations(old).ne(computations(new)),
         (PhysicalPlan::Linear(old), PhysicalPlan::Linear(new)) => old.filter != new.filter || old.body != new.body,
         _ => false,
     };
-    let is_table = |name: &str| catalog.definitions.get(name).is_some_and(|it| it.kind == compile::SourceKind::Table);
-    (is_changed && new.output().is_table && new.sources().all(|source| is_table(&source.name))).then(|| {
+    (is_changed && new.output().is_table).then(|| {
         format!(
-            "The existing rows of {} are not recomputed: a changed condition or expression applies to a source's \
-             row once that is written again. START FROM EARLIEST would read the sources again instead.",
+            "The existing rows of {} are not recomputed: a changed condition or expression applies only to the \
+             records that follow. START FROM EARLIEST would read the sources again instead.",
             new.output().name
         )
     })
 }
 
-fn calcs(graph: &Graph) -> impl Iterator<Item = &Calc> {
-    graph.nodes.iter().filter_map(|node| if let NodeKind::Calc(calc) = &node.kind { Some(calc) } else { None })
+fn computations(graph: &Graph) -> impl Iterator<Item = &NodeKind> {
+    graph.nodes.iter().map(|node| &node.kind).filter(|kind| !matches!(kind, NodeKind::Scan(_) | NodeKind::Sink(_)))
 }
 
 /// A plan that follows the watermarks of the same writers as the pipeline that it replaces.
