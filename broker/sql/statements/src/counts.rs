@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use leat_metadata::ErrorKind;
 use leat_plan::Stage;
 use leat_planner::compile::{COUNTS_SUFFIX, Definition, OPERATORS_SUFFIX, Pull, operator_rows};
 use leat_sql_runtime::scheduler::Priority;
@@ -48,7 +47,7 @@ pub(super) async fn run(
         }
         let (query, is_typed) = (query.clone(), out.client.is_some());
         let result = pipelines.scheduler.run(account, Priority::Normal, move || evaluate(&query, &row, is_typed)).await;
-        if let Some(event) = result.map_err(|reason| Failure::new(ErrorKind::Internal, reason.to_string()))?? {
+        if let Some(event) = result.map_err(Failure::from)?? {
             out.send(event).await?;
             remaining -= 1;
         }

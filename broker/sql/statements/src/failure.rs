@@ -8,6 +8,7 @@ use leat_planner::compile::IncompatiblePlan;
 use leat_planner::sql;
 use leat_protocol::records::BatchError;
 use leat_sql_catalog::{CatalogError, MissingPermission};
+use leat_sql_runtime::scheduler::Interrupted;
 use leat_values::SqlState;
 use leat_values::expr::EvalError;
 
@@ -180,6 +181,16 @@ impl From<leat_sql_runtime::Error> for Failure {
     }
 }
 
+impl From<Interrupted> for Failure {
+    fn from(reason: Interrupted) -> Failure {
+        let kind = match reason {
+            Interrupted::Stopping => ErrorKind::Retriable,
+            Interrupted::Cancelled(_) | Interrupted::Panicked(_) => ErrorKind::Internal,
+        };
+        Failure::new(kind, reason.to_string())
+    }
+}
+
 impl From<leat_connector_api::Error> for Failure {
     fn from(error: leat_connector_api::Error) -> Failure {
         match error {
@@ -216,5 +227,16 @@ impl From<IncompatiblePlan> for Failure {
 impl From<BatchError> for Failure {
     fn from(error: BatchError) -> Failure {
         Failure::new(ErrorKind::Internal, error.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_query_that_a_shutdown_interrupts_can_be_retried() {
+        assert_eq!(Failure::from(Interrupted::Stopping).kind_name(), "retriable");
+        assert_eq!(Failure::from(Interrupted::Panicked("a bug".to_owned())).kind_name(), "internal");
     }
 }

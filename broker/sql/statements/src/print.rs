@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use leat_admin::Caller;
 use leat_formats::read_records;
-use leat_metadata::ErrorKind;
 use leat_operators::ScanInput;
 use leat_plan::StartPosition;
 use leat_plan::graph::ScanRange;
@@ -81,7 +80,7 @@ async fn send_records(
     for entry in entries {
         let ScanInput::Batch { batch, first_offset, .. } = entry else { continue };
         let records = pipelines.scheduler.run(account, Priority::Normal, move || read_records(&batch)).await;
-        let records = records.map_err(|reason| Failure::new(ErrorKind::Internal, reason.to_string()))??;
+        let records = records.map_err(Failure::from)??;
         reservation.set(records.body().len() as u64);
         for record in records {
             let record = record?;

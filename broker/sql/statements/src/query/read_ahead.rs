@@ -9,7 +9,6 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, stream};
-use leat_metadata::ErrorKind;
 use leat_operators::{ScanDecoder, ScanInput};
 use leat_sql_runtime::account::{Account, Reservation};
 use leat_sql_runtime::query::Cursors;
@@ -137,7 +136,7 @@ impl<'a> ReadAhead<'a> {
                 let owner = account.clone();
                 let slice = move || (run_slice(owner, &mut decoder, &mut range.entries), decoder, range);
                 let result = pipelines.scheduler.run(account, Priority::Normal, slice).await;
-                (has_work, decoder, range) = result.map_err(|it| Failure::new(ErrorKind::Internal, it.to_string()))?;
+                (has_work, decoder, range) = result.map_err(Failure::from)?;
             }
             range.memory.set(read_bytes + decoder.finish() as u64);
             self.idle.borrow_mut().push((range.input, decoder));

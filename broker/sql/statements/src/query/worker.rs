@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use leat_formats::Warning;
-use leat_metadata::ErrorKind;
 use leat_operators::stage::Emission;
 use leat_sql_runtime::account::Reservation;
 use leat_sql_runtime::latest_schema_sequence;
@@ -106,7 +105,7 @@ impl<'a, S: Steps + ?Sized> Worker<'a, S> {
         let Context { pipelines, account, .. } = self.cx;
         while let Some(mut job) = self.job.take_if(|job| !job.results.is_complete()) {
             let slice = pipelines.scheduler.run(account, Priority::Normal, move || (job.run_slice(), job)).await;
-            let (step, job) = slice.map_err(|reason| Failure::new(ErrorKind::Internal, reason.to_string()))?;
+            let (step, job) = slice.map_err(Failure::from)?;
             self.job = Some(job);
             self.flush().await?;
             match step? {
