@@ -68,14 +68,19 @@ async fn queries_that_end_see_only_committed_records_and_do_not_wait_for_open_tr
     producer.abort_transaction().await.expect("EndTxn succeeds");
     // The next transaction starts only once the markers of the earlier ones are written.
     begin_and_send(777).await;
-    for query in ["SELECT n FROM u WHERE k = 'a';", "SELECT n FROM u;", "SELECT SUM(n) FROM u;"] {
-        assert_eq!(json!(fixture.rows(query).await), json!([[1]]), "{query}");
+    let queries = ["n FROM u WHERE k = 'a'", "n FROM u WHERE k IN ('a', 'b')", "n FROM u", "SUM(n) FROM u"];
+    for query in queries.map(|query| format!("SELECT {query};")) {
+        assert_eq!(json!(fixture.rows(&query).await), json!([[1]]), "{query}");
+        let notices = fixture.execute(&query).await;
+        assert!(
+            matches!(&notices[..], [notice] if notice.starts_with("A transaction is open.")),
+            "{query}: {notices:?}"
+        );
     }
-    assert_eq!(fixture.execute("SELECT n FROM u;").await, [""; 0]);
-    assert!(fixture.execute("SELECT SUM(n) FROM u;").await[0].starts_with("A transaction is open."));
     assert_eq!(fixture.rows_until_end("PRINT 'u' FROM BEGINNING;").await.len(), 1);
     producer.commit_transaction().await.expect("EndTxn succeeds");
     super::expect_rows(&fixture.sql, "SELECT n FROM u WHERE k = 'a';", json!([[777]])).await;
+    assert_eq!(fixture.execute("SELECT n FROM u;").await, [""; 0]);
     producer.close().await;
     fixture.stop();
 }

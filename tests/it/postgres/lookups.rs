@@ -198,3 +198,29 @@ fn lists_of_keys_and_sorted_lookups_read_only_their_keys() {
     assert_eq!(client.rows("SELECT b FROM u WHERE a <> ANY(ARRAY[1])"), ["3"]);
     assert_eq!(client.rows("SELECT b FROM u WHERE a = 1 ORDER BY b DESC"), ["2", "1"]);
 }
+
+#[test]
+fn a_lookup_reports_an_open_transaction() {
+    let (cluster, mut client) = standalone(&[]);
+    client.rows(
+        "CREATE TABLE t (id STRING PRIMARY KEY, n INT) WITH (kafka_topic='t', value_format='json', partitions=1)",
+    );
+    client.rows("INSERT INTO t VALUES ('a', 1)");
+    prepare(&mut client, "s", "SELECT n FROM t WHERE id = $1");
+    check(&mut client, "s", &["a"], &["D 1"]);
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    let producer = runtime.block_on(async {
+        let builder = Producer::builder().bootstrap(cluster.bootstrap()).transactional_id("t".to_owned());
+        let producer = builder.build().await.expect("a producer");
+        producer.begin_transaction().expect("a transaction");
+        let record = ProducerRecord::to("t").key("b").value("{}");
+        producer.send(record).await.expect("buffer space").await.expect("an acknowledgement");
+        producer
+    });
+    produce(&cluster, ProducerRecord::to("t").key("a").value(r#"{"n":2}"#));
+    let mut look_up = || client.bind("", "s", &["a"], &[]).execute("", 0).sync();
+    let transcript = look_up();
+    assert!(transcript.contains("; N ") && transcript.contains("; D 1;"), "{transcript}");
+    runtime.block_on(producer.commit_transaction()).expect("EndTxn succeeds");
+    wait_until("the later record is read without a notice", || look_up() == "2; D 2; C SELECT 1; Z I");
+}

@@ -17,15 +17,22 @@ const CONCURRENT_READS_MAX: usize = 16;
 /// A larger result needs a query that can spill.
 const RESULT_BYTES_MAX: usize = 64 << 10;
 
-/// The records that a [`TableScan`] would return, with their partitions. `None` if there are many, or
-/// a read fails.
+/// What a [`TableScan`] would return.
+#[derive(Debug, Default)]
+pub struct LookupResult {
+    /// With their partitions.
+    pub records: Vec<(i32, KeyedRecord)>,
+    pub ends_at_open_transaction: bool,
+}
+
+/// `None` if there are many records, or a read fails.
 pub async fn look_up(
     pipelines: &Pipelines,
     account: &Arc<Account>,
     topic: &Topic,
     range: &KeyRange,
-) -> Option<Vec<(i32, KeyedRecord)>> {
-    let (mut found, mut remaining) = (Vec::new(), Vec::new());
+) -> Option<LookupResult> {
+    let (mut found, mut remaining) = (LookupResult::default(), Vec::new());
     for partition in 0..topic.partition_count() {
         match cached(pipelines, GroupId { topic_id: topic.id, partition }, range) {
             Some(records) => add(&mut found, records.into_iter().map(|record| (partition, record)))?,
@@ -35,8 +42,10 @@ pub async fn look_up(
     if !remaining.is_empty() {
         let reads = stream::iter(remaining).map(|partition| read(pipelines, account, topic, partition, range.clone()));
         let mut reads = reads.buffer_unordered(CONCURRENT_READS_MAX);
-        while let Some(records) = reads.next().await {
-            add(&mut found, records?)?;
+        while let Some(result) = reads.next().await {
+            let LookupResult { records, ends_at_open_transaction } = result?;
+            found.ends_at_open_transaction |= ends_at_open_transaction;
+            add(&mut found, records)?;
         }
     }
     Some(found)
@@ -57,17 +66,17 @@ async fn read(
     topic: &Topic,
     partition: i32,
     mut range: KeyRange,
-) -> Option<Vec<(i32, KeyedRecord)>> {
+) -> Option<LookupResult> {
     let mut scan = TableScan::of_partitions(pipelines, topic, partition..partition + 1).await.ok()?;
-    let mut found = Vec::new();
+    let mut found = LookupResult::default();
     while let Some((_, records, _)) = scan.next_page(account, &mut range).await.ok()? {
         add(&mut found, records.into_iter().map(|record| (partition, record)))?;
     }
-    Some(found)
+    Some(LookupResult { ends_at_open_transaction: scan.ends_at_open_transaction(), ..found })
 }
 
-fn add(found: &mut Vec<(i32, KeyedRecord)>, records: impl IntoIterator<Item = (i32, KeyedRecord)>) -> Option<()> {
-    found.extend(records);
-    let bytes: usize = found.iter().map(|(_, record)| prost::Message::encoded_len(record)).sum();
-    (found.len() <= CACHED_RECORDS_MAX && bytes <= RESULT_BYTES_MAX).then_some(())
+fn add(found: &mut LookupResult, records: impl IntoIterator<Item = (i32, KeyedRecord)>) -> Option<()> {
+    found.records.extend(records);
+    let bytes: usize = found.records.iter().map(|(_, record)| prost::Message::encoded_len(record)).sum();
+    (found.records.len() <= CACHED_RECORDS_MAX && bytes <= RESULT_BYTES_MAX).then_some(())
 }

@@ -32,7 +32,7 @@ use prost::Message;
 
 pub use self::cursors::{Cursor, Cursors};
 pub use self::key_index::KeyColumns;
-pub use self::lookup::look_up;
+pub use self::lookup::{LookupResult, look_up};
 pub use self::registry::{QueryId, QueryReport, Registration, list, terminate};
 pub use self::table::{KeyRange, KeyedRecord, TableScan};
 use crate::account::Account;

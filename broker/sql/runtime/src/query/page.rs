@@ -29,6 +29,9 @@ pub(super) struct PageRequest {
     pub(super) end_offset: i64,
     #[prost(uint64, tag = "4")]
     pub(super) term: u64,
+    /// The first page has lowered `end_offset` to the start of an open transaction.
+    #[prost(bool, tag = "5")]
+    pub(super) ends_at_open_transaction: bool,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -157,7 +160,9 @@ impl Read for PageRequest {
         // Only the first page may end the scan at an open transaction.
         let reader = partition.reader().filter(|_| self.offset == 0 || end_offset == self.end_offset);
         let reader = reader.ok_or_else(|| unavailable("its replica is behind"))?;
-        let next = PageRequest { range: self.range.clone(), offset, end_offset, term: last_term(partition) };
+        let ends_at_open_transaction = self.ends_at_open_transaction || end_offset < self.end_offset;
+        let (range, term) = (self.range.clone(), last_term(partition));
+        let next = PageRequest { range, offset, end_offset, term, ends_at_open_transaction };
         let mut page = Page { records: Vec::new(), next };
         let (mut indexer, mut scanned) = (Indexer::default(), None);
         if self.range.uses_index()

@@ -108,6 +108,7 @@ pub struct TableScan<'a> {
     topic: &'a Topic,
     /// The partitions that remain, the next one last.
     remaining: Vec<(GroupId, PageRequest)>,
+    ends_at_open_transaction: bool,
 }
 
 impl<'a> TableScan<'a> {
@@ -128,7 +129,12 @@ impl<'a> TableScan<'a> {
         };
         let partitions = stream::iter(partitions.rev());
         let remaining = partitions.map(open).buffered(CONCURRENT_SEEKS_MAX).try_collect().await?;
-        Ok(TableScan { pipelines, topic, remaining })
+        Ok(TableScan { pipelines, topic, remaining, ends_at_open_transaction: false })
+    }
+
+    /// Whether a partition so far is read only up to the start of an open transaction.
+    pub fn ends_at_open_transaction(&self) -> bool {
+        self.ends_at_open_transaction
     }
 
     /// A partition and its next records, in the order of their offsets. Records that a later one
@@ -145,6 +151,7 @@ impl<'a> TableScan<'a> {
                 let page = replica::read_with_retry(self.pipelines, account, group, &request).await;
                 let Page { records, next } = page.map_err(|error| cannot_read(&self.topic.name, group, error))?;
                 range.last = next.range.last.as_deref().map(Bytes::copy_from_slice);
+                self.ends_at_open_transaction |= next.ends_at_open_transaction;
                 self.remaining.push((group, next));
                 reservation.set(records.iter().map(|it| (size_of::<KeyedRecord>() + it.encoded_len()) as u64).sum());
                 return Ok(Some((group.partition, records, reservation)));

@@ -217,9 +217,10 @@ impl Plan {
         let cpu_time = self.account.cpu_time();
         let rows = self.lookup.rows(pipelines, &self.account, &range).await;
         connection.0.meter.charge_time(self.account.cpu_time() - cpu_time);
-        let (rows, names) = (rows?, Vec::from_iter(self.audit.1.iter().map(String::as_str)));
+        let ((rows, notice), names) = (rows?, Vec::from_iter(self.audit.1.iter().map(String::as_str)));
         pipelines.server.audit.statement(connection.0.session.caller().client(), self.audit.0, &names);
-        let notices = self.notices.iter().chain(&self.status.as_ref()?.notices).cloned().map(Output::Notice);
+        let notices =
+            self.notices.iter().chain(&self.status.as_ref()?.notices).cloned().chain(notice).map(Output::Notice);
         Some(notices.chain([Output::Started]).chain(rows.into_iter().map(Output::Row)).collect())
     }
 

@@ -10,7 +10,7 @@ use leat_formats::Decoder;
 use leat_planner::compile::Pull;
 use leat_sql_runtime::Pipelines;
 use leat_sql_runtime::account::Account;
-use leat_sql_runtime::query::{KeyColumns, KeyRange, KeyedRecord, look_up};
+use leat_sql_runtime::query::{KeyColumns, KeyRange, KeyedRecord, LookupResult, look_up};
 use leat_values::expr::Expr;
 use leat_values::guard::{self, Interruption};
 use leat_values::overflow;
@@ -18,7 +18,7 @@ use leat_values::value::Value;
 
 use super::{key_range, version};
 use crate::counts;
-use crate::query::known_schemas;
+use crate::query::{OPEN_TRANSACTION_NOTICE, known_schemas};
 
 /// The guard checks each 64 KiB of values. Longer work belongs on the scheduler.
 const GUARD_CHECKS_MAX: usize = 4;
@@ -65,17 +65,19 @@ impl Lookup {
         self.pull.key.iter().any(|(_, value)| value.is_null())
     }
 
+    /// The rows, and a notice about them.
     pub(crate) async fn rows(
         &mut self,
         pipelines: &Pipelines,
         account: &Arc<Account>,
         range: &KeyRange,
-    ) -> Option<Vec<Vec<Value>>> {
+    ) -> Option<(Vec<Vec<Value>>, Option<String>)> {
         if self.has_null_key() {
-            return Some(Vec::new());
+            return Some((Vec::new(), None));
         }
         let image = pipelines.server.image();
-        let records = look_up(pipelines, account, image.topic(&self.pull.table.topic)?, range).await?;
+        let LookupResult { records, ends_at_open_transaction } =
+            look_up(pipelines, account, image.topic(&self.pull.table.topic)?, range).await?;
         self.decoder.set_visible_schemas(known_schemas(&pipelines.schemas));
         let watched = overflow::watch(|| run_briefly(|| self.evaluate(records)));
         let warnings = self.decoder.warnings();
@@ -83,7 +85,7 @@ impl Lookup {
         if rows.is_none() {
             self.decoder = Decoder::new(&self.pull.source(), &pipelines.schemas).ok()?;
         }
-        rows
+        Some((rows?, ends_at_open_transaction.then(|| OPEN_TRANSACTION_NOTICE.to_owned())))
     }
 
     fn evaluate(&mut self, mut records: Vec<(i32, KeyedRecord)>) -> Option<Vec<Vec<Value>>> {

@@ -13,7 +13,7 @@ use leat_values::value::Value;
 
 pub(super) use self::lookup::Lookup;
 use self::rows::TableRows;
-use super::query::{Context, Results, RowFormat, Worker};
+use super::query::{Context, OPEN_TRANSACTION_NOTICE, Results, RowFormat, Worker};
 use super::topics::require;
 use super::{Event, ScriptError, counts, read_your_writes};
 
@@ -43,6 +43,10 @@ pub(super) async fn run(cx: Context<'_>, pull: &Pull) -> Result<(), ScriptError>
     out.send(Event::Columns(format.columns())).await?;
     let results = Results::new(format, pull.limit, None, true, pull.fatal_rows);
     let mut worker = Worker::new(cx, first_rows, results);
+    let mut notice = Some(OPEN_TRANSACTION_NOTICE);
+    let mut report_open_transaction = async |scan: &TableScan<'_>| {
+        out.send_notices(Vec::from_iter(notice.take_if(|_| scan.ends_at_open_transaction()).map(str::to_owned))).await
+    };
     'listed: {
         let Some(ranges) = listed_ranges(pipelines, pull, columns.as_ref()) else { break 'listed };
         for (index, mut range) in ranges.into_iter().enumerate() {
@@ -58,6 +62,7 @@ pub(super) async fn run(cx: Context<'_>, pull: &Pull) -> Result<(), ScriptError>
                 worker.stages().push(partition, records);
                 if has_records { worker.run().await? } else { worker.flush().await? }
             }
+            report_open_transaction(&scan).await?;
         }
         worker.stages().end();
         worker.run().await?;
@@ -72,6 +77,7 @@ pub(super) async fn run(cx: Context<'_>, pull: &Pull) -> Result<(), ScriptError>
             worker.stages().push(partition, records);
             if has_records { worker.run().await? } else { worker.flush().await? }
         }
+        report_open_transaction(&scan).await?;
         worker.stages().end();
         worker.run().await?;
         let last = worker.stages().range.last.take();

@@ -32,6 +32,9 @@ pub(crate) use self::results::{Results, RowFormat};
 pub(crate) use self::worker::{Step, Steps, Worker};
 use super::{Event, EventSender, Failure, ScriptError};
 
+pub(crate) const OPEN_TRANSACTION_NOTICE: &str =
+    "A transaction is open. Its records, and those after them in their partitions, are not included.";
+
 /// Where a query runs, what it is charged to, and where its events go.
 #[derive(Clone, Copy)]
 pub(crate) struct Context<'a> {
@@ -100,8 +103,7 @@ pub(super) async fn run(
     let delay_ms = watermark_delay_ms(pipelines, query.graph.sources());
     let (mut inputs, mut stages) = graph::open(cx, &mut cursors, query.graph, is_bounded).await?;
     if cursors.all().iter().any(Cursor::ends_at_open_transaction) {
-        let notice = "A transaction is open. Its records, and those after them in their partitions, are not included.";
-        out.send(Event::Notice(notice.to_owned())).await?;
+        out.send(Event::Notice(OPEN_TRANSACTION_NOTICE.to_owned())).await?;
     }
     if is_analyzed {
         stages.start_profile();
