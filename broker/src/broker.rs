@@ -21,11 +21,11 @@ use std::time::Duration;
 
 use leat_config::Config;
 use leat_metadata::record::{BrokerRegistered, Endpoint, FeatureSet, Kind};
-use leat_metadata::{self, LEAT_FEATURE_NAME, SUPPORTED_LEVELS};
+use leat_metadata::{self, ApiError, LEAT_FEATURE_NAME, SUPPORTED_LEVELS};
 use leat_net::AcceptedConnection;
 use leat_net::fetch_session::SessionCache;
 use leat_object_store::{Store, StoreConfig};
-use leat_protocol::Uuid;
+use leat_protocol::{ErrorCode, Uuid};
 use leat_storage::{DataDir, Env, GroupId, Inventory, OpenFiles};
 use tokio::sync::{mpsc, watch};
 
@@ -265,7 +265,7 @@ impl Broker {
         if broker.server.metadata.was_truncated() && !broker.server.metadata.is_replicated() {
             broker.server.metadata.set_rolled_back();
         }
-        block_on(broker.server.skip_reused_producer_ids())?.map_err(|error| Error::Failed(error.message))?;
+        broker.until_committed(|| broker.server.skip_reused_producer_ids())?;
         if !is_stored {
             incarnations::enable(&broker.server);
         }
@@ -532,6 +532,25 @@ impl Broker {
         self.failure().map_or(Ok(()), |reason| Err(Error::Failed(reason)))
     }
 
+    /// Repeats a metadata change of the startup for as long as no leader commits it.
+    fn until_committed<T: Send, F>(&self, change: impl Fn() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, ApiError>> + Send,
+    {
+        loop {
+            match block_on(change())? {
+                Err(ApiError { code: ErrorCode::NOT_CONTROLLER, message: reason, .. })
+                    if self.server.peers.is_clustered() && !*self.server.stopping.borrow() =>
+                {
+                    tracing::info!(%reason, "waiting for a metadata leader to commit this broker's start");
+                    thread::sleep(REPAIR_CHECK_INTERVAL);
+                    self.catch_up()?;
+                }
+                result => return result.map_err(|error| Error::Failed(error.message)),
+            }
+        }
+    }
+
     /// Registers this broker in the metadata if its registration is missing or outdated.
     fn register(&self, config: &Config, peer_address: Option<String>) -> Result<(), Error> {
         if peer_address.is_some() {
@@ -569,8 +588,7 @@ impl Broker {
                     .into(),
             );
         }
-        let result = block_on(self.server.commit_records(records))?;
-        match result.map_err(|error| Error::Failed(error.message))?.first() {
+        match self.until_committed(|| self.server.commit_records(records.clone()))?.first() {
             Some(Err(rejection)) => Err(Error::Failed(rejection.to_string())),
             _ => Ok(()),
         }

@@ -140,6 +140,25 @@ async fn a_broker_with_a_hung_disk_releases_its_consumers_and_its_idle_partition
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs strace and permission to trace"]
+async fn a_starting_broker_waits_until_its_registration_can_be_committed() {
+    if skip_unless_leat("a_starting_broker_waits_until_its_registration_can_be_committed") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.terminate(3);
+    create_topic_on(&cluster, "meanwhile", &[1, 2]).await;
+    let hung_disks = [1, 2].map(|node| cluster.slow_disk(node, 600_000));
+    cluster.launch_command(3, cluster.command(3).args(["--set", "broker.rack=changed"]));
+    wait_until("the registration has failed", || {
+        cluster.assert_none_exited();
+        cluster.log(3).contains("to commit this broker's start")
+    });
+    drop(hung_disks);
+    cluster.wait_until_serving();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs strace and permission to trace"]
 async fn an_idle_broker_notices_that_its_disk_hangs() {
     if skip_unless_leat("an_idle_broker_notices_that_its_disk_hangs") {
         return;
