@@ -1,5 +1,6 @@
 //! Tiered storage, with a directory as the object store unless a test needs S3.
 
+mod compacted;
 mod damage;
 mod deletion;
 pub(crate) mod fixture;

@@ -362,6 +362,11 @@ impl<T> Replica<T> {
         }
     }
 
+    /// Drops the aborted transactions that ended before `offset`. No replica may still have their records.
+    pub fn prune_aborted(&mut self, offset: i64) {
+        self.producers.prune_aborted(offset);
+    }
+
     /// Processes one event. `effects` can accumulate over several events; call `flush` after the
     /// last one.
     pub fn step(&mut self, event: Event<T>, effects: &mut Effects<T>) {

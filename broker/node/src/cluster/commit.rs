@@ -199,6 +199,7 @@ impl Server {
             | PeerRequest::CompareEntries(_)
             | PeerRequest::CopyFrames(_)
             | PeerRequest::FirstLocalOffset(_)
+            | PeerRequest::CleanEnd(_)
             | PeerRequest::Report(_)
             | PeerRequest::EndTransaction(_)
             | PeerRequest::VerifyTransaction(_)

@@ -2,6 +2,7 @@
 //!
 //! Only the shard that owns the replica changes it. Readers take no lock that an append holds.
 
+mod aborted;
 mod gate;
 mod registry;
 mod uploads;
@@ -19,6 +20,7 @@ use leat_storage::{GroupId, LogReader, RemoteLog};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+pub use self::aborted::Aborted;
 pub(crate) use self::gate::EndCondition;
 pub use self::gate::VerificationCallback;
 pub use self::registry::{LocalPartitions, Registry};
@@ -296,27 +298,12 @@ impl Partition {
         self.first_unstable_offset.load(Ordering::Acquire)
     }
 
-    /// Aborted transactions, whose records must not be read. Read the last stable offset first, so
-    /// that the list covers all transactions before it.
-    ///
-    /// `None` if `offset` is below the log start. The list no longer covers such records, although a
-    /// reader can still find them in a segment.
-    pub fn aborted_from(&self, offset: i64) -> Option<Arc<AbortedList>> {
-        // A trim publishes the log start before the list.
-        let aborted = self.aborted.load_full();
-        (offset >= self.log_start()).then_some(aborted)
-    }
-
-    pub fn has_aborted_transactions(&self) -> bool {
-        self.aborted.load().marker_offset_range().is_some()
-    }
-
     /// Publishes the open and aborted transactions. Call this before the high watermark passes
     /// their records. Returns whether more transactions have completed, in which case the caller
     /// must wake the waiters.
     pub(crate) fn set_transactions(&self, producers: &ProducerState) -> bool {
         let aborted = producers.aborted();
-        if self.aborted.load().marker_offset_range() != aborted.marker_offset_range() {
+        if aborted.has_changed_since(&self.aborted.load()) {
             self.aborted.store(Arc::new(aborted));
         }
         let first_unstable_offset = producers.first_unstable_offset().unwrap_or(i64::MAX);

@@ -96,6 +96,12 @@ pub enum ReplicaCommand {
         generation: u64,
         done: oneshot::Sender<()>,
     },
+    /// Drops the aborted transactions that ended before `offset`, up to which every replica is
+    /// compacted. Ignored unless `generation` is still the [`Partition::generation`].
+    PruneAborted {
+        offset: i64,
+        generation: u64,
+    },
     /// A message from another replica of the group.
     Peer {
         message: Box<Message>,
@@ -200,6 +206,7 @@ impl ReplicaCommand {
             | ReplicaCommand::Inspect { .. }
             | ReplicaCommand::Checkpoint { .. }
             | ReplicaCommand::SwapSegment { .. }
+            | ReplicaCommand::PruneAborted { .. }
             | ReplicaCommand::Peer { .. }
             | ReplicaCommand::SnapshotNeeded { .. }
             | ReplicaCommand::ElectPreferred

@@ -384,6 +384,11 @@ impl Shard {
                 driver.partition.set_compacted_index(applied);
                 self.writer.send(Job::Swap { slot, swap, done });
             }
+            ReplicaCommand::PruneAborted { offset, generation } if generation == driver.partition.generation() => {
+                if let Phase::Open(running) = &mut driver.phase {
+                    running.replica.prune_aborted(offset);
+                }
+            }
             ReplicaCommand::SnapshotNeeded { leader, first_index } => {
                 driver.on_snapshot_needed(slot, leader, first_index, &self.context, &self.sender);
             }
@@ -409,7 +414,9 @@ impl Shard {
                 }
             }
             // The command refers to a log that has since been replaced.
-            ReplicaCommand::SwapSegment { .. } | ReplicaCommand::DirectoryDeleted { .. } => {}
+            ReplicaCommand::SwapSegment { .. }
+            | ReplicaCommand::PruneAborted { .. }
+            | ReplicaCommand::DirectoryDeleted { .. } => {}
         }
         self.mark_dirty(slot);
     }

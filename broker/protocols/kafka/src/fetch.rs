@@ -22,7 +22,7 @@ use leat_protocol::messages::fetch::{
 use leat_protocol::wire::{Part, Reader};
 use leat_protocol::{ApiKey, ErrorCode, Message as _, Records, Str};
 use leat_replica::producers::AbortedTxn;
-use leat_storage::{Error, FetchSlice, FileRange, GroupId, LogReader};
+use leat_storage::{Error, FetchSlice, FileRange, GroupId, LogReader, RangeSource};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
@@ -396,26 +396,27 @@ impl<'a> Fetch<'a> {
         let is_response_empty = pass.bytes == 0;
         let should_read =
             preferred_replica.is_none() && read.fetch_offset < max_offset && (bytes_limit > 0 || is_response_empty);
-        let aborted_list = || partition.aborted_from(read.fetch_offset).ok_or(ErrorCode::OFFSET_OUT_OF_RANGE);
+        let aborted_before_read = |reader: &LogReader| {
+            let aborted = partition.aborted_before_read(reader);
+            if aborted.covers(read.fetch_offset) { Ok(aborted) } else { Err(ErrorCode::OFFSET_OUT_OF_RANGE) }
+        };
         let cached = if should_read { partition.cached_batch(read.fetch_offset, max_offset) } else { None };
         if let Some(batch) = cached.filter(|batch| is_response_empty || batch.len() as u64 <= bytes_limit) {
             if self.read_committed {
-                aborted = aborted_list()?.between(read.fetch_offset, max_offset);
+                let reader = partition.reader().ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
+                aborted = aborted_before_read(&reader)?.between(read.fetch_offset, max_offset, false);
             }
             pass.bytes += batch.len() as u64;
             record_count = u64::try_from(max_offset - read.fetch_offset).unwrap_or(0);
             records.0.push(Part::Bytes(batch));
         } else if should_read && let Some(reader) = partition.reader() {
             let bytes_limit = u32::try_from(bytes_limit).unwrap_or(u32::MAX);
-            // `clean_end` is the offset below which compaction has removed all aborted records and
-            // possibly their markers. Load it before reading the log, because compaction can
-            // advance it concurrently.
-            let clean_end = reader.clean_end();
+            let aborted_list = self.read_committed.then(|| aborted_before_read(&reader)).transpose()?;
             let offsets = read.fetch_offset..max_offset;
             let slice = read_log(partition, &reader, offsets, bytes_limit, pass, downloads)?;
-            if self.read_committed && slice.next_offset > read.fetch_offset {
-                aborted = aborted_list()?.between(read.fetch_offset, slice.next_offset);
-                aborted.retain(|transaction| transaction.last_offset >= clean_end);
+            if let Some(list) = aborted_list.filter(|_| slice.next_offset > read.fetch_offset) {
+                let is_from_chunk = slice.ranges.iter().any(|range| matches!(range.source(), RangeSource::Memory(_)));
+                aborted = list.between(read.fetch_offset, slice.next_offset, is_from_chunk);
             }
             pass.bytes += slice.len;
             pass.has_more |= slice.next_offset < max_offset;

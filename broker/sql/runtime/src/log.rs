@@ -18,13 +18,13 @@ use leat_replica::is_rollback;
 use leat_storage::LogReader;
 use tokio::sync::oneshot;
 
-use leat_node::partition::Partition;
+use leat_node::partition::{Aborted, Partition};
 use leat_node::remote_read::{self, step};
 
 use crate::Error;
 
 /// The maximum number of bytes in one read of the log.
-const READ_BYTES_MAX: u64 = 1 << 20;
+pub(crate) const READ_BYTES_MAX: u64 = 1 << 20;
 
 /// Runs `read` on the disk pool, or on a thread of its own if it turns out to need a download.
 pub async fn on_pool<T: Send + 'static>(
@@ -112,6 +112,7 @@ pub(crate) fn read_stable(
     }
     // Loaded after the end index, so that it covers every open transaction before that end.
     let first_unstable_offset = partition.first_unstable_offset();
+    let aborted = partition.aborted_before_read(&reader);
     let frames = step(|| read(&reader, end_index))?;
     let is_stable = |frame: &Bytes| {
         let header = BatchHeader::parse(frame);
@@ -120,7 +121,7 @@ pub(crate) fn read_stable(
     let to_entry = |frame: Bytes| match parse(frame)? {
         Entry::Batch(batch) => {
             let header = BatchHeader::parse(&batch)?;
-            Ok(if is_visible(partition, &header) { Entry::Batch(batch) } else { Entry::Skipped(header) })
+            Ok(if is_visible(&aborted, &header) { Entry::Batch(batch) } else { Entry::Skipped(header) })
         }
         other => Ok(other),
     };
@@ -134,12 +135,10 @@ pub(crate) fn is_unstable(partition: &Partition, offset: i64) -> bool {
 }
 
 /// Whether a batch's records are visible to pipelines. Those of an aborted transaction are not, nor
-/// those of any transaction that were deleted meanwhile. The batch's transaction must have completed.
-pub fn is_visible(partition: &Partition, header: &BatchHeader) -> bool {
-    let is_committed = || {
-        let aborted = partition.aborted_from(header.last_offset());
-        aborted.is_some_and(|aborted| !aborted.is_aborted(header.producer_id, header.base_offset))
-    };
+/// those of any transaction that were deleted before the read. The batch's transaction must have completed.
+pub(crate) fn is_visible(aborted: &Aborted, header: &BatchHeader) -> bool {
+    let is_committed =
+        || aborted.covers(header.last_offset()) && !aborted.contains(header.producer_id, header.base_offset);
     !header.is_control() && (!header.is_transactional() || is_committed())
 }
 
@@ -149,24 +148,19 @@ pub(crate) fn check_retained(partition: &Partition, offset: i64) -> Result<(), E
     if offset < start { Err(leat_storage::Error::OffsetOutOfRange { offset, start, end }.into()) } else { Ok(()) }
 }
 
-/// Reads the next record batches starting at `start_offset`, and returns them with the offset to
-/// continue from; `None` if there are none before `end_offset`. This also reads compacted records,
-/// which no longer have Raft entries, and skips control frames.
-pub fn batches(reader: &LogReader, start_offset: i64, end_offset: i64) -> Result<Option<(Vec<Bytes>, i64)>, Error> {
-    batches_up_to(reader, start_offset, end_offset, READ_BYTES_MAX as u32)
-}
-
-/// Like [`batches`], but without the records of aborted transactions and without markers.
+/// Like [`batches_up_to`], but without the records of aborted transactions and without markers.
 /// `stable_offset` is at most the partition's last stable offset.
 pub(crate) fn committed_batches(
     partition: &Partition,
     reader: &LogReader,
     start_offset: i64,
     stable_offset: i64,
+    bytes_max: u32,
 ) -> Result<Option<(Vec<Bytes>, i64)>, Error> {
-    let mut read = batches(reader, start_offset, stable_offset)?;
+    let aborted = partition.aborted_before_read(reader);
+    let mut read = batches_up_to(reader, start_offset, stable_offset, bytes_max)?;
     if let Some((batches, _)) = &mut read {
-        batches.retain(|batch| BatchHeader::parse(batch).is_ok_and(|header| is_visible(partition, &header)));
+        batches.retain(|batch| BatchHeader::parse(batch).is_ok_and(|header| is_visible(&aborted, &header)));
     }
     Ok(read)
 }
@@ -176,7 +170,9 @@ pub(crate) fn batch_at(reader: &LogReader, offset: i64, end_offset: i64) -> Resu
     batches_up_to(reader, offset, end_offset, 0)
 }
 
-/// The next batches of up to `bytes_max` bytes, or one larger batch.
+/// The next batches of up to `bytes_max` bytes, or one larger batch, and the offset to continue from;
+/// `None` if there are none before `end_offset`. This also reads compacted records, which no longer
+/// have Raft entries, and skips control frames.
 pub(crate) fn batches_up_to(
     reader: &LogReader,
     start_offset: i64,

@@ -107,6 +107,7 @@ async fn read_local(
             &reader,
             offset.max(reader.log_start_offset()),
             partition.last_stable_offset(),
+            log::READ_BYTES_MAX as u32,
         )
     })
     .await

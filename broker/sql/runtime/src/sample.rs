@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use leat_formats::BATCH_BYTES_MAX;
 use leat_formats::infer::{COLUMNS_HEADER, COLUMNS_HEADER_BYTES_MAX, OVERSIZED_COLUMNS_HEADER};
-use leat_node::partition::Partition;
+use leat_node::partition::{Aborted, Partition};
 use leat_protocol::records::{self, BatchHeader, Builder, Compression};
 use leat_schema::framing::{KEY_HEADER, VALUE_HEADER};
 use leat_storage::LogReader;
@@ -86,11 +86,12 @@ impl Sampler {
     }
 
     fn run(mut self, partition: &Partition, reader: &LogReader) -> Result<PartitionSample, Error> {
+        let aborted = partition.aborted_before_read(reader);
         while let Some((batches, next_offset)) =
             log::batches_up_to(reader, self.next_offset, self.end_offset, PROBE_BYTES as u32)?
         {
             for batch in &batches {
-                self.read_batch(partition, batch)?;
+                self.read_batch(&aborted, batch)?;
             }
             self.next_offset = self.next_offset.max(next_offset);
         }
@@ -98,13 +99,13 @@ impl Sampler {
         Ok(PartitionSample { batch, first_skipped_offset: self.first_skipped_offset })
     }
 
-    fn read_batch(&mut self, partition: &Partition, batch: &Bytes) -> Result<(), Error> {
+    fn read_batch(&mut self, aborted: &Aborted, batch: &Bytes) -> Result<(), Error> {
         let header = BatchHeader::parse(batch)?;
         if header.next_offset() <= self.next_offset {
             return Ok(());
         }
         let mut read_bytes = batch.len();
-        if log::is_visible(partition, &header) {
+        if log::is_visible(aborted, &header) {
             let records = records::records(batch, BATCH_BYTES_MAX)?;
             read_bytes = read_bytes.max(records.body().len());
             for record in records.refs() {

@@ -3,6 +3,8 @@
 //! All large reads and writes happen here, never on a shard or a write thread. Those only save the
 //! checkpoint that a pass needs and swap in the segments that it produces.
 
+mod aborted;
+
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -22,6 +24,8 @@ use leat_node::holds::Removal;
 use leat_node::partition::{LogId, Partition, State};
 use leat_node::server::Server;
 use leat_node::shard::log_config;
+
+pub use self::aborted::handle_clean_end;
 
 /// The thread's nice value. It gives the threads that serve clients priority over compaction, even
 /// if [`IdlePool`] runs the work on this thread.
@@ -154,6 +158,8 @@ impl Cleaner {
                     before = outcome.bytes_before, after = outcome.bytes_after, segments_before = outcome.segments_before,
                     segments_after = outcome.segments_after, took_ms = started.elapsed().as_millis(), "compacted"
                 );
+                // An unresponsive replica must not delay the next pass.
+                tokio::spawn(aborted::prune(self.server.clone(), partition.clone()));
                 true
             }
             Ok(None) | Err(PassError::Stopped) => false,

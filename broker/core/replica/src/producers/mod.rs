@@ -8,7 +8,8 @@
 //! ```
 //!
 //! Nothing here reads a clock, does I/O or decides what is committed, and committed state never
-//! depends on the overlay: replicas that applied the same entries hold, and encode, the same bytes.
+//! depends on the overlay: replicas that applied the same entries hold, and encode, the same bytes,
+//! except for the aborted transactions that compaction has removed.
 //!
 //! The rules match the wire behavior of Apache Kafka 4.3.1 (KIP-98, KIP-360): an unknown producer
 //! may start at any sequence, a new epoch starts at 0, a duplicate of one of the last five batches
@@ -228,9 +229,21 @@ impl ProducerState {
     /// entry that trims the log.
     pub fn trim(&mut self, offset: i64) {
         if let Some(state) = &mut self.0 {
-            state.transactions.trim(offset);
+            state.transactions.drop_aborted(offset, |_| false);
             self.shrink();
         }
+    }
+
+    /// Drops transactions that were aborted before `offset`, whose records compaction has removed.
+    /// One with a producer's recent batch stays, so that a duplicate of that batch is still rejected.
+    pub fn prune_aborted(&mut self, offset: i64) {
+        let Some(State { producers, transactions, .. }) = self.0.as_deref_mut() else { return };
+        transactions.drop_aborted(offset, |aborted| {
+            let recent = producers.get(&aborted.producer_id).map_or(&[][..], |it| it.recent_batches().as_slice());
+            let offsets = aborted.first_offset..aborted.last_offset;
+            recent.iter().any(|batch| offsets.contains(&batch.base_offset))
+        });
+        self.shrink();
     }
 
     /// The first offset of the earliest open transaction. Records from there on are not stable.
@@ -251,7 +264,7 @@ impl ProducerState {
         producer_ids.filter_map(|id| self.open_transaction(id)).collect()
     }
 
-    /// The transactions that were aborted since the log start.
+    /// The aborted transactions whose records may still exist.
     #[must_use]
     pub fn aborted(&self) -> AbortedList {
         self.0.as_ref().map_or_else(AbortedList::default, |state| state.transactions.aborted().clone())

@@ -229,3 +229,49 @@ fn a_producer_does_not_expire_while_its_transaction_is_open() {
     );
     assert_eq!(producers.first_unstable_offset(), Some(0));
 }
+
+#[test]
+fn a_duplicate_of_an_aborted_batch_is_rejected_after_compaction() {
+    let mut producers = ProducerState::default();
+    let abort = Marker { committed: false, coordinator_epoch: 0 };
+    // Producer 1 aborts once, and producer 2 eight times.
+    let batches = [(1, 0)].into_iter().chain((0..8).map(|n| (2, n * 2)));
+    for (n, (producer_id, sequence)) in (0_u32..).zip(batches) {
+        let (index, offset) = (u64::from(n) * 2 + 1, i64::from(n) * 3);
+        producers.append(index, &transactional_header(producer_id, 0, sequence, offset));
+        producers.append_marker(index + 1, &end(producer_id, 0, offset + 2), abort);
+    }
+    producers.commit(18);
+    producers.prune_aborted(i64::MAX);
+    let producers = ProducerState::decode(&producers.encode()).unwrap();
+    let first_offsets: Vec<i64> = producers.aborted().between(0, 27).iter().map(|it| it.first_offset).collect();
+    assert_eq!(first_offsets, [0, 12, 15, 18, 21, 24]);
+    assert!(matches!(producers.check(&transactional_header(1, 0, 0, 27)), Verdict::Reject(_)));
+}
+
+proptest! {
+    #[test]
+    fn long_lists_survive_trims_and_compactions(steps in prop::collection::vec((0..3u8, 0..300i64), 1..20)) {
+        let abort = Marker { committed: false, coordinator_epoch: 0 };
+        // Transaction n starts at offset 3n. Those in `listed` have records.
+        let (mut producers, mut listed) = (ProducerState::default(), 0..0_i64);
+        for (kind, count) in steps {
+            // The last five have the producer's recent batches.
+            let start = (listed.start + count).min(listed.end - 5).max(listed.start);
+            match kind {
+                0 => {
+                    for n in listed.end..listed.end + count {
+                        producers.append(n as u64 * 2 + 1, &transactional_header(1, 0, n as i32 * 2, n * 3));
+                        producers.append_marker(n as u64 * 2 + 2, &end(1, 0, n * 3 + 2), abort);
+                    }
+                    producers.commit(u64::MAX);
+                }
+                1 => producers.trim(start * 3),
+                _ => producers.prune_aborted(start * 3),
+            }
+            listed = if kind == 0 { listed.start..listed.end + count } else { start..listed.end };
+            let found = producers.aborted().between(0, i64::MAX).into_iter().map(|it| it.first_offset / 3);
+            prop_assert_eq!(found.collect::<Vec<_>>(), listed.clone().collect::<Vec<_>>());
+        }
+    }
+}

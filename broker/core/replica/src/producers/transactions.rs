@@ -18,17 +18,17 @@ pub struct AbortedTxn {
     pub last_stable_offset: i64,
 }
 
-/// Every transaction that was aborted since the log start, by the offset of its marker. Cheap to
+/// Every aborted transaction whose records may still exist, by the offset of its marker. Cheap to
 /// clone.
+// Not an `imbl::Vector`: in version 7.0, its `retain` keeps the wrong elements after a `pop_front`.
 #[derive(Debug, Clone, Default)]
-pub struct AbortedList(imbl::Vector<AbortedTxn>);
+pub struct AbortedList(imbl::OrdMap<i64, AbortedTxn>);
 
 impl AbortedList {
     /// Aborted transactions with records in `from..until`.
     pub fn between(&self, from: i64, until: i64) -> Vec<AbortedTxn> {
-        let first_position = self.0.binary_search_by_key(&from, |aborted| aborted.last_offset).unwrap_or_else(|at| at);
         let mut overlapping = Vec::new();
-        for aborted in self.0.skip(first_position) {
+        for (_, &aborted) in self.0.range(from..) {
             if aborted.first_offset < until {
                 overlapping.push(aborted);
             }
@@ -44,14 +44,18 @@ impl AbortedList {
         self.between(offset, offset + 1).iter().any(|aborted| aborted.producer_id == producer_id)
     }
 
-    /// The offsets of the first and the last abort marker. Two lists of the same log are equal if
-    /// these are equal.
+    /// The offsets of the first and the last abort marker.
     pub fn marker_offset_range(&self) -> Option<(i64, i64)> {
-        Some((self.0.front()?.last_offset, self.0.back()?.last_offset))
+        Some((self.0.get_min()?.0, self.0.get_max()?.0))
+    }
+
+    /// A cheap comparison with an earlier list of the same log.
+    pub fn has_changed_since(&self, earlier: &AbortedList) -> bool {
+        self.0.len() != earlier.0.len() || self.marker_offset_range() != earlier.marker_offset_range()
     }
 
     pub(super) fn iter(&self) -> impl ExactSizeIterator<Item = &AbortedTxn> {
-        self.0.iter()
+        self.0.values()
     }
 }
 
@@ -67,7 +71,8 @@ pub(super) struct Transactions {
 
 impl Transactions {
     pub(super) fn restore(open: BTreeMap<i64, i64>, aborted: Vec<AbortedTxn>) -> Self {
-        Self { open, pending: VecDeque::new(), aborted: AbortedList(aborted.into()) }
+        let aborted = AbortedList(aborted.into_iter().map(|aborted| (aborted.last_offset, aborted)).collect());
+        Self { open, pending: VecDeque::new(), aborted }
     }
 
     /// The first offset of the earliest open transaction, if any.
@@ -110,13 +115,14 @@ impl Transactions {
             return;
         }
         let last_stable_offset = self.open.first_key_value().map_or(last_offset + 1, |(offset, _)| *offset);
-        self.aborted.0.push_back(AbortedTxn { producer_id, first_offset, last_offset, last_stable_offset });
+        self.aborted.0.insert(last_offset, AbortedTxn { producer_id, first_offset, last_offset, last_stable_offset });
     }
 
-    /// Drops aborted transactions that ended before `offset`, the new log start.
-    pub(super) fn trim(&mut self, offset: i64) {
-        while self.aborted.0.front().is_some_and(|aborted| aborted.last_offset < offset) {
-            self.aborted.0.pop_front();
+    /// Drops the aborted transactions that ended before `offset`, unless they are still needed.
+    pub(super) fn drop_aborted(&mut self, offset: i64, is_needed: impl Fn(&AbortedTxn) -> bool) {
+        let unneeded = self.aborted.0.range(..offset).filter(|(_, aborted)| !is_needed(aborted));
+        for last_offset in unneeded.map(|(last_offset, _)| *last_offset).collect::<Vec<_>>() {
+            self.aborted.0.remove(&last_offset);
         }
     }
 

@@ -12,7 +12,7 @@ pub struct Call {
     pub id: u64,
     #[prost(
         oneof = "PeerRequest",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 23, 60, 61, 62, 63, 64, 65, 68, 80, 84, 85, 90"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 23, 60, 61, 62, 63, 64, 65, 66, 68, 80, 84, 85, 90"
     )]
     pub request: Option<PeerRequest>,
 }
@@ -90,6 +90,9 @@ pub enum PeerRequest {
     /// Returns, as the reply's `index`, the first offset on the receiver's disk; from feature level 5.
     #[prost(message, tag = "63")]
     FirstLocalOffset(Group),
+    /// Returns, as the reply's `index`, how far the receiver has compacted its replica; from feature level 5.
+    #[prost(message, tag = "66")]
+    CleanEnd(Group),
     /// A query of the HTTP API, which defines the encoding of the request and of the response's
     /// body. An older release does not respond.
     #[prost(bytes = "bytes", tag = "17")]

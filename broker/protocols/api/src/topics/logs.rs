@@ -96,7 +96,7 @@ async fn summarize(server: &Server, partition: &Arc<Partition>) -> Option<LogSum
 
 /// Committed transactions are known only until their producer's state expires.
 async fn has_transactions(server: &Server, partition: &Arc<Partition>) -> Option<bool> {
-    if partition.first_unstable_offset() != i64::MAX || partition.has_aborted_transactions() {
+    if partition.first_unstable_offset() != i64::MAX || partition.first_abort_offset().is_some() {
         return Some(true);
     }
     let shard = server.shard(partition);

@@ -267,7 +267,10 @@ impl Fetch<'_> {
             {
                 break;
             }
-            let clean_end = reader.clean_end();
+            let aborted = partition.aborted_before_read(&reader);
+            if !aborted.covers(fetch_offset) {
+                break;
+            }
             let (reply, candidates) = oneshot::channel();
             let bytes_left = u32::try_from(bytes_left).unwrap_or(u32::MAX);
             context
@@ -288,12 +291,8 @@ impl Fetch<'_> {
                     return Err(ErrorCode::KAFKA_STORAGE_ERROR);
                 }
             };
-            let Some(aborted) = partition.aborted_from(fetch_offset) else { break };
-            // `clean_end` is the offset below which compaction has removed all aborted records and
-            // possibly their markers.
-            let is_aborted = |producer_id: i64, offset: i64| {
-                config.committed_only && offset >= clean_end && aborted.is_aborted(producer_id, offset)
-            };
+            let is_aborted =
+                |producer_id: i64, offset: i64| config.committed_only && aborted.contains(producer_id, offset);
             let candidates =
                 candidates.into_iter().map(|bytes| batches(bytes, is_aborted)).collect::<Result<Vec<_>, _>>();
             let candidates = candidates.map_err(|_| ErrorCode::KAFKA_STORAGE_ERROR)?.concat();

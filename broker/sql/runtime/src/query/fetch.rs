@@ -143,9 +143,8 @@ impl FetchResponse {
         reader: &LogReader,
         (first_index, end_offset): (u64, i64),
     ) -> Result<(), Error> {
-        let read = log::batches_up_to(reader, self.next.offset, end_offset, self.next.read_bytes())?;
-        let (mut batches, next_offset) = read.unwrap_or((Vec::new(), end_offset));
-        batches.retain(|batch| BatchHeader::parse(batch).is_ok_and(|header| log::is_visible(partition, &header)));
+        let read = log::committed_batches(partition, reader, self.next.offset, end_offset, self.next.read_bytes())?;
+        let (batches, next_offset) = read.unwrap_or((Vec::new(), end_offset));
         log::check_retained(partition, self.next.offset)?;
         // Compaction may have removed a record in favor of one after the query's end.
         self.next.end_offset = self.next.end_offset.max(reader.first_entry()?.1);

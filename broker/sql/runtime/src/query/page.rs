@@ -174,10 +174,7 @@ impl Read for PageRequest {
             }
             page.look_up(&reader, lookup, &mut indexer)?;
         } else {
-            let mut read = log::batches_up_to(&reader, offset, end_offset, READ_BYTES_MAX)?;
-            if let Some((batches, _)) = &mut read {
-                batches.retain(|batch| BatchHeader::parse(batch).is_ok_and(|it| log::is_visible(partition, &it)));
-            }
+            let read = log::committed_batches(partition, &reader, offset, end_offset, READ_BYTES_MAX)?;
             indexer = Indexer::new(&self.range, replica);
             page.scan(read, &mut indexer)?;
             scanned = Some(offset..page.next.offset);

@@ -5,7 +5,6 @@ use bytes::Bytes;
 use leat_operators::stage::Emission;
 use leat_pipeline::operator::{Advance, CompactedInput, Control, Operator};
 use leat_plan::Stage;
-use leat_protocol::records::BatchHeader;
 use leat_rows::MIN_TIMESTAMP;
 
 use super::ticks::IDLE_CHECK_INTERVAL;
@@ -48,18 +47,15 @@ impl ActiveTask<'_> {
                 continue;
             }
             let memory = self.task.reserve(DEFERRED_BYTES_MAX / 2).await?;
-            let (reader, offset) = (reader.clone(), self.operator.next_offset());
+            let (partition, reader, offset) =
+                (self.task.partition.clone(), reader.clone(), self.operator.next_offset());
             let read = self
                 .task
                 .read_log(Pace::CaughtUp, move || {
-                    log::batches_up_to(&reader, offset, stable_offset, bytes_max as u32 / 4)
+                    log::committed_batches(&partition, &reader, offset, stable_offset, bytes_max as u32 / 4)
                 })
                 .await?;
-            let (mut batches, next_offset) = read.unwrap_or_else(|| (Vec::new(), stable_offset));
-            // A batch that cannot be parsed is kept, so that applying it reports the error.
-            batches.retain(|batch| {
-                BatchHeader::parse(batch).map_or(true, |header| log::is_visible(&self.task.partition, &header))
-            });
+            let (batches, next_offset) = read.unwrap_or_else(|| (Vec::new(), stable_offset));
             log::check_retained(&self.task.partition, offset).map_err(TaskExit::stopped)?;
             self.account.budget.record_applied(batches.iter().map(Bytes::len).sum());
             self.pace = if next_offset < end_offset { Pace::Behind } else { Pace::CaughtUp };
