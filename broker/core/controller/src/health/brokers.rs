@@ -132,7 +132,7 @@ fn failing_uploads(evidence: Evidence<'_>, node: i32) -> Option<Problem> {
     let count = evidence.conditions.get(&node).map(|condition| condition.failing_uploads).filter(|count| *count > 0)?;
     let summary = format!("{} not being uploaded by broker {node}", subject(count, "partition"));
     let detail = "Records stay on the brokers' disks until they are in the object store, so the disks fill up.";
-    let remedy = "The broker's log has the cause. Check `leat.remote.url`, the credentials and the store.";
+    let remedy = "The broker's log has the cause. If a request has failed, check `leat.remote.url`, the credentials and the store.";
     Some(problem(ProblemKind::FailingUploads, summary, detail, remedy))
 }
 
