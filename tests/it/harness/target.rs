@@ -62,7 +62,9 @@ pub(crate) fn target() -> &'static Target {
         }
         Err(_) => {
             let directory = tempfile::tempdir().expect("a directory");
-            let broker = start(directory.path(), &FAST_GROUP_SETTINGS).expect("a broker");
+            // Many tests write records with old timestamps, which a retention check would delete under them.
+            let settings = [&FAST_GROUP_SETTINGS[..], &[("log.retention.check.interval.ms", "86400000")]].concat();
+            let broker = start(directory.path(), &settings).expect("a broker");
             (Target::of(&broker), Some((broker, directory)))
         }
     });
