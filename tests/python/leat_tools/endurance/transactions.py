@@ -17,7 +17,10 @@ class Transactional(Workload):
                      f" WITH (kafka_topic='{self.name}', value_format='JSON', timestamp='ts', idle='never')")
 
     def connect(self) -> None:
-        self.writer: Producer = self.producer({"transactional.id": self.name, "compression.type": self.rng.choice(("none", "lz4", "zstd"))})
+        self.writer: Producer = self.producer({
+            "transactional.id": self.name, "compression.type": self.rng.choice(("none", "lz4", "zstd")),
+            # librdkafka issue 5511: it waits for a group coordinator that had left the metadata, until any connection closes.
+            "connections.max.idle.ms": 15_000})
         self.writer.init_transactions(REQUEST_TIMEOUT_S)
         self.group = self.consumer({"session.timeout.ms": 20_000, "auto.offset.reset": "earliest"})
 
