@@ -171,15 +171,18 @@ fn update_tables(harness: &mut Harness, index: usize) -> Result<(), String> {
     harness.produce("w", Record { key: Some(json!({"name": name}).to_string().into_bytes()), ..record })
 }
 
-/// The records of each partition and key, in their order.
-fn by_key(records: &[Record]) -> BTreeMap<String, Vec<String>> {
+/// The records of each partition and key, in their order. `sorts_ties` sorts neighbors with one timestamp.
+fn by_key(records: &[Record], sorts_ties: bool) -> BTreeMap<String, Vec<String>> {
     let text = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or("null".to_owned(), |it| it.escape_ascii().to_string());
-    let mut keys: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let mut keys: BTreeMap<String, Vec<(i64, String)>> = BTreeMap::new();
     for Record { partition, timestamp, key, value, headers } in records {
         let record = format!("{} @{timestamp} {headers:?}", text(value));
-        keys.entry(format!("{partition:?} {}", text(key))).or_default().push(record);
+        keys.entry(format!("{partition:?} {}", text(key))).or_default().push((*timestamp, record));
     }
-    keys
+    if sorts_ties {
+        keys.values_mut().flat_map(|records| records.chunk_by_mut(|a, b| a.0 == b.0)).for_each(<[_]>::sort);
+    }
+    keys.into_iter().map(|(key, records)| (key, records.into_iter().map(|(_, record)| record).collect())).collect()
 }
 
 /// Schema resolution comes with the same feature level as the graph engine.
@@ -234,8 +237,10 @@ fn compare_engines(seed: u64) -> Result<(), String> {
     assert!(linear.running[0].pipeline.plan.linear().is_some(), "{context}");
     assert!(graph.running[0].pipeline.plan.graph().is_some(), "{context}");
     assert!(linear.definitions().map(with_resolution).eq(graph.definitions().map(with_resolution)), "{context}");
+    // Rows of different partitions have no defined order if their wait ends at the same time.
+    let sorts_ties = partitions > 1 && query.contains(" WAIT ");
     for topic in ["o", "o-late", "o-rejected"] {
-        let (old, new) = (by_key(linear.records(topic)), by_key(graph.records(topic)));
+        let (old, new) = (by_key(linear.records(topic), sorts_ties), by_key(graph.records(topic), sorts_ties));
         if let Some(key) = old.keys().chain(new.keys()).find(|key| old.get(*key) != new.get(*key)) {
             return Err(format!("{context}\n{topic} {key}\nlinear {:?}\ngraph  {:?}", old.get(key), new.get(key)));
         }
