@@ -58,7 +58,7 @@ fn scrub(log: &Log) {
 /// Each returns what one kind of reader gets from the whole log.
 const READERS: [fn(&Log) -> Vec<u8>; 7] = [
     fetch_all,
-    |log| each_entry(log, |reader, index| reader.read_local_entries(index, index + 3, 1000).unwrap()),
+    |log| each_entry(log, three_entries),
     |log| each_entry(log, |reader, index| reader.entry_header(index).unwrap()),
     |log| each_entry(log, |reader, index| reader.last_control_frame_before(index).unwrap()),
     |log| {
@@ -67,7 +67,7 @@ const READERS: [fn(&Log) -> Vec<u8>; 7] = [
             (first, reader.max_timestamp(0, n as i64).unwrap())
         })
     },
-    |log| log.reader().build_chunk(3, log.next_index() - 2, 1 << 20, 1, 1).unwrap().1.to_vec(),
+    chunk_entries,
     |log| {
         let checkpoint = Checkpoint { applied: log.next_index() - 3, ..Checkpoint::default() };
         let mut frames: Vec<Bytes> = Vec::new();
@@ -81,6 +81,29 @@ const READERS: [fn(&Log) -> Vec<u8>; 7] = [
         frames.concat()
     },
 ];
+
+/// A damaged index can make an entry seem too large for a read, which then ends before it.
+fn three_entries(reader: &LogReader, first: u64) -> Vec<Bytes> {
+    let (until, mut frames) = (reader.next_index().min(first + 3), Vec::new());
+    while first + (frames.len() as u64) < until {
+        let read = reader.read_local_entries(first + frames.len() as u64, until, 1000).unwrap();
+        assert!(!read.is_empty());
+        frames.extend(read);
+    }
+    frames
+}
+
+/// A chunk can likewise end early, so this builds as many as it takes, and returns their entries.
+fn chunk_entries(log: &Log) -> Vec<u8> {
+    let (mut first, until, mut frames) = (3, log.next_index() - 2, Vec::new());
+    while first < until {
+        let (chunk, bytes) = log.reader().build_chunk(first, until, 1 << 20, 1, 1).unwrap();
+        let entries = leat_protocol::records::split(&bytes).skip(1).take((chunk.next_index - first) as usize);
+        entries.for_each(|entry| frames.extend_from_slice(&entry.unwrap().1));
+        first = chunk.next_index;
+    }
+    frames
+}
 
 fn each_entry<T: std::fmt::Debug>(log: &Log, read: impl Fn(&LogReader, u64) -> T) -> Vec<u8> {
     (1..log.next_index()).flat_map(|index| format!("{:?}", read(&log.reader(), index)).into_bytes()).collect()
