@@ -12,6 +12,9 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
 use std::time::Duration;
 
+use leat_replica::wire::{Hello, Purpose};
+use prost::Message;
+
 use super::free_port;
 
 /// Larger than any `Hello`.
@@ -83,7 +86,8 @@ impl Net {
         self.faults.change(|state| state.bandwidth_limit = Some((node, bytes_per_second)));
     }
 
-    /// The bytes that two nodes have exchanged so far.
+    /// The bytes that two nodes have exchanged so far. Link probes do not count: they add about 7 kB
+    /// per second, whatever the nodes replicate.
     pub(crate) fn carried_bytes(&self, one: usize, other: usize) -> usize {
         let state = self.faults.state.lock().expect("the fault state lock");
         state.carried_bytes.get(&pair(one, other)).copied().unwrap_or(0)
@@ -155,28 +159,31 @@ fn accept(listener: &TcpListener, node: usize, peer_port: u16, faults: &Arc<Faul
 }
 
 fn proxy(mut from: TcpStream, node: usize, peer_port: u16, faults: &Arc<Faults>) -> io::Result<()> {
-    let hello = read_first_frame(&mut from)?;
-    let pair = (sender_node_id(&hello).ok_or(io::ErrorKind::InvalidData)?, node);
+    let frame = read_first_frame(&mut from)?;
+    let hello = Hello::decode(&frame[8..])?;
+    let (pair, is_counted) = ((hello.node_id as usize, node), hello.purpose != Purpose::Probe.to_wire());
     if !faults.wait_until_connected(pair, 0) {
         return Ok(());
     }
     let mut to = TcpStream::connect(("127.0.0.1", peer_port))?;
     to.set_nodelay(true)?;
     from.set_nodelay(true)?;
-    to.write_all(&hello)?;
+    to.write_all(&frame)?;
     let (back_from, back_to, back_faults) = (to.try_clone()?, from.try_clone()?, faults.clone());
-    thread::spawn(move || copy(back_from, back_to, (pair.1, pair.0), &back_faults));
-    copy(from, to, pair, faults);
+    thread::spawn(move || copy(back_from, back_to, (pair.1, pair.0), is_counted, &back_faults));
+    copy(from, to, pair, is_counted, faults);
     Ok(())
 }
 
-fn copy(mut from: TcpStream, mut to: TcpStream, direction: (usize, usize), faults: &Faults) {
+fn copy(mut from: TcpStream, mut to: TcpStream, direction: (usize, usize), is_counted: bool, faults: &Faults) {
     let pair = pair(direction.0, direction.1);
     let mut buffer = vec![0; 64 << 10];
     loop {
         let count = from.read(&mut buffer).unwrap_or(0);
         thread::sleep(faults.transfer_time(pair, count));
-        *faults.state.lock().expect("the fault state lock").carried_bytes.entry(pair).or_default() += count;
+        if is_counted {
+            *faults.state.lock().expect("the fault state lock").carried_bytes.entry(pair).or_default() += count;
+        }
         if !faults.wait_until_connected(direction, count) || count == 0 || to.write_all(&buffer[..count]).is_err() {
             break;
         }
@@ -196,20 +203,4 @@ fn read_first_frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     frame.resize(4 + len, 0);
     stream.read_exact(&mut frame[4..])?;
     Ok(frame)
-}
-
-/// Decodes the sender's node id: Protobuf field 3 of `Hello` (tag 0x18), after the version (0x08)
-/// and the cluster id (0x12). Supports only one-byte varints.
-fn sender_node_id(hello: &[u8]) -> Option<usize> {
-    let mut rest = hello.get(8..)?;
-    loop {
-        let (&tag, after_tag) = rest.split_first()?;
-        let &value = after_tag.first()?;
-        rest = match tag {
-            0x18 => return (value < 0x80).then_some(value as usize),
-            0x08 if value < 0x80 => after_tag.get(1..)?,
-            0x12 => after_tag.get(1 + value as usize..)?,
-            _ => return None,
-        };
-    }
 }
