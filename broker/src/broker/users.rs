@@ -14,7 +14,7 @@ impl Broker {
 
     pub(super) fn set_up_access_control(&self, config: &Config) -> Result<(), Error> {
         let server = self.server.clone();
-        block_on(Admin::new(&server).create_bootstrap_user(config))?;
+        self.until_committed(|| Admin::new(&self.server).create_bootstrap_user(config))?;
         if !block_on(access_control::store(&server))? {
             self.server.shards()[0].send(Command::Run(Box::new(move || {
                 tokio::task::spawn_local(access_control::store_eventually(server));

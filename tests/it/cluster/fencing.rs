@@ -144,17 +144,34 @@ async fn a_starting_broker_waits_until_its_registration_can_be_committed() {
     if skip_unless_leat("a_starting_broker_waits_until_its_registration_can_be_committed") {
         return;
     }
+    start_while_the_metadata_hangs("broker.rack=changed").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs strace and permission to trace"]
+async fn a_starting_broker_waits_until_its_bootstrap_user_can_be_committed() {
+    if skip_unless_leat("a_starting_broker_waits_until_its_bootstrap_user_can_be_committed") {
+        return;
+    }
+    let cluster = start_while_the_metadata_hangs("leat.bootstrap.user=ann:a-long-password").await;
+    let users = cluster.cli(3, "user list");
+    assert!(users.out.contains("ann"), "{users:?}");
+}
+
+/// Restarts broker 3 with a setting that it must commit, and lets the first attempt fail.
+async fn start_while_the_metadata_hangs(setting: &str) -> Cluster {
     let mut cluster = Cluster::start(3, &[]);
     cluster.terminate(3);
     create_topic_on(&cluster, "meanwhile", &[1, 2]).await;
     let hung_disks = [1, 2].map(|node| cluster.slow_disk(node, 600_000));
-    cluster.launch_command(3, cluster.command(3).args(["--set", "broker.rack=changed"]));
-    wait_until("the registration has failed", || {
+    cluster.launch_command(3, cluster.command(3).args(["--set", setting]));
+    wait_until("the commit has failed", || {
         cluster.assert_none_exited();
         cluster.log(3).contains("to commit this broker's start")
     });
     drop(hung_disks);
     cluster.wait_until_serving();
+    cluster
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

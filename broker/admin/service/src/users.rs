@@ -9,7 +9,7 @@ use leat_authorizer::operation::{Alter, Describe};
 use leat_authorizer::{Authorized, Caller, Cluster};
 use leat_config::Config;
 use leat_metadata::record::{CredentialRemoved, CredentialSet, Kind, Record, SessionRevoked, TokenRemoved};
-use leat_metadata::{INTEGRITY_LEVEL, Image, LEAT_FEATURE_NAME, SCRAM_USERS_LEVEL};
+use leat_metadata::{ApiError, INTEGRITY_LEVEL, Image, LEAT_FEATURE_NAME, SCRAM_USERS_LEVEL};
 use leat_node::clock::now_ms;
 use leat_protocol::{ErrorCode, Str};
 use leat_security::Principal;
@@ -123,10 +123,11 @@ impl Admin<'_> {
 
     /// Creates `leat.bootstrap.user` if the cluster has no user, and warns if no client could
     /// authenticate. The broker calls this at startup, so there is no caller to authorize.
-    pub async fn create_bootstrap_user(self, config: &Config) {
+    /// It fails only if the metadata has no leader, and can then be repeated.
+    pub async fn create_bootstrap_user(self, config: &Config) -> std::result::Result<(), ApiError> {
         let (server, image) = (self.server, self.server.image());
         if image.has_users() {
-            return;
+            return Ok(());
         }
         let Some((user, password)) = config.leat_bootstrap_user.as_ref().and_then(|user| user.split_once(':')) else {
             // Clients with a bearer token need no stored user.
@@ -136,17 +137,21 @@ impl Admin<'_> {
                      leat.bootstrap.user=NAME:PASSWORD"
                 );
             }
-            return;
+            return Ok(());
         };
         if unused_bootstrap_credential(config, &image).is_none() {
             tracing::warn!(%user, "the bootstrap user was removed: to create it again, give it a new password");
-            return;
+            return Ok(());
         }
         // Another broker may have created it meanwhile.
         match self.create_user_unless(user, password, Image::has_users).await {
             Ok(()) => tracing::info!(%user, "created the bootstrap user"),
+            Err(Error::Uncommitted { code: code @ ErrorCode::NOT_CONTROLLER, reason }) => {
+                return Err(ApiError { code, message: reason.to_string() });
+            }
             Err(reason) => tracing::warn!(%reason, "could not create the bootstrap user"),
         }
+        Ok(())
     }
 
     /// Creates a user unless it exists. The program that runs the broker calls this, so there is no
