@@ -381,8 +381,9 @@ fn unreachable_error(config: &CommonConfig, last_error: Option<Error>) -> Error 
         None => "no response".to_owned(),
     };
     let reason = format!(
-        "no broker responded within {timeout:?} ({last_error}). Check that a broker is running there and that \
-         bootstrap.servers is correct; default.api.timeout.ms sets how long to retry"
+        "no broker responded within {timeout:?} ({last_error}). Check that bootstrap.servers is correct, and that \
+         a broker runs there and has finished starting (its log says what it waits for); \
+         default.api.timeout.ms sets how long to retry"
     );
     Error::Connection { address, reason }
 }
