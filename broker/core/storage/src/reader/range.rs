@@ -308,8 +308,8 @@ impl SegmentOrigin {
     fn new(opened: &OpenSegment, entries: &[u8], position: u32) -> Self {
         let frames = index::first_entry_at_or_after(entries, position);
         let position_before = |count| frames.checked_sub(count).map(|slot| index::entry_at(entries, slot).0);
-        // A damaged slot may repeat the previous frame's position, and the count is then too high.
-        let last = position_before(1).filter(|last| position_before(2) < Some(*last));
+        // A damaged slot may point at the previous frame or the header, and the count is then too high.
+        let last = position_before(1).filter(|last| position_before(2).unwrap_or(0) < *last);
         Self {
             file: opened.files.log.clone(),
             segment: opened.segment.clone(),

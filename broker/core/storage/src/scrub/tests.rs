@@ -134,6 +134,26 @@ fn no_reader_acts_on_a_flipped_bit_of_an_index_and_the_scrubber_finds_each() {
 }
 
 #[test]
+fn no_reader_acts_on_a_slot_that_points_at_the_previous_frame() {
+    let (temp, env) = (tempfile::tempdir().unwrap(), Env::default());
+    let hint = closed_log(temp.path(), 26);
+    let reopen = || open(&env, temp.path(), hint.clone()).unwrap().0;
+    let (indexes, expected) = (files(temp.path(), false), READERS.map(|read| read(&reopen())));
+    for (path, original) in indexes.iter().filter(|(path, _)| path.extension().unwrap() == "entries") {
+        // The header, at position 0, precedes the first entry.
+        let shifted = [&[0; 4], original.as_slice()].concat();
+        for (at, n) in (0..original.len()).step_by(4).flat_map(|at| (0..READERS.len()).map(move |n| (at, n))) {
+            let log = reopen();
+            drop(log.reader().max_timestamp(0, i64::MAX));
+            fs::File::options().write(true).open(path).unwrap().write_all_at(&shifted[at..at + 4], at as u64).unwrap();
+            assert!(READERS[n](&log) == expected[n] && !log.reader().is_corrupt(), "reader {n}, byte {at} of {path:?}");
+            drop(log);
+            indexes.iter().for_each(|(path, bytes)| fs::write(path, bytes).unwrap());
+        }
+    }
+}
+
+#[test]
 fn the_writer_continues_after_its_indexes_were_rebuilt() {
     let (temp, env) = (tempfile::tempdir().unwrap(), Env::default());
     let [mut log, mut intact] = ["a", "b"].map(|name| create(&env, &temp.path().join(name)));
