@@ -8,6 +8,7 @@
 mod cgroup;
 mod chunk_source;
 mod handover;
+mod metadata;
 mod sizing;
 #[cfg(test)]
 mod tests;
@@ -21,11 +22,11 @@ use std::time::Duration;
 
 use leat_config::Config;
 use leat_metadata::record::{BrokerRegistered, Endpoint, FeatureSet, Kind};
-use leat_metadata::{self, ApiError, LEAT_FEATURE_NAME, SUPPORTED_LEVELS};
+use leat_metadata::{self, LEAT_FEATURE_NAME, SUPPORTED_LEVELS};
 use leat_net::AcceptedConnection;
 use leat_net::fetch_session::SessionCache;
 use leat_object_store::{Store, StoreConfig};
-use leat_protocol::{ErrorCode, Uuid};
+use leat_protocol::Uuid;
 use leat_storage::{DataDir, Env, GroupId, Inventory, OpenFiles};
 use tokio::sync::{mpsc, watch};
 
@@ -46,7 +47,6 @@ use leat_maintenance::watchdog;
 use leat_node::cluster::{self, TopicObserver};
 use leat_node::error::Error;
 use leat_node::listeners::{self, AdvertisedListener};
-use leat_node::partition::State;
 use leat_node::peers::listener::PeerListener;
 use leat_node::peers::{IncarnationTracker, Membership, Peers, duplicate};
 use leat_node::server::{Server, ServerParts};
@@ -59,9 +59,6 @@ use self::sizing::Sizing;
 
 /// How long shutdown waits for file operations of a directory store, which cannot be cancelled.
 const STORE_CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// How often to check whether a corrupt metadata log has been replaced.
-const REPAIR_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// What `/readyz` reports before and after cluster discovery.
 const OPENING_DATA_DIR: &str = "opening its data directory";
@@ -481,74 +478,6 @@ impl Broker {
         let slots = self.server.config().max_incremental_fetch_session_cache_slots;
         let seed = Uuid::new_v4().as_u64_pair().0;
         SessionCache::new(shard, count, slots, seed)
-    }
-
-    fn load_metadata(&self) -> Result<(), Error> {
-        self.open_metadata()?;
-        // Twice: the cluster may be out of reach for long, and a new broker has no metadata before.
-        self.check_access_control()?;
-        self.catch_up()?;
-        self.check_access_control()
-    }
-
-    fn open_metadata(&self) -> Result<(), Error> {
-        let metadata = self.server.metadata.clone();
-        // Start with `true`: a snapshot from another node may replace the log as soon as the
-        // corruption is detected, before this loop observes it.
-        let mut was_corrupt = true;
-        loop {
-            block_on(self.server.shard(&metadata).open(&metadata))?;
-            if let Some(reason) = self.failure() {
-                return Err(Error::Failed(reason));
-            }
-            // Read once, because a snapshot closes and reopens the log at any time.
-            let state = metadata.state();
-            let is_corrupt =
-                state == State::Closed || self.server.peers.is_corrupt(self.server.node_id, metadata.group);
-            match state {
-                State::Open => return Ok(()),
-                State::Closed | State::Offline if is_corrupt || was_corrupt => {}
-                _ => {
-                    let reason = metadata.offline_reason().map_or_else(String::new, |reason| reason.to_string());
-                    return Err(Error::Failed(format!("cannot open the metadata log: {reason}")));
-                }
-            }
-            was_corrupt = is_corrupt;
-            thread::sleep(REPAIR_CHECK_INTERVAL);
-        }
-    }
-
-    /// Waits until the image has caught up with the cluster.
-    fn catch_up(&self) -> Result<(), Error> {
-        let server = &self.server;
-        if !server.peers.is_clustered() && server.metadata.leader().0 != server.node_id {
-            return Err(Error::Failed(format!(
-                "node {} is a member of cluster {}, which has other brokers: set leat.peer.listen (--peer-listen) and \
-                 leat.cluster (--cluster)",
-                server.node_id, server.cluster_id
-            )));
-        }
-        block_on(server.catch_up())?;
-        self.failure().map_or(Ok(()), |reason| Err(Error::Failed(reason)))
-    }
-
-    /// Repeats a metadata change of the startup for as long as no leader commits it.
-    fn until_committed<T: Send, F>(&self, change: impl Fn() -> F) -> Result<T, Error>
-    where
-        F: Future<Output = Result<T, ApiError>> + Send,
-    {
-        loop {
-            match block_on(change())? {
-                Err(ApiError { code: ErrorCode::NOT_CONTROLLER, message: reason, .. })
-                    if self.server.peers.is_clustered() && !*self.server.stopping.borrow() =>
-                {
-                    tracing::info!(%reason, "waiting for a metadata leader to commit this broker's start");
-                    thread::sleep(REPAIR_CHECK_INTERVAL);
-                    self.catch_up()?;
-                }
-                result => return result.map_err(|error| Error::Failed(error.message)),
-            }
-        }
     }
 
     /// Registers this broker in the metadata if its registration is missing or outdated.

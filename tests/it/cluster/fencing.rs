@@ -144,7 +144,9 @@ async fn a_starting_broker_waits_until_its_registration_can_be_committed() {
     if skip_unless_leat("a_starting_broker_waits_until_its_registration_can_be_committed") {
         return;
     }
-    start_while_the_metadata_hangs("broker.rack=changed").await;
+    let (mut cluster, hung_disks) = start_while_the_metadata_hangs("broker.rack=changed").await;
+    drop(hung_disks);
+    cluster.wait_until_serving();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -153,13 +155,28 @@ async fn a_starting_broker_waits_until_its_bootstrap_user_can_be_committed() {
     if skip_unless_leat("a_starting_broker_waits_until_its_bootstrap_user_can_be_committed") {
         return;
     }
-    let cluster = start_while_the_metadata_hangs("leat.bootstrap.user=ann:a-long-password").await;
+    let (mut cluster, hung_disks) = start_while_the_metadata_hangs("leat.bootstrap.user=ann:a-long-password").await;
+    drop(hung_disks);
+    cluster.wait_until_serving();
     let users = cluster.cli(3, "user list");
     assert!(users.out.contains("ann"), "{users:?}");
 }
 
-/// Restarts broker 3 with a setting that it must commit, and lets the first attempt fail.
-async fn start_while_the_metadata_hangs(setting: &str) -> Cluster {
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs strace and permission to trace"]
+async fn a_starting_broker_exits_if_its_metadata_log_fails() {
+    if skip_unless_leat("a_starting_broker_exits_if_its_metadata_log_fails") {
+        return;
+    }
+    let (mut cluster, hung_disks) = start_while_the_metadata_hangs("broker.rack=changed").await;
+    let _failing_disk = cluster.failing_disk(3);
+    drop(hung_disks);
+    wait_until("it has exited", || cluster.has_exited(3));
+    assert!(cluster.log(3).contains("the metadata log has failed"), "{}", cluster.log(3));
+}
+
+/// Restarts broker 3 with a setting that it must commit, and returns when the first attempt has failed.
+async fn start_while_the_metadata_hangs(setting: &str) -> (Cluster, impl Sized + use<>) {
     let mut cluster = Cluster::start(3, &[]);
     cluster.terminate(3);
     create_topic_on(&cluster, "meanwhile", &[1, 2]).await;
@@ -169,9 +186,7 @@ async fn start_while_the_metadata_hangs(setting: &str) -> Cluster {
         cluster.assert_none_exited();
         cluster.log(3).contains("to commit this broker's start")
     });
-    drop(hung_disks);
-    cluster.wait_until_serving();
-    cluster
+    (cluster, hung_disks)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
