@@ -37,9 +37,7 @@ async fn handle(server: &Arc<Server>, coordinators: &Arc<Coordinators>, pipeline
         }
         PeerRequest::CopyFrames(request) => Ok(server.copy_frames(*request).await),
         PeerRequest::FirstLocalOffset(group) => Ok(server.first_local_offset((*group).into()).cast_unsigned().into()),
-        PeerRequest::CleanEnd(group) => {
-            Ok(leat_maintenance::compaction::handle_clean_end(server, (*group).into()).cast_unsigned().into())
-        }
+        PeerRequest::CleanEnd(group) => leat_maintenance::compaction::handle_clean_end(server, (*group).into()).await,
         PeerRequest::Term(group) => server.term_of((*group).into()).await.map(PeerResponse::from),
         PeerRequest::Stages(query) => Ok(pipelines::handle_stages_request(pipelines, *query)),
         PeerRequest::RestorePartition(group) => {

@@ -8,16 +8,19 @@ use leat_client::{Consumer, IsolationLevel, Producer, ProducerRecord, Start};
 use leat_protocol::ErrorCode;
 use leat_protocol::records::Compression;
 
-use super::fixture::{Bucket, alter, at_leader, has_first_segment};
+use super::fixture::{Bucket, alter, at_leader, delete_records, files_below, has_first_segment, problem, run_leat};
 use crate::harness::{
     Cluster, Partition, create_topic, keyed_batch, next_records, now_ms, skip_unless_leat, wait_until,
 };
+use crate::released::archive;
 
 const TOPIC: &str = "changelog";
 const TRANSACTIONS: u64 = 100;
 /// The size of the aborted half of the transactions in a checkpoint.
 const ABORTED_BYTES: u64 = TRANSACTIONS / 2 * 32;
 const NEVER_COMPACTS: &str = "log.cleaner.backoff.ms=3600000";
+const TIERED: &[(&str, &str)] =
+    &[("cleanup.policy", "delete"), ("remote.storage.enable", "true"), ("local.retention.bytes", "8000")];
 
 /// Every second transaction is aborted. Returns the leader.
 async fn write_transactions(cluster: &Cluster) -> (usize, Partition) {
@@ -69,6 +72,26 @@ fn passes(cluster: &Cluster, node: usize) -> usize {
     cluster.log(node).lines().filter(|line| line.contains("compacted") && line.contains(TOPIC)).count()
 }
 
+fn has_chunks(bucket: &Bucket) -> bool {
+    files_below(bucket.path()).iter().any(|path| path.extension().is_some_and(|it| it == "chunk"))
+}
+
+/// Lets only the followers compact, and returns them.
+fn compact_followers(cluster: &mut Cluster, leader: usize, partition: &mut Partition) -> Vec<usize> {
+    let followers: Vec<usize> = (1..=3).filter(|node| *node != leader).collect();
+    for &node in &followers {
+        cluster.terminate(node);
+        cluster.launch_command(node, cluster.command(node).args(["--set", "log.cleaner.backoff.ms=50"]));
+        cluster.wait_until_serving();
+    }
+    wait_until("the followers have compacted", || {
+        roll(partition);
+        followers.iter().all(|node| passes(cluster, *node) > 2)
+    });
+    assert!(followers.iter().all(|node| checkpoint(cluster, *node).is_some_and(|it| it.len() > ABORTED_BYTES)));
+    followers
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_forget_the_aborted_transactions_that_all_have_compacted() {
     if skip_unless_leat("replicas_forget_the_aborted_transactions_that_all_have_compacted") {
@@ -94,27 +117,62 @@ async fn aborted_records_stay_hidden_in_chunks_from_a_replica_that_had_not_compa
         return;
     }
     let bucket = Bucket::new();
-    let mut cluster = bucket.cluster(3, &[NEVER_COMPACTS, "transaction.state.log.num.partitions=1"]);
+    // From level 5, the leader would not upload them.
+    let settings = bucket.settings(&[NEVER_COMPACTS, "transaction.state.log.num.partitions=1"]);
+    let mut cluster = Cluster::builder(3).directory(archive::unpack("b81221a", "three")).set(&settings).start();
+    run_leat(&cluster, "cluster upgrade --level 4 --execute").ok();
     let (leader, mut partition) = write_transactions(&cluster).await;
-    let followers: Vec<usize> = (1..=3).filter(|node| *node != leader).collect();
-    for &node in &followers {
-        cluster.terminate(node);
-        cluster.launch_command(node, cluster.command(node).args(["--set", "log.cleaner.backoff.ms=50"]));
-        cluster.wait_until_serving();
-    }
-    wait_until("the followers have compacted", || {
-        roll(&mut partition);
-        followers.iter().all(|node| passes(&cluster, *node) > 2)
-    });
-    assert!(followers.iter().all(|node| checkpoint(&cluster, *node).is_some_and(|it| it.len() > ABORTED_BYTES)));
+    let followers = compact_followers(&mut cluster, leader, &mut partition);
 
     // The followers keep their later cleaned segments, into whose offsets the first chunk extends.
-    let tiered = [("cleanup.policy", "delete"), ("remote.storage.enable", "true"), ("local.retention.bytes", "8000")];
-    assert_eq!(alter(&mut partition, &tiered), (ErrorCode::NONE, String::new()));
+    assert_eq!(alter(&mut partition, TIERED), (ErrorCode::NONE, String::new()));
     wait_until("the followers have deleted their first segment", || {
         roll(&mut partition);
         followers.iter().all(|node| !has_first_segment(&cluster, *node, TOPIC))
     });
     cluster.terminate(leader);
     assert_only_committed_records_are_read(cluster.address(followers[0])).await;
+}
+
+/// The leader is in the state that a restore from an older copy leaves, after which the followers
+/// may have forgotten the aborted transactions.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn aborted_records_are_not_uploaded_while_another_replica_may_have_compacted_them() {
+    if skip_unless_leat("aborted_records_are_not_uploaded_while_another_replica_may_have_compacted_them") {
+        return;
+    }
+    let bucket = Bucket::new();
+    let mut cluster = bucket.cluster(3, &[NEVER_COMPACTS, "transaction.state.log.num.partitions=1"]);
+    let (leader, mut partition) = write_transactions(&cluster).await;
+    compact_followers(&mut cluster, leader, &mut partition);
+    assert_eq!(alter(&mut partition, TIERED), (ErrorCode::NONE, String::new()));
+    wait_until("health reports it", || {
+        assert!(!has_chunks(&bucket));
+        problem(&cluster, leader, "failing_uploads")
+    });
+    delete_records(&mut partition, 2 * TRANSACTIONS.cast_signed());
+    wait_until("uploads have started", || {
+        roll(&mut partition);
+        has_chunks(&bucket)
+    });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_first_upload_of_aborted_records_waits_for_every_replica() {
+    if skip_unless_leat("the_first_upload_of_aborted_records_waits_for_every_replica") {
+        return;
+    }
+    let bucket = Bucket::new();
+    let mut cluster = bucket.cluster(3, &[NEVER_COMPACTS, "transaction.state.log.num.partitions=1"]);
+    let (leader, mut partition) = write_transactions(&cluster).await;
+    let follower = leader % 3 + 1;
+    cluster.terminate(follower);
+    assert_eq!(alter(&mut partition, TIERED), (ErrorCode::NONE, String::new()));
+    wait_until("health reports it", || {
+        assert!(!has_chunks(&bucket));
+        problem(&cluster, leader, "failing_uploads")
+    });
+    cluster.restart(follower);
+    wait_until("uploads have started", || has_chunks(&bucket));
+    assert_only_committed_records_are_read(cluster.bootstrap()).await;
 }

@@ -15,6 +15,11 @@ pub(crate) enum Error {
          retention or DeleteRecords has removed them"
     )]
     NoEntriesAtLogStart(i64),
+    #[error(
+        "the first upload of a log with aborted transactions needs every replica, but broker {0} has failed: {1}. \
+         Start that broker, or move its replica"
+    )]
+    UnknownCleanEnd(i32, String),
     #[error("disabling tiering waits for {0}")]
     DisablingWaits(String),
     #[error("this replica does not have all entries of the chunk")]

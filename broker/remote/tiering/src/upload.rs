@@ -8,6 +8,7 @@ use bytes::Bytes;
 use leat_metadata::INTEGRITY_LEVEL;
 use leat_node::clock::now_ms;
 use leat_node::partition::{Partition, State, UploadProgress};
+use leat_node::peers::PeerRequest;
 use leat_object_store::layout;
 use leat_pipeline::operator::{self, Control, Entry};
 use leat_protocol::records;
@@ -15,11 +16,11 @@ use leat_protocol::records::entry::{self, EntryKind};
 use leat_replica::ProposalOutcome;
 use leat_storage::{Chunk, LogReader, RemoteChange, UploadBacklog};
 
-use crate::disable;
 use crate::error::{Error, Result};
 use crate::policy::{self, SweepSchedule, UploadTriggers};
 use crate::replica::is_leading;
 use crate::service::{Service, wait_for};
+use crate::{disable, peers};
 
 /// Bytes of control frames that one check searches for a pipeline's snapshot.
 const SNAPSHOT_SEARCH_BYTES: u64 = 256 << 10;
@@ -116,10 +117,29 @@ impl<'a> Uploader<'a> {
         if !policy::is_upload_due(&backlog, UploadTriggers { chunk_bytes, is_overdue, local_start_index }) {
             return Ok(false);
         }
-        if remote.is_empty() && backlog.offsets.start > self.partition.log_start() {
-            return Err(Error::NoEntriesAtLogStart(backlog.offsets.start));
+        if remote.is_empty() {
+            self.check_first_chunk(&backlog).await?;
         }
         self.upload(&reader, &backlog, chunk_bytes, schedule).await.map(|()| true)
+    }
+
+    /// Fails if chunks would lack records, or have aborted ones that another replica has compacted.
+    /// That replica may have forgotten their transactions, and would serve them as committed.
+    async fn check_first_chunk(&self, backlog: &UploadBacklog) -> Result<()> {
+        let (server, partition) = (&self.service.server, self.partition);
+        if backlog.offsets.start > partition.log_start() {
+            return Err(Error::NoEntriesAtLogStart(backlog.offsets.start));
+        }
+        let first_abort = partition.first_abort_offset().filter(|_| server.image().level() >= INTEGRITY_LEVEL);
+        let Some(first_abort) = first_abort else { return Ok(()) };
+        for node in peers::of(server, partition) {
+            let response = server.peers.call(node, PeerRequest::CleanEnd(partition.group.into())).await;
+            let clean_end = response.map_err(|error| Error::UnknownCleanEnd(node, error.message))?.cast_signed();
+            if clean_end > first_abort {
+                return Err(Error::NoEntriesAtLogStart(clean_end));
+            }
+        }
+        Ok(())
     }
 
     fn backlog(&self, reader: &LogReader) -> Result<Option<UploadBacklog>> {

@@ -1,16 +1,22 @@
 //! Prunes a partition's list of aborted transactions, once compaction has removed their records.
 //!
 //! Replicas compact independently, and one may get records from another: in a snapshot, a repair or
-//! a chunk. So a transaction stays listed until every replica has removed it.
+//! a chunk. So a transaction stays listed until every replica has removed it. A replica that is
+//! restored from an older copy has its records again, so a first upload checks the clean ends too.
 
 use std::sync::Arc;
 
-use leat_metadata::INTEGRITY_LEVEL;
+use bytes::Bytes;
+use leat_metadata::{ApiError, INTEGRITY_LEVEL};
 use leat_node::partition::Partition;
-use leat_node::peers::PeerRequest;
+use leat_node::peers::{PeerRequest, PeerResponse};
 use leat_node::server::Server;
 use leat_node::shard::ReplicaCommand;
+use leat_protocol::ErrorCode;
 use leat_storage::GroupId;
+
+/// The body of a response to [`PeerRequest::CleanEnd`] that rules out pruning.
+const MAY_HAVE_CHUNKS: &[u8] = &[1];
 
 /// Prunes what it can now. The rest waits for the next pass.
 pub(super) async fn prune(server: Arc<Server>, partition: Arc<Partition>) {
@@ -23,25 +29,29 @@ pub(super) async fn prune(server: Arc<Server>, partition: Arc<Partition>) {
 /// The lowest clean end of all replicas; `None` if it is unknown, or would prune nothing.
 async fn common_clean_end(server: &Server, partition: &Partition) -> Option<i64> {
     let (first_abort, placement) = (partition.first_abort_offset()?, partition.placement());
-    let mut clean_end = local_clean_end(partition);
-    if clean_end <= first_abort || server.image().level() < INTEGRITY_LEVEL {
+    let mut clean_end = partition.reader()?.clean_end();
+    if clean_end <= first_abort || may_have_chunks(partition) || server.image().level() < INTEGRITY_LEVEL {
         return None;
     }
     for node in placement.members().map(|member| member.node_id).filter(|node| *node != server.node_id) {
-        let offset = server.peers.call(node, PeerRequest::CleanEnd(partition.group.into())).await.ok()?;
-        clean_end = clean_end.min(offset.cast_signed());
+        let response = server.peers.request(node, PeerRequest::CleanEnd(partition.group.into())).await.ok();
+        clean_end = clean_end.min(response.filter(|it| it.body != MAY_HAVE_CHUNKS)?.index.cast_signed());
     }
     // A new replica may be copying a log from before its compaction.
     (!partition.is_reassigning() && partition.placement() == placement).then_some(clean_end)
 }
 
-/// 0 if the log is not open. Also if it may have chunks, which a pass that began earlier leaves uncompacted.
-fn local_clean_end(partition: &Partition) -> i64 {
-    let clean_end = partition.reader().map_or(0, |reader| reader.clean_end());
-    if partition.config().cleanup_policy.compact && partition.remote().is_empty() { clean_end } else { 0 }
+/// A pass that began before the topic was tiered leaves its chunks uncompacted.
+fn may_have_chunks(partition: &Partition) -> bool {
+    !partition.config().cleanup_policy.compact || !partition.remote().is_empty()
 }
 
 /// Responds to [`PeerRequest::CleanEnd`].
-pub fn handle_clean_end(server: &Server, group: GroupId) -> i64 {
-    server.partition_of(group).map_or(0, |partition| local_clean_end(&partition))
+pub async fn handle_clean_end(server: &Server, group: GroupId) -> Result<PeerResponse, ApiError> {
+    let unavailable = || ApiError::new(ErrorCode::REPLICA_NOT_AVAILABLE, "its replica has no log");
+    let partition = server.partition_of(group).ok_or_else(unavailable)?;
+    server.shard(&partition).open(&partition).await;
+    let clean_end = partition.reader().ok_or_else(unavailable)?.clean_end();
+    let body = Bytes::from_static(if may_have_chunks(&partition) { MAY_HAVE_CHUNKS } else { &[] });
+    Ok(PeerResponse { index: clean_end.cast_unsigned(), body })
 }
