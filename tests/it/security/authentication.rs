@@ -38,6 +38,18 @@ fn admin(secured_broker: &SecuredBroker) -> Client {
 }
 
 #[test]
+fn a_bootstrap_user_that_is_not_created_is_logged() {
+    if skip_unless_leat("a_bootstrap_user_that_is_not_created_is_logged") {
+        return;
+    }
+    let mut cluster = crate::harness::Cluster::start(1, &["leat.bootstrap.user=Admin:password"]);
+    cluster.terminate(1);
+    cluster.launch_command(1, cluster.command(1).args(["--set", "leat.bootstrap.user=admin:password"]));
+    cluster.wait_until_serving();
+    assert!(cluster.log(1).contains("ignoring leat.bootstrap.user"), "{}", cluster.log(1));
+}
+
+#[test]
 fn bootstrap_user_authenticates_with_each_mechanism_and_creates_users() {
     if skip_unless_leat("bootstrap_user_authenticates_with_each_mechanism_and_creates_users") {
         return;

@@ -126,12 +126,10 @@ impl Admin<'_> {
     /// It fails only if the metadata has no leader, and can then be repeated.
     pub async fn create_bootstrap_user(self, config: &Config) -> std::result::Result<(), ApiError> {
         let (server, image) = (self.server, self.server.image());
-        if image.has_users() {
-            return Ok(());
-        }
         let Some((user, password)) = config.leat_bootstrap_user.as_ref().and_then(|user| user.split_once(':')) else {
             // Clients with a bearer token need no stored user.
-            if server.listeners.iter().all(|listener| listener.protocol.has_login() && listener.issuer.is_none()) {
+            let needs_user = server.listeners.iter().all(|it| it.protocol.has_login() && it.issuer.is_none());
+            if needs_user && !image.has_users() {
                 tracing::warn!(
                     "no user exists, so no client can authenticate: start a broker once with \
                      leat.bootstrap.user=NAME:PASSWORD"
@@ -139,13 +137,16 @@ impl Admin<'_> {
             }
             return Ok(());
         };
-        if unused_bootstrap_credential(config, &image).is_none() {
+        if image.credentials_of(user).next().is_some() {
+            return Ok(());
+        }
+        if !image.has_users() && unused_bootstrap_credential(config, &image).is_none() {
             tracing::warn!(%user, "the bootstrap user was removed: to create it again, give it a new password");
             return Ok(());
         }
-        // Another broker may have created it meanwhile.
         match self.create_user_unless(user, password, Image::has_users).await {
-            Ok(()) => tracing::info!(%user, "created the bootstrap user"),
+            Ok(true) => tracing::info!(%user, "created the bootstrap user"),
+            Ok(false) => tracing::info!(%user, "ignoring leat.bootstrap.user, because the cluster already has a user"),
             Err(Error::Uncommitted { code: code @ ErrorCode::NOT_CONTROLLER, reason }) => {
                 return Err(ApiError { code, message: reason.to_string() });
             }
@@ -157,7 +158,7 @@ impl Admin<'_> {
     /// Creates a user unless it exists. The program that runs the broker calls this, so there is no
     /// caller to authorize.
     pub async fn create_user(self, user: &str, password: &str) -> Result<()> {
-        self.create_user_unless(user, password, |image| image.credentials_of(user).next().is_some()).await
+        self.create_user_unless(user, password, |image| image.credentials_of(user).next().is_some()).await.map(drop)
     }
 
     /// Whether the user can authenticate with `password` by the SASL mechanism of this name.
@@ -189,18 +190,19 @@ impl Admin<'_> {
         revoked
     }
 
+    /// Returns whether it has created the user.
     async fn create_user_unless(
         self,
         user: &str,
         password: &str,
         exists: impl Fn(&Image) -> bool + Sync,
-    ) -> Result<()> {
+    ) -> Result<bool> {
         let records =
             Mechanism::ALL.map(|mechanism| Record::from(Kind::CredentialSet(hash(user, mechanism, password))));
         let mut unaudited = Changes::default();
         let created = self.commit_one(&mut unaudited, |image| {
             require_user_and_token_support(image)?;
-            Ok(((), if exists(image) { Vec::new() } else { records.into() }))
+            Ok(if exists(image) { (false, Vec::new()) } else { (true, records.into()) })
         });
         created.await
     }
