@@ -28,7 +28,9 @@ Examples:
   leat consume flights --group report   continue at the committed offsets
   leat consume flights --partition 0,3 --format '%T %k %s\\n'
   leat consume flights --until latest --json | jq .key
-  leat consume orders --decode          Avro, Protobuf or JSON Schema as JSON";
+  leat consume orders --decode          Avro, Protobuf or JSON Schema as JSON
+  leat consume orders -X isolation.level=read_committed
+                                        skip aborted and open transactions";
 
 /// Consume records from a topic, starting at any position
 #[derive(Debug, clap::Args)]
