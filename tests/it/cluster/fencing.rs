@@ -175,6 +175,25 @@ async fn a_starting_broker_exits_if_its_metadata_log_fails() {
     assert!(cluster.log(3).contains("the metadata log has failed"), "{}", cluster.log(3));
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs strace and permission to trace"]
+async fn a_starting_broker_exits_if_its_metadata_log_fails_while_it_recovers() {
+    if skip_unless_leat("a_starting_broker_exits_if_its_metadata_log_fails_while_it_recovers") {
+        return;
+    }
+    let mut cluster = Cluster::start(3, &[]);
+    cluster.terminate(3);
+    create_topic_on(&cluster, "meanwhile", &[1, 2]).await;
+    std::fs::remove_file(cluster.directory(3).join("ballots")).expect("the votes");
+    [1, 2].into_iter().for_each(|node| cluster.pause(node));
+    cluster.launch_command(3, &mut cluster.command(3));
+    wait_until("it waits for the others", || cluster.log(3).contains("not participating yet"));
+    let _failing_disk = cluster.failing_disk(3);
+    [1, 2].into_iter().for_each(|node| cluster.resume(node));
+    wait_until("it has exited", || cluster.has_exited(3));
+    assert!(cluster.log(3).contains("the metadata log has failed"), "{}", cluster.log(3));
+}
+
 /// Restarts broker 3 with a setting that it must commit, and returns when the first attempt has failed.
 async fn start_while_the_metadata_hangs(setting: &str) -> (Cluster, impl Sized + use<>) {
     let mut cluster = Cluster::start(3, &[]);

@@ -560,6 +560,10 @@ impl ReplicaDriver {
                     self.last_repair_at = Some(Instant::now());
                     self.set_corruption(Some(Corruption::IoFailure).filter(|_| !has_machine), peers);
                 }
+                if self.partition.group == GroupId::METADATA {
+                    // Its recovery cannot continue either, so nothing may wait for a repair.
+                    peers.set_corrupt(GroupId::METADATA, false);
+                }
             }
             WriterEvent::Closed { .. } | WriterEvent::Stopped => {}
         }
