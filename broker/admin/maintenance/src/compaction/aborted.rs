@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use leat_metadata::{ApiError, INTEGRITY_LEVEL};
-use leat_node::partition::Partition;
+use leat_node::partition::{Partition, State};
 use leat_node::peers::{PeerRequest, PeerResponse};
 use leat_node::server::Server;
 use leat_node::shard::ReplicaCommand;
@@ -48,10 +48,12 @@ fn may_have_chunks(partition: &Partition) -> bool {
 
 /// Responds to [`PeerRequest::CleanEnd`].
 pub async fn handle_clean_end(server: &Server, group: GroupId) -> Result<PeerResponse, ApiError> {
-    let unavailable = || ApiError::new(ErrorCode::REPLICA_NOT_AVAILABLE, "its replica has no log");
+    let unavailable = || ApiError::new(ErrorCode::REPLICA_NOT_AVAILABLE, "its replica is not open");
     let partition = server.partition_of(group).ok_or_else(unavailable)?;
     server.shard(&partition).open(&partition).await;
-    let clean_end = partition.reader().ok_or_else(unavailable)?.clean_end();
+    // A replica that is open and has no reader is still empty.
+    let clean_end = partition.reader().map(|reader| reader.clean_end());
+    let clean_end = clean_end.or((partition.state() == State::Open).then_some(0)).ok_or_else(unavailable)?;
     let body = Bytes::from_static(if may_have_chunks(&partition) { MAY_HAVE_CHUNKS } else { &[] });
     Ok(PeerResponse { index: clean_end.cast_unsigned(), body })
 }
