@@ -140,11 +140,16 @@ impl Admin<'_> {
         if image.credentials_of(user).next().is_some() {
             return Ok(());
         }
-        if !image.has_users() && unused_bootstrap_credential(config, &image).is_none() {
+        let created = if image.has_users() {
+            Ok(false)
+        } else if unused_bootstrap_credential(config, &image).is_some() {
+            // Another broker may have created a user meanwhile.
+            self.create_user_unless(user, password, Image::has_users).await
+        } else {
             tracing::warn!(%user, "the bootstrap user was removed: to create it again, give it a new password");
             return Ok(());
-        }
-        match self.create_user_unless(user, password, Image::has_users).await {
+        };
+        match created {
             Ok(true) => tracing::info!(%user, "created the bootstrap user"),
             Ok(false) => tracing::info!(%user, "ignoring leat.bootstrap.user, because the cluster already has a user"),
             Err(Error::Uncommitted { code: code @ ErrorCode::NOT_CONTROLLER, reason }) => {
