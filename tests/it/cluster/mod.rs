@@ -22,6 +22,7 @@ mod lost_tail;
 mod maintenance;
 pub(crate) mod members;
 mod networks;
+mod offsets;
 mod probes;
 mod quorum;
 mod racks;

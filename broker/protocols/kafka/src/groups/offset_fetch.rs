@@ -2,8 +2,11 @@
 //! yields -1 and no error. A client that requires stable offsets gets an error for each offset that
 //! an open transaction is about to change (KIP-447).
 
-use leat_coordinator::groups::{Groups, OffsetValue, Offsets};
-use leat_metadata::Image;
+use std::collections::BTreeMap;
+
+use leat_coordinator::groups::{Groups, OFFSETS_TOPIC, OffsetValue, Offsets};
+use leat_coordinator::partition_of;
+use leat_metadata::{INTEGRITY_LEVEL, Image};
 use leat_protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
@@ -21,13 +24,47 @@ const GROUP_ERROR_VERSION: i16 = 2;
 /// First version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 10;
 
+/// Reads offsets for one request. A coordinator that was paused or cut off may not know that it has
+/// a successor, so a majority first confirms its leadership, once for each partition.
+struct OffsetReader<'a> {
+    context: &'a Context,
+    is_confirmed: BTreeMap<i32, bool>,
+}
+
+impl OffsetReader<'_> {
+    async fn query<R: Send + 'static>(
+        &mut self,
+        group: &str,
+        query: impl FnOnce(&Groups) -> R + Send + 'static,
+    ) -> Result<R, ErrorCode> {
+        let (server, image) = (&self.context.server, self.context.server.image());
+        // Not every earlier release can confirm a leader.
+        let topic = image.topic(OFFSETS_TOPIC).filter(|_| image.level() >= INTEGRITY_LEVEL);
+        let partition = topic.and_then(|topic| {
+            server.partitions.get(topic.id, i32::try_from(partition_of(group, topic.partitions.len())).ok()?)
+        });
+        if let Some(id) = partition.filter(|partition| partition.is_replicated()).map(|partition| partition.group) {
+            let is_confirmed = match self.is_confirmed.get(&id.partition) {
+                Some(is_confirmed) => *is_confirmed,
+                None => server.local_read_index(id).await.is_ok(),
+            };
+            self.is_confirmed.insert(id.partition, is_confirmed);
+            if !is_confirmed {
+                return Err(ErrorCode::NOT_COORDINATOR);
+            }
+        }
+        query_committed_state(self.context, group, query).await
+    }
+}
+
 pub(crate) async fn handle(context: &Context, request: OffsetFetchRequest, version: i16) -> OffsetFetchResponse {
+    let mut reader = OffsetReader { context, is_confirmed: BTreeMap::new() };
     if version >= BATCHED_VERSION {
         let mut groups = Vec::with_capacity(request.groups.len());
         let mut limiter = DuplicateLimiter::default();
         for group in request.groups {
             if limiter.admit(group.group_id.clone()) {
-                groups.push(fetch(context, group, request.require_stable, version).await);
+                groups.push(fetch(&mut reader, group, request.require_stable, version).await);
             }
         }
         return OffsetFetchResponse { groups, ..OffsetFetchResponse::default() };
@@ -42,7 +79,7 @@ pub(crate) async fn handle(context: &Context, request: OffsetFetchRequest, versi
     });
     let requested =
         OffsetFetchRequestGroup { group_id: request.group_id, topics, ..OffsetFetchRequestGroup::default() };
-    to_single_group_response(fetch(context, requested, request.require_stable, version).await, version)
+    to_single_group_response(fetch(&mut reader, requested, request.require_stable, version).await, version)
 }
 
 /// Converts to the older, single-group response format.
@@ -65,12 +102,12 @@ fn to_single_group_response(group: OffsetFetchResponseGroup, version: i16) -> Of
 /// Fetches a group's offsets. A partition takes four bytes in the request and up to four kilobytes
 /// in the response, so `DuplicateLimiter` caps duplicates.
 async fn fetch(
-    context: &Context,
+    reader: &mut OffsetReader<'_>,
     requested: OffsetFetchRequestGroup,
     require_stable: bool,
     version: i16,
 ) -> OffsetFetchResponseGroup {
-    let image = context.server.image();
+    let image = reader.context.server.image();
     let group_id = requested.group_id.clone();
     let group_response =
         |topics, error_code| OffsetFetchResponseGroup { group_id: group_id.clone(), topics, error_code };
@@ -80,10 +117,11 @@ async fn fetch(
         groups.group(name).map_or(Ok(()), |group| group.validate_offset_fetch(member_id.as_ref(), member_epoch))
     };
     let Some(requested_topics) = requested.topics else {
-        let offsets = query_committed_state(context, &requested.group_id, move |groups| {
-            validate(groups, &name).map(|()| all_offsets(groups, &name, require_stable))
-        })
-        .await;
+        let offsets = reader
+            .query(&requested.group_id, move |groups| {
+                validate(groups, &name).map(|()| all_offsets(groups, &name, require_stable))
+            })
+            .await;
         return match offsets.flatten() {
             Ok(offsets) => group_response(to_response_topics(&image, offsets, version), ErrorCode::NONE),
             Err(code) => group_response(Vec::new(), code),
@@ -105,11 +143,12 @@ async fn fetch(
         .iter()
         .map(|(topic, requested)| (topic.as_ref().map(copy_str), requested.partition_indexes.clone()))
         .collect();
-    match query_committed_state(context, &requested.group_id, move |groups| {
-        validate(groups, &name).map(|()| selected_offsets(groups, &name, selection, require_stable))
-    })
-    .await
-    .flatten()
+    match reader
+        .query(&requested.group_id, move |groups| {
+            validate(groups, &name).map(|()| selected_offsets(groups, &name, selection, require_stable))
+        })
+        .await
+        .flatten()
     {
         Ok(offsets) => {
             let topics = topics.into_iter().zip(offsets).map(|((name, requested), offsets)| {
