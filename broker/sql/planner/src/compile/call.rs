@@ -289,6 +289,12 @@ pub(super) fn function(
     if name == "LOG" && arguments.len() == 2 && rules.has_ksql_corrections() {
         overloads = vec![&function::ksql::LOG];
     }
+    if rules.has_integer_rounding()
+        && let [TypedExpr { data_type: Type::Integer | Type::BigInt, .. }, _] = arguments[..]
+        && let Some(exact) = function::integer_rounding(name, rules.functions)
+    {
+        overloads = vec![exact];
+    }
     let mut mismatch = None;
     for &function in &overloads {
         let function = if rules.version >= 3 { function.corrected() } else { function };

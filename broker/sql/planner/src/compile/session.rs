@@ -119,6 +119,11 @@ impl DialectRules {
         self.dialect == Dialect::Ksql && self.has_graph_engine && self.version >= 3
     }
 
+    /// Whether [`leat_values::expr::function::integer_rounding`] applies. Strict dialects have their own overloads.
+    pub(super) fn has_integer_rounding(self) -> bool {
+        !self.is_strict && self.has_graph_engine && self.version >= 3
+    }
+
     /// The type of `window_start` and `window_end`.
     pub(super) fn window_bound_type(self) -> Type {
         if self.has_ksql_window_bounds { Type::BigInt } else { Type::Timestamp }

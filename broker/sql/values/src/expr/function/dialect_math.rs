@@ -157,6 +157,36 @@ pub(super) static FUNCTIONS: &[Function] = &[
     },
 ];
 
+/// `ROUND` and `TRUNC` of integers from feature level 5. Earlier plans round them as doubles.
+pub(super) static INTEGER_ROUNDING: &[Function] = &[
+    Function {
+        semantics: Semantics::Ksql,
+        ..integer_rounding_function(&["ROUND"], |types, v| round_integer(&types[0], v, Rounding::HalfUp))
+    },
+    integer_rounding_function(&["ROUND"], |types, v| round_integer(&types[0], v, Rounding::HalfAwayFromZero)),
+    integer_rounding_function(&["TRUNC", "TRUNCATE"], |types, v| round_integer(&types[0], v, Rounding::Down)),
+];
+
+/// The dialect's overload for an integer and a number of digits, if `name` is `ROUND` or `TRUNC`.
+pub fn integer_rounding(name: &str, dialect: Semantics) -> Option<&'static Function> {
+    INTEGER_ROUNDING.iter().find(|it| it.names.contains(&name) && [dialect, Semantics::All].contains(&it.semantics))
+}
+
+const fn integer_rounding_function(
+    names: &'static [&'static str],
+    eval: fn(&[Type], Arguments<'_, '_>) -> EvalResult,
+) -> Function {
+    function_with(names, &[Integer; 2], Returns::First, Eval::Typed(eval), ("", ""))
+}
+
+/// A result that does not fit the type wraps around, as in Java.
+fn round_integer(data_type: &Type, values: Arguments<'_, '_>, rounding: Rounding) -> EvalResult {
+    let rounded = values[0].as_decimal().and_then(|int| int.rounded(int_arg(values, 1).unwrap_or(0), rounding));
+    let exact = rounded.ok_or_else(|| EvalError::new("only an integer can be rounded here"))?.unscaled();
+    let result = if *data_type == Type::Integer { i64::from(exact as i32) } else { exact as i64 };
+    Ok(Value::Int(if i128::from(result) == exact { result } else { overflow::wrapped(result) }))
+}
+
 /// `ABS` of integers. The minimum values have no positive counterpart and are returned unchanged,
 /// as in Java.
 const fn integer_abs_function(semantics: Semantics) -> Function {

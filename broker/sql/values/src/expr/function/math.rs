@@ -182,7 +182,7 @@ pub(super) fn round_to_digits(
         Value::Double(double) => *double,
         Value::Decimal(..) => return Ok(rounded(&values[0], digits.into(), rounding)),
         Value::Int(int) if digits < 0 => {
-            // Above 2^53 this loses digits. Running pipelines must keep their results, so that gets a warning.
+            // Above 2^53 this loses digits. Plans from before feature level 5 keep that result, with a warning.
             let result = round_double_to_digits(*int as f64, digits, round_double)? as i64;
             let unit = 10_i64.pow(digits.unsigned_abs());
             // Stored plans do not have the argument's type, so a small argument counts as an INT.

@@ -33,6 +33,7 @@ mod v3;
 
 pub use aggregate::{CHECK_RESULT, CHECK_SIZE, DESCENDING, OUT_OF_RANGE, SINGLE_ROW};
 pub use array::CUBE;
+pub use dialect_math::integer_rounding;
 pub use json::{ITEMS as JSON_ITEMS, NONE as NO_JSON};
 pub use resolution::Resolution;
 pub use search::LIKE;
@@ -301,6 +302,7 @@ pub(super) fn storable() -> impl Iterator<Item = &'static Function> {
         .filter(is_called)
         .chain(postgresql)
         .chain(v3::FUNCTIONS)
+        .chain(dialect_math::INTEGER_ROUNDING)
         .chain(time_overloads())
         .chain(strict::overloads())
         .chain([&ksql::LOG, &ksql::COMPLETE_DATE, &ksql::CHECK_ARITHMETIC])

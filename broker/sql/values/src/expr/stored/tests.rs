@@ -107,6 +107,14 @@ fn every_overload_round_trips_and_keeps_its_id() {
 }
 
 #[test]
+fn an_earlier_plan_still_rounds_an_integer_as_a_double_and_warns() {
+    let round = function::with_id("All ROUND(Number, Integer)").unwrap();
+    let arguments = [1_234_567_890_123_456_789, -1].map(|int| std::borrow::Cow::Owned(Value::Int(int)));
+    let (result, overflows) = crate::overflow::watch(|| round.value(None, &arguments).unwrap());
+    assert_eq!((result, overflows.has_wrapped), (Value::Int(1_234_567_890_123_456_768), true));
+}
+
+#[test]
 fn an_expression_can_be_deeper_than_json() {
     let deep = (0..200).fold(Expr::Column(0), |left, _| Expr::And(left.into(), column(1)));
     assert_eq!(round_trip(&deep), deep);
