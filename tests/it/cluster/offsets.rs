@@ -3,9 +3,13 @@
 use leat_protocol::ErrorCode;
 use leat_protocol::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use leat_protocol::messages::offset_fetch::OffsetFetchRequestGroup;
-use leat_protocol::messages::{FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest};
+use leat_protocol::messages::{
+    DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequestGroup, FindCoordinatorRequest,
+    OffsetCommitRequest, OffsetFetchRequest,
+};
 
 use super::members::create_topic_on;
+use crate::api::Api;
 use crate::harness::{Cluster, Connection, skip_unless_leat, wait_until};
 
 const GROUP: &str = "readers";
@@ -31,23 +35,51 @@ fn fetch(connection: &mut Connection) -> Result<i64, ErrorCode> {
     group.topics.first().map(|topic| topic.partitions[0].committed_offset).ok_or(group.error_code)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_coordinator_that_was_paused_returns_no_stale_offset() {
-    if skip_unless_leat("a_coordinator_that_was_paused_returns_no_stale_offset") {
-        return;
-    }
+/// Pauses a coordinator until its successor has committed offset 2. Returns its node, and connections
+/// to both.
+async fn replace_coordinator() -> (Cluster, usize, Connection, Connection) {
     let cluster = Cluster::builder(3).proxies().set(&["offsets.topic.num.partitions=1"]).start();
     create_topic_on(&cluster, "orders", &[1, 2, 3]).await;
     let former = commit(&cluster, &[1, 2, 3], 1);
     let mut connection = cluster.connect(former);
     assert_eq!(fetch(&mut connection), Ok(1));
 
-    // Because of the cut, it learns of its successor only after the request.
+    // Because of the cut, it learns of its successor only after the next request.
     let others: Vec<usize> = (1..=3).filter(|node| *node != former).collect();
     cluster.pause(former);
     cluster.net().cut(&[former], &others);
-    let successor = commit(&cluster, &others, 2);
+    let successor = cluster.connect(commit(&cluster, &others, 2));
     cluster.resume(former);
-    assert_eq!(fetch(&mut connection), Err(ErrorCode::NOT_COORDINATOR));
-    assert_eq!(fetch(&mut cluster.connect(successor)), Ok(2));
+    (cluster, former, connection, successor)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_coordinator_that_was_paused_returns_no_stale_offset() {
+    if skip_unless_leat("a_coordinator_that_was_paused_returns_no_stale_offset") {
+        return;
+    }
+    let (_cluster, _, mut former, mut successor) = replace_coordinator().await;
+    assert_eq!(fetch(&mut former), Err(ErrorCode::NOT_COORDINATOR));
+    assert_eq!(fetch(&mut successor), Ok(2));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_coordinator_that_was_paused_returns_no_offsets_of_a_share_group() {
+    if skip_unless_leat("a_coordinator_that_was_paused_returns_no_offsets_of_a_share_group") {
+        return;
+    }
+    let (_cluster, _, mut former, mut successor) = replace_coordinator().await;
+    let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id: "workers".into(), topics: None }];
+    let request = DescribeShareGroupOffsetsRequest { groups };
+    assert_eq!(former.call(1, &request).groups[0].error_code, ErrorCode::NOT_COORDINATOR);
+    assert_eq!(successor.call(1, &request).groups[0].error_code, ErrorCode::NONE);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_coordinator_that_was_paused_shows_no_stale_offset_over_http() {
+    if skip_unless_leat("a_coordinator_that_was_paused_shows_no_stale_offset_over_http") {
+        return;
+    }
+    let (cluster, former, ..) = replace_coordinator().await;
+    assert_eq!(Api::at(cluster.http_address(former)).get(&format!("/v1/groups/{GROUP}")), Err(503));
 }

@@ -56,6 +56,13 @@ impl Query for GroupQuery {
 
     async fn run(&self, services: &Services) -> GroupResponse {
         let (name, image) = (self.group.clone(), services.server.image());
+        let Some((topic, partition)) = image.topic(OFFSETS_TOPIC).zip(i32::try_from(self.partition).ok()) else {
+            return GroupResponse::NotCoordinator;
+        };
+        // A reset computes its offsets from the response.
+        if !services.server.confirm_coordinator(GroupId { topic_id: topic.id, partition }).await {
+            return GroupResponse::NotCoordinator;
+        }
         match inspect(services, self.partition, move |groups| GroupSnapshot::new(groups, &name, &image, true)).await {
             Some(Some(group)) => GroupResponse::Group(group),
             Some(None) => GroupResponse::NotFound,

@@ -17,6 +17,7 @@ pub(super) mod list_groups;
 pub(super) mod offset_commit;
 pub(super) mod offset_delete;
 pub(super) mod offset_fetch;
+mod offset_reader;
 pub(super) mod share_acknowledge;
 pub(super) mod share_fetch;
 pub(super) mod share_group;
@@ -27,11 +28,14 @@ pub(super) mod txn_offset_commit;
 
 use std::collections::{HashSet, VecDeque};
 use std::hash::Hash;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::{maybe_done, poll_immediate};
 pub(super) use leat_coordinator::groups::copy_str;
-use leat_coordinator::groups::{Event, Groups, Reply, ReplySender, Request};
+use leat_coordinator::groups::{Event, Groups, OFFSETS_TOPIC, Reply, ReplySender, Request};
+use leat_coordinator::partition_of;
+use leat_node::partition::Partition;
 use leat_protocol::{ErrorCode, Str};
 use tokio::sync::oneshot;
 
@@ -40,6 +44,14 @@ use super::Context;
 /// Maximum length of a name (group id, client id, protocol and so on) in a coordinator log record.
 /// It leaves space for the UUID that is appended to a client id or instance id to form a member id.
 pub(super) const NAME_BYTES_MAX: usize = 32_000;
+
+/// The index of a group's `__consumer_offsets` partition, and this broker's replica of it.
+fn offsets_partition(context: &Context, group: &str) -> Option<(usize, Arc<Partition>)> {
+    let image = context.server.image();
+    let topic = image.topic(OFFSETS_TOPIC)?;
+    let index = partition_of(group, topic.partitions.len());
+    Some((index, context.server.partitions.get(topic.id, i32::try_from(index).ok()?)?))
+}
 
 /// Sends a request to a group's coordinator and waits for the result. Fails if this broker is not,
 /// or no longer, the coordinator.

@@ -2,11 +2,8 @@
 //! yields -1 and no error. A client that requires stable offsets gets an error for each offset that
 //! an open transaction is about to change (KIP-447).
 
-use std::collections::BTreeMap;
-
-use leat_coordinator::groups::{Groups, OFFSETS_TOPIC, OffsetValue, Offsets};
-use leat_coordinator::partition_of;
-use leat_metadata::{INTEGRITY_LEVEL, Image};
+use leat_coordinator::groups::{Groups, OffsetValue, Offsets};
+use leat_metadata::Image;
 use leat_protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
     OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
@@ -15,7 +12,8 @@ use leat_protocol::messages::offset_fetch::{
 use leat_protocol::{ErrorCode, Str, Uuid};
 
 use super::super::context::Context;
-use super::{DuplicateLimiter, copy_str, query_committed_state};
+use super::offset_reader::OffsetReader;
+use super::{DuplicateLimiter, copy_str};
 
 /// First version that accepts multiple groups (KIP-709).
 const BATCHED_VERSION: i16 = 8;
@@ -24,41 +22,8 @@ const GROUP_ERROR_VERSION: i16 = 2;
 /// First version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 10;
 
-/// Reads offsets for one request. A coordinator that was paused or cut off may not know that it has
-/// a successor, so a majority first confirms its leadership, once for each partition.
-struct OffsetReader<'a> {
-    context: &'a Context,
-    is_confirmed: BTreeMap<i32, bool>,
-}
-
-impl OffsetReader<'_> {
-    async fn query<R: Send + 'static>(
-        &mut self,
-        group: &str,
-        query: impl FnOnce(&Groups) -> R + Send + 'static,
-    ) -> Result<R, ErrorCode> {
-        let (server, image) = (&self.context.server, self.context.server.image());
-        // Not every earlier release can confirm a leader.
-        let topic = image.topic(OFFSETS_TOPIC).filter(|_| image.level() >= INTEGRITY_LEVEL);
-        let partition = topic.and_then(|topic| {
-            server.partitions.get(topic.id, i32::try_from(partition_of(group, topic.partitions.len())).ok()?)
-        });
-        if let Some(id) = partition.filter(|partition| partition.is_replicated()).map(|partition| partition.group) {
-            let is_confirmed = match self.is_confirmed.get(&id.partition) {
-                Some(is_confirmed) => *is_confirmed,
-                None => server.local_read_index(id).await.is_ok(),
-            };
-            self.is_confirmed.insert(id.partition, is_confirmed);
-            if !is_confirmed {
-                return Err(ErrorCode::NOT_COORDINATOR);
-            }
-        }
-        query_committed_state(self.context, group, query).await
-    }
-}
-
 pub(crate) async fn handle(context: &Context, request: OffsetFetchRequest, version: i16) -> OffsetFetchResponse {
-    let mut reader = OffsetReader { context, is_confirmed: BTreeMap::new() };
+    let mut reader = OffsetReader::new(context);
     if version >= BATCHED_VERSION {
         let mut groups = Vec::with_capacity(request.groups.len());
         let mut limiter = DuplicateLimiter::default();

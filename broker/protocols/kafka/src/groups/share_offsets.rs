@@ -17,8 +17,9 @@ use leat_protocol::{ErrorCode, Str};
 use leat_storage::GroupId;
 
 use super::super::context::Context;
+use super::offset_reader::OffsetReader;
 use super::share_acknowledge::default_message;
-use super::{DuplicateLimiter, call_coordinator, copy_str, query_committed_state};
+use super::{DuplicateLimiter, call_coordinator, copy_str};
 
 pub(crate) async fn describe(
     context: &Context,
@@ -26,12 +27,13 @@ pub(crate) async fn describe(
     _version: i16,
 ) -> DescribeShareGroupOffsetsResponse {
     let (mut groups, mut limiter) = (Vec::with_capacity(request.groups.len()), DuplicateLimiter::default());
+    let mut reader = OffsetReader::new(context);
     for requested in request.groups {
         if !limiter.admit(requested.group_id.clone()) {
             continue;
         }
         let (group_name, image) = (copy_str(&requested.group_id), context.server.image());
-        let lookup = query_committed_state(context, &requested.group_id, move |groups| {
+        let lookup = reader.query(&requested.group_id, move |groups| {
             describe_share_offsets(groups.share(&group_name), requested.topics, &image)
         });
         let (mut topics, error_code) = match lookup.await {
@@ -89,11 +91,15 @@ pub(crate) async fn delete(
     _version: i16,
 ) -> DeleteShareGroupOffsetsResponse {
     let (image, group_name) = (context.server.image(), copy_str(&request.group_id));
-    let lookup = query_committed_state(context, &request.group_id, move |groups| {
-        plan_delete_offsets(&image, groups.share(&group_name), request.topics)
-    });
-    let (topics, responses) = lookup.await.unwrap_or_default();
-    let error_code = change_offsets(context, &request.group_id, ShareOffsetsChange::Delete(topics)).await;
+    let mut reader = OffsetReader::new(context);
+    let lookup = reader
+        .query(&request.group_id, move |groups| plan_delete_offsets(&image, groups.share(&group_name), request.topics));
+    let (error_code, responses) = match lookup.await {
+        Ok((topics, responses)) => {
+            (change_offsets(context, &request.group_id, ShareOffsetsChange::Delete(topics)).await, responses)
+        }
+        Err(code) => (code, Vec::new()),
+    };
     DeleteShareGroupOffsetsResponse {
         throttle_time_ms: 0,
         error_message: default_message(error_code),

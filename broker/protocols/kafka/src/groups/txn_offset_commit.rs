@@ -2,9 +2,9 @@
 //! response is sent once they are as durable as a produce with acks=all. Like records, offsets
 //! without an open transaction are rejected, because no marker would ever resolve them.
 
-use leat_coordinator::groups::{Groups, OFFSETS_TOPIC, Request};
+use leat_coordinator::StateMachine;
+use leat_coordinator::groups::{Groups, Request};
 use leat_coordinator::transactions::Producer;
-use leat_coordinator::{StateMachine, partition_of};
 use leat_protocol::ErrorCode;
 use leat_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
@@ -14,8 +14,8 @@ use leat_protocol::messages::txn_offset_commit::{
 };
 
 use super::super::context::Context;
-use super::copy_str;
 use super::offset_commit::commit_all;
+use super::{copy_str, offsets_partition};
 use leat_node::coordinators::{self, SupportedOperation, TransactionToVerify};
 
 /// First version that identifies topics by id, and whose clients understand GROUP_ID_NOT_FOUND and
@@ -77,11 +77,8 @@ pub(crate) async fn handle(
 /// group's `__consumer_offsets` partition. If this broker does not have that partition, `commit` is
 /// dropped with its reply sender, which the waiting handler reports as NOT_COORDINATOR.
 fn send_when_verified(context: &Context, group: &str, transaction: TransactionToVerify, commit: Request) {
-    let (coordinators, image) = (context.coordinators.clone(), context.server.image());
-    let Some(topic) = image.topic(OFFSETS_TOPIC) else { return };
-    let index = partition_of(group, topic.partitions.len());
-    let partition = i32::try_from(index).ok().and_then(|index| context.server.partitions.get(topic.id, index));
-    let Some(partition) = partition else { return };
+    let Some((index, partition)) = offsets_partition(context, group) else { return };
+    let coordinators = context.coordinators.clone();
     let supported_operation = transaction.supported_operation;
     let on_verified = move |verification| match verification {
         Ok(()) => coordinators.groups.send_to(index, commit),
