@@ -71,7 +71,7 @@ pub async fn run(server: Arc<Server>, mut stop: watch::Receiver<bool>) {
         }
         let is_recovering = server.metrics.recovering_replicas.get() > 0;
         if !is_recovering && checks >= CHECKS_BEFORE_FIRST_LOG {
-            tracing::info!("all replicas have recovered");
+            tracing::info!("no replica is recovering any longer");
         }
         checks = if is_recovering { checks + 1 } else { 0 };
         if checks % CHECKS_BETWEEN_LOGS == CHECKS_BEFORE_FIRST_LOG {
