@@ -1,11 +1,13 @@
 //! Notices for the conventions of the standard dialect that neither PostgreSQL nor DuckDB has. A
 //! statement gets one only if the convention can change its result.
 
-use super::notices;
+use super::catalog::Dialect;
 use super::scope::TypedExpr;
 use super::session::DialectRules;
+use super::{notices, postgresql};
 use leat_values::decimal::Decimal;
 use leat_values::expr::{Expr, Operator};
+use leat_values::overflow;
 use leat_values::value::{Type, Value};
 
 fn note(convention: &str, remedy: &str) {
@@ -76,14 +78,20 @@ pub(super) fn check_name(name: &str, call: &sqlparser::ast::Function, rules: Dia
     }
 }
 
-pub(super) fn check_cast(value: &TypedExpr, to: &Type, rules: DialectRules) {
-    // A constant is cast before the statement runs, where nothing counts overflows.
-    if matches!(to, Type::Decimal(..))
-        && let Some(number) = constant(&value.expr).filter(|it| !it.is_null())
-        && rules.casts.cast(&number, &value.data_type, to).is_ok_and(|it| it.is_null())
-    {
-        warn(&format!("a constant overflows {to} and becomes null"), "cast it to a wider type");
+/// A constant is computed before the statement runs, where nothing counts overflows.
+pub(super) fn check_overflow(expr: &Expr, rules: DialectRules) {
+    if !matches!(rules.dialect, Dialect::Ksql | Dialect::Flink) || matches!(expr, Expr::Literal(_)) {
+        return;
     }
+    let (_, overflows) = overflow::watch(|| postgresql::small_constant(expr));
+    for (has_occurred, effect) in [(overflows.has_wrapped, "wraps around"), (overflows.has_null, "becomes null")] {
+        if has_occurred {
+            warn(&format!("a constant overflows its type and {effect}"), "use a wider type");
+        }
+    }
+}
+
+pub(super) fn check_cast(value: &TypedExpr, to: &Type, rules: DialectRules) {
     match (&value.data_type, to) {
         _ if !rules.notes_conventions => {}
         (Type::Double | Type::Decimal(_, 1..) | Type::String, Type::Integer | Type::BigInt)

@@ -190,18 +190,11 @@ pub(super) fn arithmetic(
         return Ok(constant);
     }
     let numeric = numeric_type(&data_type, rules).unwrap_or(NumericType::Double);
-    if matches!(numeric, NumericType::Int32 | NumericType::Int64)
-        && rules.has_graph_engine
-        && widened_constant(op, [&left.expr, &right.expr], &data_type).is_some()
-    {
-        super::conventions::warn(
-            &format!("a constant overflows {data_type} and wraps around"),
-            "cast an operand to a wider type",
-        );
-    }
     let can_fail = matches!(op, Operator::Divide | Operator::Modulo)
         || matches!(numeric, NumericType::Double | NumericType::CheckedDouble);
     let typed = TypedExpr::new(Expr::Arithmetic(op, numeric, left.expr.into(), right.expr.into()), data_type);
+    // The operators of a chain are not compiled as expressions of their own.
+    super::conventions::check_overflow(&typed.expr, rules);
     Ok(if rules.errors_are_null && can_fail { or_null(typed) } else { typed })
 }
 

@@ -27,7 +27,7 @@ pub(super) use column::{
 pub(super) use conditional::{case, compared, listed, narrow_array, sorted};
 pub(super) use name::{alias_name, ambiguous_case, column_name, folded};
 pub(super) use operand::WIDE_SCALE;
-pub(super) use operand::{displayed, numeric, wrapped_mut};
+pub(super) use operand::{constant as small_constant, displayed, numeric, wrapped_mut};
 pub(super) use operator::{arithmetic, binary, is_own_operator, subscript, unary};
 pub(super) use parameter::{infer_alike, infer_operands, parameter, type_next_to};
 pub(super) use precedence::regroup;

@@ -215,7 +215,7 @@ pub(super) fn integer(int: i64) -> Operand {
 }
 
 /// The value of a constant, unless it fails: that is an error only for the rows that reach it.
-pub(super) fn constant(expr: &Expr) -> Option<Value> {
+pub(in crate::compile) fn constant(expr: &Expr) -> Option<Value> {
     let evaluate = || guard::run_with_limit(CONSTANT_BYTES_MAX, || expr.eval(&[]).map(|value| value.into_owned()));
     expr.is_constant().then(evaluate)?.ok()?.ok()
 }

@@ -32,6 +32,7 @@ const SIZE_MAX: usize = 250_000;
 pub(super) fn compile_expr(expr: &ast::Expr, resolver: &mut dyn Resolver) -> Result<TypedExpr, Error> {
     let typed = compile_any_size(expr, resolver)?;
     check_size(size_of(&typed.expr), expr, resolver.rules())?;
+    conventions::check_overflow(&typed.expr, resolver.rules());
     Ok(typed)
 }
 
