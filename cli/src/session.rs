@@ -18,6 +18,7 @@ const BOOTSTRAP: &str = "127.0.0.1:9092";
 
 /// Default request timeout.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+const SETUP_TIMEOUT_MIN: Duration = Duration::from_secs(3);
 
 /// How long to retry an unknown topic: metadata of a new topic takes time to reach every broker.
 const UNKNOWN_TOPIC_TIMEOUT: Duration = Duration::from_secs(1);
@@ -89,6 +90,8 @@ macro_rules! builder {
     ($client:ident, $connection:expr, $settings:expr, $timeouts:expr) => {{
         let connection = $connection;
         let mut builder = $client::builder().bootstrap(BOOTSTRAP).client_id("leat");
+        let setup_ms = connection.setup_timeout().as_millis().to_string();
+        builder = builder.set("socket.connection.setup.timeout.ms", &setup_ms)?;
         if let Some(path) = &connection.command_config {
             builder = builder.properties_file(path)?;
         }
@@ -130,6 +133,11 @@ impl<C: Clients> Connection<C> {
 
     pub(crate) fn request_timeout(&self) -> Duration {
         self.timeout.unwrap_or(DEFAULT_TIMEOUT)
+    }
+
+    /// How long a connection may take. If its broker is paused, a request must have time left for another.
+    fn setup_timeout(&self) -> Duration {
+        (self.request_timeout() / 2).max(SETUP_TIMEOUT_MIN)
     }
 
     /// Builds the admin client's config from the options.

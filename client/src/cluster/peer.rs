@@ -72,7 +72,7 @@ impl Peer {
         let started = Instant::now();
         *self.unresponsive_at.write() = Some(started);
         let result = dial(&self.address, config, security).await;
-        if result.is_ok() || started.elapsed() < config.connection_setup_timeout.min(config.request_timeout) {
+        if result.is_ok() || started.elapsed() < config.handshake_timeout() {
             *self.unresponsive_at.write() = None;
         }
         match result {

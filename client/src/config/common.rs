@@ -37,7 +37,7 @@ plain! {
     "reconnect.backoff.ms", reconnect_backoff: Duration = ms(50), any, "";
     /// The maximum backoff between connection attempts.
     "reconnect.backoff.max.ms", reconnect_backoff_max: Duration = ms(1_000), any, "";
-    /// The timeout for establishing a connection.
+    /// The timeout for establishing a connection, and again for the broker's first response on it.
     "socket.connection.setup.timeout.ms", connection_setup_timeout: Duration = ms(10_000), |v| !v.is_zero(), "a number of milliseconds of at least 1";
     /// A connection unused for this long is closed; brokers close theirs after ten minutes.
     "connections.max.idle.ms", connections_max_idle: Duration = ms(540_000), |v| !v.is_zero(), "a number of milliseconds of at least 1";
@@ -48,6 +48,13 @@ plain! {
     "send.buffer.bytes", send_buffer_bytes: i32 = -1, |v| *v >= -1, "a number of bytes, or -1 for the system's default";
     /// The socket receive buffer size in bytes. -1 lets the kernel grow it as needed.
     "receive.buffer.bytes", receive_buffer_bytes: i32 = -1, |v| *v >= -1, "a number of bytes, or -1 for the system's default";
+}
+
+impl CommonConfig {
+    /// How long a broker may take for its first response on a connection.
+    pub(crate) fn handshake_timeout(&self) -> Duration {
+        self.connection_setup_timeout.min(self.request_timeout)
+    }
 }
 
 /// Adds the most commonly used setters of [`CommonConfig`] to a client's config.

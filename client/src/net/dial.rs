@@ -48,9 +48,15 @@ async fn establish(
         .map_err(|_| connection_error("no connection within socket.connection.setup.timeout.ms".to_owned()))??;
     let mut handshake =
         Handshake { reader, writer, frames: FrameReader::default(), address, client_id: client_id(config) };
-    let versions = timeout(config.request_timeout, handshake.versions())
-        .await
-        .map_err(|_| connection_error("no response to ApiVersions within request.timeout.ms".to_owned()))??;
+    // The kernel of a paused broker still accepts connections.
+    let versions = timeout(config.handshake_timeout(), handshake.versions()).await.map_err(|_| {
+        let key = if config.handshake_timeout() < config.request_timeout {
+            "socket.connection.setup.timeout.ms"
+        } else {
+            "request.timeout.ms"
+        };
+        connection_error(format!("no response to ApiVersions within {key}"))
+    })??;
     let Handshake { reader, writer, frames, client_id, .. } = handshake;
     let idle_max = config.connections_max_idle;
     let connection = Connection::start((reader, writer), frames, address.into(), versions, client_id, idle_max);

@@ -10,7 +10,7 @@ use leat_protocol::messages::{
 
 use super::members::create_topic_on;
 use crate::api::Api;
-use crate::harness::{Cluster, Connection, skip_unless_leat, wait_until};
+use crate::harness::{Cluster, Connection, leat_command, skip_unless_leat, wait_until};
 
 const GROUP: &str = "readers";
 
@@ -82,4 +82,19 @@ async fn a_coordinator_that_was_paused_shows_no_stale_offset_over_http() {
     }
     let (cluster, former, ..) = replace_coordinator().await;
     assert_eq!(Api::at(cluster.http_address(former)).get(&format!("/v1/groups/{GROUP}")), Err(503));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_command_continues_with_the_successor_of_a_paused_coordinator() {
+    if skip_unless_leat("a_command_continues_with_the_successor_of_a_paused_coordinator") {
+        return;
+    }
+    let cluster = Cluster::start(3, &["offsets.topic.num.partitions=1"]);
+    create_topic_on(&cluster, "orders", &[1, 2, 3]).await;
+    let coordinator = commit(&cluster, &[1, 2, 3], 0);
+    cluster.pause(coordinator);
+    let live = cluster.address(coordinator % 3 + 1);
+    let output = leat_command().args(["group", "describe", GROUP, "--timeout", "20", "-b", &live]).output().unwrap();
+    cluster.resume(coordinator);
+    assert!(output.status.success() && String::from_utf8_lossy(&output.stdout).contains("orders"), "{output:?}");
 }
