@@ -164,9 +164,10 @@ stage_release() { cargo build --locked --release -p leat -p leat-client -p leat-
 
 stage_release_tests() {
   stage_release
-  # Only a debug build can inject faults into a pipeline.
+  # Only a debug build can inject faults into a pipeline, or shorten the five minutes for which a sink keeps records.
   local faults=(--skip pipelines::isolation::a_pipeline_that_ --skip pipelines::isolation::an_endless_slice_
-    --skip pipelines::isolation::a_panic_ --skip pipelines::migration_faults::)
+    --skip pipelines::isolation::a_panic_ --skip pipelines::migration_faults::
+    --skip connectors::tasks::retention_waits_for_a_sink_ --skip connectors::tasks::compaction_keeps_a_tombstone_)
   LEAT_BIN=$CARGO_TARGET_DIR/release/leat cargo_test --test it -- --include-ignored "${NOT_THIS_RELEASE[@]}" "${faults[@]}"
 }
 
