@@ -91,7 +91,7 @@ pub enum PeerRequest {
     #[prost(message, tag = "63")]
     FirstLocalOffset(Group),
     /// Returns, as the reply's `index`, how far the receiver has compacted its replica; from feature level 5.
-    /// The `body` is empty unless the partition may have chunks, whose aborted records that does not cover.
+    /// A `body` that is not empty means that the partition may have chunks, which can keep aborted records.
     #[prost(message, tag = "66")]
     CleanEnd(Group),
     /// A query of the HTTP API, which defines the encoding of the request and of the response's
