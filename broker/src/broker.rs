@@ -294,14 +294,18 @@ impl Broker {
             let stop = broker.server.stopping.subscribe();
             broker.threads.push(compaction::start(broker.server.clone(), stop)?);
         }
-        broker.threads.extend(leat_tiering::start(&broker.server, leat_backup::pinned_partitions)?);
+        broker.threads.extend(leat_tiering::start(
+            &broker.server,
+            leat_backup::pinned_partitions,
+            pipelines::recovery_point_pipeline,
+        )?);
         let stop = broker.server.stopping.subscribe();
         broker.threads.push(pipelines::start(&broker.services.pipelines, stop)?);
         if broker.server.peers.is_clustered() {
             let stop = broker.server.stopping.subscribe();
             broker.threads.push(controller::start(&broker.server, broker.is_decommissioned.clone(), stop)?);
         }
-        broker.threads.extend(leat_backup::start(&broker.server)?);
+        broker.threads.extend(leat_backup::start(&broker.server, pipelines::redact_statements)?);
         broker.threads.push(broker.services.start_views()?);
         broker.threads.push(leat_http::sampler::start(broker.services.clone())?);
         broker.threads.extend(audit_writer::start(&broker.server, broker.server.stopping.subscribe())?);

@@ -145,7 +145,7 @@ impl Coordinator<'_> {
         };
         let encoded_image = encoded_image.ok_or("the metadata leader changed")?;
         let mut image = Image::from_snapshot(&encoded_image).map_err(|error| format!("the metadata: {error}"))?;
-        let had_secrets = image.redact_statements(leat_planner::sql::redact, leat_planner::compile::is_secret_setting);
+        let had_secrets = (self.service.redact)(&mut image);
         let encoded_image = if had_secrets { image.to_snapshot().into() } else { encoded_image };
         let (assignment, omissions) = reports.assign(&image);
         match omissions.values().min().filter(|_| !is_partial) {

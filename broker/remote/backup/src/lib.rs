@@ -47,6 +47,7 @@ pub use id::PointId;
 pub use manifest::{Manifest, PartitionEntry};
 pub use piece::{Piece, read_piece};
 pub use schedule::is_schedule_failing;
+pub use service::Redactor;
 pub use snapshot::{Part, PartitionSnapshot};
 pub use summary::summaries;
 pub use thread::{handle_client_request, handle_peer_request, start};

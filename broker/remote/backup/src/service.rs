@@ -36,9 +36,13 @@ const CONFIRM_BACKOFF: Duration = Duration::from_millis(100);
 
 type ApiResult<T> = std::result::Result<T, ApiError>;
 
+/// Removes the secrets from the SQL statements of an image, and returns whether there were any.
+pub type Redactor = fn(&mut leat_metadata::Image) -> bool;
+
 pub(crate) struct Service {
     pub(crate) server: Arc<Server>,
     pub(crate) store: Store,
+    pub(crate) redact: Redactor,
     pub(crate) participant: Participant,
     pub(crate) schedule: Schedule,
     pub(crate) scrub: Scrub,
@@ -54,11 +58,12 @@ pub(crate) struct Service {
 }
 
 impl Service {
-    pub(crate) fn new(server: Arc<Server>, store: Store, pending_logs: Arc<PendingLogs>) -> Service {
+    pub(crate) fn new(server: Arc<Server>, store: Store, pending_logs: Arc<PendingLogs>, redact: Redactor) -> Service {
         Service {
             participant: Participant::new(server.clone(), store.clone(), pending_logs),
             server,
             store,
+            redact,
             schedule: Schedule::default(),
             scrub: Scrub::default(),
             damage: KnownDamage::default(),

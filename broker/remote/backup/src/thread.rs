@@ -18,7 +18,7 @@ use tokio::task::{LocalSet, spawn_local};
 
 use crate::error::check_partial_level;
 use crate::retention::PendingLogs;
-use crate::service::Service;
+use crate::service::{Redactor, Service};
 use crate::{schedule, scrub};
 
 /// The threads that read and hash segments.
@@ -39,7 +39,7 @@ enum Call {
 ///
 /// # Errors
 /// The thread cannot be created.
-pub fn start(server: &Arc<Server>) -> io::Result<Option<JoinHandle<()>>> {
+pub fn start(server: &Arc<Server>, redact: Redactor) -> io::Result<Option<JoinHandle<()>>> {
     let Some(store) = server.store().cloned() else { return Ok(None) };
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_time().max_blocking_threads(BLOCKING_THREADS).thread_name("leat-backup-io").build()?;
@@ -49,7 +49,7 @@ pub fn start(server: &Arc<Server>) -> io::Result<Option<JoinHandle<()>>> {
     server.add_hold(pending_logs.clone());
     let (server, mut stopping) = (server.clone(), server.stopping.subscribe());
     let run = move || {
-        let service = Rc::new(Service::new(server, store, pending_logs));
+        let service = Rc::new(Service::new(server, store, pending_logs, redact));
         LocalSet::new().block_on(&runtime, async {
             tokio::select! {
                 () = serve(&service, calls) => {}

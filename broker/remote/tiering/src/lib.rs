@@ -48,3 +48,4 @@ pub use self::repair::repair_chunk;
 pub use self::service::start;
 pub use self::status::{TierStatus, failing_partitions, has_failing_downloads, status};
 pub use self::sweep::{ManifestReader, PinnedPartitions};
+pub use self::upload::FrameParser;

@@ -20,6 +20,7 @@ use tokio::task::{JoinHandle, LocalSet, spawn_local};
 use crate::history::Loss;
 use crate::scrub::Suspects;
 use crate::sweep::ManifestReader;
+use crate::upload::FrameParser;
 use crate::{owner, problems, purge, replica};
 
 /// Gives the threads that serve clients priority.
@@ -51,6 +52,7 @@ pub(crate) struct Service {
     pub(crate) losses: RefCell<HashMap<GroupId, Loss>>,
     /// For the partitions that this node leads: the end offset of the records that only unlisted chunks have, or 0.
     pub(crate) unlisted_ends: RefCell<HashMap<GroupId, i64>>,
+    pub(crate) parse_frame: FrameParser,
     pub(crate) read_manifest: ManifestReader,
     /// Its results, by restore point.
     pub(crate) pinned_partitions: RefCell<HashMap<String, HashSet<GroupId>>>,
@@ -58,7 +60,11 @@ pub(crate) struct Service {
 }
 
 /// Starts the thread if the broker has an object store. It exits when the broker stops.
-pub fn start(server: &Arc<Server>, read_manifest: ManifestReader) -> std::io::Result<Option<thread::JoinHandle<()>>> {
+pub fn start(
+    server: &Arc<Server>,
+    read_manifest: ManifestReader,
+    parse_frame: FrameParser,
+) -> std::io::Result<Option<thread::JoinHandle<()>>> {
     let Some(store) = server.store().cloned() else { return Ok(None) };
     let service = Service {
         server: server.clone(),
@@ -71,6 +77,7 @@ pub fn start(server: &Arc<Server>, read_manifest: ManifestReader) -> std::io::Re
         has_current_generation: Cell::new(false),
         losses: RefCell::default(),
         unlisted_ends: RefCell::default(),
+        parse_frame,
         read_manifest,
         pinned_partitions: RefCell::default(),
         started: Instant::now(),

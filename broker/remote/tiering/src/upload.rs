@@ -10,7 +10,6 @@ use leat_node::clock::now_ms;
 use leat_node::partition::{Partition, State, UploadProgress};
 use leat_node::peers::PeerRequest;
 use leat_object_store::layout;
-use leat_pipeline::operator::{self, Control, Entry};
 use leat_protocol::records;
 use leat_protocol::records::entry::{self, EntryKind};
 use leat_replica::ProposalOutcome;
@@ -187,7 +186,7 @@ impl<'a> Uploader<'a> {
             built => built?,
         };
         if service.server.image().level() >= INTEGRITY_LEVEL
-            && let Some((newest, control_bytes)) = control_frames(&bytes)
+            && let Some((newest, control_bytes)) = control_frames(&bytes, service.parse_frame)
         {
             (chunk.newest_pipeline, chunk.control_bytes) = (chunk.has_pipeline_frames.then_some(newest), control_bytes);
         }
@@ -226,18 +225,17 @@ impl<'a> Uploader<'a> {
     }
 }
 
+/// Returns the number of the pipeline whose start or snapshot a frame holds: 0 for any other frame,
+/// and `None` for a malformed one.
+pub type FrameParser = fn(Bytes) -> Option<u64>;
+
 /// The highest number of a pipeline that has its start or a snapshot in a chunk's object, or 0, and
 /// the size of all control frames. That includes the footer, since snapshots cause further chunks.
-fn control_frames(object: &Bytes) -> Option<(u64, u32)> {
+fn control_frames(object: &Bytes, parse_frame: FrameParser) -> Option<(u64, u32)> {
     records::split(object).try_fold((0_u64, 0_u32), |(newest, bytes), frame| {
         let (header, frame) = frame.ok()?;
         let control_bytes = if header.is_entry() { u32::try_from(frame.len()).ok()? } else { 0 };
-        let pipeline = match operator::parse(frame).ok()? {
-            Entry::Control(Control::Start(start)) => start.pipeline,
-            Entry::Control(Control::Snapshot(part)) => part.pipeline,
-            _ => 0,
-        };
-        Some((newest.max(pipeline), bytes.checked_add(control_bytes)?))
+        Some((newest.max(parse_frame(frame)?), bytes.checked_add(control_bytes)?))
     })
 }
 

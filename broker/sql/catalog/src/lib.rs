@@ -30,7 +30,8 @@ pub use self::lineage::{Lineage, cycles};
 pub use self::stages::StageTasks;
 pub use self::statement::{Denial, authorize_change, authorize_statement, protect_internal_topics};
 pub use self::stored::{
-    GRAPH_RULES_VERSION, TYPE_PREFIX, function_statement_name, migration, recompile, rules_version, types_of,
+    GRAPH_RULES_VERSION, TYPE_PREFIX, function_statement_name, migration, recompile, redact_statements, rules_version,
+    types_of,
 };
 use leat_authorizer::{authorize, can_alter_acls};
 

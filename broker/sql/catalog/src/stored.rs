@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use leat_config::Overrides;
-use leat_metadata::{Statement, StatementText};
+use leat_metadata::{Image, Statement, StatementText};
 use leat_plan::PhysicalPlan;
 use leat_plan::graph::Migration;
 use leat_planner::compile::{
@@ -28,6 +28,11 @@ pub fn function_statement_name(function: &UserFunction) -> String {
 /// The version of the SQL semantics that a statement is compiled with.
 pub fn rules_version(settings: &Overrides) -> u32 {
     settings.get(RULES_SETTING).and_then(|version| version.parse().ok()).unwrap_or(1)
+}
+
+/// Removes the secrets that earlier releases stored with statements. Returns whether there were any.
+pub fn redact_statements(image: &mut Image) -> bool {
+    image.redact_statements(sql::redact, compile::is_secret_setting)
 }
 
 /// Compiles the text of a stored statement. A `CREATE ... AS` replaces any definition of its name.

@@ -48,8 +48,8 @@ mod tick_intervals;
 mod usage;
 mod watermark_routes;
 
-pub use leat_pipeline::operator::inputs;
-pub use leat_sql_catalog::{Catalog, CatalogEntry, ORPHANED_SETTING, TYPE_PREFIX, types_of};
+pub use leat_pipeline::operator::{inputs, recovery_point_pipeline};
+pub use leat_sql_catalog::{Catalog, CatalogEntry, ORPHANED_SETTING, TYPE_PREFIX, redact_statements, types_of};
 
 pub use self::delivery::{handle_punctuation, punctuate};
 pub use self::error::Error;

@@ -43,6 +43,16 @@ pub fn parse(frame: Bytes) -> Result<Entry, EntryError> {
     }
 }
 
+/// The number of the pipeline whose start or snapshot a log entry holds: 0 for any other entry, and
+/// `None` for a malformed one.
+pub fn recovery_point_pipeline(frame: Bytes) -> Option<u64> {
+    Some(match parse(frame).ok()? {
+        Entry::Control(Control::Start(start)) => start.pipeline,
+        Entry::Control(Control::Snapshot(part)) => part.pipeline,
+        _ => 0,
+    })
+}
+
 impl RecoveryPoint {
     /// Finds a stage's recovery point in the committed control entries. `controls` yields them
     /// newest first, with their log indexes.

@@ -57,7 +57,7 @@ pub use self::entry::{
 };
 pub use self::error::OperatorError;
 use self::graph::Paused;
-pub use self::log::{Entry, RecoveryPoint, min_retained_offset, padding_batch, parse};
+pub use self::log::{Entry, RecoveryPoint, min_retained_offset, padding_batch, parse, recovery_point_pipeline};
 use self::outbox as sequences;
 pub use self::outbox::{DeliveryOutcome, Outbox, distance as sequence_distance, sequence_after};
 pub use self::role::{OperatorId, Pipeline, Role, inputs};
