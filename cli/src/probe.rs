@@ -82,6 +82,17 @@ pub(crate) async fn check(servers: &str, uses_tls: bool, timeout: Option<Duratio
     }
 }
 
+/// Waits while an address refuses connections, for as long as [`check`] would.
+pub(crate) async fn wait_for_port(address: &str, timeout: Option<Duration>) {
+    let wait = async {
+        while TcpStream::connect(address).await.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
+            sleep(RETRY_BACKOFF).await;
+        }
+    };
+    // The caller's own connection reports the error.
+    _ = tokio::time::timeout(timeout.unwrap_or(DEFAULT_TIMEOUT), wait).await;
+}
+
 /// Checks that an address is `HOST:PORT`.
 fn validate_address(address: &str) -> Result<()> {
     let invalid = |reason: String| Err(Error::Usage(format!("--bootstrap-server {address}: {reason}")));

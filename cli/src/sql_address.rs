@@ -3,6 +3,7 @@
 use leat_client::sql::{DiscoveryError, Sql};
 use tokio::net::TcpStream;
 
+use crate::probe;
 use crate::session::{Clients, Connection};
 use crate::terminal::error::{Error, Result};
 
@@ -10,9 +11,16 @@ use crate::terminal::error::{Error, Result};
 const DEFAULT_HTTP_ADDRESS: &str = "127.0.0.1:9644";
 
 /// Opens a session on the given, the default or the first reachable broker's HTTP address.
-/// `service` is what needs it.
+/// `service` is what needs it. Waits for a broker that is starting.
 pub(crate) async fn open<C: Clients>(connection: &Connection<C>, http: Option<&str>, service: &str) -> Result<Sql> {
+    let sql = find(connection, http, service).await?;
+    sql.wait_until_started(connection.request_timeout()).await?;
+    Ok(sql)
+}
+
+async fn find<C: Clients>(connection: &Connection<C>, http: Option<&str>, service: &str) -> Result<Sql> {
     if let Some(address) = http {
+        probe::wait_for_port(address, connection.timeout).await;
         return connection.sql(address.to_owned());
     }
     if connection.is_default() && TcpStream::connect(DEFAULT_HTTP_ADDRESS).await.is_ok() {

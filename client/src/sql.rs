@@ -18,6 +18,7 @@
 //! ```
 
 mod discovery;
+mod startup;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use leat_client::NewTopic;
 
 use super::{admin, topic_description};
-use crate::harness::{Cluster, skip_unless_leat, wait_until};
+use crate::harness::{Cluster, Process, leat_command, skip_unless_leat, wait_until};
 use crate::http::get;
 use crate::http_connections::HttpConnection;
 
@@ -62,4 +62,29 @@ async fn a_broker_is_live_from_the_start_and_in_sync_once_it_has_caught_up() {
         cluster.log(3).lines().rfind(|line| line.contains("live brokers")).is_some_and(|line| line.contains(&survivors))
     });
     assert_eq!(get(http, "/readyz?in-sync").0, 200);
+}
+
+#[test]
+fn commands_that_use_http_wait_for_a_broker_that_is_starting() {
+    if skip_unless_leat("commands_that_use_http_wait_for_a_broker_that_is_starting") {
+        return;
+    }
+    let mut cluster = Cluster::of(tempfile::tempdir().unwrap(), 3, &[]);
+    let http = cluster.http_address(3);
+    let spawn = |args: &[&str], timeout: &str| {
+        Process::spawn(leat_command().args(args).args(["--http", &http, "--timeout", timeout]), None)
+    };
+    let query = ["sql", "--output", "csv", "-e", "SELECT 1 AS n"];
+    let before_it_listens = spawn(&query, "120");
+    cluster.launch(3);
+    wait_until("it listens", || TcpStream::connect(&http).is_ok());
+    let (while_it_waits, subjects) = (spawn(&query, "120"), spawn(&["schema", "list"], "120"));
+    wait_until("a command that times out says what the broker waits for", || {
+        let error = spawn(&query, "1").finish().failed(3);
+        error.contains("waiting for the other brokers").then_some(()).ok_or(error)
+    });
+    cluster.launch(1);
+    cluster.launch(2);
+    assert_eq!([before_it_listens.finish().ok(), while_it_waits.finish().ok()], ["n\n1\n"; 2]);
+    subjects.finish().ok();
 }

@@ -20,6 +20,7 @@ pub enum HealthError {
     Removed,
     #[error("the broker is fenced: {0}")]
     Fenced(FenceReason),
+    // Clients wait for these three, which they recognize by the words before the colon.
     #[error("the broker's metadata may be outdated: {reason}")]
     StaleMetadata { reason: String },
     #[error("the broker is starting: waiting for the metadata leader; brokers {alive:?} are up")]

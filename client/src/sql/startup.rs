@@ -1,0 +1,53 @@
+//! Waits for a broker that is starting. Its HTTP port opens first, for health checks, and refuses all
+//! other requests until the metadata is loaded.
+
+use std::time::Duration;
+
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::header::HOST;
+use hyper::{Request, StatusCode};
+use tokio::time::{sleep, timeout};
+
+use super::Sql;
+use crate::Error;
+
+/// How the response of `/readyz` begins. A broker that is not ready for another reason still serves SQL.
+const STARTING: [&str; 2] = ["the broker is starting", "the broker's metadata may be outdated"];
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const REASON_BYTES_MAX: usize = 64 << 10;
+
+impl Sql {
+    /// Waits while the broker is starting, for at most `limit`. It sends no credentials.
+    ///
+    /// # Errors
+    /// The broker is unreachable, or is still starting. The error then has what it is waiting for.
+    pub async fn wait_until_started(&self, limit: Duration) -> Result<(), Error> {
+        let mut last_reason = "no response".to_owned();
+        let wait = async {
+            while let Some(reason) = self.startup_reason().await? {
+                last_reason = reason;
+                sleep(POLL_INTERVAL).await;
+            }
+            Ok(())
+        };
+        let result = timeout(limit, wait).await;
+        result.unwrap_or_else(|_| {
+            let reason = format!("timed out after {limit:?}: {last_reason}");
+            Err(Error::Connection { address: self.endpoint.address.clone(), reason })
+        })
+    }
+
+    async fn startup_reason(&self) -> Result<Option<String>, Error> {
+        let request = Request::get("/readyz").header(HOST, &self.endpoint.address).body(Full::default());
+        let request = request.map_err(|error| Error::Invalid(error.to_string()))?;
+        let mut connection = self.endpoint.open().await?;
+        let response = connection.send(request).await?;
+        if response.status() != StatusCode::SERVICE_UNAVAILABLE {
+            return Ok(None);
+        }
+        let body = Limited::new(response.into_body(), REASON_BYTES_MAX).collect().await.ok();
+        let reason = body.map(|body| String::from_utf8_lossy(&body.to_bytes()).trim().to_owned());
+        Ok(reason.filter(|reason| STARTING.iter().any(|it| reason.starts_with(it))))
+    }
+}
