@@ -30,7 +30,7 @@ async fn window_futures_are_cancellation_safe() {
     if crate::harness::skip_unless_leat("window_futures_are_cancellation_safe") {
         return;
     }
-    suite::window_futures_are_cancellation_safe(&leat_broker::TestBroker::start().bootstrap()).await;
+    suite::window_futures_are_cancellation_safe(&crate::harness::test_broker(&[]).bootstrap()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -38,6 +38,6 @@ async fn registry_futures_are_cancellation_safe() {
     if crate::harness::skip_unless_leat("registry_futures_are_cancellation_safe") {
         return;
     }
-    let broker = leat_broker::TestBroker::start();
+    let broker = crate::harness::test_broker(&[]);
     suite::registry_futures_are_cancellation_safe(&broker.http_addresses()[0].to_string()).await;
 }

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use leat_broker::Broker;
 use leat_protocol::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use leat_protocol::messages::offset_for_leader_epoch::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use leat_protocol::messages::{IncrementalAlterConfigsRequest, OffsetForLeaderEpochRequest};
@@ -15,8 +14,8 @@ use leat_protocol::{Bytes, ErrorCode};
 use tempfile::TempDir;
 
 use crate::harness::{
-    Connection, Partition, Process, Target, create_topic, fetched_batches, free_port, is_leat, keyed_batch, now_ms,
-    random, records_of, skip_unless_leat, start, target, unique, wait_until,
+    Broker, Connection, Partition, Process, Target, create_topic, fetched_batches, free_port, is_leat, keyed_batch,
+    now_ms, random, records_of, skip_unless_leat, start, target, unique, wait_until,
 };
 
 const EARLIEST: i64 = -2;

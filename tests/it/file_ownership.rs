@@ -126,7 +126,7 @@ fn a_directory_with_other_content_is_rejected_and_nothing_in_it_changes() {
             None => write(directory.path(), name, content),
         }
         let before = read_tree(directory.path());
-        let rejected = start(directory.path(), &[]).map(|_| ()).expect_err(name).to_string();
+        let rejected = start(directory.path(), &[]).map(|_| ()).expect_err(name);
         assert!(rejected.contains(name.split('/').next().expect("a name")), "{rejected}");
         assert_eq!(read_tree(directory.path()), before, "{name}");
     }

@@ -10,7 +10,7 @@ use std::{env, process};
 use leat_client::{Admin, Consumer, NewTopic, Start};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::harness::{next_records, target, wait_until, wait_until_async};
+use crate::harness::{next_records, target, test_broker, wait_until, wait_until_async};
 
 /// Selects the example that a child process runs instead of the test.
 const EXAMPLE_ENV: &str = "LEAT_TEST_EXAMPLE";
@@ -188,7 +188,7 @@ async fn run_guide() {
 
 #[test]
 fn the_windows_example_prints_its_results() {
-    let broker = leat_broker::TestBroker::start();
+    let broker = test_broker(&[]);
     let mut printed: Vec<String> =
         Program::start_on(&broker.bootstrap(), "windows", &[]).printed.by_ref().map(Result::unwrap).collect();
     printed.sort();
@@ -198,7 +198,7 @@ fn the_windows_example_prints_its_results() {
 
 #[test]
 fn the_schemas_example_reads_what_it_wrote() {
-    let broker = leat_broker::TestBroker::start();
+    let broker = test_broker(&[]);
     let url = format!("http://{}", broker.http_addresses()[0]);
     let mut program = Program::start_on(&broker.bootstrap(), "schemas", &[("SCHEMA_REGISTRY_URL", &url)]);
     let printed: Vec<String> = program.printed.by_ref().map(Result::unwrap).collect();

@@ -7,12 +7,12 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::thread;
 
-use leat_broker::Broker;
 use leat_protocol::ErrorCode;
 use tempfile::TempDir;
 
 use crate::harness::{
-    Cluster, FAST_GROUP_SETTINGS, Member, Partition, TIMEOUT, Target, batch, skip_unless_leat, start, wait_until,
+    Broker, Cluster, FAST_GROUP_SETTINGS, Member, Partition, TIMEOUT, Target, batch, skip_unless_leat, start,
+    wait_until,
 };
 use crate::security::SecuredBroker;
 use crate::tiering::fixture::{TieredBroker, fill};

@@ -31,7 +31,7 @@
 //! client_suite the client crate's own suite; guide: the programs in its documentation
 //! ```
 //!
-//! The wire tests run against a Leat broker started in this process. With
+//! The wire tests run against a Leat broker started in this process, or from `LEAT_BIN`. With
 //! `LEAT_TEST_BOOTSTRAP=host:port` they run against that broker instead, for example Apache Kafka
 //! 4.4, and Leat-specific tests are skipped.
 

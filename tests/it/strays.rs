@@ -5,12 +5,11 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use leat_broker::Broker;
 use leat_protocol::ErrorCode;
 
 use crate::harness::{
-    FAST_GROUP_SETTINGS, Member, Partition, Target, batch, create_topic, delete_topic, describe_topic, leat_command,
-    skip_unless_leat, start, topic_id, wait_until,
+    Broker, FAST_GROUP_SETTINGS, Member, Partition, Target, batch, create_topic, delete_topic, describe_topic,
+    leat_command, skip_unless_leat, start, topic_id, wait_until,
 };
 use crate::http::{get, sample};
 

@@ -12,7 +12,7 @@ use leat_client::windows::{
 use leat_client::{Admin, AdminConfig, Consumer, Error, NewTopic, Producer, ProducerRecord, Start};
 use serde_json::{Value as Json, json};
 
-use crate::harness::{Cluster, skip_unless_leat};
+use crate::harness::{Cluster, skip_unless_leat, test_broker};
 
 const SECOND: Duration = Duration::from_secs(1);
 const END_OF_TIME_MS: i64 = 4_000_000_000_000;
@@ -52,7 +52,7 @@ fn summary<K, V>(result: Windowed<K, V>) -> (K, i64, i64, V) {
 
 #[tokio::test]
 async fn lookups_and_streams_return_the_aggregates_of_each_window_and_key() {
-    let broker = TestBroker::start();
+    let broker = test_broker(&[]);
     let fixture = Fixture::new(&broker.bootstrap(), 1).await;
     let (amount, note) = (field::<f64>("amount"), field::<String>("note"));
     let definition = per_second()
@@ -121,7 +121,7 @@ async fn lookups_and_streams_return_the_aggregates_of_each_window_and_key() {
 
 #[tokio::test]
 async fn a_quantile_is_estimated_within_one_percent() {
-    let broker = TestBroker::start();
+    let broker = test_broker(&[]);
     let fixture = Fixture::new(&broker.bootstrap(), 1).await;
     fixture.send((0..=20).map(|n| (0, json!({ "n": n })))).await;
     let median = per_second().emit(Emit::Changes).aggregate("median", field::<i64>("n").approx_quantile(0.5));
@@ -132,7 +132,7 @@ async fn a_quantile_is_estimated_within_one_percent() {
 
 #[tokio::test]
 async fn a_lookup_includes_a_result_that_is_not_finite() {
-    let broker = TestBroker::start();
+    let broker = test_broker(&[]);
     let fixture = Fixture::new(&broker.bootstrap(), 1).await;
     fixture.send([(0, json!({ "f": 1e308 })), (0, json!({ "f": 1e308 }))]).await;
     let sum = per_second().emit(Emit::Changes).aggregate("sum", field::<f64>("f").sum());
@@ -143,7 +143,7 @@ async fn a_lookup_includes_a_result_that_is_not_finite() {
 
 #[tokio::test]
 async fn concurrent_creators_get_one_working_pipeline() {
-    let broker = TestBroker::start();
+    let broker = test_broker(&[]);
     let fixture = Fixture::new(&broker.bootstrap(), 1).await;
     fixture.send([(0, json!({}))]).await;
     for round in 0..10 {
@@ -161,7 +161,7 @@ async fn concurrent_creators_get_one_working_pipeline() {
 
 #[tokio::test]
 async fn conditions_match_like_their_rust_equivalents() {
-    let broker = TestBroker::start();
+    let broker = test_broker(&[]);
     let fixture = Fixture::new(&broker.bootstrap(), 1).await;
     let rows = [
         json!({ "i": i64::MIN, "f": -1e300, "s": "100%" }),
@@ -206,7 +206,7 @@ async fn conditions_match_like_their_rust_equivalents() {
 
 #[tokio::test]
 async fn names_and_values_stay_text() {
-    let broker = TestBroker::start();
+    let broker = test_broker(&[]);
     let fixture = Fixture::new(&broker.bootstrap(), 1).await;
     let texts = [
         "it's",
@@ -252,7 +252,7 @@ async fn names_and_values_stay_text() {
 
 #[tokio::test]
 async fn each_kind_of_window_has_its_bounds() {
-    let broker = TestBroker::start();
+    let broker = test_broker(&[]);
     let fixture = Fixture::new(&broker.bootstrap(), 1).await;
     // 2025-03-30 has 23 hours in Oslo.
     let (day_ms, hour_ms) = (1_743_289_200_000, 3_600_000);
@@ -279,7 +279,7 @@ async fn each_kind_of_window_has_its_bounds() {
 
 #[tokio::test]
 async fn merged_sessions_are_retracted_in_the_changes() {
-    let broker = TestBroker::start();
+    let broker = test_broker(&[]);
     let fixture = Fixture::new(&broker.bootstrap(), 1).await;
     let sessions = per_second().window(Window::session(SECOND)).emit(Emit::Changes).aggregate("n", count());
     let table = fixture.pipelines.create(&sessions.output::<Json>("sessions").unwrap()).await.unwrap();
@@ -294,7 +294,7 @@ async fn merged_sessions_are_retracted_in_the_changes() {
 
 #[tokio::test]
 async fn create_keeps_an_equal_pipeline_and_rejects_a_different_one() {
-    let broker = TestBroker::start();
+    let broker = test_broker(&[]);
     let fixture = Fixture::new(&broker.bootstrap(), 2).await;
     let counting =
         |name| per_second().emit(Emit::Changes).start(Start::Latest).aggregate("n", field::<i64>(name).sum());
@@ -320,7 +320,7 @@ async fn create_keeps_an_equal_pipeline_and_rejects_a_different_one() {
 
 #[tokio::test]
 async fn an_unrelated_topic_does_not_become_an_output() {
-    let broker = TestBroker::start();
+    let broker = test_broker(&[]);
     let fixture = Fixture::new(&broker.bootstrap(), 1).await;
     let admin = fixture.config.clone().build().await.unwrap();
     admin.create_topic(NewTopic::new("orders")).await.unwrap();
@@ -333,7 +333,7 @@ async fn an_unrelated_topic_does_not_become_an_output() {
 
 #[tokio::test]
 async fn an_unrelated_topic_does_not_become_a_side_output() {
-    let broker = TestBroker::start();
+    let broker = test_broker(&[]);
     let fixture = Fixture::new(&broker.bootstrap(), 1).await;
     let admin = fixture.config.clone().build().await.unwrap();
     for (name, topic) in [("a", "a-late"), ("b", "b-rejected"), ("c", "c-partials")] {
@@ -352,7 +352,7 @@ async fn an_unrelated_topic_does_not_become_a_side_output() {
 
 #[tokio::test]
 async fn results_of_a_replaced_or_stopped_pipeline_are_not_served_silently() {
-    let broker = TestBroker::start();
+    let broker = test_broker(&[]);
     let fixture = Fixture::new(&broker.bootstrap(), 1).await;
     fixture.send([(0, json!({}))]).await;
     let definition = per_second().emit(Emit::Changes).aggregate("n", count()).output::<Json>("out").unwrap();
@@ -370,7 +370,7 @@ async fn results_of_a_replaced_or_stopped_pipeline_are_not_served_silently() {
 
 #[tokio::test]
 async fn mistakes_are_errors_that_name_the_cause() {
-    let broker = TestBroker::start();
+    let broker = test_broker(&[]);
     let fixture = Fixture::new(&broker.bootstrap(), 1).await;
     let valid = || per_second().aggregate("n", count());
     let deep = (0..50).fold(field::<i64>("a").is_null(), |condition, _| !condition);
@@ -455,7 +455,7 @@ fn the_statements_of_a_definition_do_not_change() {
         EMIT ON TIME START FROM TIMESTAMP 5;";
     assert_eq!(definition.to_sql(), expected);
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let broker = TestBroker::start();
+        let broker = test_broker(&[]);
         Sql::new(broker.http_addresses()[0].to_string()).execute(expected).await.unwrap();
     });
 }

@@ -9,7 +9,7 @@ use crate::harness::{Mount, Partition, Process, Target, batch, delete_topic, sta
 use crate::topics::delete_records;
 
 fn start_error(directory: &Path, sets: &[(&str, &str)]) -> String {
-    start(directory, sets).expect_err("a directory that can't be used").to_string()
+    start(directory, sets).expect_err("a directory that can't be used")
 }
 
 /// A directory that a broker has used.

@@ -5,12 +5,11 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
-use leat_broker::TestBroker;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::leat::{command, leat_in};
-use crate::harness::{CommandOutput, Process, free_port, wait_until};
+use crate::harness::{Broker, CommandOutput, Process, free_port, test_broker, wait_until};
 
 const ORDER: &str = r#"{"type":"record","name":"Order","fields":[
     {"name":"code","type":"string"},{"name":"count","type":"int"},
@@ -41,13 +40,13 @@ const FILES: [(&str, &str); 8] = [
 
 /// A broker, and a directory with [`FILES`] in which commands run.
 struct Fixture {
-    broker: TestBroker,
+    broker: Broker,
     directory: TempDir,
 }
 
 impl Fixture {
     fn start() -> Fixture {
-        let fixture = Fixture { broker: TestBroker::start(), directory: tempfile::tempdir().unwrap() };
+        let fixture = Fixture { broker: test_broker(&[]), directory: tempfile::tempdir().unwrap() };
         FILES.iter().for_each(|(name, text)| fixture.write(name, text));
         fixture
     }

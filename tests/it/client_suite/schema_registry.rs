@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use leat_broker::TestBroker;
 use leat_client::schema_registry::{
     Deleted, Payload, SchemaDefinition, SchemaRegistry, SchemaSerializer, SubjectNameStrategy,
 };
@@ -13,7 +12,7 @@ use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 
-use crate::harness::skip_unless_leat;
+use crate::harness::{skip_unless_leat, test_broker};
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Order {
@@ -95,7 +94,7 @@ async fn serde_types_round_trip_in_every_format() {
     if skip_unless_leat("serde_types_round_trip_in_every_format") {
         return;
     }
-    let broker = TestBroker::start();
+    let broker = test_broker(&[]);
     let url = format!("http://{}", broker.http_addresses()[0]);
     let registry = client(&url);
     for (name, money, order) in schemas() {
@@ -200,7 +199,7 @@ async fn a_retried_delete_spares_a_newer_version() {
     if skip_unless_leat("a_retried_delete_spares_a_newer_version") {
         return;
     }
-    let broker = TestBroker::start();
+    let broker = test_broker(&[]);
     let url = format!("http://{}", broker.http_addresses()[0]);
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (direct, failing) = (client(&url), client(&format!("http://{},{url}", listener.local_addr().unwrap())));

@@ -8,13 +8,12 @@ mod secrets;
 mod statements;
 mod tasks;
 
-use leat_broker::Broker;
 use leat_client::sql::Sql;
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
 pub(crate) use self::receiver::Receiver;
-use crate::harness::{start, wait_until_async};
+use crate::harness::{Broker, start, wait_until_async};
 
 const ALLOWED_HOSTS: &str = "leat.connector.allowed.hosts";
 

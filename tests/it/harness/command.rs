@@ -52,6 +52,11 @@ pub(crate) fn leat() -> &'static Path {
     LEAT.get_or_init(|| env::var_os(BINARY_ENV).unwrap_or_else(|| env!("CARGO_BIN_EXE_leat").into()).into())
 }
 
+/// Whether the binary under test has other code than this process.
+pub(super) fn is_binary_overridden() -> bool {
+    env::var_os(BINARY_ENV).is_some()
+}
+
 /// A command without input and without inherited `LEAT_` variables. The binary would take them for
 /// settings, including those meant for the tests.
 pub(crate) fn clean_command(program: impl AsRef<OsStr>) -> Command {

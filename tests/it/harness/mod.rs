@@ -2,6 +2,7 @@
 //! failure.
 
 mod batch;
+mod broker;
 mod cluster;
 mod command;
 mod connection;
@@ -26,6 +27,7 @@ pub(crate) use leat_tests::wait::{TIMEOUT, wait_until, wait_until_async};
 pub(crate) use self::batch::{
     batch, batch_of, keyed_batch, now_ms, patch_with_valid_crc, producer_batch, records_of, values,
 };
+pub(crate) use self::broker::{Broker, config, start, test_broker};
 pub(crate) use self::cluster::{Cluster, TIMEOUT_SETTINGS};
 pub(crate) use self::command::{
     CommandOutput, broker_command, clean_command, free_base_port, leat, leat_command, shell_command,
@@ -40,7 +42,5 @@ pub(crate) use self::partition::{
 pub(crate) use self::process::{Process, log_of, raise_open_file_limit, random};
 pub(crate) use self::registry::Registry;
 pub(crate) use self::shim::build_shim;
-pub(crate) use self::target::{
-    FAST_GROUP_SETTINGS, Target, config, is_leat, skip_unless_leat, start, supports_kafka_4_4, target,
-};
+pub(crate) use self::target::{FAST_GROUP_SETTINGS, Target, is_leat, skip_unless_leat, supports_kafka_4_4, target};
 pub(crate) use self::writer::{TransactionalProducer, with_retries};

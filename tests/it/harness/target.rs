@@ -2,13 +2,12 @@
 
 use std::env;
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs};
-use std::path::Path;
+use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 
-use leat_broker::{Broker, Config, Error};
 use tempfile::TempDir;
 
-use super::Connection;
+use super::{Broker, Connection, start};
 
 /// The environment variable with the address of an external broker to test instead of an in-process
 /// Leat.
@@ -54,7 +53,8 @@ impl Target {
 
 /// The broker that all tests share, each with its own topics. It lives as long as the process.
 pub(crate) fn target() -> &'static Target {
-    static TARGET: OnceLock<(Target, Option<(Broker, TempDir)>)> = OnceLock::new();
+    type Resources = (Option<Child>, Broker, TempDir);
+    static TARGET: OnceLock<(Target, Option<Resources>)> = OnceLock::new();
     let (target, _) = TARGET.get_or_init(|| match env::var(BOOTSTRAP_ENV) {
         Ok(bootstrap) => {
             let address = bootstrap.to_socket_addrs().expect("host:port").next().expect("an address");
@@ -65,23 +65,18 @@ pub(crate) fn target() -> &'static Target {
             // Many tests write records with old timestamps, which a retention check would delete under them.
             let settings = [&FAST_GROUP_SETTINGS[..], &[("log.retention.check.interval.ms", "86400000")]].concat();
             let broker = start(directory.path(), &settings).expect("a broker");
-            (Target::of(&broker), Some((broker, directory)))
+            (Target::of(&broker), Some((kill_at_exit(&broker), broker, directory)))
         }
     });
     target
 }
 
-/// Starts a Leat broker in this process, with its data in `directory`.
-pub(crate) fn start(directory: &Path, overrides: &[(&str, &str)]) -> Result<Broker, Error> {
-    Broker::start(config(directory, overrides).expect("a configuration"))
-}
-
-pub(crate) fn config(directory: &Path, overrides: &[(&str, &str)]) -> Result<Config, leat_config::Error> {
-    let data = directory.to_str().expect("a UTF-8 path");
-    let defaults = [("log.dirs", data), ("listeners", "PLAINTEXT://127.0.0.1:0"), ("leat.http.listen", "")];
-    let overrides: Vec<_> =
-        defaults.iter().chain(overrides).map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
-    Config::load(None, [], &overrides)
+/// Kills a broker's process once this one has exited, which closes the pipe. A static is never dropped.
+fn kill_at_exit(broker: &Broker) -> Option<Child> {
+    let mut watcher = Command::new("sh");
+    watcher.args(["-c", &format!("read _; kill -KILL {}", broker.process_id())]);
+    watcher.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+    (broker.process_id() != std::process::id()).then(|| watcher.spawn().expect("a shell"))
 }
 
 /// Whether the broker under test is Leat.

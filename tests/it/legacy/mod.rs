@@ -21,10 +21,9 @@ mod produce;
 
 use std::net::SocketAddr;
 
-use leat_broker::Broker;
 use tempfile::TempDir;
 
-use crate::harness::{Partition, Target};
+use crate::harness::{Broker, Partition, Target};
 use crate::http::start_with_http;
 
 struct Fixture {

@@ -58,13 +58,12 @@ mod warnings;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use leat_broker::Broker;
 use leat_client::sql::{Event, Sql};
 use leat_client::{Consumer, ConsumerRecord, Producer, ProducerRecord, Start};
 use serde_json::Value as Json;
 use tempfile::TempDir;
 
-use crate::harness::{start, wait_until_async};
+use crate::harness::{Broker, start, wait_until_async};
 
 /// A broker with HTTP enabled, a SQL session, and a producer.
 struct Fixture {

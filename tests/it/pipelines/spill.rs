@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
-use std::path::Path;
 
 use leat_client::{ConsumerRecord, ProducerRecord};
 use serde_json::Value as Json;
@@ -14,14 +13,15 @@ use crate::harness::{skip_unless_leat, wait_until_async};
 
 const ROWS: i64 = 8_000;
 
-/// A broker's spill files: the unnamed files in its directory that this process has open.
-fn spill_files(directory: &Path) -> Vec<File> {
-    let open = std::fs::read_dir("/proc/self/fd").expect("open files").filter_map(|entry| {
-        let path = entry.expect("an open file").path();
-        let name = std::fs::read_link(&path).ok()?;
-        let is_spilled = name.starts_with(directory) && name.to_string_lossy().ends_with("(deleted)");
-        is_spilled.then(|| OpenOptions::new().write(true).open(path).ok()).flatten()
-    });
+/// A broker's spill files: the unnamed files in its directory that it has open.
+fn spill_files(Fixture { broker, directory, .. }: &Fixture) -> Vec<File> {
+    let open =
+        std::fs::read_dir(format!("/proc/{}/fd", broker.process_id())).expect("open files").filter_map(|entry| {
+            let path = entry.expect("an open file").path();
+            let name = std::fs::read_link(&path).ok()?;
+            let is_spilled = name.starts_with(directory) && name.to_string_lossy().ends_with("(deleted)");
+            is_spilled.then(|| OpenOptions::new().write(true).open(path).ok()).flatten()
+        });
     open.filter(|file| file.metadata().expect("a file").len() > 0).collect()
 }
 
@@ -77,7 +77,7 @@ async fn results(memory_bytes: &str, inspect: impl FnOnce(&[File])) -> [BTreeMap
     let counts =
         ["minutes", "talks"].map(|table| format!("SELECT applied FROM {table}$counts WHERE stage = 'source';"));
     feed(&mut bench, &counts.each_ref().map(String::as_str)).await;
-    inspect(&spill_files(bench.directory.path()));
+    inspect(&spill_files(&bench));
     bench.execute("ADVANCE calls TO TIMESTAMP '2033-01-01 00:00:00';").await;
     let rows = |records: &[ConsumerRecord]| {
         fold(records).values().map(|value| value["n"].as_i64().expect("a number")).sum::<i64>()
@@ -115,7 +115,7 @@ async fn keyed_results(memory_bytes: &str, inspect: impl FnOnce(&[File])) -> [BT
         .await;
     let counts = ["so_far", "named"].map(|stream| format!("SELECT rows FROM {stream}$counts WHERE stage = 'merge';"));
     feed(&mut bench, &counts.each_ref().map(String::as_str)).await;
-    inspect(&spill_files(bench.directory.path()));
+    inspect(&spill_files(&bench));
     // Half of the rows have been waiting for these names.
     name_callers(&bench, 1).await;
     let bootstrap = bench.broker.bootstrap();

@@ -18,11 +18,10 @@ mod types;
 
 use std::net::SocketAddr;
 
-use leat_broker::Broker;
 use tempfile::TempDir;
 
 use self::client::Client;
-use crate::harness::start;
+use crate::harness::{Broker, start};
 
 pub(crate) struct Server {
     pub(crate) broker: Broker,

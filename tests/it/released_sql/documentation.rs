@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use leat_broker::TestBroker;
 use serde_json::Value as Json;
 
 use super::try_run;
+use crate::harness::test_broker;
 
 /// The distinct scripts of all releases, each with its origin.
 fn scripts() -> BTreeMap<String, String> {
@@ -40,13 +40,13 @@ fn as_documented(value: &Json) -> String {
 #[tokio::test]
 async fn the_documented_statements_of_every_release_run() {
     for (script, origin) in scripts().iter().filter(|(script, _)| documented_values(script).is_none()) {
-        try_run(&TestBroker::start(), script).await.unwrap_or_else(|error| panic!("{origin}: {error}"));
+        try_run(&test_broker(&[]), script).await.unwrap_or_else(|error| panic!("{origin}: {error}"));
     }
 }
 
 #[tokio::test]
 async fn the_documented_expressions_of_every_release_keep_their_values() {
-    let broker = TestBroker::start();
+    let broker = test_broker(&[]);
     for (script, origin) in scripts() {
         let Some(expected) = documented_values(&script) else { continue };
         let response = try_run(&broker, &script).await.unwrap_or_else(|error| panic!("{origin}: {error}"));

@@ -10,9 +10,10 @@ mod differences;
 mod documentation;
 mod fallback;
 
-use leat_broker::{Broker, TestBroker};
 use leat_client::sql::{ChangeEvent, Event, Sql};
 use serde_json::{Value as Json, json};
+
+use crate::harness::{Broker, test_broker};
 
 const SOURCES: &str = "
     CREATE STREAM clicks (id STRING KEY, n INT) WITH (kafka_topic='clicks', value_format='JSON', partitions=1);
@@ -67,8 +68,8 @@ async fn versions(broker: &Broker) -> Json {
     rows.iter().map(|row| (row[0].as_str().expect("a name"), row[5].clone())).collect()
 }
 
-async fn broker_with_sources(settings: &[(&str, &str)]) -> TestBroker {
-    let broker = TestBroker::with_settings(settings);
+async fn broker_with_sources(settings: &[(&str, &str)]) -> Broker {
+    let broker = test_broker(settings);
     assert_eq!(run(&broker, SOURCES).await.notices, "");
     broker
 }

@@ -2,14 +2,13 @@
 
 use std::net::Ipv4Addr;
 
-use leat_broker::Broker;
 use leat_protocol::messages::*;
 use leat_protocol::records::{Builder, Compression};
 use leat_protocol::{ErrorCode, Records, Str};
 use tempfile::TempDir;
 
 use super::*;
-use crate::harness::{TIMEOUT_MS, Target, batch, create_topic, describe_topic, start};
+use crate::harness::{Broker, TIMEOUT_MS, Target, batch, create_topic, describe_topic, start};
 
 const CLIENT_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
 

@@ -212,7 +212,7 @@ fn a_broker_certificate_with_an_empty_subject_is_rejected_at_start_and_at_renewa
     let node = Node::new("");
     let settings = node.settings(&[PEER_TLS]);
     let settings: Vec<_> = settings.iter().filter_map(|set| set.split_once('=')).collect();
-    let error = start(&node.data(), &settings).expect_err("the start fails").to_string();
+    let error = start(&node.data(), &settings).expect_err("the start fails");
     assert!(error.contains("ssl.keystore.location") && error.contains("empty subject"), "{error}");
 
     node.renew("broker");

@@ -6,7 +6,6 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use leat_broker::Broker;
 use leat_client::sql::Sql;
 use leat_client::{
     Acl, AclOperation, AclResource, Admin, AdminConfig, Error, Login, QuotaChange, QuotaEntity, ScramChange,
@@ -15,7 +14,7 @@ use leat_client::{
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::harness::{start, wait_until};
+use crate::harness::{Broker, start, wait_until};
 use crate::http::send_request;
 
 /// The users are the super user `admin`, and `ann`, who has no permissions. The password of each is

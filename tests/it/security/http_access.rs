@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use super::fixture::{Fixture, audit_until, config, login};
 use super::{SecuredBroker, current_validity, write};
 use crate::harness::networks::rerun_in_namespace;
-use crate::harness::{TIMEOUT, Target, create_topic, skip_unless_leat, start};
+use crate::harness::{Broker, TIMEOUT, Target, create_topic, skip_unless_leat, start};
 use crate::http::{get, start_with_http};
 use crate::http_connections::HttpConnection;
 
@@ -35,7 +35,7 @@ fn tls_config(ca: &CertificateAuthority, identity: Option<&IssuedCertificate>) -
     properties.into_iter().fold(config, |config, (key, value)| config.set(key, value).expect("a property"))
 }
 
-async fn show_topics(broker: &leat_broker::Broker, config: &AdminConfig) -> Result<(), Error> {
+async fn show_topics(broker: &Broker, config: &AdminConfig) -> Result<(), Error> {
     Sql::new(broker.http_addresses()[0].to_string()).secured(config)?.execute("SHOW TOPICS").await.map(drop)
 }
 

@@ -8,7 +8,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
-use leat_broker::Broker;
 use leat_client::sql::Sql;
 use leat_client::{Admin, AdminConfig, Error, Login, NewTopic, SecurityProtocol};
 use leat_protocol::ErrorCode;
@@ -19,7 +18,7 @@ use tempfile::TempDir;
 
 use super::client::Client;
 use super::postgres_client::Handshake;
-use crate::harness::{TIMEOUT, free_port, skip_unless_leat, start, wait_until_async};
+use crate::harness::{Broker, TIMEOUT, free_port, skip_unless_leat, start, wait_until_async};
 
 /// A signing key with its key id.
 struct Key {
@@ -218,7 +217,7 @@ fn oauthbearer_requires_issuer_audience_and_jwks_url() {
     for missing in all {
         let mut sets = vec![("listeners", "SASL_PLAINTEXT://127.0.0.1:0"), ("sasl.enabled.mechanisms", "OAUTHBEARER")];
         sets.extend(all.into_iter().filter(|set| *set != missing));
-        let error = start(directory.path(), &sets).expect_err("an error").to_string();
+        let error = start(directory.path(), &sets).expect_err("an error");
         assert!(error.contains(missing.0), "{error}");
     }
 }

@@ -50,14 +50,13 @@ mod users;
 use std::net::Ipv4Addr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use leat_broker::Broker;
 use leat_protocol::messages::{AclCreation, CreateAclsRequest, DeleteAclsFilter, DeleteAclsRequest};
 use leat_protocol::{ErrorCode, Str};
 use leat_security::authority::{CertificateAuthority, IssuedCertificate, Validity};
 use tempfile::TempDir;
 
 use self::client::Client;
-use crate::harness::{Connection, Target, start};
+use crate::harness::{Broker, Connection, Target, start};
 
 /// A one-hour validity period that includes the current time.
 fn current_validity() -> Validity {

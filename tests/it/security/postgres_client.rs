@@ -3,7 +3,6 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use leat_broker::Broker;
 use leat_security::authority::IssuedCertificate;
 use leat_security::rustls::pki_types::ServerName;
 use leat_security::rustls::{ClientConnection, StreamOwned};
@@ -11,7 +10,7 @@ use leat_security::scram::{self, Mechanism};
 use leat_security::tls::Settings;
 
 use super::SecuredBroker;
-use crate::harness::TIMEOUT;
+use crate::harness::{Broker, TIMEOUT};
 
 pub(super) const VERSION_3: u32 = 3 << 16;
 pub(super) const CANCEL_REQUEST: u32 = 80_877_102;

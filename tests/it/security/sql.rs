@@ -1,7 +1,6 @@
 //! SQL authorization: each statement needs permissions on its topics, and a pipeline needs its
 //! creator to have them.
 
-use leat_broker::Broker;
 use leat_client::sql::{Event, Sql};
 use leat_client::{
     Acl, AclFilter, AclOperation, AclResource, Admin, AdminConfig, Login, ScramChange, ScramMechanism, SecurityProtocol,
@@ -9,7 +8,7 @@ use leat_client::{
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use crate::harness::{Registry, skip_unless_leat, start, wait_until_async};
+use crate::harness::{Broker, Registry, skip_unless_leat, start, wait_until_async};
 
 /// A broker with an administrator and a user, `ann`, who has no permissions.
 struct Fixture {

@@ -1,13 +1,12 @@
 //! Delegation tokens: a program authenticates with one as its owner until it expires.
 
-use leat_broker::Broker;
 use leat_client::{
     Admin, AdminConfig, Error, Login, NewDelegationToken, ScramChange, ScramMechanism, SecurityProtocol,
 };
 use leat_protocol::ErrorCode;
 use tempfile::TempDir;
 
-use crate::harness::{skip_unless_leat, start};
+use crate::harness::{Broker, skip_unless_leat, start};
 
 const AUTHORIZER: (&str, &str) = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
 
