@@ -186,7 +186,8 @@ impl Broker {
         services.pipelines.connectors.install(leat_connector_drivers::drivers());
         leat_connector_host::add_hold(&services.pipelines);
         let connector_problems = pipelines::connectors::status::problems(&services.pipelines);
-        monitor::install(&server, pipelines::stopped_pipelines(&services.pipelines), connector_problems);
+        let stopped_pipelines = pipelines::stopped_pipelines(&services.pipelines);
+        monitor::install(&server, stopped_pipelines, connector_problems, shadowed_topics(&services.pipelines));
         leat_backup::restore::topic::install(&server);
         let topic_observer: Arc<dyn TopicObserver> = services.coordinators.clone();
         let context = ShardContext {
@@ -555,6 +556,19 @@ impl Drop for Broker {
     fn drop(&mut self) {
         self.shut_down();
     }
+}
+
+fn shadowed_topics(pipelines: &Arc<pipelines::Pipelines>) -> exposure::ShadowedTopics {
+    let pipelines = Arc::downgrade(pipelines);
+    Box::new(move || {
+        let topics = pipelines.upgrade()?.shadows()?.into_iter().map(|shadow| exposure::ShadowedTopic {
+            topic: shadow.topic,
+            definition: shadow.name,
+            owner: shadow.owner,
+            is_in_effect: shadow.reads_topic,
+        });
+        Some(topics.collect())
+    })
 }
 
 /// Blocks on a future on a separate thread, because the caller's thread may be driving a runtime

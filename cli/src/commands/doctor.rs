@@ -18,8 +18,9 @@ use crate::terminal::table::escape_controls;
 #[command(after_help = "\
 Every broker reports its open ports, unencrypted traffic, gaps in authorization
 and ignored security keys, each with the key and the remedy. Brokers log the
-same list at startup. With an authorizer, the command needs describe and
-describe-configs on the cluster.
+same list at startup. The command also lists the SQL definitions that shadow a
+topic. With an authorizer, it needs describe and describe-configs on the
+cluster.
 
 The exit code is 0 if nothing is exposed, even if settings are ignored; 1 if
 something is; and 3 if nothing is, but a broker did not respond.

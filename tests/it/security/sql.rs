@@ -1,6 +1,8 @@
 //! SQL authorization: each statement needs permissions on its topics, and a pipeline needs its
 //! creator to have them.
 
+mod names;
+
 use leat_client::sql::{Event, Sql};
 use leat_client::{
     Acl, AclFilter, AclOperation, AclResource, Admin, AdminConfig, Login, ScramChange, ScramMechanism, SecurityProtocol,

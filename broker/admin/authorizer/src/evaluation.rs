@@ -35,6 +35,22 @@ pub fn can_alter_acls(config: &Config, image: &Image, client: Client<'_>) -> boo
         || authorize(config, image.acls(), client, Operation::Alter, Resource::Cluster, CLUSTER)
 }
 
+/// Whether a client may decide what the name of a topic means in other users' SQL.
+pub fn can_define_name(config: &Config, image: &Image, client: Client<'_>, topic: &str) -> bool {
+    let is_allowed = |operation| {
+        authorize(config, image.acls(), client, operation, Resource::Cluster, CLUSTER)
+            || authorize(config, image.acls(), client, operation, Resource::Topic, topic)
+    };
+    !is_authorization_enabled(config) || [Operation::Create, Operation::Alter].into_iter().any(is_allowed)
+}
+
+/// Whether a missing topic is left to the pipeline of a view, instead of being created on first use.
+pub fn is_reserved_for_view(config: &Config, image: &Image, topic: &str) -> bool {
+    let owner = image.statement(topic).and_then(|view| view.creator.as_ref());
+    image.is_missing_view_topic(topic)
+        && owner.is_none_or(|owner| can_define_name(config, image, owner.client(), topic))
+}
+
 /// Whether a client may send SQL, which needs some permission on at least one topic. Each statement
 /// is authorized separately when it is executed.
 pub fn can_use_sql(config: &Config, image: &Image, client: Client<'_>) -> bool {

@@ -19,4 +19,7 @@ pub mod operation;
 pub use authorized::{Authorized, Cluster, HasAclResource, SubjectName, TopicName, User};
 pub use authorizer::{Authorizer, Denial, DenialLog};
 pub use caller::Caller;
-pub use evaluation::{CachingAuthorizer, authorize, can_alter_acls, can_use_sql, is_authorization_enabled};
+pub use evaluation::{
+    CachingAuthorizer, authorize, can_alter_acls, can_define_name, can_use_sql, is_authorization_enabled,
+    is_reserved_for_view,
+};

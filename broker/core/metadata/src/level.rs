@@ -17,7 +17,7 @@ pub const LEAT_FEATURE_NAME: &str = "leat.version";
 /// The levels that this release supports. Add a level when brokers start to send messages or write
 /// log entries that the previous release would misinterpret. They must not do so before the cluster
 /// is at that level. The oldest level is dropped together with the releases that need it.
-pub const SUPPORTED_LEVELS: Levels = Levels { min_level: 1, max_level: 5 };
+pub const SUPPORTED_LEVELS: Levels = Levels { min_level: 1, max_level: 6 };
 
 /// The level from which broker configurations may contain Kafka keys that have no effect in Leat.
 /// Releases that support only level 1 reject every change to a configuration that contains one.
@@ -86,6 +86,10 @@ pub const TOPIC_RESTORE_LEVEL: u32 = 4;
 /// owner, and the metadata records how the cluster is secured. Releases that support only lower
 /// levels do not know these records, files and requests.
 pub const INTEGRITY_LEVEL: u32 = 5;
+
+/// The level from which a stream or table can be stored under a name that is qualified by its user.
+/// Releases that support only lower levels would apply such a declaration to all users.
+pub const QUALIFIED_NAMES_LEVEL: u32 = 6;
 
 /// The range of feature levels that a broker supports; zeros if it has not reported it yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -8,13 +8,16 @@ use std::sync::Arc;
 use leat_metadata::Statement;
 use leat_metadata::acl::Operation;
 use leat_plan::PhysicalPlan;
-use leat_planner::compile::{self, Action, Definition, MATERIALIZED_SETTING};
+use leat_planner::compile::{self, Action, Aliases, Definition, MATERIALIZED_SETTING};
 
 use super::stored::{self, CompiledText, GRAPH_RULES_VERSION, rules_version};
 use super::{AuthContext, CatalogError, view_topics};
 
 /// The setting that marks a definition left behind by a terminated pipeline.
 pub const ORPHANED_SETTING: &str = "left";
+
+/// Marks the stored statement of a stream that nobody has declared.
+pub const INFERRED_SETTING: &str = "inferred.columns";
 
 /// A statement, and what it compiles to.
 #[derive(Debug, Clone)]
@@ -207,9 +210,33 @@ impl Catalog {
         self.entries.iter().filter(is_dependent).collect()
     }
 
+    /// The part of the catalog that is visible to a client, with the client's aliases.
+    pub fn for_client(mut self: Arc<Catalog>, auth: AuthContext<'_>) -> Arc<Catalog> {
+        if !auth.is_admin() {
+            Arc::make_mut(&mut self).hide_unauthorized(auth);
+        }
+        let own = self.entries.iter().filter(|entry| auth.is_creator_of(&entry.statement));
+        let aliases = Aliases::of(own.filter_map(CatalogEntry::definition));
+        if aliases != self.definitions.aliases {
+            Arc::make_mut(&mut self).definitions.aliases = aliases;
+        }
+        self
+    }
+
+    /// Hides the definition with exactly this name.
+    pub fn hide(&mut self, name: &str) {
+        self.definitions.remove(name);
+        self.entries.iter_mut().filter(|entry| entry.statement.name == name).for_each(|entry| entry.is_hidden = true);
+    }
+
+    /// Like [`Catalog::find`], but also finds a hidden statement.
+    pub(crate) fn entry_named(&self, name: &str) -> Option<&CatalogEntry> {
+        find_by_name(self.entries.iter(), name)
+    }
+
     /// Hides statements about topics that a client may not describe, unless the client created
     /// them.
-    pub fn hide_unauthorized(&mut self, auth: AuthContext<'_>) {
+    fn hide_unauthorized(&mut self, auth: AuthContext<'_>) {
         for entry in &mut self.entries {
             let (statement, definition) = (&entry.statement, entry.definition());
             let can_describe_topic = match definition {

@@ -14,6 +14,10 @@ pub enum CatalogError {
     UnknownSavepoint { name: String },
     #[error("the name {name} is already in use: choose another one")]
     NameInUse { name: String },
+    #[error(
+        "{owner} has defined {name} differently, without a permission on that name: drop it, or choose another name"
+    )]
+    NameTaken { name: String, owner: String },
     #[error("{topic} is an internal topic, which SQL cannot create, write or delete; use another topic")]
     InternalTopic { topic: String },
     #[error("dropping {name} needs the permission to describe the topics that it reads")]
@@ -47,7 +51,7 @@ impl CatalogError {
             Self::UnknownName { .. } | Self::UnknownPipeline { .. } | Self::UnknownSavepoint { .. } => {
                 ErrorKind::NotFound
             }
-            Self::NameInUse { .. } => ErrorKind::AlreadyExists,
+            Self::NameInUse { .. } | Self::NameTaken { .. } => ErrorKind::AlreadyExists,
             Self::InternalTopic { .. } | Self::HiddenSources { .. } => ErrorKind::Denied,
             Self::StoredPlan(_) | Self::PlannerCrash(_) => ErrorKind::Internal,
             Self::NotAPipeline | Self::EmptyText | Self::NoJoin | Self::NoDefinition | Self::Sql(_) => {

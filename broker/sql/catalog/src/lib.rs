@@ -10,6 +10,7 @@ mod catalog;
 mod connectors;
 mod error;
 mod lineage;
+pub mod names;
 mod stages;
 mod statement;
 mod stored;
@@ -24,14 +25,14 @@ use leat_metadata::{Image, Statement};
 use leat_plan::Source;
 use leat_planner::compile::{Action, Definition, FunctionAction, JOINED_SUFFIX};
 
-pub use self::catalog::{Catalog, CatalogEntry, ORPHANED_SETTING};
+pub use self::catalog::{Catalog, CatalogEntry, INFERRED_SETTING, ORPHANED_SETTING};
 pub use self::error::CatalogError;
 pub use self::lineage::{Lineage, cycles};
 pub use self::stages::StageTasks;
 pub use self::statement::{Denial, authorize_change, authorize_statement, protect_internal_topics};
 pub use self::stored::{
     GRAPH_RULES_VERSION, TYPE_PREFIX, function_statement_name, migration, recompile, redact_statements, rules_version,
-    types_of,
+    type_statement_name, types_of,
 };
 use leat_authorizer::{authorize, can_alter_acls};
 

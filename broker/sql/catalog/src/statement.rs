@@ -13,6 +13,8 @@ use super::{AuthContext, Catalog, CatalogEntry, CatalogError, MissingPermission,
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Denial {
     MissingPermission(MissingPermission),
+    /// The permission is needed only because a definition has the name of the topic.
+    TopicName(MissingPermission),
     /// An error that granting a permission would not fix.
     Other(CatalogError),
 }
@@ -54,9 +56,9 @@ pub fn protect_internal_topics(image: &Image, catalog: &Catalog, action: &Action
 pub fn authorize_statement(auth: AuthContext<'_>, catalog: &Catalog, action: &Action) -> Result<(), Denial> {
     let authorize_entry_change = |entry: &CatalogEntry| Ok(authorize_change(auth, Some(catalog), &entry.statement)?);
     let authorize_pipeline_change = |name: &str| authorize_entry_change(catalog.pipeline_or_view(name)?);
+    super::names::authorize_name(auth, catalog, action)?;
     match action {
         Action::Define { definition, already_exists: false, .. } => {
-            authorize_name(auth, catalog, &definition.name)?;
             auth.require_connector(definition)?;
             if definition.connector.is_some() && auth.image.topic(&definition.topic).is_none() {
                 authorize_create(auth, &format!("{}-rejected", definition.topic))?;
@@ -67,7 +69,6 @@ pub fn authorize_statement(auth: AuthContext<'_>, catalog: &Catalog, action: &Ac
             }
         }
         Action::Create { plan, definition, upstream_join, already_exists: false, .. } => {
-            authorize_name(auth, catalog, &definition.name)?;
             if catalog.definitions.get(&definition.name).is_some_and(|old| definition.recreates_topic_of(old)) {
                 auth.require(Delete, &definition.topic)?;
                 authorize_create(auth, &definition.topic)?;
@@ -82,7 +83,6 @@ pub fn authorize_statement(auth: AuthContext<'_>, catalog: &Catalog, action: &Ac
         Action::Insert { plan, .. } => authorize_pipeline(auth, plan, &plan.output().topic, None),
         Action::InsertValues { topic, .. } | Action::Advance { topic, .. } => Ok(auth.require(Write, topic)?),
         Action::DefineView { definition, already_exists: false, .. } => {
-            authorize_name(auth, catalog, &definition.name)?;
             Ok(view_topics(definition).into_iter().try_for_each(|topic| auth.require(Read, topic))?)
         }
         Action::Push { .. } | Action::Query(_) | Action::Pull(_) | Action::Print(_) | Action::AssertRow(_) => {
@@ -175,16 +175,6 @@ pub fn authorize_change(
 /// Other users call a function, so only its owner and administrators may change it.
 fn authorize_function_change(auth: AuthContext<'_>, catalog: &Catalog, function: &UserFunction) -> Result<(), Denial> {
     catalog.function_statement(function).map_or(Ok(()), |statement| Ok(authorize_change(auth, None, statement)?))
-}
-
-/// Checks that the client may define this name: it is unused, or the client may change the
-/// statement that has it.
-fn authorize_name(auth: AuthContext<'_>, catalog: &Catalog, name: &str) -> Result<(), Denial> {
-    if catalog.is_hidden(name) {
-        return Err(CatalogError::NameInUse { name: name.to_string() }.into());
-    }
-    let entry = catalog.visible().find(|entry| entry.statement.name == name);
-    entry.map_or(Ok(()), |entry| Ok(authorize_change(auth, Some(catalog), &entry.statement)?))
 }
 
 /// Checks that the client may run a pipeline.

@@ -18,7 +18,13 @@ use super::CatalogError;
 /// The first rules version that has graphs and inlined views.
 pub const GRAPH_RULES_VERSION: u32 = 3;
 
-const FUNCTION_NAME_PREFIX: &str = "function ";
+pub(crate) const FUNCTION_NAME_PREFIX: &str = "function ";
+pub(crate) const TYPE_NAME_PREFIX: &str = "type ";
+
+/// The name under which a `CREATE TYPE` statement is stored, so that it does not conflict with a table.
+pub fn type_statement_name(name: &str) -> String {
+    format!("{TYPE_NAME_PREFIX}{name}")
+}
 
 /// The name under which a function is stored, so that it does not conflict with a table.
 pub fn function_statement_name(function: &UserFunction) -> String {

@@ -109,6 +109,13 @@ impl Pipelines {
         catalog
     }
 
+    /// The definitions that shadow topics; `None` if that is not known yet. It compiles nothing.
+    pub fn shadows(&self) -> Option<Vec<leat_sql_catalog::names::Shadow>> {
+        let image = self.server.image();
+        let is_known = self.catalog.lock().is_some() || image.statements().all(|it| it.creator.is_none());
+        is_known.then(|| self.last_catalog().shadows(&self.server.config(), &image))
+    }
+
     /// The catalog that was compiled last, for threads whose stack is too small to compile.
     pub(crate) fn last_catalog(&self) -> Arc<Catalog> {
         self.catalog.lock().as_ref().map(|(_, catalog)| catalog.clone()).unwrap_or_default()

@@ -16,8 +16,15 @@ pub(super) fn expand(
     settings: &Overrides,
 ) -> Result<Option<(Statement, Overrides)>, Failure> {
     let StatementKind::AddColumns { name, columns } = &statement.kind else { return Ok(None) };
-    let stored = &catalog.find(&name.text)?.statement;
-    if settings.get(DIALECT_SETTING).and_then(|name| Dialect::from_name(name)) == Some(Dialect::Postgres) {
+    let aliases = &catalog.definitions.aliases;
+    let entry = catalog.find(aliases.resolve(name).as_ref().unwrap_or(&name.text))?;
+    let stored = &entry.statement;
+    if let Some(definition) = entry.definition().filter(|it| it.alias.is_some()) {
+        // Its text has the alias, which means something else to other users.
+        if !aliases.contains(definition) {
+            return Err(Failure::new(ErrorKind::Denied, format!("only its owner can alter {}", stored.name)));
+        }
+    } else if settings.get(DIALECT_SETTING).and_then(|name| Dialect::from_name(name)) == Some(Dialect::Postgres) {
         let folded = if name.quoted { name.text.clone() } else { name.text.to_ascii_lowercase() };
         if stored.name != folded && (name.quoted || catalog.find(&folded)?.statement.name == folded) {
             let message = format!("'{folded}' and '{}' differ only in case: quote the exact name", stored.name);

@@ -127,8 +127,10 @@ fn check_topic(server: &Server, assert: &Assert) -> CheckResult {
 fn check_source(pipelines: &Pipelines, authorizer: &SqlAuthorizer<'_>, assert: &Assert) -> CheckResult {
     let catalog = authorizer.filter_catalog(pipelines.catalog(&pipelines.server.image()));
     let kind = if assert.kind == AssertTarget::Stream { SourceKind::Stream } else { SourceKind::Table };
-    let mut candidates = catalog.definitions.iter().filter(|definition| definition.kind == kind);
-    let Some(definition) = candidates.find(|definition| definition.name.eq_ignore_ascii_case(&assert.name)) else {
+    let candidates = || catalog.definitions.iter().filter(|definition| definition.kind == kind);
+    let own = candidates()
+        .find(|it| catalog.definitions.aliases.contains(it) && it.declared_name().eq_ignore_ascii_case(&assert.name));
+    let Some(definition) = own.or_else(|| candidates().find(|it| it.name.eq_ignore_ascii_case(&assert.name))) else {
         return CheckResult::Missing;
     };
     find_mismatch(definition, assert).map_or(CheckResult::Matches, CheckResult::Differs)

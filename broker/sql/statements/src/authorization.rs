@@ -54,13 +54,8 @@ impl SqlAuthorizer<'_> {
     }
 
     /// The part of the catalog that is visible to the client.
-    pub(super) fn filter_catalog(&self, mut catalog: Arc<Catalog>) -> Arc<Catalog> {
-        self.with_auth_context(|auth| {
-            if !auth.is_admin() {
-                Arc::make_mut(&mut catalog).hide_unauthorized(auth);
-            }
-        });
-        catalog
+    pub(super) fn filter_catalog(&self, catalog: Arc<Catalog>) -> Arc<Catalog> {
+        self.with_auth_context(|auth| catalog.for_client(auth))
     }
 
     /// Whether the client is allowed to know that a topic exists.
@@ -253,15 +248,25 @@ pub(super) fn authorize_as(
     }
     let auth = AuthContext { config: &config, image: &image, client };
     if !caller.is_internal() && !auth.is_admin() {
-        authorize_statement(auth, catalog, action).map_err(|denial| match denial {
-            Denial::MissingPermission(missing) => {
+        authorize_statement(auth, catalog, action).inspect_err(|denial| {
+            if let Denial::MissingPermission(missing) | Denial::TopicName(missing) = denial {
                 server.audit.denied(client, missing.operation, missing.resource, &missing.name);
-                Failure::from(missing)
             }
-            Denial::Other(reason) => reason.into(),
         })?;
     }
+    leat_sql_catalog::names::check_existing(auth, catalog, action)?;
     Ok(protect_internal_topics(&image, catalog, action)?)
+}
+
+impl From<Denial> for Failure {
+    fn from(denial: Denial) -> Failure {
+        match denial {
+            Denial::MissingPermission(missing) => missing.into(),
+            Denial::TopicName(missing) => Failure::from(missing)
+                .with_hint("The statement would take the name of that topic: choose another name."),
+            Denial::Other(reason) => reason.into(),
+        }
+    }
 }
 
 fn session_expired() -> ScriptError {

@@ -234,7 +234,8 @@ pub(super) async fn insert(
 ) -> Result<(), ScriptError> {
     let server = &pipelines.server;
     let (source, output) = (plan.source().topic.clone(), plan.output().topic.clone());
-    let mut names = (1..).map(|number| format!("INSERT_{into}_{number}"));
+    let target = catalog.definitions.get(into).map_or(into, |target| target.declared_name());
+    let mut names = (1..).map(|number| format!("INSERT_{target}_{number}"));
     let name = names.find(|name| server.image().statement(name).is_none()).unwrap_or_default();
     let (record, notices) = check(server, catalog, stored, &name, &mut plan, &output).await?;
     out.send_notices(notices).await?;

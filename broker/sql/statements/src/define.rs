@@ -5,7 +5,7 @@ use leat_metadata::{ErrorKind, Kind, Record};
 use leat_node::server::Server;
 use leat_planner::compile::{Definition, SourceKind};
 use leat_planner::sql;
-use leat_sql_catalog::rules_version;
+use leat_sql_catalog::{rules_version, type_statement_name};
 use leat_sql_runtime::Pipelines;
 use leat_values::logical::LogicalType;
 
@@ -135,11 +135,6 @@ pub(super) fn kind_name(definition: &Definition) -> &'static str {
         SourceKind::Stream => "Stream",
         SourceKind::Table => "Table",
     }
-}
-
-/// The name under which a `CREATE TYPE` statement is stored. No stream can have such a name.
-fn type_statement_name(name: &str) -> String {
-    format!("type {name}")
 }
 
 /// `CREATE TYPE`.

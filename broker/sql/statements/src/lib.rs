@@ -41,6 +41,7 @@ mod savepoint;
 mod schemas;
 mod script_memory;
 mod settings;
+mod shadowing;
 mod show;
 mod show_connectors;
 mod start;
@@ -366,7 +367,9 @@ async fn execute_statements(
         let cx = infer::Context { authorizer: &authorizer, settings: &statement_settings, out, pipelines };
         if boxed(undeclared.store_for(cx, &catalog, &compiled.action)).await? {
             catalog = visible_catalog();
-            compiled = settings::compile(server, &catalog, statement, cx.settings, script.until_end)?;
+            shadowing::hide_shadows(&authorizer, &mut catalog, statement)?;
+            statement_settings.extend(catalog.definitions.aliases.settings_for(&statement.text));
+            compiled = settings::compile(server, &catalog, statement, &statement_settings, script.until_end)?;
         }
         let Compiled { mut action, mut notices } = compiled;
         if let Action::DefineView { definition, already_exists: false, replaces } = &action {

@@ -13,7 +13,7 @@ use leat_sql_runtime::Catalog;
 
 use super::infer::{self, UndeclaredTopics};
 use super::schemas::CallerSubjects;
-use super::{Failure, ScriptError, boxed, rules, settings, statistics, system_catalog};
+use super::{Failure, ScriptError, boxed, rules, settings, shadowing, statistics, system_catalog};
 
 pub(super) struct PreparedStatement {
     pub(super) compiled: Compiled,
@@ -35,12 +35,13 @@ pub(super) struct PreparedStatement {
 /// this statement.
 pub(super) async fn prepare(
     session: infer::Context<'_>,
-    catalog: Arc<Catalog>,
+    mut catalog: Arc<Catalog>,
     statement: &Statement,
     later_refusal: Option<&Failure>,
     until_end: bool,
 ) -> Result<PreparedStatement, ScriptError> {
     let (authorizer, server) = (session.authorizer, session.authorizer.server);
+    session.out.send_notices(shadowing::hide_shadows(authorizer, &mut catalog, statement)?).await?;
     let settings = settings::effective_settings(server, &catalog, statement, session.settings);
     let cx = infer::Context { settings: &settings, ..session };
     if !rules::is_default(server, &catalog, statement, session.settings) {
@@ -123,6 +124,7 @@ async fn compile(
         definition.type_origin = TypeOrigin::Header;
         settings.insert(TYPE_ORIGIN_SETTING.to_owned(), definition.type_origin.setting());
     }
+    shadowing::qualify_if_needed(cx.authorizer, &catalog, statement, &mut compiled, &mut settings)?;
     Ok(PreparedStatement {
         parameters,
         compiled,

@@ -77,7 +77,7 @@ pub(super) fn absent_event_time(server: &Server, catalog: &Catalog, source: &Sou
     let entry = catalog.find(&source.name).ok()?;
     let has = |setting: &str| entry.statement.settings.contains_key(setting);
     let definition =
-        entry.definition().filter(|_| has(super::infer::INFERRED_SETTING) && !has(compile::TYPE_ORIGIN_SETTING))?;
+        entry.definition().filter(|_| has(leat_sql_catalog::INFERRED_SETTING) && !has(compile::TYPE_ORIGIN_SETTING))?;
     let (name, column) =
         (&source.name, compile::absent_event_time(definition, &ImageVersions { server, author: None })?);
     Some(format!(

@@ -11,12 +11,11 @@ use leat_planner::compile::{
     MATERIALIZED_SETTING, RULES_SETTING, Session,
 };
 use leat_planner::sql::{Statement, StatementKind};
-use leat_sql_catalog::{GRAPH_RULES_VERSION, rules_version};
+use leat_sql_catalog::{GRAPH_RULES_VERSION, INFERRED_SETTING, rules_version};
 use leat_sql_runtime::{Catalog, ORPHANED_SETTING, TYPE_PREFIX};
 use leat_values::postgres::PgType;
 
 use super::Failure;
-use super::infer::INFERRED_SETTING;
 
 /// Tests define this variable to create the pipelines of earlier releases.
 const RELEASED_PLANS_VARIABLE: &str = "${released_plans}";
@@ -226,6 +225,7 @@ pub(super) fn effective_settings(
         [MATERIALIZED_SETTING, ORPHANED_SETTING, VIEW_SETTING, INFERRED_SETTING, ENGINE_SETTING].contains(&name)
             || [JOIN_ORDER_SETTING, compile::TYPE_ORIGIN_SETTING, compile::RELEASED_TYPES_SETTING].contains(&name)
             || name.starts_with(compile::SCHEMA_SETTING_PREFIX)
+            || name.starts_with(compile::ALIAS_PREFIX)
     };
     settings.retain(|name, value| !is_variable(name) && !is_marker(name) && !compile::is_secret_setting(name, value));
     if !matches!(statement.kind, StatementKind::Select(_) | StatementKind::Show(..)) {
@@ -238,6 +238,7 @@ pub(super) fn effective_settings(
     {
         settings.entry(DIALECT_SETTING.to_owned()).or_insert_with(|| dialect.name().to_owned());
     }
+    settings.extend(catalog.definitions.aliases.settings_for(&statement.text));
     let text = statement.text.to_uppercase();
     let types = catalog.definitions.types().iter().filter(|(name, _)| text.contains(name.as_str()));
     for (name, named) in types {
@@ -338,7 +339,9 @@ fn predecessor(server: &Server, catalog: &Catalog, kind: &StatementKind) -> Opti
         Some(_) => None,
         None => {
             let mut entry = catalog.visible().filter(|entry| !catalog.definitions.is_orphaned(&entry.statement.name));
-            let entry = entry.find(|entry| name.is_some_and(|name| name.matches(&entry.statement.name)))?;
+            let (name, qualified) = (name?, catalog.definitions.aliases.resolve(name?));
+            let is_named = |other: &str| qualified.as_ref().map_or_else(|| name.matches(other), |it| it == other);
+            let entry = entry.find(|entry| is_named(&entry.statement.name))?;
             Some(leat_metadata::Statement::clone(&entry.statement))
         }
     }

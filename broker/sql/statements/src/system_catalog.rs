@@ -1,5 +1,6 @@
 //! Takes the snapshot behind `pg_catalog` and `information_schema`, of only what the client may see.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,9 +54,10 @@ pub(super) async fn add_to(
     statement: &Statement,
 ) -> Result<(), ScriptError> {
     let image = cx.authorizer.server.image();
-    let declared: BTreeSet<String> = catalog.definitions.iter().map(|it| it.name.to_lowercase()).collect();
+    let listed = listed_definitions(cx, catalog, statement);
+    let declared: BTreeSet<String> = listed.iter().map(|it| it.name.to_lowercase()).collect();
     let (joins, definitions): (Vec<&Definition>, Vec<&Definition>) =
-        catalog.definitions.iter().partition(|it| it.name.ends_with(JOINED_SUFFIX));
+        listed.iter().map(|it| &**it).partition(|it| it.name.ends_with(JOINED_SUFFIX));
     let is_listed = |topic: &Topic| {
         !topic.is_internal()
             && topic.role == TopicRole::User
@@ -79,6 +81,20 @@ pub(super) async fn add_to(
     }
     Arc::make_mut(catalog).definitions.set_system(system);
     Ok(())
+}
+
+/// The definitions that the client can name, each with the name that the client uses.
+fn listed_definitions<'a>(cx: Context<'_>, catalog: &'a Catalog, statement: &Statement) -> Vec<Cow<'a, Definition>> {
+    let aliases = &catalog.definitions.aliases;
+    let listed = |it: &'a Definition| {
+        if aliases.contains(it) {
+            return Some(Cow::Owned(Definition { name: it.declared_name().to_owned(), ..it.clone() }));
+        }
+        let name = Identifier { text: it.name.clone(), quoted: false, schema: None, at: statement.at };
+        let is_ignored = cx.authorizer.with_auth_context(|auth| catalog.ignored_definition(auth, &name)).is_some();
+        (!is_ignored && aliases.resolve(&name).is_none()).then_some(Cow::Borrowed(it))
+    };
+    catalog.definitions.iter().filter_map(listed).collect()
 }
 
 fn with_privileges(cx: Context<'_>, mut relation: Relation, topic: &str) -> Relation {

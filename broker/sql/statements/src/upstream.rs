@@ -16,7 +16,7 @@ use leat_sql_catalog::{Lineage, query_topics};
 use leat_sql_runtime::budget::max_message_bytes;
 use leat_sql_runtime::{Catalog, CatalogEntry, PipelineState, Pipelines, Reports, StageReport};
 
-use super::infer::{INFERRED_SETTING, widening_hint};
+use super::infer::widening_hint;
 use super::{EventSender, ScriptError, boxed, connectors, progress, query};
 
 /// How often a continuous query reports.
@@ -225,8 +225,11 @@ impl<'a> Upstream<'a> {
     }
 
     fn inference_hint(&self, entry: &CatalogEntry) -> Option<String> {
-        let is_inferred =
-            |name: &str| self.visible.find(name).is_ok_and(|it| it.statement.settings.contains_key(INFERRED_SETTING));
+        let is_inferred = |name: &str| {
+            self.visible
+                .find(name)
+                .is_ok_and(|it| it.statement.settings.contains_key(leat_sql_catalog::INFERRED_SETTING))
+        };
         let stream = &entry.plan.as_ref()?.sources().find(|source| is_inferred(&source.name))?.name;
         Some(format!(" The types of {stream} were inferred. {}", widening_hint(stream)))
     }

@@ -21,6 +21,7 @@ use super::checks::Checks;
 pub use super::checks::run;
 use super::report::{BrokerReport, LiveBroker, ReplicaReport, ReportRequest, TopicReport};
 use super::usage::DiskUsage;
+use crate::exposure::{ShadowedTopic, ShadowedTopics};
 
 /// By this time after a broker has started, every other broker has noticed that, or has seen the
 /// heartbeats of its previous process expire.
@@ -38,6 +39,7 @@ pub(super) struct Monitor {
     is_stopping: AtomicBool,
     stopped_pipelines: StoppedPipelines,
     connector_problems: ConnectorProblems,
+    shadowed_topics: ShadowedTopics,
     pub(super) usage: Arc<DiskUsage>,
     pub(super) checks: Checks,
     /// Held while a client's request for health, status or a restart check runs. The compute pool
@@ -52,7 +54,12 @@ pub(super) struct Monitor {
 }
 
 /// Lets the broker respond to requests for its report. The functions must not keep `server` alive.
-pub fn install(server: &Arc<Server>, stopped_pipelines: StoppedPipelines, connector_problems: ConnectorProblems) {
+pub fn install(
+    server: &Arc<Server>,
+    stopped_pipelines: StoppedPipelines,
+    connector_problems: ConnectorProblems,
+    shadowed_topics: ShadowedTopics,
+) {
     server.monitor.get_or_init(|| {
         Arc::new(Monitor {
             server: Arc::downgrade(server),
@@ -60,6 +67,7 @@ pub fn install(server: &Arc<Server>, stopped_pipelines: StoppedPipelines, connec
             is_stopping: AtomicBool::new(false),
             stopped_pipelines,
             connector_problems,
+            shadowed_topics,
             usage: Arc::default(),
             checks: Checks::default(),
             describing: AsyncMutex::default(),
@@ -68,6 +76,11 @@ pub fn install(server: &Arc<Server>, stopped_pipelines: StoppedPipelines, connec
             live_since: Mutex::default(),
         })
     });
+}
+
+/// `None` while the broker is starting.
+pub(crate) fn shadowed_topics(server: &Server) -> Option<Vec<ShadowedTopic>> {
+    (Monitor::of(server)?.shadowed_topics)()
 }
 
 /// From now on, this broker's replicas do not count for the restart of another broker.

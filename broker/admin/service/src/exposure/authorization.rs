@@ -8,7 +8,7 @@ use leat_metadata::acl::{Acl, Network, Permission};
 use super::ports::{any_authenticates, authenticates};
 use super::{Exposure, Kind};
 
-const AUTHORIZER: &str = "authorizer.class.name";
+pub(super) const AUTHORIZER: &str = "authorizer.class.name";
 const ENABLE_AUTHORIZER: &str =
     "set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and super.users";
 const ANONYMOUS: &str = "User:ANONYMOUS";

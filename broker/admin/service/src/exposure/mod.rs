@@ -1,29 +1,33 @@
 //! What a broker's settings leave open, and which of its security settings have no effect.
 //!
-//! [`assess`] is the only source of such warnings: the broker logs its result at startup, and
-//! `leat doctor` requests it from every broker. It does no I/O, and never reveals a secret or the
-//! name of a resource.
+//! The broker logs the result of [`assess`] at startup, and `leat doctor` requests it from every
+//! broker. It does no I/O, and never reveals a secret or the name of a resource.
 //!
 //! ```text
 //! ports          listeners, the peer port and HTTP: who can connect, and what is encrypted
 //! authorization  what the authorizer lets through
 //! ignored        keys that nothing reads
+//! shadowed_topics  only for `leat doctor`, which gets the names that its user may describe
 //! ```
 
 mod authorization;
 mod ignored;
 mod ports;
+mod shadowed_topics;
 #[cfg(test)]
 mod tests;
 
-use leat_authorizer::Caller;
 use leat_authorizer::operation::{Describe, DescribeConfigs};
+use leat_authorizer::{Caller, TopicName};
 use leat_config::Config;
 use leat_metadata::Image;
+use leat_protocol::ErrorCode;
 
 pub(crate) use self::ports::any_authenticates;
+pub use self::shadowed_topics::{ShadowedTopic, ShadowedTopics};
+use crate::cluster::monitor;
 use crate::configs::describe::check_is_local_broker;
-use crate::{Admin, Result};
+use crate::{Admin, Error, Result};
 
 /// One setting that leaves something open or has no effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,6 +59,7 @@ pub enum Kind {
     AllowEveryone,
     AnonymousAccess,
     UnrestrictedPipeline,
+    ShadowedTopic,
     IgnoredKey,
     IgnoredPrincipal,
     IgnoredAcl,
@@ -82,6 +87,7 @@ impl Kind {
             Kind::AllowEveryone => "allow-everyone",
             Kind::AnonymousAccess => "anonymous-access",
             Kind::UnrestrictedPipeline => "unrestricted-pipeline",
+            Kind::ShadowedTopic => "shadowed-topic",
             Kind::IgnoredKey => "ignored-key",
             Kind::IgnoredPrincipal => "ignored-principal",
             Kind::IgnoredAcl => "ignored-acl",
@@ -136,6 +142,15 @@ impl Admin<'_> {
         let image = self.server.image();
         check_is_local_broker(&image, self.server.node_id, broker)?;
         let brokers = image.brokers().map(|broker| broker.node_id).collect();
-        Ok(Report { brokers, exposures: assess(&self.server.config(), Some(&image)) })
+        let shadowed = monitor::shadowed_topics(self.server).ok_or_else(|| Error::Rejected {
+            code: ErrorCode::BROKER_NOT_AVAILABLE,
+            message: "the broker is starting; try again".into(),
+        })?;
+        let mut exposures = self.with_authorizer(caller, |authorizer| {
+            let is_visible = |topic| authorizer.try_authorize::<Describe, _>(TopicName(topic)).is_some();
+            Vec::from_iter(shadowed.iter().map(|it| it.exposure(is_visible(&it.topic))))
+        });
+        exposures.extend(assess(&self.server.config(), Some(&image)));
+        Ok(Report { brokers, exposures })
     }
 }

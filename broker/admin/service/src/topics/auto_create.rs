@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use leat_authorizer::operation::Create;
-use leat_authorizer::{Authorized, Authorizer, Caller, Cluster, TopicName};
+use leat_authorizer::{Authorized, Authorizer, Caller, Cluster, TopicName, is_reserved_for_view};
 use leat_config::Config;
 use leat_metadata::Image;
 use leat_metadata::topics::{NewTopic, TopicPlanner, name, record};
@@ -79,8 +79,7 @@ pub(crate) fn plan(
     // The planner is created lazily: it counts every broker's replicas, which is only worthwhile if
     // a topic is missing.
     let mut planner = None;
-    // A view's topic is created with the view's pipeline.
-    let is_missing = |name: &&str| image.topic(name).is_none() && !image.is_missing_view_topic(name);
+    let is_missing = |name: &&str| image.topic(name).is_none() && !is_reserved_for_view(config, image, name);
     let missing = entries.iter().map(|topic| topic.0).filter(is_missing);
     Plan::from_changes(missing.take(AUTO_CREATE_TOPICS_MAX).map(|name| {
         if let Some(record) = coordinators::create_topic(name, image, writable_brokers, config, &mut *new_topic_id) {

@@ -23,13 +23,8 @@ pub(crate) fn with_auth_context<R>(call: &Call, check: impl FnOnce(AuthContext<'
 
 /// The part of the catalog that is visible to the caller.
 pub(super) fn visible_catalog(call: &Call) -> Arc<Catalog> {
-    let mut catalog = call.services.pipelines.catalog(&call.server().image());
-    with_auth_context(call, |auth| {
-        if !auth.is_admin() {
-            Arc::make_mut(&mut catalog).hide_unauthorized(auth);
-        }
-    });
-    catalog
+    let catalog = call.services.pipelines.catalog(&call.server().image());
+    with_auth_context(call, |auth| catalog.for_client(auth))
 }
 
 /// A hidden pipeline gets the same error as one that does not exist.

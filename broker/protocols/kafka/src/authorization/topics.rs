@@ -1,6 +1,7 @@
 //! Authorization of the topic and partition APIs. No response reveals whether a topic exists if the
 //! client is not authorized to describe it.
 
+use leat_authorizer::is_reserved_for_view;
 use leat_metadata::acl::Operation::{ClusterAction, Create, Describe};
 use leat_metadata::acl::Resource::Topic;
 use leat_protocol::messages::*;
@@ -30,7 +31,9 @@ impl Authorize for MetadataRequest {
         let auto_creates = context.server.config().auto_create_topics_enable && self.allow_auto_topic_creation;
         let denied = extract_denied(requested, |requested| match &requested.name {
             Some(name) if requested.topic_id.is_nil() => {
-                let would_create = auto_creates && image.topic(name).is_none() && !image.is_missing_view_topic(name);
+                let would_create = auto_creates
+                    && image.topic(name).is_none()
+                    && !is_reserved_for_view(&context.server.config(), &image, name);
                 context.authorize(Describe, Topic, name)
                     && (!would_create
                         || context.is_authorized_on_cluster(Create)

@@ -84,8 +84,10 @@ pub fn is_hidden_column(name: &str) -> bool {
 /// A stream or table: a topic with columns.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Definition {
-    /// Its name, as written.
+    /// Its name, as written, or qualified by its owner.
     pub name: String,
+    /// For a qualified name: the name as written, by which only its owner can refer to it.
+    pub alias: Option<String>,
     /// Stream or table.
     pub kind: SourceKind,
     /// The dialect of queries over it.
@@ -200,6 +202,7 @@ impl Definition {
             type_origin: super::TypeOrigin::Statement,
             constraints: Vec::new(),
             view: None,
+            alias: None,
         }
     }
 
@@ -365,6 +368,8 @@ pub struct Catalog {
     types: Types,
     /// The current version of each user-defined function.
     pub functions: super::UserFunctions,
+    /// Only in the copy of one client or statement. They take precedence over all other names.
+    pub aliases: super::Aliases,
     /// Only in the copy that one statement is compiled with.
     statistics: Statistics,
     /// Likewise, and only if that statement needs it.
@@ -454,6 +459,11 @@ impl Catalog {
         })
     }
 
+    /// The catalog for a statement, unless this one has the same aliases.
+    pub(super) fn with_aliases(&self, aliases: super::Aliases) -> Option<Catalog> {
+        (aliases != self.aliases).then(|| Catalog { aliases, ..self.clone() })
+    }
+
     /// Adds the virtual tables of a pipeline.
     pub fn put_counts(&mut self, pipeline: &str) {
         self.put_virtual_table(format!("{pipeline}{COUNTS_SUFFIX}"), &COUNTS_COLUMNS);
@@ -538,6 +548,9 @@ impl Catalog {
     pub fn find(&self, name: &Identifier) -> Option<&Definition> {
         if self.is_system_name(name) {
             return None;
+        }
+        if let Some(qualified) = self.aliases.resolve(name) {
+            return self.get(&qualified);
         }
         let all_definitions = || self.definitions.values().chain(self.counts_tables.values());
         self.get(&name.text).or_else(|| all_definitions().find(|other| name.matches(&other.name)))

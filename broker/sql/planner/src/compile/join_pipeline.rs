@@ -87,7 +87,7 @@ fn combined_row(stream: &Definition, table: &Definition) -> Definition {
     for (index, column) in stream.columns.iter().chain(&table.columns).enumerate() {
         let mut name = column.name.clone();
         while columns.iter().any(|other| other.name.eq_ignore_ascii_case(&name)) {
-            name = format!("{}_{name}", table.name);
+            name = format!("{}_{name}", table.declared_name());
         }
         // The joined row's record has the stream's event time as its timestamp.
         let computed = (stream.time_column == Some(index) && !column.data_type.is_micros())

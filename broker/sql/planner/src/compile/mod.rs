@@ -4,6 +4,7 @@
 //! pipeline's statement is stored as SQL and recompiled when it is loaded.
 
 mod aggregate;
+mod aliases;
 mod assert;
 mod bind;
 mod call;
@@ -63,6 +64,7 @@ mod wildcard;
 mod windowed_source;
 
 pub use aggregate::AGGREGATE_FUNCTIONS as AGGREGATES;
+pub use aliases::{ALIAS_PREFIX, Aliases};
 pub use assert::RowAssertion;
 pub use catalog::{
     Bound, COUNTS_COLUMNS, COUNTS_SUFFIX, Catalog, Definition, DefinitionColumn, Dialect, SourceKind, is_hidden_column,

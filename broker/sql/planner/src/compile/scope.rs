@@ -93,7 +93,7 @@ pub(super) const PSEUDO_COLUMNS: [(&str, leat_plan::ColumnOrigin); 3] = [
 
 /// The names that can qualify a definition's columns.
 fn qualifiers_of(definition: &Definition, alias: Option<&Identifier>) -> Vec<String> {
-    std::iter::once(&definition.name).chain(alias.map(|alias| &alias.text)).cloned().collect()
+    std::iter::once(&definition.name).chain(&definition.alias).chain(alias.map(|alias| &alias.text)).cloned().collect()
 }
 
 impl Scope {

@@ -244,9 +244,14 @@ impl Session {
             .contains(&name)
                 || name.starts_with(super::SCHEMA_SETTING_PREFIX)
                 || name.starts_with(super::FUNCTION_PREFIX)
+                || name.starts_with(super::ALIAS_PREFIX)
                 || allowed_values(name).is_some()
         };
         Session { settings: settings.into_iter().filter(|(name, _)| is_known(name)).collect(), ..Session::default() }
+    }
+
+    pub(super) fn aliases(&self) -> super::Aliases {
+        super::Aliases::from_settings(&self.settings)
     }
 
     /// A session with default settings and the latest semantics version.
@@ -450,6 +455,7 @@ pub fn is_secret_setting(name: &str, value: &str) -> bool {
     let is_schema = name.starts_with(super::SCHEMA_SETTING_PREFIX) && !name.starts_with("schema.registry.");
     let has_effect = is_schema
         || name.starts_with(TYPE_PREFIX)
+        || name.starts_with(super::ALIAS_PREFIX)
         || name.starts_with(super::FUNCTION_PREFIX)
         || allowed_values(name).is_some();
     !has_effect && sql::is_secret(name, value)

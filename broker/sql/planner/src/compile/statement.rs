@@ -60,6 +60,8 @@ fn run_compiler(
     session: &Session,
     compile: impl Fn(&Catalog, &Session) -> Result<Compiled, Error>,
 ) -> Result<Compiled, Error> {
+    let aliased = catalog.with_aliases(session.aliases());
+    let catalog = aliased.as_ref().unwrap_or(catalog);
     let _system = super::system::enter(catalog);
     let precise = session.has_graph_engine().then(|| catalog.with_declared_precision(&statement.kind)).flatten();
     let compile = || -> Result<Compiled, Error> {
@@ -113,7 +115,11 @@ fn compile_kind(kind: &StatementKind, catalog: &Catalog, session: &Session) -> R
         StatementKind::Define(statement) => {
             let (already_exists, replaces) =
                 existing(&statement.name, statement.if_not_exists, statement.or_replace, catalog)?;
-            let (definition, define_notices) = define(statement, session)?;
+            let (mut definition, define_notices) = define(statement, session)?;
+            if let Some((alias, user)) = catalog.aliases.find(&statement.name) {
+                definition.name.clone_from(alias);
+                definition.qualify(user);
+            }
             notices = define_notices;
             Action::Define { definition, already_exists, replaces }
         }
@@ -235,7 +241,9 @@ fn check_table_case(kind: &StatementKind, catalog: &Catalog, session: &Session) 
     }
     for name in names.into_iter().filter(|name| !name.quoted) {
         let folded = name.text.to_ascii_lowercase();
-        if catalog.get(&folded).is_some() && catalog.find(name).is_some_and(|found| found.name != folded) {
+        if catalog.get(&folded).is_some()
+            && catalog.find(name).is_some_and(|found| found.alias.is_none() && found.name != folded)
+        {
             return Err(super::postgresql::ambiguous_case(name));
         }
     }

@@ -1,5 +1,5 @@
 //! Reports a definition that has the name of a topic which it does not read. Whoever writes that
-//! name may mean the topic, and defining it takes no permission on the topic.
+//! name may mean the topic.
 
 use leat_planner::compile::{Action, Definition};
 use leat_planner::sql::Statement;

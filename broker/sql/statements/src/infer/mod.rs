@@ -22,7 +22,7 @@ pub(super) use self::declaration::{add_columns, has_header_types};
 pub(super) use self::hidden_topics::report as report_hidden_topics;
 pub(super) use self::names::suggest_quotes;
 pub(super) use self::registered::record_types;
-pub(super) use self::undeclared::{INFERRED_SETTING, UndeclaredTopics, definition_of, widening_hint};
+pub(super) use self::undeclared::{UndeclaredTopics, definition_of, widening_hint};
 
 use leat_config::Overrides;
 use leat_node::server::Server;

@@ -5,10 +5,13 @@ use std::sync::Arc;
 
 use leat_config::Overrides;
 use leat_formats::infer::ValueSchema;
-use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, SQL_SEMANTICS_V3_LEVEL};
-use leat_planner::compile::{Action, Definition, FUNCTION_PREFIX, RULES_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin};
+use leat_metadata::{ErrorKind, INTEGRITY_LEVEL, QUALIFIED_NAMES_LEVEL, SQL_SEMANTICS_V3_LEVEL};
+use leat_planner::compile::{
+    ALIAS_PREFIX, Action, Definition, FUNCTION_PREFIX, RULES_SETTING, TYPE_ORIGIN_SETTING, TypeOrigin,
+};
 use leat_planner::sql::{self, Identifier, Statement, StatementKind};
-use leat_sql_catalog::CatalogError;
+use leat_sql_catalog::names::needs_qualified_name;
+use leat_sql_catalog::{CatalogError, INFERRED_SETTING};
 use leat_sql_runtime::Catalog;
 use leat_values::SqlState;
 use serde_json::json;
@@ -18,13 +21,10 @@ use super::sample::Extent;
 use super::usage::{InferredSchema, Usage};
 use super::{Context, names, registered};
 use crate::stored::{self, StoredStatement};
-use crate::{Event, EventSender, Failure, ScriptError, settings};
+use crate::{Event, EventSender, Failure, ScriptError, settings, shadowing};
 
 /// The maximum number of topics that are sampled for one statement.
 const TOPICS_MAX: usize = 64;
-
-/// Marks the stored statement of a stream that nobody has declared.
-pub(crate) const INFERRED_SETTING: &str = "inferred.columns";
 
 /// The undeclared topics of a statement.
 #[derive(Default)]
@@ -171,10 +171,19 @@ impl InferredStream {
     }
 
     async fn store(&self, cx: Context<'_>, catalog: &Catalog) -> Result<(), ScriptError> {
-        let (definition, name) = (self.definition.clone(), &self.definition.name);
-        cx.authorizer.authorize(catalog, &Action::Define { definition, already_exists: false, replaces: false })?;
+        let define = |definition| Action::Define { definition, already_exists: false, replaces: false };
+        let (mut definition, mut settings) = (self.definition.clone(), stream_settings(cx));
+        let is_taken = catalog.is_hidden(&definition.name);
+        if is_taken && cx.server().image().level() < QUALIFIED_NAMES_LEVEL {
+            return Err(CatalogError::NameInUse { name: definition.name }.into());
+        }
+        let shared = define(definition.clone());
+        if is_taken || cx.authorizer.with_auth_context(|auth| needs_qualified_name(auth, catalog, &shared).is_some()) {
+            settings.extend(shadowing::qualify(cx.authorizer, &mut definition));
+        }
+        let name = &definition.name.clone();
+        cx.authorizer.authorize(catalog, &define(definition))?;
         let owner = cx.authorizer.owner();
-        let mut settings = stream_settings(cx);
         settings.insert(INFERRED_SETTING.to_owned(), "true".to_owned());
         settings.insert(TYPE_ORIGIN_SETTING.to_owned(), self.definition.type_origin.setting());
         let (server, caller, empty) = (cx.server(), cx.out.caller(), Catalog::default());
@@ -229,7 +238,7 @@ fn names_unknown_column(cx: Context<'_>, catalog: &Catalog, statement: &Statemen
 /// file can be in any.
 fn stream_settings(cx: Context<'_>) -> Overrides {
     let mut settings = cx.settings.clone();
-    settings.retain(|name, _| !name.starts_with(FUNCTION_PREFIX));
+    settings.retain(|name, _| !name.starts_with(FUNCTION_PREFIX) && !name.starts_with(ALIAS_PREFIX));
     if cx.server().image().level() >= INTEGRITY_LEVEL {
         settings.entry("history".to_owned()).or_insert_with(|| "unordered".to_owned());
     }

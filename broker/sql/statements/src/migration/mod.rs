@@ -16,7 +16,7 @@ use leat_node::clock::now_ms;
 use leat_plan::PhysicalPlan;
 use leat_plan::graph::NodeKind;
 use leat_planner::compile::Action;
-use leat_sql_catalog::{AuthContext, Denial, authorize_statement};
+use leat_sql_catalog::{AuthContext, authorize_statement};
 use leat_sql_runtime::{CatalogEntry, PipelineState, Pipelines, has_fault};
 
 pub(super) use self::rescale::added_partitions;
@@ -58,11 +58,9 @@ pub(super) async fn check(
     // Like a second writer of the output, the successor needs an internal topic with another name.
     let second_writer = Action::Insert { plan: plan.clone(), into: name.clone() };
     let auth = stored.owner.map(|owner| AuthContext { config: &config, image: &image, client: owner.client() });
-    match auth.filter(|auth| !auth.is_admin()).map(|auth| authorize_statement(auth, &catalog, &second_writer)) {
-        Some(Err(Denial::MissingPermission(missing))) => Err(missing.into()),
-        Some(Err(Denial::Other(reason))) => Err(reason.into()),
-        None | Some(Ok(())) => Ok(()),
-    }
+    Ok(auth
+        .filter(|auth| !auth.is_admin())
+        .map_or(Ok(()), |auth| authorize_statement(auth, &catalog, &second_writer))?)
 }
 
 /// Replaces `old`, which continues unchanged after an error. Returns a notice if the new pipeline has

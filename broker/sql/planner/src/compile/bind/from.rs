@@ -241,7 +241,8 @@ impl<'a> Binder<'a> {
         'a: 'b,
     {
         let Some(inputs) = cx.view_inputs else { return resolve_source(name, self.catalog) };
-        let exact = inputs.iter().find(|input| input.name == name.text);
+        let qualified = cx.session.aliases().resolve(name);
+        let exact = inputs.iter().find(|input| input.name == *qualified.as_ref().unwrap_or(&name.text));
         let found = exact.or_else(|| inputs.iter().find(|input| name.matches(&input.name)));
         found.ok_or_else(|| {
             Error::of(SqlState::UNDEFINED_TABLE, name.at, format!("there is no stream or table '{}'", name.text))
@@ -251,7 +252,8 @@ impl<'a> Binder<'a> {
     /// A name as spelled in its definition.
     fn table_name(&self, name: &Identifier, cx: Context<'_>) -> String {
         match (cx.find_common_table(name), self.definition(name, cx)) {
-            (None, Ok(definition)) => definition.name.clone(),
+            (None, Ok(definition)) if name.matches(&definition.name) => definition.name.clone(),
+            (None, Ok(definition)) => definition.declared_name().to_owned(),
             _ => folded(name, cx.constant_rules()),
         }
     }

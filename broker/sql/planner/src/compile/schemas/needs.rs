@@ -67,7 +67,7 @@ pub fn schema_needs(action: &Action) -> Vec<SchemaNeed> {
                 part,
                 format: formats[part as usize].schema_format()?,
                 schema: part.of(&definition.schemas).clone(),
-                name: definition.name.clone(),
+                name: definition.declared_name().to_owned(),
                 fields: definition.logical_fields(part),
                 is_unwrapped: [unwrapped.key, unwrapped.value][part as usize],
             })

@@ -229,5 +229,6 @@ fn base_definition(
         type_origin: super::TypeOrigin::of(session),
         constraints: Vec::new(),
         view: None,
+        alias: None,
     })
 }

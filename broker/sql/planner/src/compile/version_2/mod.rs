@@ -79,6 +79,7 @@ fn compile_as_released(statement: &Statement, catalog: &Catalog, session: &Sessi
 /// The pipeline that version 2 has in place of an inlined view.
 fn plan_view(view: &View) -> Option<PlannedQuery> {
     let mut catalog = Catalog::new();
+    catalog.aliases = view.session.aliases();
     view.inputs.iter().for_each(|input| catalog.put(input.clone()));
     let query = query::flatten(&view.query).ok().filter(|_| view.columns.is_empty())?;
     query::plan(&query, &catalog, &with_version_2(&view.session)).ok()
